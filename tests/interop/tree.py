@@ -1,5 +1,6 @@
 """A tree with something of everything, written and read back over raw connections."""
 
+import select
 import sys
 
 import zk
@@ -19,8 +20,26 @@ FLAGS = [
 LONG_LIVED = 40000
 
 
+class Pinging(wire.Connection):
+    """Pings once when an answer is late, as a real client would. Java's 3.8.0 may overlook a request
+    until the next one comes (ZOOKEEPER-4537)."""
+
+    own_pings = 0
+
+    def read(self):
+        if self.session and not select.select([self.socket], [], [], 2)[0]:
+            self.send(wire.PING, xid=wire.PING_XID)
+            self.own_pings += 1
+        body = super().read()
+        while self.own_pings and body and body.startswith(i32(wire.PING_XID)):
+            self.own_pings -= 1
+            body = super().read()
+        return body
+
+
 def client(server, timeout=LONG_LIVED):
-    connection = wire.Connection(server.address, "c", [])
+    kind = Pinging if server.kind == zk.OLD_JAVA else wire.Connection
+    connection = kind(server.address, "c", [])
     connection.socket.settimeout(20)
     assert connection.connect(timeout) is not None
     return connection
@@ -33,6 +52,9 @@ def authenticate(connection, user):
 
 def must(connection, kind, body, error=0):
     got = connection.call(kind, body)
+    if got is None and error is not None:
+        what = "is silent" if connection.log[-1][1] == "!" else "has closed the connection"
+        raise AssertionError(f"request of type {kind}: the server {what}")
     assert got == error, f"request of type {kind} answered with {got}, not {error}"
 
 
