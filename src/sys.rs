@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::io::{self, IoSlice};
+use std::net::IpAddr;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 /// Bytes that nobody can foretell.
@@ -76,6 +77,41 @@ pub fn set_backlog(fd: BorrowedFd<'_>, backlog: i32) -> io::Result<()> {
     // SAFETY: no memory is passed.
     let result = unsafe { libc::listen(fd.as_raw_fd(), backlog) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// What the system's resolver calls an address; `None` if it knows that there is no name.
+pub fn name_of(address: IpAddr) -> io::Result<Option<String>> {
+    match address {
+        IpAddr::V4(address) => name_of_socket(&libc::sockaddr_in {
+            sin_family: libc::AF_INET as _,
+            sin_port: 0,
+            sin_addr: libc::in_addr { s_addr: u32::from_ne_bytes(address.octets()) },
+            sin_zero: [0; 8],
+        }),
+        IpAddr::V6(address) => name_of_socket(&libc::sockaddr_in6 {
+            sin6_family: libc::AF_INET6 as _,
+            sin6_port: 0,
+            sin6_flowinfo: 0,
+            sin6_addr: libc::in6_addr { s6_addr: address.octets() },
+            sin6_scope_id: 0,
+        }),
+    }
+}
+
+fn name_of_socket<T>(address: &T) -> io::Result<Option<String>> {
+    let mut name = [0u8; libc::NI_MAXHOST as usize];
+    let (address, len) = (std::ptr::from_ref(address).cast(), size_of::<T>() as _);
+    let (into, room) = (name.as_mut_ptr().cast(), name.len() as _);
+    // SAFETY: both are live and as long as is said; no service is asked for.
+    let result = unsafe {
+        libc::getnameinfo(address, len, into, room, std::ptr::null_mut(), 0, libc::NI_NAMEREQD)
+    };
+    let name = std::ffi::CStr::from_bytes_until_nul(&name).map_err(io::Error::other)?;
+    match result {
+        0 => Ok(Some(name.to_string_lossy().into_owned())),
+        libc::EAI_NONAME => Ok(None),
+        _ => Err(io::Error::other("name servers fail, or do not answer")),
+    }
 }
 
 /// Bytes that are free within the process, whether the system has them back or not; modulo 4 GB.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{IpAddr, TcpStream};
 use std::time::{Duration, Instant};
 use std::{env, fmt, fs};
 
@@ -15,6 +15,7 @@ use crate::auth::sasl::SERVICE;
 use crate::config::launch::CommandLine;
 use crate::config::{Config, KerberosKeys, OwnLogin, TlsFamily, own_login, parse_jaas, properties};
 use crate::kerberos;
+use crate::net::names;
 use crate::stream::Stream;
 use crate::wire::{Put, code};
 use crate::{sys, tls};
@@ -27,6 +28,8 @@ const JAAS_FILE: &str = "java.security.auth.login.config";
 #[derive(Debug, Default)]
 pub struct Security {
     tls: Option<tls::Client>,
+    /// A server that is asked for by its address may have a certificate for the name of that.
+    looks_up_names: bool,
     login: Option<Login>,
 }
 
@@ -71,6 +74,8 @@ impl Security {
         let mut security = Self::default();
         if is_on("zookeeper.client.secure", false) {
             let settings = config.tls_settings(TlsFamily::Clients).map_err(|e| e.to_string());
+            security.looks_up_names =
+                settings.as_ref().is_ok_and(|s| s.reverse_lookup == Some(true));
             let tls = settings.and_then(|settings| tls::Client::new(&settings));
             security.tls = Some(tls.map_err(|why| format!("zookeeper.client.secure=true: {why}"))?);
         }
@@ -100,14 +105,13 @@ impl Security {
     }
 
     fn secure(&self, socket: TcpStream, server: &str, patience: Duration) -> io::Result<Stream> {
-        let address = socket.peer_addr()?.ip().to_string();
+        let address = socket.peer_addr()?.ip();
         let mut stream = Stream::from(socket);
         if let Some(tls) = &self.tls {
-            let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
-            let host = host.trim_matches(['[', ']']);
+            let host = host_of(server);
             stream = stream.by_tls(tls.session(host)?);
             stream.shake_hands_until(Instant::now() + patience)?;
-            if tls.checks_hosts() && !stream.is_with(host) && !stream.is_with(&address) {
+            if tls.checks_hosts() && !self.is_for(&stream, host, address) {
                 return Err(invalid(format!(
                     "its certificate is not for {host}; connect by a name that it has, or set \
                      zookeeper.ssl.hostnameVerification=false"
@@ -117,6 +121,14 @@ impl Security {
         stream.set_read_timeout(patience)?;
         stream.set_write_timeout(patience)?;
         Ok(stream)
+    }
+
+    /// Whether the certificate is that of `host`, which was found at this address.
+    fn is_for(&self, stream: &Stream, host: &str, address: IpAddr) -> bool {
+        let may_ask = self.looks_up_names && host.parse() == Ok(address);
+        stream.is_with(host)
+            || stream.is_with(&address.to_string())
+            || (may_ask && name_of(address).is_some_and(|name| stream.is_with(&name)))
     }
 
     /// What a server answers to a four-letter word, or to whatever else it is sent.
@@ -139,6 +151,14 @@ impl Security {
             OwnLogin::Kerberos(keys) => login.by_kerberos(connection, server, keys),
         }
     }
+}
+
+fn host_of(server: &str) -> &str {
+    server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+fn name_of(address: IpAddr) -> Option<String> {
+    names::confirmed_name(address).ok().flatten()
 }
 
 /// Without the password.

@@ -35,6 +35,11 @@ pub const TLS_KEYS: &[(&str, &str)] = &[
         "clientHostnameVerification",
         "the same of who connects; hostnameVerification=false switches both off",
     ),
+    (
+        "allowReverseDnsLookup",
+        "whether a certificate may be for the name that DNS has for an address; when not set, only \
+         for the addresses in server.N lines",
+    ),
     ("crl", "whether lists tell if a certificate is revoked; one that names no list is refused"),
     ("ocsp", "the same by asking who issued it; lists tell when nobody answers"),
 ];
@@ -94,6 +99,8 @@ pub struct TlsSettings {
     pub checks_client_hosts: bool,
     /// Whether the certificate of who answers must be for the host that was looked for.
     pub checks_server_hosts: bool,
+    /// Whether it may be for the name of an address instead; `None` if that is not set.
+    pub reverse_lookup: Option<bool>,
     pub tls12: bool,
     pub tls13: bool,
     /// By their names in Java, by commas; `None` for all.
@@ -129,13 +136,8 @@ impl Reader<'_> {
         (!value.is_empty()).then_some(value)
     }
 
-    fn is_on(&self, key: &str) -> bool {
-        self.value(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    }
-
-    /// Whether certificates must be for hosts.
-    fn checks_hosts(&self, key: &str, by_default: bool) -> bool {
-        self.value(key).map_or(by_default, |value| value.eq_ignore_ascii_case("true"))
+    fn flag(&self, key: &str) -> Option<bool> {
+        self.value(key).map(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// Where a key is set and to what.
@@ -256,20 +258,21 @@ impl Config {
             false => [!self.fips_mode; 2],
         };
         // Java's one setting for both sides.
-        let any_hosts = reader.checks_hosts("hostnameVerification", true);
+        let any_hosts = reader.flag("hostnameVerification").unwrap_or(true);
         Ok(TlsSettings {
             prefix: reader.prefix,
             key_store: reader.store("keyStore")?,
             trust_store: reader.store("trustStore")?,
             client_auth,
-            revocation: match (reader.is_on("crl"), reader.is_on("ocsp")) {
-                (_, true) => Some(RevokedBy::Answers),
-                (true, false) => Some(RevokedBy::Lists),
-                (false, false) => None,
+            revocation: match (reader.flag("crl"), reader.flag("ocsp")) {
+                (_, Some(true)) => Some(RevokedBy::Answers),
+                (Some(true), _) => Some(RevokedBy::Lists),
+                _ => None,
             },
             checks_client_hosts: any_hosts
-                && reader.checks_hosts("clientHostnameVerification", by_default[0]),
-            checks_server_hosts: reader.checks_hosts("hostnameVerification", by_default[1]),
+                && reader.flag("clientHostnameVerification").unwrap_or(by_default[0]),
+            checks_server_hosts: reader.flag("hostnameVerification").unwrap_or(by_default[1]),
+            reverse_lookup: reader.flag("allowReverseDnsLookup"),
             tls12,
             tls13,
             cipher_suites: reader.value("ciphersuites").map(str::to_owned),

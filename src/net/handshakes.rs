@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Registry, Token};
 
-use super::Shared;
 use super::acceptor::Complaints;
 use super::mail::Mail;
+use super::{Shared, names};
 use crate::mailbox::{Receiver, Sender};
 use crate::metrics::ServerMetrics;
 use crate::stream::{Stream, TLS_HANDSHAKE};
@@ -24,8 +24,11 @@ pub const WAKE: Token = Token(usize::MAX);
 
 /// From accepting a client to the end of its handshake, ms.
 const LIMIT: i64 = 10_000;
-/// Those of whom others are asked at a time whether they are revoked.
+/// Those of whom others are asked at a time.
 const MAX_EXAMINED: usize = 1_000;
+
+/// The name of a guest's address, if that was asked for and it has one; or why it is refused.
+type Findings = Result<Option<String>, String>;
 
 /// What such a thread may find in its mailbox.
 #[derive(Debug)]
@@ -33,7 +36,7 @@ pub enum Letter {
     /// `true`: at a port where clients may speak plain text, too.
     Accepted(Stream, SocketAddr, bool),
     /// What was found out about the guest with this number.
-    Examined(usize, Result<(), String>),
+    Examined(usize, Findings),
     Shutdown,
 }
 
@@ -205,23 +208,36 @@ impl Handshakes {
     fn objection(&self, guest: &Guest) -> Option<&'static str> {
         let name = guest.stream.peer_name();
         log::debug!("{}: by TLS comes {name:?}", guest.peer);
-        if self.tls.checks_hosts() && !guest.stream.is_with(&guest.peer.ip().to_string()) {
+        if self.lacks_its_address(guest) && !self.tls.looks_up_names() {
             return Some("its certificate is not for this address");
         }
         // Whoever has such a one would be the same to ACLs.
         name.is_some_and(|name| name.is_empty()).then_some("its certificate names nobody")
     }
 
-    /// Others may have to be asked whether its certificate is revoked. A thread waits for them.
+    /// Whether its certificate should be for the address that it comes from, and is not.
+    fn lacks_its_address(&self, guest: &Guest) -> bool {
+        self.tls.checks_hosts() && !guest.stream.is_with(&guest.peer.ip().to_string())
+    }
+
+    /// Others may have to be asked whether its certificate is revoked, and what its address is
+    /// called. A thread waits for them.
     fn examine(&mut self, guest: Guest, number: usize) {
-        let Some(examination) = self.tls.examination(guest.stream.certificates()) else {
+        let revocation = self.tls.examination(guest.stream.certificates());
+        let unnamed = self.lacks_its_address(&guest).then_some(guest.peer.ip());
+        if revocation.is_none() && unnamed.is_none() {
             return self.hand_over(guest, number);
-        };
+        }
         if self.examining >= MAX_EXAMINED {
             return self.refuse(guest, "too many certificates are looked up at a time");
         }
+        let find_out = move || {
+            revocation.map_or(Ok(()), |examine| examine())?;
+            let name = unnamed.map_or(Ok(None), names::confirmed_name);
+            name.map_err(|e| format!("the name of its address cannot be looked up: {e}"))
+        };
         let own = self.own.clone();
-        let run = move || drop(own.send(Letter::Examined(number, examination())));
+        let run = move || drop(own.send(Letter::Examined(number, find_out())));
         match thread::Builder::new().name("tls-examine".into()).spawn(run) {
             Ok(_) => {
                 self.examining += 1;
@@ -231,12 +247,14 @@ impl Handshakes {
         }
     }
 
-    fn conclude(&mut self, number: usize, found: Result<(), String>) {
+    fn conclude(&mut self, number: usize, found: Findings) {
         self.examining -= 1;
         // Who has waited too long is gone.
         let Some(guest) = self.guests.remove(&number) else { return };
         match found {
-            Ok(()) => self.hand_over(guest, number),
+            Ok(_) if !self.lacks_its_address(&guest) => self.hand_over(guest, number),
+            Ok(Some(name)) if guest.stream.is_with(&name) => self.hand_over(guest, number),
+            Ok(_) => self.refuse(guest, "its certificate is not for this address, nor its name"),
             Err(why) => self.refuse(guest, &why),
         }
     }

@@ -38,6 +38,10 @@ impl Server {
         match *self {}
     }
 
+    pub fn looks_up_names(&self) -> bool {
+        match *self {}
+    }
+
     pub fn examination(&self, _: Vec<Vec<u8>>) -> Option<Examination> {
         match *self {}
     }

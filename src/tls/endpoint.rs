@@ -117,6 +117,11 @@ impl Server {
         self.settings.checks_client_hosts
     }
 
+    /// Whether that may be the name of its address.
+    pub fn looks_up_names(&self) -> bool {
+        self.settings.reverse_lookup == Some(true)
+    }
+
     /// For a connection that has been accepted.
     pub fn session(&self) -> io::Result<Session> {
         self.remind();

@@ -56,6 +56,7 @@ fn settings(own: &Path, other: &Path) -> TlsSettings {
         revocation: None,
         checks_client_hosts: false,
         checks_server_hosts: false,
+        reverse_lookup: None,
         tls12: true,
         tls13: true,
         cipher_suites: None,

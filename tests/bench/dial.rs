@@ -30,6 +30,7 @@ pub fn by_tls(own: &str, trusted: &str) -> Result<tls::Client, String> {
         revocation: None,
         checks_client_hosts: false,
         checks_server_hosts: false,
+        reverse_lookup: None,
         tls12: true,
         tls13: true,
         cipher_suites: None,

@@ -8,7 +8,7 @@ import pytest
 
 import certificates
 import zk
-from network import Network
+from network import NameServer, Network
 
 sys.path.insert(0, str(zk.HERE.parent / "golden"))
 
@@ -96,3 +96,11 @@ def network(quorum_kind, size):
         pytest.skip(f"no network namespaces here: {error}")
     yield network
     network.close()
+
+
+@pytest.fixture
+def names(network):
+    hosts = enumerate(network.servers, 1)
+    names = NameServer(network, {f"zk{number}.test": host.ip for number, host in hosts})
+    yield names
+    names.close()

@@ -1,6 +1,7 @@
 """A network of the test's own making: namespaces, joined by a bridge, without a way out; and a name
 server on it."""
 
+import ipaddress
 import itertools
 import os
 import socket
@@ -112,13 +113,14 @@ class Network:
 
 
 class NameServer(threading.Thread):
-    """Knows the IPv4 addresses of some names, and denies that there are others."""
+    """Knows the IPv4 addresses of some names and the names of some addresses, and denies that there
+    are others."""
 
-    A, NO_ERROR, NO_SUCH_NAME = 1, 0x8180, 0x8183
+    A, PTR, NO_ERROR, NO_SUCH_NAME = 1, 12, 0x8180, 0x8183
 
     def __init__(self, network, addresses):
         super().__init__(daemon=True)
-        self.addresses = addresses
+        self.addresses, self.names = addresses, {}
         # By whom, for what; and whom it does not answer.
         self.asked, self.unanswered = set(), set()
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -146,14 +148,24 @@ class NameServer(threading.Thread):
         self.asked.add((sender, name))
         if (sender, name) in self.unanswered:
             return None
-        address = self.addresses.get(name)
-        found = address is not None and question[-3] == self.A
-        flags = self.NO_SUCH_NAME if address is None else self.NO_ERROR
+        kind, data = self.record(name)
+        found = question[-3] == kind
+        flags = self.NO_ERROR if kind else self.NO_SUCH_NAME
         head = query[:2] + struct.pack(">5H", flags, 1, int(found), 0, 0) + question
         if not found:
             return head
-        record = struct.pack(">HHHIH", 0xC00C, self.A, 1, 0, 4)  # the name above; for 0 seconds
-        return head + record + socket.inet_aton(address)
+        # Of the name above; for 0 seconds.
+        return head + struct.pack(">HHHIH", 0xC00C, kind, 1, 0, len(data)) + data
+
+    def record(self, name):
+        """Its kind and its data."""
+        if name in self.addresses:
+            return self.A, socket.inet_aton(self.addresses[name])
+        for address, called in self.names.items():
+            if name == ipaddress.ip_address(address).reverse_pointer:
+                labels = [*called.encode().split(b"."), b""]
+                return self.PTR, b"".join(bytes([len(label)]) + label for label in labels)
+        return None, None
 
     def serve(self, ensemble, directory):
         """Has the servers ask here, and nowhere else; they wait long for an answer."""

@@ -10,19 +10,11 @@ import pytest
 import tree
 import zk
 from ensembles import CONFIG, put, synced, wait_leader_among
-from network import SUBNET, NameServer
+from network import SUBNET
 
 TICK = 500
 # Java would keep the addresses of names for half a minute.
 FORGETFUL = ["-Dsun.net.inetaddr.ttl=0", "-Dsun.net.inetaddr.negative.ttl=0"]
-
-
-@pytest.fixture
-def names(network):
-    hosts = enumerate(network.servers, 1)
-    names = NameServer(network, {f"zk{number}.test": host.ip for number, host in hosts})
-    yield names
-    names.close()
 
 
 def named(lab, kind, network, names, called, config):

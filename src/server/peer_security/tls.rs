@@ -1,11 +1,12 @@
 //! TLS between servers. Java: `QuorumX509Util`, `UnifiedServerSocket`.
 
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, TcpStream};
 use std::time::Instant;
 
 use super::MemberHosts;
 use crate::config::{Address, Config, ConfigError, TlsFamily};
+use crate::net::names;
 use crate::stream::{Stream, TLS_HANDSHAKE};
 use crate::tls;
 
@@ -17,6 +18,8 @@ pub struct PeerTls {
     client: Option<tls::Client>,
     /// `portUnification`: others may do without.
     takes_plain: bool,
+    /// Whether DNS is asked what addresses are called; `None`: only those of members.
+    reverse_lookup: Option<bool>,
 }
 
 impl PeerTls {
@@ -31,6 +34,7 @@ impl PeerTls {
             server: tls::Server::new(&settings).map_err(ConfigError::other)?,
             client: client.transpose().map_err(ConfigError::other)?,
             takes_plain: config.port_unification,
+            reverse_lookup: settings.reverse_lookup,
         }))
     }
 
@@ -41,14 +45,19 @@ impl PeerTls {
         addresses: &[Address],
         deadline: Instant,
     ) -> io::Result<Stream> {
-        let (peer, stream) = (socket.peer_addr()?, Stream::from(socket));
+        let (peer, stream) = (peer_of(&socket)?, Stream::from(socket));
         let Some(tls) = &self.client else { return Ok(stream) };
         let host = addresses.first().map_or("", |address| &address.host);
         let stream = stream.by_tls(tls.session(host)?);
         stream.shake_hands_until(deadline).map_err(failed)?;
-        let hosts = addresses.iter().map(|address| address.host.as_str());
-        if tls.checks_hosts() && !is_for(&stream, peer, hosts) {
-            return Err(refused("for the host that was looked for"));
+        let hosts: Vec<_> = addresses.iter().map(|address| address.host.clone()).collect();
+        if tls.checks_hosts() && !is_for(&stream, peer, &hosts) {
+            const WANTED: &str = "the host that was looked for";
+            // A name in the configuration is not for DNS to replace.
+            if !is_listed(peer, &hosts) {
+                return Err(refused(WANTED));
+            }
+            self.check_name(&stream, peer, &hosts, WANTED)?;
         }
         Ok(stream)
     }
@@ -60,7 +69,7 @@ impl PeerTls {
         hosts: &MemberHosts,
         deadline: Instant,
     ) -> io::Result<Stream> {
-        let (peer, stream) = (socket.peer_addr()?, Stream::from(socket));
+        let (peer, stream) = (peer_of(&socket)?, Stream::from(socket));
         if stream.peek_until(deadline)? != TLS_HANDSHAKE {
             return match self.takes_plain {
                 true => Ok(stream),
@@ -72,17 +81,46 @@ impl PeerTls {
         }
         let stream = stream.by_tls(self.server.session()?);
         stream.shake_hands_until(deadline).map_err(failed)?;
-        let hosts = hosts.lock();
-        if self.server.checks_hosts() && !is_for(&stream, peer, hosts.iter().map(String::as_str)) {
-            return Err(refused("for the address that it comes from, or the host of a member"));
+        let hosts: Vec<_> = hosts.lock().iter().cloned().collect();
+        if self.server.checks_hosts() && !is_for(&stream, peer, &hosts) {
+            const WANTED: &str = "the address that it comes from, or the host of a member";
+            self.check_name(&stream, peer, &hosts, WANTED)?;
         }
-        drop(hosts);
         Ok(stream)
+    }
+
+    /// A certificate that is not for what was `wanted` may be for the name of the peer's address.
+    fn check_name(
+        &self,
+        stream: &Stream,
+        peer: IpAddr,
+        hosts: &[String],
+        wanted: &str,
+    ) -> io::Result<()> {
+        let may_ask = self.reverse_lookup.unwrap_or_else(|| is_listed(peer, hosts));
+        let why = match may_ask.then(|| names::name_of_server(peer)) {
+            Some(Ok(Some(name))) if stream.is_with(&name) => return Ok(()),
+            Some(Ok(Some(name))) => format!("nor for {name}, as DNS calls {peer}"),
+            Some(Ok(None)) => format!("DNS has no name for {peer} that leads back to it"),
+            Some(Err(e)) => format!("the name of {peer} cannot be looked up: {e}"),
+            None => format!("ssl.quorum.allowReverseDnsLookup=true takes the name of {peer}, too"),
+        };
+        Err(refused(&format!("{wanted}; {why}")))
     }
 }
 
-fn is_for<'a>(stream: &Stream, peer: SocketAddr, mut hosts: impl Iterator<Item = &'a str>) -> bool {
-    stream.is_with(&peer.ip().to_string()) || hosts.any(|host| stream.is_with(host))
+/// A port for both kinds of addresses shows those of IPv4 as `::ffff:10.0.0.1`.
+fn peer_of(socket: &TcpStream) -> io::Result<IpAddr> {
+    Ok(socket.peer_addr()?.ip().to_canonical())
+}
+
+fn is_for(stream: &Stream, peer: IpAddr, hosts: &[String]) -> bool {
+    stream.is_with(&peer.to_string()) || hosts.iter().any(|host| stream.is_with(host))
+}
+
+/// By its address, not by a name.
+fn is_listed(peer: IpAddr, hosts: &[String]) -> bool {
+    hosts.iter().any(|host| host.parse() == Ok(peer))
 }
 
 fn failed(error: io::Error) -> io::Error {
@@ -90,5 +128,5 @@ fn failed(error: io::Error) -> io::Error {
 }
 
 fn refused(what: &str) -> io::Error {
-    io::Error::other(format!("the certificate that it shows is not {what}"))
+    io::Error::other(format!("the certificate that it shows is not for {what}"))
 }
