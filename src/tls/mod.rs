@@ -6,17 +6,17 @@
 
 pub mod certificate;
 mod ciphers;
-mod der;
+pub mod der;
 mod download;
 mod endpoint;
 mod extensions;
 pub mod host;
-mod identity;
+pub mod identity;
 mod jks;
 pub mod key_store;
 mod name;
 pub mod ocsp;
-mod password;
+pub mod password;
 mod pem;
 mod pkcs12;
 mod reloaded;

@@ -24,6 +24,9 @@ const UNKNOWN: &str = "it is encrypted in a way that is not supported; keytool a
                        ones that are";
 const WRONG: &str = "the password is wrong";
 
+/// Java's limit, too. A damaged number of rounds would take hours.
+pub const MAX_ROUNDS: u32 = 5_000_000;
+
 /// The bytes of a password in old formats.
 pub fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
@@ -48,7 +51,7 @@ fn of_pbes2(mut parameters: Der<'_>, password: &str) -> Option<(Cipher, Vec<u8>,
     let (mut derivation, mut scheme) = (parameters.inside(SEQUENCE)?, parameters.inside(SEQUENCE)?);
     (derivation.body(OID)? == PBKDF2).then_some(())?;
     let mut derivation = derivation.inside(SEQUENCE)?;
-    let (salt, rounds) = (derivation.body(OCTET_STRING)?, derivation.number()?);
+    let (salt, rounds) = salt_and_rounds(&mut derivation)?;
     // The length of the key, which the cipher says, too.
     derivation.number();
     let function = match derivation.inside(SEQUENCE) {
@@ -86,12 +89,17 @@ fn of_pkcs12(
         [6] => (rc2_cbc, 5),
         _ => return None,
     };
-    let (salt, rounds) = (parameters.body(OCTET_STRING)?, parameters.number()?);
+    let (salt, rounds) = salt_and_rounds(&mut parameters)?;
     let derived = |purpose, length| {
         let hash = &digest::SHA1_FOR_LEGACY_USE_ONLY;
         derive(hash, purpose, password, salt, rounds, length)
     };
     Some((cipher, derived(Purpose::Key, length), derived(Purpose::Iv, 8)))
+}
+
+/// `None`, too, if there are too many rounds.
+pub fn salt_and_rounds<'a>(parameters: &mut Der<'a>) -> Option<(&'a [u8], u32)> {
+    Some((parameters.body(OCTET_STRING)?, parameters.number().filter(|n| *n <= MAX_ROUNDS)?))
 }
 
 /// What bytes are derived from a password for.

@@ -79,6 +79,9 @@ fn check(mut mac: Der<'_>, content: &[u8], password: &str) -> Result<(), &'stati
     let parts = mac.inside(SEQUENCE).zip(mac.body(OCTET_STRING));
     let (mut sum, salt) = parts.ok_or(DAMAGED)?;
     let rounds = mac.number().unwrap_or(1);
+    if rounds > password::MAX_ROUNDS {
+        return Err(DAMAGED);
+    }
     let hash = sum.inside(SEQUENCE).and_then(|mut hash| hash.body(OID)).ok_or(DAMAGED)?;
     let (hash, hmac) = match hash.strip_prefix(SHA2) {
         Some([1]) => (&digest::SHA256, hmac::HMAC_SHA256),

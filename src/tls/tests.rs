@@ -8,9 +8,10 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 
 use super::certificate::Certificate;
-use super::der::{BIT_STRING, INTEGER, OID, SEQUENCE, SET, write};
+use super::der::{BIT_STRING, Der, INTEGER, OID, SEQUENCE, SET, write};
 use super::identity::certify;
 use super::key_store::KeyStore;
+use super::password::{MAX_ROUNDS, salt_and_rounds};
 use super::{Client, Server};
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 use crate::stream::{Stream, toy};
@@ -123,4 +124,16 @@ fn damaged_key_stores_are_refused() {
             }
         }
     }
+}
+
+#[test]
+fn endless_rounds_are_not_begun() {
+    let mut file = Der(STORES[0].1).inside(SEQUENCE).unwrap();
+    let [version, content] = [(); 2].map(|()| file.any().unwrap().whole);
+    let mut mac = file.inside(SEQUENCE).unwrap();
+    let [sum, salt] = [(); 2].map(|()| mac.any().unwrap().whole);
+    let rounds = write(INTEGER, &[&(MAX_ROUNDS + 1).to_be_bytes()]);
+    let file = write(SEQUENCE, &[version, content, &write(SEQUENCE, &[sum, salt, &rounds])]);
+    assert!(KeyStore::read(&file, "secret").unwrap_err().contains("no PKCS12 file"));
+    assert_eq!(salt_and_rounds(&mut Der(&[salt, &rounds].concat())), None);
 }

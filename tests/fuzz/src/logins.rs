@@ -6,6 +6,7 @@ use std::fs;
 use std::sync::LazyLock;
 
 use ironkeeper::auth::digest_md5::{self, Answer, Service};
+use ironkeeper::auth::gssapi::{Acceptor, Context, Initiator, Step};
 use ironkeeper::auth::kerberos::Names;
 use ironkeeper::tls::certificate::Certificate;
 use ironkeeper::tls::host;
@@ -30,6 +31,7 @@ fn said(name: &str) -> Vec<u8> {
 
 pub fn run(bytes: &[u8]) {
     judge(bytes);
+    exchange_tokens(bytes);
     if let Some(certificate) = Certificate::read(bytes) {
         let name = certificate.name();
         assert!(name.is_none_or(|name| !name.contains('\0')), "a name that ends early for others");
@@ -68,6 +70,42 @@ fn judge(bytes: &[u8]) {
     assert_ne!(subject.is_revoked(bytes, &authority, &SIGNATURES, NOW), Ok(false));
 }
 
+/// In place of the system's library: it seals nothing, and what begins with `!` is a ticket.
+#[derive(Debug)]
+struct Library;
+
+impl Context for Library {
+    fn step(&mut self, token: &[u8]) -> Result<(Vec<u8>, bool), String> {
+        let rest = token.strip_prefix(b"!");
+        Ok((rest.unwrap_or(token).to_vec(), rest.is_some()))
+    }
+
+    fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(message.to_vec())
+    }
+
+    fn unwrap(&self, sealed: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(sealed.to_vec())
+    }
+
+    fn peer(&self) -> Option<&str> {
+        Some(USER.0)
+    }
+}
+
+/// Each line is a token of GSSAPI. No side is done before it has seen a ticket.
+fn exchange_tokens(bytes: &[u8]) {
+    let mut acceptor = Acceptor::new(Box::new(Library));
+    let mut initiator = Initiator::new(Box::new(Library));
+    let mut had_ticket = false;
+    for token in bytes.split(|byte| *byte == b'\n') {
+        let is_accepted = matches!(acceptor.answer(token), Ok(Step::Done(_)));
+        let is_done = initiator.answer(token).is_ok() && initiator.is_done();
+        assert!(had_ticket || !(is_accepted || is_done));
+        had_ticket |= token.starts_with(b"!");
+    }
+}
+
 pub fn seeds() -> Vec<Vec<u8>> {
     let stores = fs::read_dir(golden("stores")).unwrap();
     let read = |file: fs::DirEntry| {
@@ -80,6 +118,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let challenge = digest_md5::challenge(SERVICE, "nonce");
     let answer = Answer::new(SERVICE, challenge.as_bytes(), USER, "own").unwrap();
     seeds.extend([challenge.into(), answer.token.into_bytes()]);
+    seeds.push(b"!ticket\n\n\x01\0\0\0".to_vec());
     let rules = "RULE:[2:$1@$0](hbase@.*LAB)s/.*/hbase-user/ RULE:[1:$1](a.*|b+)s/a/b/g DEFAULT";
     for principal in ["hbase/host@LAB", "anna@LAB", "bob"] {
         seeds.push(format!("{rules}\n{principal}").into());

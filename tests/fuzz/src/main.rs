@@ -13,6 +13,7 @@ mod log;
 mod logins;
 mod packets;
 mod snapshot;
+mod stores;
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -34,7 +35,7 @@ struct Target {
     memory: usize,
 }
 
-const TARGETS: [Target; 7] = [
+const TARGETS: [Target; 8] = [
     Target { name: "client", run: client::run, seeds: client::seeds, memory: 4_000 },
     Target { name: "packets", run: packets::run, seeds: packets::seeds, memory: 1_000 },
     Target { name: "election", run: election::run, seeds: election::seeds, memory: 1_000 },
@@ -42,6 +43,7 @@ const TARGETS: [Target; 7] = [
     Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds, memory: 1_000 },
     Target { name: "config", run: config::run, seeds: config::seeds, memory: 1_000 },
     Target { name: "logins", run: logins::run, seeds: logins::seeds, memory: 1_000 },
+    Target { name: "stores", run: stores::run, seeds: stores::seeds, memory: 1_000 },
 ];
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
