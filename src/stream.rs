@@ -8,7 +8,7 @@
 //! offered again, more behind it or not. And a stream may have something to send of its own.
 
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::{IpAddr, Shutdown, TcpStream};
 use std::os::fd::{AsFd, AsRawFd};
 use std::time::{Duration, Instant};
 
@@ -80,6 +80,11 @@ impl Stream {
             }
         }
         Ok(())
+    }
+
+    /// One of IPv4 as such, though a port for both kinds shows it as `::ffff:10.0.0.1`.
+    pub fn peer_address(&self) -> io::Result<IpAddr> {
+        Ok(self.socket.peer_addr()?.ip().to_canonical())
     }
 
     /// Whom the certificate names that the peer has shown, if it has.

@@ -3,7 +3,7 @@
 //! Java: `server.auth.ProviderRegistry`, `ZooKeeperServer.checkACL`,
 //! `PrepRequestProcessor.fixupACL`, `AuthenticationHelper`.
 
-pub(crate) mod base64;
+pub mod base64;
 pub mod digest;
 pub mod digest_md5;
 mod enforce;

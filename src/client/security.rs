@@ -37,8 +37,17 @@ struct Login {
     own: OwnLogin,
     /// Where it is set, for messages.
     place: String,
-    /// `zookeeper.server.principal`; else it is made of the server's host.
-    principal: Option<String>,
+    server: ServerPrincipal,
+}
+
+/// What Kerberos calls a server. Java: `SaslServerPrincipal`.
+enum ServerPrincipal {
+    Named(String),
+    /// `service/host`. The canonical host is the name of its address, which an alias leads to.
+    ByHost {
+        service: String,
+        is_canonical: bool,
+    },
 }
 
 impl Security {
@@ -68,11 +77,8 @@ impl Security {
     pub fn new(properties: BTreeMap<String, String>) -> Result<Self, String> {
         let config_path = "the client's properties".to_owned();
         let config = Config { config_path, properties, ..Config::defaults() };
-        let is_on = |name: &str, by_default| {
-            config.property(name).map_or(by_default, |value| value.eq_ignore_ascii_case("true"))
-        };
         let mut security = Self::default();
-        if is_on("zookeeper.client.secure", false) {
+        if is_on(&config, "zookeeper.client.secure", false) {
             let settings = config.tls_settings(TlsFamily::Clients).map_err(|e| e.to_string());
             security.looks_up_names =
                 settings.as_ref().is_ok_and(|s| s.reverse_lookup == Some(true));
@@ -80,7 +86,7 @@ impl Security {
             security.tls = Some(tls.map_err(|why| format!("zookeeper.client.secure=true: {why}"))?);
         }
         if let Some(file) =
-            config.property(JAAS_FILE).filter(|_| is_on("zookeeper.sasl.client", true))
+            config.property(JAAS_FILE).filter(|_| is_on(&config, "zookeeper.sasl.client", true))
         {
             security.login = Login::read(file.trim_start_matches("file:"), &config)?;
         }
@@ -153,6 +159,10 @@ impl Security {
     }
 }
 
+fn is_on(config: &Config, name: &str, by_default: bool) -> bool {
+    config.property(name).map_or(by_default, |value| value.eq_ignore_ascii_case("true"))
+}
+
 fn host_of(server: &str) -> &str {
     server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
 }
@@ -193,8 +203,8 @@ impl Login {
             return Ok(None);
         }
         let own = own_login(&sections, section).map_err(at)?;
-        let principal = config.property("zookeeper.server.principal").map(str::to_owned);
-        Ok(Some(Self { own, place: format!("section {section} of {file}"), principal }))
+        let server = ServerPrincipal::new(config);
+        Ok(Some(Self { own, place: format!("section {section} of {file}"), server }))
     }
 
     fn by_kerberos(
@@ -203,8 +213,7 @@ impl Login {
         server: &str,
         keys: &KerberosKeys,
     ) -> io::Result<()> {
-        let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
-        let named = self.principal.clone().unwrap_or_else(|| format!("zookeeper/{host}"));
+        let named = self.server.of(host_of(server), connection.stream().peer_address()?);
         let to = kerberos::of_own_realm(&named, keys);
         let refused = |why: String| {
             let text = format!(
@@ -247,6 +256,29 @@ impl Login {
             false => Err(refused(format!(
                 "user {user} is refused; check the password in {place}, and the server's users"
             ))),
+        }
+    }
+}
+
+impl ServerPrincipal {
+    fn new(config: &Config) -> Self {
+        if let Some(principal) = config.property("zookeeper.server.principal") {
+            return Self::Named(principal.into());
+        }
+        let service = config.property("zookeeper.sasl.client.username").unwrap_or("zookeeper");
+        let is_canonical = is_on(config, "zookeeper.sasl.client.canonicalize.hostname", true);
+        Self::ByHost { service: service.into(), is_canonical }
+    }
+
+    /// Of `host`, which was found at this address.
+    fn of(&self, host: &str, address: IpAddr) -> String {
+        match self {
+            Self::Named(principal) => principal.clone(),
+            Self::ByHost { service, is_canonical } => {
+                let needs_name = *is_canonical || host.parse() == Ok(address);
+                let name = needs_name.then(|| name_of(address)).flatten();
+                format!("{service}/{}", name.as_deref().unwrap_or(host).to_lowercase())
+            }
         }
     }
 }

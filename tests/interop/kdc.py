@@ -37,13 +37,18 @@ class Realm:
         command = (f"/usr/sbin/{command[0]}", *map(str, command[1:]))
         subprocess.run(command, env=self.environment, check=True, capture_output=True, timeout=60)
 
-    def keys(self, *principals):
-        """A file with the keys of new principals."""
+    def keys(self, *principals, life="1d"):
+        """A file with the keys of new principals, whose tickets last so long."""
         path = self.directory / (principals[0].replace("/", "-") + ".keytab")
         for principal in principals:
-            self._run("kadmin.local", "-q", f"addprinc -randkey {principal}")
+            self._run("kadmin.local", "-q", f"addprinc -randkey -maxlife {life} {principal}")
             self._run("kadmin.local", "-q", f"ktadd -k {path} {principal}")
         return path
+
+    def logins(self, principal):
+        """How often it has got a first ticket."""
+        lines = (self.directory / "kdc.log").read_text().splitlines()
+        return sum("ISSUE" in line and f"{principal} for krbtgt/" in line for line in lines)
 
     def close(self):
         self.kdc.kill()

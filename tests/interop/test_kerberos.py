@@ -1,6 +1,8 @@
 """Kerberos: clients of a Java server's make, and servers that log in to each other."""
 
 import subprocess
+import time
+from pathlib import Path
 
 import pytest
 
@@ -9,9 +11,17 @@ import tree
 import zk
 from ensembles import CONFIG, assert_one_tree, put, said, synced, wait_leader_among
 from kdc import REALM, Realm, section
+from shells import java_shell, our_shell, run
 from wire import GET_DATA, flag, string
 
 SERVICE = f"zookeeper/localhost@{REALM}"
+PROVIDER = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
+BETWEEN_SERVERS = {
+    "quorum.auth.enableSasl": "true",
+    "quorum.auth.learnerRequireSasl": "true",
+    "quorum.auth.serverRequireSasl": "true",
+    "quorum.auth.kerberos.servicePrincipal": "zkquorum/_HOST",
+}
 
 
 @pytest.fixture(scope="module")
@@ -40,18 +50,21 @@ def flags(realm, file):
 def serve(lab, kind, realm, keys, *more):
     file = lab.directory / "server.conf"
     file.write_text(section("Server", keys["server"], SERVICE))
-    provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
-    config = {"authProvider.1": provider}
+    config = {"authProvider.1": PROVIDER}
     return lab.server(kind, config, [*flags(realm, file), *more]).start()
 
 
-def shell(server, realm, keys, name, *words):
+def shell(server, realm, keys, name, *words, version="3.9.5"):
     """What Apache's shell says that has logged in."""
     file = server.directory / f"{name}.conf"
     principal = {"bob": "bob", "hbase": "hbase/host1"}[name]
     file.write_text(section("Client", keys[name], f"{principal}@{REALM}"))
     command = javatools.command(
-        "org.apache.zookeeper.ZooKeeperMain", "-server", server.address, *words
+        "org.apache.zookeeper.ZooKeeperMain",
+        "-server",
+        server.address,
+        *words,
+        classpath=zk.classpath(version),
     )
     command[1:1] = [*flags(realm, file), f"-Dzookeeper.server.principal={SERVICE}"]
     done = subprocess.run(command, capture_output=True, timeout=60, check=False, text=True)
@@ -64,6 +77,7 @@ def test_clients(lab, kind, realm, keys):
     acl = f"sasl:bob@{REALM}:cdrwa"
     assert "Created /b" in shell(server, realm, keys, "bob", "create", "/b", "secret", acl)
     assert "secret" in shell(server, realm, keys, "bob", "get", "/b")
+    assert "secret" in shell(server, realm, keys, "bob", "get", "/b", version="3.8.0")
     assert "secret" not in shell(server, realm, keys, "hbase", "get", "/b")
     assert tree.client(server).call(GET_DATA, string("/b") + flag(False)) == -102
 
@@ -79,6 +93,33 @@ def test_our_own_shell(lab, kind, realm, keys, monkeypatch):
     assert f"sasl: bob@{REALM}" in said.stdout, said
 
 
+@pytest.mark.parametrize("whose", [java_shell, our_shell])
+def test_shells_find_the_servers_principal(lab, kind, realm, keys, monkeypatch, whose):
+    """By the name of its address, and the name of its service."""
+    service = whose.__name__
+    principal = f"{service}/localhost@{REALM}"
+    file = lab.directory / "jaas.conf"
+    own = section("Server", realm.keys(principal), principal)
+    file.write_text(own + section("Client", keys["bob"], f"bob@{REALM}"))
+    server = lab.server(kind, {"authProvider.1": PROVIDER}, flags(realm, file)).start()
+    words = [*flags(realm, file), f"-Dzookeeper.sasl.client.username={service}"]
+    for variable in ("CLIENT_JVMFLAGS", "JDK_JAVA_OPTIONS"):
+        monkeypatch.setenv(variable, " ".join(words))
+    told = run(whose(), server.address, "whoami")
+    assert f"sasl: bob@{REALM}" in told.stdout, told
+
+
+def test_without_the_library(lab, kind, realm, keys):
+    if kind != zk.OURS:
+        pytest.skip("Java needs none")
+    server = serve(lab, kind, realm, keys)
+    loaded = Path(f"/proc/{server.process.pid}/maps").read_text().split()
+    server.stop()
+    server.covers[next(word for word in loaded if "libgssapi_krb5" in word)] = "/dev/null"
+    assert server.start(wait=False).process.wait(30) == 2
+    assert "install libgssapi-krb5-2 (Debian)" in server.tail()
+
+
 def test_names(lab, kind, realm, keys):
     """As HBase's guide has it: its servers are one user, wherever they run."""
     short = [f"-Dzookeeper.kerberos.remove{part}FromPrincipal=true" for part in ("Host", "Realm")]
@@ -87,7 +128,7 @@ def test_names(lab, kind, realm, keys):
     assert "Created /h" in shell(server, realm, keys, "hbase", "create", "/h", "x", "sasl:hbase:r")
     assert "Created /b" in shell(server, realm, keys, "bob", "create", "/b", "x", "sasl:beate:r")
     for name, path in [("hbase", "/h"), ("bob", "/b")]:
-        assert "NoAuth" not in shell(server, realm, keys, name, "get", path)
+        assert "x" in shell(server, realm, keys, name, "get", path).splitlines()
 
 
 @pytest.mark.parametrize("java", [(), (1, 2), (3,)], ids=["ours", "java-follows", "java-leads"])
@@ -105,14 +146,10 @@ def test_servers(lab, quorum_kind, realm, java):
         ]
         file.write_text("".join(own))
         files.append(file)
-    lines = {
-        "quorum.auth.enableSasl": "true",
-        "quorum.auth.learnerRequireSasl": "true",
-        "quorum.auth.serverRequireSasl": "true",
-        "quorum.auth.kerberos.servicePrincipal": "zkquorum/_HOST",
-    }
     kinds = [zk.JAVA if number in java else quorum_kind for number in (1, 2, 3)]
-    ensemble = lab.ensemble(kinds, CONFIG | lines, flags(realm, files[0])).start_led_by_last()
+    ensemble = lab.ensemble(
+        kinds, CONFIG | BETWEEN_SERVERS, flags(realm, files[0])
+    ).start_led_by_last()
     put(synced(ensemble[1]), "/a")
     ensemble[3].kill()
     put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/b")
@@ -124,3 +161,24 @@ def test_servers(lab, quorum_kind, realm, java):
     ensemble[3].flags = flags(realm, files[0])
     ensemble[3].start()
     assert_one_tree(ensemble, ["/a", "/b"])
+
+
+def test_tickets_end(lab, quorum_kind, realm):
+    """Servers get new ones. Their host has capitals in zoo.cfg, and none in their principal."""
+    if quorum_kind != zk.OURS:
+        pytest.skip("Java gets no more than one a minute")
+    member, seconds = f"zkquorum/localhost@{REALM}", 4
+    key_tab = realm.keys(member, life=f"{seconds}s")
+    file = lab.directory / "jaas.conf"
+    file.write_text("".join(section(f"Quorum{n}", key_tab, member) for n in ("Server", "Learner")))
+    ensemble = lab.ensemble([quorum_kind] * 3, CONFIG | BETWEEN_SERVERS, flags(realm, file))
+    for server in ensemble:
+        for key in ("server.1", "server.2", "server.3"):
+            server.config[key] = server.config[key].replace("127.0.0.1", "LocalHost", 1)
+    ensemble.start_led_by_last()
+    end = time.time() + seconds + 1
+    zk.wait_for("the tickets to end", lambda: time.time() > end)
+    before = realm.logins(member)
+    ensemble[3].kill()
+    put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/later")
+    assert realm.logins(member) > before

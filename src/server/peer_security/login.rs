@@ -75,6 +75,7 @@ impl PeerLogin {
 
     /// As Java makes it: of the realm of this server's own principal.
     fn principal_of(&self, host: &str, keys: &KerberosKeys) -> String {
+        let host = host.to_lowercase();
         let service = self.principal.split_once("/_HOST").map(|(service, _)| service);
         let name = service.map_or(self.principal.clone(), |service| format!("{service}/{host}"));
         kerberos::of_own_realm(&name, keys)

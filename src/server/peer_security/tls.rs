@@ -45,7 +45,8 @@ impl PeerTls {
         addresses: &[Address],
         deadline: Instant,
     ) -> io::Result<Stream> {
-        let (peer, stream) = (peer_of(&socket)?, Stream::from(socket));
+        let stream = Stream::from(socket);
+        let peer = stream.peer_address()?;
         let Some(tls) = &self.client else { return Ok(stream) };
         let host = addresses.first().map_or("", |address| &address.host);
         let stream = stream.by_tls(tls.session(host)?);
@@ -69,7 +70,8 @@ impl PeerTls {
         hosts: &MemberHosts,
         deadline: Instant,
     ) -> io::Result<Stream> {
-        let (peer, stream) = (peer_of(&socket)?, Stream::from(socket));
+        let stream = Stream::from(socket);
+        let peer = stream.peer_address()?;
         if stream.peek_until(deadline)? != TLS_HANDSHAKE {
             return match self.takes_plain {
                 true => Ok(stream),
@@ -107,11 +109,6 @@ impl PeerTls {
         };
         Err(refused(&format!("{wanted}; {why}")))
     }
-}
-
-/// A port for both kinds of addresses shows those of IPv4 as `::ffff:10.0.0.1`.
-fn peer_of(socket: &TcpStream) -> io::Result<IpAddr> {
-    Ok(socket.peer_addr()?.ip().to_canonical())
 }
 
 fn is_for(stream: &Stream, peer: IpAddr, hosts: &[String]) -> bool {
