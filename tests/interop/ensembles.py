@@ -102,11 +102,11 @@ class Load(threading.Thread):
     """A kazoo client that writes all the while and keeps what was acknowledged, and whether its
     session ever expired."""
 
-    def __init__(self, addresses, name):
+    def __init__(self, addresses, name, **options):
         super().__init__(daemon=True)
         self.name, self.acknowledged, self.lost = name, [], False
         self.longest, self.stopping = 0.0, False
-        self.client = KazooClient(addresses, timeout=20, randomize_hosts=True)
+        self.client = KazooClient(addresses, timeout=20, randomize_hosts=True, **options)
         self.client.add_listener(self.listen)
         self.client.start(30)
         self.session = self.client.client_id[0]
@@ -141,9 +141,11 @@ class Load(threading.Thread):
 class Loads:
     """Several of them, each with its own session and an ephemeral node; ends them with `with`."""
 
-    def __init__(self, ensemble, count=3):
+    def __init__(self, ensemble, count=3, addresses=None, **options):
+        """options: kazoo's."""
         self.ensemble = ensemble
-        self.loads = [Load(ensemble.addresses, f"load{n}") for n in range(count)]
+        addresses = addresses or ensemble.addresses
+        self.loads = [Load(addresses, f"load{n}", **options) for n in range(count)]
 
     def __enter__(self):
         for load in self.loads:

@@ -168,7 +168,8 @@ def test_without_users_for_clients(lab, kind):
     assert told[0] == told[1]
 
 
-def test_a_java_client_logs_in(lab, kind):
+@pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
+def test_a_java_client_logs_in(lab, kind, version):
     server = serve(lab, kind)
     client = server.directory / "client.conf"
     client.write_text(
@@ -180,8 +181,9 @@ def test_a_java_client_logs_in(lab, kind):
     }
     command = javatools.command(
         "org.apache.zookeeper.ZooKeeperMain", "-server", server.address, "create", "/j", "x",
-        "sasl:bob:r",
+        "auth::r", classpath=zk.classpath(version),
     )  # fmt: skip
+    # Who has not logged in cannot give rights to `auth`.
     subprocess.run(command, env=options, check=True, capture_output=True, timeout=60)
     reader = tree.client(server)
     assert reader.call(wire.GET_DATA, string("/j") + flag(False)) == -102
