@@ -12,6 +12,9 @@ from network import NameServer, Network
 
 sys.path.insert(0, str(zk.HERE.parent / "golden"))
 
+# These spend most of their time waiting for time-outs. tests/run runs them beside the others.
+WAITING = {"test_bounds", "test_divergence", "test_revocation", "test_roles"}
+
 
 def pytest_addoption(parser):
     parser.addoption(
@@ -23,12 +26,15 @@ def pytest_addoption(parser):
     parser.addoption("--long", action="store_true", help="the long forms of the tests")
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     """Tests that share servers of their module stay with one worker; all others go to any."""
     for item in items:
         fixtures = item._fixtureinfo.name2fixturedefs.values()
         if any(each[-1].scope == "module" for each in fixtures):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
+        if item.path.stem in WAITING:
+            item.add_marker(pytest.mark.waits)
 
 
 @pytest.fixture(scope="session")
