@@ -89,19 +89,29 @@ def test_a_name_in_the_configuration_is_not_replaced(ensemble, names):
     assert_third_stays_out(ensemble, "is not for the host that was looked for")
 
 
-def test_name_servers_fall_silent(ensemble, quorum_kind, names):
+@pytest.mark.parametrize("how", ["silent", "gone"])
+def test_name_servers_fail(ensemble, quorum_kind, names, how):
     if quorum_kind != zk.OURS:
-        pytest.skip("Java waits for them")
+        pytest.skip("Java needs them")
     ensemble.start_led_by_last()
     hosts = [server.host for server in ensemble]
     # Each has known each other one when all have been led by two.
     assert_fails_over(ensemble)
     pointers = [ipaddress.ip_address(host).reverse_pointer for host in hosts]
     names.unanswered |= {(host, pointer) for host in hosts for pointer in pointers}
+    if how == "gone":
+        names.close()
     ensemble.leader().kill()
     others = [server for server in ensemble if server.alive]
     put(synced(wait_leader_among(others, 20)), "/without")
     said(others, "whose last name is used")
+
+
+def test_ports_for_both_kinds_of_addresses(ensemble):
+    """They show who comes by IPv4 as ::ffff:10.0.0.1."""
+    for server in ensemble:
+        server.config["quorumListenOnAllIPs"] = "true"
+    assert_fails_over(ensemble.start_led_by_last())
 
 
 @pytest.mark.parametrize("setting", [None, "true"])
