@@ -256,6 +256,10 @@ pub fn recover(
     let clock = || started.elapsed().as_millis() as i64;
     let StorageSettings { disk, layout, recovery, .. } = settings;
     let recovered = storage::recover(&**disk, layout, recovery, &clock)?;
+    // A server with a gap could be elected, and its followers would copy the gap.
+    if let Some(storage::recovery::Flaw::Missing { last, next }) = recovered.stats.flaw {
+        return Err(StorageError::Gap { path: layout.log_dir(), last, next });
+    }
     let epochs = match distributed {
         true => epoch::load(&**disk, &layout.snap_dir(), recovered.last_zxid)?,
         false => epoch::Epochs::default(),
@@ -453,6 +457,26 @@ mod tests {
         let expected = format!("another server works on {}: stop that one", data.display());
         assert!(refused.to_string().starts_with(&expected), "{refused}");
         std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_log_with_a_gap_is_rejected() {
+        use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code};
+        let (disk, layout) = (storage::mem_disk::MemDisk::new().shared(), Layout::new("/d", None));
+        let settings = StorageSettings { disk, layout, ..storage_settings(&Config::defaults()) };
+        recover(&settings, true).unwrap();
+        for zxid in [1, 3] {
+            let (disk, dir) = (settings.disk.clone(), settings.layout.log_dir());
+            let options = LogOptions { preallocate: 0, ..settings.log };
+            let mut log = storage::TxnLog::new(disk, dir, options, zxid - 1);
+            let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: code::ERROR };
+            log.append(zxid, &TxnRecord { header, txn: Txn::Error(-101), digest: None }.to_bytes());
+            log.commit().unwrap();
+        }
+        for distributed in [false, true] {
+            let error = recover(&settings, distributed).err();
+            assert!(matches!(error, Some(StorageError::Gap { last: 1, next: 3, .. })), "{error:?}");
+        }
     }
 
     #[test]
