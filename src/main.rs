@@ -12,6 +12,7 @@ commands:
   server PORT DIRECTORY [TICK [CNXNS]]    run a standalone server without one
   check CONFIG                            say whether a server would start, and what hinders it
   status CONFIG                           say how the server of a configuration is
+  recover [--dry-run] CONFIG              accept data loss, so that a stopped server serves again
   setting CONFIG KEY…                     print settings as the server reads them
   cli [-server HOST:PORT] [command…]      the client shell
   4lw HOST PORT WORD                      ask a server by a four-letter word
@@ -40,6 +41,7 @@ fn main() -> ExitCode {
         "server" => server::run(rest),
         "check" => tools::check::run(rest),
         "status" => tools::status::run(rest),
+        "recover" => tools::recover::run(rest),
         "setting" => tools::settings::run(rest),
         "cli" => ironkeeper::cli::run(rest),
         "4lw" => tools::four_letter_word::run(rest),

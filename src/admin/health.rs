@@ -70,6 +70,7 @@ pub struct Certificate {
 /// What may be wrong, the worst first; each has lines of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Trouble {
+    Recovery,
     NoLeader,
     VoterSilent,
     DiskFull,
@@ -86,7 +87,7 @@ impl Trouble {
     fn interval(self) -> Option<Duration> {
         match self {
             Self::SnapshotsFail | Self::SyncsSlow | Self::CertificateEnds => None,
-            Self::NoLeader => Some(Duration::from_secs(60)),
+            Self::Recovery | Self::NoLeader => Some(Duration::from_secs(60)),
             Self::NobodyPurges => Some(DAY),
             _ => Some(Duration::from_secs(600)),
         }
@@ -273,7 +274,14 @@ fn is_snapshot(file: &fs::DirEntry) -> bool {
 
 /// What is wrong at this moment, worst first.
 pub fn sentences(insight: &Insight, node: Option<&NodeReport>) -> Vec<String> {
-    Vitals::of(insight, node).troubles().into_values().collect()
+    alerts(insight, node).into_values().collect()
+}
+
+fn alerts(insight: &Insight, node: Option<&NodeReport>) -> BTreeMap<Trouble, String> {
+    let mut alerts = Vitals::of(insight, node).troubles();
+    let recovery = node.and_then(|_| insight.status.inspect(|node| node.member_state().alert())?);
+    alerts.extend(recovery.map(|alert| (Trouble::Recovery, alert)));
+    alerts
 }
 
 /// The certificates that this server shows.
@@ -304,7 +312,7 @@ pub fn start(insight: Arc<Insight>) -> io::Result<()> {
             thread::sleep(next.saturating_duration_since(Instant::now()));
             insight.history().add(&insight.metrics.totals());
             let node = insight.status.inspect(Node::report);
-            for (trouble, text) in Vitals::of(&insight, node.as_ref()).troubles() {
+            for (trouble, text) in alerts(&insight, node.as_ref()) {
                 let (now, Some(interval)) = (Instant::now(), trouble.interval()) else { continue };
                 if told.get(&trouble).is_none_or(|at| now - *at >= interval) {
                     told.insert(trouble, now);

@@ -340,7 +340,7 @@ impl Connection {
             return self.close(Level::Info, format_args!("{what}"));
         }
         let last_zxid = round.view.state.tree.last_zxid();
-        if request.last_zxid_seen > last_zxid {
+        if request.last_zxid_seen > round.server.complete_up_to(last_zxid) {
             return self.close(
                 Level::Info,
                 format_args!(

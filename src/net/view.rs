@@ -1,6 +1,8 @@
 //! What I/O threads must know about the server at once, without asking the commit thread.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering::Relaxed};
+
+use crate::wire::epoch_start;
 
 /// Whether clients are served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +20,7 @@ pub enum Serving {
 pub struct ServerView {
     serving: AtomicU8,
     behind: AtomicBool,
+    epoch: AtomicI64,
     min_session_timeout_ms: i32,
     max_session_timeout_ms: i32,
 }
@@ -28,6 +31,7 @@ impl ServerView {
         Self {
             serving: AtomicU8::new(Serving::No as u8),
             behind: AtomicBool::new(false),
+            epoch: AtomicI64::new(0),
             min_session_timeout_ms,
             max_session_timeout_ms,
         }
@@ -44,6 +48,17 @@ impl ServerView {
     /// Connections that exist are not touched: that takes a `ToIo::CloseAll`.
     pub fn set_serving(&self, serving: Serving) {
         self.serving.store(serving as u8, Relaxed);
+    }
+
+    /// Sets the established epoch in which this server serves.
+    pub(crate) fn set_epoch(&self, epoch: i64) {
+        self.epoch.store(epoch, Relaxed);
+    }
+
+    /// The zxid up to which a tree at `last_zxid` has every committed transaction. That includes
+    /// all earlier epochs, even if a restore has discarded their transactions.
+    pub(crate) fn complete_up_to(&self, last_zxid: i64) -> i64 {
+        last_zxid.max(epoch_start(self.epoch.load(Relaxed)))
     }
 
     /// Whether so much waits for the log that nothing is to be taken in that can wait.

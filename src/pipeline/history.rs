@@ -4,11 +4,18 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::wire::{Reader, Record, TxnDigest, TxnRecord, follows};
+use crate::wire::{Reader, Record, Txn, TxnDigest, TxnRecord, follows};
 
 /// The digest in a transaction as logged.
 pub fn digest_of(txn: &[u8]) -> Option<TxnDigest> {
     TxnRecord::read(&mut Reader::new(txn)).ok()?.digest
+}
+
+/// The tree's digest after these transactions, given newest first. A failed one has no digest and
+/// changes nothing; any other without a digest was logged with `digest.enabled=false`.
+pub(super) fn digest_after<'a>(txns: impl Iterator<Item = &'a [u8]>) -> Option<TxnDigest> {
+    let mut records = txns.map_while(|txn| TxnRecord::read(&mut Reader::new(txn)).ok());
+    records.find(|record| !matches!(record.txn, Txn::Error(_)))?.digest
 }
 
 /// One transaction of the ring: its zxid and its bytes as logged.
@@ -62,8 +69,13 @@ impl CommittedLog {
     /// The digest that the tree had at this zxid, as its transactions have it. Those that were
     /// refused have none, and change nothing. `None` if it is older than what is here.
     pub fn digest_at(&self, zxid: i64) -> Option<TxnDigest> {
+        digest_after(self.back_from(zxid))
+    }
+
+    /// The transactions up to `zxid`, newest first.
+    pub(super) fn back_from(&self, zxid: i64) -> impl Iterator<Item = &[u8]> {
         let upto = self.txns.partition_point(|txn| txn.zxid <= zxid);
-        self.txns.range(..upto).rev().find_map(|txn| digest_of(&txn.bytes))
+        self.txns.range(..upto).rev().map(|txn| &*txn.bytes)
     }
 
     pub fn from(&self, position: usize) -> impl Iterator<Item = &CommittedTxn> {

@@ -14,6 +14,7 @@ mod membership;
 mod observer_master;
 mod observing;
 mod outputs;
+mod recovering;
 mod report;
 mod restoring;
 mod role;
@@ -34,9 +35,10 @@ use crate::quorum::Election;
 use crate::quorum::divergence::Divergence;
 use crate::quorum::election;
 use crate::quorum::leader::{LinkId, SyncLimits};
+use crate::quorum::recovery::Recovery;
 use crate::quorum::sync_plan::OnDisk;
 use crate::session::{Sessions, generate_password};
-use crate::storage::{LogCommand, SnapshotPolicy, Token};
+use crate::storage::{LogCommand, MemberState, SnapshotPolicy, Token};
 use crate::tree::{DataTree, DbState};
 use crate::wire::election::Notification;
 use crate::wire::quorum::QuorumPacket;
@@ -296,6 +298,9 @@ pub struct Node {
     /// What a leader sent cannot be built on what is here: the next one is asked for everything.
     wants_snapshot: bool,
     divergence: Divergence,
+    recovery: Recovery,
+    /// When [`Node::review_recovery`] last ran, monotonic ms.
+    reviewed_at: i64,
     /// Orders to the log that are not reported done, oldest first.
     marks: VecDeque<(Token, LogMark)>,
     backlog: LogBacklog,
@@ -340,6 +345,10 @@ impl Node {
         boot: Boot,
     ) -> Self {
         let membership = settings.quorum.as_ref().map(Membership::new).unwrap_or_default();
+        let mut recovery = Recovery::new(settings.my_id, MemberState::default());
+        if boot.has_hole && settings.quorum.is_some() {
+            recovery.mark_damaged(boot.last_logged);
+        }
         Self {
             role: Role::Draining(Draining::default()),
             election: None,
@@ -351,8 +360,10 @@ impl Node {
             appended: boot.last_logged,
             unlogged: false,
             newest_snapshot: boot.newest_snapshot,
-            wants_snapshot: boot.has_hole,
-            divergence: Divergence::at_start(boot.has_hole),
+            wants_snapshot: false,
+            divergence: Divergence::default(),
+            recovery,
+            reviewed_at: 0,
             marks: VecDeque::new(),
             backlog: LogBacklog::new(settings.log_backlog),
             next_token: 1,
@@ -465,7 +476,11 @@ impl Node {
         };
         let expiry = self.role.sessions().and_then(Sessions::next_expiry);
         let election = self.election.as_ref().and_then(Election::next_deadline);
-        expiry.into_iter().chain(election.map(|ms| ms as i64)).fold(role, i64::min)
+        expiry
+            .into_iter()
+            .chain(election.map(|ms| ms as i64))
+            .chain(self.next_review())
+            .fold(role, i64::min)
     }
 
     // ---- the log ---------------------------------------------------------------------------
@@ -561,9 +576,10 @@ impl Node {
                     _ => {}
                 }
             }
-            (LogMark::CurrentEpoch(epoch), role) => {
+            (LogMark::CurrentEpoch(epoch), _) => {
                 self.current_epoch = epoch;
-                match role {
+                self.on_epoch_joined();
+                match &mut self.role {
                     Role::Leading(l) => l.core.current_epoch_durable(cx.now.mono, &mut l.out),
                     Role::Following(f) => f.with_core(|core, out| core.current_epoch_durable(out)),
                     _ => {}
@@ -681,7 +697,11 @@ impl Node {
         let mismatches = db.tree.digest_mismatches() - mismatches;
         self.metrics.digest_mismatches_count.add(mismatches as i64);
         if mismatches > 0 {
-            self.on_difference(now, out);
+            self.on_difference(&db.tree, now, out);
+        }
+        if matches!(&self.role, Role::Following(following) if following.serves()) {
+            // Whatever the leader committed while it wrote its snapshot precedes UPTODATE.
+            db.tree.set_fuzzy(false);
         }
         if let Some(reason) = self.role.leaving().and_then(Option::take) {
             self.step_down(&reason, out);
@@ -734,7 +754,7 @@ impl Node {
             Role::Following(following) => following.serves(),
             Role::Draining(_) | Role::Looking(_) => false,
         };
-        if !serves {
+        if !serves || self.recovery.is_recovering() {
             self.begins |= self.snapshot_at.take().is_some();
             self.snapshot_for = None;
             return;
@@ -762,6 +782,7 @@ impl Node {
     /// newest log have everything between them.
     fn take_snapshot(&mut self, tree: &DataTree, out: &mut Outputs) {
         if self.snapshot_at.take_if(|zxid| *zxid <= tree.last_zxid()).is_some() {
+            assert!(!self.recovery.is_recovering(), "a snapshot of a recovering member");
             self.snapshot_running = true;
             self.snapshots.snapshot_taken(out.random);
             self.newest_snapshot = self.newest_snapshot.max(tree.last_zxid());
@@ -773,6 +794,7 @@ impl Node {
 
     fn on_tick(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         self.tick_election(cx, out);
+        self.review_recovery(cx, out);
         match &mut self.role {
             Role::Leading(leading) => leading.core.tick(cx.now.mono, &mut leading.out),
             Role::Following(_) => self.tick_following(cx, out),

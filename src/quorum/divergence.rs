@@ -2,8 +2,8 @@
 //! disk belongs to another ensemble, a majority has lost its disks. Nobody can know from the data
 //! alone who is right, so the majority is, and what the others have is kept for people to look at.
 //!
-//! Signs and remedies are few, and each remedy ends: a server that looks elsewhere does so once,
-//! one that takes over the leader's data does so once a leadership, and then serves.
+//! A member gives up its history only on proof of divergence, and only for a leader that a quorum
+//! has established without it.
 //! Pure: time is an argument, in milliseconds.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub struct Leadership {
     pub epoch: i64,
 }
 
-/// How long others may find a leader among themselves before the one that differs is followed.
+/// How long others may find a leader among themselves before the one that differs is retried.
 const LOOK_ELSEWHERE_MS: i64 = 2_000;
 /// Between two lines that say that this server stays out.
 const REMIND_MS: i64 = 60_000;
@@ -76,8 +76,8 @@ pub struct Divergence {
     tried: Option<(Remedy, Leadership)>,
     /// What a leader has is to take the place of what is here.
     takes_over: bool,
-    /// The files here have a hole, and there was no election yet.
-    yields: bool,
+    /// A snapshot was requested to resolve an inconclusive digest mismatch.
+    resyncs: bool,
     /// Leaders whose data differ, and whose data a quorum may not have.
     shunned: BTreeMap<i64, Shunned>,
     stranger: Option<Stranger>,
@@ -89,19 +89,16 @@ impl Divergence {
     /// Of a server that starts. `has_hole`: what its files replay to is not what they were written
     /// from.
     pub fn at_start(has_hole: bool) -> Self {
-        Self { takes_over: has_hole, yields: has_hole, ..Self::default() }
+        Self { takes_over: has_hole, ..Self::default() }
     }
 
     /// The tree here is not the one that the leader has. `has_quorum`: whether a quorum without
     /// this server has that.
     pub fn differs(&mut self, under: Leadership, has_quorum: bool, now: i64) -> Remedy {
-        let is_new = !self.shunned.contains_key(&under.leader);
         let remedy = match self.tried {
-            None | Some((Remedy::LookElsewhere, _)) if is_new && !has_quorum => {
-                Remedy::LookElsewhere
-            }
             Some((Remedy::TakeOver | Remedy::GoOn, last)) if last == under => Remedy::GoOn,
-            _ => Remedy::TakeOver,
+            _ if has_quorum => Remedy::TakeOver,
+            _ => Remedy::LookElsewhere,
         };
         if remedy == Remedy::LookElsewhere {
             self.shunned.insert(under.leader, Shunned { epoch: under.epoch, until: 0 });
@@ -111,6 +108,28 @@ impl Divergence {
         self.takes_over = remedy == Remedy::TakeOver;
         self.tried = Some((remedy, under));
         remedy
+    }
+
+    /// Whether a mismatch with this leader was found before, so that the tree has been reloaded.
+    pub(crate) fn has_differed_from(&self, leader: i64) -> bool {
+        self.shunned.contains_key(&leader)
+    }
+
+    /// Handles a digest mismatch that proves nothing. Returns whether to request a snapshot, which
+    /// is done once per leadership.
+    pub(crate) fn may_differ(&mut self, under: Leadership) -> bool {
+        self.resyncs = self.tried != Some((Remedy::TakeOver, under));
+        if !self.resyncs {
+            self.tried = Some((Remedy::GoOn, under));
+        }
+        self.resyncs
+    }
+
+    /// The leader's snapshot replaces the tree.
+    pub(crate) fn snapshot_installed(&mut self, under: Leadership) {
+        if std::mem::take(&mut self.resyncs) || self.takes_over {
+            self.taken_over(under);
+        }
     }
 
     /// The tree here is the one that the leader has.
@@ -146,15 +165,9 @@ impl Divergence {
     /// in its log, unless that is not to count. Who stays out elects nobody, as if it had lost its
     /// log.
     pub fn candidacy(&mut self, epoch: i64, last_zxid: i64, now: i64) -> (i64, i64) {
-        let yields = std::mem::take(&mut self.yields);
         match self {
-            _ if self.stays_out() => (0, -1),
+            _ if self.stays_out() || self.takes_over => (0, -1),
             Self { stranger: Some(stranger), .. } if now < stranger.waits => (0, -1),
-            // Others have what a majority has.
-            Self { tried: Some(_), takes_over: true, .. } => (0, 0),
-            // Whoever has as much, and no hole, goes first. It may be that all have one: so in the
-            // next election, after a leadership that failed, this server stands as any other.
-            _ if yields => (epoch, last_zxid - 1),
             _ => (epoch, last_zxid),
         }
     }
@@ -243,9 +256,9 @@ mod tests {
         let shunned = Shunned { epoch: 7, until: 2_000 };
         assert_eq!(divergence.shunned(1_999), BTreeMap::from([(3, shunned)]));
         assert!(divergence.shunned(2_000).is_empty());
-        assert_eq!(divergence.differs(NEXT, false, 2_500), Remedy::TakeOver);
+        assert_eq!(divergence.differs(NEXT, true, 2_500), Remedy::TakeOver);
         assert!(divergence.takes_over());
-        assert_eq!(divergence.candidacy(6, 9, 0), (0, 0));
+        assert_eq!(divergence.candidacy(6, 9, 0), (0, -1));
         divergence.taken_over(NEXT);
         assert!(!divergence.takes_over());
         assert_eq!(divergence.differs(NEXT, false, 3_000), Remedy::GoOn);
@@ -256,14 +269,14 @@ mod tests {
 
     /// Three of five have something that the two have not who would lead first.
     #[test]
-    fn each_leader_is_looked_past_once() {
+    fn a_leader_without_a_quorum_never_replaces_the_history() {
         let mut divergence = Divergence::default();
         let other = Leadership { leader: 4, epoch: 7 };
         assert_eq!(divergence.differs(UNDER, false, 0), Remedy::LookElsewhere);
         assert_eq!(divergence.differs(other, false, 500), Remedy::LookElsewhere);
         let untils: Vec<u64> = divergence.shunned(500).values().map(|s| s.until).collect();
         assert_eq!(untils, [2_500, 2_500]);
-        assert_eq!(divergence.differs(NEXT, false, 2_600), Remedy::TakeOver);
+        assert_eq!(divergence.differs(NEXT, false, 2_600), Remedy::LookElsewhere);
     }
 
     #[test]
@@ -288,11 +301,19 @@ mod tests {
     }
 
     #[test]
-    fn who_has_a_hole_lets_others_go_first_in_one_election() {
+    fn a_member_with_a_gap_abstains_in_every_election() {
         let mut divergence = Divergence::at_start(true);
         assert!(divergence.takes_over());
-        assert_eq!(divergence.candidacy(6, 9, 0), (6, 8));
-        assert_eq!(divergence.candidacy(6, 9, 0), (6, 9), "all may have one");
+        assert_eq!([0, 60_000].map(|now| divergence.candidacy(6, 9, now)), [(0, -1); 2]);
+    }
+
+    #[test]
+    fn an_inconclusive_mismatch_costs_one_snapshot_per_leadership() {
+        let mut divergence = Divergence::default();
+        assert!(divergence.may_differ(UNDER) && !divergence.takes_over());
+        divergence.snapshot_installed(UNDER);
+        assert!(!divergence.may_differ(UNDER) && divergence.cannot_compare(UNDER));
+        assert!(divergence.may_differ(NEXT));
     }
 
     #[test]

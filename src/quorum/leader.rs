@@ -183,6 +183,10 @@ pub struct LeaderCore {
     supporters: Option<BTreeSet<i64>>,
     /// By votes; else a reconfiguration appointed it.
     elected: bool,
+    /// Voters that may have acknowledged writes, and so do not count with an empty disk.
+    voters_with_history: BTreeSet<i64>,
+    /// The operator has made this server a quorum by itself.
+    alone: bool,
     epoch_infos: BTreeSet<i64>,
     epoch_acks: BTreeSet<i64>,
     newleader_acks: BTreeSet<i64>,
@@ -230,6 +234,8 @@ impl LeaderCore {
             strangers: BTreeMap::new(),
             supporters: None,
             elected: false,
+            voters_with_history: BTreeSet::new(),
+            alone: false,
             epoch_infos: BTreeSet::from([settings.my_id]),
             epoch_acks: BTreeSet::new(),
             newleader_acks: BTreeSet::new(),
@@ -583,6 +589,7 @@ impl LeaderCore {
         let mut last = 0;
         while self.outstanding.front().is_some_and(|o| o.zxid <= upto) {
             let Some(done) = self.outstanding.pop_front() else { break };
+            assert_eq!(done.zxid, self.last_committed + 1, "commits must be consecutive");
             last = done.zxid;
             if self.pending.as_ref().is_some_and(|p| p.zxid == done.zxid) {
                 self.commit_reconfig(&done, out);
@@ -677,6 +684,7 @@ impl LeaderCore {
         let follows = |l: &Learner| l.forwarding() && !l.observer && verifier.is_voter(l.sid);
         let is_left = || verifier.is_voter(me) && has(me) && !self.learners.values().any(follows);
         verifier.is_quorum(&has)
+            || (self.alone && has(me))
             || (self.oracle == Some(true) && verifier.may_use_oracle() && is_left())
     }
 

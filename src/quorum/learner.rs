@@ -497,6 +497,7 @@ impl LearnerCore {
         if expected != Some(zxid) {
             return Err(format!("Committing {zxid:#x}, but next proposal is {expected:#x?}"));
         }
+        assert!(zxid <= self.appended, "{zxid:#x} committed, {:#x} appended", self.appended);
         self.committed = zxid;
         self.apply_committed(out);
         Ok(())
@@ -581,6 +582,7 @@ impl LearnerCore {
         if self.phase != Phase::AwaitsUpToDate {
             return Err(format!("UPTODATE in {:?}", self.phase));
         }
+        assert!(self.epoch_durable && self.tree_ready, "serving before the sync is complete");
         self.phase = Phase::Serving;
         let ack = QuorumPacket::bare(packet::ACK, epoch_start(self.epoch));
         out.push(LearnerOutput::Send(ack));

@@ -1,6 +1,17 @@
 //! What an ensemble decides and how: votes and elections, which sets of servers are quorums, how
 //! everybody comes to the leader's history.
 //! Pure: knows no socket, file, thread or clock; time is an argument in milliseconds.
+//!
+//! Invariants, asserted where they could break. Peer input is validated first: an invalid packet
+//! closes its link and never reaches an assertion.
+//!
+//! 1. A recovering member never leads, serves or takes a snapshot.
+//! 2. A leader is established only after a quorum of members that are not recovering has
+//!    acknowledged its epoch, unless that rule is waived (`recovery.rs`).
+//! 3. A leader proposes consecutive zxids, and commits them in order.
+//! 4. A learner commits only what it has appended, and serves only once the leader's epoch is
+//!    durable.
+//! 5. At most one reconfiguration is pending.
 
 pub mod divergence;
 pub mod election;
@@ -8,6 +19,7 @@ pub mod leader;
 pub mod learner;
 mod learners;
 pub mod observer_master;
+pub(crate) mod recovery;
 pub mod sync_plan;
 pub mod verifier;
 pub mod vote;

@@ -128,7 +128,7 @@ impl JointVerifier {
         self.oracle
     }
 
-    fn each(&self) -> impl Iterator<Item = &QuorumVerifier> {
+    pub(super) fn each(&self) -> impl Iterator<Item = &QuorumVerifier> {
         std::iter::once(&self.current).chain(&self.next)
     }
 

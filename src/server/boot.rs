@@ -20,14 +20,16 @@ use crate::kerberos;
 use crate::net::listener;
 use crate::pipeline::audit::Audit;
 use crate::pipeline::history::{CommittedLog, CommittedTxn};
-use crate::pipeline::node::{Boot, NodeSettings, ObserverSettings, QuorumSettings};
+use crate::pipeline::node::{Boot, Event, NodeSettings, ObserverSettings, QuorumSettings};
 use crate::pipeline::prep::PrepOptions;
 use crate::pipeline::throttle::LOG_BACKLOG;
 use crate::quorum::election;
 use crate::quorum::leader::{LAST_COUNTER, SyncLimits};
+use crate::storage::data_dir::DataDir;
+use crate::storage::recovery::RecoveryStats;
 use crate::storage::{
-    self, Compression, Layout, LogOptions, MemberFiles, RecoveryOptions, SharedDisk,
-    SnapshotOptions, SnapshotPolicy, StorageError, epoch,
+    self, Compression, Layout, LogOptions, MemberFiles, MemberState, Recovered, RecoveryOptions,
+    SharedDisk, SnapshotOptions, SnapshotPolicy, StorageError, epoch,
 };
 use crate::sys;
 use crate::tls;
@@ -87,6 +89,12 @@ pub struct StorageSettings {
     pub log: LogOptions,
     pub snapshot: SnapshotOptions,
     pub recovery: RecoveryOptions,
+}
+
+impl StorageSettings {
+    pub(crate) fn data_dir<'a>(&'a self, clock: &'a dyn Fn() -> i64) -> DataDir<'a> {
+        DataDir { disk: &*self.disk, layout: &self.layout, options: &self.recovery, clock }
+    }
 }
 
 pub fn storage_settings(config: &Config) -> StorageSettings {
@@ -247,40 +255,75 @@ fn lock(file: &File, dir: &Path, ends: impl Fn(Duration) -> bool) -> Result<bool
     }
 }
 
-/// Reads the database, repairing what a crash may have left.
+/// Reads the database, repairing what a crash may have left. Damage is an error.
 pub fn recover(
     settings: &StorageSettings,
     distributed: bool,
-) -> Result<(DataTree, Boot, storage::recovery::RecoveryStats), StorageError> {
-    let started = Instant::now();
-    let clock = || started.elapsed().as_millis() as i64;
-    let StorageSettings { disk, layout, recovery, .. } = settings;
-    let recovered = storage::recover(&**disk, layout, recovery, &clock)?;
-    // A server with a gap could be elected, and its followers would copy the gap.
-    if let Some(storage::recovery::Flaw::Missing { last, next }) = recovered.stats.flaw {
-        return Err(StorageError::Gap { path: layout.log_dir(), last, next });
-    }
+) -> Result<(DataTree, Boot, RecoveryStats), StorageError> {
+    let recovered = settings.data_dir(&stopwatch()).load()?;
     let epochs = match distributed {
-        true => epoch::load(&**disk, &layout.snap_dir(), recovered.last_zxid)?,
+        true => epoch::load(&*settings.disk, &settings.layout.snap_dir(), recovered.last_zxid)?,
         false => epoch::Epochs::default(),
     };
+    let boot = boot_from(settings, &recovered, epochs);
+    Ok((recovered.tree, boot, recovered.stats))
+}
+
+/// Opens the data directory of a server that starts. Unlike [`recover`], this lets a damaged
+/// ensemble member start as recovering.
+pub fn open(
+    settings: &StorageSettings,
+    distributed: bool,
+) -> Result<(DataTree, Boot, RecoveryStats, MemberState), StorageError> {
+    let clock = stopwatch();
+    let data_dir = settings.data_dir(&clock);
+    let (recovered, epochs, state) = match distributed {
+        true => data_dir.open_member(settings.log.force_sync)?,
+        false => (data_dir.open_standalone()?, epoch::Epochs::default(), MemberState::default()),
+    };
+    let boot = boot_from(settings, &recovered, epochs);
+    Ok((recovered.tree, boot, recovered.stats, state))
+}
+
+/// Answers a running member's order to reload its tree. Damaged files give a tree at zxid −1.
+pub fn reload(settings: &StorageSettings) -> Result<Event, StorageError> {
+    let clock = stopwatch();
+    let data_dir = settings.data_dir(&clock);
+    let recovered = match data_dir.load() {
+        Err(error) if data_dir.is_damage(&error) => data_dir.recovering(&error.finding()).0,
+        loaded => loaded?,
+    };
+    let recent = ring(&recovered.committed, settings.recovery.committed_log);
+    Ok(Event::Reloaded { tree: Box::new(recovered.tree), recent })
+}
+
+/// Does the work of `ironkeeper recover` in the data directory of a stopped server.
+pub fn accept_loss(settings: &StorageSettings, distributed: bool) -> Result<(), StorageError> {
+    settings.data_dir(&|| 0).accept_loss(distributed)
+}
+
+fn stopwatch() -> impl Fn() -> i64 {
+    let started = Instant::now();
+    move || started.elapsed().as_millis() as i64
+}
+
+fn boot_from(settings: &StorageSettings, recovered: &Recovered, epochs: epoch::Epochs) -> Boot {
     log::info!(
         "database at zxid {:#x}: {} nodes, {} sessions, {} txns replayed, in {} ms",
         recovered.last_zxid,
         recovered.tree.node_count(),
         recovered.tree.sessions().len(),
         recovered.stats.txns,
-        clock()
+        recovered.stats.snapshot_ms + recovered.stats.replay_ms
     );
-    let boot = Boot {
+    Boot {
         accepted_epoch: epochs.accepted,
         current_epoch: epochs.current,
         last_logged: recovered.last_zxid,
         newest_snapshot: recovered.snapshot.as_ref().map_or(0, |file| file.zxid),
-        recent: ring(&recovered.committed, recovery.committed_log),
-        has_hole: recovered.stats.flaw.is_some(),
-    };
-    Ok((recovered.tree, boot, recovered.stats))
+        recent: ring(&recovered.committed, settings.recovery.committed_log),
+        has_hole: false,
+    }
 }
 
 /// The ring of recent transactions, from the last hole on: an old log of Java's may have some.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::arrivals::Arrivals;
+use super::boot::StorageSettings;
 use super::exit;
 use super::log_thread::Orders;
 use super::peers::Peers;
@@ -40,6 +41,7 @@ pub struct CommitThread {
     /// Of clients.
     pub listener: Arc<Listener>,
     pub view: Arc<ServerView>,
+    pub storage: StorageSettings,
     pub log: Orders,
     pub snapshots: Snapshots,
     pub peers: Option<Peers>,
@@ -145,6 +147,12 @@ impl CommitThread {
 
     /// Peers first: the ACKs that the log thread sends must not overtake that of NEWLEADER.
     fn deliver_orders(&mut self, out: &mut Outputs) {
+        // Rare, and every vote and acknowledgement below may depend on it.
+        if let Some(state) = self.node.take_member_state()
+            && let Err(error) = state.save(&*self.storage.disk, &self.storage.layout)
+        {
+            exit::on_disk_error(&error);
+        }
         if let Some(peers) = &mut self.peers {
             for (link, commands) in std::mem::take(&mut out.links) {
                 peers.deliver(link, commands);
@@ -162,7 +170,10 @@ impl CommitThread {
     fn carry_out(&mut self, command: Command) {
         match command {
             Command::Serve { read_only: true } => self.view.set_serving(Serving::ReadOnly),
-            Command::Serve { read_only: false } => self.view.set_serving(Serving::Yes),
+            Command::Serve { read_only: false } => {
+                self.view.set_epoch(self.node.current_epoch());
+                self.view.set_serving(Serving::Yes);
+            }
             Command::StopServing => self.view.set_serving(Serving::No),
             Command::TakeSnapshot(tree) => self.snapshots.take(tree, None),
             Command::SaveFor(tree, whom) => self.snapshots.take(tree, Some(whom)),

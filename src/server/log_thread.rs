@@ -167,9 +167,7 @@ impl LogThread {
     }
 
     fn reload(&mut self) -> Result<(), StorageError> {
-        let (tree, boot, _) = boot::recover(&self.settings, true)?;
-        let _ =
-            self.reports.events.send(Event::Reloaded { tree: Box::new(tree), recent: boot.recent });
+        let _ = self.reports.events.send(boot::reload(&self.settings)?);
         Ok(())
     }
 }

@@ -215,7 +215,7 @@ impl Server {
     ) -> Result<Self, Failure> {
         boot::check_own_id(&config).map_err(|e| Failure::new(exit::UNEXPECTED_ERROR, e))?;
         let storage = boot::storage_settings(&config);
-        let (tree, mut boot, stats) = boot::recover(&storage, config.distributed)
+        let (tree, mut boot, stats, state) = boot::open(&storage, config.distributed)
             .map_err(|e| Failure::new(exit::UNABLE_TO_ACCESS_DATADIR, e))?;
         snapshots::catch_up(&storage, &tree, &mut boot, stats.log_files)
             .map_err(|e| Failure::new(exit::TXNLOG_ERROR, e))?;
@@ -251,7 +251,7 @@ impl Server {
         let http = [admin::start_http(&insight, https)?, admin::start_metrics(&insight)?];
         let auth = Arc::clone(&insight.auth);
         let settings = boot::node_settings(&config, auth, net.clients().io_threads());
-        let node = Node::new(settings, metrics.shard(), policy, boot);
+        let node = Node::new(settings, metrics.shard(), policy, boot).with_member_state(state);
         let peers = config.distributed.then(|| {
             start_peers(&config, peer_security, &storage, links, &events, &arrivals, &view)
         });
@@ -262,6 +262,7 @@ impl Server {
             clients: net.clients().clone(),
             listener: Arc::clone(net.listener()),
             view,
+            storage,
             log: orders,
             snapshots,
             peers,

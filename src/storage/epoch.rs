@@ -1,11 +1,11 @@
 //! `acceptedEpoch` and `currentEpoch`: what this server has promised, one decimal number a file.
 //! Java: `QuorumPeer.{read,write}LongToFile`, `loadDataBase`.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
+use super::layout;
 use crate::wire::epoch_of;
 
 /// The epoch this server has joined: its log is that of this epoch's leader.
@@ -22,10 +22,7 @@ pub struct Epochs {
 /// Reads an epoch file; `None` if there is none.
 pub fn read(disk: &dyn Disk, snap_dir: &Path, name: &str) -> Result<Option<i64>> {
     let path = snap_dir.join(name);
-    let bytes = match disk::read_all(disk, &path) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        bytes => bytes.map_err(StorageError::io("reading", &path))?,
-    };
+    let Some(bytes) = layout::read_if_present(disk, &path)? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
     let line = text.lines().next().unwrap_or_default();
     match line.parse() {

@@ -1,5 +1,5 @@
 //! What can be wrong with the disk or with what is on it. Every text names the file, where in it,
-//! and what to do. None of these is survivable: the process ends, or does not start.
+//! and what to do. The process exits, unless it is an ensemble member that can resync.
 
 use std::fmt;
 use std::io;
@@ -22,7 +22,7 @@ pub enum StorageError {
     NoSnapshot { dir: PathBuf, last_logged: i64 },
     /// A snapshot is of no use, and nothing else has all that it held.
     NoValidSnapshot { dir: PathBuf, zxid: i64, why: String },
-    /// The epoch files contradict the database or each other.
+    /// The epoch files or the high watermark contradict the database or each other.
     Epoch(String),
     /// The log cannot be cut to this zxid.
     Truncate { dir: PathBuf, zxid: i64, why: String },
@@ -38,12 +38,19 @@ impl StorageError {
     pub fn corrupt(path: &Path, offset: u64, why: impl Into<String>) -> Self {
         Self::Corrupt { path: path.into(), offset, why: why.into() }
     }
+
+    /// The message without the advice, for a caller that handles the error itself.
+    pub(crate) fn finding(&self) -> String {
+        let mut text = self.to_string();
+        text.truncate(text.rfind(". What to do: ").unwrap_or(text.len()));
+        text
+    }
 }
 
 /// How a server whose data are lost or damaged gets well again.
-const RESYNC: &str = "if this server belongs to an ensemble whose other members are healthy, move \
-    its version-2 directories away and start it again: it will fetch everything from the leader; \
-    otherwise restore dataDir and dataLogDir from a backup";
+const RESYNC: &str = "a member of an ensemble resyncs from the leader at its next start; on a \
+    standalone server, restore dataDir and dataLogDir from a backup, or accept the loss with \
+    'ironkeeper recover CONFIG'";
 
 impl fmt::Display for StorageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -54,8 +61,7 @@ impl fmt::Display for StorageError {
             Self::Datadir(text) => f.write_str(text),
             Self::Corrupt { path, offset, why } => write!(
                 f,
-                "{} is damaged at byte {offset}: {why}; refusing to go on without what it \
-                 held. What to do: {RESYNC}",
+                "{} is damaged at byte {offset}: {why}. What to do: {RESYNC}",
                 path.display()
             ),
             Self::Gap { path, last, next } => write!(

@@ -1,9 +1,10 @@
 //! Where files lie and what they are called.
 //! Java: `FileTxnSnapLog`'s constructor and `persistence.Util`.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::disk::{DirEntry, Disk};
+use super::disk::{self, DirEntry, Disk};
 use super::error::{Result, StorageError};
 
 /// Sub-directory of `dataDir` and `dataLogDir` that holds everything but `myid` and `initialize`.
@@ -99,6 +100,23 @@ fn prepare_dir(disk: &dyn Disk, dir: &Path, kind: &str, autocreate: bool) -> Res
 /// The files of a directory.
 pub fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<DirEntry>> {
     disk.list(dir).map_err(StorageError::io("listing", dir))
+}
+
+/// Reads a small file; `None` if it does not exist.
+pub(super) fn read_if_present(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>> {
+    match disk::read_all(disk, path) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+        bytes => bytes.map(Some).map_err(StorageError::io("reading", path)),
+    }
+}
+
+/// Removes a file durably, if it exists.
+pub(super) fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {
+    let dir = disk::parent(path);
+    match disk.remove(path) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
+        done => done.and_then(|()| disk.sync_dir(dir)).map_err(StorageError::io("removing", path)),
+    }
 }
 
 /// Whether a file belongs to a history, be it whole or a copy.

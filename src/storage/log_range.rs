@@ -5,13 +5,14 @@
 //! Numbers show a hole within an epoch, not one at its end: when a leader's snapshot brought the
 //! last transactions of an epoch, the log goes on with the next epoch's first as if there had been
 //! none. But that snapshot is still there – a purge takes the logs before it first –, and its zxid
-//! lies in the hole.
+//! lies in the hole. If files were lost, the high watermark shows where the epoch ended.
 
 use super::disk::Disk;
 use super::error::{Result, StorageError};
 use super::layout::Layout;
 use super::log_reader::{LogCursor, RawTxn, files_after, log_files};
 use super::snap_store;
+use super::watermark::Watermark;
 use crate::wire::{Reader, Record, TxnDigest, TxnRecord, code, follows};
 
 /// Where a transaction says what it is; those that were refused change nothing.
@@ -30,6 +31,7 @@ pub struct LogRange {
     found: bool,
     /// Zxids of the snapshots there are.
     snapshots: Vec<i64>,
+    watermark: Watermark,
     shared: CommonPoint,
     last: i64,
     upto: i64,
@@ -69,9 +71,10 @@ impl LogRange {
         let digest = TxnRecord::read(&mut Reader::new(&last_change)).ok().and_then(|r| r.digest);
         let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
         let snapshots = snapshots.into_iter().map(|snapshot| snapshot.zxid).collect();
+        let watermark = Watermark::load(disk, layout)?;
         Ok(floor.map(|floor| {
             let shared = CommonPoint { floor, digest };
-            Self { cursor, found, snapshots, shared, last: floor, upto }
+            Self { cursor, found, snapshots, watermark, shared, last: floor, upto }
         }))
     }
 
@@ -107,7 +110,9 @@ impl LogRange {
     /// Whether `next` comes right after the last transaction read.
     fn joins(&self, next: i64) -> bool {
         let between = |snapshot: &i64| self.last < *snapshot && *snapshot < next;
-        follows(self.last, next) && !self.snapshots.iter().any(between)
+        follows(self.last, next)
+            && !self.snapshots.iter().any(between)
+            && self.watermark.has_gap(self.last, next) != Some(true)
     }
 }
 

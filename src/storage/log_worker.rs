@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::disk::SharedDisk;
-use super::epoch;
 use super::error::{Result, StorageError};
 use super::layout::Layout;
 use super::log_reader::{BATCH_LIMIT, LogCursor};
@@ -17,6 +16,8 @@ use super::member_files::{MemberFiles, MemberOrder};
 use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::txnlog::{Committed, LogOptions, TxnLog};
+use super::watermark::WatermarkWriter;
+use super::{epoch, epoch_floor};
 use crate::tree::FrozenTree;
 use crate::wire::counter_of;
 
@@ -75,6 +76,7 @@ pub struct LogWorker {
     layout: Layout,
     snapshot: SnapshotOptions,
     log: TxnLog,
+    watermark: WatermarkWriter,
     /// `None` on a server that has no ensemble.
     members: Option<MemberFiles>,
     /// Flushes asked for since the last commit.
@@ -92,7 +94,8 @@ impl LogWorker {
     ) -> Self {
         // −1 is "empty, and maybe lost"; what comes first then is a snapshot or zxid 1.
         let log = TxnLog::new(disk.clone(), layout.log_dir(), log, last_zxid.max(0));
-        Self { disk, layout, snapshot, log, members: None, waiting: Vec::new() }
+        let watermark = WatermarkWriter::open(&*disk, &layout);
+        Self { disk, layout, snapshot, log, watermark, members: None, waiting: Vec::new() }
     }
 
     /// Says where the ensemble's configurations are kept.
@@ -119,6 +122,7 @@ impl LogWorker {
                     if self.log.waiting() + txn.len() as u64 > BATCH_LIMIT {
                         self.commit(out)?;
                     }
+                    self.watermark.appended(self.log.last_zxid(), zxid);
                     self.log.append(zxid, &txn);
                 }
                 LogCommand::Flush(token) => self.waiting.push(token),
@@ -144,24 +148,31 @@ impl LogWorker {
                 return self.members.as_mut().map_or(Ok(()), |files| files.carry_out(&order));
             }
             LogCommand::Truncate { zxid, token } => {
+                self.watermark.lower(zxid)?;
                 self.truncate(zxid)?;
                 token
             }
             LogCommand::SetAcceptedEpoch { epoch, token } => {
                 epoch::write(&*disk, &snap_dir, epoch::ACCEPTED, epoch)?;
+                epoch_floor::record(&*disk, &self.layout, epoch);
                 token
             }
             LogCommand::SetCurrentEpoch { epoch, token } => {
                 epoch::write(&*disk, &snap_dir, epoch::CURRENT, epoch)?;
+                self.watermark.raise_epoch(epoch)?;
                 token
             }
             LogCommand::InstallSnapshot { tree, token } => {
+                self.watermark.lower(tree.last_zxid())?;
                 out.push(LogEvent::SnapshotInstalled(self.install(&tree)?));
+                self.watermark.raise(tree.last_zxid(), true)?;
                 token
             }
             LogCommand::ReplaceHistory { tree, token } => {
+                self.watermark.lower(0)?;
                 let saved = set_aside::replace(&*disk, &self.layout, &tree, self.snapshot)?;
                 self.log.reset_to(tree.last_zxid());
+                self.watermark.raise(tree.last_zxid(), true)?;
                 out.push(LogEvent::SnapshotInstalled(saved));
                 token
             }
@@ -171,8 +182,10 @@ impl LogWorker {
     }
 
     fn commit(&mut self, out: &mut Vec<LogEvent>) -> Result<()> {
+        let begins_file = self.log.begins_file();
         let committed = self.log.commit()?;
         if committed.bytes > 0 {
+            self.watermark.raise(self.log.last_zxid(), begins_file)?;
             out.push(LogEvent::Committed(committed));
         }
         out.extend(self.waiting.drain(..).map(LogEvent::Durable));

@@ -10,13 +10,14 @@ use std::sync::Arc;
 
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
-use super::layout::Layout;
+use super::layout::{self, Layout};
 use super::log_reader::{END_OF_RECORD, End, FinishedFile, LogCursor, RawTxn};
 use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::txnlog;
+use super::watermark::Watermark;
 use crate::tree::{DataTree, FrozenTree, TreeOptions};
-use crate::wire::{Reader, Record, TxnRecord, counter_of, epoch_start};
+use crate::wire::{Reader, Record, TxnDigest, TxnRecord, counter_of, epoch_of, epoch_start};
 
 #[derive(Debug, Clone)]
 pub struct RecoveryOptions {
@@ -63,6 +64,16 @@ pub struct Recovered {
     pub stats: RecoveryStats,
 }
 
+impl Recovered {
+    /// Stands in for a database that cannot be loaded.
+    pub(super) fn lost(options: TreeOptions) -> Self {
+        let mut tree = DataTree::new(options);
+        tree.set_last_zxid(-1);
+        let (committed, stats) = Default::default();
+        Self { tree, last_zxid: -1, snapshot: None, committed, stats }
+    }
+}
+
 /// For log lines and metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RecoveryStats {
@@ -77,8 +88,7 @@ pub struct RecoveryStats {
     pub replay_ms: i64,
 }
 
-/// A sign that the database is not what the ensemble has committed. The Java server starts all the
-/// same, and so does this one; but others should rather lead, and a snapshot of theirs mends it.
+/// A sign that the database is not what the ensemble has committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flaw {
     /// The logs have nothing of what was between these two. Only within an epoch is that certain:
@@ -88,12 +98,24 @@ pub enum Flaw {
     Digest { zxid: i64 },
 }
 
-/// Brings the database back. `clock` tells milliseconds, for the statistics alone.
+/// Brings the database back, and only reports a gap in [`RecoveryStats::flaw`]. `clock` returns
+/// milliseconds, for the statistics alone.
 pub fn recover(
     disk: &dyn Disk,
     layout: &Layout,
     options: &RecoveryOptions,
     clock: &dyn Fn() -> i64,
+) -> Result<Recovered> {
+    recover_verified(disk, layout, options, clock, None)
+}
+
+/// As [`recover`]. With a watermark, a missing transaction is an error, and no log is modified.
+pub(super) fn recover_verified(
+    disk: &dyn Disk,
+    layout: &Layout,
+    options: &RecoveryOptions,
+    clock: &dyn Fn() -> i64,
+    watermark: Option<&Watermark>,
 ) -> Result<Recovered> {
     layout.prepare(disk, options.create_dirs)?;
     set_aside::finish(disk, layout)?;
@@ -108,7 +130,7 @@ pub fn recover(
     let start = clock();
     let (committed, keep) = (VecDeque::new(), options.committed_log);
     let skipped = skipped_snapshots(disk, &snap_dir, snapshot.as_ref())?;
-    let mut replay = Replay { tree, committed, stats, keep, skipped };
+    let mut replay = Replay { tree, committed, stats, keep, skipped, watermark, suspect: None };
     let mut cursor = LogCursor::after(disk, &log_dir, snapshot.as_ref().map(|s| s.zxid))?;
     while cursor.advance(disk)? {
         if snapshot.is_none() && !options.trust_empty {
@@ -120,12 +142,8 @@ pub fn recover(
     if snapshot.is_none() {
         check_logs_make_up(disk, layout, replay.tree.last_zxid())?;
     }
+    replay.finish(&log_dir)?;
     settle(disk, &log_dir, cursor.finished())?;
-    replay.tree.end_replay();
-    if replay.tree.digest_mismatches() > 0 {
-        let zxid = replay.tree.last_zxid();
-        replay.found(Flaw::Digest { zxid }, &snap_dir);
-    }
     let Replay { tree, committed, stats: replayed, .. } = replay;
     stats = RecoveryStats { log_files: cursor.finished().len(), ..replayed };
     stats.replay_ms = clock() - start;
@@ -166,7 +184,7 @@ fn check_logs_make_up(disk: &dyn Disk, layout: &Layout, last_logged: i64) -> Res
 }
 
 /// Whether nothing can have been before a transaction, in a standalone server or an ensemble.
-fn is_first(zxid: i64) -> bool {
+pub(super) fn is_first(zxid: i64) -> bool {
     zxid == 1 || zxid == epoch_start(1) + 1
 }
 
@@ -180,15 +198,18 @@ fn last_of(mut cursor: LogCursor, disk: &dyn Disk) -> Result<i64> {
     Ok(cursor.last_zxid().unwrap_or(-1))
 }
 
-struct Replay {
+struct Replay<'a> {
     tree: DataTree,
     committed: VecDeque<LoggedTxn>,
     stats: RecoveryStats,
     keep: usize,
     skipped: Vec<SnapshotFile>,
+    watermark: Option<&'a Watermark>,
+    /// An epoch boundary that neither the watermark nor a digest has confirmed yet.
+    suspect: Option<(i64, i64)>,
 }
 
-impl Replay {
+impl Replay<'_> {
     fn apply(&mut self, cursor: &LogCursor) -> Result<()> {
         let RawTxn { zxid, bytes } = cursor.record();
         let record = TxnRecord::read(&mut Reader::new(bytes)).map_err(|e| {
@@ -198,15 +219,11 @@ impl Replay {
         })?;
         self.check_skipped(zxid)?;
         let path = cursor.file().map_or(Path::new(""), |file| file.path());
-        if let Some(last) = cursor.gap() {
-            self.found(Flaw::Missing { last, next: zxid }, path);
-        }
+        self.check_gap(cursor, path)?;
         // Errors are part of history, and of replay over a fuzzy snapshot; nobody watches.
         self.tree.apply(&record.header, &record.txn, &mut |_| {});
-        if let Some(digest) = &record.digest
-            && !self.tree.compare_digest(zxid, digest)
-        {
-            self.found(Flaw::Digest { zxid }, path);
+        if let Some(digest) = &record.digest {
+            self.check_digest(zxid, digest);
         }
         self.stats.txns += 1;
         self.stats.txn_bytes += bytes.len() as u64;
@@ -229,18 +246,64 @@ impl Replay {
         })
     }
 
-    /// Once is enough: what is found later is mostly of the same cause.
-    fn found(&mut self, flaw: Flaw, path: &Path) {
-        if self.stats.flaw.is_none() {
-            self.stats.flaw = Some(flaw);
-            log::error!("{flaw}, in {}. What to do: {REPAIR}", path.display());
+    /// Zxids show a gap within an epoch. At its end, only the watermark or a digest can.
+    fn check_gap(&mut self, cursor: &LogCursor, path: &Path) -> Result<()> {
+        let (last, next) = (self.tree.last_zxid(), cursor.record().zxid);
+        let mut has_gap = cursor.gap().is_some();
+        if epoch_of(last) != epoch_of(next) {
+            match self.watermark.and_then(|watermark| watermark.has_gap(last, next)) {
+                Some(recorded) => has_gap |= recorded,
+                None if self.stats.flaw.is_none() => _ = self.suspect.get_or_insert((last, next)),
+                None => {}
+            }
+        }
+        if has_gap && self.watermark.is_some() {
+            return Err(StorageError::Gap { path: path.into(), last, next });
+        }
+        if has_gap {
+            self.stats.flaw.get_or_insert(Flaw::Missing { last, next });
+        }
+        Ok(())
+    }
+
+    /// A matching digest proves the tree right: earlier mismatches came from a fuzzy snapshot.
+    fn check_digest(&mut self, zxid: i64, digest: &TxnDigest) {
+        if !self.tree.compare_digest(zxid, digest) {
+            self.stats.flaw.get_or_insert(Flaw::Digest { zxid });
+        } else if digest.digest == self.tree.digest() {
+            self.suspect = None;
+            if self.stats.flaw.take_if(|flaw| matches!(flaw, Flaw::Digest { .. })).is_some() {
+                self.tree.forget_digest_mismatches();
+            }
         }
     }
-}
 
-const REPAIR: &str = "put a removed log file back; or, if this server belongs to an ensemble whose \
-    other members are healthy, stop it, move the logs and snapshots in its version-2 directories \
-    away, not the epoch files, and start it again: it will fetch everything from the leader";
+    /// A digest mismatch proves a gap only where it begins at an epoch boundary. Elsewhere the
+    /// checksums and zxids show that the files hold exactly what was written.
+    fn finish(&mut self, log_dir: &Path) -> Result<()> {
+        self.tree.end_replay();
+        let zxid = self.tree.last_zxid();
+        if self.tree.digest_mismatches() > 0 {
+            self.stats.flaw.get_or_insert(Flaw::Digest { zxid });
+        }
+        if let Some(Watermark { zxid: logged, .. }) = self.watermark {
+            if let (Some(_), Some((last, next))) = (self.stats.flaw, self.suspect)
+                && self.tree.digest_is_conclusive()
+            {
+                return Err(StorageError::Gap { path: log_dir.into(), last, next });
+            }
+            if zxid < *logged {
+                return Err(StorageError::Epoch(format!(
+                    "transactions are missing: the log in {} ends at {zxid:#x}, but this server \
+                     had logged {logged:#x}",
+                    log_dir.display()
+                )));
+            }
+        }
+        self.stats.flaw.iter().for_each(|flaw| log::warn!("{flaw}, in {}", log_dir.display()));
+        Ok(())
+    }
+}
 
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -248,12 +311,9 @@ impl fmt::Display for Flaw {
             Self::Missing { last, next } => {
                 write!(f, "transactions are missing: 0x{last:x} is followed by 0x{next:x}")
             }
-            Self::Digest { zxid } => write!(
-                f,
-                "Digests are not matching. Value is Zxid. Value:0x{zxid:x}. Transactions before it \
-                 seem to be missing (or a Java server in the POSIX locale has led, and paths have \
-                 letters beyond ASCII: then nothing is wrong)"
-            ),
+            Self::Digest { zxid } => {
+                write!(f, "Digests are not matching. Value is Zxid. Value:0x{zxid:x}")
+            }
         }
     }
 }
@@ -330,7 +390,7 @@ fn trust_or_doubt(
     // Last, so that a crash before this point finds it again.
     if marked {
         log::info!("Initialize file found, an empty database will not block voting participation");
-        remove(disk, &marker)?;
+        layout::remove_if_present(disk, &marker)?;
     }
     Ok(())
 }
@@ -345,14 +405,6 @@ fn beginning(
 ) -> Result<FrozenTree> {
     let logs_have_all = first_logged(disk, layout)?.is_some_and(is_first);
     Ok(if logs_have_all { DataTree::new(options).freeze() } else { tree.freeze() })
-}
-
-fn remove(disk: &dyn Disk, path: &Path) -> Result<()> {
-    let dir = disk::parent(path);
-    match disk.remove(path) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done.and_then(|()| disk.sync_dir(dir)).map_err(StorageError::io("removing", path)),
-    }
 }
 
 #[cfg(test)]

@@ -346,9 +346,9 @@ fn what_a_learner_lacks_is_read_from_what_it_has() {
     }
 }
 
-/// As Java does. Digests show a hole between epochs, too.
+/// Digests show a gap between epochs, too.
 #[test]
-fn a_server_starts_in_spite_of_a_hole_and_says_where_it_is() {
+fn unverified_recovery_reports_where_a_gap_is() {
     let mem = written(9, &[3, 6]);
     let (log_dir, snap_dir) = (dirs().log_dir(), dirs().snap_dir());
     assert_eq!(recovered(&mem).unwrap().stats.flaw, None);

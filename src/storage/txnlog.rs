@@ -89,6 +89,11 @@ impl TxnLog {
         self.last_zxid
     }
 
+    /// Whether the next commit creates a file.
+    pub(super) fn begins_file(&self) -> bool {
+        self.file.is_none()
+    }
+
     /// Bytes that wait for the next commit.
     pub fn waiting(&self) -> u64 {
         self.batch.len() as u64

@@ -162,7 +162,12 @@ impl Report {
         }
         for tries_left in (0..if is_in_use { TRIES } else { 1 }).rev() {
             let trial = StorageSettings { disk: Arc::new(Trial::default()), ..storage.clone() };
-            match boot::recover(&trial, config.distributed) {
+            match boot::open(&trial, config.distributed) {
+                // A running server may have changed the files while they were read.
+                Ok((.., state)) if state.is_recovering() && tries_left > 0 => {
+                    LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                }
+                Ok((.., state)) if state.is_recovering() => return self.gather(),
                 Ok((tree, ..)) => {
                     self.gather();
                     return self.check_origin(config, &tree);

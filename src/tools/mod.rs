@@ -7,6 +7,7 @@ pub mod four_letter_word;
 pub mod install;
 mod processes;
 pub mod purge;
+pub mod recover;
 pub mod settings;
 pub mod snapshots;
 pub mod status;

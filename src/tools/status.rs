@@ -14,7 +14,7 @@ use crate::client::security::Security;
 use crate::config::{Config, WILDCARD, load, properties};
 use crate::server::boot;
 use crate::server::logging::one_line;
-use crate::storage::set_aside;
+use crate::storage::{MemberState, set_aside};
 
 /// Where the server is asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +44,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     let answer = security.and_then(|security| ask(&host, port, "srvr", &security));
     match answer.iter().flat_map(|text| text.lines()).find(|line| line.contains("Mode")) {
         Some(mode) => {
+            recovery_alert(&config).iter().for_each(|alert| err!("{alert}"));
             out!("{mode}");
             ExitCode::SUCCESS
         }
@@ -118,7 +119,9 @@ fn why(config: &Config, place: &str, port: u16, answer: &io::Result<String>) -> 
     match (server, answer) {
         (_, Ok(_)) if said == NOT_SERVING => {
             let unknown = "no leader. If that lasts, its log says which voters do not answer";
-            let reason = reason(config).unwrap_or_else(|| unknown.to_owned());
+            let reason = recovery_alert(config)
+                .or_else(|| reason(config))
+                .unwrap_or_else(|| unknown.to_owned());
             format!("It runs, but does not serve: {reason}")
         }
         (Some(server), answer) => {
@@ -150,6 +153,12 @@ fn why(config: &Config, place: &str, port: u16, answer: &io::Result<String>) -> 
 pub fn pid_file(config: &Config) -> PathBuf {
     let named = env::var_os("ZOOPIDFILE").filter(|file| !file.is_empty());
     named.map_or_else(|| config.data_dir.join("zookeeper_server.pid"), PathBuf::from)
+}
+
+/// What the running server has recorded about a missing quorum. This needs no AdminServer.
+fn recovery_alert(config: &Config) -> Option<String> {
+    let storage = boot::storage_settings(config);
+    MemberState::load(&*storage.disk, &storage.layout).ok()?.alert()
 }
 
 /// What a server that does not serve says of it by HTTP.

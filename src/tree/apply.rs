@@ -114,7 +114,7 @@ impl DataTree {
         if self.history.needs_explanation(theirs, ours)
             && self.freeze().digest_without_locale() == theirs.digest
         {
-            self.history.stop_comparing();
+            self.history.stop_comparing(zxid);
         }
         self.history.compare(theirs, ours)
     }

@@ -252,6 +252,39 @@ impl DataTree {
         self.history.mismatches
     }
 
+    pub(crate) fn forget_digest_mismatches(&mut self) {
+        self.history.mismatches = 0;
+    }
+
+    /// Whether the tree may hold parts of transactions after its last zxid.
+    pub(crate) fn is_fuzzy(&self) -> bool {
+        self.history.fuzzy || self.history.awaited.is_some()
+    }
+
+    /// Suspends or resumes the comparison of digests, around a snapshot from a leader.
+    pub(crate) fn set_fuzzy(&mut self, fuzzy: bool) {
+        self.history.fuzzy = fuzzy;
+    }
+
+    /// Whether the digest logged with this transaction can stand for the tree's own at that zxid.
+    pub(crate) fn trusts_logged_digest(&self, zxid: i64) -> bool {
+        self.options.digest_enabled && zxid >= self.history.verified_from
+    }
+
+    /// Whether a digest mismatch proves that two trees differ. It does not if this one is fuzzy, or
+    /// has a non-ASCII path, which Java hashes in the charset of its locale. Walks the whole tree.
+    pub(crate) fn digest_is_conclusive(&self) -> bool {
+        let frozen = self.freeze();
+        let mut walk = frozen.walk();
+        while let Some(node) = walk.next_node() {
+            let is_ahead = node.stat.mzxid.max(node.stat.pzxid) > self.last_zxid;
+            if (is_ahead || !node.path.is_ascii()) && !node.path.starts_with(b"/zookeeper/") {
+                return false;
+            }
+        }
+        !self.is_fuzzy()
+    }
+
     /// The logs behind the snapshot are replayed; see [`DigestHistory::replayed`].
     pub fn end_replay(&mut self) {
         self.history.replayed();

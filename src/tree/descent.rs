@@ -3,25 +3,22 @@
 
 use super::DataTree;
 use crate::hash::{IdMap, Seed};
-use crate::wire::{epoch_of, epoch_start};
+use crate::wire::{counter_of, epoch_of, epoch_start};
 
 /// What two trees tell about their histories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Descent {
     /// Nothing speaks against it.
     Possible,
-    /// A number stands for one transaction here and for another there, or nothing is there of many
-    /// nodes.
+    /// Proof of divergence: one zxid stands for two transactions, or a znode is missing although
+    /// its parent shows that it was not deleted.
     Impossible,
-    /// Nothing is there of a few nodes: either all have been deleted since, or undone, or they were
-    /// never there.
+    /// The trees share no znode. That proves nothing: all may have been deleted.
     NothingLeft,
 }
 
 /// About so many nodes of either tree are looked at.
 const SAMPLE: usize = 100_000;
-/// So few nodes in both may have nothing in common because of what a dead leader has proposed.
-const FEW: usize = 20;
 
 /// The transactions that created nodes, by number: when.
 type Creations = IdMap<i64, i64>;
@@ -39,9 +36,8 @@ impl DataTree {
         ) else {
             return Descent::Impossible;
         };
-        let (mut shared, mut as_old) = (0, 0);
+        let mut shared = 0;
         for (zxid, time) in &there {
-            as_old += usize::from(*zxid <= self.last_zxid());
             match here.get(zxid) {
                 Some(ours) if ours == time => shared += 1,
                 Some(_) => return Descent::Impossible,
@@ -49,7 +45,6 @@ impl DataTree {
             }
         }
         match shared {
-            0 if !here.is_empty() && here.len() + as_old > FEW => Descent::Impossible,
             0 if !here.is_empty() => Descent::NothingLeft,
             _ => Descent::Possible,
         }
@@ -59,6 +54,8 @@ impl DataTree {
     /// that there may be what a dead leader has proposed in its epoch.
     fn committed_under(&self, last: i64) -> i64 {
         match epoch_of(last) == epoch_of(self.last_zxid) {
+            // A Java leader sends a snapshot at counter 0 before it is established.
+            _ if self.is_fuzzy() || counter_of(self.last_zxid) == 0 => 0,
             true => last.min(self.last_zxid),
             false => epoch_start(epoch_of(self.last_zxid)),
         }
@@ -168,6 +165,6 @@ mod tests {
         let later = tree((1 << 32 | 1)..(1 << 32 | 5), 0);
         assert_eq!(tree(1..=4, 0).descent_of(&later), Descent::NothingLeft);
         assert_eq!(tree(1..=4, 0).descent_of(&tree([], 0)), Descent::NothingLeft);
-        assert_eq!(tree(1..=40, 0).descent_of(&later), Descent::Impossible, "nobody deletes all");
+        assert_eq!(tree(1..=40, 0).descent_of(&later), Descent::NothingLeft, "a drained queue");
     }
 }

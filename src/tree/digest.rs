@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::wire::StatPersisted;
+use crate::wire::{StatPersisted, epoch_of};
 
 /// The way digests are computed; another version cannot be compared.
 pub const DIGEST_VERSION: i32 = 2;
@@ -103,8 +103,12 @@ pub(super) struct DigestHistory {
     awaited_missed: bool,
     pub log: VecDeque<ZxidDigest>,
     pub mismatches: u64,
-    /// A server without a locale writes the transactions: its digests say nothing.
-    without_locale: bool,
+    /// The epoch whose leader runs without a locale: its digests say nothing.
+    without_locale: Option<i64>,
+    /// A leader's snapshot may hold parts of later transactions, until a digest matches.
+    pub fuzzy: bool,
+    /// Every digest that came with a transaction from this zxid on has matched.
+    pub verified_from: i64,
 }
 
 impl DigestHistory {
@@ -137,12 +141,17 @@ impl DigestHistory {
     pub fn compare(&mut self, theirs: ZxidDigest, ours: ZxidDigest) -> bool {
         let differs = self.differs(theirs, ours);
         self.mismatches += u64::from(differs);
+        if differ(theirs, ours) {
+            self.verified_from = i64::MAX;
+        } else {
+            (self.fuzzy, self.verified_from) = (false, self.verified_from.min(theirs.zxid));
+        }
         !differs
     }
 
     fn differs(&self, theirs: ZxidDigest, ours: ZxidDigest) -> bool {
-        let exact = self.awaited.is_none() && !self.awaited_missed && !self.without_locale;
-        exact && differ(theirs, ours)
+        let exact = self.awaited.is_none() && !self.awaited_missed && !self.fuzzy;
+        exact && differ(theirs, ours) && self.without_locale != Some(epoch_of(theirs.zxid))
     }
 
     /// The first time that digests differ, it may be for another reason than the tree.
@@ -151,13 +160,13 @@ impl DigestHistory {
     }
 
     /// A Java server without a locale writes the transactions, and hashes other paths.
-    pub fn stop_comparing(&mut self) {
+    pub fn stop_comparing(&mut self, zxid: i64) {
         log::warn!(
             "A Java server writes transactions that takes letters beyond ASCII for question marks \
-             (ZOOKEEPER-3915): start it with LC_ALL=C.UTF-8. Until this server starts again, it \
-             does not notice if its tree differs"
+             (ZOOKEEPER-3915): start it with LC_ALL=C.UTF-8. Digests are not compared for the \
+             rest of its epoch"
         );
-        self.without_locale = true;
+        self.without_locale = Some(epoch_of(zxid));
     }
 }
 

@@ -6,6 +6,7 @@
 use super::{Cx, Draining, Node, Now, Outputs, Role};
 use crate::quorum::divergence::{Leadership, Remedy};
 use crate::tree::{DataTree, Descent};
+use crate::wire::data_report::Condition;
 use crate::wire::quorum::TreeState;
 use crate::wire::{TxnDigest, epoch_of, time_of};
 
@@ -22,7 +23,17 @@ impl Node {
 
     /// Whether others followed this leader when this server found it: their votes have its epoch.
     fn is_established(&self, under: Leadership) -> bool {
-        self.election.as_ref().is_some_and(|election| election.vote().peer_epoch == under.epoch)
+        matches!(&self.role, Role::Following(following) if following.voted_epoch == under.epoch)
+    }
+
+    /// Whether the operator has chosen this leader's history with `ironkeeper recover`.
+    fn is_chosen(&self, under: Leadership) -> bool {
+        self.recovery.condition_of(under.leader) == Some(Condition::LossAccepted)
+    }
+
+    /// Whether the leader's history takes precedence where the two have diverged.
+    fn prevails(&self, under: Leadership) -> bool {
+        self.is_established(under) || self.is_chosen(under) || self.recovery.is_recovering()
     }
 
     /// The leader has told which tree it has at some zxid: compares it with the one that was here
@@ -34,42 +45,48 @@ impl Node {
         let Some(TreeState { zxid, digest }) = following.expected.take_if(reached) else { return };
         let ours = match tree.known_digest() {
             Some(d) if zxid == last => Some(TxnDigest { version: d.version, digest: d.digest }),
-            Some(_) => self.stage.ring().digest_at(zxid),
-            None => None,
+            _ => self.stage.ring().digest_at(zxid).filter(|_| tree.trusts_logged_digest(zxid)),
         };
         following.may_truncate |= ours == Some(digest);
         match ours {
             Some(ours) if ours == digest => self.divergence.agrees(),
-            Some(ours) if ours.version == digest.version => self.on_difference(now, out),
+            Some(ours) if ours.version == digest.version => self.on_difference(tree, now, out),
             _ => {}
         }
     }
 
-    /// The tree here is not the one that the leader has at the same zxid.
-    pub(super) fn on_difference(&mut self, now: Now, out: &mut Outputs) {
+    /// The digest here is not the one that the leader has at the same zxid.
+    pub(super) fn on_difference(&mut self, tree: &DataTree, now: Now, out: &mut Outputs) {
         let Some(under) = self.under().filter(|u| !self.divergence.cannot_compare(*u)) else {
             return;
         };
-        let Leadership { leader, epoch } = under;
-        match self.divergence.differs(under, false, now.mono) {
+        let leader = under.leader;
+        let remedy = if tree.digest_is_conclusive() {
+            // The first mismatch may be in memory only.
+            let has_quorum = self.prevails(under) && self.divergence.has_differed_from(leader);
+            self.divergence.differs(under, has_quorum, now.mono)
+        } else if self.divergence.may_differ(under) {
+            self.wants_snapshot = true;
+            return self.step_down("digests cannot be compared: requesting a snapshot", out);
+        } else {
+            Remedy::GoOn
+        };
+        match remedy {
             Remedy::LookElsewhere => {
                 if let Role::Following(following) = &mut self.role {
                     following.doubts_memory = true;
                 }
-                let reason = format!(
-                    "the data here are not those of server {leader}: loading the own files anew, \
-                     and looking whether others agree with it"
-                );
-                self.leave(&reason, out);
+                self.step_down(&unresolved_divergence(leader), out);
             }
             Remedy::TakeOver => {
-                self.wants_snapshot = true;
-                self.leave(&format!("the data here are not those of server {leader}"), out);
+                self.mark_damaged();
+                self.step_down(&format!("Data diverged from server {leader}: resyncing"), out);
             }
             Remedy::GoOn => log::warn!(
-                "digests differ from those of server {leader} though its data were taken over: \
-                 they are not compared any more in epoch {epoch:#x}. A Java server that does not \
-                 run with LC_ALL=C.UTF-8 computes others for paths that are not ASCII"
+                "Digests are not matching even after a snapshot from server {leader}; they are not \
+                 compared for the rest of epoch {:#x}. A Java server computes other digests for \
+                 non-ASCII paths unless it runs with LC_ALL=C.UTF-8",
+                under.epoch
             ),
         }
     }
@@ -77,7 +94,7 @@ impl Node {
     /// Whether a tree that the leader has sent may take the place of the one here. If not, this
     /// server has left.
     pub(super) fn may_install(&mut self, theirs: &DataTree, cx: Cx<'_>, out: &mut Outputs) -> bool {
-        let refusal = if !self.divergence.takes_over()
+        let refusal = if !self.sets_history_aside()
             && let Some(reason) = self.speaks_against(theirs, cx)
         {
             reason
@@ -87,7 +104,7 @@ impl Node {
         } else {
             return true;
         };
-        self.leave(&refusal, out);
+        self.step_down(&refusal, out);
         false
     }
 
@@ -96,6 +113,10 @@ impl Node {
     fn speaks_against(&mut self, theirs: &DataTree, cx: Cx<'_>) -> Option<String> {
         let (under, ours, now) = (self.under()?, &cx.db.tree, cx.now.mono);
         let leader = under.leader;
+        // A leader syncs only after a quorum has acknowledged its epoch.
+        if matches!(&self.role, Role::Following(following) if following.is_forgotten) {
+            self.divergence.forgotten_by(under);
+        }
         let descent = match self.divergence.is_forgotten_by(under) {
             true => Descent::Impossible,
             false => ours.descent_of(theirs),
@@ -103,7 +124,7 @@ impl Node {
         match descent {
             Descent::Possible => None,
             // Each transaction of a standalone server was acknowledged to somebody.
-            _ if epoch_of(self.appended) == 0 => {
+            _ if epoch_of(self.appended) == 0 && self.current_epoch == 0 => {
                 if theirs.node_count() < ours.node_count() {
                     self.divergence.stay_out_of(under, now);
                     return Some(format!("server {leader} has nothing of what is here"));
@@ -111,48 +132,42 @@ impl Node {
                 self.divergence.differs(under, true, now);
                 None
             }
-            Descent::NothingLeft => {
-                if let Role::Following(following) = &mut self.role {
-                    following.keeps_history = true;
-                }
-                None
-            }
+            Descent::NothingLeft => None,
             Descent::Impossible => {
-                let remedy = self.divergence.differs(under, self.is_established(under), now);
-                let reason = format!("server {leader} has another history: looking elsewhere");
-                (remedy == Remedy::LookElsewhere).then_some(reason)
+                let remedy = self.divergence.differs(under, self.prevails(under), now);
+                (remedy == Remedy::LookElsewhere).then(|| unresolved_divergence(leader))
             }
         }
     }
 
     /// Whether the files here are kept when a leader's snapshot takes their place.
     pub(super) fn sets_history_aside(&self) -> bool {
-        let keeps = matches!(&self.role, Role::Following(following) if following.keeps_history);
-        keeps || self.divergence.takes_over()
+        let is_overruled = self.appended > 0 && self.under().is_some_and(|u| self.is_chosen(u));
+        is_overruled || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)
     }
 
     /// What is here gives way to what the leader has sent: says so.
-    pub(super) fn tell_of_take_over(&mut self, theirs: &DataTree, cx: Cx<'_>) {
-        let Some(under) = self.under() else { return };
-        if !self.divergence.takes_over() {
-            return log::warn!(
-                "nothing of what was here ({}) is in what server {} has sent: it was deleted \
-                 meanwhile, or this disk was another ensemble's. It is kept in {}/set-aside.*",
-                self.what_is_here(cx),
-                under.leader,
-                self.settings.data_dir
-            );
-        }
-        self.divergence.taken_over(under);
-        let Leadership { leader, epoch } = under;
-        log::error!(
-            "This server's data ({}) are not those of server {leader}, which leads in epoch \
-             {epoch:#x} with a majority: taking over its {} nodes. What was here is kept in \
-             {}/set-aside.*",
-            self.what_is_here(cx),
+    pub(super) fn tell_of_take_over(&self, theirs: &DataTree, cx: Cx<'_>) {
+        let Some(Leadership { leader, epoch }) = self.under() else { return };
+        let action = format!(
+            "Resyncing from server {leader}, which has {} znodes in epoch {epoch:#x}. The old \
+             files are kept in {}/set-aside.*",
             theirs.node_count(),
             self.settings.data_dir
         );
+        match self.divergence.takes_over() {
+            true => {
+                log::error!("Data diverged: this server has {}. {action}", self.what_is_here(cx))
+            }
+            false => log::warn!("{action}"),
+        }
+    }
+
+    pub(super) fn on_snapshot_accepted(&mut self) {
+        if let (Some(under), Role::Following(following)) = (self.under(), &mut self.role) {
+            following.has_snapshot = true;
+            self.divergence.snapshot_installed(under);
+        }
     }
 
     /// The leader does not know of an epoch that is logged here.
@@ -161,17 +176,19 @@ impl Node {
         let Some(under) = self.under() else { return };
         if self.is_established(under) {
             self.divergence.unknown_to(under, now.mono, patience);
-        }
-        if forgotten {
-            self.divergence.forgotten_by(under);
+            if forgotten {
+                self.divergence.forgotten_by(under);
+            }
+        } else if let Role::Following(following) = &mut self.role {
+            following.is_forgotten = forgotten;
         }
     }
 
     /// The leader knows each epoch that is logged here, by its numbers.
     pub(super) fn on_known_to_leader(&mut self, epoch_before: i64, out: &mut Outputs) {
         if self.under().is_some_and(|under| self.divergence.comes_after(epoch_before, under)) {
-            self.wants_snapshot = true;
-            self.leave("the leader's data come from those who had forgotten an epoch", out);
+            self.mark_damaged();
+            self.step_down("the leader's data come from those who had forgotten an epoch", out);
         }
     }
 
@@ -187,7 +204,7 @@ impl Node {
                  heard of them. Either the others have lost their data, or this disk is another \
                  ensemble's. To take what the others have: stop this server, move {}/version-2 \
                  away, start it. To keep what is here: stop all, move version-2 away on the \
-                 others, start this server first, then the others one after the other",
+                 others, run 'ironkeeper recover CONFIG' here, and start this server first",
                 self.what_is_here(cx),
                 self.current_epoch,
                 self.settings.data_dir
@@ -206,6 +223,14 @@ impl Node {
         let nodes = cx.db.tree.node_count();
         format!("{nodes} nodes, and transactions up to {:#x}{age}", self.appended)
     }
+}
+
+fn unresolved_divergence(leader: i64) -> String {
+    format!(
+        "Data diverged from server {leader}: waiting for a quorum to agree on one history. If this \
+         repeats, start the members that are down, or run 'ironkeeper recover CONFIG' on the \
+         server whose data is right"
+    )
 }
 
 /// A time in ms as people say it.

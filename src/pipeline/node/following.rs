@@ -19,6 +19,7 @@ use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::LearnerSessionTracker;
 use crate::storage::LogCommand;
 use crate::tree::DataTree;
+use crate::wire::data_report::Condition;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, TreeState, packet, write_touches};
 use crate::wire::{Record, Txn, TxnRecord, code, time_of};
 
@@ -71,9 +72,13 @@ pub struct Following {
     pub(super) observers: Option<ObserverMasterCore>,
     /// The tree in memory is not to be trusted when this role ends.
     pub(super) doubts_memory: bool,
-    /// The little that is here may be all that there is of something: a leader's snapshot does not
-    /// delete it.
-    pub(super) keeps_history: bool,
+    /// The epoch in the votes by which the leader was found. If that is the leader's own epoch, a
+    /// quorum had established it without this server.
+    pub(super) voted_epoch: i64,
+    /// The leader does not know an epoch whose transactions are logged here.
+    pub(super) is_forgotten: bool,
+    /// The leader's snapshot has replaced this server's history.
+    pub(super) has_snapshot: bool,
     pub(super) leaving: Option<String>,
     started: i64,
     /// When the core wants to see the clock next, ms.
@@ -100,7 +105,9 @@ impl Following {
             may_truncate: true,
             observers: None,
             doubts_memory: false,
-            keeps_history: false,
+            voted_epoch: 0,
+            is_forgotten: false,
+            has_snapshot: false,
             leaving: None,
             started: now,
             next_tick: now,
@@ -293,26 +300,35 @@ impl Node {
             has_oracle: self.membership.oracle().is_some(),
             voted_epoch: self.election.as_ref().map_or(0, |e| e.vote().peer_epoch),
         };
-        let elected_with = self.election.as_ref().map(|e| (e.vote().peer_epoch, e.vote().zxid));
-        let log = LogState {
-            accepted_epoch: self.accepted_epoch,
-            current_epoch: self.current_epoch,
-            last_logged: match self.wants_snapshot {
-                false => self.appended,
-                // The leader has all that is here, and its epoch may need this server.
-                true if elected_with >= Some((self.current_epoch, self.appended)) => 0,
-                true => -1,
-            },
-            // What is given up holds this server back no more.
-            last_zxid: if self.divergence.takes_over() { 0 } else { self.appended },
-            needs_snapshot: self.wants_snapshot || self.appended == -1,
-        };
+        let log = self.log_state();
         match &mut self.role {
             Role::Following(f) if f.link == link => {
                 let settings = LearnerSettings { observer: f.observer, ..settings };
+                f.voted_epoch = settings.voted_epoch;
                 f.core = Some(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
             }
             _ => out.link(link, super::LinkCommand::Close),
+        }
+    }
+
+    /// What this server tells a leader about its log.
+    fn log_state(&self) -> LogState {
+        let elected_with = self.election.as_ref().map(|e| (e.vote().peer_epoch, e.vote().zxid));
+        let recovering = self.recovery.candidacy(&self.membership.verifier());
+        let gives_up = self.divergence.takes_over() || self.recovery.is(Condition::Damaged);
+        LogState {
+            accepted_epoch: self.accepted_epoch,
+            current_epoch: if recovering.is_some() { 0 } else { self.current_epoch },
+            last_logged: match recovering {
+                Some((_, zxid)) => zxid,
+                None if !self.wants_snapshot => self.appended,
+                // The leader has all that is here, and its epoch may need this server.
+                None if elected_with >= Some((self.current_epoch, self.appended)) => 0,
+                None => -1,
+            },
+            // What is given up holds this server back no more.
+            last_zxid: if gives_up { 0 } else { self.appended },
+            needs_snapshot: recovering.is_some() || self.wants_snapshot || self.appended == -1,
         }
     }
 
@@ -489,6 +505,7 @@ impl Node {
         let Role::Following(following) = &mut self.role else { return };
         let Some(mut tree) = following.snapshot.take() else { return };
         tree.set_last_zxid(zxid);
+        tree.set_fuzzy(true);
         if !self.may_install(&tree, cx, out) {
             return;
         }
@@ -505,6 +522,7 @@ impl Node {
             let install = |token| LogCommand::InstallSnapshot { tree: tree_on_disk, token };
             self.order(LogMark::Cut, install, out);
         }
+        self.on_snapshot_accepted();
         self.appended = zxid;
         self.snapshots.snapshot_taken(out.random);
         self.replacement = Some((tree, CommittedLog::new(self.settings.commit_log_count)));
@@ -512,6 +530,13 @@ impl Node {
 
     /// The tree in memory has been replaced by what the core wanted.
     pub(super) fn on_tree_replaced(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        // A reload gives zxid −1 if the files are damaged.
+        if cx.db.tree.last_zxid() == -1 && !self.recovery.is(Condition::New) {
+            self.mark_damaged();
+            if matches!(self.role, Role::Following(_)) {
+                return self.step_down("the data directory is damaged", out);
+            }
+        }
         match &mut self.role {
             Role::Following(following) => {
                 following.with_core(|core, core_out| core.tree_ready(core_out));
@@ -531,6 +556,9 @@ impl Node {
     }
 
     fn serve_as_learner(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
+        if self.recovery.is_recovering() {
+            return self.step_down("this server has to resync first", out);
+        }
         // What is committed and not applied yet will tell the tracker itself.
         let sessions = self.learner_sessions(self.settings.local_sessions, cx);
         let Role::Following(following) = &mut self.role else { return };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Authority, Command, Cx, LearnerPort, LinkCommand, LinkEvent, Node, Outputs, Role};
 use crate::pipeline::Caller;
 use crate::pipeline::commit::{Origin, Work};
-use crate::pipeline::history::digest_of;
+use crate::pipeline::history::digest_after;
 use crate::pipeline::prep::PrepRequest;
 use crate::quorum::divergence::Divergence;
 use crate::quorum::leader::{
@@ -18,6 +18,7 @@ use crate::quorum::sync_plan::{
 use crate::session::Owner;
 use crate::storage::log_range::Wanted;
 use crate::tree::DataTree;
+use crate::wire::data_report::Condition;
 use crate::wire::quorum::{QuorumPacket, TreeState, packet};
 use crate::wire::{Record, TxnDigest, code, counter_of, epoch_of, epoch_start};
 
@@ -40,6 +41,8 @@ impl Leading {
 
 impl Node {
     pub(super) fn start_leading(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        assert!(!self.recovery.is_recovering(), "a recovering member leads");
+        let epoch_floor = self.recovery.epoch_floor(&self.membership.verifier());
         let settings = LeaderSettings {
             my_id: self.settings.my_id,
             tick_ms: self.settings.tick_ms,
@@ -54,11 +57,12 @@ impl Node {
         let mut core = LeaderCore::new(
             settings,
             self.membership.configs(),
-            self.accepted_epoch.max(self.accepted_by_others),
+            self.accepted_epoch.max(self.accepted_by_others).max(epoch_floor),
             mine,
             cx.now.mono,
             &mut cores_out,
         );
+        core.expect_history_of(self.voters_with_history());
         core.set_oracle(self.membership.oracle(), cx.now.mono, &mut cores_out);
         let leading =
             Leading { core, authority: None, out: cores_out, leaving: None, started: cx.now.mono };
@@ -272,7 +276,9 @@ impl Node {
         let view = RingView { len: ring.len() + unapplied.len(), zxid_at: &zxid_at };
         let applied = cx.db.tree.last_zxid();
         let last = unapplied.last().map_or(applied, |(zxid, _)| *zxid);
-        let plan = match self.settings.force_snapshot_sync {
+        // A recovering member takes only a snapshot, even from a leader with an empty history.
+        let is_recovering = self.recovery.condition_of(sid).is_some_and(Condition::is_recovering);
+        let plan = match self.settings.force_snapshot_sync || is_recovering && peer.last == 0 {
             true => SyncPlan::Snap,
             false => sync_plan(peer, History { ring: &view, last, disk }),
         };
@@ -335,12 +341,11 @@ impl Node {
         let digest_at = |zxid| {
             let known = tree.known_digest().filter(|digest| digest.zxid == zxid);
             let behind = unapplied.iter().rev().filter(|(at, _)| *at <= zxid);
-            behind
-                .map(|(_, txn)| txn)
-                .find_map(|txn| digest_of(txn))
-                .or_else(|| known.map(|d| TxnDigest { version: d.version, digest: d.digest }))
-                .or_else(|| self.stage.ring().digest_at(zxid))
+            let txns = behind.map(|(_, txn)| &**txn).chain(self.stage.ring().back_from(zxid));
+            let logged = digest_after(txns)
                 .or_else(|| disk.filter(|disk| disk.floor == zxid)?.digest)
+                .filter(|_| tree.trusts_logged_digest(zxid));
+            known.map(|d| TxnDigest { version: d.version, digest: d.digest }).or(logged)
         };
         let begins_at = match plan {
             SyncPlan::Diff { .. } => peer.last,

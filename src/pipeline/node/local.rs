@@ -63,7 +63,9 @@ impl Node {
 
     /// When a server without a leader begins to serve read-only, monotonic ms, if it is to.
     pub(super) fn read_only_from(&self, looking: &Looking) -> Option<i64> {
-        let is_to = self.settings.read_only_mode && looking.read_only.is_none();
+        let is_to = self.settings.read_only_mode
+            && looking.read_only.is_none()
+            && !self.recovery.is_recovering();
         is_to.then(|| looking.since + self.settings.tick_ms.max(READ_ONLY_AFTER_MS))
     }
 
@@ -81,6 +83,15 @@ impl Node {
         log::info!("Read-only server started");
         self.report_role("read-only", "election", out);
         out.commands.push(Command::Serve { read_only: true });
+    }
+
+    /// Disconnects read-only clients, if there are any.
+    pub(super) fn end_read_only(&mut self, out: &mut Outputs) {
+        if let Role::Looking(looking) = &mut self.role
+            && looking.read_only.take().is_some()
+        {
+            self.let_clients_go(out);
+        }
     }
 
     /// Those that the tree has; a leader expires the global ones.

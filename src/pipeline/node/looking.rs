@@ -123,7 +123,9 @@ impl Node {
         let shunned = self.divergence.shunned(cx.now.mono);
         self.step_election(election::Event::Shun(shunned), cx, out);
         let (current_epoch, last_logged_zxid) =
-            self.divergence.candidacy(self.current_epoch, self.appended, cx.now.mono);
+            self.recovery.candidacy(&self.membership.verifier()).unwrap_or_else(|| {
+                self.divergence.candidacy(self.current_epoch, self.appended, cx.now.mono)
+            });
         let start = election::Event::Start { current_epoch, last_logged_zxid };
         self.step_election(start, cx, out);
     }
@@ -136,7 +138,8 @@ impl Node {
 
     pub(super) fn on_election_event(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
         let event = match event {
-            Event::Vote { from, notification } => {
+            Event::Vote { from, mut notification } => {
+                self.on_report(from, &mut notification, cx, out);
                 if let Role::Leading(leading) = &mut self.role
                     && notification.state == ServerState::Looking
                     && notification.leader == from
@@ -150,6 +153,7 @@ impl Node {
                 election::Event::Connected { sid }
             }
             Event::PeerDisconnected { sid } => {
+                self.update_recovery(|recovery| recovery.disconnected(sid), cx, out);
                 self.as_waiting_leader(|core, out| core.supporter_unreachable(sid, out));
                 election::Event::Disconnected { sid }
             }
@@ -175,6 +179,7 @@ impl Node {
                 self.metrics.leader_unavailable_time.add(took);
             }
         }
+        self.remember_voters();
         self.step_election(election::Event::EpochEstablished { epoch }, cx, out);
     }
 
@@ -187,7 +192,8 @@ impl Node {
         election.step(event, cx.now.mono as u64, &mut outputs);
         for output in outputs {
             match output {
-                election::Output::Send { to, notification } => {
+                election::Output::Send { to, mut notification } => {
+                    self.attach_report(to, &mut notification);
                     out.commands.push(Command::SendVote { to, notification });
                 }
                 election::Output::Decided { state, vote, supporters } => {
@@ -234,10 +240,7 @@ impl Node {
         let leader = vote.leader;
         let Role::Looking(looking) = &mut self.role else { return };
         let took = cx.now.mono - looking.since;
-        if looking.read_only.take().is_some() {
-            // There is a leader: read-only clients have to connect again.
-            self.let_clients_go(out);
-        }
+        self.end_read_only(out);
         if self.stays_out(leader, vote.peer_epoch, cx) {
             return;
         }
@@ -254,6 +257,10 @@ impl Node {
         out: &mut Outputs,
     ) {
         match state {
+            // Under a waiver, recovering members can agree before they hear a better candidate.
+            ServerState::Leading if self.recovery.is_recovering() => {
+                self.drain(false, PAUSE_MS, out)
+            }
             ServerState::Leading => self.start_leading(cx, out),
             ServerState::Following => self.start_following(leader, false, cx, out),
             ServerState::Observing => self.start_following(leader, true, cx, out),

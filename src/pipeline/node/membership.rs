@@ -238,6 +238,7 @@ impl Node {
             self.keep_committed(out);
         }
         self.show_config(cx);
+        self.remember_voters();
         self.tell_members(cx, out);
         if config.has_members_of(&old) {
             return false;

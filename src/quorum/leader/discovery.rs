@@ -1,12 +1,31 @@
 //! Discovery: a quorum tells which epochs it has accepted, the leader chooses a later one, and a
 //! quorum acknowledges that. Java: `Leader.getEpochToPropose`, `waitForEpochAck`.
 
+use std::collections::BTreeSet;
+
 use super::{LeaderCore, LeaderOutput, LinkId, Phase, Stage, StateSummary, learners};
 use crate::quorum::divergence::Reminder;
 use crate::wire::quorum::QuorumPacket;
 use crate::wire::{epoch_of, epoch_start};
 
 impl LeaderCore {
+    /// These voters do not count if they have never joined an epoch: their disks were replaced.
+    /// Our servers abstain by themselves; Java's do not.
+    pub(crate) fn expect_history_of(&mut self, voters: BTreeSet<i64>) {
+        self.voters_with_history = voters;
+    }
+
+    /// Makes this server a quorum by itself, for this leadership. It accepts no learners.
+    pub(crate) fn lead_alone(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
+        assert!(self.learners.is_empty(), "leading alone with learners");
+        self.alone = true;
+        self.try_choose_epoch(now, out);
+    }
+
+    pub(crate) fn is_alone(&self) -> bool {
+        self.alone
+    }
+
     pub(super) fn on_info(
         &mut self,
         link: LinkId,
@@ -14,6 +33,9 @@ impl LeaderCore {
         now: i64,
         out: &mut Vec<LeaderOutput>,
     ) -> Result<(), String> {
+        if self.alone {
+            return Err("this server leads alone until a quorum of voters is reachable".into());
+        }
         let older = learners::introduce(&mut self.learners, link, info, self.verifier.version())?;
         let sid = self.learners[&link].sid;
         for old in older {
@@ -126,7 +148,8 @@ impl LeaderCore {
         let sid = learner.sid;
         match self.phase {
             Phase::EpochAcks => {
-                if counts && ack.zxid != -1 && self.is_voter(sid) {
+                let is_replaced = epoch == 0 && self.voters_with_history.contains(&sid);
+                if counts && ack.zxid != -1 && !is_replaced && self.is_voter(sid) {
                     self.epoch_acks.insert(sid);
                 }
                 self.try_finish_epoch(now, out);

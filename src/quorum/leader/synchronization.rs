@@ -79,6 +79,7 @@ impl LeaderCore {
         {
             return;
         }
+        assert!(self.outstanding.is_empty(), "proposals before the leader is established");
         self.phase = Phase::Broadcast;
         self.last_committed = epoch_start(self.epoch);
         self.next_ping = now + self.settings.tick_ms / 2;

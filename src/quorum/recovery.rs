@@ -1,0 +1,276 @@
+//! Protocol-aware recovery: a member that cannot vouch for its data takes no part in elections.
+//!
+//! Zab is safe because each election quorum contains a member that holds every acknowledged write.
+//! A member that has lost data breaks that argument, so it is *recovering*: it follows only a
+//! leader that the other members have elected, and votes again once that leader's history is
+//! durable on its disk.
+//!
+//! ```text
+//! New ── a peer remembers this voter ──→ Replaced ─┐
+//! any ── corruption, gap, divergence ──→ Damaged ──┴─ resynced ───────────────────→ Intact
+//! New ── joined an epoch ─────────────────────────────────────────────────────────→ Intact
+//! any ── `recover` ──→ Survivor ── quorum reachable ──→ LossAccepted ── serving ──→ Intact
+//! ```
+//!
+//! An empty disk cannot tell whether it is new or wiped, and a lagging peer cannot know which
+//! voters joined while it was away. So each member remembers all voters of the configuration under
+//! which it served, and expects data of every one of them.
+//!
+//! A member *waives* the rule, so that recovering members vote for the best of the others, if the
+//! operator has accepted the loss, or if it is in every quorum and so holds every write itself.
+
+use std::collections::BTreeMap;
+
+use super::verifier::{JointVerifier, QuorumVerifier};
+use crate::config::QuorumConfig;
+use crate::storage::MemberState;
+use crate::wire::data_report::{Condition, DataReport, MAX_EPOCH_FLOOR};
+use crate::wire::election::{Notification, ServerState};
+use crate::wire::{counter_of, epoch_of};
+
+/// What a connected voter sent last.
+#[derive(Debug, Clone, Copy)]
+struct Peer {
+    /// `None` for a Java server whose votes have not shown what it holds.
+    report: Option<DataReport>,
+    is_looking: bool,
+}
+
+/// One member's part in the protocol.
+#[derive(Debug)]
+pub(crate) struct Recovery {
+    my_id: i64,
+    state: MemberState,
+    /// The state as last handed out for saving.
+    saved: MemberState,
+    /// The voters heard from since this member was last part of an established quorum.
+    peers: BTreeMap<i64, Peer>,
+}
+
+impl Recovery {
+    pub fn new(my_id: i64, saved: MemberState) -> Self {
+        let state = MemberState { alert: String::new(), ..saved.clone() };
+        Self { my_id, state, saved, peers: BTreeMap::new() }
+    }
+
+    pub fn state(&self) -> &MemberState {
+        &self.state
+    }
+
+    pub fn is(&self, condition: Condition) -> bool {
+        self.state.condition == condition
+    }
+
+    pub fn is_recovering(&self) -> bool {
+        self.state.is_recovering()
+    }
+
+    /// The state, if it has changed since the last call.
+    pub fn take_change(&mut self) -> Option<&MemberState> {
+        (self.state != self.saved).then(|| {
+            self.saved = self.state.clone();
+            &self.saved
+        })
+    }
+
+    // ---- transitions -----------------------------------------------------------------------
+
+    pub fn mark_damaged(&mut self, last_logged: i64) {
+        if !self.is(Condition::Damaged) {
+            (self.state.condition, self.state.damaged_at) = (Condition::Damaged, last_logged);
+        }
+    }
+
+    /// Marks a new disk as replaced if a peer expects data on it. Returns that peer.
+    pub fn detect_replacement(&mut self) -> Option<i64> {
+        let (witness, _) =
+            self.reports().find(|(_, r)| r.expects_data && self.is(Condition::New))?;
+        self.state.condition = Condition::Replaced;
+        Some(witness)
+    }
+
+    /// `currentEpoch` is durable.
+    pub fn joined_epoch(&mut self) {
+        if self.is(Condition::New) {
+            self.state.condition = Condition::Intact;
+        }
+    }
+
+    /// A leader's snapshot and epoch are durable.
+    pub fn resynced(&mut self, config: &QuorumConfig) {
+        assert!(self.is_recovering(), "resynced while {:?}", self.state.condition);
+        (self.state.condition, self.state.damaged_at) = (Condition::Intact, 0);
+        self.remember(config);
+    }
+
+    /// A quorum of `config` has established a leader, and this member serves under it.
+    pub fn serving(&mut self, config: &QuorumConfig) {
+        assert!(!self.is_recovering(), "serving while {:?}", self.state.condition);
+        self.state = MemberState::default();
+        self.remember(config);
+        self.peers.clear();
+    }
+
+    fn remember(&mut self, config: &QuorumConfig) {
+        self.state.voters = config.participants().map(|server| server.id).collect();
+        self.state.config_version = config.version;
+    }
+
+    /// Ends a survivor's right to lead alone once a quorum of voters is reachable. No peer gets its
+    /// data before that, so no quorum can continue its history without it.
+    pub fn rejoin_if_reachable(&mut self, verifier: &JointVerifier) -> bool {
+        let is_reachable = |sid| sid == self.my_id || self.peers.contains_key(&sid);
+        let rejoins = self.is(Condition::Survivor) && verifier.is_quorum(is_reachable);
+        if rejoins {
+            self.state.condition = Condition::LossAccepted;
+        }
+        rejoins
+    }
+
+    // ---- peers -----------------------------------------------------------------------------
+
+    /// Notes a voter's notification, and the report that came with it.
+    pub fn heard(
+        &mut self,
+        from: i64,
+        vote: &Notification,
+        report: Option<DataReport>,
+        verifier: &JointVerifier,
+    ) {
+        let is_looking = vote.state == ServerState::Looking;
+        let report = report.or_else(|| {
+            if !is_looking || vote.leader != from {
+                return self.peers.get(&from)?.report;
+            }
+            let condition = match vote.peer_epoch == 0 || vote.zxid == -1 {
+                true if self.expects_data_of(from, verifier) => Condition::Replaced,
+                true => Condition::New,
+                false => Condition::Intact,
+            };
+            Some(DataReport { condition, zxid: vote.zxid, ..DataReport::default() })
+        });
+        self.peers.insert(from, Peer { report, is_looking });
+    }
+
+    pub fn disconnected(&mut self, sid: i64) {
+        self.peers.remove(&sid);
+    }
+
+    fn reports(&self) -> impl Iterator<Item = (i64, DataReport)> {
+        self.peers.iter().filter_map(|(sid, peer)| Some((*sid, peer.report?)))
+    }
+
+    pub fn condition_of(&self, sid: i64) -> Option<Condition> {
+        Some(self.peers.get(&sid)?.report?.condition)
+    }
+
+    pub fn report_for(&self, to: i64, last_logged: i64, verifier: &JointVerifier) -> DataReport {
+        DataReport {
+            condition: self.state.condition,
+            zxid: if self.is(Condition::Damaged) { self.state.damaged_at } else { last_logged },
+            expects_data: self.expects_data_of(to, verifier),
+            waives: self.waives(verifier),
+            epoch_floor: self.state.epoch_floor,
+        }
+    }
+
+    // ---- the rule --------------------------------------------------------------------------
+
+    /// Whether `sid` may have acknowledged writes. A voter that a later reconfiguration added may
+    /// have; one that the operator has just added to a static configuration has not.
+    pub fn expects_data_of(&self, sid: i64, verifier: &JointVerifier) -> bool {
+        let MemberState { condition, voters, config_version, .. } = &self.state;
+        let adds = |v: &QuorumVerifier| {
+            v.is_voter(sid) && v.version() > *config_version && counter_of(v.version()) != 0
+        };
+        match condition {
+            Condition::New | Condition::Replaced => false,
+            Condition::Damaged | Condition::Survivor | Condition::LossAccepted => {
+                verifier.is_voter(sid)
+            }
+            Condition::Intact => {
+                voters.contains(&sid) || !voters.is_empty() && verifier.each().any(adds)
+            }
+        }
+    }
+
+    fn waives(&self, verifier: &JointVerifier) -> bool {
+        let current = verifier.current();
+        // A configuration edited by hand says nothing about the quorums of past writes.
+        let has_served = current.voters().eq(self.state.voters.iter().copied());
+        let in_every_quorum = verifier.oracle().is_none()
+            && verifier.each().all(|v| !v.is_quorum(|sid| sid != self.my_id));
+        self.is(Condition::LossAccepted)
+            || self.is(Condition::Intact) && has_served && in_every_quorum
+    }
+
+    /// Whether the votes of recovering members count in this election.
+    pub fn is_waived(&self, verifier: &JointVerifier) -> bool {
+        self.waives(verifier) || self.reports().any(|(_, report)| report.waives)
+    }
+
+    /// The epoch and zxid of a recovering member's vote. Every server ignores a zxid of −1; under
+    /// a waiver, every other candidate beats an epoch of −1.
+    pub fn candidacy(&self, verifier: &JointVerifier) -> Option<(i64, i64)> {
+        self.is_recovering().then(|| if self.is_waived(verifier) { (-1, 0) } else { (0, -1) })
+    }
+
+    /// A survivor does not lead alone if any reachable voter has a leader.
+    pub fn may_lead_alone(&self) -> bool {
+        self.is(Condition::Survivor) && self.peers.values().all(|peer| peer.is_looking)
+    }
+
+    /// The epoch that a new leader must exceed. A configuration's version is a zxid, and it
+    /// outlives a restore: later reconfigurations would otherwise get lower versions.
+    pub fn epoch_floor(&self, verifier: &JointVerifier) -> i64 {
+        let of_peers = self.reports().filter(|(_, r)| r.waives).map(|(_, r)| r.epoch_floor);
+        let of_configs = verifier.each().map(|v| epoch_of(v.version()));
+        let floors = of_peers.chain(of_configs).chain([self.state.epoch_floor]);
+        floors.filter(|floor| *floor <= MAX_EPOCH_FLOOR).fold(0, i64::max)
+    }
+
+    // ---- for operators ---------------------------------------------------------------------
+
+    /// Whether this member or a reachable voter is recovering.
+    pub fn involves_recovery(&self) -> bool {
+        self.is_recovering() || self.reports().any(|(_, report)| report.condition.is_recovering())
+    }
+
+    /// Updates the explanation of why no leader can be elected. Returns it if it is new.
+    pub fn update_alert(&mut self, last_logged: i64, verifier: &JointVerifier) -> Option<&str> {
+        let alert = self.explain_wait(last_logged, verifier).unwrap_or_default();
+        let is_new = alert != self.state.alert && !alert.is_empty();
+        self.state.alert = alert;
+        is_new.then_some(&self.state.alert)
+    }
+
+    pub fn alert_leading_alone(&mut self) -> &str {
+        self.state.alert = "Leading without a quorum, as 'ironkeeper recover' ordered: writes are \
+            not replicated. Start the other members; they resync automatically"
+            .into();
+        &self.state.alert
+    }
+
+    fn explain_wait(&self, last_logged: i64, verifier: &JointVerifier) -> Option<String> {
+        let report = |sid| match sid == self.my_id {
+            true => Some(Some(self.report_for(sid, last_logged, verifier))),
+            false => self.peers.get(&sid).map(|peer| peer.report),
+        };
+        let votes =
+            |sid| report(sid).is_some_and(|r| r.is_none_or(|r| !r.condition.is_recovering()));
+        if !self.involves_recovery() || self.is_waived(verifier) || verifier.is_quorum(votes) {
+            return None;
+        }
+        let holdings = verifier.voters().into_iter().map(|sid| match report(sid) {
+            Some(Some(report)) => format!("server {sid} {report}"),
+            Some(None) => format!("server {sid} does not report its data"),
+            None => format!("server {sid} is unreachable"),
+        });
+        Some(format!(
+            "No intact quorum: {}. Start any member that is down. If the missing data is gone for \
+             good, stop the server that holds the most, run 'ironkeeper recover CONFIG' there and \
+             start it again: writes that it lacks are lost",
+            holdings.collect::<Vec<_>>().join("; ")
+        ))
+    }
+}

@@ -1,0 +1,32 @@
+//! Keeps epochs, and so zxids, increasing when an operator rolls history back.
+//!
+//! The discarded history may have used epochs that no remaining file mentions, so the next leader
+//! skips [`JUMP`] epochs. `epochFloor` records the last jump. It is outside `version-2`, which a
+//! restore replaces, so that a second restore of the same backup jumps further.
+
+use super::disk::Disk;
+use super::epoch;
+use super::layout::Layout;
+
+const FILE_NAME: &str = "epochFloor";
+const JUMP: i64 = 1 << 16;
+
+/// An epoch beyond the discarded history. `known` is the highest epoch in the remaining files.
+pub(super) fn after_rollback(disk: &dyn Disk, layout: &Layout, known: i64) -> i64 {
+    known.max(recorded(disk, layout)).saturating_add(JUMP)
+}
+
+/// Notes an accepted epoch. Writes only once per [`JUMP`] epochs.
+pub(super) fn record(disk: &dyn Disk, layout: &Layout, accepted: i64) {
+    if accepted >= JUMP
+        && accepted / JUMP > recorded(disk, layout) / JUMP
+        // Only `version-2` is required to be writable.
+        && let Err(error) = epoch::write(disk, &layout.data_dir, FILE_NAME, accepted)
+    {
+        log::warn!("Failed to record the epoch floor: {error}. Another restore may reuse zxids");
+    }
+}
+
+fn recorded(disk: &dyn Disk, layout: &Layout) -> i64 {
+    epoch::read(disk, &layout.data_dir, FILE_NAME).ok().flatten().unwrap_or(0)
+}

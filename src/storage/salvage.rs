@@ -1,0 +1,95 @@
+//! Accepts data loss on an operator's order: keeps the longest consistent prefix of the history.
+//! Transactions after a gap are not applied, because the result would be a tree that never existed.
+
+use super::data_dir::DataDir;
+use super::error::{Result, StorageError};
+use super::log_reader::{LogCursor, log_files};
+use super::member_state::MemberState;
+use super::recovery::is_first;
+use super::{epoch, epoch_floor, layout, set_aside, snap_store, watermark};
+use crate::tree::DataTree;
+use crate::wire::data_report::Condition;
+use crate::wire::{Reader, Record, TxnRecord, epoch_of, epoch_start};
+
+/// The data that can be kept.
+pub(crate) struct Salvage {
+    pub tree: DataTree,
+    /// What is wrong with the logs or snapshots; `None` if the tree holds all that they do.
+    pub damage: Option<StorageError>,
+}
+
+impl DataDir<'_> {
+    /// Reads as much of the history as is consistent.
+    pub fn salvage(&self) -> Result<Salvage> {
+        match self.load() {
+            Ok(recovered) => Ok(Salvage { tree: recovered.tree, damage: None }),
+            Err(error) if self.is_damage(&error) => {
+                let limit =
+                    if let StorageError::Gap { last, .. } = error { last } else { i64::MAX };
+                Ok(Salvage { tree: self.consistent_prefix(limit)?, damage: Some(error) })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn consistent_prefix(&self, limit: i64) -> Result<DataTree> {
+        let (disk, watermark) = (self.disk, self.watermark()?);
+        let snapshots = snap_store::snapshots(disk, &self.layout.snap_dir())?;
+        let base = snapshots.iter().find_map(|f| snap_store::load(disk, f, self.options.tree).ok());
+        let mut has_base = base.is_some();
+        let mut tree = base.unwrap_or_else(|| DataTree::new(self.options.tree));
+        let mut cursor = LogCursor::after(disk, &self.layout.log_dir(), Some(tree.last_zxid()))?;
+        while cursor
+            .advance(disk)
+            .or_else(|e| if self.is_damage(&e) { Ok(false) } else { Err(e) })?
+        {
+            let (last, next) = (tree.last_zxid(), cursor.record().zxid);
+            let has_gap = cursor.gap().is_some()
+                || watermark.has_gap(last, next).unwrap_or(!has_base && !is_first(next))
+                || snapshots.iter().any(|file| last < file.zxid && file.zxid < next - 1);
+            match TxnRecord::read(&mut Reader::new(cursor.record().bytes)) {
+                Ok(record) if !has_gap && next <= limit => {
+                    tree.apply(&record.header, &record.txn, &mut |_| {});
+                    has_base = true;
+                }
+                _ => break,
+            }
+        }
+        Ok(tree)
+    }
+
+    /// Makes the salvaged tree the server's data, and sets damaged files aside. A crash leaves the
+    /// directory marked as damaged, and the command can be repeated.
+    pub fn accept_loss(&self, is_member: bool) -> Result<()> {
+        let (disk, layout, dir) = (self.disk, self.layout, self.layout.snap_dir());
+        let Salvage { mut tree, damage } = self.salvage()?;
+        let known = self.highest_epoch()?.max(epoch_of(tree.last_zxid()));
+        let mut state = MemberState { condition: Condition::Damaged, ..MemberState::default() };
+        state.save(disk, layout)?;
+        if damage.is_some() {
+            if !is_member {
+                // No election will move the zxids past those that clients have seen.
+                tree.set_last_zxid(epoch_start(known + 1));
+            }
+            set_aside::replace(disk, layout, &tree.freeze(), self.options.snapshot)?;
+        }
+        layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;
+        state.condition = Condition::Intact;
+        if is_member {
+            // It claims only the epoch of its data, so a peer with more data wins the election.
+            epoch::write(disk, &dir, epoch::ACCEPTED, known)?;
+            epoch::write(disk, &dir, epoch::CURRENT, epoch_of(tree.last_zxid()))?;
+            state.condition = Condition::Survivor;
+            state.epoch_floor = epoch_floor::after_rollback(disk, layout, known);
+        }
+        state.save(disk, layout)
+    }
+
+    /// The highest epoch that any file mentions.
+    fn highest_epoch(&self) -> Result<i64> {
+        let logs = log_files(self.disk, &self.layout.log_dir())?.into_iter().map(|(zxid, _)| zxid);
+        let snapshots = snap_store::snapshots(self.disk, &self.layout.snap_dir())?;
+        let zxids = logs.chain(snapshots.iter().map(|f| f.zxid)).chain([self.watermark()?.zxid]);
+        Ok(zxids.map(epoch_of).fold(self.readable_epoch(epoch::ACCEPTED), i64::max))
+    }
+}

@@ -1,0 +1,132 @@
+//! The `highWatermark` file: how far an ensemble member's log is known to reach.
+//!
+//! Java's log format shows neither that its end was lost nor that the end of an epoch was: both
+//! look like a shorter history. The watermark is the evidence.
+//!
+//! Invariant: the file never claims more than is durable. It is raised after the log is synced and
+//! lowered, durably, before the log is truncated. A stale value is therefore valid, and a commit
+//! does not have to wait for a second fsync.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::disk::{self, Disk, DiskFile, SECTOR};
+use super::error::{Result, StorageError};
+use super::layout::{self, Layout};
+use crate::wire::{Put, Reader, epoch_of};
+
+pub(crate) const FILE_NAME: &str = "highWatermark";
+
+/// The content and its checksum fill one sector, so an overwrite is atomic.
+const CONTENT_LEN: usize = SECTOR as usize - 4;
+const MAX_BOUNDARIES: usize = 40;
+
+/// Lower bounds for what the data directory holds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Watermark {
+    pub zxid: i64,
+    pub current_epoch: i64,
+    /// For each recent epoch, the zxid that precedes its first transaction.
+    boundaries: BTreeMap<i64, i64>,
+}
+
+impl Watermark {
+    /// Reads the watermark. Without a file, nothing is claimed.
+    pub fn load(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
+        let path = layout.snap_dir().join(FILE_NAME);
+        let Some(bytes) = layout::read_if_present(disk, &path)? else { return Ok(Self::default()) };
+        Self::parse(&bytes).ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
+    }
+
+    /// Creates or replaces the file, durably.
+    pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
+        let path = layout.snap_dir().join(FILE_NAME);
+        disk::write_atomically(disk, &path, &self.to_bytes())
+            .map_err(StorageError::io("writing", &path))
+    }
+
+    /// Whether transactions are missing between `last` and `next`, the first one of a later
+    /// epoch. `None` if that boundary is not on record.
+    pub fn has_gap(&self, last: i64, next: i64) -> Option<bool> {
+        self.boundaries.get(&epoch_of(next)).map(|predecessor| last < *predecessor)
+    }
+
+    fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(SECTOR as usize);
+        bytes.put_i64(self.zxid);
+        bytes.put_i64(self.current_epoch);
+        bytes.put_i32(self.boundaries.len() as i32);
+        for (epoch, predecessor) in &self.boundaries {
+            bytes.put_i32(*epoch as i32);
+            bytes.put_i64(*predecessor);
+        }
+        assert!(bytes.len() <= CONTENT_LEN, "a watermark of {} bytes", bytes.len());
+        bytes.resize(CONTENT_LEN, 0);
+        bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
+        bytes
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (content, crc) = bytes.split_at_checked(CONTENT_LEN)?;
+        if crc != crc32fast::hash(content).to_be_bytes() {
+            return None;
+        }
+        let mut r = Reader::new(content);
+        let (zxid, current_epoch, count) = (r.i64().ok()?, r.i64().ok()?, r.i32().ok()?);
+        let boundaries = (0..count).map(|_| Some((i64::from(r.i32().ok()?), r.i64().ok()?)));
+        Some(Self { zxid, current_epoch, boundaries: boundaries.collect::<Option<_>>()? })
+    }
+}
+
+/// Keeps the file in step with the log. Does nothing if the directory has no such file.
+pub(super) struct WatermarkWriter {
+    path: PathBuf,
+    file: Option<Box<dyn DiskFile>>,
+    mark: Watermark,
+}
+
+impl WatermarkWriter {
+    pub fn open(disk: &dyn Disk, layout: &Layout) -> Self {
+        let path = layout.snap_dir().join(FILE_NAME);
+        let mark = Watermark::load(disk, layout).unwrap_or_default();
+        Self { file: disk.open_write(&path).ok(), path, mark }
+    }
+
+    /// Notes that `next` is appended after `last`.
+    pub fn appended(&mut self, last: i64, next: i64) {
+        if epoch_of(last) != epoch_of(next) {
+            let boundaries = &mut self.mark.boundaries;
+            boundaries.insert(epoch_of(next), last);
+            if boundaries.len() > MAX_BOUNDARIES {
+                boundaries.pop_first();
+            }
+        }
+    }
+
+    /// Records that everything up to `zxid` is durable. `sync` is set for each new log or
+    /// snapshot, so that the loss of a whole file is detected even after a power failure.
+    pub fn raise(&mut self, zxid: i64, sync: bool) -> Result<()> {
+        self.mark.zxid = zxid;
+        self.write(sync)
+    }
+
+    /// Records that `currentEpoch` durably holds `epoch`.
+    pub fn raise_epoch(&mut self, epoch: i64) -> Result<()> {
+        self.mark.current_epoch = epoch;
+        self.write(false)
+    }
+
+    /// Withdraws every claim beyond `zxid`.
+    pub fn lower(&mut self, zxid: i64) -> Result<()> {
+        self.mark.zxid = self.mark.zxid.min(zxid);
+        self.mark.boundaries.retain(|epoch, _| *epoch <= epoch_of(zxid));
+        self.write(true)
+    }
+
+    fn write(&mut self, sync: bool) -> Result<()> {
+        let Some(file) = &mut self.file else { return Ok(()) };
+        file.write_at(0, &self.mark.to_bytes())
+            .and_then(|()| if sync { file.sync_data().map(drop) } else { Ok(()) })
+            .map_err(|error| StorageError::io("writing", &self.path)(error))
+    }
+}

@@ -1,0 +1,128 @@
+//! `ironkeeper recover [--dry-run] CONFIG`: accepts data loss, so that a damaged standalone server,
+//! or an ensemble without an intact quorum, serves again.
+
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::{fmt, fs, io};
+
+use super::INVALID_INVOCATION;
+use super::trial::Trial;
+use crate::cli::{err, out};
+use crate::config::Config;
+use crate::quorum::JointVerifier;
+use crate::server::boot;
+use crate::storage::StorageError;
+use crate::storage::data_dir::DataDir;
+
+const USAGE: &str = "\
+usage: ironkeeper recover [--dry-run] [-Dname=value…] CONFIG
+
+Accepts the loss of every write that this server lacks, so that it serves again.
+Stop the server first. In an ensemble, run this on one server only, and only if
+the data of the other members is gone for good. Damaged files are set aside.
+
+  --dry-run   show what this server holds, and change nothing";
+
+enum RecoverError {
+    Storage(StorageError),
+    NoData(PathBuf),
+    CannotLead(i64),
+}
+
+impl From<StorageError> for RecoverError {
+    fn from(error: StorageError) -> Self {
+        Self::Storage(error)
+    }
+}
+
+impl fmt::Display for RecoverError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Storage(error) => error.fmt(f),
+            Self::NoData(dir) => write!(
+                f,
+                "{} holds no usable data. Run this command on another member, or restore a backup",
+                dir.display()
+            ),
+            Self::CannotLead(id) => write!(
+                f,
+                "server {id} may not lead. Make it a participant with a weight above 0 in the \
+                 configuration, or run this command on another member"
+            ),
+        }
+    }
+}
+
+/// Runs the command with the arguments that follow `recover`.
+pub fn run(arguments: &[String]) -> ExitCode {
+    if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
+        out!("{USAGE}");
+        return ExitCode::SUCCESS;
+    }
+    let (flags, rest): (Vec<_>, Vec<_>) = arguments.iter().cloned().partition(|a| a == "--dry-run");
+    let operands: Vec<_> = rest.iter().filter(|argument| !argument.starts_with("-D")).collect();
+    if !matches!(operands[..], [config] if !config.starts_with('-')) {
+        err!("{USAGE}");
+        return ExitCode::from(INVALID_INVOCATION);
+    }
+    match boot::read_config(&rest).map(|config| recover(&config, !flags.is_empty())) {
+        Ok(Ok(())) => ExitCode::SUCCESS,
+        Ok(Err(error)) => {
+            err!("Cannot recover: {error}");
+            ExitCode::FAILURE
+        }
+        Err(error) => {
+            err!("Invalid config: {error}");
+            ExitCode::from(INVALID_INVOCATION)
+        }
+    }
+}
+
+fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
+    let storage = boot::storage_settings(config);
+    let (layout, no_data) = (&storage.layout, RecoverError::NoData(config.data_dir.clone()));
+    if !storage.disk.is_dir(&layout.snap_dir()) {
+        return Err(no_data);
+    }
+    while !dry_run && !boot::lock_directories(&storage, config.client_address.as_ref())? {}
+    let data_dir = storage.data_dir(&|| 0);
+    let salvage = DataDir { disk: &Trial::default(), ..data_dir }.salvage()?;
+    salvage.damage.iter().for_each(|damage| out!("Damage: {}", damage.finding()));
+    let (zxid, znodes) = (salvage.tree.last_zxid(), salvage.tree.node_count());
+    if zxid <= 0 {
+        return Err(no_data);
+    }
+    out!("Usable data: {znodes} znodes, up to zxid {zxid:#x}");
+    if dry_run {
+        return Ok(());
+    }
+    let verifier = JointVerifier::new(Arc::new(config.quorum.clone()), None);
+    if let Some(id) = config.server_id.filter(|id| config.distributed && !verifier.may_lead(*id)) {
+        return Err(RecoverError::CannotLead(id));
+    }
+    drop(salvage);
+    boot::accept_loss(&storage, config.distributed)?;
+    if let Err(error) = inherit_owner(&layout.snap_dir()) {
+        err!("Failed to set the owner of the files in {}: {error}", layout.snap_dir().display());
+    }
+    out!("Recovered. Start this server.");
+    if config.distributed {
+        out!("It serves alone until a quorum of members is reachable; they resync automatically.");
+    }
+    Ok(())
+}
+
+/// Gives files that root has written to the owner of their directory, who runs the server.
+fn inherit_owner(dir: &Path) -> io::Result<()> {
+    let owner = fs::metadata(dir)?;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let file = entry.metadata()?;
+        if file.uid() == 0 && owner.uid() != 0 && file.nlink() == 1 {
+            lchown(entry.path(), Some(owner.uid()), Some(owner.gid()))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,154 @@
+//! What an ensemble member reports about its data with each vote.
+//!
+//! The report is a comment line at the end of a notification's configuration text. Java servers
+//! and earlier releases parse that text as a properties file, so they ignore the line.
+
+use std::fmt;
+
+use super::election::{MAX_CONFIG_TEXT, Notification};
+
+const PREFIX: &str = "\n#data ";
+
+/// Upper bound for an epoch that is not derived from an election. Epochs are 31-bit numbers.
+pub(crate) const MAX_EPOCH_FLOOR: i64 = 1 << 30;
+
+/// Whether a member can vouch for its data. `quorum/recovery.rs` has the transitions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Condition {
+    /// It holds everything that it has acknowledged.
+    #[default]
+    Intact,
+    /// It has not joined an epoch with this disk, which is empty or holds imported data.
+    New,
+    /// Recovering: the disk is new, and a peer remembers this member as a voter.
+    Replaced,
+    /// Recovering: files are corrupt or missing, or the history has diverged.
+    Damaged,
+    /// The operator ran `ironkeeper recover`, and no quorum of voters has been reachable since.
+    Survivor,
+    /// A survivor that has reached a quorum of voters, until they establish a leader.
+    LossAccepted,
+}
+
+impl Condition {
+    pub fn is_recovering(self) -> bool {
+        matches!(self, Self::Replaced | Self::Damaged)
+    }
+
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Intact, Self::New, Self::Replaced, Self::Damaged, Self::Survivor, Self::LossAccepted]
+            .into_iter()
+            .find(|condition| condition.name() == name)
+    }
+
+    /// The name on the wire and on disk.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Intact => "intact",
+            Self::New => "new",
+            Self::Replaced => "replaced",
+            Self::Damaged => "damaged",
+            Self::Survivor => "survivor",
+            Self::LossAccepted => "loss-accepted",
+        }
+    }
+}
+
+/// The sender's data, and what the sender requires of the receiver's.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct DataReport {
+    pub condition: Condition,
+    /// The sender's last logged zxid; if it is damaged, the last one before the damage, or 0.
+    pub zxid: i64,
+    /// The receiver may have acknowledged writes, so a new disk there is a replaced one.
+    pub expects_data: bool,
+    /// Recovering members may vote in an election in which the sender takes part.
+    pub waives: bool,
+    /// The next epoch must be greater than this.
+    pub epoch_floor: i64,
+}
+
+impl DataReport {
+    /// Appends the report, unless the frame has no space left for it.
+    pub fn attach_to(self, notification: &mut Notification) {
+        let Self { condition, zxid, expects_data, waives, epoch_floor } = self;
+        let condition = condition.name();
+        let line = format!("{PREFIX}{condition} {zxid} {expects_data} {waives} {epoch_floor}");
+        if let Some(text) = &mut notification.config
+            && text.len() + line.len() <= MAX_CONFIG_TEXT
+        {
+            text.push_str(&line);
+        }
+    }
+
+    /// Removes and parses the report. Fields that a later release appends are ignored.
+    pub fn take_from(notification: &mut Notification) -> Option<Self> {
+        let text = notification.config.as_mut()?;
+        let line = text.split_off(text.rfind(PREFIX)?);
+        let mut fields = line[PREFIX.len()..].split(' ');
+        Some(Self {
+            condition: Condition::parse(fields.next()?)?,
+            zxid: fields.next()?.parse().ok()?,
+            expects_data: fields.next()?.parse().ok()?,
+            waives: fields.next()?.parse().ok()?,
+            epoch_floor: fields.next()?.parse().ok()?,
+        })
+    }
+}
+
+/// Completes the sentence "server N …".
+impl fmt::Display for DataReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        use Condition::{Damaged, Intact, LossAccepted, New, Replaced, Survivor};
+        match (self.condition, self.zxid) {
+            (Intact, zxid) => write!(f, "is intact up to zxid {zxid:#x}"),
+            (New | Replaced, ..=0) => write!(f, "has an empty disk"),
+            (New | Replaced, zxid) => write!(f, "has restored data up to zxid {zxid:#x}"),
+            (Damaged, ..=0) => write!(f, "is damaged"),
+            (Damaged, zxid) => write!(f, "is damaged and had logged up to zxid {zxid:#x}"),
+            (Survivor | LossAccepted, zxid) => write!(f, "was recovered up to zxid {zxid:#x}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::election::ServerState;
+
+    fn vote(config: &str) -> Notification {
+        Notification {
+            state: ServerState::Looking,
+            leader: 1,
+            zxid: 0,
+            election_epoch: 1,
+            peer_epoch: 0,
+            version: 2,
+            config: Some(config.into()),
+        }
+    }
+
+    #[test]
+    fn a_report_is_a_comment_that_round_trips() {
+        let report = DataReport { zxid: 7, expects_data: true, ..DataReport::default() };
+        let mut notification = vote("version=0");
+        report.attach_to(&mut notification);
+        assert_eq!(notification, vote("version=0\n#data intact 7 true false 0"));
+        assert_eq!(DataReport::take_from(&mut notification), Some(report));
+        assert_eq!(notification, vote("version=0"));
+    }
+
+    #[test]
+    fn a_malformed_report_counts_as_none() {
+        for text in ["", "\n#data ", "\n#data intact 7", "\n#data other 7 true false 0"] {
+            assert_eq!(DataReport::take_from(&mut vote(text)), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_report_never_overflows_the_frame() {
+        let mut notification = vote(&"x".repeat(MAX_CONFIG_TEXT));
+        DataReport::default().attach_to(&mut notification);
+        assert_eq!(notification.config.unwrap().len(), MAX_CONFIG_TEXT);
+    }
+}
