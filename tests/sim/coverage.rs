@@ -71,4 +71,8 @@ coverage! {
     role_changes: 10,
     lost_in_reconfig: 5,
     locked_out: 5,
+    damages: 0,
+    started_recovering: 0,
+    no_intact_quorum: 0,
+    losses_accepted: 0,
 }

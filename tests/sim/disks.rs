@@ -101,7 +101,7 @@ impl World {
         let settings = self.servers.iter_mut().map(|server| &mut server.settings);
         settings.for_each(|settings| settings.log_backlog = LOG_BACKLOG);
         let before = self.checks.acked_records().count();
-        let (mut owed, late) = match loss {
+        let (mut owed, mut late) = match loss {
             Loss::Stranger => self.meet_a_stranger(),
             _ => self.lose_most(copies),
         };
@@ -111,6 +111,10 @@ impl World {
             .map(|(s, tree)| (s, lasting(&tree), tree.last_zxid()))
             .collect();
         self.busy = true;
+        if loss == Loss::Most && self.waits_without_intact_quorum() {
+            late.drain(..).for_each(|s| self.start(s));
+            self.recover_if_needed();
+        }
         if !late.is_empty() {
             self.serves_again();
             // Who comes when others serve changes nothing for them.
@@ -138,6 +142,24 @@ impl World {
             let kept = self.servers[s].disk.files().iter().any(|(path, _)| is_kept(path));
             let silent = lost.is_some() && !kept && trace::alarms(s + 1).is_empty();
             assert!(!silent, "server {} gave up {lost:x?} without a word", s + 1);
+        }
+    }
+
+    fn waits_without_intact_quorum(&mut self) -> bool {
+        let since = self.now;
+        !self.run(since + PATIENCE, |w| w.checks.acked_since(since))
+            && trace::has_asked_for_operator()
+    }
+
+    /// Does what the log advises: runs `ironkeeper recover` on the voter that holds the most.
+    fn recover_if_needed(&mut self) {
+        if self.waits_without_intact_quorum() {
+            let holds = |s: &usize| self.servers[*s].process.as_ref().map(state);
+            let best = (0..self.knobs.voters).max_by_key(holds).expect("a voter");
+            self.crash(best, Unsynced::Kept);
+            self.servers[best].accept_loss();
+            self.start(best);
+            self.coverage.losses_accepted += 1;
         }
     }
 

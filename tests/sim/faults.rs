@@ -1,9 +1,7 @@
 //! What goes wrong, and how a history ends: everything heals, and then all must be well.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use ironkeeper::storage::disk;
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, Unsynced};
 
 use super::clients::Client;
@@ -35,6 +33,10 @@ impl World {
             .iter()
             .position(|s| s.process.as_ref().is_some_and(|p| p.leads_since.is_some()));
         let s = leader.filter(|_| self.rng.chance(300)).unwrap_or(s);
+        if !self.knobs.damages.is_empty() && self.rng.chance(400) {
+            let victim = self.rng.below(self.servers.len() as u64) as usize;
+            self.damage(victim);
+        }
         trace!(self.now, "fault: {fault:?}, server {}", s + 1);
         match fault {
             Fault::Kill => self.crash(s, Unsynced::Kept),
@@ -129,6 +131,10 @@ impl World {
         let loss = self.knobs.loss;
         let copies = loss.map(|_| self.copy_disks(end)).unwrap_or_default();
         self.run(end, |_| false);
+        if !self.damaged.ever_damaged.is_empty() && self.waits_for_operator() {
+            self.coverage.no_intact_quorum += 1;
+            return;
+        }
         self.all_well();
         match loss {
             None => {}
@@ -162,17 +168,24 @@ impl World {
         self.check_no_alarm();
     }
 
-    /// Nobody has complained, or set files aside.
+    /// A reconfiguration that overlaps with damage can leave no intact quorum. Only then may the
+    /// ensemble stay down, and it has to say so.
+    fn waits_for_operator(&mut self) -> bool {
+        self.heal_everything();
+        let repaired = |w: &World| w.member_servers().all(|s| w.damaged.intact.contains(&s));
+        !self.run(self.now + PATIENCE, repaired)
+            && !self.has_intact_quorum(None)
+            && trace::has_asked_for_operator()
+    }
+
+    /// No server with undamaged files has reported an error or a divergence, or set files aside.
     pub fn check_no_alarm(&self) {
-        let alarms = trace::alarms(0);
-        assert!(alarms.is_empty(), "an alarm without a reason: {}", alarms[0]);
-        for server in &self.servers {
-            let dirs = ["/data/version-2", "/data", "/conf"].map(Path::new);
-            let files = server.disk.files().into_iter();
-            let mut aside = files.filter(|(path, _)| !dirs.contains(&disk::parent(path)));
-            let first = aside.next().map(|(path, _)| path);
-            let expected = first.is_none() || trace::has_kept(server.id as usize);
-            assert!(expected, "server {} has set files aside: {first:?}", server.id);
+        for s in (0..self.servers.len()).filter(|s| !self.damaged.ever_damaged.contains(s)) {
+            let alarms = trace::alarms(s + 1);
+            assert!(alarms.is_empty(), "a false alarm on server {}: {}", s + 1, alarms[0]);
+            let mut paths = self.servers[s].disk.files().into_iter().map(|(path, _)| path);
+            let aside = paths.find(|path| path.to_string_lossy().contains("set-aside"));
+            assert_eq!(aside, None, "server {} has set files aside", s + 1);
         }
     }
 
@@ -224,8 +237,7 @@ impl World {
         }
     }
 
-    /// Heals everything and waits until all members serve, write, and agree.
-    pub fn all_well(&mut self) {
+    fn heal_everything(&mut self) {
         self.chaos = false;
         trace!(self.now, "everything heals");
         self.blocked.clear();
@@ -234,6 +246,11 @@ impl World {
             self.servers[s].disk.fail(1 << 40, DiskFault::Io);
             self.start(s);
         }
+    }
+
+    /// Heals everything and waits until all members serve, write, and agree.
+    pub fn all_well(&mut self) {
+        self.heal_everything();
         self.serves_again();
         let all_serve = |w: &World| {
             w.member_servers().all(|s| w.servers[s].process.as_ref().is_some_and(|p| p.serving))

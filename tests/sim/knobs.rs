@@ -1,6 +1,7 @@
 //! What a seed draws before its history begins: sizes, speeds, and which faults happen how often
 //! ("swarm testing": each history has some kinds of fault and lacks others).
 
+use super::damage::{DAMAGES, Damage};
 use super::disks::Loss;
 use super::rng::Rng;
 use ironkeeper::pipeline::throttle::LOG_BACKLOG;
@@ -107,6 +108,8 @@ pub struct Knobs {
     pub static_client_port: bool,
     /// Disks are replaced.
     pub loss: Option<Loss>,
+    /// The kinds of file damage that occur.
+    pub damages: Vec<Damage>,
 }
 
 impl Knobs {
@@ -150,6 +153,7 @@ impl Knobs {
             standalone: rng.chance(500),
             static_client_port: rng.chance(500),
             loss: None,
+            damages: Vec::new(),
         };
         if rng.chance(330) {
             knobs.reconfig = true;
@@ -170,6 +174,12 @@ impl Knobs {
         (self.reconfig, self.spares, self.voters) = (false, 0, self.voters.max(3));
         self.local_sessions = false;
         self.purge = false;
+    }
+
+    /// For a history with file damage. No other fault is excluded.
+    pub fn draw_damage(&mut self, rng: &mut Rng) {
+        self.damages = (0..rng.range(1, 4)).map(|_| rng.pick(&DAMAGES)).collect();
+        self.fault_every = self.fault_every.min(600_000);
     }
 
     pub fn servers(&self) -> usize {

@@ -6,6 +6,7 @@
 //! `SIM_SEED=17 cargo test --test sim`           one history, with its trace
 //! `SIM_SEEDS=5000 SIM_FROM=1000000 cargo test --test sim`
 //! `SIM_FROM=1000000000 …`                       histories in which disks are replaced (`disks.rs`)
+//! `SIM_FROM=2000000000 …`                       histories with file damage (`damage.rs`)
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories: before a release
 //!
 //! What it has found: TRACK_RECORD.md.
@@ -14,6 +15,7 @@ mod checks;
 mod clients;
 mod commits;
 mod coverage;
+mod damage;
 mod disks;
 mod faults;
 mod knobs;
@@ -145,6 +147,13 @@ fn histories_with_replaced_disks() {
     }
 }
 
+#[test]
+fn histories_with_damaged_files() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        run(damage::SEEDS, number("SIM_SEEDS").unwrap_or_else(most) / 3);
+    }
+}
+
 fn run(from: u64, count: u64) {
     quiet_panics();
     trace::capture_logs();
@@ -191,5 +200,9 @@ fn run(from: u64, count: u64) {
     // Disks that are replaced take away the time for some of it.
     if count >= 100 && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
+    }
+    if count >= 100 && from >= damage::SEEDS {
+        assert!(coverage.started_recovering > count / 2, "too little damage was detected");
+        assert!(coverage.no_intact_quorum < count / 20, "too many histories ended early");
     }
 }

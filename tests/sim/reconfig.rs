@@ -130,6 +130,19 @@ impl World {
         }
     }
 
+    /// The committed and proposed configurations that members would start with.
+    pub fn configs_on_disks(&self) -> Vec<QuorumConfig> {
+        let mut configs = Vec::new();
+        for s in self.member_servers().filter(|_| self.knobs.reconfig) {
+            let disk = &self.servers[s].disk;
+            let words = CommandLine::sort(&[CONFIG_FILE.into()], &[]);
+            let peek = |path: &Path| disk.peek(path).ok_or(std::io::ErrorKind::NotFound.into());
+            let config = load::config_read_by(&words, &peek).expect("a configuration");
+            configs.extend(config.last_seen_quorum.into_iter().chain([config.quorum]));
+        }
+        configs
+    }
+
     fn load_config(&self, s: usize) -> Config {
         let disk = self.servers[s].disk.shared();
         let words = CommandLine::sort(&[CONFIG_FILE.into()], &[]);

@@ -165,6 +165,11 @@ impl Server {
             .0
     }
 
+    /// The operator runs `ironkeeper recover` on this stopped server.
+    pub fn accept_loss(&self) {
+        boot::accept_loss(&self.storage, true).expect("a working disk");
+    }
+
     pub fn layout(&self) -> Layout {
         self.storage.layout.clone()
     }
@@ -239,7 +244,7 @@ impl World {
         };
         let server = &mut self.servers[s];
         server.silent = false;
-        let (tree, boot, stats) = boot::recover(&server.storage, true)
+        let (tree, boot, stats, state) = boot::open(&server.storage, true)
             .unwrap_or_else(|e| panic!("server {} cannot start again: {e}", server.id));
         let last = boot.last_logged;
         self.checks.recovered(s, last, &tree);
@@ -247,6 +252,7 @@ impl World {
             self.checks.observer_starts(s);
         }
         self.coverage.restarts += u64::from(server.inc > 0);
+        self.coverage.started_recovering += u64::from(state.is_recovering());
         server.inc += 1;
         let mut policy = SnapshotPolicy::new(server.snap_count, 0, random);
         policy.logged(stats.txns, stats.txn_bytes);
@@ -258,7 +264,7 @@ impl World {
         let peers = Members::new(&quorum.config, last_seen, server.id).peers;
         let proposed = Some(last_seen.version).filter(|version| *version > quorum.config.version);
         let settings = NodeSettings { quorum: Some(quorum), ..server.settings.clone() };
-        let node = Node::new(settings, metrics, policy, boot);
+        let node = Node::new(settings, metrics, policy, boot).with_member_state(state);
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
         files.into_iter().for_each(|files| worker.keep_members(files));
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));
@@ -419,6 +425,9 @@ impl World {
             false => None,
         };
         let noted = self.note_roles(s, 0);
+        if !self.save_member_state(s) {
+            return false;
+        }
         let orders = self.take_orders(s);
         if !self.carry_out_all(s, orders, &mut fuse) {
             return false;
@@ -440,10 +449,21 @@ impl World {
             effects.extend(self.take_orders(s));
         }
         self.note_roles(s, noted);
+        if !self.save_member_state(s) {
+            return false;
+        }
         let Some(p) = &mut self.servers[s].process else { return false };
         p.out.io.drain(|_, message| effects.push(Effect::Io(message)));
         effects.extend(p.out.commands.drain(..).map(Effect::Do));
         self.carry_out_all(s, effects, &mut fuse)
+    }
+
+    /// Returns false if the power fails meanwhile.
+    fn save_member_state(&mut self, s: usize) -> bool {
+        let Server { process, storage, .. } = &mut self.servers[s];
+        let state = process.as_mut().and_then(|p| p.node.take_member_state());
+        let saved = state.map_or(Ok(()), |state| state.save(&*storage.disk, &storage.layout));
+        saved.map_err(|error| self.disk_failed(s, &error.to_string())).is_ok()
     }
 
     /// Notes the roles that the node has ended and begun by the commands from the `from`th on.
@@ -500,7 +520,10 @@ impl World {
         let Some(p) = &mut self.servers[s].process else { return };
         let inc = p.inc;
         match command {
-            Command::Serve { .. } => p.serving = true,
+            Command::Serve { .. } => {
+                p.serving = true;
+                self.damaged.intact.insert(s);
+            }
             Command::StopServing => p.serving = false,
             Command::ListenForLearners(port) => {
                 p.listening = port.map(|port| match port {
@@ -618,11 +641,8 @@ impl World {
         }
         if reload {
             self.coverage.reloads += 1;
-            match boot::recover(&storage, true) {
-                Ok((tree, boot, _)) => {
-                    let event = Event::Reloaded { tree: Box::new(tree), recent: boot.recent };
-                    self.after(delay + 1, Action::Post { s, inc, event });
-                }
+            match boot::reload(&storage) {
+                Ok(event) => self.after(delay + 1, Action::Post { s, inc, event }),
                 Err(error) => return self.disk_failed(s, &error.to_string()),
             }
         }

@@ -1,14 +1,14 @@
 //! What happened, for people: kept only while a failed history is run once more. The servers' own
 //! log lines go in as well.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Arguments;
 
 thread_local! {
-    /// What servers said at level ERROR.
+    /// What servers logged at level ERROR, or about a divergence.
     static ALARMS: RefCell<Vec<(usize, String)>> = const { RefCell::new(Vec::new()) };
-    static KEPT: RefCell<BTreeSet<usize>> = const { RefCell::new(BTreeSet::new()) };
+    static NO_INTACT_QUORUM: Cell<bool> = const { Cell::new(false) };
     /// Who was sent a whole tree.
     static REPLACED: RefCell<BTreeSet<usize>> = const { RefCell::new(BTreeSet::new()) };
     static LINES: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
@@ -42,9 +42,9 @@ pub fn alarms(server: usize) -> Vec<String> {
     })
 }
 
-/// Whether a server has kept the files of a small tree of which nothing was left.
-pub fn has_kept(server: usize) -> bool {
-    KEPT.with(|kept| kept.borrow().contains(&server))
+/// Whether a server has logged that there is no intact quorum.
+pub fn has_asked_for_operator() -> bool {
+    NO_INTACT_QUORUM.get()
 }
 
 /// Whether a server was sent a whole tree.
@@ -54,7 +54,7 @@ pub fn was_replaced(server: usize) -> bool {
 
 pub fn forget_alarms() {
     REPLACED.with(|replaced| replaced.borrow_mut().clear());
-    KEPT.with(|kept| kept.borrow_mut().clear());
+    NO_INTACT_QUORUM.set(false);
     ALARMS.with(|alarms| alarms.borrow_mut().clear());
 }
 
@@ -113,9 +113,12 @@ impl log::Log for ToTrace {
         }
         if record.level() == log::Level::Warn && record.target().contains("::node::") {
             let text = record.args().to_string();
-            if text.starts_with("nothing of what was here") {
+            if text.starts_with("No intact quorum") {
+                NO_INTACT_QUORUM.set(true);
+            }
+            if ["Data diverged", "digests cannot be compared"].iter().any(|t| text.contains(t)) {
                 let (_, server) = NOW.with(|turn| *turn.borrow());
-                KEPT.with(|kept| kept.borrow_mut().insert(server));
+                ALARMS.with(|alarms| alarms.borrow_mut().push((server, text.clone())));
             }
             assert!(!ILLEGAL.iter().any(|word| text.contains(word)), "illegal: {text}");
         }

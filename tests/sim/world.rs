@@ -11,6 +11,7 @@ use ironkeeper::quorum::leader::LinkId;
 use super::checks::Checks;
 use super::clients::{Client, Conn};
 use super::coverage::Coverage;
+use super::damage::{self, DamageRecord};
 use super::knobs::Knobs;
 use super::network::{Pair, Wire};
 use super::rng::Rng;
@@ -151,6 +152,7 @@ pub struct World {
     pub chaos: bool,
     /// Clients send requests.
     pub busy: bool,
+    pub damaged: DamageRecord,
     pub checks: Checks,
     pub coverage: Coverage,
 }
@@ -159,7 +161,9 @@ impl World {
     pub fn new(seed: u64, limit: impl FnOnce(&mut Knobs)) -> Self {
         let mut rng = Rng::new(seed);
         let mut knobs = Knobs::draw(&mut rng);
-        if seed >= disks::SEEDS {
+        if seed >= damage::SEEDS {
+            knobs.draw_damage(&mut rng);
+        } else if seed >= disks::SEEDS {
             knobs.draw_loss(&mut rng);
         }
         limit(&mut knobs);
@@ -186,6 +190,7 @@ impl World {
             next_partition: 1,
             chaos: true,
             busy: true,
+            damaged: DamageRecord::default(),
             checks: Checks::default(),
             coverage: Coverage::default(),
             knobs,

@@ -1,0 +1,139 @@
+//! File damage on a minority of the voters, at any moment and together with every other fault:
+//! lagging followers, uncommitted tails, restarts, reconfigurations and zxid rollover.
+//!
+//! All safety checks stay enabled. In addition, the ensemble must recover unaided if an intact
+//! quorum exists, and only servers that were damaged may log an error or set files aside.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use ironkeeper::config::QuorumConfig;
+use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
+use ironkeeper::storage::{Disk, layout};
+
+use super::rng::Rng;
+use super::trace::trace;
+use super::world::World;
+
+/// Histories from this seed on have file damage.
+pub const SEEDS: u64 = 2_000_000_000;
+
+const DIR: &str = "/data/version-2";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Damage {
+    LogRemoved,
+    LogCorrupt,
+    LogShortened,
+    SnapshotRemoved,
+    SnapshotCorrupt,
+    SnapshotShortened,
+    /// Logs and snapshots are gone; the epoch files remain.
+    DataRemoved,
+    EpochRemoved,
+    EpochCorrupt,
+    MemberStateCorrupt,
+    DiskWiped,
+}
+
+pub const DAMAGES: [Damage; 11] = [
+    Damage::LogRemoved,
+    Damage::LogCorrupt,
+    Damage::LogShortened,
+    Damage::SnapshotRemoved,
+    Damage::SnapshotCorrupt,
+    Damage::SnapshotShortened,
+    Damage::DataRemoved,
+    Damage::EpochRemoved,
+    Damage::EpochCorrupt,
+    Damage::MemberStateCorrupt,
+    Damage::DiskWiped,
+];
+
+/// The simulator's own record, independent of what the servers believe.
+#[derive(Default)]
+pub struct DamageRecord {
+    /// Servers that have served since they were created or last damaged.
+    pub intact: BTreeSet<usize>,
+    pub ever_damaged: BTreeSet<usize>,
+}
+
+impl World {
+    /// Stops a running server and damages its files, if an intact quorum remains.
+    pub fn damage(&mut self, s: usize) {
+        if self.servers[s].process.is_none() || !self.has_intact_quorum(Some(s)) {
+            return;
+        }
+        let damage = self.rng.pick(&self.knobs.damages.clone());
+        // After a power failure, a damaged log tail cannot be told from an unfinished write.
+        let is_in_tail = matches!(damage, Damage::LogCorrupt | Damage::LogShortened);
+        let is_killed = is_in_tail || self.rng.chance(600);
+        let unsynced = if is_killed { Unsynced::Kept } else { self.some_unsynced() };
+        self.crash(s, unsynced);
+        let disk = &self.servers[s].disk;
+        for path in damage.victims(disk, &mut self.rng) {
+            trace!(self.now, "[{}] damage: {damage:?}, {}", s + 1, path.display());
+            damage.apply(disk, path, &mut self.rng);
+        }
+        self.damaged.intact.remove(&s);
+        self.damaged.ever_damaged.insert(s);
+        self.coverage.damages += 1;
+    }
+
+    /// Whether the intact servers, less `without`, are a quorum of every configuration in use.
+    pub fn has_intact_quorum(&self, without: Option<usize>) -> bool {
+        let is_intact = |s: &usize| self.damaged.intact.contains(s) && Some(*s) != without;
+        let has_quorum = |config: &QuorumConfig| {
+            let voters = || config.participants().map(|server| server.id as usize - 1);
+            2 * voters().filter(is_intact).count() > voters().count()
+        };
+        has_quorum(&self.members) && self.configs_on_disks().iter().all(has_quorum)
+    }
+}
+
+impl Damage {
+    fn victims(self, disk: &MemDisk, rng: &mut Rng) -> Vec<PathBuf> {
+        let files = disk.list(DIR.as_ref()).expect("a data directory");
+        let mut names: Vec<String> = files.into_iter().map(|file| file.name).collect();
+        let epoch_file = rng.pick(&["acceptedEpoch", "currentEpoch"]);
+        let zxid = |name: &str| layout::log_zxid(name).or(layout::snapshot_zxid(name));
+        names.retain(|name| match self {
+            Self::LogRemoved | Self::LogCorrupt | Self::LogShortened => {
+                layout::log_zxid(name).is_some()
+            }
+            Self::SnapshotRemoved | Self::SnapshotCorrupt | Self::SnapshotShortened => {
+                layout::snapshot_zxid(name).is_some()
+            }
+            Self::DataRemoved => zxid(name).is_some(),
+            Self::EpochRemoved | Self::EpochCorrupt => name == epoch_file,
+            Self::MemberStateCorrupt => name == "memberState",
+            Self::DiskWiped => true,
+        });
+        if !matches!(self, Self::DataRemoved | Self::DiskWiped) && !names.is_empty() {
+            // Recent files matter most.
+            names.sort_by_key(|name| std::cmp::Reverse(zxid(name)));
+            names = vec![names.remove(rng.pick(&[0, 0, 1, 1, 2, 3]) % names.len())];
+        }
+        names.iter().map(|name| [DIR, name].iter().collect()).collect()
+    }
+
+    fn apply(self, disk: &MemDisk, path: PathBuf, rng: &mut Rng) {
+        let bytes = disk.peek(&path).expect("a listed file");
+        let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
+        let at = rng.below(used as u64) as usize;
+        match self {
+            Self::LogCorrupt | Self::SnapshotCorrupt | Self::MemberStateCorrupt => {
+                disk.poke(&path, at, &[bytes.get(at).unwrap_or(&0) ^ (1 << rng.below(8))]);
+            }
+            Self::EpochCorrupt => disk.poke(&path, at, b"?"),
+            Self::LogShortened | Self::SnapshotShortened => {
+                let mut file = disk.open_write(&path).expect("a listed file");
+                file.set_len(at as u64).and_then(|()| file.sync_data()).expect("a working disk");
+            }
+            _ => {
+                let removed = disk.remove(&path).and_then(|()| disk.sync_dir(DIR.as_ref()));
+                removed.expect("a working disk");
+            }
+        }
+    }
+}
