@@ -185,6 +185,8 @@ pub struct LeaderCore {
     elected: bool,
     /// Voters that may have acknowledged writes, and so do not count with an empty disk.
     voters_with_history: BTreeSet<i64>,
+    /// One of them has come with an empty disk.
+    supported_by_replaced: bool,
     /// The operator has made this server a quorum by itself.
     alone: bool,
     epoch_infos: BTreeSet<i64>,
@@ -235,6 +237,7 @@ impl LeaderCore {
             supporters: None,
             elected: false,
             voters_with_history: BTreeSet::new(),
+            supported_by_replaced: false,
             alone: false,
             epoch_infos: BTreeSet::from([settings.my_id]),
             epoch_acks: BTreeSet::new(),

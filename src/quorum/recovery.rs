@@ -223,10 +223,14 @@ impl Recovery {
     /// The epoch that a new leader must exceed. A configuration's version is a zxid, and it
     /// outlives a restore: later reconfigurations would otherwise get lower versions.
     pub fn epoch_floor(&self, verifier: &JointVerifier) -> i64 {
-        let of_peers = self.reports().filter(|(_, r)| r.waives).map(|(_, r)| r.epoch_floor);
-        let of_configs = verifier.each().map(|v| epoch_of(v.version()));
-        let floors = of_peers.chain(of_configs).chain([self.state.epoch_floor]);
+        let floors = verifier.each().map(|v| epoch_of(v.version())).chain(self.rollback_floor());
         floors.filter(|floor| *floor <= MAX_EPOCH_FLOOR).fold(0, i64::max)
+    }
+
+    /// An epoch beyond the history that the operator has discarded, if any.
+    pub fn rollback_floor(&self) -> Option<i64> {
+        let of_peers = self.reports().filter(|(_, r)| r.waives).map(|(_, r)| r.epoch_floor);
+        of_peers.chain([self.state.epoch_floor]).max().filter(|floor| *floor > 0)
     }
 
     // ---- for operators ---------------------------------------------------------------------
@@ -266,11 +270,15 @@ impl Recovery {
             Some(None) => format!("server {sid} does not report its data"),
             None => format!("server {sid} is unreachable"),
         });
-        Some(format!(
-            "No intact quorum: {}. Start any member that is down. If the missing data is gone for \
-             good, stop the server that holds the most, run 'ironkeeper recover CONFIG' there and \
-             start it again: writes that it lacks are lost",
-            holdings.collect::<Vec<_>>().join("; ")
-        ))
+        let remedy = match self.reports().any(|(_, r)| r.condition == Condition::Survivor) {
+            true => "Do not recover a second server",
+            false => {
+                "If the missing data is gone for good, stop the server that holds the most, run \
+                 'ironkeeper recover CONFIG' there and start it again: writes that it lacks are \
+                 lost"
+            }
+        };
+        let holdings = holdings.collect::<Vec<_>>().join("; ");
+        Some(format!("No intact quorum: {holdings}. Start any member that is down. {remedy}"))
     }
 }

@@ -12,7 +12,7 @@ use super::trial::Trial;
 use crate::cli::{err, out};
 use crate::config::Config;
 use crate::quorum::JointVerifier;
-use crate::server::boot;
+use crate::server::boot::{self, StorageSettings};
 use crate::storage::StorageError;
 use crate::storage::data_dir::DataDir;
 
@@ -27,6 +27,7 @@ the data of the other members is gone for good. Damaged files are set aside.
 
 enum RecoverError {
     Storage(StorageError),
+    Running,
     NoData(PathBuf),
     CannotLead(i64),
 }
@@ -41,6 +42,7 @@ impl fmt::Display for RecoverError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Storage(error) => error.fmt(f),
+            Self::Running => f.write_str("the server is running. Stop it first"),
             Self::NoData(dir) => write!(
                 f,
                 "{} holds no usable data. Run this command on another member, or restore a backup",
@@ -86,7 +88,9 @@ fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
     if !storage.disk.is_dir(&layout.snap_dir()) {
         return Err(no_data);
     }
-    while !dry_run && !boot::lock_directories(&storage, config.client_address.as_ref())? {}
+    if !dry_run {
+        lock(&storage, config)?;
+    }
     let data_dir = storage.data_dir(&|| 0);
     let salvage = DataDir { disk: &Trial::default(), ..data_dir }.salvage()?;
     salvage.damage.iter().for_each(|damage| out!("Damage: {}", damage.finding()));
@@ -112,6 +116,19 @@ fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
         out!("It serves alone until a quorum of members is reachable; they resync automatically.");
     }
     Ok(())
+}
+
+fn lock(storage: &StorageSettings, config: &Config) -> Result<(), RecoverError> {
+    storage.layout.prepare(&*storage.disk, storage.recovery.create_dirs)?;
+    loop {
+        match boot::lock_directories(storage, config.client_address.as_ref()) {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            // The directories themselves were checked above.
+            Err(StorageError::Datadir(_)) => return Err(RecoverError::Running),
+            Err(error) => return Err(error.into()),
+        }
+    }
 }
 
 /// Gives files that root has written to the owner of their directory, who runs the server.

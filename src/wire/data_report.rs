@@ -7,7 +7,8 @@ use std::fmt;
 
 use super::election::{MAX_CONFIG_TEXT, Notification};
 
-const PREFIX: &str = "\n#data ";
+const REPORT: &str = "\n#data ";
+const PROPOSAL: &str = "\n#next ";
 
 /// Upper bound for an epoch that is not derived from an election. Epochs are 31-bit numbers.
 pub(crate) const MAX_EPOCH_FLOOR: i64 = 1 << 30;
@@ -69,23 +70,19 @@ pub(crate) struct DataReport {
 }
 
 impl DataReport {
-    /// Appends the report, unless the frame has no space left for it.
     pub fn attach_to(self, notification: &mut Notification) {
         let Self { condition, zxid, expects_data, waives, epoch_floor } = self;
         let condition = condition.name();
-        let line = format!("{PREFIX}{condition} {zxid} {expects_data} {waives} {epoch_floor}");
-        if let Some(text) = &mut notification.config
-            && text.len() + line.len() <= MAX_CONFIG_TEXT
-        {
-            text.push_str(&line);
-        }
+        attach(
+            notification,
+            &format!("{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor}"),
+        );
     }
 
     /// Removes and parses the report. Fields that a later release appends are ignored.
     pub fn take_from(notification: &mut Notification) -> Option<Self> {
-        let text = notification.config.as_mut()?;
-        let line = text.split_off(text.rfind(PREFIX)?);
-        let mut fields = line[PREFIX.len()..].split(' ');
+        let line = take(notification, REPORT)?;
+        let mut fields = line.split(' ');
         Some(Self {
             condition: Condition::parse(fields.next()?)?,
             zxid: fields.next()?.parse().ok()?,
@@ -94,6 +91,33 @@ impl DataReport {
             epoch_floor: fields.next()?.parse().ok()?,
         })
     }
+}
+
+/// Appends the text of a proposed configuration. A configuration contains no tab.
+pub(crate) fn attach_proposal(notification: &mut Notification, config: &str) {
+    attach(notification, &format!("{PROPOSAL}{}", config.replace('\n', "\t")));
+}
+
+pub(crate) fn take_proposal(notification: &mut Notification) -> Option<String> {
+    take(notification, PROPOSAL).map(|line| line.replace('\t', "\n"))
+}
+
+/// Appends a line, unless the frame has no space left for it.
+fn attach(notification: &mut Notification, line: &str) {
+    if let Some(text) = &mut notification.config
+        && text.len() + line.len() <= MAX_CONFIG_TEXT
+    {
+        text.push_str(line);
+    }
+}
+
+/// Removes the line with this prefix, and returns the rest of that line.
+fn take(notification: &mut Notification, prefix: &str) -> Option<String> {
+    let text = notification.config.as_mut()?;
+    let start = text.find(prefix)?;
+    let value = text[start + prefix.len()..].split('\n').next()?.to_owned();
+    text.replace_range(start..start + prefix.len() + value.len(), "");
+    Some(value)
 }
 
 /// Completes the sentence "server N …".
@@ -134,7 +158,9 @@ mod tests {
         let mut notification = vote("version=0");
         report.attach_to(&mut notification);
         assert_eq!(notification, vote("version=0\n#data intact 7 true false 0"));
+        attach_proposal(&mut notification, "server.1=a:1:2\nversion=5");
         assert_eq!(DataReport::take_from(&mut notification), Some(report));
+        assert_eq!(take_proposal(&mut notification).unwrap(), "server.1=a:1:2\nversion=5");
         assert_eq!(notification, vote("version=0"));
     }
 

@@ -225,6 +225,10 @@ impl Node {
             cx.now.mono - leading.started,
             tree.sessions().len()
         );
+        if self.recovery.rollback_floor().is_some() {
+            // A transaction without effect moves all servers past the discarded zxids.
+            self.decide(PrepRequest::own(0, code::CLOSE_SESSION, &[]), cx, out);
+        }
         self.tell_election(epoch, cx, out);
         self.report_role("leader", "broadcast", out);
         if self.settings.leader_serves {

@@ -145,6 +145,9 @@ impl Node {
                     && notification.leader == from
                 {
                     leading.core.stands(from, notification.zxid);
+                    if notification.zxid == -1 {
+                        leading.core.discard_epoch_ack(from);
+                    }
                 }
                 election::Event::Received { from, notification }
             }

@@ -136,7 +136,7 @@ impl Node {
     /// single voter has no such others: it waits for the joiner, which may have what it has lost.
     pub(super) fn withdraw_unlogged(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Looking(looking) = &self.role else { return };
-        let in_vain = cx.now.mono - looking.since > IN_VAIN_MS;
+        let in_vain = cx.now.mono - looking.since > IN_VAIN_MS && !self.recovery.is_recovering();
         let Membership { committed, last_seen, .. } = &mut self.membership;
         let is_single = committed.participants().all(|voter| voter.id == self.settings.my_id);
         if in_vain && !is_single && last_seen.version > committed.version.max(self.appended) {
@@ -144,6 +144,20 @@ impl Node {
             *last_seen = Arc::clone(committed);
             self.keep(MemberOrder::Withdraw, out);
             self.tell_members(cx, out);
+        }
+    }
+
+    /// Learns of a pending reconfiguration that a peer has logged and this server has missed. With
+    /// a voter recovering, the only complete log may be a joiner's, and this server could not vote
+    /// for a joiner that it does not know.
+    pub(super) fn adopt_proposal(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
+        if let (Ok(config), Role::Looking(looking)) = (self.read_config(text), &mut self.role)
+            && config.version > self.membership.last_seen.version.max(self.appended)
+            && epoch_of(config.version) >= self.current_epoch
+        {
+            // The election gets its full time before the proposal is withdrawn again.
+            looking.since = cx.now.mono;
+            self.see_config(config, cx, out);
         }
     }
 

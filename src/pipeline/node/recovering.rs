@@ -6,7 +6,7 @@ use super::{Cx, Node, Outputs, Role};
 use crate::quorum::election;
 use crate::quorum::recovery::Recovery;
 use crate::storage::MemberState;
-use crate::wire::data_report::{Condition, DataReport};
+use crate::wire::data_report::{self, Condition, DataReport};
 use crate::wire::election::{Notification, ServerState};
 
 /// How long running peers get to answer before a survivor leads alone or an alert is raised, ms.
@@ -36,7 +36,13 @@ impl Node {
     }
 
     pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
-        self.recovery.report_for(to, self.appended, &self.membership.verifier()).attach_to(vote);
+        let verifier = self.membership.verifier();
+        self.recovery.report_for(to, self.appended, &verifier).attach_to(vote);
+        if let Some(next) = verifier.next().filter(|next| next.version() <= self.appended)
+            && self.recovery.involves_recovery()
+        {
+            data_report::attach_proposal(vote, &next.config().to_string());
+        }
     }
 
     /// Processes a vote's report. This precedes the vote itself, so that a replaced disk never
@@ -49,8 +55,14 @@ impl Node {
         out: &mut Outputs,
     ) {
         let (report, verifier) = (DataReport::take_from(vote), self.membership.verifier());
+        let proposal = data_report::take_proposal(vote);
         if verifier.is_voter(from) && from != self.settings.my_id && !self.serves_with_quorum() {
             self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
+            if let Some(text) = proposal.filter(|_| self.has_waited(cx))
+                && vote.config == Some(self.membership.committed().to_string())
+            {
+                self.adopt_proposal(&text, cx, out);
+            }
         }
     }
 
@@ -149,7 +161,7 @@ impl Node {
         }
         self.reviewed_at = now;
         self.update_recovery(|_| {}, cx, out);
-        if self.unavailable_since.is_none_or(|since| now - since < GRACE_MS) {
+        if !self.has_waited(cx) {
             return;
         }
         if !self.recovery.may_lead_alone() {
@@ -158,6 +170,10 @@ impl Node {
         } else if matches!(self.role, Role::Looking(_)) {
             self.lead_alone(cx, out);
         }
+    }
+
+    fn has_waited(&self, cx: Cx<'_>) -> bool {
+        self.unavailable_since.is_some_and(|since| cx.now.mono - since >= GRACE_MS)
     }
 
     fn lead_alone(&mut self, cx: Cx<'_>, out: &mut Outputs) {

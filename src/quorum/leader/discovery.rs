@@ -22,6 +22,11 @@ impl LeaderCore {
         self.try_choose_epoch(now, out);
     }
 
+    /// A voter is recovering, so it may have forgotten that it acknowledged this epoch.
+    pub(crate) fn discard_epoch_ack(&mut self, sid: i64) {
+        self.epoch_acks.remove(&sid);
+    }
+
     pub(crate) fn is_alone(&self) -> bool {
         self.alone
     }
@@ -138,6 +143,9 @@ impl LeaderCore {
         // −1: it had accepted this very epoch before, so this is no vote for it.
         let counts = epoch != -1;
         if self.phase == Phase::EpochAcks && counts && theirs > self.mine {
+            if self.supported_by_replaced {
+                self.step_down("a replaced disk has elected a lagging leader".into(), out);
+            }
             return Err(format!(
                 "Follower is ahead of the leader: epoch {epoch}, zxid {:#x} against {:?}",
                 ack.zxid, self.mine
@@ -149,6 +157,7 @@ impl LeaderCore {
         match self.phase {
             Phase::EpochAcks => {
                 let is_replaced = epoch == 0 && self.voters_with_history.contains(&sid);
+                self.supported_by_replaced |= is_replaced;
                 if counts && ack.zxid != -1 && !is_replaced && self.is_voter(sid) {
                     self.epoch_acks.insert(sid);
                 }
