@@ -470,6 +470,7 @@ impl Connection {
     }
 
     /// Ends the connection at once.
+    #[track_caller] // Gives each reason its own log rate limit.
     pub fn close(&mut self, level: Level, why: std::fmt::Arguments<'_>) {
         if self.fate != Fate::Dead {
             log::log!(level, "Closing {} (session 0x{:x}): {why}", self.peer, self.session);

@@ -5,8 +5,10 @@
 //! That is the shape of Java's logback.xml, for the tools that read it, and so is where it goes:
 //! standard output, or a file that is rolled; in local time. Nobody waits for either ([`lines`]).
 //! What an audit tells has a file of its own, in the form of Java's RFAAUDIT.
+//! Messages at INFO and above are limited in rate ([`limiter`]) and in length.
 //! Knows the environment (RUST_LOG, ZOO_LOG4J_PROP) and nothing of what is logged.
 
+mod limiter;
 mod lines;
 
 use std::fs::{self, File, OpenOptions};
@@ -14,7 +16,9 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{env, thread};
 
 use env_logger::{Builder, Target};
@@ -23,6 +27,7 @@ use log::{LevelFilter, Log, Metadata, Record};
 use crate::config::Config;
 use crate::pipeline::audit;
 use crate::sys;
+use limiter::{CallSite, Limiter};
 use lines::Lines;
 
 /// Lines that are to be written, of so many bytes at most.
@@ -30,6 +35,11 @@ static LINES: Lines = Lines::new(1 << 20);
 static AUDIT: Lines = Lines::new(1 << 20);
 /// The audit's file, in the directory of the log.
 const AUDIT_FILE: &str = "zookeeper_audit.log";
+
+/// Time from the first suppressed line to the report that counts it.
+const REPORT_DELAY: Duration = Duration::from_secs(5);
+/// Longer messages are truncated: a string from a client can be as large as `jute.maxbuffer`.
+const MAX_MESSAGE_BYTES: usize = 4_096;
 
 /// When a log file is full, in bytes, and how many full ones are kept.
 #[derive(Debug, Clone, Copy)]
@@ -100,6 +110,7 @@ fn write_lines(name: &str, lines: &'static Lines, file: Option<PathBuf>, limits:
 
 /// Waits until all that was logged is written, but no longer than that.
 pub fn flush(patience: Duration) {
+    log::logger().flush();
     AUDIT.flush(patience);
     LINES.flush(patience);
 }
@@ -111,7 +122,10 @@ impl Log for Logger {
 
     fn log(&self, record: &Record) {
         if !self.is_audit(record.metadata()) {
-            return self.log.log(record);
+            if self.log.matches(record) && is_within_rate(record) {
+                self.log.log(record);
+            }
+            return;
         }
         let (time, level) = (timestamp(SystemTime::now()), record.level());
         let line = format!("{time} {level} o.a.z.a.Slf4jAuditLogger: {}\n", record.args());
@@ -119,7 +133,52 @@ impl Log for Logger {
         let _ = (&AUDIT).write(line.as_bytes());
     }
 
-    fn flush(&self) {}
+    /// Reports suppressed lines, each count under the level and location of its call site.
+    fn flush(&self) {
+        let suppressed = lock_limiter().take_suppressed();
+        for (site, count) in suppressed {
+            self.log.log(
+                &Record::builder()
+                    .level(site.level)
+                    .target(site.module)
+                    .line(site.line)
+                    .args(format_args!("Log rate limit: suppressed {count} similar messages"))
+                    .build(),
+            );
+        }
+    }
+}
+
+fn lock_limiter() -> MutexGuard<'static, Limiter> {
+    static LIMITER: Mutex<Limiter> = Mutex::new(Limiter::new());
+    LIMITER.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether the record may be logged. If not, it is counted in the next report.
+fn is_within_rate(record: &Record) -> bool {
+    let allowed =
+        !limiter::applies_to(record) || lock_limiter().allows(CallSite::of(record), Instant::now());
+    if !allowed {
+        schedule_report();
+    }
+    allowed
+}
+
+/// Ensures that suppressed lines are reported even if nothing else is logged afterwards.
+fn schedule_report() {
+    static SCHEDULED: AtomicBool = AtomicBool::new(false);
+    if SCHEDULED.swap(true, Ordering::SeqCst) {
+        return;
+    }
+    let report = || {
+        thread::sleep(REPORT_DELAY);
+        SCHEDULED.store(false, Ordering::SeqCst);
+        log::logger().flush();
+    };
+    if thread::Builder::new().name("log-limit".into()).spawn(report).is_err() {
+        // The next suppressed line retries.
+        SCHEDULED.store(false, Ordering::SeqCst);
+    }
 }
 
 impl Logger {
@@ -247,8 +306,21 @@ fn line(out: &mut dyn Write, now: SystemTime, my_id: &str, record: &Record) -> i
         record.level(),
         thread.name().unwrap_or("-"),
         record.line().unwrap_or(0),
-        one_line(record.args().to_string()),
+        message(record),
     )
+}
+
+/// The record's text, escaped and limited in length. A long text loses its middle, because the
+/// reason often follows the client's string.
+fn message(record: &Record) -> String {
+    let text = one_line(record.args().to_string());
+    if text.len() <= MAX_MESSAGE_BYTES || !limiter::applies_to(record) {
+        return text;
+    }
+    let boundary = |at| (0..=at).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
+    let kept = MAX_MESSAGE_BYTES / 2;
+    let (head, tail) = (boundary(kept), boundary(text.len() - kept));
+    format!("{}[{} bytes omitted]{}", &text[..head], tail - head, &text[tail..])
 }
 
 /// A text without what would begin a line, or a colour: clients have their words in the log, too.
@@ -317,6 +389,15 @@ mod tests {
         let time = timestamp(UNIX_EPOCH);
         let expected = format!("{time} [myid:3] - INFO  [{thread}:log@12] - text\n");
         assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_long_message_is_truncated_at_character_boundaries() {
+        let (text, kept) = ("世".repeat(10_000), "世".repeat(682));
+        let at =
+            |level| message(&Record::builder().level(level).args(format_args!("<{text}>")).build());
+        assert_eq!(at(log::Level::Warn), format!("<{kept}[25905 bytes omitted]世{kept}>"));
+        assert_eq!(at(log::Level::Debug), format!("<{text}>"));
     }
 
     #[test]
