@@ -1,6 +1,7 @@
 //! Taking the data along by HTTP, and bringing them back.
 //! Java: `SnapshotCommand`, `RestoreCommand`, `RateLimiter`.
 
+use std::fmt;
 use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -136,12 +137,32 @@ impl Backup {
         }
         let options = *insight.db.read().tree.options();
         let tree = snapshot::read_nameless(body, options).map_err(|e| e.to_string())?;
-        let zxid = tree.last_zxid();
+        let zxid = check_zxid(tree.last_zxid()).map_err(|e| e.to_string())?;
         self.alone(|| match insight.status.restore(tree) {
             true => Ok(zxid),
             false => Err("a snapshot is being written, or the server ends: try again".to_owned()),
         })
     }
+}
+
+/// Leaves 2^48 transactions, or 65,536 epochs, before a zxid overflows.
+const MAX_RESTORED_ZXID: i64 = i64::MAX - (1 << 48);
+
+/// The last zxid of an uploaded snapshot is negative or too close to overflowing.
+#[derive(Debug)]
+struct ZxidOutOfRange(i64);
+
+impl fmt::Display for ZxidOutOfRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(zxid) = self;
+        write!(f, "Snapshot zxid out of range: {zxid:#x} is not in 0..={MAX_RESTORED_ZXID:#x}")
+    }
+}
+
+impl std::error::Error for ZxidOutOfRange {}
+
+fn check_zxid(zxid: i64) -> Result<i64, ZxidOutOfRange> {
+    if (0..=MAX_RESTORED_ZXID).contains(&zxid) { Ok(zxid) } else { Err(ZxidOutOfRange(zxid)) }
 }
 
 fn take(insight: &Insight, streaming: bool) -> Result<Response, String> {

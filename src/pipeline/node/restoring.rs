@@ -32,14 +32,19 @@ pub struct Restoration {
 impl Node {
     /// Lets the clients go and sets aside what is here. Clients find their sessions again if the
     /// new tree has them.
-    pub(super) fn restore(&mut self, restoration: Restoration, out: &mut Outputs) {
+    ///
+    /// The restored tree gets a zxid above every logged one, in memory and on disk. Otherwise zxids
+    /// would be reused, and clients that have seen later ones would be refused.
+    pub(super) fn restore(&mut self, mut restoration: Restoration, out: &mut Outputs) {
         // A snapshot that is still being written would appear among the new files.
         let may = matches!(self.role, Role::Standalone(_)) && !self.snapshot_running;
-        let Some(tree) = restoration.tree.as_ref().filter(|_| may) else { return };
-        let (zxid, nodes) = (tree.last_zxid(), tree.node_count());
+        let Some(tree) = restoration.tree.as_mut().filter(|_| may) else { return };
+        let (taken_at, nodes) = (tree.last_zxid(), tree.node_count());
+        let zxid = taken_at.max(self.appended.saturating_add(1));
+        tree.set_last_zxid(zxid);
         log::warn!(
-            "restoring a snapshot at {zxid:#x}, {nodes} nodes: what was here is kept in \
-             {}/set-aside.*",
+            "Restoring a snapshot taken at {taken_at:#x} with {nodes} znodes; zxids continue from \
+             {zxid:#x}. The previous data is kept in {}/set-aside.*",
             self.settings.data_dir
         );
         let tree = Box::new(tree.freeze());
