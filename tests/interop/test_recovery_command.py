@@ -1,0 +1,159 @@
+"""`ironkeeper recover` accepts a loss of data, so that a server without an intact quorum serves."""
+
+import subprocess
+import time
+
+import pytest
+
+import damage
+import tree
+import zk
+from damage import assert_all_serve, fill, last_zxid, paths_on, running
+from histories import kill, live, missing, start, wake, write
+from test_migration import membership, reconfigure
+
+pytestmark = damage.ours_only
+
+DYNAMIC = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
+
+
+def configuration(server):
+    return damage.contents(server.directory.glob("zoo.cfg*"))
+
+
+def all_files(server):
+    return {path: path.is_file() and path.read_bytes() for path in server.data.rglob("*")}
+
+
+def recover(server, *options, succeeds=True):
+    before = configuration(server)
+    command = [zk.binary(), "recover", *options, server.directory / "zoo.cfg"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
+    assert configuration(server) == before
+    return done.stdout + done.stderr
+
+
+def damage_log(server, fault, paths):
+    """Applies gap or corrupt_log. Returns the paths that were logged before the damage."""
+    *older, previous, newest = [log.read_bytes() for log in damage.files(server, "log")]
+    if fault is damage.corrupt_log:
+        older += [previous, newest[: damage.middle_of_newest_log(server)[1]]]
+    older.append(damage.files(server, "snapshot")[-1].read_bytes())
+    fault(server)
+    return [path for path in paths if any(path.encode() in data for data in older)]
+
+
+def assert_serves_exactly(server, paths, seen):
+    """Also to a client that has seen the zxid `seen`, before any new write."""
+    assert last_zxid(server) >= seen
+    assert paths_on(server) == set(paths)
+
+
+@pytest.mark.parametrize("fault", (damage.gap, damage.corrupt_log))
+def test_a_standalone_server_keeps_the_longest_consistent_prefix(lab, fault):
+    server = lab.server(zk.OURS, flags=tree.FLAGS + damage.SMALL_LOGS)
+    paths = live([server], "early") + fill(server.start(), "main")
+    seen = last_zxid(server)
+    server.kill()
+    prefix = damage_log(server, fault, paths)
+    before, destroyed = all_files(server), missing(server.data, paths)
+    assert recover(server, "--dry-run")
+    assert all_files(server) == before
+    recover(server)
+    assert missing(server.data, paths) == destroyed, "the discarded transactions must be kept"
+    assert_serves_exactly(server.start(), prefix, seen)
+    prefix += write([server], "after")
+    server.kill()
+    assert_serves_exactly(server.start(), prefix, seen)
+
+
+def test_it_refuses_while_the_server_runs(lab):
+    server = lab.server(zk.OURS, flags=tree.FLAGS).start()
+    paths = write([server], "before")
+    names = set(all_files(server))
+    assert "running" in recover(server, succeeds=False)
+    assert set(all_files(server)) == names
+    assert paths_on(server) == set(paths)
+
+
+def test_all_members_are_damaged(lab):
+    """The operator's choice leads, although it has the lowest id."""
+    ensemble, paths = running(lab)
+    chosen, *others = ensemble
+    paths += fill(chosen, "main")
+    seen = last_zxid(chosen)
+    kill(*ensemble)
+    prefix = damage_log(chosen, damage.gap, paths)
+    for server in others:
+        damage.corrupt_snapshots(server)
+    wake(*ensemble)
+    damage.assert_no_intact_quorum(*ensemble)
+    chosen.stop()
+    recover(chosen)
+    assert_serves_exactly(chosen.start(), prefix, seen)
+    assert_all_serve(ensemble, prefix)
+    stop_and_fail_over(ensemble, chosen, prefix)
+
+
+def stop_and_fail_over(ensemble, server, paths):
+    server.kill()
+    ensemble.leader()
+    assert_all_serve((other for other in ensemble if other.alive), paths)
+
+
+def last_survivor(lab, config=None):
+    """Server 1 serves alone after the others lost their disks. Returns ensemble and paths."""
+    ensemble = damage.begin(lab, config=config)
+    for server in ensemble:
+        server.keeps_config = True
+    survivor, *others = ensemble.start()
+    paths = write(ensemble, "before")
+    seen = last_zxid(survivor)
+    zk.wait_for("the log to catch up", lambda: damage.last_logged(survivor) >= seen)
+    kill(*ensemble)
+    for server in others:
+        damage.wiped(server)
+    recover(survivor)
+    assert_serves_exactly(survivor.start(), paths, seen)
+    return ensemble, paths + write([survivor], "alone")
+
+
+def test_the_last_survivor_serves_alone_until_a_quorum_returns(lab):
+    ensemble, paths = last_survivor(lab)
+    survivor, *others = ensemble
+    survivor.kill()
+    began = time.monotonic()
+    start(survivor)
+    delay = time.monotonic() - began
+    paths += write([survivor], "restarted")
+    wake(*others)
+    assert_all_serve(ensemble, paths)
+    kill(*others)
+    zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
+    survivor.kill()
+    wake(survivor)
+    damage.assert_idle_for([survivor], delay + 1)
+    wake(others[0])
+    assert_all_serve([survivor, others[0]], paths)
+
+
+def test_an_empty_java_member_joins_the_last_survivor(lab):
+    ensemble, paths = last_survivor(lab, DYNAMIC)
+    survivor, java, _ = ensemble
+    wake(java.become(zk.JAVA))
+    assert_all_serve([survivor, java], paths)
+    assert membership(java).count("server.") == 3
+    java.kill()
+    zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
+
+
+def test_the_last_survivor_removes_the_dead_members(lab):
+    ensemble, paths = last_survivor(lab, DYNAMIC)
+    survivor = ensemble[1]
+    assert membership(survivor).count("server.") == 3
+    reconfigure(ensemble, None, "2,3")
+    assert_all_serve([survivor], paths)
+    survivor.stop()
+    assert_all_serve([survivor.start()], paths)
+    assert membership(survivor).count("server.") == 1
