@@ -87,7 +87,8 @@ def test_no_acknowledged_write_is_lost(lab, fault, position, order):
     else:
         for server in (victim, partner) if order == "damaged-first" else (partner, victim):
             wake(server)
-        assert_no_intact_quorum(victim, partner)
+        wait_logged(partner, "election link to server 3 is up")
+        assert_idle_for([victim, partner], 1)  # An election is final after 200 ms.
         wake(complete)
     assert_all_serve(ensemble, paths)
     assert_recovered(victim, fault, old_files)
@@ -240,7 +241,8 @@ def test_a_wiped_java_member_cannot_establish_a_lagging_leader(lab):
     complete, lagging, java = ensemble
     damage.wiped(java.become(zk.JAVA))
     wake(lagging, java)
-    assert_idle_until([lagging, java], "Java's vote", lambda: "FOLLOWING" in current_log(java))
+    noticed = "server 3 has an empty disk"
+    assert_idle_until([lagging, java], "Java's vote", lambda: noticed in current_log(lagging))
     assert_idle_for([lagging, java], 2)
     wake(complete)
     assert_all_serve(ensemble, paths)

@@ -11,6 +11,7 @@ import zk
 from damage import assert_all_serve, fill, last_zxid, paths_on, running
 from histories import kill, live, missing, start, wake, write
 from test_migration import membership, reconfigure
+from tree import wire
 
 pytestmark = damage.ours_only
 
@@ -46,7 +47,10 @@ def damage_log(server, fault, paths):
 
 def assert_serves_exactly(server, paths, seen):
     """Also to a client that has seen the zxid `seen`, before any new write."""
-    assert last_zxid(server) >= seen
+    client = wire.Connection(server.address, "returning", [])
+    assert client.connect(seen=seen), f"a client that has seen {seen:#x} is refused"
+    assert last_zxid(server) > seen, "the new session has reused a zxid"
+    client.end()
     assert paths_on(server) == set(paths)
 
 
@@ -72,7 +76,7 @@ def test_it_refuses_while_the_server_runs(lab):
     server = lab.server(zk.OURS, flags=tree.FLAGS).start()
     paths = write([server], "before")
     names = set(all_files(server))
-    assert "running" in recover(server, succeeds=False)
+    assert "Cannot recover" in recover(server, succeeds=False)
     assert set(all_files(server)) == names
     assert paths_on(server) == set(paths)
 

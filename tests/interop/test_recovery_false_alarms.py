@@ -5,6 +5,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from kazoo.client import KazooClient
 
 import damage
 import histories
@@ -137,7 +138,17 @@ def test_a_java_leader_computes_digests_in_another_encoding(lab, encoding):
     ensemble = begin(lab, JAVA_LEADS)
     ensemble[3].flags.append(f"-Dfile.encoding={encoding}")
     ensemble.start_led_by_last()
-    paths = write(ensemble, "\u00e4\u4e16") + write(ensemble, "plain", 150)
+    paths = [f"/{name}-{n}" for name in ("\u00e4\u4e16", "plain") for n in range(80)]
+    # A follower that cannot explain a digest resyncs, which may interrupt the client.
+    client = KazooClient(ensemble.addresses, command_retry={"max_tries": -1, "deadline": 60})
+    client.start(30)
+    try:
+        for path in paths:
+            client.retry(client.ensure_path, path)
+    finally:
+        client.stop()
+        client.close()
+    assert_all_serve(ensemble, paths)
     paths += restart_without_server_3(ensemble)
     # Finally the files that Java wrote are migrated.
     start(ensemble[3].become(zk.OURS))
