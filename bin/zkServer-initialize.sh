@@ -33,6 +33,38 @@ refuse_data() { # NAME DIRECTORY
   fi
 }
 
+# Succeeds if a server holds the lock of a directory. On NFS it locks the file .lock instead.
+is_locked() { # DIRECTORY
+  local path
+  for path in "$1/version-2" "$1/version-2/.lock"; do
+    [ -r "$path" ] || continue
+    flock -sn 9 9< "$path" 2> /dev/null
+    case $? in
+      1) return 0 ;;
+      # flock(1) is not installed.
+      127) grep -qs "FLOCK.*:$(stat -Lc %i "$path") " /proc/locks && return 0 ;;
+    esac
+  done
+  return 1
+}
+
+# Succeeds if the pid file names a running Java server, which takes no lock.
+java_is_running() { # DATADIR
+  local pid
+  pid="$(cat "${ZOOPIDFILE:-$1/zookeeper_server.pid}" 2> /dev/null)" &&
+    grep -qsaE 'QuorumPeerMain|ZooKeeperServerMain' "/proc/$pid/cmdline"
+}
+
+# Fails if a server uses the directories. One that is shutting down gets two seconds to exit.
+refuse_running() { # DATADIR DATALOGDIR
+  for _ in {1..10}; do
+    is_locked "$1" || is_locked "$2" || java_is_running "$1" || return 0
+    sleep 0.2
+  done
+  echo "ZooKeeper server is running on $1: nothing was changed. Stop the server first" >&2
+  exit 1
+}
+
 # Takes out what a server left, and nothing else.
 empty() { # DIRECTORY
   rm -rf "$1/myid" "$1/version-2" 2> /dev/null
@@ -59,6 +91,7 @@ initialize() {
   fi
 
   if [ -n "$FORCE" ]; then
+    refuse_running "$datadir" "$datalogdir"
     echo "Force enabled, data/txnlog directories will be re-initialized"
   else
     refuse_data data "$datadir"
