@@ -17,6 +17,7 @@ commands:
   cli [-server HOST:PORT] [command…]      the client shell
   4lw HOST PORT WORD                      ask a server by a four-letter word
   purge LOGDIR [SNAPDIR] -n COUNT         delete old logs and snapshots
+  set-aside list|remove CONFIG            list or delete set-aside and truncated files
   snapshot [-d|-json] FILE                show what a snapshot has
   snapshot-summary FILE NODE DEPTH        nodes and bytes below a node of a snapshot
   snapshot-compare -l FILE -r FILE …      what two snapshots do not have in common
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
         "cli" => ironkeeper::cli::run(rest),
         "4lw" => tools::four_letter_word::run(rest),
         "purge" => tools::purge::run(rest),
+        "set-aside" => tools::set_aside::run(rest),
         "snapshot" => tools::snapshots::run(rest),
         "snapshot-summary" => tools::snapshots::run_summary(rest),
         "snapshot-compare" => tools::compare::run(rest),

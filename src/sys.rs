@@ -444,6 +444,13 @@ pub fn write_back(file: &impl AsRawFd, offset: u64, len: u64) -> io::Result<()> 
     }
 }
 
+/// Advises the kernel to drop the clean pages of a file from the page cache.
+#[cfg(target_os = "linux")]
+pub(crate) fn evict(file: &impl AsRawFd) {
+    // SAFETY: no memory is passed; the descriptor is open as long as `file` is borrowed.
+    unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+}
+
 /// Other systems write back as they see fit.
 #[cfg(not(target_os = "linux"))]
 pub fn write_back(_: &impl AsRawFd, _: u64, _: u64) -> io::Result<()> {

@@ -15,6 +15,7 @@ use super::{Value, host};
 use crate::metrics::{SummaryTotal, Totals};
 use crate::net::Serving;
 use crate::pipeline::node::Silence;
+use crate::storage::{Layout, RealDisk, set_aside};
 use crate::sys;
 
 const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -54,6 +55,12 @@ impl Metrics {
         Self { insight, past, started }
     }
 
+    fn set_aside_bytes(&self) -> u64 {
+        let config = &self.insight.config;
+        let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
+        set_aside::inventory(&RealDisk, &Layout::new(&config.data_dir, log_dir)).values().sum()
+    }
+
     fn text(&self) -> String {
         let state = self.insight.state();
         let mut text = {
@@ -65,6 +72,7 @@ impl Metrics {
         for (name, value) in vitals.gauges() {
             text.single(name, "gauge", &Value::Real(value));
         }
+        text.single("set_aside_bytes", "gauge", &Value::Real(self.set_aside_bytes() as f64));
         let ends = vitals.certificates.iter().map(|c| (c.setting.as_str(), c.ends));
         text.by_key("certificate_end_timestamp_seconds", "gauge", ends);
         let silent = sums(vitals.unreachable.iter().map(|(_, why)| (reason(why), 1)));

@@ -15,6 +15,7 @@ mod observer_master;
 mod observing;
 mod outputs;
 mod recovering;
+mod repairing;
 mod report;
 mod restoring;
 mod role;
@@ -252,6 +253,8 @@ enum LogMark {
     Drained,
     /// The log was replaced by what somebody had kept.
     Restored,
+    /// A state file was rewritten with the value that it should already have had.
+    Repair,
     Probe,
 }
 
@@ -321,6 +324,8 @@ pub struct Node {
     next_link: LinkId,
     snapshots: SnapshotPolicy,
     snapshot_running: bool,
+    /// [`Node::repair_files`] was called, and the repair has not started yet.
+    repair_wanted: bool,
     /// Who waits for the next snapshot.
     snapshot_for: Option<SnapshotFor>,
     /// The log goes on in a new file after this transaction. The next snapshot ends with it.
@@ -381,6 +386,7 @@ impl Node {
             next_link: 1,
             snapshots,
             snapshot_running: false,
+            repair_wanted: false,
             snapshot_for: None,
             snapshot_at: None,
             begins: true,
@@ -592,6 +598,7 @@ impl Node {
                 self.take_next_role(cx, out);
             }
             (LogMark::Restored, _) => self.on_restored(),
+            (LogMark::Repair, _) => {}
             (LogMark::Probe, _) => {
                 if let Some(probe) = self.probe.take() {
                     (probe.0)(self);
@@ -748,13 +755,7 @@ impl Node {
     /// next leader has cut off meanwhile (ZOOKEEPER-4837). Nor by who keeps no log: there would be
     /// a hole before it.
     fn maybe_snapshot(&mut self, tree: &DataTree, out: &mut Outputs) {
-        let serves = match &self.role {
-            Role::Standalone(_) => true,
-            Role::Leading(leading) => leading.authority.is_some(),
-            Role::Following(following) => following.serves(),
-            Role::Draining(_) | Role::Looking(_) => false,
-        };
-        if !serves || self.recovery.is_recovering() {
+        if !self.role_serves() || self.recovery.is_recovering() {
             self.begins |= self.snapshot_at.take().is_some();
             self.snapshot_for = None;
             return;
@@ -771,10 +772,19 @@ impl Node {
             return out.commands.push(Command::SaveFor(tree.freeze(), whom));
         }
         let begins = std::mem::take(&mut self.begins) && self.appended > self.newest_snapshot;
-        if begins || self.snapshots.is_due(tree.snapshot_bytes()) {
+        if self.begin_repair(out) || begins || self.snapshots.is_due(tree.snapshot_bytes()) {
             out.log.push(LogOrder::Do(LogCommand::Roll));
             self.snapshot_at = Some(self.appended);
             self.take_snapshot(tree, out);
+        }
+    }
+
+    fn role_serves(&self) -> bool {
+        match &self.role {
+            Role::Standalone(_) => true,
+            Role::Leading(leading) => leading.authority.is_some(),
+            Role::Following(following) => following.serves(),
+            Role::Draining(_) | Role::Looking(_) => false,
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use super::arrivals::Arrivals;
 use super::boot::StorageSettings;
 use super::exit;
+use super::file_monitor::FileMonitor;
 use super::log_thread::Orders;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
@@ -44,6 +45,7 @@ pub struct CommitThread {
     pub storage: StorageSettings,
     pub log: Orders,
     pub snapshots: Snapshots,
+    pub files: Arc<FileMonitor>,
     pub peers: Option<Peers>,
     pub status: Arc<Status>,
     pub started: Instant,
@@ -113,6 +115,7 @@ impl CommitThread {
         if self.node.next_deadline() <= now.mono {
             self.node.step(Event::Tick, cx, out);
         }
+        self.files.notify(&mut self.node, cx, out);
         self.node.end_batch(out);
         stop
     }

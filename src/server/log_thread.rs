@@ -8,6 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::boot::{self, StorageSettings};
+use super::file_monitor::FileMonitor;
 use super::peers::Links;
 use super::{background, exit};
 use crate::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
@@ -21,6 +22,7 @@ use crate::storage::{Committed, LogCommand, LogEvent, LogWorker, MemberFiles, St
 pub struct Reports {
     pub events: Sender<Event>,
     pub links: Links,
+    pub files: Arc<FileMonitor>,
     pub metrics: Arc<ServerMetrics>,
     /// `fsync.warningthresholdms`.
     pub slow: Duration,
@@ -43,6 +45,7 @@ pub fn start(
     let StorageSettings { disk, layout, log, snapshot, .. } = settings.clone();
     let mut worker = LogWorker::new(disk, layout, log, snapshot, last_zxid);
     members.into_iter().for_each(|files| worker.keep_members(files));
+    worker.report_to(Arc::clone(&reports.files.manifest));
     let mut thread = LogThread { settings, worker, reports };
     let thread = thread::Builder::new().name("log".into()).spawn(move || thread.run(ordered))?;
     Ok((orders, thread))
@@ -152,6 +155,7 @@ impl LogThread {
     }
 
     fn measure(&self, committed: &Committed) {
+        self.reports.files.free_space.logged(committed.bytes);
         let took_ms = committed.sync.as_millis() as i64;
         self.reports.metrics.fsynctime.add(took_ms);
         self.reports.metrics.sync_processor_queue_flush_time_ms.add(took_ms);

@@ -6,7 +6,9 @@ mod arrivals;
 mod background;
 pub mod boot;
 mod commit_thread;
+pub(crate) mod disk_space;
 mod exit;
+mod file_monitor;
 pub mod link;
 mod log_thread;
 pub mod logging;
@@ -46,6 +48,7 @@ use crate::{kerberos, sys, tls};
 use arrivals::Arrivals;
 use boot::StorageSettings;
 use commit_thread::CommitThread;
+use file_monitor::FileMonitor;
 use link::LinkSettings;
 use log_thread::Reports;
 use peer_security::PeerSecurity;
@@ -195,6 +198,7 @@ struct Server {
     commit: thread::JoinHandle<()>,
     log: thread::JoinHandle<()>,
     watchdog: Watchdog,
+    files: Arc<FileMonitor>,
 }
 
 /// I/O threads hand their batches straight to the commit thread's queue.
@@ -239,15 +243,17 @@ impl Server {
         let members = config.distributed.then(|| boot::member_files(&config)).transpose();
         let members = members.map_err(|e| Failure::new(exit::INVALID_INVOCATION, e))?;
         let links = Links::default();
+        let files = FileMonitor::start(&storage, &boot, &status, config.distributed)?;
         let reports = Reports {
             events: events.clone(),
             links: links.clone(),
+            files: Arc::clone(&files),
             metrics: metrics.shard(),
             slow: Duration::from_millis(config.fsync_warning_threshold_ms.max(0) as u64),
         };
         let (orders, log) = log_thread::start(storage.clone(), members, last_logged, reports)?;
         let purge = purge_plan(&config);
-        let snapshots = Snapshots::start(storage.clone(), purge, events.clone(), metrics.shard())?;
+        let snapshots = Snapshots::start(&storage, purge, &files, events.clone(), metrics.shard())?;
         let http = [admin::start_http(&insight, https)?, admin::start_metrics(&insight)?];
         let auth = Arc::clone(&insight.auth);
         let settings = boot::node_settings(&config, auth, net.clients().io_threads());
@@ -265,6 +271,7 @@ impl Server {
             storage,
             log: orders,
             snapshots,
+            files: Arc::clone(&files),
             peers,
             status,
             started,
@@ -273,13 +280,14 @@ impl Server {
         let commit = spawn_commit_thread(commit, arrivals)?;
         memory::start()?;
         let watchdog = Watchdog::start(events.clone(), net.clients().clone())?;
-        Ok(Self { db, http, net, events, commit, log, watchdog })
+        Ok(Self { db, http, net, events, commit, log, watchdog, files })
     }
 
     /// Clients first, then what they were promised, then the rest.
     fn stop(self) {
         drop((self.watchdog, self.http));
         self.net.shutdown();
+        self.files.before_shutdown();
         let _ = self.events.send(Event::Stop);
         let _ = self.commit.join();
         let _ = self.log.join();

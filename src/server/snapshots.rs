@@ -3,6 +3,7 @@
 //! Java: the snapshot thread of `SyncRequestProcessor`, `DatadirCleanupManager`.
 
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,12 +11,14 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
 use super::boot::StorageSettings;
-use super::exit;
+use super::file_monitor::{self, FileMonitor};
+use super::{disk_space, exit};
 use crate::mailbox;
 use crate::metrics::ServerMetrics;
 use crate::pipeline::node::{Boot, Event, SnapshotFor};
 use crate::storage::disk::is_full;
-use crate::storage::{Compression, SnapshotFile, StorageError, purge, snap_store};
+use crate::storage::manifest::Manifest;
+use crate::storage::{Compression, SnapshotFile, StorageError, purge, quarantine, snap_store};
 use crate::sys;
 use crate::tree::{DataTree, FrozenTree};
 
@@ -39,11 +42,13 @@ pub struct Snapshots {
 
 impl Snapshots {
     pub fn start(
-        settings: StorageSettings,
+        settings: &StorageSettings,
         purge: Option<PurgePlan>,
+        files: &FileMonitor,
         events: mailbox::Sender<Event>,
         metrics: Arc<ServerMetrics>,
     ) -> io::Result<Self> {
+        let (settings, manifest) = (settings.clone(), Arc::clone(&files.manifest));
         // They count among the newest, of which many scripts keep a few.
         let StorageSettings { disk, layout, .. } = &settings;
         purge::remove_unfinished(&**disk, &layout.log_dir(), &layout.snap_dir())
@@ -52,7 +57,7 @@ impl Snapshots {
         let (jobs, receiver) = bounded(1);
         thread::Builder::new()
             .name("snapshot".into())
-            .spawn(move || run(&settings, purge, &receiver, &events, &metrics))?;
+            .spawn(move || run(&settings, purge, &manifest, &receiver, &events, &metrics))?;
         Ok(Self { jobs })
     }
 
@@ -66,6 +71,7 @@ impl Snapshots {
 fn run(
     settings: &StorageSettings,
     plan: Option<PurgePlan>,
+    manifest: &Manifest,
     jobs: &Receiver<Job>,
     events: &mailbox::Sender<Event>,
     metrics: &ServerMetrics,
@@ -88,8 +94,12 @@ fn run(
         match jobs.recv_timeout(wait) {
             Ok((tree, whom)) => {
                 let zxid = tree.last_zxid();
+                manifest.begin_snapshot();
                 let saved = save_and_count(settings, &tree, metrics)
                     .unwrap_or_else(|error| exit::on_disk_error(&error));
+                // The log is not rolled for a snapshot that an operator has requested.
+                let record = |file| finish_repair(settings, manifest, file, whom.is_none());
+                manifest.end_snapshot(&saved.as_ref().map(record).unwrap_or_default());
                 if let Some(whom) = whom {
                     (whom.0)(saved);
                 }
@@ -97,6 +107,32 @@ fn run(
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+/// Records a new snapshot and quarantines the defective files that it supersedes. Returns them.
+fn finish_repair(
+    StorageSettings { disk, layout, .. }: &StorageSettings,
+    manifest: &Manifest,
+    file: &SnapshotFile,
+    rolled: bool,
+) -> Vec<PathBuf> {
+    let defective = manifest.saved(&**disk, file, rolled);
+    if defective.is_empty() {
+        return defective;
+    }
+    let log_dir = layout.log_dir();
+    let created = disk.create_dir_all(&log_dir).map_err(StorageError::io("creating", &log_dir));
+    file_monitor::relock(layout);
+    match created.and_then(|()| quarantine::superseded_by(&**disk, layout, file, &defective)) {
+        Ok(()) => {
+            log::warn!("Data files repaired: a restart will load {}", file.path.display());
+            defective
+        }
+        Err(error) => {
+            log::error!("Data file repair failed: {error}. It will be retried");
+            Vec::new()
         }
     }
 }
@@ -110,6 +146,7 @@ pub fn catch_up(
     boot: &mut Boot,
     logs: usize,
 ) -> Result<(), StorageError> {
+    disk_space::compact_if_requested(settings, tree, boot);
     if logs > MOST_LOGS
         && boot.last_logged > boot.newest_snapshot
         && save(settings, &tree.freeze())?.is_some()

@@ -12,7 +12,7 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -33,6 +33,15 @@ pub struct DirEntry {
     pub len: u64,
     /// Milliseconds since 1970.
     pub modified: i64,
+}
+
+/// The metadata of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FileStat {
+    /// Identifies the file for as long as it is open; 0 if the medium has no such number.
+    pub inode: u64,
+    /// Bytes.
+    pub len: u64,
 }
 
 /// What to do when the file to be created exists.
@@ -78,6 +87,12 @@ pub trait Disk: Send + Sync {
     fn create_direct(&self, path: &Path, existing: Existing) -> io::Result<Box<dyn DiskFile>> {
         self.create(path, existing)
     }
+    /// The metadata of the file that a name currently refers to.
+    fn stat(&self, path: &Path) -> io::Result<FileStat> {
+        Ok(FileStat { inode: 0, len: self.open(path)?.size()? })
+    }
+    /// Drops a file from the page cache, if possible.
+    fn evict(&self, _path: &Path) {}
     /// Opens an existing file for reading.
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
     /// Opens an existing file for reading and writing.
@@ -261,6 +276,15 @@ impl Disk for RealDisk {
                 Ok(Box::new(file))
             }
         }
+    }
+
+    fn stat(&self, path: &Path) -> io::Result<FileStat> {
+        fs::metadata(path).map(|meta| FileStat { inode: meta.ino(), len: meta.len() })
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, path: &Path) {
+        fs::File::open(path).iter().for_each(sys::evict);
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {

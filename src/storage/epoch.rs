@@ -34,8 +34,10 @@ pub fn read(disk: &dyn Disk, snap_dir: &Path, name: &str) -> Result<Option<i64>>
 /// Writes an epoch file; when this returns, the number is durable.
 pub fn write(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result<()> {
     let path = snap_dir.join(name);
-    disk::write_atomically(disk, &path, epoch.to_string().as_bytes())
-        .map_err(StorageError::io("writing", &path))
+    super::layout::recreating(disk, snap_dir, || {
+        disk::write_atomically(disk, &path, epoch.to_string().as_bytes())
+            .map_err(StorageError::io("writing", &path))
+    })
 }
 
 /// What a starting server knows of epochs: `last_zxid` is the last transaction of its database.

@@ -97,6 +97,25 @@ fn prepare_dir(disk: &dyn Disk, dir: &Path, kind: &str, autocreate: bool) -> Res
     }
 }
 
+/// Runs `write`, and again if `dir` or the temporary file in it was deleted under the server.
+pub(super) fn recreating<T>(
+    disk: &dyn Disk,
+    dir: &Path,
+    mut write: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    // An `rm -r` in progress can take first the file and then the directory.
+    const RETRIES: usize = 3;
+    for _ in 0..RETRIES {
+        match write() {
+            Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
+                disk.create_dir_all(dir).map_err(StorageError::io("creating", dir))?;
+            }
+            result => return result,
+        }
+    }
+    write()
+}
+
 /// The files of a directory.
 pub fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<DirEntry>> {
     disk.list(dir).map_err(StorageError::io("listing", dir))

@@ -12,7 +12,9 @@ use super::disk::SharedDisk;
 use super::error::{Result, StorageError};
 use super::layout::Layout;
 use super::log_reader::{BATCH_LIMIT, LogCursor};
+use super::manifest::Manifest;
 use super::member_files::{MemberFiles, MemberOrder};
+use super::retained::{self, Reason};
 use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::txnlog::{Committed, LogOptions, TxnLog};
@@ -103,6 +105,11 @@ impl LogWorker {
         self.members = Some(files);
     }
 
+    /// Keeps `manifest` up to date with what this worker writes.
+    pub(crate) fn report_to(&mut self, manifest: Arc<Manifest>) {
+        self.log.report_to(manifest);
+    }
+
     /// The last transaction appended.
     pub fn last_zxid(&self) -> i64 {
         self.log.last_zxid()
@@ -171,8 +178,8 @@ impl LogWorker {
             LogCommand::ReplaceHistory { tree, token } => {
                 self.watermark.lower(0)?;
                 let saved = set_aside::replace(&*disk, &self.layout, &tree, self.snapshot)?;
-                self.log.reset_to(tree.last_zxid());
                 self.watermark.raise(tree.last_zxid(), true)?;
+                self.log.continue_after(&saved);
                 out.push(LogEvent::SnapshotInstalled(saved));
                 token
             }
@@ -188,6 +195,7 @@ impl LogWorker {
             self.watermark.raise(self.log.last_zxid(), begins_file)?;
             out.push(LogEvent::Committed(committed));
         }
+        assert_eq!(self.log.waiting(), 0, "a token is reported before its appends are durable");
         out.extend(self.waiting.drain(..).map(LogEvent::Durable));
         Ok(())
     }
@@ -197,8 +205,8 @@ impl LogWorker {
         let (zxid, dir) = (tree.last_zxid(), self.layout.snap_dir());
         let saved = snap_store::save(&*self.disk, &dir, tree, self.snapshot)?;
         self.remove_snapshots_after(zxid)?;
-        self.log.truncate(zxid)?;
-        self.log.reset_to(zxid);
+        self.log.truncate_to_snapshot(zxid)?;
+        self.log.continue_after(&saved);
         Ok(saved)
     }
 
@@ -232,9 +240,7 @@ impl LogWorker {
         let dir = self.layout.snap_dir();
         for snapshot in snap_store::snapshots(&*self.disk, &dir)? {
             if snapshot.zxid > zxid {
-                log::info!("Removing {}: it is beyond 0x{zxid:x}", snapshot.path.display());
-                let removed = self.disk.remove(&snapshot.path);
-                removed.map_err(StorageError::io("removing", &snapshot.path))?;
+                retained::retain(&*self.disk, &snapshot.path, Reason::Truncated)?;
             }
         }
         self.disk.sync_dir(&dir).map_err(StorageError::io("syncing", &dir))
@@ -275,6 +281,11 @@ impl SnapshotPolicy {
     pub fn logged(&mut self, txns: u64, bytes: u64) {
         self.txns += txns;
         self.bytes += bytes;
+    }
+
+    /// Bytes logged since the last snapshot.
+    pub(crate) fn logged_bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Whether to take a snapshot, which would have about so many bytes.

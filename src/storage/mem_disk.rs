@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use super::disk::{DirEntry, Disk, DiskFile, Existing, SECTOR, SharedDisk, parent};
+use super::disk::{DirEntry, Disk, DiskFile, Existing, FileStat, SECTOR, SharedDisk, parent};
 
 /// What happens to unsynced writes in a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +56,8 @@ struct State {
     /// Files that belong to somebody else.
     read_only: BTreeSet<PathBuf>,
     unreadable: BTreeSet<PathBuf>,
+    /// Directories that a rename cannot enter or leave.
+    mounts: BTreeSet<PathBuf>,
     /// Changing operations so far.
     ops: u64,
     fault: Option<(u64, Fault)>,
@@ -155,6 +157,12 @@ impl MemDisk {
     /// From now on the file can be removed, and no more.
     pub fn make_unreadable(&self, path: &Path) {
         self.lock().unreadable.insert(path.into());
+    }
+
+    /// Makes a directory a file system of its own.
+    #[cfg(test)]
+    pub(crate) fn mount(&self, dir: &Path) {
+        self.lock().mounts.insert(dir.into());
     }
 
     /// A file's live bytes.
@@ -426,6 +434,13 @@ impl Disk for MemDisk {
         }
     }
 
+    fn stat(&self, path: &Path) -> io::Result<FileStat> {
+        let state = self.lock();
+        state.check_power()?;
+        let id = *state.live.get(path).ok_or(io::ErrorKind::NotFound)?;
+        Ok(FileStat { inode: id as u64, len: state.files[id].live.len as u64 })
+    }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.open_any(path)
     }
@@ -440,6 +455,9 @@ impl Disk for MemDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.simple_op()?;
+        if state.mounts.iter().any(|mount| from.starts_with(mount) != to.starts_with(mount)) {
+            return Err(io::ErrorKind::CrossesDevices.into());
+        }
         let id = state.live.remove(from).ok_or(io::ErrorKind::NotFound)?;
         state.live.insert(to.into(), id);
         state.read_only.remove(to);

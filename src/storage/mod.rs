@@ -4,8 +4,25 @@
 //! May not know what a transaction means (replay goes through the tree), nor threads, sockets or
 //! the clock. Java: package `server.persistence`. The bytes, and what a crash can leave behind, are
 //! drawn in `FORMATS.md`.
+//!
+//! # Invariants
+//!
+//! 1. Each appended zxid follows the previous one, and a log is named after its first zxid.
+//! 2. A token is reported only when every earlier command is durable.
+//! 3. Only the process that created a log appends to it, and the header precedes all records.
+//! 4. The log is truncated or reset only when no append is waiting for a commit.
+//! 5. After a failed write or fsync the log accepts nothing more.
+//! 6. A snapshot is complete and durable before it gets its name. The snapshot thread writes one at
+//!    a time.
+//! 7. TRUNC, SNAP, restore and repair delete nothing: what leaves the history stays durable under a
+//!    name that recovery ignores.
+//! 8. Purge, compaction and quarantine remove only what a valid snapshot covers.
+//!
+//! Assertions guard what depends on this code alone. File contents and the state of the disk
+//! produce a [`StorageError`] or a repair, never a panic.
 
 pub(crate) mod adler;
+pub(crate) mod compaction;
 pub mod compress;
 pub(crate) mod data_dir;
 pub mod disk;
@@ -16,16 +33,20 @@ pub mod layout;
 pub mod log_range;
 pub mod log_reader;
 pub mod log_worker;
+pub(crate) mod manifest;
 pub mod mem_disk;
 pub mod member_files;
 mod member_state;
 pub mod purge;
+pub mod quarantine;
 pub mod recovery;
+pub(crate) mod retained;
 mod salvage;
 pub mod set_aside;
 pub mod snap_store;
 pub mod snapshot;
 pub mod txnlog;
+pub(crate) mod verify;
 mod watermark;
 
 pub use disk::{Disk, RealDisk, SharedDisk};
@@ -37,3 +58,6 @@ pub use member_state::MemberState;
 pub use recovery::{LoggedTxn, Recovered, RecoveryOptions, recover};
 pub use snap_store::{SnapshotFile, SnapshotOptions};
 pub use txnlog::{Committed, LogOptions, TxnLog};
+
+#[cfg(test)]
+mod repair_tests;

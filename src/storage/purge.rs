@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use super::disk::{DirEntry, Disk};
 use super::error::{Result, StorageError};
 use super::layout;
-use super::snap_store;
+use super::snap_store::{self, SnapshotFile};
+use super::{retained, verify};
 
 /// A file that is not needed any more.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub fn old_files(
     keep: usize,
 ) -> Result<Vec<OldFile>> {
     let snapshots = snap_store::snapshots(disk, snap_dir)?.into_iter();
-    let kept = snapshots.filter(|snapshot| snap_store::is_whole(disk, snapshot)).take(keep);
+    let kept = snapshots.filter(|snapshot| is_valid(disk, snapshot)).take(keep);
     let Some(oldest) = kept.last() else { return Ok(Vec::new()) };
     let mut files = named(disk, log_dir, layout::log_zxid)?;
     // The newest log that begins before the snapshot may go on behind it.
@@ -35,14 +36,30 @@ pub fn old_files(
     files.retain(|(_, zxid)| Some(*zxid) < needed);
     let snapshots = named(disk, snap_dir, layout::snapshot_zxid)?.into_iter();
     files.extend(snapshots.filter(|(_, zxid)| *zxid < oldest.zxid));
+    assert!(files.iter().all(|(_, zxid)| *zxid < oldest.zxid), "purging a file that is needed");
     Ok(files.into_iter().map(|(file, _)| file).collect())
+}
+
+/// Whether a snapshot counts towards those to keep. A stub that is too short to hold a tree has no
+/// checksum, and is judged by its end alone, as Java judges every snapshot.
+fn is_valid(disk: &dyn Disk, snapshot: &SnapshotFile) -> bool {
+    const STUB_BYTES: u64 = 64;
+    if !snap_store::is_whole(disk, snapshot) {
+        return false;
+    }
+    let warn = |defect: &verify::Defect| {
+        let path = snapshot.path.display();
+        log::warn!("Invalid snapshot {path}: it {defect}. Keeping an older one in its place");
+    };
+    snapshot.size <= STUB_BYTES
+        || verify::snapshot(disk, snapshot, &mut |_| {}).inspect_err(warn).is_ok()
 }
 
 /// Deletes what a kill has left of logs and snapshots that were being written. Nobody may be
 /// writing there.
 pub fn remove_unfinished(disk: &dyn Disk, log_dir: &Path, snap_dir: &Path) -> Result<()> {
     fn finished(name: &str) -> Option<&str> {
-        name.strip_suffix(".tmp")
+        retained::original_name(name).unwrap_or(name).strip_suffix(".tmp")
     }
     let logs = named(disk, log_dir, |name| layout::log_zxid(finished(name)?))?;
     let snapshots = named(disk, snap_dir, |name| layout::snapshot_zxid(finished(name)?))?;

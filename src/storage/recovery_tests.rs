@@ -380,7 +380,10 @@ fn zookeeper_4837_truncating_takes_newer_snapshots_along() {
     worker.execute([LogCommand::Truncate { zxid: 5, token: 7 }], &mut events).unwrap();
     assert_eq!(events, [LogEvent::Durable(7)]);
     mem.crash(Unsynced::Lost);
-    assert_eq!(names(&mem, dirs().snap_dir()), ["snapshot.0", "snapshot.3"]);
+    assert_eq!(
+        names(&mem, dirs().snap_dir()),
+        ["snapshot.0", "snapshot.3", "truncated.20261219T124102.snapshot.6"]
+    );
     let got = recovered(&mem).unwrap();
     assert_eq!((got.last_zxid, history(&got.tree).len()), (5, 5));
 }
@@ -419,7 +422,10 @@ fn a_fetched_snapshot_takes_the_place_of_a_longer_log() {
     let got = recovered(&mem).unwrap();
     assert_eq!((got.snapshot.unwrap().zxid, got.last_zxid), (5, 6));
     assert!(history(&got.tree).iter().all(|(_, data)| data == "leader's"));
-    assert_eq!(names(&mem, dirs().snap_dir()), ["snapshot.0", "snapshot.3", "snapshot.5"]);
+    assert_eq!(
+        names(&mem, dirs().snap_dir()),
+        ["snapshot.0", "snapshot.3", "snapshot.5", "truncated.20261219T124102.snapshot.6"]
+    );
 }
 
 #[test]

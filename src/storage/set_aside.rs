@@ -1,16 +1,19 @@
 //! Putting a leader's snapshot in the place of a history that is not the leader's. Nothing is
 //! deleted: logs and snapshots move to a folder beside `version-2`, on which a server can be
 //! started, and come back by hand. What the epoch files promise holds for any history: they stay.
+//! If files cannot leave `version-2` by a rename, the folder is created inside it.
 //!
 //! One rename decides: that of the finished snapshot to a name that says for which folder all else
 //! is to make way. Whoever finds that name carries it out.
 
-use std::io;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::disk::{Disk, Existing};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout, VERSION_DIR};
+use super::retained;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use crate::tree::FrozenTree;
 
@@ -26,13 +29,17 @@ pub fn replace(
     options: SnapshotOptions,
 ) -> Result<SnapshotFile> {
     let snap_dir = layout.snap_dir();
+    for dir in [&snap_dir, &layout.log_dir()].into_iter().filter(|dir| !disk.is_dir(dir)) {
+        disk.create_dir_all(dir).map_err(StorageError::io("creating", dir))?;
+    }
     let mut saved = snap_store::save_by(disk, &snap_dir, tree, options, |tmp, path| {
-        for above in roots(layout) {
-            check_movable(disk, &above.join(VERSION_DIR), above)?;
-        }
         let folder = new_folder(disk, layout);
         for above in roots(layout) {
-            disk.create_dir_all(&above.join(&folder).join(VERSION_DIR))?;
+            let from = above.join(VERSION_DIR);
+            if history_files(disk, &from)?.iter().any(|name| from.join(name) != tmp) {
+                let parent = if is_movable(disk, &from, above)? { above } else { &from };
+                disk.create_dir_all(&parent.join(&folder).join(VERSION_DIR))?;
+            }
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         disk.rename(tmp, &snap_dir.join(format!("{folder}.{name}")))
@@ -52,15 +59,21 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
         return Ok(None);
     };
     for above in roots(layout) {
-        let (from, to) = (above.join(VERSION_DIR), above.join(folder).join(VERSION_DIR));
+        let from = above.join(VERSION_DIR);
+        let names = history_files(disk, &from).map_err(StorageError::io("listing", &from))?;
+        let parent = if disk.is_dir(&above.join(folder)) { above } else { &from };
+        let to = parent.join(folder).join(VERSION_DIR);
+        if !disk.is_dir(&to) {
+            if names.is_empty() {
+                continue;
+            }
+            disk.create_dir_all(&to).map_err(StorageError::io("creating", &to))?;
+        }
         log::warn!("moving logs and snapshots from {} to {}", from.display(), to.display());
         // Newest first: whatever else reads what is left finds the beginning of one history.
-        for file in layout::list(disk, &from)?.iter().rev() {
-            if layout::is_log_or_snapshot(&file.name) {
-                let path = from.join(&file.name);
-                let moved = disk.rename(&path, &to.join(&file.name));
-                moved.map_err(StorageError::io("setting aside", &path))?;
-            }
+        for name in names.iter().rev() {
+            let path = from.join(name);
+            disk.rename(&path, &to.join(name)).map_err(StorageError::io("setting aside", &path))?;
         }
         for dir in [&to, &from] {
             disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
@@ -73,13 +86,50 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
     Ok(Some(path))
 }
 
+fn history_files(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
+    let names = disk.list(dir)?.into_iter().map(|file| file.name);
+    Ok(names.filter(|name| layout::is_log_or_snapshot(name)).collect())
+}
+
+/// Whether [`finish`] still has files to move.
+pub(crate) fn is_in_progress(disk: &dyn Disk, layout: &Layout) -> bool {
+    disk.list(&layout.snap_dir()).iter().flatten().any(|file| decided(&file.name).is_some())
+}
+
+/// All set-aside folders, truncated files and quarantined files, with their lengths in bytes.
+pub(crate) fn inventory(disk: &dyn Disk, layout: &Layout) -> BTreeMap<PathBuf, u64> {
+    let mut found = BTreeMap::new();
+    for dir in folder_parents(layout) {
+        for name in disk.list_dirs(&dir).iter().flatten().filter(|name| date_in(name).is_some()) {
+            if let Ok(files) = disk.list(&dir.join(name).join(VERSION_DIR)) {
+                found.insert(dir.join(name), files.iter().map(|file| file.len).sum());
+            }
+        }
+    }
+    for dir in [layout.log_dir(), layout.snap_dir()] {
+        for file in disk.list(&dir).unwrap_or_default() {
+            if retained::original_name(&file.name).is_some_and(|name| !name.ends_with(".tmp")) {
+                found.insert(dir.join(file.name), file.len);
+            }
+        }
+    }
+    found
+}
+
+/// The directories that can contain set-aside folders.
+fn folder_parents(layout: &Layout) -> Vec<PathBuf> {
+    let mut parents = roots(layout).map(PathBuf::from).to_vec();
+    parents.extend([layout.log_dir(), layout.snap_dir()]);
+    parents.dedup();
+    parents
+}
+
 /// What is there of earlier histories, for whoever reads the log of a start; one text a folder.
 pub fn reminders(disk: &dyn Disk, layout: &Layout) -> Vec<String> {
-    let (mut above, mut texts) = (roots(layout).to_vec(), Vec::new());
-    above.dedup();
-    for dir in above {
-        for name in disk.list_dirs(dir).unwrap_or_default() {
-            texts.extend(reminder(disk, dir, &name));
+    let mut texts = Vec::new();
+    for dir in folder_parents(layout) {
+        for name in disk.list_dirs(&dir).unwrap_or_default() {
+            texts.extend(reminder(disk, &dir, &name));
         }
     }
     texts
@@ -89,7 +139,16 @@ fn reminder(disk: &dyn Disk, above: &Path, name: &str) -> Option<String> {
     let (date, folder) = (date_in(name)?, above.join(name));
     let files = disk.list(&folder.join(VERSION_DIR)).ok().filter(|files| !files.is_empty())?;
     let megabytes = files.iter().map(|file| file.len).sum::<u64>().div_ceil(1 << 20);
+    let is_inside = above.ends_with(VERSION_DIR);
     let (above, folder) = (above.display(), folder.display());
+    if is_inside {
+        return Some(format!(
+            "{folder} ({megabytes} MB) has what this server had until {date}, when it resynced \
+             from its leader. Delete it with `ironkeeper set-aside remove`. To go back to it: stop \
+             this server, move the logs, snapshots and currentEpoch out of {above}, and move the \
+             files of {folder}/{VERSION_DIR} there"
+        ));
+    }
     Some(format!(
         "{folder} ({megabytes} MB) has what this server had until {date}, when it took over the \
          history of its leader. Delete it when nobody needs it. To go back to it: stop this \
@@ -121,7 +180,7 @@ fn roots(layout: &Layout) -> [&Path; 2] {
 fn new_folder(disk: &dyn Disk, layout: &Layout) -> String {
     let first = format!("{PREFIX}{}", disk.date());
     let (mut name, mut n) = (first.clone(), 1);
-    while roots(layout).iter().any(|above| disk.is_dir(&above.join(&name))) {
+    while folder_parents(layout).iter().any(|above| disk.is_dir(&above.join(&name))) {
         n += 1;
         name = format!("{first}-{n}");
     }
@@ -129,15 +188,19 @@ fn new_folder(disk: &dyn Disk, layout: &Layout) -> String {
 }
 
 /// `version-2` may be a mount of its own, which files cannot leave by a rename.
-fn check_movable(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
+fn is_movable(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<bool> {
     let (here, there) = (from.join(".movable"), to.join(".movable"));
     drop(disk.create(&here, Existing::Replace)?);
     if let Err(e) = disk.rename(&here, &there) {
         let _ = disk.remove(&here);
-        let why = format!("files cannot move from {} to {}: {e}", from.display(), to.display());
-        return Err(io::Error::new(e.kind(), why));
+        return match e.kind() {
+            ErrorKind::CrossesDevices
+            | ErrorKind::PermissionDenied
+            | ErrorKind::ReadOnlyFilesystem => Ok(false),
+            _ => Err(e),
+        };
     }
-    disk.remove(&there)
+    disk.remove(&there).map(|()| true)
 }
 
 #[cfg(test)]

@@ -134,7 +134,9 @@ pub fn save(
     tree: &FrozenTree,
     options: SnapshotOptions,
 ) -> Result<SnapshotFile> {
-    save_by(disk, dir, tree, options, |tmp, path| disk.rename(tmp, path))
+    layout::recreating(disk, dir, || {
+        save_by(disk, dir, tree, options, |tmp, path| disk.rename(tmp, path))
+    })
 }
 
 /// As [`save`]; `rename` gives the finished file its name.
@@ -248,7 +250,7 @@ impl Finish for BufWriter<FileWriter> {
     }
 }
 
-fn unpacked(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<Box<dyn Read>> {
+pub(super) fn unpacked(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<Box<dyn Read>> {
     let input = FileReader::new(disk.open(&file.path)?);
     Ok(match compression_of(&file.path) {
         Compression::None => Box::new(input),

@@ -19,7 +19,7 @@ pub const TERMINATOR: [u8; 5] = *b"\x00\x00\x00\x01/";
 /// What ends a snapshot sent to a learner.
 pub const STREAM_SIGNATURE: &str = "BenWasHere";
 /// Checksum and terminator.
-const SEAL: usize = 8 + TERMINATOR.len();
+pub(super) const SEAL: usize = 8 + TERMINATOR.len();
 /// A node's ACL index and stat, after path and data.
 const NODE_TAIL: usize = 8 + 60;
 const WRITE_CHUNK: usize = 256 << 10;

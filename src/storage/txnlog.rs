@@ -5,7 +5,9 @@
 //! A file is only ever appended to by the process that created it: every start begins a new one.
 
 use std::io::{self, ErrorKind, Read};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::adler::adler32;
@@ -13,7 +15,10 @@ use super::disk::{Disk, DiskFile, Existing, FileReader, SharedDisk};
 use super::error::{Result, StorageError};
 use super::layout;
 use super::log_reader::{BATCH_LIMIT, END_OF_RECORD, HEADER, LogFile, logs_and_copies};
-use super::snap_store;
+use super::manifest::{ExpectedLog, Manifest, finding};
+use super::quarantine;
+use super::retained::{self, Reason};
+use super::snap_store::{self, SnapshotFile};
 use crate::wire::follows;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,11 +61,14 @@ pub struct TxnLog {
     last_zxid: i64,
     /// A write or fsync has failed: what the medium holds is unknown, nothing more is accepted.
     failed: bool,
+    manifest: Option<Arc<Manifest>>,
 }
 
 struct OpenFile {
     path: PathBuf,
     file: Box<dyn DiskFile>,
+    first_zxid: i64,
+    inode: Option<u64>,
     /// Where the next batch goes.
     position: u64,
     /// Size with padding.
@@ -81,7 +89,13 @@ impl TxnLog {
             batch_first: 0,
             last_zxid,
             failed: false,
+            manifest: None,
         }
+    }
+
+    /// Reports all changes to `manifest`, and checks the current file before each commit.
+    pub(super) fn report_to(&mut self, manifest: Arc<Manifest>) {
+        self.manifest = Some(manifest);
     }
 
     /// The last transaction appended, durable or not.
@@ -107,6 +121,12 @@ impl TxnLog {
         self.last_zxid = zxid;
     }
 
+    /// Continues after a snapshot that has replaced the history.
+    pub(super) fn continue_after(&mut self, snapshot: &SnapshotFile) {
+        self.reset_to(snapshot.zxid);
+        self.manifest.iter().for_each(|manifest| manifest.installed(&*self.disk, snapshot));
+    }
+
     /// Adds the bytes of a transaction to the batch.
     pub fn append(&mut self, zxid: i64, txn: &[u8]) {
         let last = self.last_zxid;
@@ -125,6 +145,7 @@ impl TxnLog {
     /// Makes everything appended so far durable. After an error the log is dead, and the process
     /// must end: retrying an fsync would report success for pages that the kernel has dropped.
     pub fn commit(&mut self) -> Result<Committed> {
+        self.close_if_lost();
         let path = self.current_path();
         if self.failed {
             let dead = io::Error::other("an earlier write to the transaction log failed");
@@ -134,8 +155,14 @@ impl TxnLog {
             return Ok(Committed::default());
         }
         self.failed = true;
+        if self.file.is_none() {
+            self.create_file(&path)?;
+        }
         let committed = self.write_batch().map_err(StorageError::io("appending to", &path))?;
         self.failed = false;
+        if let Some((manifest, open)) = self.manifest.as_ref().zip(self.file.as_ref()) {
+            manifest.log_written(open.first_zxid, open.expected(Some(self.last_zxid)));
+        }
         if self.options.size_limit > 0 && committed.file_size > self.options.size_limit {
             self.file = None;
         }
@@ -157,7 +184,28 @@ impl TxnLog {
         truncate(&*self.disk, &self.dir, zxid)?;
         self.failed = false;
         self.last_zxid = zxid;
+        self.manifest.iter().for_each(|manifest| manifest.truncated(&*self.disk, zxid));
         Ok(())
+    }
+
+    /// As [`Self::truncate`], given a durable snapshot at `zxid`: a corrupt log is quarantined.
+    pub(super) fn truncate_to_snapshot(&mut self, zxid: i64) -> Result<()> {
+        let (disk, dir) = (self.disk.clone(), self.dir.clone());
+        let files = layout::recreating(&*disk, &dir, || logs_and_copies(&*disk, &dir))?;
+        let newer = files.partition_point(|(first, _)| *first <= zxid);
+        retain_whole(&*disk, &dir, &files[newer..])?;
+        quarantine::corrupt_logs_before(&*disk, &dir, zxid)?;
+        self.truncate(zxid)
+    }
+
+    /// Sends the batch to a new file if the current one was deleted, moved, replaced or shortened.
+    fn close_if_lost(&mut self) {
+        if let Some((manifest, open)) = self.manifest.as_ref().zip(self.file.as_ref())
+            && let Some(found) = finding(&open.path, open.expected(None).check(&*self.disk))
+        {
+            manifest.current_log_lost(found);
+            self.file = None;
+        }
     }
 
     fn current_path(&self) -> PathBuf {
@@ -167,21 +215,29 @@ impl TxnLog {
         }
     }
 
+    fn create_file(&mut self, path: &Path) -> Result<()> {
+        let (disk, first_zxid) = (&*self.disk, self.batch_first);
+        log::info!("Creating new log file: {}", layout::log_name(first_zxid));
+        let create = || match self.options {
+            LogOptions { force_sync: true, preallocate: 1.., .. } => {
+                disk.create_direct(path, Existing::Refuse)
+            }
+            _ => disk.create(path, Existing::Refuse),
+        };
+        let create = || create().map_err(StorageError::io("appending to", path));
+        let file = layout::recreating(disk, &self.dir, create)?;
+        let (inode, path) = (disk.stat(path).ok().map(|stat| stat.inode), path.into());
+        self.batch.splice(0..0, HEADER);
+        self.file =
+            Some(OpenFile { path, file, first_zxid, inode, position: 0, size: 0, zeroed: 0 });
+        Ok(())
+    }
+
     fn write_batch(&mut self) -> io::Result<Committed> {
-        let new = self.file.is_none();
-        if new {
-            let path = self.current_path();
-            log::info!("Creating new log file: {}", layout::log_name(self.batch_first));
-            let file = match self.options {
-                LogOptions { force_sync: true, preallocate: 1.., .. } => {
-                    self.disk.create_direct(&path, Existing::Refuse)?
-                }
-                _ => self.disk.create(&path, Existing::Refuse)?,
-            };
-            self.batch.splice(0..0, HEADER);
-            self.file = Some(OpenFile { path, file, position: 0, size: 0, zeroed: 0 });
-        }
-        let Some(open) = &mut self.file else { return Ok(Committed::default()) };
+        let open = self.file.as_mut().expect("commit() has opened a file");
+        let new = open.position == 0;
+        assert_eq!(new, self.batch.starts_with(&HEADER), "a log has one header, at its start");
+        assert_eq!(new, open.first_zxid == self.batch_first, "a log is named after its first zxid");
         let mut sync = Duration::ZERO;
         // Each piece is durable before the next one is written: recovery counts on it that little
         // can lie behind the first byte that is missing, however long the last record is.
@@ -189,7 +245,11 @@ impl TxnLog {
             sync += open.append(piece, &self.options)?;
         }
         if new && self.options.force_sync {
-            self.disk.sync_dir(&self.dir)?;
+            match self.disk.sync_dir(&self.dir) {
+                // The directory was just deleted. The next check finds the log missing.
+                Err(e) if e.kind() == ErrorKind::NotFound && self.manifest.is_some() => {}
+                synced => synced?,
+            }
         }
         let committed = Committed { bytes: self.batch.len() as u64, sync, file_size: open.size };
         self.batch.clear();
@@ -200,6 +260,10 @@ impl TxnLog {
 }
 
 impl OpenFile {
+    fn expected(&self, last: Option<i64>) -> ExpectedLog {
+        ExpectedLog { path: self.path.clone(), min_len: self.position, last, inode: self.inode }
+    }
+
     /// Makes `bytes` durable, if that is wanted; says how long the fdatasync took.
     fn append(&mut self, bytes: &[u8], options: &LogOptions) -> io::Result<Duration> {
         let end = self.position + bytes.len() as u64;
@@ -253,6 +317,7 @@ pub(super) fn zeroed_size(end: u64, size: u64) -> u64 {
 /// merely ends later; if anything is wrong with the file to be cut nothing is changed at all. A
 /// file with nothing to cut off is not touched: it may be somebody else's.
 /// Copies beside the files go, too: one that is left alone is read as a log.
+/// Everything that is removed is first retained in `truncated.*` files.
 /// Java: `FileTxnLog.truncate`, which keeps the next transaction when `zxid` itself is absent.
 pub fn truncate(disk: &dyn Disk, dir: &Path, zxid: i64) -> Result<()> {
     let files = logs_and_copies(disk, dir)?;
@@ -261,17 +326,14 @@ pub fn truncate(disk: &dyn Disk, dir: &Path, zxid: i64) -> Result<()> {
         Some((last, _)) => {
             let at = files.partition_point(|(first, _)| first < last);
             let path = &files[at].1;
-            (offset_after(disk, path, zxid)?.map(|offset| (path, offset)), &files[at + 1..])
+            (tail_after(disk, path, zxid)?.map(|tail| (path, tail)), &files[at + 1..])
         }
         None => (None, &files[..]),
     };
-    let remove = |path: &Path| disk.remove(path).map_err(StorageError::io("removing", path));
-    for (_, path) in gone.iter().rev() {
-        log::info!("Truncating to 0x{zxid:x}: removing {}", path.display());
-        remove(path)?;
-    }
-    disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
-    if let Some((path, offset)) = cut {
+    retain_whole(disk, dir, gone)?;
+    if let Some((path, (first, bytes))) = cut {
+        let offset = bytes.start;
+        retained::retain_tail(disk, path, first, bytes)?;
         log::info!("Truncating to 0x{zxid:x}: cutting {} at {offset}", path.display());
         match cut_file(disk, path, offset) {
             Err(StorageError::Io { source, .. })
@@ -284,6 +346,14 @@ pub fn truncate(disk: &dyn Disk, dir: &Path, zxid: i64) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Durably takes sorted logs out of the history, newest first.
+fn retain_whole(disk: &dyn Disk, dir: &Path, logs: &[(i64, PathBuf)]) -> Result<()> {
+    for (_, path) in logs.iter().rev() {
+        retained::retain(disk, path, Reason::Truncated)?;
+    }
+    disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
 }
 
 /// A server that was once started as root leaves files that can be read, and replaced, but not cut.
@@ -308,12 +378,22 @@ pub fn cut_file(disk: &dyn Disk, path: &Path, offset: u64) -> Result<()> {
     cut().map_err(StorageError::io("cutting", path))
 }
 
-/// Where the first record after `zxid` begins in a file; `None` if there is none.
-fn offset_after(disk: &dyn Disk, path: &Path, zxid: i64) -> Result<Option<u64>> {
+/// The first zxid after `zxid` in a file, and the bytes from there to the end of the records.
+fn tail_after(disk: &dyn Disk, path: &Path, zxid: i64) -> Result<Option<(i64, Range<u64>)>> {
     let mut file = LogFile::open(disk, path)?;
     while file.advance()? {
         if file.record().zxid > zxid {
-            return Ok(Some(file.record_start()));
+            let (first, start) = (file.record().zxid, file.record_start());
+            let end = loop {
+                match file.advance() {
+                    Ok(true) => {}
+                    Ok(false) => break file.position(),
+                    // Intact records may follow a corrupt one.
+                    Err(StorageError::Corrupt { .. }) => break file.size(),
+                    Err(error) => return Err(error),
+                }
+            };
+            return Ok(Some((first, start..end)));
         }
     }
     Ok(None)

@@ -8,6 +8,7 @@ pub mod install;
 mod processes;
 pub mod purge;
 pub mod recover;
+pub mod set_aside;
 pub mod settings;
 pub mod snapshots;
 pub mod status;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use crate::cli::{err, out};
+use crate::server::disk_space;
 use crate::storage::purge::{OldFile, old_files, remove};
 use crate::storage::{Disk, Layout, RealDisk, StorageError};
 use crate::sys;
@@ -81,6 +82,15 @@ fn purge(layout: &Layout, count: usize) -> Result<(), StorageError> {
                 break;
             }
         }
+    }
+    let dir = log_dir.display();
+    match disk_space::request_compaction(layout) {
+        Ok(false) => {}
+        Ok(true) => err!(
+            "Disk still full: {dir}. Restart the server: it will replace all logs and snapshots \
+             with one snapshot"
+        ),
+        Err(error) => err!("Cannot request a compaction of {dir}: {error}"),
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use super::{INVALID_INVOCATION, print};
 use crate::admin::{Json, Value};
 use crate::auth::base64;
 use crate::cli::err;
+use crate::storage::retained::original_name;
 use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::{RealDisk, layout};
 use crate::sys;
@@ -127,7 +128,7 @@ fn details(tree: &DataTree, file: &str, with_data: bool, out: &mut dyn Write) ->
         writeln!(out, "{session:#016x}, {timeout}, {}", tree.ephemerals(*session).count())?;
     }
     let name = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
-    let last = last.max(layout::snapshot_zxid(&name).unwrap_or(-1));
+    let last = last.max(layout::snapshot_zxid(original_name(&name).unwrap_or(&name)).unwrap_or(-1));
     writeln!(out, "----\nLast zxid: {last:#x}")
 }
 

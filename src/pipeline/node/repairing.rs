@@ -1,0 +1,59 @@
+//! Snapshots that the state of the disk calls for: to replace lost or corrupt files, and to keep a
+//! filling disk purgeable.
+
+use super::{Cx, LogMark, Node, Outputs};
+use crate::storage::LogCommand;
+use crate::storage::epoch::Epochs;
+
+/// A shorter log is never worth an early snapshot.
+const MIN_EARLY_LOG_BYTES: u64 = 256 << 10;
+
+impl Node {
+    /// Rewrites from memory everything that a restart needs: writes the epoch files, rolls the log
+    /// and takes a snapshot. If the server is not serving or is writing another snapshot, the
+    /// repair starts as soon as that changes. Once the snapshot is durable, the caller passes it to
+    /// [`crate::storage::quarantine::superseded_by`].
+    pub fn repair_files(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.repair_wanted = true;
+        self.maybe_snapshot(&cx.db.tree, out);
+    }
+
+    /// Rewrites the small state files if a repair is due. Returns whether the caller must roll the
+    /// log and take a snapshot.
+    pub(super) fn begin_repair(&mut self, out: &mut Outputs) -> bool {
+        // With a newer epoch on its way to the disk, the rewrite would move the epoch backwards.
+        if !self.repair_wanted || !self.is_only_appending() {
+            return false;
+        }
+        self.repair_wanted = false;
+        if self.settings.quorum.is_some() {
+            let epoch = self.accepted_epoch;
+            self.order(LogMark::Repair, |token| LogCommand::SetAcceptedEpoch { epoch, token }, out);
+            let epoch = self.current_epoch;
+            self.order(LogMark::Repair, |token| LogCommand::SetCurrentEpoch { epoch, token }, out);
+        }
+        true
+    }
+
+    /// The epochs that must be on disk, or `None` if the files may not be checked now.
+    pub(crate) fn checkable_epochs(&self) -> Option<Epochs> {
+        let settled = self.is_only_appending() && !self.repair_wanted;
+        let epochs = Epochs { accepted: self.accepted_epoch, current: self.current_epoch };
+        (self.role_serves() && !self.unlogged && settled).then_some(epochs)
+    }
+
+    fn is_only_appending(&self) -> bool {
+        self.marks.iter().all(|(_, mark)| matches!(mark, LogMark::Appended { .. } | LogMark::Probe))
+    }
+
+    /// Takes a snapshot whenever the log has used a third of the space that was left to it. A purge
+    /// can only delete logs that precede the retained snapshots, so a disk must not fill up without
+    /// any. A snapshot that is not much smaller than the log would only fill the disk sooner.
+    pub(crate) fn on_free_log_space(&mut self, free: u64, cx: Cx<'_>, out: &mut Outputs) {
+        let limit = (free / 2).max(2 * cx.db.tree.snapshot_bytes()).max(MIN_EARLY_LOG_BYTES);
+        if self.snapshot_at.is_none() && self.snapshots.logged_bytes() > limit {
+            self.begins = true;
+            self.maybe_snapshot(&cx.db.tree, out);
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Watches the files of a serving server. The `file-check` thread checks their metadata every
+//! second, and the `scrub` thread slowly verifies their checksums. Neither changes a data file: the
+//! commit thread starts the repair, and the snapshot thread completes it.
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::boot::StorageSettings;
+use super::disk_space::FreeSpace;
+use crate::admin::Status;
+use crate::pipeline::node::{Boot, Cx, Node, Outputs};
+use crate::storage::epoch::Epochs;
+use crate::storage::manifest::{self, Expected, Finding, Manifest};
+use crate::storage::{Layout, SharedDisk};
+use crate::sys;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A repair that produced no snapshot, for example on a full disk, is retried after this time.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a shutdown waits for a repair.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+
+const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(5);
+/// The scrub sleeps after each slice, which limits it to 16 MiB/s.
+const SCRUB_SLICE: usize = 256 << 10;
+const SCRUB_SLICE_PAUSE: Duration = Duration::from_millis(16);
+/// The pause after a pass is this multiple of its duration, within the bounds below.
+const SCRUB_IDLE_FACTOR: u32 = 100;
+const MIN_SCRUB_PAUSE: Duration = Duration::from_secs(30);
+const MAX_SCRUB_PAUSE: Duration = Duration::from_secs(6 * 3600);
+
+/// What the server's threads share about the state of the disk.
+pub(crate) struct FileMonitor {
+    pub manifest: Arc<Manifest>,
+    pub free_space: FreeSpace,
+    disk: SharedDisk,
+    layout: Layout,
+    status: Arc<Status>,
+    is_member: bool,
+}
+
+impl FileMonitor {
+    /// Starts both threads, on the files that recovery has just read.
+    pub(crate) fn start(
+        storage: &StorageSettings,
+        boot: &Boot,
+        status: &Arc<Status>,
+        is_member: bool,
+    ) -> io::Result<Arc<Self>> {
+        let StorageSettings { disk, layout, .. } = storage.clone();
+        let manifest = Manifest::scan(&*disk, &layout, boot.newest_snapshot, boot.last_logged);
+        let manifest = Arc::new(manifest.map_err(io::Error::other)?);
+        let (free_space, status) = (FreeSpace::new(layout.log_dir()), Arc::clone(status));
+        let monitor = Arc::new(Self { manifest, free_space, disk, layout, status, is_member });
+        let (checker, scrubber) = (Arc::clone(&monitor), Arc::clone(&monitor));
+        thread::Builder::new().name("file-check".into()).spawn(move || checker.run_checks())?;
+        thread::Builder::new().name("scrub".into()).spawn(move || scrubber.run_scrubs())?;
+        Ok(monitor)
+    }
+
+    /// Passes news to the node. The commit thread calls this for every batch.
+    pub(crate) fn notify(&self, node: &mut Node, cx: Cx<'_>, out: &mut Outputs) {
+        if self.manifest.take_repair_request() {
+            node.repair_files(cx, out);
+        }
+        if let Some(free) = self.free_space.take_sample() {
+            node.on_free_log_space(free, cx, out);
+        }
+    }
+
+    /// Checks once more and waits for the repair, while memory still has the data.
+    pub(crate) fn before_shutdown(&self) {
+        let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
+        let wait_while = |condition: &dyn Fn() -> bool| {
+            while condition() && Instant::now() < deadline {
+                thread::sleep(Duration::from_millis(10));
+            }
+        };
+        wait_while(&|| self.manifest.depends_on_running_snapshot(&*self.disk));
+        self.check();
+        wait_while(&|| self.manifest.has_defects());
+    }
+
+    fn run_checks(&self) {
+        let mut retry_at = Instant::now() + RETRY_INTERVAL;
+        loop {
+            thread::sleep(CHECK_INTERVAL);
+            if self.check().is_none() || !self.manifest.has_defects() {
+                retry_at = Instant::now() + RETRY_INTERVAL;
+            } else if Instant::now() >= retry_at {
+                retry_at = Instant::now() + RETRY_INTERVAL;
+                self.manifest.request_repair();
+            }
+        }
+    }
+
+    fn check(&self) -> Option<()> {
+        self.while_serving(|expected, epochs| {
+            let (disk, snap_dir) = (&*self.disk, self.layout.snap_dir());
+            let mut findings = expected.check(disk);
+            if self.is_member {
+                findings.extend(manifest::check_epochs(disk, &snap_dir, epochs));
+            }
+            findings
+        })
+    }
+
+    fn run_scrubs(&self) {
+        // The rate limit applies even if this fails.
+        let _ = sys::lower_thread_priority();
+        let mut pause = FIRST_SCRUB_DELAY;
+        loop {
+            thread::sleep(pause);
+            let started = Instant::now();
+            pause = self.scrub().map_or(CHECK_INTERVAL, |()| {
+                (started.elapsed() * SCRUB_IDLE_FACTOR).clamp(MIN_SCRUB_PAUSE, MAX_SCRUB_PAUSE)
+            });
+        }
+    }
+
+    fn scrub(&self) -> Option<()> {
+        let mut unpaced = 0;
+        let mut pace = |bytes| {
+            unpaced += bytes;
+            while unpaced >= SCRUB_SLICE {
+                unpaced -= SCRUB_SLICE;
+                thread::sleep(SCRUB_SLICE_PAUSE);
+            }
+        };
+        self.while_serving(|expected, _| {
+            Vec::from_iter(expected.scrub(&*self.disk, &self.layout.log_dir(), &mut pace))
+        })
+    }
+
+    /// Runs a check and reports its findings, provided that the server serves in the same epoch
+    /// before and after it. Returns `None` otherwise.
+    fn while_serving(&self, check: impl FnOnce(&Expected, Epochs) -> Vec<Finding>) -> Option<()> {
+        let ask = || self.status.inspect(Node::checkable_epochs).flatten();
+        let (expected, epochs) = (self.manifest.expected()?, ask()?);
+        let findings = check(&expected, epochs);
+        if !findings.is_empty() {
+            ask().filter(|now| *now == epochs)?;
+            self.manifest.confirm(&expected, findings);
+            // Any event wakes the commit thread, which then calls `notify`.
+            ask();
+        }
+        Some(())
+    }
+}
+
+/// Locks recreated data directories for the rest of the process. Locking a directory that this
+/// process already holds fails, and changes nothing.
+pub(super) fn relock(layout: &Layout) {
+    for dir in [layout.snap_dir(), layout.log_dir()].iter().flat_map(File::open) {
+        if sys::lock(&dir).is_ok() {
+            std::mem::forget(dir);
+        }
+    }
+}

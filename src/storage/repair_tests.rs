@@ -1,0 +1,319 @@
+//! Tests of retention, verification, quarantine and compaction on a disk in memory.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::log_reader::LogFile;
+use super::manifest::{Finding, Manifest};
+use super::mem_disk::{Fault, MemDisk, Unsynced};
+use super::verify::Defect;
+use super::*;
+use crate::tree::{DataTree, FrozenTree, TreeOptions};
+use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code, epoch_start};
+
+fn dirs() -> Layout {
+    Layout::new("/d", None)
+}
+
+fn path(name: &str) -> PathBuf {
+    dirs().snap_dir().join(name)
+}
+
+fn tree(zxid: i64) -> Box<FrozenTree> {
+    let mut tree = DataTree::new(TreeOptions::default());
+    tree.set_last_zxid(zxid);
+    Box::new(tree.freeze())
+}
+
+struct Store {
+    mem: MemDisk,
+    worker: LogWorker,
+    manifest: Arc<Manifest>,
+}
+
+impl Store {
+    /// `snapshot.0`, `log.1` with zxids 1 to 4, and an open `log.5` with 5 to 8.
+    fn new() -> Self {
+        let mem = MemDisk::new();
+        recover(&mem, &dirs(), &RecoveryOptions::default(), &|| 0).unwrap();
+        let log = LogOptions { preallocate: 4096, ..LogOptions::default() };
+        let mut worker = LogWorker::new(mem.shared(), dirs(), log, SnapshotOptions::default(), 0);
+        let manifest = Arc::new(Manifest::scan(&mem, &dirs(), 0, 0).unwrap());
+        worker.report_to(Arc::clone(&manifest));
+        let mut store = Self { mem, worker, manifest };
+        store.append(1..=4);
+        store.run(LogCommand::Roll).unwrap();
+        store.append(5..=8);
+        store
+    }
+
+    fn run(&mut self, command: LogCommand) -> Result<()> {
+        self.worker.execute([command, LogCommand::Flush(1)], &mut Vec::new())
+    }
+
+    fn append(&mut self, zxids: impl IntoIterator<Item = i64>) {
+        for zxid in zxids {
+            let header = TxnHeader { client_id: 1, cxid: 2, zxid, time: 3, op: code::ERROR };
+            let record = TxnRecord { header, txn: Txn::Error(-101), digest: None };
+            self.run(LogCommand::Append { zxid, txn: record.to_bytes().into() }).unwrap();
+        }
+    }
+
+    /// Does what the node and the snapshot thread do.
+    fn snapshot(&mut self) {
+        self.run(LogCommand::Roll).unwrap();
+        self.manifest.begin_snapshot();
+        let (tree, options) = (tree(self.worker.last_zxid()), SnapshotOptions::default());
+        let file = snap_store::save(&self.mem, &dirs().snap_dir(), &tree, options).unwrap();
+        let defective = self.manifest.saved(&self.mem, &file, true);
+        quarantine::superseded_by(&self.mem, &dirs(), &file, &defective).unwrap();
+        self.manifest.end_snapshot(&defective);
+    }
+
+    fn inspect(&self) -> Option<Finding> {
+        let expected = self.manifest.expected().unwrap();
+        let scrub = || expected.scrub(&self.mem, &dirs().log_dir(), &mut |_| {});
+        let found = expected.check(&self.mem).pop().or_else(scrub);
+        self.manifest.confirm(&expected, Vec::from_iter(found.clone()));
+        found
+    }
+
+    fn restart(&self, unsynced: Unsynced) -> i64 {
+        self.mem.crash(unsynced);
+        let recovered = recover(&self.mem, &dirs(), &RecoveryOptions::default(), &|| 0).unwrap();
+        assert_eq!(recovered.stats.flaw, None);
+        recovered.last_zxid
+    }
+
+    /// The finished files whose names contain `part`.
+    fn names(&self, part: &str) -> Vec<String> {
+        let names = self.mem.list(&dirs().snap_dir()).unwrap().into_iter().map(|file| file.name);
+        names.filter(|name| name.contains(part) && !name.ends_with(".tmp")).collect()
+    }
+
+    fn zxids(&self, name: &str) -> Vec<i64> {
+        let mut log = LogFile::open(&self.mem, &path(name)).unwrap();
+        std::iter::from_fn(|| log.advance().unwrap().then(|| log.record().zxid)).collect()
+    }
+
+    fn inflict(&self, name: &str, defect: Defect) {
+        match defect {
+            Defect::Missing => self.mem.remove(&path(name)).unwrap(),
+            Defect::Replaced => disk::write_atomically(&self.mem, &path(name), &[7; 9000]).unwrap(),
+            Defect::Shortened => self.mem.open_write(&path(name)).unwrap().set_len(65).unwrap(),
+            Defect::Corrupt => self.mem.poke(&path(name), 30, b"rot"),
+            Defect::Unchecked => self.mem.make_unreadable(&path(name)),
+        }
+    }
+}
+
+fn truncate(zxid: i64) -> LogCommand {
+    LogCommand::Truncate { zxid, token: 1 }
+}
+
+fn install(zxid: i64) -> LogCommand {
+    LogCommand::InstallSnapshot { tree: tree(zxid), token: 1 }
+}
+
+fn replace(zxid: i64) -> LogCommand {
+    LogCommand::ReplaceHistory { tree: tree(zxid), token: 1 }
+}
+
+/// Runs `attempt` with a fault at each disk operation in turn, until it reports success.
+fn at_each_operation(mut attempt: impl FnMut(u64, Fault) -> bool) {
+    for fault in [Fault::PowerCut, Fault::NoSpace] {
+        let operations = (1..200).find(|nth| attempt(*nth, fault));
+        assert!(operations > Some(5), "{operations:?}");
+    }
+}
+
+#[test]
+fn truncation_keeps_everything_whenever_it_is_interrupted() {
+    for command in [truncate, install] {
+        at_each_operation(|nth, fault| {
+            let mut store = Store::new();
+            store.snapshot();
+            store.mem.fail(nth, fault);
+            let done = store.run(command(2)).is_ok();
+            assert!(store.restart(Unsynced::Some(nth)) == 2 || !done);
+            let kept: BTreeSet<_> =
+                store.names("log.").iter().flat_map(|n| store.zxids(n)).collect();
+            assert!(kept.into_iter().eq(1..=8), "operation {nth}");
+            assert_eq!(store.names("snapshot.8").len(), 1);
+            done
+        });
+    }
+}
+
+#[test]
+fn a_second_truncation_does_not_overwrite_the_first() {
+    let mut store = Store::new();
+    store.run(truncate(6)).unwrap();
+    store.append([7]);
+    store.run(truncate(6)).unwrap();
+    store.run(truncate(6)).unwrap();
+    assert_eq!(store.zxids("truncated.20261219T124102.log.7"), [7, 8]);
+    assert_eq!(store.zxids("truncated.20261219T124102-2.log.7"), [7]);
+    assert_eq!(set_aside::inventory(&store.mem, &dirs()).len(), 2);
+    assert!(set_aside::reminders(&store.mem, &dirs()).is_empty());
+}
+
+#[test]
+fn a_leaders_snapshot_supersedes_corrupt_logs() {
+    for zxid in [2, 6, 20] {
+        let mut store = Store::new();
+        store.inflict("log.1", Defect::Corrupt);
+        store.inflict("log.5", Defect::Corrupt);
+        store.run(install(zxid)).unwrap();
+        assert_eq!(store.restart(Unsynced::Lost), zxid);
+        assert_eq!(store.names(".log.").len(), 2);
+    }
+}
+
+#[test]
+fn files_are_set_aside_inside_a_mounted_directory() {
+    at_each_operation(|nth, fault| {
+        let mut store = Store::new();
+        store.mem.mount(&dirs().snap_dir());
+        store.mem.fail(nth, fault);
+        let done = store.run(replace(2)).is_ok();
+        let last = store.restart(Unsynced::Some(nth));
+        if done || last != 8 {
+            let kept = store.mem.list(&path("set-aside.20261219T124102/version-2")).unwrap();
+            assert_eq!((last, kept.len()), (2, 3));
+            assert_eq!(set_aside::reminders(&store.mem, &dirs()).len(), 1);
+            assert_eq!(set_aside::inventory(&store.mem, &dirs()).len(), 1);
+        }
+        done
+    });
+}
+
+#[test]
+fn nothing_to_set_aside_leaves_no_folder() {
+    let mem = MemDisk::new();
+    set_aside::replace(&mem, &dirs(), &tree(2), SnapshotOptions::default()).unwrap();
+    assert_eq!(mem.list_dirs(Path::new("/d")).unwrap(), ["version-2"]);
+    assert!(mem.list_dirs(&dirs().snap_dir()).unwrap().is_empty());
+}
+
+#[test]
+fn each_defect_of_each_file_is_found_and_repaired() {
+    for name in ["snapshot.0", "log.1", "log.5"] {
+        for defect in [Defect::Missing, Defect::Replaced, Defect::Shortened, Defect::Corrupt] {
+            let mut store = Store::new();
+            store.inflict(name, defect);
+            assert_eq!(store.inspect().map(|found| found.0), Some(path(name)), "{defect}");
+            assert!(store.manifest.take_repair_request());
+            store.snapshot();
+            assert_eq!((store.inspect(), store.manifest.has_defects()), (None, false));
+            assert_eq!(store.names("quarantined").len(), usize::from(defect != Defect::Missing));
+            assert_eq!(store.restart(Unsynced::Lost), 8);
+        }
+    }
+}
+
+#[test]
+fn nothing_is_appended_to_a_lost_log() {
+    for defect in [Defect::Missing, Defect::Replaced, Defect::Shortened] {
+        let mut store = Store::new();
+        store.inflict("log.5", defect);
+        store.append([9]);
+        assert!(store.manifest.take_repair_request());
+        assert_eq!(store.zxids("log.9"), [9]);
+    }
+}
+
+#[test]
+fn the_superseded_log_that_recovery_reads_is_scrubbed() {
+    let mut store = Store::new();
+    store.snapshot();
+    store.inflict("log.5", Defect::Corrupt);
+    assert_eq!(store.inspect(), Some((path("log.5"), Defect::Corrupt)));
+    store.snapshot();
+    assert_eq!(store.restart(Unsynced::Lost), 8);
+}
+
+#[test]
+fn a_repair_leaves_no_hidden_gap_at_the_end_of_an_epoch() {
+    let mut store = Store::new();
+    store.inflict("log.5", Defect::Missing);
+    store.append([epoch_start(1) + 1]);
+    store.snapshot();
+    let logs = log_reader::log_files(&store.mem, &dirs().log_dir()).unwrap();
+    assert_eq!(logs, [(epoch_start(1) + 1, path("log.100000001"))]);
+}
+
+#[test]
+fn the_servers_own_changes_raise_no_alarm() {
+    for command in [truncate, install, replace] {
+        let mut store = Store::new();
+        let stale = store.manifest.expected().unwrap();
+        store.run(command(2)).unwrap();
+        store.manifest.confirm(&stale, stale.check(&store.mem));
+        for zxid in 3..8 {
+            assert_eq!(store.inspect(), None);
+            store.append([zxid]);
+            store.snapshot();
+            for old in purge::old_files(&store.mem, &path(""), &path(""), 1).unwrap() {
+                purge::remove(&store.mem, &old).unwrap();
+            }
+        }
+        store.inflict("snapshot.7", Defect::Unchecked);
+        assert_eq!((store.inspect(), store.manifest.take_repair_request()), (None, false));
+    }
+}
+
+#[test]
+fn purge_does_not_count_a_corrupt_snapshot() {
+    for compression in [Compression::None, Compression::Gzip, Compression::Snappy] {
+        let (store, dir) = (Store::new(), dirs().snap_dir());
+        let options = SnapshotOptions { compression, ..SnapshotOptions::default() };
+        for zxid in 1..=3 {
+            snap_store::save(&store.mem, &dir, &tree(zxid), options).unwrap();
+        }
+        assert_eq!(purge::old_files(&store.mem, &dir, &dir, 3).unwrap().len(), 1);
+        store.inflict(&layout::snapshot_name(2, compression), Defect::Corrupt);
+        assert_eq!(purge::old_files(&store.mem, &dir, &dir, 3).unwrap(), []);
+    }
+}
+
+#[test]
+fn what_java_leaves_behind_raises_no_alarm() {
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/disk");
+    let mut checked = 0;
+    for name in RealDisk.list_dirs(&golden).unwrap() {
+        let (mem, from) = (MemDisk::new(), golden.join(&name).join("version-2"));
+        for file in RealDisk.list(&from).unwrap_or_default() {
+            mem.poke(
+                &path(&file.name),
+                0,
+                &disk::read_all(&RealDisk, &from.join(&file.name)).unwrap(),
+            );
+        }
+        let Ok(found) = recover(&mem, &dirs(), &RecoveryOptions::default(), &|| 0) else {
+            continue;
+        };
+        mem.poke(&path("snapshot.7f00000000"), 0, &snapshot::HEADER);
+        let manifest = Manifest::scan(&mem, &dirs(), found.snapshot.unwrap().zxid, found.last_zxid);
+        let expected = manifest.unwrap().expected().unwrap();
+        assert_eq!(expected.check(&mem), [], "{name}");
+        assert_eq!(expected.scrub(&mem, &dirs().log_dir(), &mut |_| {}), None, "{name}");
+        checked += usize::from(found.last_zxid > 0);
+    }
+    assert!(checked >= 3, "{checked}");
+}
+
+#[test]
+fn compaction_loses_nothing_whenever_it_is_interrupted() {
+    at_each_operation(|nth, fault| {
+        let (mut store, options) = (Store::new(), SnapshotOptions::default());
+        store.snapshot();
+        store.append([9]);
+        store.mem.fail(nth, fault);
+        let done = compaction::compact(&store.mem, &dirs(), &tree(9), options, &mut 8).is_ok();
+        assert_eq!(store.restart(Unsynced::Some(nth)), 9);
+        assert!(!done || store.names("") == ["snapshot.9"]);
+        done
+    });
+}
