@@ -148,7 +148,7 @@ impl Node {
     }
 
     /// Learns of a pending reconfiguration that a peer has logged and this server has missed. With
-    /// a voter recovering, the only complete log may be a joiner's, and this server could not vote
+    /// a voter unavailable, the only complete log may be a joiner's, and this server could not vote
     /// for a joiner that it does not know.
     pub(super) fn adopt_proposal(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
         if let (Ok(config), Role::Looking(looking)) = (self.read_config(text), &mut self.role)

@@ -38,9 +38,7 @@ impl Node {
     pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
         let verifier = self.membership.verifier();
         self.recovery.report_for(to, self.appended, &verifier).attach_to(vote);
-        if let Some(next) = verifier.next().filter(|next| next.version() <= self.appended)
-            && self.recovery.involves_recovery()
-        {
+        if let Some(next) = verifier.next().filter(|next| next.version() <= self.appended) {
             data_report::attach_proposal(vote, &next.config().to_string());
         }
     }

@@ -60,7 +60,11 @@ impl LeaderCore {
         kind: SyncKind,
         out: &mut Vec<LeaderOutput>,
     ) -> Result<(), String> {
-        let limits = self.settings.sync_limits;
+        // The quorum may need an observer that a pending reconfiguration promotes.
+        let limits = match self.learners.get(&link).is_some_and(|l| self.is_voter(l.sid)) {
+            true => learners::SyncLimits { snapshots: usize::MAX, diffs: usize::MAX },
+            false => self.settings.sync_limits,
+        };
         let begun = learners::begin_sync(&mut self.learners, link, kind, limits);
         if begun.is_err() {
             self.disconnected(link, out);
