@@ -41,8 +41,8 @@ struct Peer {
 pub(crate) struct Recovery {
     my_id: i64,
     state: MemberState,
-    /// The state as last handed out for saving.
-    saved: MemberState,
+    /// The state as last handed out for saving; `None` if the file must be rewritten.
+    saved: Option<MemberState>,
     /// The voters heard from since this member was last part of an established quorum.
     peers: BTreeMap<i64, Peer>,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Recovery {
 impl Recovery {
     pub fn new(my_id: i64, saved: MemberState) -> Self {
         let state = MemberState { alert: String::new(), ..saved.clone() };
-        Self { my_id, state, saved, peers: BTreeMap::new() }
+        Self { my_id, state, saved: Some(saved), peers: BTreeMap::new() }
     }
 
     pub fn state(&self) -> &MemberState {
@@ -67,10 +67,15 @@ impl Recovery {
 
     /// The state, if it has changed since the last call.
     pub fn take_change(&mut self) -> Option<&MemberState> {
-        (self.state != self.saved).then(|| {
-            self.saved = self.state.clone();
-            &self.saved
-        })
+        (!self.is_saved()).then(|| &*self.saved.insert(self.state.clone()))
+    }
+
+    pub fn is_saved(&self) -> bool {
+        self.saved.as_ref() == Some(&self.state)
+    }
+
+    pub fn save_again(&mut self) {
+        self.saved = None;
     }
 
     // ---- transitions -----------------------------------------------------------------------
@@ -99,7 +104,7 @@ impl Recovery {
     /// A leader's snapshot and epoch are durable.
     pub fn resynced(&mut self, config: &QuorumConfig) {
         assert!(self.is_recovering(), "resynced while {:?}", self.state.condition);
-        (self.state.condition, self.state.damaged_at) = (Condition::Intact, 0);
+        self.state = MemberState::default();
         self.remember(config);
     }
 
@@ -282,3 +287,6 @@ impl Recovery {
         Some(format!("No intact quorum: {holdings}. Start any member that is down. {remedy}"))
     }
 }
+
+#[cfg(test)]
+mod tests;

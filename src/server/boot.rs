@@ -281,7 +281,7 @@ pub fn open(
         true => data_dir.open_member(settings.log.force_sync)?,
         false => (data_dir.open_standalone()?, epoch::Epochs::default(), MemberState::default()),
     };
-    let boot = boot_from(settings, &recovered, epochs);
+    let boot = Boot { has_hole: state.is_recovering(), ..boot_from(settings, &recovered, epochs) };
     Ok((recovered.tree, boot, recovered.stats, state))
 }
 

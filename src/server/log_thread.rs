@@ -16,7 +16,9 @@ use crate::metrics::ServerMetrics;
 use crate::pipeline::node::{Event, LinkCommand, LogOrder};
 use crate::quorum::leader::LinkId;
 use crate::storage::log_worker::is_slow;
-use crate::storage::{Committed, LogCommand, LogEvent, LogWorker, MemberFiles, StorageError};
+use crate::storage::{
+    Committed, LogCommand, LogEvent, LogWorker, MemberFiles, MemberState, StorageError,
+};
 
 /// To whom the log thread reports, and what it finds slow.
 pub struct Reports {
@@ -83,6 +85,12 @@ impl LogThread {
                 batch.extend(more);
             }
             if let Err(error) = self.carry_out(batch) {
+                if matches!(error, StorageError::Truncate { .. }) {
+                    // The leader would send the same TRUNC after a restart.
+                    let StorageSettings { disk, layout, .. } = &self.settings;
+                    let saved = MemberState::damaged().save(&**disk, layout);
+                    saved.unwrap_or_else(|error| log::error!("{error}"));
+                }
                 exit::on_disk_error(&error);
             }
         }

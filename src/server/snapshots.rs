@@ -18,7 +18,9 @@ use crate::metrics::ServerMetrics;
 use crate::pipeline::node::{Boot, Event, SnapshotFor};
 use crate::storage::disk::is_full;
 use crate::storage::manifest::Manifest;
-use crate::storage::{Compression, SnapshotFile, StorageError, purge, quarantine, snap_store};
+use crate::storage::{
+    Compression, MemberState, SnapshotFile, StorageError, purge, quarantine, snap_store,
+};
 use crate::sys;
 use crate::tree::{DataTree, FrozenTree};
 
@@ -148,6 +150,7 @@ pub fn catch_up(
 ) -> Result<(), StorageError> {
     disk_space::compact_if_requested(settings, tree, boot);
     if logs > MOST_LOGS
+        && !boot.has_hole
         && boot.last_logged > boot.newest_snapshot
         && save(settings, &tree.freeze())?.is_some()
     {
@@ -205,6 +208,10 @@ fn has_room(settings: &StorageSettings, tree: &FrozenTree) -> bool {
 }
 
 fn purge_old(settings: &StorageSettings, retain: usize) -> Result<(), StorageError> {
+    if MemberState::forbids_purge(&*settings.disk, &settings.layout) {
+        log::info!("Purge task skipped: this server is recovering");
+        return Ok(());
+    }
     log::info!("Purge task started.");
     let disk = &*settings.disk;
     for file in

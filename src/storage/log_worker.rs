@@ -166,7 +166,7 @@ impl LogWorker {
             }
             LogCommand::SetCurrentEpoch { epoch, token } => {
                 epoch::write(&*disk, &snap_dir, epoch::CURRENT, epoch)?;
-                self.watermark.raise_epoch(epoch)?;
+                self.watermark.raise_epoch(&*disk, &self.layout, epoch)?;
                 token
             }
             LogCommand::InstallSnapshot { tree, token } => {

@@ -15,8 +15,10 @@ use super::epoch::{self, Epochs};
 use super::error::Result;
 use super::layout::{self, Layout};
 use super::log_reader::{files_after, log_files};
+use super::member_state::{self, MemberState};
 use super::snap_store::{self, SnapshotFile};
 use super::verify::{self, Defect, Pace};
+use super::watermark;
 
 pub(crate) type Finding = (PathBuf, Defect);
 type Checked = std::result::Result<(), Defect>;
@@ -132,6 +134,22 @@ pub(crate) fn check_epochs(disk: &dyn Disk, dir: &Path, epochs: Epochs) -> Vec<F
         .into_iter()
         .filter_map(|(name, expected)| finding(&dir.join(name), check(name, expected)))
         .collect()
+}
+
+/// Checks the state file of a serving member.
+pub(crate) fn check_member_state(disk: &dyn Disk, layout: &Layout) -> Option<Finding> {
+    let path = layout.snap_dir().join(member_state::FILE_NAME);
+    let check = || -> Checked {
+        disk.stat(&path)?;
+        Ok(MemberState::load(disk, layout).map(drop)?)
+    };
+    finding(&path, check())
+}
+
+/// Checks that the high watermark exists. Every commit overwrites its content.
+pub(crate) fn check_watermark(disk: &dyn Disk, layout: &Layout) -> Option<Finding> {
+    let path = layout.snap_dir().join(watermark::FILE_NAME);
+    finding(&path, disk.stat(&path).map(drop).map_err(Defect::from))
 }
 
 pub(super) fn finding(path: &Path, checked: Checked) -> Option<Finding> {

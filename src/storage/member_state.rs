@@ -26,6 +26,10 @@ pub struct MemberState {
 }
 
 impl MemberState {
+    pub(crate) fn damaged() -> Self {
+        Self { condition: Condition::Damaged, ..Self::default() }
+    }
+
     /// Whether the member has to resync from a leader before it votes or serves.
     pub fn is_recovering(&self) -> bool {
         self.condition.is_recovering()
@@ -47,6 +51,11 @@ impl MemberState {
         Self::parse(&bytes).ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
     }
 
+    /// Whether the member is damaged, so that `ironkeeper recover` may need any of its files.
+    pub(crate) fn forbids_purge(disk: &dyn Disk, layout: &Layout) -> bool {
+        Self::load(disk, layout).is_ok_and(|state| state.condition == Condition::Damaged)
+    }
+
     /// Replaces the file atomically and durably.
     pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
         let Self { condition, voters, config_version, epoch_floor, damaged_at, alert } = self;
@@ -59,8 +68,10 @@ impl MemberState {
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
         let path = layout.snap_dir().join(FILE_NAME);
-        disk::write_atomically(disk, &path, text.as_bytes())
-            .map_err(StorageError::io("writing", &path))
+        layout::recreating(disk, &layout.snap_dir(), || {
+            disk::write_atomically(disk, &path, text.as_bytes())
+                .map_err(StorageError::io("writing", &path))
+        })
     }
 
     fn parse(bytes: &[u8]) -> Option<Self> {

@@ -64,7 +64,7 @@ impl DataDir<'_> {
         let (disk, layout, dir) = (self.disk, self.layout, self.layout.snap_dir());
         let Salvage { mut tree, damage } = self.salvage()?;
         let known = self.highest_epoch()?.max(epoch_of(tree.last_zxid()));
-        let mut state = MemberState { condition: Condition::Damaged, ..MemberState::default() };
+        let mut state = MemberState::damaged();
         state.save(disk, layout)?;
         if damage.is_some() {
             if !is_member {

@@ -143,15 +143,15 @@ fn reminder(disk: &dyn Disk, above: &Path, name: &str) -> Option<String> {
     let (above, folder) = (above.display(), folder.display());
     if is_inside {
         return Some(format!(
-            "{folder} ({megabytes} MB) has what this server had until {date}, when it resynced \
-             from its leader. Delete it with `ironkeeper set-aside remove`. To go back to it: stop \
+            "{folder} ({megabytes} MB) has what this server had until {date}, when its history \
+             was replaced. Delete it with `ironkeeper set-aside remove`. To go back to it: stop \
              this server, move the logs, snapshots and currentEpoch out of {above}, and move the \
              files of {folder}/{VERSION_DIR} there"
         ));
     }
     Some(format!(
-        "{folder} ({megabytes} MB) has what this server had until {date}, when it took over the \
-         history of its leader. Delete it when nobody needs it. To go back to it: stop this \
+        "{folder} ({megabytes} MB) has what this server had until {date}, when its history was \
+         replaced. Delete it with `ironkeeper set-aside remove`. To go back to it: stop this \
          server, move {above}/{VERSION_DIR} away, move {folder}/{VERSION_DIR} into its place, and \
          copy acceptedEpoch, if the old directory has it, into the new one"
     ))

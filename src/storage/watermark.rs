@@ -110,10 +110,16 @@ impl WatermarkWriter {
         self.write(sync)
     }
 
-    /// Records that `currentEpoch` durably holds `epoch`.
-    pub fn raise_epoch(&mut self, epoch: i64) -> Result<()> {
+    /// Records that `currentEpoch` durably holds `epoch`. A repair rewrites that file, so this is
+    /// also where a watermark file that was removed or replaced is restored.
+    pub fn raise_epoch(&mut self, disk: &dyn Disk, layout: &Layout, epoch: i64) -> Result<()> {
         self.mark.current_epoch = epoch;
-        self.write(false)
+        self.write(false)?;
+        if self.file.is_some() && !Watermark::load(disk, layout).is_ok_and(|m| m == self.mark) {
+            self.mark.save(disk, layout)?;
+            *self = Self::open(disk, layout);
+        }
+        Ok(())
     }
 
     /// Withdraws every claim beyond `zxid`.

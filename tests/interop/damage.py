@@ -251,5 +251,11 @@ def assert_recovered(server, damage, old_files):
     else:
         assert not [line for line in errors(server) if NO_QUORUM not in line]
     kept = [contents(folder.rglob("*")) for folder in server.data.rglob("set-aside.*")]
+    if damage in DETECTED_BY_PEERS:
+        # Its files are a valid earlier state, so they stay in place, as on any lagging member.
+        # Only an uncommitted tail moves, to a truncated.* file.
+        names = [file.name for file in server.version_2.iterdir()]
+        assert all(any(name.endswith(old) for name in names) for old in old_files)
+        return
     lost = [name for name, data in old_files.items() if all(k.get(name) != data for k in kept)]
     assert not lost, f"not set aside unchanged: {lost}"

@@ -4,11 +4,11 @@
 //! All safety checks stay enabled. In addition, the ensemble must recover unaided if an intact
 //! quorum exists, and only servers that were damaged may log an error or set files aside.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use ironkeeper::config::QuorumConfig;
-use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
+use ironkeeper::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use ironkeeper::storage::{Disk, layout};
 
 use super::rng::Rng;
@@ -23,6 +23,8 @@ const DIR: &str = "/data/version-2";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
     LogRemoved,
+    /// The server keeps running, and notices.
+    LogRemovedLive,
     LogCorrupt,
     LogShortened,
     SnapshotRemoved,
@@ -36,7 +38,7 @@ pub enum Damage {
     DiskWiped,
 }
 
-pub const DAMAGES: [Damage; 11] = [
+pub const DAMAGES: [Damage; 12] = [
     Damage::LogRemoved,
     Damage::LogCorrupt,
     Damage::LogShortened,
@@ -48,6 +50,7 @@ pub const DAMAGES: [Damage; 11] = [
     Damage::EpochCorrupt,
     Damage::MemberStateCorrupt,
     Damage::DiskWiped,
+    Damage::LogRemovedLive,
 ];
 
 /// The simulator's own record, independent of what the servers believe.
@@ -56,10 +59,39 @@ pub struct DamageRecord {
     /// Servers that have served since they were created or last damaged.
     pub intact: BTreeSet<usize>,
     pub ever_damaged: BTreeSet<usize>,
+    /// Running servers that have lost a file, and the step that each has to take next.
+    pub repairing: BTreeMap<usize, RepairStep>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RepairStep {
+    RollLog,
+    FreezeTree,
+    WriteSnapshot,
+}
+
+impl DamageRecord {
+    pub fn serves(&mut self, s: usize) {
+        if !self.repairing.contains_key(&s) {
+            self.intact.insert(s);
+        }
+    }
+
+    pub fn took_step(&mut self, s: usize, step: RepairStep) {
+        let Some(next) = self.repairing.get_mut(&s).filter(|next| **next == step) else { return };
+        match step {
+            RepairStep::RollLog => *next = RepairStep::FreezeTree,
+            RepairStep::FreezeTree => *next = RepairStep::WriteSnapshot,
+            RepairStep::WriteSnapshot => {
+                self.repairing.remove(&s);
+                self.intact.insert(s);
+            }
+        }
+    }
 }
 
 impl World {
-    /// Stops a running server and damages its files, if an intact quorum remains.
+    /// Damages the files of a running server, if an intact quorum remains.
     pub fn damage(&mut self, s: usize) {
         if self.servers[s].process.is_none() || !self.has_intact_quorum(Some(s)) {
             return;
@@ -69,8 +101,16 @@ impl World {
         let is_in_tail = matches!(damage, Damage::LogCorrupt | Damage::LogShortened);
         let is_killed = is_in_tail || self.rng.chance(600);
         let unsynced = if is_killed { Unsynced::Kept } else { self.some_unsynced() };
-        self.crash(s, unsynced);
+        // An observer without a log takes no snapshots.
+        if damage == Damage::LogRemovedLive && self.knobs.observer_logs {
+            self.damaged.repairing.insert(s, RepairStep::RollLog);
+            self.repair_files(s);
+        } else {
+            self.crash(s, unsynced);
+        }
         let disk = &self.servers[s].disk;
+        // A power cut that is armed must not hit the damage itself.
+        disk.fail(1 << 40, Fault::Io);
         for path in damage.victims(disk, &mut self.rng) {
             trace!(self.now, "[{}] damage: {damage:?}, {}", s + 1, path.display());
             damage.apply(disk, path, &mut self.rng);
@@ -98,7 +138,7 @@ impl Damage {
         let epoch_file = rng.pick(&["acceptedEpoch", "currentEpoch"]);
         let zxid = |name: &str| layout::log_zxid(name).or(layout::snapshot_zxid(name));
         names.retain(|name| match self {
-            Self::LogRemoved | Self::LogCorrupt | Self::LogShortened => {
+            Self::LogRemoved | Self::LogRemovedLive | Self::LogCorrupt | Self::LogShortened => {
                 layout::log_zxid(name).is_some()
             }
             Self::SnapshotRemoved | Self::SnapshotCorrupt | Self::SnapshotShortened => {

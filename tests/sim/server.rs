@@ -23,6 +23,7 @@ use ironkeeper::storage::{
 };
 use ironkeeper::tree::{DataTree, Db, FrozenTree, OwnerRules, Seed, TreeOptions, Watches};
 
+use super::damage::RepairStep;
 use super::knobs::{Fault, Knobs};
 use super::reconfig::{self, Start};
 use super::rng::Rng;
@@ -310,6 +311,14 @@ impl World {
         }
     }
 
+    /// Reports a lost file to the node, as the file monitor does.
+    pub fn repair_files(&mut self, s: usize) {
+        let now = self.servers[s].now(self.now);
+        let Some(p) = &mut self.servers[s].process else { return };
+        p.node.repair_files(Cx { db: &p.db.read(), now }, &mut p.out);
+        self.wake_before(s, self.now + MS);
+    }
+
     /// Ends a server's process, or its whole machine.
     pub fn crash(&mut self, s: usize, unsynced: Unsynced) {
         let Some(process) = self.servers[s].process.take() else { return };
@@ -319,6 +328,7 @@ impl World {
             self.coverage.lost_in_reconfig += 1;
         }
         drop(process);
+        self.damaged.repairing.remove(&s);
         self.coverage.kills += u64::from(!power);
         self.coverage.power_cuts += u64::from(power);
         self.servers[s].disk.crash(unsynced);
@@ -522,7 +532,7 @@ impl World {
         match command {
             Command::Serve { .. } => {
                 p.serving = true;
-                self.damaged.intact.insert(s);
+                self.damaged.serves(s);
             }
             Command::StopServing => p.serving = false,
             Command::ListenForLearners(port) => {
@@ -544,6 +554,7 @@ impl World {
             Command::TakeSnapshot(tree) => {
                 assert!(p.snapshot.is_none(), "two snapshots at once");
                 p.snapshot = Some(tree);
+                self.damaged.took_step(s, RepairStep::FreezeTree);
                 let delay = self.delay(snap_delay);
                 self.after(delay, Action::Snapshot { s, inc });
             }
@@ -577,8 +588,10 @@ impl World {
         trace!(self.now, "[{}] log {}", s + 1, brief_order(&order));
         if let LogOrder::Do(command) = &order {
             self.checks.ordered(s, inc, command, self.now, leads);
-            if let LogCommand::Members(order) = command {
-                self.members_ordered(s, order);
+            match command {
+                LogCommand::Members(order) => self.members_ordered(s, order),
+                LogCommand::Roll => self.damaged.took_step(s, RepairStep::RollLog),
+                _ => {}
             }
         }
         let Some(p) = &mut self.servers[s].process else { return };
@@ -669,6 +682,7 @@ impl World {
         match snap_store::save(&*storage.disk, &dir, &tree, storage.snapshot) {
             Ok(_) => {
                 self.coverage.snapshots += 1;
+                self.damaged.took_step(s, RepairStep::WriteSnapshot);
                 if self.knobs.purge
                     && let Err(error) = purge_old(&storage)
                 {
@@ -680,8 +694,13 @@ impl World {
         }
     }
 
-    /// The only disk error there is: the power goes in the midst of an operation.
+    /// The power fails in the midst of an operation, or a TRUNC needs a log that was removed under
+    /// the running server. That server exits, and its service manager restarts it.
     pub fn disk_failed(&mut self, s: usize, error: &str) {
+        if error.starts_with("cannot truncate") && self.damaged.repairing.contains_key(&s) {
+            self.crash(s, Unsynced::Kept);
+            return self.after(SECOND, Action::Restart { s });
+        }
         assert!(error.contains("power"), "server {}: {error}", s + 1);
         self.coverage.crashes_in_disk_op += 1;
         let unsynced = self.some_unsynced();

@@ -11,8 +11,7 @@ const MIN_EARLY_LOG_BYTES: u64 = 256 << 10;
 impl Node {
     /// Rewrites from memory everything that a restart needs: writes the epoch files, rolls the log
     /// and takes a snapshot. If the server is not serving or is writing another snapshot, the
-    /// repair starts as soon as that changes. Once the snapshot is durable, the caller passes it to
-    /// [`crate::storage::quarantine::superseded_by`].
+    /// repair starts as soon as that changes.
     pub fn repair_files(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         self.repair_wanted = true;
         self.maybe_snapshot(&cx.db.tree, out);
@@ -27,6 +26,7 @@ impl Node {
         }
         self.repair_wanted = false;
         if self.settings.quorum.is_some() {
+            self.recovery.save_again();
             let epoch = self.accepted_epoch;
             self.order(LogMark::Repair, |token| LogCommand::SetAcceptedEpoch { epoch, token }, out);
             let epoch = self.current_epoch;
@@ -37,7 +37,7 @@ impl Node {
 
     /// The epochs that must be on disk, or `None` if the files may not be checked now.
     pub(crate) fn checkable_epochs(&self) -> Option<Epochs> {
-        let settled = self.is_only_appending() && !self.repair_wanted;
+        let settled = self.is_only_appending() && !self.repair_wanted && self.recovery.is_saved();
         let epochs = Epochs { accepted: self.accepted_epoch, current: self.current_epoch };
         (self.role_serves() && !self.unlogged && settled).then_some(epochs)
     }

@@ -1,0 +1,105 @@
+//! Who may vote, given what the members report to one another.
+
+use std::sync::Arc;
+
+use super::*;
+
+const ABSTAINS: Option<(i64, i64)> = Some((0, -1));
+const SUPPORTS_OTHERS: Option<(i64, i64)> = Some((-1, 0));
+
+fn voters(count: i64, version: i64) -> JointVerifier {
+    let lines: String = (1..=count).map(|n| format!("server.{n}=h{n}:1:2\n")).collect();
+    let config = QuorumConfig::parse(&format!("{lines}version={version:x}"), false).unwrap();
+    JointVerifier::new(Arc::new(config), None)
+}
+
+fn member(id: i64, condition: Condition) -> Recovery {
+    Recovery::new(id, MemberState { condition, ..MemberState::default() })
+}
+
+fn has_served(id: i64, under: &JointVerifier) -> Recovery {
+    let mut member = member(id, Condition::Intact);
+    member.serving(under.current().config());
+    member
+}
+
+fn send(from: &Recovery, to: &mut Recovery, state: ServerState, verifier: &JointVerifier) {
+    let (leader, report) = (from.my_id, from.report_for(to.my_id, 9, verifier));
+    let vote = Notification {
+        state,
+        leader,
+        zxid: 9,
+        election_epoch: 1,
+        peer_epoch: 1,
+        version: 2,
+        config: None,
+    };
+    to.heard(leader, &vote, Some(report), verifier);
+    to.detect_replacement();
+}
+
+/// The vote of a new disk after it has heard `peer`; `None` if it votes normally.
+fn new_disk(id: i64, peer: &Recovery, verifier: &JointVerifier) -> Option<(i64, i64)> {
+    let mut new = member(id, Condition::New);
+    send(peer, &mut new, ServerState::Looking, verifier);
+    new.candidacy(verifier)
+}
+
+#[test]
+fn a_new_disk_abstains_only_in_an_ensemble_with_history() {
+    let three = voters(3, 0);
+    assert_eq!(new_disk(2, &member(1, Condition::New), &three), None, "bootstrap");
+    assert_eq!(new_disk(2, &has_served(1, &voters(1, 0)), &three), None, "growth");
+    assert_eq!(new_disk(2, &has_served(1, &three), &three), ABSTAINS);
+    assert_eq!(new_disk(2, &member(1, Condition::Damaged), &three), ABSTAINS);
+}
+
+#[test]
+fn a_voter_added_by_a_missed_reconfiguration_may_have_held_data() {
+    let lagging = has_served(1, &voters(3, 0));
+    assert_eq!(new_disk(5, &lagging, &voters(5, 0x1_0000_0007)), ABSTAINS);
+    assert_eq!(new_disk(5, &lagging, &voters(5, 0x2_0000_0000)), None, "a first version");
+}
+
+#[test]
+fn only_a_member_that_was_in_every_quorum_waives_by_itself() {
+    let mut two = voters(2, 0);
+    assert_eq!(new_disk(2, &has_served(1, &two), &two), SUPPORTS_OTHERS);
+    assert_eq!(new_disk(2, &has_served(1, &voters(3, 0)), &two), ABSTAINS, "shrunk by hand");
+    two.set_oracle(Some(false));
+    assert_eq!(new_disk(2, &has_served(1, &two), &two), ABSTAINS, "the other may have led alone");
+}
+
+#[test]
+fn a_survivor_shares_its_data_only_after_it_stops_leading_alone() {
+    let five = voters(5, 0);
+    let (mut survivor, mut damaged) =
+        (member(1, Condition::Survivor), member(2, Condition::Damaged));
+    send(&damaged, &mut survivor, ServerState::Looking, &five);
+    assert!(!survivor.rejoin_if_reachable(&five) && survivor.may_lead_alone());
+    assert_eq!(new_disk(3, &survivor, &five), ABSTAINS);
+    send(&member(3, Condition::New), &mut survivor, ServerState::Looking, &five);
+    assert!(survivor.rejoin_if_reachable(&five) && !survivor.may_lead_alone());
+    send(&survivor, &mut damaged, ServerState::Looking, &five);
+    assert_eq!(damaged.candidacy(&five), SUPPORTS_OTHERS);
+    damaged.disconnected(1);
+    assert_eq!(damaged.candidacy(&five), ABSTAINS, "the waiver needs the survivor");
+}
+
+#[test]
+fn a_survivor_does_not_compete_with_a_live_leader() {
+    let (five, mut survivor) = (voters(5, 0), member(1, Condition::Survivor));
+    send(&has_served(2, &five), &mut survivor, ServerState::Following, &five);
+    assert!(!survivor.may_lead_alone());
+}
+
+#[test]
+fn a_peer_cannot_exhaust_the_epochs() {
+    let (three, mut peer) = (voters(3, 0x5_0000_0001), member(2, Condition::LossAccepted));
+    for (sent, expected) in [(70_000, 70_000), (i64::MAX, 5), (-1, 5)] {
+        let mut leader = has_served(1, &three);
+        peer.state.epoch_floor = sent;
+        send(&peer, &mut leader, ServerState::Looking, &three);
+        assert_eq!(leader.epoch_floor(&three), expected);
+    }
+}
