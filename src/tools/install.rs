@@ -38,6 +38,7 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/DIFFERENCES.md"
     "conf/MOVING.md"
     "conf/OPERATING.md"
+    "conf/RECOVERY.md"
     "conf/README.md"
     "conf/SECURITY.md"
     "conf/SETTINGS.md"
