@@ -348,7 +348,7 @@ fn status_tells_of_what_was_set_aside_where_no_script_reads_it() {
             said.err.lines().filter(|line| !plain.err.lines().any(|old| old == *line)).collect();
         assert_eq!(told.len(), folders.len(), "{told:?}");
         for (line, above) in told.iter().zip(folders) {
-            assert!(line.contains("until 2026-12-19 12:41:02, when it took over"), "{line}");
+            assert!(line.contains("until 2026-12-19 12:41:02, when its history"), "{line}");
             let above = place.path(above).display().to_string();
             let steps = format!("move {above}/version-2 away, move {above}/set-aside.");
             assert!(line.contains(&steps), "{line}");

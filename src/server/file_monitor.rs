@@ -40,7 +40,6 @@ pub(crate) struct FileMonitor {
     layout: Layout,
     status: Arc<Status>,
     is_member: bool,
-    has_watermark: bool,
 }
 
 impl FileMonitor {
@@ -55,9 +54,7 @@ impl FileMonitor {
         let manifest = Manifest::scan(&*disk, &layout, boot.newest_snapshot, boot.last_logged);
         let manifest = Arc::new(manifest.map_err(io::Error::other)?);
         let (free_space, status) = (FreeSpace::new(layout.log_dir()), Arc::clone(status));
-        let has_watermark = manifest::check_watermark(&*disk, &layout).is_none();
-        let monitor =
-            Arc::new(Self { manifest, free_space, disk, layout, status, is_member, has_watermark });
+        let monitor = Arc::new(Self { manifest, free_space, disk, layout, status, is_member });
         let (checker, scrubber) = (Arc::clone(&monitor), Arc::clone(&monitor));
         thread::Builder::new().name("file-check".into()).spawn(move || checker.run_checks())?;
         thread::Builder::new().name("scrub".into()).spawn(move || scrubber.run_scrubs())?;
@@ -106,10 +103,7 @@ impl FileMonitor {
             let mut findings = expected.check(disk);
             if self.is_member {
                 findings.extend(manifest::check_epochs(disk, &snap_dir, epochs));
-                findings.extend(manifest::check_member_state(disk, &self.layout));
-            }
-            if self.has_watermark {
-                findings.extend(manifest::check_watermark(disk, &self.layout));
+                findings.extend(manifest::check_member_files(disk, &self.layout));
             }
             findings
         })

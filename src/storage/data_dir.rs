@@ -9,6 +9,7 @@ use super::disk::{self, Disk};
 use super::epoch::{self, Epochs};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
+use super::log_reader::log_files;
 use super::member_state::{self, MemberState};
 use super::recovery::{Recovered, RecoveryOptions, recover_verified};
 use super::watermark::{self, Watermark};
@@ -29,81 +30,134 @@ pub(crate) struct DataDir<'a> {
 impl DataDir<'_> {
     /// Loads the database; fails if a transaction is known to be missing.
     pub fn load(&self) -> Result<Recovered> {
-        self.load_with(&self.watermark()?)
+        self.load_with(&Watermark::load(self.disk, self.layout)?)
     }
 
-    fn load_with(&self, watermark: &Watermark) -> Result<Recovered> {
+    pub(super) fn load_with(&self, watermark: &Watermark) -> Result<Recovered> {
         recover_verified(self.disk, self.layout, self.options, self.clock, Some(watermark))
     }
 
     /// A standalone server has no peer to resync from, so damage is an error. Its history now
     /// continues outside any ensemble, so it forgets its former peers.
     pub fn open_standalone(&self) -> Result<Recovered> {
-        let dir = self.layout.snap_dir();
-        let path = dir.join(member_state::FILE_NAME);
+        let path = self.layout.snap_dir().join(member_state::FILE_NAME);
         if MemberState::load(self.disk, self.layout)?.condition == Condition::Damaged {
             return Err(StorageError::corrupt(&path, 0, "it marks this server as recovering"));
         }
         let recovered = self.load()?;
-        layout::remove_if_present(self.disk, &dir.join(watermark::FILE_NAME))?;
-        layout::remove_if_present(self.disk, &path)?;
+        self.forget_membership()?;
         Ok(recovered)
+    }
+
+    /// Removes the member's own files, in an order that no crash makes look like damage.
+    fn forget_membership(&self) -> Result<()> {
+        let remove =
+            |name| layout::remove_if_present(self.disk, &self.layout.snap_dir().join(name));
+        if self.has(watermark::FILE_NAME) {
+            MemberState::default().save(self.disk, self.layout)?;
+            remove(watermark::FILE_NAME)?;
+        }
+        remove(member_state::FILE_NAME)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        let opened = self.disk.open(&self.layout.snap_dir().join(name));
+        !opened.is_err_and(|error| error.kind() == ErrorKind::NotFound)
     }
 
     /// Opens the directory of an ensemble member. A damaged one gets an empty tree at zxid −1.
     pub fn open_member(&self, force_sync: bool) -> Result<(Recovered, Epochs, MemberState)> {
-        self.layout.prepare(self.disk, self.options.create_dirs)?;
-        set_aside::finish(self.disk, self.layout)?;
-        let (mut watermark, mut state) = (self.watermark()?, MemberState::default());
-        let loaded = MemberState::load(self.disk, self.layout).and_then(|saved| {
-            state = saved;
-            match state.condition {
-                Condition::Damaged => Ok(None),
-                _ => self.load_member(&watermark, &mut state).map(Some),
-            }
-        });
-        let (recovered, epochs) = match loaded {
-            Ok(Some((recovered, epochs))) => {
-                (watermark.zxid, watermark.current_epoch) = (recovered.last_zxid, epochs.current);
-                (recovered, epochs)
-            }
+        let (disk, layout) = (self.disk, self.layout);
+        layout.prepare(disk, self.options.create_dirs)?;
+        set_aside::finish(disk, layout)?;
+        let has_epochs = self.has(epoch::CURRENT) || self.has(epoch::ACCEPTED);
+        if !has_epochs && log_files(disk, &layout.log_dir())?.is_empty() {
+            // A script that knows only Java's files has wiped or restored the directory.
+            self.forget_membership()?;
+        }
+        let (mut watermark, mut state) = Default::default();
+        let (recovered, epochs) = match self.load_member(&mut watermark, &mut state) {
+            Ok(Some(loaded)) => loaded,
             Ok(None) => self.recovering("found before the last restart"),
             Err(error) if self.is_damage(&error) => {
                 (state.condition, state.damaged_at) = (Condition::Damaged, watermark.zxid);
-                state.save(self.disk, self.layout)?;
+                state.save(disk, layout)?;
                 self.recovering(&error.finding())
             }
             Err(error) => return Err(error),
         };
-        self.keep_watermark(&watermark, force_sync)?;
+        if !force_sync {
+            watermark = Watermark::default();
+        }
+        match state.save(disk, layout).and_then(|()| watermark.save(disk, layout)) {
+            // The old files are still valid, and the purge that follows may free disk space.
+            Err(StorageError::Io { source, .. }) if disk::is_full(source.kind()) => {}
+            saved => saved?,
+        }
         Ok((recovered, epochs, state))
     }
 
+    /// Returns `None` if the member is already marked as damaged. Fills in `mark` and `state` as
+    /// far as they are readable.
     fn load_member(
         &self,
-        mark: &Watermark,
+        mark: &mut Watermark,
         state: &mut MemberState,
-    ) -> Result<(Recovered, Epochs)> {
+    ) -> Result<Option<(Recovered, Epochs)>> {
         let (disk, dir) = (self.disk, self.layout.snap_dir());
-        let current = epoch::read(disk, &dir, epoch::CURRENT)?;
-        let accepted = epoch::read(disk, &dir, epoch::ACCEPTED)?;
+        *mark = Watermark::load(disk, self.layout)?;
+        *state = MemberState::load(disk, self.layout)?;
+        if state.condition == Condition::Damaged {
+            // An upgrade from ZooKeeper 3.4 that was first tried without `snapshot.trust.empty`.
+            let is_upgrade = self.options.trust_empty && state.voters.is_empty() && mark.zxid == 0;
+            if !is_upgrade || !snap_store::snapshots(disk, &dir)?.is_empty() {
+                return Ok(None);
+            }
+            state.condition = Condition::Intact;
+        }
+        self.check_files_exist(state)?;
+        let (current, accepted) = (self.epoch(epoch::CURRENT)?, self.epoch(epoch::ACCEPTED)?);
         current.map_or(Ok(()), |current| self.check_epoch(current, mark))?;
         let recovered = self.load_with(mark)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
         let is_restored = known > 0 && (current.is_none() || accepted.is_none());
         if is_restored {
-            // Both come before the epoch files are created, which erases the evidence.
+            // Saved before the epoch files are created, which erases the evidence.
             let condition = if state.is_recovering() { state.condition } else { Condition::New };
             let epoch_floor = epoch_floor::after_rollback(disk, self.layout, known);
             *state = MemberState { condition, epoch_floor, ..MemberState::default() };
             state.save(disk, self.layout)?;
-            layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;
         }
         let epochs = epoch::load(disk, &dir, recovered.last_zxid)?;
         if epochs.current == 0 && state.condition == Condition::Intact {
             *state = MemberState { condition: Condition::New, ..MemberState::default() };
         }
-        Ok((recovered, epochs))
+        (mark.zxid, mark.current_epoch) = (recovered.last_zxid, epochs.current);
+        Ok(Some((recovered, epochs)))
+    }
+
+    /// `memberState` is created before the watermark, and lists voters only once all files exist.
+    fn check_files_exist(&self, state: &MemberState) -> Result<()> {
+        let required: &[&str] = match state.voters.is_empty() {
+            false => &[watermark::FILE_NAME, epoch::CURRENT, epoch::ACCEPTED],
+            true if self.has(watermark::FILE_NAME) => &[member_state::FILE_NAME],
+            true => &[],
+        };
+        required.iter().find(|name| !self.has(name)).map_or(Ok(()), |name| {
+            let path = self.layout.snap_dir().join(name);
+            Err(StorageError::Epoch(format!("{} is missing", path.display())))
+        })
+    }
+
+    /// Reads an epoch file. A leader could not choose a later epoch than one that is out of range.
+    fn epoch(&self, name: &str) -> Result<Option<i64>> {
+        let dir = self.layout.snap_dir();
+        match epoch::read(self.disk, &dir, name)? {
+            Some(epoch) if !(-1..i64::from(i32::MAX)).contains(&epoch) => {
+                Err(StorageError::corrupt(&dir.join(name), 0, "the epoch is out of range"))
+            }
+            epoch => Ok(epoch),
+        }
     }
 
     /// Checks `currentEpoch`. Every server writes a snapshot before it joins its first epoch.
@@ -152,31 +206,6 @@ impl DataDir<'_> {
     }
 
     pub(super) fn readable_epoch(&self, name: &str) -> i64 {
-        let epoch = epoch::read(self.disk, &self.layout.snap_dir(), name).ok().flatten();
-        epoch.filter(|epoch| (0..i64::from(i32::MAX)).contains(epoch)).unwrap_or(0)
-    }
-
-    /// A corrupt watermark says nothing about the data, which has checksums of its own.
-    pub(super) fn watermark(&self) -> Result<Watermark> {
-        match Watermark::load(self.disk, self.layout) {
-            Err(error @ StorageError::Corrupt { .. }) => {
-                log::warn!("Ignoring corrupt high watermark: {}", error.finding());
-                Ok(Watermark::default())
-            }
-            loaded => loaded,
-        }
-    }
-
-    /// With `forceSync=no` nothing is known to be durable, so there is no watermark.
-    fn keep_watermark(&self, watermark: &Watermark, force_sync: bool) -> Result<()> {
-        if !force_sync {
-            let path = self.layout.snap_dir().join(watermark::FILE_NAME);
-            return layout::remove_if_present(self.disk, &path);
-        }
-        match watermark.save(self.disk, self.layout) {
-            // The old file is still valid, and the purge that follows may free disk space.
-            Err(StorageError::Io { source, .. }) if disk::is_full(source.kind()) => Ok(()),
-            saved => saved,
-        }
+        self.epoch(name).ok().flatten().unwrap_or(0)
     }
 }

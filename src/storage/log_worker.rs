@@ -94,9 +94,9 @@ impl LogWorker {
         snapshot: SnapshotOptions,
         last_zxid: i64,
     ) -> Self {
+        let watermark = WatermarkWriter::open(&*disk, &layout, log.force_sync);
         // −1 is "empty, and maybe lost"; what comes first then is a snapshot or zxid 1.
         let log = TxnLog::new(disk.clone(), layout.log_dir(), log, last_zxid.max(0));
-        let watermark = WatermarkWriter::open(&*disk, &layout);
         Self { disk, layout, snapshot, log, watermark, members: None, waiting: Vec::new() }
     }
 

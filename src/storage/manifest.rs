@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::disk::Disk;
+use super::disk::{Disk, SECTOR};
 use super::epoch::{self, Epochs};
 use super::error::Result;
 use super::layout::{self, Layout};
@@ -136,20 +136,17 @@ pub(crate) fn check_epochs(disk: &dyn Disk, dir: &Path, epochs: Epochs) -> Vec<F
         .collect()
 }
 
-/// Checks the state file of a serving member.
-pub(crate) fn check_member_state(disk: &dyn Disk, layout: &Layout) -> Option<Finding> {
-    let path = layout.snap_dir().join(member_state::FILE_NAME);
-    let check = || -> Checked {
-        disk.stat(&path)?;
+/// Checks a member's own files. Of the watermark only the length is checked, because a read could
+/// overlap with the commit that overwrites it.
+pub(crate) fn check_member_files(disk: &dyn Disk, layout: &Layout) -> Vec<Finding> {
+    let [state, mark] =
+        [member_state::FILE_NAME, watermark::FILE_NAME].map(|name| layout.snap_dir().join(name));
+    let check_state = || -> Checked {
+        disk.stat(&state)?;
         Ok(MemberState::load(disk, layout).map(drop)?)
     };
-    finding(&path, check())
-}
-
-/// Checks that the high watermark exists. Every commit overwrites its content.
-pub(crate) fn check_watermark(disk: &dyn Disk, layout: &Layout) -> Option<Finding> {
-    let path = layout.snap_dir().join(watermark::FILE_NAME);
-    finding(&path, disk.stat(&path).map(drop).map_err(Defect::from))
+    let check_mark = || if disk.stat(&mark)?.len == SECTOR { Ok(()) } else { Err(Defect::Corrupt) };
+    finding(&state, check_state()).into_iter().chain(finding(&mark, check_mark())).collect()
 }
 
 pub(super) fn finding(path: &Path, checked: Checked) -> Option<Finding> {

@@ -6,7 +6,8 @@ use super::error::{Result, StorageError};
 use super::log_reader::{LogCursor, log_files};
 use super::member_state::MemberState;
 use super::recovery::is_first;
-use super::{epoch, epoch_floor, layout, set_aside, snap_store, watermark};
+use super::watermark::{self, Watermark};
+use super::{epoch, epoch_floor, layout, set_aside, snap_store};
 use crate::tree::DataTree;
 use crate::wire::data_report::Condition;
 use crate::wire::{Reader, Record, TxnRecord, epoch_of, epoch_start};
@@ -21,7 +22,7 @@ pub(crate) struct Salvage {
 impl DataDir<'_> {
     /// Reads as much of the history as is consistent.
     pub fn salvage(&self) -> Result<Salvage> {
-        match self.load() {
+        match self.load_with(&self.readable_watermark()) {
             Ok(recovered) => Ok(Salvage { tree: recovered.tree, damage: None }),
             Err(error) if self.is_damage(&error) => {
                 let limit =
@@ -33,7 +34,7 @@ impl DataDir<'_> {
     }
 
     fn consistent_prefix(&self, limit: i64) -> Result<DataTree> {
-        let (disk, watermark) = (self.disk, self.watermark()?);
+        let (disk, watermark) = (self.disk, self.readable_watermark());
         let snapshots = snap_store::snapshots(disk, &self.layout.snap_dir())?;
         let base = snapshots.iter().find_map(|f| snap_store::load(disk, f, self.options.tree).ok());
         let mut has_base = base.is_some();
@@ -75,21 +76,30 @@ impl DataDir<'_> {
         }
         layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;
         state.condition = Condition::Intact;
-        if is_member {
+        // A standalone server with epoch files was a member, and may become one again.
+        if is_member || self.readable_epoch(epoch::ACCEPTED) > 0 {
+            let current = epoch_of(tree.last_zxid());
             // It claims only the epoch of its data, so a peer with more data wins the election.
-            epoch::write(disk, &dir, epoch::ACCEPTED, known)?;
-            epoch::write(disk, &dir, epoch::CURRENT, epoch_of(tree.last_zxid()))?;
+            epoch::write(disk, &dir, epoch::ACCEPTED, known.max(current))?;
+            epoch::write(disk, &dir, epoch::CURRENT, current)?;
+        }
+        if is_member {
             state.condition = Condition::Survivor;
             state.epoch_floor = epoch_floor::after_rollback(disk, layout, known);
         }
         state.save(disk, layout)
     }
 
+    fn readable_watermark(&self) -> Watermark {
+        Watermark::load(self.disk, self.layout).unwrap_or_default()
+    }
+
     /// The highest epoch that any file mentions.
     fn highest_epoch(&self) -> Result<i64> {
         let logs = log_files(self.disk, &self.layout.log_dir())?.into_iter().map(|(zxid, _)| zxid);
         let snapshots = snap_store::snapshots(self.disk, &self.layout.snap_dir())?;
-        let zxids = logs.chain(snapshots.iter().map(|f| f.zxid)).chain([self.watermark()?.zxid]);
+        let zxids =
+            logs.chain(snapshots.iter().map(|f| f.zxid)).chain([self.readable_watermark().zxid]);
         Ok(zxids.map(epoch_of).fold(self.readable_epoch(epoch::ACCEPTED), i64::max))
     }
 }

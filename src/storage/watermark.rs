@@ -78,23 +78,25 @@ impl Watermark {
     }
 }
 
-/// Keeps the file in step with the log. Does nothing if the directory has no such file.
+/// Keeps the file in step with the log. A standalone server has no such file.
 pub(super) struct WatermarkWriter {
     path: PathBuf,
     file: Option<Box<dyn DiskFile>>,
     mark: Watermark,
+    /// With `forceSync=no` no transaction is known to be durable.
+    force_sync: bool,
 }
 
 impl WatermarkWriter {
-    pub fn open(disk: &dyn Disk, layout: &Layout) -> Self {
+    pub fn open(disk: &dyn Disk, layout: &Layout, force_sync: bool) -> Self {
         let path = layout.snap_dir().join(FILE_NAME);
         let mark = Watermark::load(disk, layout).unwrap_or_default();
-        Self { file: disk.open_write(&path).ok(), path, mark }
+        Self { file: disk.open_write(&path).ok(), path, mark, force_sync }
     }
 
     /// Notes that `next` is appended after `last`.
     pub fn appended(&mut self, last: i64, next: i64) {
-        if epoch_of(last) != epoch_of(next) {
+        if self.force_sync && epoch_of(last) != epoch_of(next) {
             let boundaries = &mut self.mark.boundaries;
             boundaries.insert(epoch_of(next), last);
             if boundaries.len() > MAX_BOUNDARIES {
@@ -106,6 +108,9 @@ impl WatermarkWriter {
     /// Records that everything up to `zxid` is durable. `sync` is set for each new log or
     /// snapshot, so that the loss of a whole file is detected even after a power failure.
     pub fn raise(&mut self, zxid: i64, sync: bool) -> Result<()> {
+        if !self.force_sync {
+            return Ok(());
+        }
         self.mark.zxid = zxid;
         self.write(sync)
     }
@@ -115,9 +120,9 @@ impl WatermarkWriter {
     pub fn raise_epoch(&mut self, disk: &dyn Disk, layout: &Layout, epoch: i64) -> Result<()> {
         self.mark.current_epoch = epoch;
         self.write(false)?;
-        if self.file.is_some() && !Watermark::load(disk, layout).is_ok_and(|m| m == self.mark) {
+        if !Watermark::load(disk, layout).is_ok_and(|m| m == self.mark) {
             self.mark.save(disk, layout)?;
-            *self = Self::open(disk, layout);
+            *self = Self::open(disk, layout, self.force_sync);
         }
         Ok(())
     }

@@ -24,6 +24,7 @@ use crate::server::peer_security::PeerSecurity;
 use crate::storage::{Disk, layout};
 use crate::sys;
 use crate::tree::{CONFIG_NODE, DataTree};
+use crate::wire::data_report::Condition;
 
 /// Bytes: a disk on which less is free is nearly full, whatever the data.
 const LITTLE_ROOM: u64 = 512 << 20;
@@ -35,6 +36,8 @@ const TRIES: usize = 3;
 struct Report {
     /// The server would not start for them.
     errors: Vec<String>,
+    /// One of the errors is damage that a member repairs from its leader.
+    would_recover: bool,
     warnings: Vec<String>,
     facts: Vec<String>,
 }
@@ -76,6 +79,10 @@ impl Report {
             0 => {
                 out!("The server would start.");
                 ExitCode::SUCCESS
+            }
+            1 if self.would_recover => {
+                out!("The server would not serve until it has resynced from a leader.");
+                ExitCode::FAILURE
             }
             n => {
                 out!("The server would not start: {n} error{}.", if n == 1 { "" } else { "s" });
@@ -161,13 +168,21 @@ impl Report {
             return;
         }
         for tries_left in (0..if is_in_use { TRIES } else { 1 }).rev() {
-            let trial = StorageSettings { disk: Arc::new(Trial::default()), ..storage.clone() };
-            match boot::open(&trial, config.distributed) {
+            let trial = || StorageSettings { disk: Arc::new(Trial::default()), ..storage.clone() };
+            match boot::open(&trial(), config.distributed) {
                 // A running server may have changed the files while they were read.
                 Ok((.., state)) if state.is_recovering() && tries_left > 0 => {
                     LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
                 }
-                Ok((.., state)) if state.is_recovering() => return self.gather(),
+                Ok((.., state)) if state.condition == Condition::Damaged => {
+                    self.gather();
+                    let finding =
+                        boot::recover(&trial(), true).err().map(|error| error.to_string());
+                    self.would_recover = true;
+                    return self
+                        .errors
+                        .push(finding.unwrap_or("the data directory is damaged".into()));
+                }
                 Ok((tree, ..)) => {
                     self.gather();
                     return self.check_origin(config, &tree);

@@ -2,19 +2,20 @@
 //! or an ensemble without an intact quorum, serves again.
 
 use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::{fmt, fs, io};
 
-use super::INVALID_INVOCATION;
 use super::trial::Trial;
+use super::{INVALID_INVOCATION, names_only_a_config, processes, status};
 use crate::cli::{err, out};
 use crate::config::Config;
+use crate::net::listener;
 use crate::quorum::JointVerifier;
 use crate::server::boot::{self, StorageSettings};
-use crate::storage::StorageError;
 use crate::storage::data_dir::DataDir;
+use crate::storage::{Layout, RealDisk, StorageError, set_aside};
 
 const USAGE: &str = "\
 usage: ironkeeper recover [--dry-run] [-Dname=value…] CONFIG
@@ -64,8 +65,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let (flags, rest): (Vec<_>, Vec<_>) = arguments.iter().cloned().partition(|a| a == "--dry-run");
-    let operands: Vec<_> = rest.iter().filter(|argument| !argument.starts_with("-D")).collect();
-    if !matches!(operands[..], [config] if !config.starts_with('-')) {
+    if !names_only_a_config(&rest) {
         err!("{USAGE}");
         return ExitCode::from(INVALID_INVOCATION);
     }
@@ -108,7 +108,7 @@ fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
     }
     drop(salvage);
     boot::accept_loss(&storage, config.distributed)?;
-    if let Err(error) = inherit_owner(&layout.snap_dir()) {
+    if let Err(error) = restore_ownership(layout) {
         err!("Failed to set the owner of the files in {}: {error}", layout.snap_dir().display());
     }
     out!("Recovered. Start this server.");
@@ -122,6 +122,7 @@ fn lock(storage: &StorageSettings, config: &Config) -> Result<(), RecoverError> 
     storage.layout.prepare(&*storage.disk, storage.recovery.create_dirs)?;
     loop {
         match boot::lock_directories(storage, config.client_address.as_ref()) {
+            Ok(true) if is_java_running(storage, config) => return Err(RecoverError::Running),
             Ok(true) => return Ok(()),
             Ok(false) => {}
             // The directories themselves were checked above.
@@ -131,14 +132,29 @@ fn lock(storage: &StorageSettings, config: &Config) -> Result<(), RecoverError> 
     }
 }
 
-/// Gives files that root has written to the owner of their directory, who runs the server.
-fn inherit_owner(dir: &Path) -> io::Result<()> {
-    let owner = fs::metadata(dir)?;
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let file = entry.metadata()?;
-        if file.uid() == 0 && owner.uid() != 0 && file.nlink() == 1 {
-            lchown(entry.path(), Some(owner.uid()), Some(owner.gid()))?;
+/// A Java server does not lock its directories.
+fn is_java_running(storage: &StorageSettings, config: &Config) -> bool {
+    let is_bound = |a| listener::bind(a, -1).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse);
+    config.client_address.iter().chain(&config.secure_client_address).any(is_bound)
+        || processes::working_on(&storage.layout.log_dir(), &status::pid_file(config)).is_some()
+}
+
+/// Gives what root has created to the owner of the data, who runs the server.
+fn restore_ownership(layout: &Layout) -> io::Result<()> {
+    let owner = fs::metadata(layout.snap_dir())?;
+    if owner.uid() == 0 {
+        return Ok(());
+    }
+    let mut paths = vec![layout.snap_dir(), layout.log_dir()];
+    paths.extend(set_aside::inventory(&RealDisk, layout).into_iter().map(|(path, _)| path));
+    while let Some(path) = paths.pop() {
+        // Links are neither followed nor changed: they could lead to any file of root's.
+        let file = fs::symlink_metadata(&path)?;
+        if file.uid() == 0 && (file.is_dir() || file.is_file() && file.nlink() == 1) {
+            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        if file.is_dir() {
+            paths.extend(fs::read_dir(&path)?.flatten().map(|entry| entry.path()));
         }
     }
     Ok(())

@@ -4,7 +4,7 @@
 use std::fs;
 use std::process::ExitCode;
 
-use super::INVALID_INVOCATION;
+use super::{INVALID_INVOCATION, names_only_a_config};
 use crate::cli::{err, out};
 use crate::config::load;
 use crate::server::boot;
@@ -15,8 +15,8 @@ const USAGE: &str = "Usage: ironkeeper set-aside list|remove CONFIG";
 /// Runs the command with the arguments that follow `set-aside`.
 pub fn run(arguments: &[String]) -> ExitCode {
     let action = match arguments {
-        [action, _, ..] if action == "list" => list,
-        [action, _, ..] if action == "remove" => remove,
+        [action, rest @ ..] if action == "list" && names_only_a_config(rest) => list,
+        [action, rest @ ..] if action == "remove" && names_only_a_config(rest) => remove,
         _ => {
             err!("{USAGE}");
             return ExitCode::from(INVALID_INVOCATION);

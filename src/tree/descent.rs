@@ -139,9 +139,9 @@ mod tests {
     }
 
     #[test]
-    fn trees_that_should_share_something_and_do_not_have_other_histories() {
+    fn sharing_no_znode_is_no_proof() {
         let (odd, even) = ((1..60).step_by(2), (2..60).step_by(2));
-        assert_eq!(tree(odd, 0).descent_of(&tree(even, 0)), Descent::Impossible);
+        assert_eq!(tree(odd, 0).descent_of(&tree(even, 0)), Descent::NothingLeft);
     }
 
     #[test]

@@ -13,7 +13,14 @@ from network import NameServer, Network
 sys.path.insert(0, str(zk.HERE.parent / "golden"))
 
 # These spend most of their time waiting for time-outs. tests/run runs them beside the others.
-WAITING = {"test_bounds", "test_divergence", "test_recovery", "test_recovery_command", "test_revocation", "test_roles"}
+WAITING = {
+    "test_bounds",
+    "test_divergence",
+    "test_recovery",
+    "test_recovery_command",
+    "test_revocation",
+    "test_roles",
+}
 
 
 def pytest_addoption(parser):

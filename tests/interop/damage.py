@@ -178,13 +178,33 @@ def missing_epochs(server):
     remove(server.version_2 / name for name in ("currentEpoch", "acceptedEpoch"))
 
 
+def missing_log_and_watermark(server):
+    missing_log(server)
+    (server.version_2 / "highWatermark").unlink()
+
+
+def empty_log_and_watermark(server):
+    for file in (files(server, "log")[-1], server.version_2 / "highWatermark"):
+        file.write_bytes(b"")
+
+
+def missing_member_state(server):
+    (server.version_2 / "memberState").unlink()
+
+
+def epoch_out_of_range(server):
+    (server.version_2 / "acceptedEpoch").write_text(str(2**31 - 1))
+
+
 # The server detects these by itself and logs an error.
 DETECTED_LOCALLY = [
     gap, corrupt_log, missing_log, shortened_log, zero_tailed_log, missing_snapshots,
     corrupt_snapshots, corrupt_current_epoch, corrupt_accepted_epoch, epochs_without_data,
+    missing_epochs, missing_log_and_watermark, empty_log_and_watermark, missing_member_state,
+    epoch_out_of_range,
 ]  # fmt: skip
 # These resemble a new or restored server until a peer reports the ensemble's history.
-DETECTED_BY_PEERS = [wiped, only_a_snapshot, missing_epochs]
+DETECTED_BY_PEERS = [wiped, only_a_snapshot]
 KINDS = DETECTED_LOCALLY + DETECTED_BY_PEERS
 
 

@@ -161,3 +161,40 @@ def test_the_last_survivor_removes_the_dead_members(lab):
     survivor.stop()
     assert_all_serve([survivor.start()], paths)
     assert membership(survivor).count("server.") == 1
+
+
+def test_a_quorum_that_was_not_lost_revokes_the_order(lab):
+    ensemble, paths = running(lab)
+    survivor, *others = ensemble
+    kill(*ensemble)
+    recover(survivor)
+    start(survivor)
+    alone = write([survivor], "alone")
+    survivor.kill()
+    start(*others)
+    paths += write(others, "majority")
+    wake(survivor)
+    damage.wait_logged(survivor, "Recovery order revoked")
+    assert_all_serve(ensemble, paths)
+    kill(*ensemble)
+    start(*ensemble)
+    assert_all_serve(ensemble, paths)
+    assert not missing(survivor.data, alone)
+
+
+def test_it_refuses_under_a_java_server(lab):
+    server = lab.server(zk.JAVA, flags=tree.FLAGS).start()
+    write([server], "java")
+    assert "is running" in recover(server, succeeds=False)
+    assert not (server.version_2 / "memberState").exists()
+
+
+def test_an_unknown_option_removes_nothing(lab):
+    server = lab.server(zk.OURS, flags=tree.FLAGS).start()
+    kept = server.version_2 / "truncated.20260101T000000.log.1"
+    kept.write_bytes(b"the last copy")
+    command = [zk.binary(), "set-aside", "remove", server.directory / "zoo.cfg"]
+    assert subprocess.run([*command, "--dry-run"], check=False).returncode == 2
+    assert kept.exists()
+    subprocess.run(command, check=True)
+    assert not kept.exists()

@@ -34,11 +34,13 @@ pub enum Damage {
     DataRemoved,
     EpochRemoved,
     EpochCorrupt,
+    /// `memberState` or `highWatermark`.
     MemberStateCorrupt,
+    MemberStateRemoved,
     DiskWiped,
 }
 
-pub const DAMAGES: [Damage; 12] = [
+pub const DAMAGES: [Damage; 13] = [
     Damage::LogRemoved,
     Damage::LogCorrupt,
     Damage::LogShortened,
@@ -49,6 +51,7 @@ pub const DAMAGES: [Damage; 12] = [
     Damage::EpochRemoved,
     Damage::EpochCorrupt,
     Damage::MemberStateCorrupt,
+    Damage::MemberStateRemoved,
     Damage::DiskWiped,
     Damage::LogRemovedLive,
 ];
@@ -136,6 +139,7 @@ impl Damage {
         let files = disk.list(DIR.as_ref()).expect("a data directory");
         let mut names: Vec<String> = files.into_iter().map(|file| file.name).collect();
         let epoch_file = rng.pick(&["acceptedEpoch", "currentEpoch"]);
+        let state_file = rng.pick(&["memberState", "highWatermark"]);
         let zxid = |name: &str| layout::log_zxid(name).or(layout::snapshot_zxid(name));
         names.retain(|name| match self {
             Self::LogRemoved | Self::LogRemovedLive | Self::LogCorrupt | Self::LogShortened => {
@@ -146,7 +150,7 @@ impl Damage {
             }
             Self::DataRemoved => zxid(name).is_some(),
             Self::EpochRemoved | Self::EpochCorrupt => name == epoch_file,
-            Self::MemberStateCorrupt => name == "memberState",
+            Self::MemberStateCorrupt | Self::MemberStateRemoved => name == state_file,
             Self::DiskWiped => true,
         });
         if !matches!(self, Self::DataRemoved | Self::DiskWiped) && !names.is_empty() {

@@ -174,7 +174,16 @@ impl Node {
     pub(super) fn on_unknown_to_leader(&mut self, forgotten: bool, now: Now) {
         let patience = self.settings.tick_ms * self.settings.sync_limit;
         let Some(under) = self.under() else { return };
-        if self.is_established(under) {
+        if self.is_established(under) && self.recovery.is(Condition::LossAccepted) {
+            // With the epochs that it has skipped, it would win the next election.
+            log::error!(
+                "Recovery order revoked: server {} leads a quorum that has not lost its data. This \
+                 server resyncs; writes that it took alone are kept in {}/set-aside.*",
+                under.leader,
+                self.settings.data_dir
+            );
+            self.mark_damaged();
+        } else if self.is_established(under) {
             self.divergence.unknown_to(under, now.mono, patience);
             if forgotten {
                 self.divergence.forgotten_by(under);

@@ -47,6 +47,11 @@ impl LeaderCore {
             self.close(old, format!("server {sid} has connected again"), out);
         }
         let accepted = epoch_of(info.zxid);
+        if accepted >= i64::from(i32::MAX) {
+            return Err(format!(
+                "server {sid} has accepted epoch {accepted:#x}, which is out of range"
+            ));
+        }
         if self.is_stranger(link, now) {
             // It finds out by itself that it is to stay out. Its epochs are not ours.
             self.send_leader_info(link, out);

@@ -158,6 +158,7 @@ mod tests {
         let mut core = leader();
         let last = epoch_start(1) + i64::from(LAST_COUNTER);
         core.last_proposed = last - 2;
+        core.last_committed = last - 2;
         core.logged = last - 2;
         let (mut out, bytes) = (Vec::new(), || Arc::from(&b"txn"[..]));
         core.propose(last - 1, bytes(), &mut out);
