@@ -172,7 +172,11 @@ impl World {
     /// ensemble stay down, and it has to say so.
     fn waits_for_operator(&mut self) -> bool {
         self.heal_everything();
-        let repaired = |w: &World| w.member_servers().all(|s| w.damaged.intact.contains(&s));
+        let healed = self.now;
+        let repaired = |w: &World| {
+            w.checks.acked_since(healed)
+                && w.member_servers().all(|s| w.damaged.intact.contains(&s))
+        };
         !self.run(self.now + PATIENCE, repaired)
             && !self.has_intact_quorum(None)
             && trace::has_asked_for_operator()

@@ -382,7 +382,9 @@ impl Node {
     fn on_learner_output(&mut self, output: LearnerOutput, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Following(following) = &mut self.role else { return };
         let link = following.link;
-        let logs = !following.observer || self.settings.observers.log;
+        let is_promoted = || self.membership.is_proposed_voter(self.settings.my_id);
+        let logs =
+            !following.observer || self.settings.observers.log || !self.unlogged && is_promoted();
         match output {
             LearnerOutput::Send(packet) => out.send(link, &packet),
             LearnerOutput::Pong { zxid } => {
@@ -392,12 +394,13 @@ impl Node {
                     touches.map(|(session_id, timeout)| SessionTouch { session_id, timeout });
                 out.send(link, &QuorumPacket::new(packet::PING, zxid, write_touches(touches)));
             }
-            LearnerOutput::SetAcceptedEpoch(epoch) => {
-                self.set_accepted_epoch(epoch, out);
+            LearnerOutput::SetAcceptedEpoch(epoch) => self.set_accepted_epoch(epoch, out),
+            // Its ACK of NEWLEADER would count towards a quorum, so the history must be durable.
+            LearnerOutput::SetCurrentEpoch(_) if self.unlogged && is_promoted() => {
+                following.doubts_memory = true;
+                self.step_down("an observer that becomes a voter needs a log", out);
             }
-            LearnerOutput::SetCurrentEpoch(epoch) => {
-                self.set_current_epoch(epoch, out);
-            }
+            LearnerOutput::SetCurrentEpoch(epoch) => self.set_current_epoch(epoch, out),
             LearnerOutput::Truncate { zxid } => self.truncate(zxid, logs, out),
             LearnerOutput::InstallSnapshot { zxid } => self.install_snapshot(zxid, cx, out),
             LearnerOutput::UnknownToLeader { forgotten } => {

@@ -68,6 +68,11 @@ impl Membership {
         verifier
     }
 
+    /// Whether the server votes in the configuration that was proposed last.
+    pub fn is_proposed_voter(&self, sid: i64) -> bool {
+        self.last_seen.participants().any(|server| server.id == sid)
+    }
+
     pub fn oracle(&self) -> Option<bool> {
         self.oracle
     }

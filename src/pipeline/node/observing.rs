@@ -101,7 +101,7 @@ impl Node {
     ) -> Option<Master> {
         let settings = self.settings.observers;
         // A leader needs an observer that is about to vote, and no follower serves without it.
-        let is_promoted = self.membership.verifier().is_voter(self.settings.my_id);
+        let is_promoted = self.membership.is_proposed_voter(self.settings.my_id);
         let port = settings.master_port.filter(|_| observer && !is_promoted);
         let waits = observer && (port.is_none() || self.masters.begins_again());
         let delay = if waits { some_of(settings.reconnect_delay_ms, random) } else { 0 };
