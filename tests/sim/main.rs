@@ -154,6 +154,12 @@ fn histories_with_damaged_files() {
     }
 }
 
+/// In these, a leader fails while an observer without a log is being promoted.
+#[test]
+fn histories_that_promote_an_observer() {
+    [101_340, 1_015_459].into_iter().for_each(|seed| run(damage::SEEDS + seed, 1));
+}
+
 fn run(from: u64, count: u64) {
     quiet_panics();
     trace::capture_logs();

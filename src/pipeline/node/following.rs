@@ -46,6 +46,8 @@ pub struct Following {
     /// Whom this server learns from: the leader, or an observer master.
     pub master: i64,
     pub observer: bool,
+    /// False for an observer with `syncEnabled=false`, unless it is about to become a voter.
+    logs: bool,
     /// Where to connect, and when, ms; until that is done.
     dial: Option<(i64, Vec<PeerAddress>)>,
     /// There once the link is up.
@@ -92,6 +94,7 @@ impl Following {
             leader,
             master: master.sid,
             observer,
+            logs: true,
             dial: Some((now + master.delay, master.addresses)),
             core: None,
             out: Vec::new(),
@@ -264,7 +267,9 @@ impl Node {
             log::info!("observing by way of server {}", master.sid);
         }
         let link = self.new_link();
-        let following = Following::new(link, leader, observer, master, cx.now.mono);
+        let mut following = Following::new(link, leader, observer, master, cx.now.mono);
+        let is_promoted = self.membership.is_proposed_voter(self.settings.my_id);
+        following.logs = !observer || self.settings.observers.log || is_promoted && !self.unlogged;
         self.role = Role::Following(Box::new(following));
         self.dial(cx, out);
         self.report_role("", "discovery", out);
@@ -383,8 +388,7 @@ impl Node {
         let Role::Following(following) = &mut self.role else { return };
         let link = following.link;
         let is_promoted = || self.membership.is_proposed_voter(self.settings.my_id);
-        let logs =
-            !following.observer || self.settings.observers.log || !self.unlogged && is_promoted();
+        let logs = following.logs;
         match output {
             LearnerOutput::Send(packet) => out.send(link, &packet),
             LearnerOutput::Pong { zxid } => {
