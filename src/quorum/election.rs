@@ -134,7 +134,7 @@ pub struct Election {
     shunned: BTreeMap<i64, (Shunned, i64)>,
     /// Links whose state is known: up (true) or lost.
     links: BTreeMap<i64, bool>,
-    /// `None` until the first start.
+    /// `None` until the first start, and between a role and the next election.
     state: Option<ServerState>,
     /// Whom we vote for while we look, what was decided afterwards. Its round is Java's logical
     /// clock.
@@ -238,6 +238,14 @@ impl Election {
             Event::Tick => self.repeat_if_due(now, out),
         }
         self.conclude(now, out);
+    }
+
+    /// The role has ended, and the next election waits for the disk. Until then this server sends
+    /// nothing: peers would keep joining a leadership that no longer exists.
+    pub(crate) fn end_role(&mut self) {
+        if !self.is_looking() {
+            self.state = None;
+        }
     }
 
     fn is_looking(&self) -> bool {
@@ -393,7 +401,12 @@ impl Election {
 
     fn receive(&mut self, from: i64, n: &Notification, now: u64, out: &mut Vec<Output>) {
         use ServerState::{Looking, Observing};
-        let Some(state) = self.state else { return };
+        let Some(state) = self.state else {
+            if self.vote.round > 0 {
+                self.pass_over(from, n);
+            }
+            return;
+        };
         if from == self.settings.sid {
             return;
         }

@@ -83,6 +83,7 @@ impl Node {
 
     fn drain(&mut self, reload: bool, delay: i64, out: &mut Outputs) {
         self.let_clients_go(out);
+        self.election.iter_mut().for_each(Election::end_role);
         self.role = Role::Draining(Draining { reload, delay, ..Draining::default() });
         self.report_role("", "election", out);
         if reload {

@@ -287,6 +287,27 @@ fn a_voter_that_its_leader_does_not_take_comes_back_after_a_pause() {
     }
 }
 
+/// Its followers would otherwise rejoin it, and elect no other leader while its disk hangs.
+#[test]
+fn a_former_leader_sends_no_vote_until_its_log_is_flushed() {
+    let mut bench = leader(|_| {});
+    let states_sent = |bench: &mut Bench| -> Vec<ServerState> {
+        bench.out.commands.clear();
+        bench.step(Event::PeerConnected { sid: 2 });
+        bench.vote(2, ServerState::Looking, None);
+        let state = |command: &Command| match command {
+            Command::SendVote { notification, .. } => Some(notification.state),
+            _ => None,
+        };
+        bench.out.commands.iter().filter_map(state).collect()
+    };
+    assert_eq!(states_sent(&mut bench), [ServerState::Leading; 2]);
+    bench.node.step_down("its disk hangs", &mut bench.out);
+    assert_eq!(states_sent(&mut bench), []);
+    bench.log_done();
+    assert_eq!(states_sent(&mut bench), [ServerState::Leading; 2]);
+}
+
 /// A leader that a reconfiguration replaces is gone as soon as it has said so.
 #[test]
 fn what_is_committed_is_told_before_clients_are_let_go() {
