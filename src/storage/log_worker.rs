@@ -157,6 +157,7 @@ impl LogWorker {
             LogCommand::Truncate { zxid, token } => {
                 self.watermark.lower(zxid)?;
                 self.truncate(zxid)?;
+                self.watermark.raise(zxid, false)?;
                 token
             }
             LogCommand::SetAcceptedEpoch { epoch, token } => {
@@ -190,6 +191,9 @@ impl LogWorker {
 
     fn commit(&mut self, out: &mut Vec<LogEvent>) -> Result<()> {
         let begins_file = self.log.begins_file();
+        if begins_file {
+            self.watermark.before_new_log()?;
+        }
         let committed = self.log.commit()?;
         if committed.bytes > 0 {
             self.watermark.raise(self.log.last_zxid(), begins_file)?;

@@ -8,6 +8,7 @@ use super::log_reader::LogFile;
 use super::manifest::{Finding, Manifest};
 use super::mem_disk::{Fault, MemDisk, Unsynced};
 use super::verify::Defect;
+use super::watermark::Watermark;
 use super::*;
 use crate::tree::{DataTree, FrozenTree, TreeOptions};
 use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code, epoch_start};
@@ -54,9 +55,7 @@ impl Store {
 
     fn append(&mut self, zxids: impl IntoIterator<Item = i64>) {
         for zxid in zxids {
-            let header = TxnHeader { client_id: 1, cxid: 2, zxid, time: 3, op: code::ERROR };
-            let record = TxnRecord { header, txn: Txn::Error(-101), digest: None };
-            self.run(LogCommand::Append { zxid, txn: record.to_bytes().into() }).unwrap();
+            self.run(append(zxid)).unwrap();
         }
     }
 
@@ -108,6 +107,12 @@ impl Store {
     }
 }
 
+fn append(zxid: i64) -> LogCommand {
+    let header = TxnHeader { client_id: 1, cxid: 2, zxid, time: 3, op: code::ERROR };
+    let record = TxnRecord { header, txn: Txn::Error(-101), digest: None };
+    LogCommand::Append { zxid, txn: record.to_bytes().into() }
+}
+
 fn truncate(zxid: i64) -> LogCommand {
     LogCommand::Truncate { zxid, token: 1 }
 }
@@ -144,6 +149,26 @@ fn truncation_keeps_everything_whenever_it_is_interrupted() {
             done
         });
     }
+}
+
+/// These transactions have no digest, so only the watermark shows where epoch 0 ended.
+#[test]
+fn an_epoch_boundary_between_logs_survives_every_crash() {
+    let first = epoch_start(1) + 1;
+    at_each_operation(|nth, fault| {
+        let mut store = Store::new();
+        Watermark::default().save(&store.mem, &dirs()).unwrap();
+        let (log, snapshot) = Default::default();
+        store.worker = LogWorker::new(store.mem.shared(), dirs(), log, snapshot, 8);
+        store.mem.fail(nth, fault);
+        let done = store.run(append(first)).and_then(|()| store.run(truncate(8))).is_ok();
+        if store.restart(Unsynced::Some(nth)) == first {
+            let watermark = Watermark::load(&store.mem, &dirs()).unwrap();
+            assert_eq!(watermark.has_gap(7, first), Some(true), "operation {nth}");
+            assert_eq!(watermark.has_gap(8, first), Some(false));
+        }
+        done
+    });
 }
 
 #[test]

@@ -5,7 +5,8 @@
 //!
 //! Invariant: the file never claims more than is durable. It is raised after the log is synced and
 //! lowered, durably, before the log is truncated. A stale value is therefore valid, and a commit
-//! does not have to wait for a second fsync.
+//! does not have to wait for a second fsync. An epoch boundary between two log files is the
+//! exception: it is durable for as long as the later file exists.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -85,13 +86,15 @@ pub(super) struct WatermarkWriter {
     mark: Watermark,
     /// With `forceSync=no` no transaction is known to be durable.
     force_sync: bool,
+    /// The file lacks the newest boundary.
+    has_new_boundary: bool,
 }
 
 impl WatermarkWriter {
     pub fn open(disk: &dyn Disk, layout: &Layout, force_sync: bool) -> Self {
         let path = layout.snap_dir().join(FILE_NAME);
         let mark = Watermark::load(disk, layout).unwrap_or_default();
-        Self { file: disk.open_write(&path).ok(), path, mark, force_sync }
+        Self { file: disk.open_write(&path).ok(), path, mark, force_sync, has_new_boundary: false }
     }
 
     /// Notes that `next` is appended after `last`.
@@ -102,16 +105,24 @@ impl WatermarkWriter {
             if boundaries.len() > MAX_BOUNDARIES {
                 boundaries.pop_first();
             }
+            self.has_new_boundary = true;
         }
     }
 
-    /// Records that everything up to `zxid` is durable. `sync` is set for each new log or
+    /// Call before a log file is created. If that file begins an epoch, its zxids will not show
+    /// where the previous file ended.
+    pub fn before_new_log(&mut self) -> Result<()> {
+        if self.has_new_boundary { self.write(true) } else { Ok(()) }
+    }
+
+    /// Records that the history ends at `zxid` and is durable. `sync` is set for each new log or
     /// snapshot, so that the loss of a whole file is detected even after a power failure.
     pub fn raise(&mut self, zxid: i64, sync: bool) -> Result<()> {
         if !self.force_sync {
             return Ok(());
         }
         self.mark.zxid = zxid;
+        self.mark.boundaries.retain(|epoch, _| *epoch <= epoch_of(zxid));
         self.write(sync)
     }
 
@@ -127,14 +138,14 @@ impl WatermarkWriter {
         Ok(())
     }
 
-    /// Withdraws every claim beyond `zxid`.
+    /// Withdraws the claim beyond `zxid`. Boundaries stay, since a crash may leave the later logs.
     pub fn lower(&mut self, zxid: i64) -> Result<()> {
         self.mark.zxid = self.mark.zxid.min(zxid);
-        self.mark.boundaries.retain(|epoch, _| *epoch <= epoch_of(zxid));
         self.write(true)
     }
 
     fn write(&mut self, sync: bool) -> Result<()> {
+        self.has_new_boundary = false;
         let Some(file) = &mut self.file else { return Ok(()) };
         file.write_at(0, &self.mark.to_bytes())
             .and_then(|()| if sync { file.sync_data().map(drop) } else { Ok(()) })
