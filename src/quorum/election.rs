@@ -211,7 +211,14 @@ impl Election {
                 self.begin_round(now, out);
             }
             Event::Shun(shunned) => self.shun(shunned),
-            Event::Received { from, notification } => self.receive(from, &notification, now, out),
+            Event::Received { from, notification } => {
+                // Nothing is decided under an outdated configuration.
+                if let Some(config) = self.newer_config(from, &notification) {
+                    self.pass_over(from, &notification);
+                    return out.push(Output::NewerConfig { from, config });
+                }
+                self.receive(from, &notification, now, out);
+            }
             Event::Connected { sid } => self.link_up(sid, now, out),
             Event::Disconnected { sid } => self.link_lost(sid, now, out),
             Event::Appointed { state, leader, current_epoch, last_logged_zxid } => {
@@ -410,12 +417,6 @@ impl Election {
         if from == self.settings.sid {
             return;
         }
-        if state == Looking
-            && let Some(config) = self.newer_config(n)
-        {
-            self.pass_over(from, n);
-            return out.push(Output::NewerConfig { from, config });
-        }
         if !self.verifier.is_voter(from) {
             if n.state == Looking {
                 self.answer(from, n, now, out);
@@ -449,10 +450,10 @@ impl Election {
         }
     }
 
-    /// The configuration in a notification, when it is later than our committed one.
-    fn newer_config(&self, n: &Notification) -> Option<QuorumConfig> {
+    /// The configuration in a notification, when we look and it is later than our committed one.
+    fn newer_config(&self, from: i64, n: &Notification) -> Option<QuorumConfig> {
         let text = n.config.as_ref().filter(|_| self.settings.reconfig_enabled)?;
-        if *text == self.config_text {
+        if !self.is_looking() || from == self.settings.sid || *text == self.config_text {
             return None;
         }
         // What cannot be read is passed over, as Java does: the vote may still be good.

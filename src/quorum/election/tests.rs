@@ -533,6 +533,17 @@ fn a_later_configuration_is_taken_over_before_anything_is_counted() {
     }
 }
 
+/// The candidate may not be a member of the later configuration.
+#[test]
+fn a_later_configuration_prevents_a_decision_that_is_due() {
+    let mut election = looking(2);
+    assert_eq!(decided(&hear(&mut election, 3, says(Looking, 3))), None);
+    let notification = Notification { config: Some(config_text(1..=2, "", 9)), ..says(Looking, 1) };
+    let due = election.settings.finalize_wait;
+    let out = step_at(&mut election, Event::Received { from: 1, notification }, due);
+    assert!(matches!(out[..], [Output::NewerConfig { .. }]), "{out:?}");
+}
+
 #[test]
 fn a_leader_needs_quorums_of_the_old_and_of_the_next_configuration() {
     let parse = |text: String| Arc::new(QuorumConfig::parse(&text, false).unwrap());
