@@ -702,8 +702,9 @@ impl Node {
             }
         }
         let mismatches = db.tree.digest_mismatches() - mismatches;
-        self.metrics.digest_mismatches_count.add(mismatches as i64);
-        if mismatches > 0 {
+        // A later match proves the tree right, for example once a non-ASCII path is deleted again.
+        if mismatches > 0 && !db.tree.trusts_logged_digest(db.tree.last_zxid()) {
+            self.metrics.digest_mismatches_count.add(mismatches as i64);
             self.on_difference(&db.tree, now, out);
         }
         if matches!(&self.role, Role::Following(following) if following.serves()) {
@@ -758,7 +759,7 @@ impl Node {
         if !self.role_serves() || self.recovery.is_recovering() {
             self.begins |= self.snapshot_at.take().is_some();
             self.snapshot_for = None;
-            return;
+            return self.repair_without_leader(tree, out);
         }
         if self.unlogged {
             self.snapshot_for = None;
@@ -773,10 +774,14 @@ impl Node {
         }
         let begins = std::mem::take(&mut self.begins) && self.appended > self.newest_snapshot;
         if self.begin_repair(out) || begins || self.snapshots.is_due(tree.snapshot_bytes()) {
-            out.log.push(LogOrder::Do(LogCommand::Roll));
-            self.snapshot_at = Some(self.appended);
-            self.take_snapshot(tree, out);
+            self.roll_and_snapshot(tree, out);
         }
+    }
+
+    fn roll_and_snapshot(&mut self, tree: &DataTree, out: &mut Outputs) {
+        out.log.push(LogOrder::Do(LogCommand::Roll));
+        self.snapshot_at = Some(self.appended);
+        self.take_snapshot(tree, out);
     }
 
     fn role_serves(&self) -> bool {

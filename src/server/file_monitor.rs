@@ -1,4 +1,4 @@
-//! Watches the files of a serving server. The `file-check` thread checks their metadata every
+//! Watches the files of a running server. The `file-check` thread checks their metadata every
 //! second, and the `scrub` thread slowly verifies their checksums. Neither changes a data file: the
 //! commit thread starts the repair, and the snapshot thread completes it.
 
@@ -98,7 +98,7 @@ impl FileMonitor {
     }
 
     fn check(&self) -> Option<()> {
-        self.while_serving(|expected, epochs| {
+        self.while_settled(|expected, epochs| {
             let (disk, snap_dir) = (&*self.disk, self.layout.snap_dir());
             let mut findings = expected.check(disk);
             if self.is_member {
@@ -131,14 +131,14 @@ impl FileMonitor {
                 thread::sleep(SCRUB_SLICE_PAUSE);
             }
         };
-        self.while_serving(|expected, _| {
+        self.while_settled(|expected, _| {
             Vec::from_iter(expected.scrub(&*self.disk, &self.layout.log_dir(), &mut pace))
         })
     }
 
-    /// Runs a check and reports its findings, provided that the server serves in the same epoch
-    /// before and after it. Returns `None` otherwise.
-    fn while_serving(&self, check: impl FnOnce(&Expected, Epochs) -> Vec<Finding>) -> Option<()> {
+    /// Runs a check and reports its findings, provided that the server is in the same epoch, and not
+    /// synchronizing, before and after it. Returns `None` otherwise.
+    fn while_settled(&self, check: impl FnOnce(&Expected, Epochs) -> Vec<Finding>) -> Option<()> {
         let ask = || self.status.inspect(Node::checkable_epochs).flatten();
         let (expected, epochs) = (self.manifest.expected()?, ask()?);
         let findings = check(&expected, epochs);

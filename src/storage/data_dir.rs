@@ -120,7 +120,9 @@ impl DataDir<'_> {
         current.map_or(Ok(()), |current| self.check_epoch(current, mark))?;
         let recovered = self.load_with(mark)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
-        let is_restored = known > 0 && (current.is_none() || accepted.is_none());
+        // A standalone server's backup is of epoch 0, and unlike its directory has no logs.
+        let is_backup = recovered.last_zxid > 0 && recovered.stats.log_files == 0;
+        let is_restored = (known > 0 || is_backup) && (current.is_none() || accepted.is_none());
         if is_restored {
             // Saved before the epoch files are created, which erases the evidence.
             let condition = if state.is_recovering() { state.condition } else { Condition::New };

@@ -3,14 +3,14 @@
 
 use super::data_dir::DataDir;
 use super::error::{Result, StorageError};
-use super::log_reader::{LogCursor, log_files};
+use super::log_reader::{LogCursor, files_after, log_files};
 use super::member_state::MemberState;
 use super::recovery::is_first;
 use super::watermark::{self, Watermark};
 use super::{epoch, epoch_floor, layout, set_aside, snap_store};
 use crate::tree::DataTree;
 use crate::wire::data_report::Condition;
-use crate::wire::{Reader, Record, TxnRecord, epoch_of, epoch_start};
+use crate::wire::{Reader, Record, TxnRecord, counter_of, epoch_of, epoch_start};
 
 /// The data that can be kept.
 pub(crate) struct Salvage {
@@ -39,7 +39,7 @@ impl DataDir<'_> {
         let base = snapshots.iter().find_map(|f| snap_store::load(disk, f, self.options.tree).ok());
         let mut has_base = base.is_some();
         let mut tree = base.unwrap_or_else(|| DataTree::new(self.options.tree));
-        let mut cursor = LogCursor::after(disk, &self.layout.log_dir(), Some(tree.last_zxid()))?;
+        let mut cursor = self.logs_after(tree.last_zxid(), &watermark)?;
         while cursor
             .advance(disk)
             .or_else(|e| if self.is_damage(&e) { Ok(false) } else { Err(e) })?
@@ -59,6 +59,19 @@ impl DataDir<'_> {
         Ok(tree)
     }
 
+    /// Skips the last log of an epoch if the snapshot at `zxid` covers it: it may be corrupt.
+    fn logs_after(&self, zxid: i64, watermark: &Watermark) -> Result<LogCursor> {
+        let logs = log_files(self.disk, &self.layout.log_dir())?;
+        let mut logs = files_after(&logs, zxid);
+        if let [_, (next, _), ..] = logs
+            && counter_of(*next) == 1
+            && watermark.has_gap(zxid, *next) == Some(false)
+        {
+            logs = &logs[1..];
+        }
+        Ok(LogCursor::over(logs, Some(zxid)))
+    }
+
     /// Makes the salvaged tree the server's data, and sets damaged files aside. A crash leaves the
     /// directory marked as damaged, and the command can be repeated.
     pub fn accept_loss(&self, is_member: bool) -> Result<()> {
@@ -67,11 +80,14 @@ impl DataDir<'_> {
         let known = self.highest_epoch()?.max(epoch_of(tree.last_zxid()));
         let mut state = MemberState::damaged();
         state.save(disk, layout)?;
-        if damage.is_some() {
-            if !is_member {
-                // No election will move the zxids past those that clients have seen.
-                tree.set_last_zxid(epoch_start(known + 1));
-            }
+        if !is_member {
+            // No election will move the zxids past those that clients have seen. Intact files may
+            // be a restored backup.
+            let epoch = epoch_floor::after_rollback(disk, layout, known);
+            epoch_floor::record(disk, layout, epoch);
+            tree.set_last_zxid(epoch_start(epoch));
+        }
+        if damage.is_some() || !is_member {
             set_aside::replace(disk, layout, &tree.freeze(), self.options.snapshot)?;
         }
         layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;

@@ -72,6 +72,33 @@ def test_a_standalone_server_keeps_the_longest_consistent_prefix(lab, fault):
     assert_serves_exactly(server.start(), prefix, seen)
 
 
+def test_corruption_that_a_snapshot_covers_costs_nothing(lab):
+    ensemble = damage.begin(lab)
+    server, paths = ensemble[1], live(ensemble, "early")
+    start(*ensemble)
+    old_log = damage.files(server, "log")[0]
+    end = damage.last_logged(server)
+    zk.wait_for("a snapshot", lambda: damage.zxid_of(damage.files(server, "snapshot")[-1]) >= end)
+    paths += write([server], "late")
+    kill(*ensemble)
+    damage.flip_bit(old_log, damage.records(old_log)[3][0] + 36)
+    assert "Damage" in recover(server)
+    assert paths_on(server.start()) == set(paths)
+
+
+def test_the_last_copy_is_repaired_without_a_leader(lab):
+    ensemble, paths = running(lab)
+    survivor, *others = ensemble
+    paths += write([survivor], "last")
+    kill(*others)
+    zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
+    damage.remove(damage.files(survivor, "log"))
+    damage.wait_logged(survivor, "Data files repaired")
+    survivor.kill()
+    recover(survivor)
+    assert paths_on(survivor.start()) == set(paths)
+
+
 def test_it_refuses_while_the_server_runs(lab):
     server = lab.server(zk.OURS, flags=tree.FLAGS).start()
     paths = write([server], "before")

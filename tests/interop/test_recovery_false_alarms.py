@@ -158,6 +158,25 @@ def test_a_java_leader_computes_digests_in_another_encoding(lab, encoding):
     assert not list(ensemble[3].data.rglob("set-aside*"))
 
 
+def test_a_non_ascii_znode_comes_and_goes_within_one_batch(lab):
+    ensemble = begin(lab, JAVA_LEADS)
+    ensemble[3].flags.append("-Dfile.encoding=ISO-8859-1")
+    paused, other, leader = ensemble.start_led_by_last()
+    # The leader's remaining follower has to agree with its digests.
+    other.stop()
+    other.flags = leader.flags
+    start(other.become(zk.JAVA))
+    client, path, paths = tree.client(leader), "/lock-\u00e9", []
+    for attempt in range(3):
+        paused.pause()
+        tree.must(client, tree.wire.CREATE, tree.wire.create(path, b""))
+        tree.must(client, tree.wire.DELETE, tree.wire.string(path) + tree.wire.i32(-1))
+        paused.resume()
+        paths += write([leader], f"after-{attempt}", 2)
+        assert_all_serve(ensemble, paths)
+    assert_quiet([paused])
+
+
 @pytest.mark.parametrize("origin", ("standalone", "single-voter"))
 def test_one_server_grows_to_three_by_restart(lab, origin):
     ensemble = begin(lab)

@@ -12,6 +12,7 @@ from damage import assert_all_serve, last_zxid, paths_on
 from histories import errors, live, soon, start, write
 from test_http import SUPER, ask, from_the_manual, listening, refused
 from test_migration import membership, reconfigure
+from test_recovery_command import recover
 from tree import wire
 from wire import i64, string
 
@@ -67,6 +68,38 @@ def test_clients_return_to_a_restored_standalone_server(standalone, restart_as):
     assert paths_on(server) == set(paths)
     assert server.mntr()["digest_mismatches_count"] == "0"
     assert not errors(server, ever=True)
+
+
+def put_back(server, name, snapshot):
+    shutil.rmtree(server.version_2)
+    server.version_2.mkdir()
+    (server.version_2 / name).write_bytes(snapshot)
+
+
+def test_clients_return_to_a_standalone_server_restored_from_a_file(standalone):
+    paths, backup = write([standalone], "kept"), download(standalone)
+    for _ in range(2):
+        write([standalone], "undone")
+        client, seen = tree.client(standalone), last_zxid(standalone)
+        standalone.kill()
+        put_back(standalone, *backup)
+        recover(standalone)
+        assert reconnect(standalone.start(), client, seen) == 0
+        assert paths_on(standalone) == set(paths)
+
+
+def test_clients_return_to_an_ensemble_restored_from_a_standalone_server(lab, standalone):
+    paths, backup = write([standalone], "kept"), download(standalone)
+    ensemble = damage.begin(lab)
+    live(ensemble, "undone-1", "undone-2")
+    start(*ensemble)
+    client, seen = tree.client(ensemble[1]), last_zxid(ensemble[1])
+    ensemble.stop()
+    for server in ensemble:
+        put_back(server, *backup)
+    start(*ensemble)
+    assert reconnect(ensemble[1], client, seen) == 0
+    assert paths_on(ensemble[1]) == set(paths)
 
 
 def with_last_zxid(snapshot, zxid):

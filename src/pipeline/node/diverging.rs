@@ -94,11 +94,12 @@ impl Node {
     /// Whether a tree that the leader has sent may take the place of the one here. If not, this
     /// server has left.
     pub(super) fn may_install(&mut self, theirs: &DataTree, cx: Cx<'_>, out: &mut Outputs) -> bool {
+        let is_rolled_back = self.sets_history_aside() || theirs.last_zxid() < self.newest_snapshot;
         let refusal = if !self.sets_history_aside()
             && let Some(reason) = self.speaks_against(theirs, cx)
         {
             reason
-        } else if self.sets_history_aside() && self.snapshot_running {
+        } else if is_rolled_back && self.snapshot_running {
             // It would appear among the leader's files.
             "a snapshot of what is here is still being written".into()
         } else {

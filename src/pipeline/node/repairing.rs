@@ -1,20 +1,37 @@
 //! Snapshots that the state of the disk calls for: to replace lost or corrupt files, and to keep a
 //! filling disk purgeable.
 
-use super::{Cx, LogMark, Node, Outputs};
+use super::{Cx, LogMark, Node, Outputs, Role};
 use crate::storage::LogCommand;
 use crate::storage::epoch::Epochs;
+use crate::tree::DataTree;
 
 /// A shorter log is never worth an early snapshot.
 const MIN_EARLY_LOG_BYTES: u64 = 256 << 10;
 
 impl Node {
     /// Rewrites from memory everything that a restart needs: writes the epoch files, rolls the log
-    /// and takes a snapshot. If the server is not serving or is writing another snapshot, the
+    /// and takes a snapshot. If the server is synchronizing or is writing another snapshot, the
     /// repair starts as soon as that changes.
     pub fn repair_files(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         self.repair_wanted = true;
         self.maybe_snapshot(&cx.db.tree, out);
+    }
+
+    /// Memory may hold the last copy of acknowledged writes, so this cannot wait for a leader. The
+    /// snapshot may include uncommitted transactions; a TRUNC below it turns into a SNAP.
+    pub(super) fn repair_without_leader(&mut self, tree: &DataTree, out: &mut Outputs) {
+        let is_ready = !self.snapshot_running && tree.last_zxid() == self.appended;
+        if is_ready && self.waits_with_data() && self.begin_repair(out) {
+            self.roll_and_snapshot(tree, out);
+        }
+    }
+
+    fn waits_with_data(&self) -> bool {
+        matches!(self.role, Role::Looking(_))
+            && self.appended > 0
+            && !self.unlogged
+            && !self.recovery.is_recovering()
     }
 
     /// Rewrites the small state files if a repair is due. Returns whether the caller must roll the
@@ -39,7 +56,8 @@ impl Node {
     pub(crate) fn checkable_epochs(&self) -> Option<Epochs> {
         let settled = self.is_only_appending() && !self.repair_wanted && self.recovery.is_saved();
         let epochs = Epochs { accepted: self.accepted_epoch, current: self.current_epoch };
-        (self.role_serves() && !self.unlogged && settled).then_some(epochs)
+        let has_files = self.role_serves() && !self.unlogged || self.waits_with_data();
+        (has_files && settled).then_some(epochs)
     }
 
     fn is_only_appending(&self) -> bool {
