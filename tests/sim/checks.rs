@@ -84,7 +84,8 @@ impl Checks {
     // ---- at once ---------------------------------------------------------------------------
 
     /// A server has started from its disk.
-    pub fn recovered(&mut self, s: usize, last: i64, tree: &DataTree) {
+    pub fn recovered(&mut self, s: usize, last: i64, epoch: i64, tree: &DataTree) {
+        self.commits.loaded_epoch(s, epoch);
         self.logged.insert(s, last);
         self.applied(s, tree);
     }

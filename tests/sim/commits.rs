@@ -35,6 +35,8 @@ pub struct Commits {
     tree: DataTree,
     /// Each server's current epoch.
     epochs: BTreeMap<usize, i64>,
+    /// The `currentEpoch` that each server has started with, until it writes another.
+    loaded_epochs: BTreeMap<usize, i64>,
     /// The server, and its incarnation, that was established in an epoch.
     established: BTreeMap<i64, (usize, u64)>,
     /// How far each server has served.
@@ -48,6 +50,7 @@ impl Default for Commits {
             chain: BTreeMap::from([(0, State::of(&tree))]),
             tree,
             epochs: BTreeMap::new(),
+            loaded_epochs: BTreeMap::new(),
             established: BTreeMap::new(),
             served: BTreeMap::new(),
         }
@@ -55,7 +58,17 @@ impl Default for Commits {
 }
 
 impl Commits {
+    pub fn loaded_epoch(&mut self, s: usize, epoch: i64) {
+        self.loaded_epochs.insert(s, epoch);
+    }
+
     pub fn current_epoch(&mut self, s: usize, epoch: i64) {
+        // A repair rewrites what the file holds. A crash may have kept a later epoch from the disk.
+        let is_rewrite = self.loaded_epochs.get(&s) == Some(&epoch);
+        if is_rewrite && self.epochs.get(&s) > Some(&epoch) {
+            return;
+        }
+        self.loaded_epochs.retain(|server, _| *server != s || is_rewrite);
         let old = self.epochs.insert(s, epoch);
         assert!(old <= Some(epoch), "server {}'s epoch {epoch:#x} after {old:x?}", s + 1);
     }

@@ -248,7 +248,7 @@ impl World {
         let (tree, boot, stats, state) = boot::open(&server.storage, true)
             .unwrap_or_else(|e| panic!("server {} cannot start again: {e}", server.id));
         let last = boot.last_logged;
-        self.checks.recovered(s, last, &tree);
+        self.checks.recovered(s, last, boot.current_epoch, &tree);
         if quorum.config.role_of(server.id) == PeerRole::Observer {
             self.checks.observer_starts(s);
         }
