@@ -146,7 +146,7 @@ fn restore_ownership(layout: &Layout) -> io::Result<()> {
         return Ok(());
     }
     let mut paths = vec![layout.snap_dir(), layout.log_dir()];
-    paths.extend(set_aside::inventory(&RealDisk, layout).into_iter().map(|(path, _)| path));
+    paths.extend(set_aside::inventory(&RealDisk, layout).into_keys());
     while let Some(path) = paths.pop() {
         // Links are neither followed nor changed: they could lead to any file of root's.
         let file = fs::symlink_metadata(&path)?;
