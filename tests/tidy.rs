@@ -194,8 +194,8 @@ fn worldly(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn unsafe_code_is_in_two_files() {
-    let wrappers = ["src/sys.rs", "src/gssapi.rs"];
+fn unsafe_code_is_only_in_wrappers_of_c_libraries() {
+    let wrappers = ["src/sys.rs", "src/gssapi.rs", "src/tls/libcrypto.rs"];
     let others = sources().iter().filter(|s| !wrappers.contains(&s.path.as_str()));
     let found = complaints(others, |source| {
         let words = source.words().into_iter().filter(|(_, word)| *word == "unsafe");

@@ -42,7 +42,8 @@ pub struct X509Provider {
 
 impl X509Provider {
     pub fn new(super_user: Option<&str>) -> Self {
-        Self { super_user: super_user.map(str::to_owned) }
+        // An empty setting must not match certificates without a subject.
+        Self { super_user: super_user.filter(|name| !name.is_empty()).map(str::to_owned) }
     }
 }
 

@@ -206,18 +206,16 @@ impl Handshakes {
 
     /// What is wrong with a certificate that TLS has nothing against.
     fn objection(&self, guest: &Guest) -> Option<&'static str> {
-        let name = guest.stream.peer_name();
-        log::debug!("{}: by TLS comes {name:?}", guest.peer);
-        if self.lacks_its_address(guest) && !self.tls.looks_up_names() {
-            return Some("its certificate is not for this address");
-        }
-        // Whoever has such a one would be the same to ACLs.
-        name.is_some_and(|name| name.is_empty()).then_some("its certificate names nobody")
+        log::debug!("{}: TLS client {:?}", guest.peer, guest.stream.peer_name());
+        (self.lacks_its_address(guest) && !self.tls.looks_up_names())
+            .then_some("its certificate is not for this address")
     }
 
-    /// Whether its certificate should be for the address that it comes from, and is not.
+    /// Whether it has a certificate that should be for the address that it comes from, and is not.
     fn lacks_its_address(&self, guest: &Guest) -> bool {
-        self.tls.checks_hosts() && !guest.stream.is_with(&guest.peer.ip().to_string())
+        self.tls.checks_hosts()
+            && !guest.stream.certificates().is_empty()
+            && !guest.stream.is_with(&guest.peer.ip().to_string())
     }
 
     /// Others may have to be asked whether its certificate is revoked, and what its address is

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::{self, kx_group};
+use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
     ClientConfig, ClientConnection, ServerConfig, ServerConnection, SupportedProtocolVersion,
@@ -18,10 +17,12 @@ use rustls::{
 
 use super::certificate::Certificate;
 use super::identity;
+use super::key_manager::KeyManager;
 use super::key_store::KeyStore;
 use super::reloaded::Reloaded;
 use super::revocation::Revocation;
 use super::session::Session;
+use super::trust::TrustStore;
 use super::verifier::Verifier;
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 
@@ -33,6 +34,9 @@ const ENDS_SOON: i64 = 30;
 #[derive(Debug, Clone)]
 struct Made {
     config: Arc<ServerConfig>,
+    /// For clients that offer only P-384. In one list rustls would prefer that group to X25519,
+    /// which costs Java clients a round trip and doubles the CPU time of a handshake.
+    fallback: Arc<ServerConfig>,
     /// If clients may have certificates.
     verifier: Option<Arc<Verifier>>,
 }
@@ -72,42 +76,51 @@ impl Server {
     }
 
     fn make(settings: &TlsSettings, is_for_many: bool) -> Result<Made, String> {
-        let provider = Arc::new(provider(settings)?);
+        let provider = provider(settings)?;
         let missing = || format!("there is no key store: set {}keyStore.location", settings.prefix);
-        let own = own_key(settings)?.ok_or_else(missing)?;
-        let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&versions(settings))
-            .map_err(|e| e.to_string())?;
+        let own = Arc::new(own_keys(settings)?.ok_or_else(missing)?);
         let verifier = match settings.client_auth {
             ClientAuth::None => None,
-            wanted => Some(verifier(settings, provider, wanted == ClientAuth::Need)?),
+            wanted => Some(verifier(settings, wanted == ClientAuth::Need)?),
         };
-        let verifier = verifier.map(|verifier| Arc::new(verifier.for_many(is_for_many)));
-        let config = match &verifier {
-            None => config.with_no_client_auth(),
-            Some(verifier) => config.with_client_cert_verifier(Arc::clone(verifier) as _),
+        let verifier =
+            verifier.map(|verifier| Arc::new(verifier.deferring_revocation(is_for_many)));
+        let with_groups = |kx_groups| {
+            let provider = Arc::new(CryptoProvider { kx_groups, ..provider.clone() });
+            let config = ServerConfig::builder_with_provider(provider)
+                .with_protocol_versions(&versions(settings))
+                .map_err(|e| e.to_string())?;
+            let config = match &verifier {
+                None => config.with_no_client_auth(),
+                Some(verifier) => config.with_client_cert_verifier(Arc::clone(verifier) as _),
+            };
+            let mut config = config.with_cert_resolver(Arc::clone(&own) as _);
+            // A resumed session would outlive a change of the truststore.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+            Ok::<_, String>(Arc::new(config))
         };
-        let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
-        // A session that goes on where another ended would keep whom that one believed.
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-        Ok(Made { config: Arc::new(config), verifier })
+        let config = with_groups(vec![kx_group::X25519, kx_group::SECP256R1])?;
+        Ok(Made { config, fallback: with_groups(vec![kx_group::SECP384R1])?, verifier })
     }
 
     /// What is still to be found out about who has shown these certificates, if anything is. Only
     /// a server [for many](Self::for_many) leaves it.
     pub fn examination(&self, shown: Vec<Vec<u8>>) -> Option<Examination> {
-        let verifier = self.made.get().verifier.filter(|verifier| verifier.leaves_revocation())?;
+        let verifier = self.made.get().verifier.filter(|verifier| verifier.defers_revocation())?;
         let shown: Vec<CertificateDer<'_>> = shown.into_iter().map(CertificateDer::from).collect();
         (!shown.is_empty()).then(|| -> Examination {
-            Box::new(move || verifier.examine_client(&shown[0], &shown[1..], UnixTime::now()))
+            Box::new(move || {
+                let checked = verifier.check_client(&shown[0], &shown[1..], UnixTime::now());
+                checked.map_err(|cause| cause.to_string())
+            })
         })
     }
 
     /// Whose certificate a server with these settings shows, and when it ends: seconds since 1970.
     pub fn own_certificate(settings: &TlsSettings) -> Option<(String, i64)> {
-        let own = own_key(settings).ok().flatten()?;
-        let read = Certificate::read(own.cert.first()?)?;
+        let own = own_keys(settings).ok().flatten()?;
+        let read = Certificate::read(own.preferred()?.cert.first()?)?;
         Some((read.name().unwrap_or_default(), read.valid.1))
     }
 
@@ -125,8 +138,9 @@ impl Server {
     /// For a connection that has been accepted.
     pub fn session(&self) -> io::Result<Session> {
         self.remind();
-        let connection = ServerConnection::new(self.made.get().config).map_err(io::Error::other)?;
-        Ok(Session::new(connection.into()))
+        let Made { config, fallback, .. } = self.made.get();
+        let connection = ServerConnection::new(config).map_err(io::Error::other)?;
+        Ok(Session::new(connection.into()).with_fallback(fallback))
     }
 }
 
@@ -158,13 +172,13 @@ impl Client {
 
     fn config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, String> {
         let provider = Arc::new(provider(settings)?);
-        let verifier = Arc::new(verifier(settings, Arc::clone(&provider), true)?);
+        let verifier = Arc::new(verifier(settings, true)?);
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(settings))
             .map_err(|e| e.to_string())?;
         let config = config.dangerous().with_custom_certificate_verifier(verifier);
-        let mut config = match own_key(settings)? {
-            Some(own) => config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+        let mut config = match own_keys(settings)? {
+            Some(own) => config.with_client_cert_resolver(Arc::new(own)),
             None => config.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
@@ -189,11 +203,8 @@ impl Client {
 
 /// The algorithms.
 fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
-    // Deprecated for lacking algorithms that Java does not have either.
-    #[allow(deprecated)]
-    let mut provider = ring::default_provider();
-    // With more, clients that offer only the first would be sent back for another.
-    provider.kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
+    let mut provider = aws_lc_rs::default_provider();
+    provider.kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
     if let Some(wanted) = &settings.cipher_suites {
         let java_name = |suite: &rustls::SupportedCipherSuite| {
             suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
@@ -243,9 +254,9 @@ fn warn_of_ends(settings: &TlsSettings) {
         Some((read.name().unwrap_or_default(), days))
     };
     // What cannot be read has been told already.
-    let own = own_key(settings).ok().flatten();
-    let own =
-        own.and_then(|own| days_left(own.cert.first()?)).filter(|(_, days)| *days < ENDS_SOON);
+    let own = own_keys(settings).ok().flatten();
+    let own = own.and_then(|own| days_left(own.preferred()?.cert.first()?));
+    let own = own.filter(|(_, days)| *days < ENDS_SOON);
     if let (Some((name, days)), Some(store)) = (own, &settings.key_store) {
         let (end, when) = match days {
             ..0 => ("has ended".to_owned(), "now"),
@@ -269,30 +280,31 @@ fn warn_of_ends(settings: &TlsSettings) {
     }
 }
 
-/// The key of this side, if it has one.
-fn own_key(settings: &TlsSettings) -> Result<Option<CertifiedKey>, String> {
+/// The usable keys of this side, if it has a keystore.
+fn own_keys(settings: &TlsSettings) -> Result<Option<KeyManager>, String> {
     let Some(store) = &settings.key_store else { return Ok(None) };
-    let at = |why: &str| format!("{}: {why}", store.setting);
-    let key = read(store)?.keys.into_iter().next();
-    let key = key.ok_or_else(|| at("there is no private key in it"))?;
-    identity::certify(key).map(Some).map_err(at)
+    let (mut keys, mut why) = (Vec::new(), "there is no private key in it");
+    for key in read(store)?.keys {
+        match identity::certify(key) {
+            Ok(key) => keys.push(Arc::new(key)),
+            Err(unusable) => why = unusable,
+        }
+    }
+    match keys.is_empty() {
+        true => Err(format!("{}: {why}", store.setting)),
+        false => Ok(Some(KeyManager(keys))),
+    }
 }
 
-fn verifier(
-    settings: &TlsSettings,
-    provider: Arc<CryptoProvider>,
-    mandatory: bool,
-) -> Result<Verifier, String> {
+fn verifier(settings: &TlsSettings, mandatory: bool) -> Result<Verifier, String> {
     let missing = || {
         let prefix = settings.prefix;
         format!("{prefix}trustStore.location is not set: it tells whose certificates to believe")
     };
     let store = settings.trust_store.as_ref().ok_or_else(missing)?;
-    let trusted = read(store)?.trusted;
-    if trusted.is_empty() {
+    let trust = TrustStore::new(read(store)?.trusted);
+    if trust.entries().next().is_none() {
         return Err(format!("{}: there is no certificate in it to trust", store.setting));
     }
-    let revocation = settings.revocation.map(Revocation::new);
-    let verifier = Verifier::new(trusted, provider, mandatory, revocation);
-    verifier.map_err(|why| format!("{}: {why}", store.setting))
+    Ok(Verifier::new(trust, mandatory, settings.revocation.map(Revocation::new)))
 }

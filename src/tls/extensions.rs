@@ -1,7 +1,7 @@
 //! What certificates say beside their names and keys, and what lists of revoked ones do: extensions
 //! (RFC 5280, section 4.2). Pure.
 
-use std::iter;
+use std::{fmt, iter};
 
 use super::certificate::Certificate;
 use super::der::{BOOLEAN, Der, OCTET_STRING, OID, SEQUENCE, tagged};
@@ -11,14 +11,44 @@ const SUBJECT_ALTERNATIVE_NAME: &[u8] = &[0x55, 0x1d, 0x11];
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
 const DISTRIBUTION_POINTS: &[u8] = &[0x55, 0x1d, 0x1f];
 const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
+const CERTIFICATE_POLICIES: &[u8] = &[0x55, 0x1d, 0x20];
+const NETSCAPE_CERT_TYPE: &[u8] = &[0x60, 0x86, 0x48, 1, 0x86, 0xf8, 0x42, 1, 1];
 const AUTHORITY_INFO_ACCESS: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 1, 1];
 /// A way to ask, and what a key is for.
 const OCSP: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 0x30, 1];
 const OCSP_SIGNING: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 9];
+const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 0x25, 0];
+const CLIENT_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
+/// `serverAuth`, and the Server Gated Cryptography of Microsoft and Netscape.
+const SERVER_AUTH: [&[u8]; 3] = [
+    &[0x2b, 6, 1, 5, 5, 7, 3, 1],
+    &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 10, 3, 3],
+    &[0x60, 0x86, 0x48, 1, 0x86, 0xf8, 0x42, 4, 1],
+];
+/// Bits of the key usage and of `nsCertType`.
+const DIGITAL_SIGNATURE: u8 = 0x80;
+const SSL_CLIENT: u8 = 0x80;
+const SSL_SERVER: u8 = 0x40;
 /// `cRLSign`, in the first byte of what a key is for.
 const LIST_SIGNING: u8 = 0x02;
 /// The kind of a name that is a URI, as `[6]` without a value inside.
 const URI: u8 = 0x86;
+
+/// The side of a connection that presents a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Usage {
+    Client,
+    Server,
+}
+
+impl fmt::Display for Usage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Client => "TLS client authentication",
+            Self::Server => "TLS server authentication",
+        })
+    }
+}
 
 /// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +79,7 @@ pub fn uris(mut names: Der<'_>) -> Vec<&str> {
 }
 
 impl<'a> Certificate<'a> {
-    fn extension(&self, oid: &[u8]) -> Option<Der<'a>> {
+    pub(super) fn extension(&self, oid: &[u8]) -> Option<Der<'a>> {
         let all = read(self.extensions)?;
         all.into_iter().find(|extension| extension.oid == oid).map(|extension| extension.value)
     }
@@ -69,9 +99,51 @@ impl<'a> Certificate<'a> {
 
     /// Whether it may sign lists of those that it has revoked.
     pub fn may_sign_lists(&self) -> bool {
-        let Some(mut usage) = self.extension(KEY_USAGE) else { return true };
-        // Behind the number of bits that are none.
-        usage.any().and_then(|bits| bits.body.get(1)).is_some_and(|bits| bits & LIST_SIGNING != 0)
+        self.allows_bit(KEY_USAGE, LIST_SIGNING)
+    }
+
+    /// Whether a bit string extension is absent, or has this bit in its first byte.
+    fn allows_bit(&self, oid: &[u8], bit: u8) -> bool {
+        // The number of unused bits comes first.
+        let first_byte = |mut value: Der<'a>| value.any()?.body.get(1);
+        self.extension(oid).is_none_or(|value| first_byte(value).is_some_and(|b| b & bit != 0))
+    }
+
+    /// Whether this leaf may authenticate that side. Java: `EndEntityChecker`, which does not look
+    /// at the extended key usage of issuers.
+    pub(super) fn permits(&self, usage: Usage) -> bool {
+        let (purposes, cert_type): (&[&[u8]], _) = match usage {
+            Usage::Client => (&[CLIENT_AUTH], SSL_CLIENT),
+            Usage::Server => (&SERVER_AUTH, SSL_SERVER),
+        };
+        let has_purpose = |mut value: Der<'_>| {
+            let mut all = value.inside(SEQUENCE).unwrap_or(Der(&[]));
+            iter::from_fn(|| all.body(OID)).any(|p| p == ANY_PURPOSE || purposes.contains(&p))
+        };
+        self.allows_bit(KEY_USAGE, DIGITAL_SIGNATURE)
+            && self.allows_bit(NETSCAPE_CERT_TYPE, cert_type)
+            && self.extension(EXTENDED_KEY_USAGE).is_none_or(has_purpose)
+    }
+
+    /// RFC 5280 allows an empty subject only beside a critical subject alternative name.
+    pub(super) fn has_valid_subject(&self) -> bool {
+        let is_name = |e: &Extension<'_>| e.is_critical && e.oid == SUBJECT_ALTERNATIVE_NAME;
+        !self.subject.is_empty() || read(self.extensions).is_some_and(|all| all.iter().any(is_name))
+    }
+
+    /// Whether it has a critical extension that the library accepts and Java rejects.
+    pub(super) fn has_unsupported_critical_extension(&self) -> bool {
+        let has_qualifiers = |mut value: Der<'_>| {
+            let mut policies = value.inside(SEQUENCE).unwrap_or(Der(&[]));
+            let mut policies = iter::from_fn(|| policies.inside(SEQUENCE));
+            policies.any(|mut policy| policy.body(OID).is_none() || !policy.is_empty())
+        };
+        let is_unsupported = |extension: &Extension<'_>| match extension.oid {
+            CERTIFICATE_POLICIES => has_qualifiers(extension.value),
+            oid => oid == NETSCAPE_CERT_TYPE,
+        };
+        read(self.extensions)
+            .is_none_or(|all| all.iter().any(|e| e.is_critical && is_unsupported(e)))
     }
 
     /// Whether it may answer for who has signed it.

@@ -3,54 +3,39 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::sign;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::crypto::aws_lc_rs::sign;
+use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SigningKey};
 
 use super::certificate::Certificate;
-use super::der::{BIT_STRING, Der, INTEGER, OCTET_STRING, SEQUENCE, tagged, write};
+use super::der::{Der, SEQUENCE};
 use super::key_store::Key;
+use super::pss_key::{PssKey, load_as_plain_rsa};
+use super::signatures::as_plain_rsa;
 
-const UNUSABLE: &str = "no connection can be made with this kind of key; these are possible: RSA \
-                        of 2048 bits or more, EC on the curves P-256 and P-384, Ed25519";
+const UNUSABLE: &str = "weak or unsupported private key; supported: RSA with 2048 to 8192 bits, EC \
+                        on P-256, P-384 or P-521, Ed25519";
 
 pub fn certify((key, certificates): Key) -> Result<CertifiedKey, &'static str> {
-    let own = certificates.iter().find_map(|own| Some((own, belongs(&key, own)?)));
-    let Some((own, key)) = own else {
-        return Err(match sign::any_supported_type(&key) {
-            Err(_) if !certificates.is_empty() => UNUSABLE,
-            _ => "there is no certificate for its private key",
-        });
+    let Some(key) = sign::any_supported_type(&key).ok().or_else(|| load_as_plain_rsa(&key)) else {
+        return Err(UNUSABLE);
     };
+    let matching = certificates.iter().filter_map(|der| Some((der, Certificate::read(der)?)));
+    let mut matching = matching.filter(|(_, certificate)| has_key(certificate, &*key));
+    let (own, certificate) =
+        matching.next().ok_or("there is no certificate for its private key")?;
+    let key = if as_plain_rsa(&certificate).is_some() { Arc::new(PssKey(key)) } else { key };
     Ok(CertifiedKey::new(chain(own, &certificates), key))
 }
 
-/// The key ready to sign, if the certificate is its own.
-fn belongs(key: &PrivateKeyDer<'_>, own: &CertificateDer<'_>) -> Option<Arc<dyn SigningKey>> {
-    let own = Certificate::read(own)?;
-    let completed = complete(key, &own);
-    let key = sign::any_supported_type(completed.as_ref().unwrap_or(key)).ok()?;
-    (*key.public_key()? == *own.key_info).then_some(key)
-}
-
-/// Java leaves the public half out of keys on curves, and the library does without it as little as
-/// it believes in another one.
-fn complete(key: &PrivateKeyDer<'_>, own: &Certificate<'_>) -> Option<PrivateKeyDer<'static>> {
-    let PrivateKeyDer::Pkcs8(key) = key else { return None };
-    let mut info = Der(key.secret_pkcs8_der()).inside(SEQUENCE)?;
-    info.body(INTEGER)?;
-    let algorithm = info.any()?;
-    let mut curve_key = Der(info.body(OCTET_STRING)?).inside(SEQUENCE)?;
-    let (version, secret) = (curve_key.any()?, curve_key.any()?);
-    curve_key.body(tagged(0));
-    if !curve_key.is_empty() || (version.body, secret.tag) != (&[1], OCTET_STRING) {
-        return None;
-    }
-    let public = write(tagged(1), &[&write(BIT_STRING, &[&[0], own.key])]);
-    let curve_key = write(SEQUENCE, &[version.whole, secret.whole, &public]);
-    let curve_key = write(OCTET_STRING, &[&curve_key]);
-    let info = write(SEQUENCE, &[&write(INTEGER, &[&[0]]), algorithm.whole, &curve_key]);
-    Some(PrivateKeyDer::Pkcs8(info.into()))
+fn has_key(certificate: &Certificate<'_>, key: &dyn SigningKey) -> bool {
+    let matches = || {
+        let info = key.public_key()?;
+        let mut info = Der(&info).inside(SEQUENCE)?;
+        info.body(SEQUENCE)?;
+        Some(info.bits()? == certificate.key)
+    };
+    matches() == Some(true)
 }
 
 /// The certificate, that of who signed it, and so on.

@@ -85,11 +85,15 @@ fn entries(content: &[u8], password: &[u8]) -> Option<Entries> {
                 let chain = chain.collect::<Option<Vec<_>>>()?;
                 match open(key, password)? {
                     Some(key) => Entry::Key(key, chain),
-                    None => return Some(Err("the key has another password than the store")),
+                    // As in Java, the other entries are still usable.
+                    None => continue,
                 }
             }
             _ => return None,
         });
+    }
+    if entries.is_empty() && count > 0 {
+        return Some(Err("the key has another password than the store"));
     }
     Some(Ok(entries))
 }

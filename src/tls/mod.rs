@@ -1,11 +1,9 @@
-//! TLS, by rustls. Beside the protocol it takes to know who one is and whom to believe: key stores
-//! of every format that Java's servers have, certificates, the names in them, and whether they are
-//! revoked. Only `endpoint`, `reloaded` and `download` look at files; sockets are the caller's, but
-//! for those of `download`. A build without the cargo feature `tls` has `absent.rs` in place of
-//! this module. Java: `X509Util`.
+//! TLS with rustls and AWS-LC: keystores in Java's formats, certificate validation, subject names
+//! and revocation. Only `endpoint`, `reloaded` and `download` read files, and only `download` opens
+//! sockets. Without the cargo feature `tls`, `absent.rs` replaces this module. Java: `X509Util`.
 
+mod ber;
 pub mod certificate;
-mod ciphers;
 pub mod der;
 mod download;
 mod endpoint;
@@ -13,12 +11,16 @@ mod extensions;
 pub mod host;
 pub mod identity;
 mod jks;
+mod key_manager;
 pub mod key_store;
+mod libcrypto;
 mod name;
+mod name_constraints;
 pub mod ocsp;
 pub mod password;
 mod pem;
 mod pkcs12;
+mod pss_key;
 mod reloaded;
 mod revocation;
 pub mod revoked_list;
@@ -26,6 +28,7 @@ mod session;
 pub mod signatures;
 #[cfg(test)]
 pub mod tests;
+mod trust;
 mod verifier;
 
 pub use endpoint::{Client, Server};

@@ -49,12 +49,12 @@ pub fn common_name(name: &[u8]) -> Option<String> {
 
 fn attribute(mut der: Der<'_>) -> Option<String> {
     let (id, value) = (der.body(OID)?, der.any()?);
-    match KEYWORDS.iter().find(|(_, known)| *known == id) {
-        Some((keyword, _)) if STRINGS.contains(&value.tag) => {
-            // Whatever the kind of string is: Java has always printed them so.
-            Some(format!("{keyword}={}", escaped(&String::from_utf8_lossy(value.body))))
-        }
-        known => {
+    // Java reads every type of string as UTF-8, and gives all invalid bytes the same character.
+    // Such a value is printed in hex here, so that distinct names stay distinct identities.
+    let text = std::str::from_utf8(value.body).ok().filter(|_| STRINGS.contains(&value.tag));
+    match (KEYWORDS.iter().find(|(_, known)| *known == id), text) {
+        (Some((keyword, _)), Some(text)) => Some(format!("{keyword}={}", escaped(text))),
+        (known, _) => {
             let id = known.map_or_else(|| dotted(id), |(keyword, _)| (*keyword).to_owned());
             let hex: String = value.whole.iter().map(|byte| format!("{byte:02x}")).collect();
             Some(format!("{id}=#{hex}"))
@@ -126,7 +126,8 @@ mod tests {
             (one(" "), r"CN=\ "),
             (one("a\0b"), r"CN=a\00b"),
             (one("jürg"), "CN=jürg"),
-            (part(&[(CN, 30, &[0, b'a', 0xff, b'b'])]), "CN=\\00a\u{fffd}b"),
+            (part(&[(CN, 30, &[0, b'a', 0, b'b'])]), r"CN=\00a\00b"),
+            (part(&[(CN, 20, b"j\xfcrg")]), "CN=#14046afc7267"),
             (part(&[(EMAIL, 22, b"bob@x")]), "1.2.840.113549.1.9.1=#1605626f624078"),
             (part(&[(CN, 2, &[5])]), "CN=#020105"),
             (part(&[(CN, 19, b"a"), (&[0x55, 4, 10], 19, b"b")]), "CN=a+O=b"),

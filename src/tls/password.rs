@@ -5,8 +5,8 @@ use std::num::NonZeroU32;
 
 use ring::{digest, pbkdf2};
 
-use super::ciphers::{aes_cbc, rc2_cbc, triple_des_cbc};
 use super::der::{Der, OCTET_STRING, OID, SEQUENCE};
+use super::libcrypto::Cipher;
 
 const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
 const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 12];
@@ -17,8 +17,6 @@ const HMACS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2];
 const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
 /// Behind it is the number of a cipher with SHA-1.
 const PKCS12_CIPHERS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
-
-type Cipher = fn(&[u8], &[u8], &[u8]) -> Option<Vec<u8>>;
 
 const UNKNOWN: &str = "it is encrypted in a way that is not supported; keytool and openssl write \
                        ones that are";
@@ -44,7 +42,7 @@ pub fn open(algorithm: &[u8], data: &[u8], password: &str) -> Result<Vec<u8>, &'
         None => None,
     }
     .ok_or(UNKNOWN)?;
-    cipher(&key, &iv, data).ok_or(WRONG)
+    cipher.decrypt(&key, &iv, data).ok_or(WRONG)
 }
 
 fn of_pbes2(mut parameters: Der<'_>, password: &str) -> Option<(Cipher, Vec<u8>, Vec<u8>)> {
@@ -66,14 +64,14 @@ fn of_pbes2(mut parameters: Der<'_>, password: &str) -> Option<(Cipher, Vec<u8>,
         _ => return None,
     };
     let id = scheme.body(OID)?;
-    let (cipher, length): (Cipher, _) = match id.strip_prefix(AES) {
-        Some([2]) => (aes_cbc, 16),
-        Some([22]) => (aes_cbc, 24),
-        Some([42]) => (aes_cbc, 32),
-        None if id == TRIPLE_DES => (triple_des_cbc, 24),
+    let cipher = match id.strip_prefix(AES) {
+        Some([2]) => Cipher::Aes128,
+        Some([22]) => Cipher::Aes192,
+        Some([42]) => Cipher::Aes256,
+        None if id == TRIPLE_DES => Cipher::TripleDes,
         _ => return None,
     };
-    let mut key = vec![0; length];
+    let mut key = vec![0; cipher.key_len()];
     pbkdf2::derive(function, NonZeroU32::new(rounds)?, salt, password.as_bytes(), &mut key);
     Some((cipher, key, scheme.body(OCTET_STRING)?.to_vec()))
 }
@@ -83,10 +81,10 @@ fn of_pkcs12(
     mut parameters: Der<'_>,
     password: &str,
 ) -> Option<(Cipher, Vec<u8>, Vec<u8>)> {
-    let (cipher, length): (Cipher, _) = match number {
-        [3] => (triple_des_cbc, 24),
-        [5] => (rc2_cbc, 16),
-        [6] => (rc2_cbc, 5),
+    let cipher = match number {
+        [3] => Cipher::TripleDes,
+        [5] => Cipher::Rc2With128Bits,
+        [6] => Cipher::Rc2With40Bits,
         _ => return None,
     };
     let (salt, rounds) = salt_and_rounds(&mut parameters)?;
@@ -94,7 +92,7 @@ fn of_pkcs12(
         let hash = &digest::SHA1_FOR_LEGACY_USE_ONLY;
         derive(hash, purpose, password, salt, rounds, length)
     };
-    Some((cipher, derived(Purpose::Key, length), derived(Purpose::Iv, 8)))
+    Some((cipher, derived(Purpose::Key, cipher.key_len()), derived(Purpose::Iv, 8)))
 }
 
 /// `None`, too, if there are too many rounds.

@@ -25,13 +25,16 @@ pub fn is_pem(bytes: &[u8]) -> bool {
 
 /// The certificates and private keys. Others, like the parameters of a curve, are passed over.
 pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
-    let text = String::from_utf8_lossy(bytes);
+    // Concatenated files may each begin with a byte order mark, or lack their last newline.
+    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace('\r', "\n");
+    let text = text.replace("----------", "-----\n-----").replace("-----END ", "\n-----END ");
     let (mut lines, mut blocks) = (text.lines().map(str::trim), Vec::new());
     while let Some(line) = lines.next() {
-        let label = line.strip_prefix(BEGIN).and_then(|rest| rest.strip_suffix("-----"));
-        let Some(label) = label else { continue };
+        // Text may precede the marker, but a block that is commented out is not read.
+        let marker = line.split_once(BEGIN).filter(|(before, _)| !before.starts_with('#'));
+        let Some(label) = marker.and_then(|(_, rest)| rest.strip_suffix("-----")) else { continue };
         let end = format!("-----END {label}-----");
-        let body: Vec<&str> = lines.by_ref().take_while(|line| *line != end).collect();
+        let body: Vec<&str> = lines.by_ref().take_while(|line| !line.starts_with(&end)).collect();
         let damaged = || format!("the block {label} is damaged");
         if body.iter().any(|line| line.starts_with("Proc-Type:")) {
             return Err(format!(

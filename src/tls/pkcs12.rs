@@ -2,6 +2,7 @@
 
 use ring::{digest, hmac};
 
+use super::ber;
 use super::der::{Der, INTEGER, OCTET_STRING, OID, SEQUENCE, SET, tagged};
 use super::key_store::{Entry, WRONG_PASSWORD};
 use super::password::{self, Purpose, derive};
@@ -26,12 +27,14 @@ const UNKNOWN_MAC: &str = "its checksum is of a kind that is not supported; conv
 
 /// Who has the key of a store has all its certificates that are not trusted by themselves.
 pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Entry>, &'static str> {
-    let (content, mac) = outside(bytes).ok_or(DAMAGED)?;
+    let file = ber::to_der(bytes).ok_or(DAMAGED)?;
+    let (content, mac) = outside(&file).ok_or(DAMAGED)?;
     if let Some(mac) = mac {
         check(mac, content, password)?;
     }
     let mut bags = Bags::default();
-    let mut safes = Der(content).inside(SEQUENCE).ok_or(DAMAGED)?;
+    let content = ber::to_der(content).ok_or(DAMAGED)?;
+    let mut safes = Der(&content).inside(SEQUENCE).ok_or(DAMAGED)?;
     while let Some(mut safe) = safes.inside(SEQUENCE) {
         let id = safe.body(OID);
         let inner = safe.inside(tagged(0)).ok_or(DAMAGED)?;
@@ -39,14 +42,17 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Entry>, &'static str> {
             Some(DATA) => Der(inner.0).body(OCTET_STRING).ok_or(DAMAGED)?.to_vec(),
             Some(ENCRYPTED_DATA) => {
                 let (algorithm, encrypted) = encrypted(inner).ok_or(DAMAGED)?;
-                password::open(algorithm, encrypted, password)?
+                password::open(algorithm, &encrypted, password)?
             }
             _ => return Err(DAMAGED),
         };
-        bags.add(&opened, password)?;
+        bags.add(&ber::to_der(&opened).ok_or(DAMAGED)?, password)?;
     }
-    let Bags { keys, certificates, mut trusted } = bags;
-    if keys.is_empty() {
+    let Bags { keys, certificates, mut trusted, locked_key } = bags;
+    if let Some(why) = locked_key.filter(|_| keys.is_empty() && trusted.is_empty()) {
+        return Err(why);
+    }
+    if keys.is_empty() && locked_key.is_none() {
         // openssl marks none.
         trusted.extend(certificates);
         return Ok(trusted.into_iter().map(Entry::Trusted).collect());
@@ -65,14 +71,16 @@ fn outside(bytes: &[u8]) -> Option<(&[u8], Option<Der<'_>>)> {
 }
 
 /// How it is encrypted, and what.
-fn encrypted(mut inner: Der<'_>) -> Option<(&[u8], &[u8])> {
+fn encrypted(mut inner: Der<'_>) -> Option<(&[u8], Vec<u8>)> {
     /// `[0]` in place of the tag of a string of bytes.
     const IMPLICIT: u8 = 0x80;
     let mut data = inner.inside(SEQUENCE)?;
     data.body(INTEGER)?;
     let mut content = data.inside(SEQUENCE)?;
     content.body(OID)?;
-    content.body(SEQUENCE).zip(content.body(IMPLICIT))
+    let algorithm = content.body(SEQUENCE)?;
+    let whole = content.body(IMPLICIT).map(<[u8]>::to_vec);
+    Some((algorithm, whole.or_else(|| ber::join(content.inside(tagged(0))?))?))
 }
 
 fn check(mut mac: Der<'_>, content: &[u8], password: &str) -> Result<(), &'static str> {
@@ -103,6 +111,8 @@ struct Bags {
     keys: Vec<Vec<u8>>,
     certificates: Vec<Vec<u8>>,
     trusted: Vec<Vec<u8>>,
+    /// Why a key could not be decrypted. As in Java, the other entries are still usable.
+    locked_key: Option<&'static str>,
 }
 
 impl Bags {
@@ -117,7 +127,10 @@ impl Bags {
                     let mut key = value.inside(SEQUENCE).ok_or(DAMAGED)?;
                     let parts = key.body(SEQUENCE).zip(key.body(OCTET_STRING));
                     let (algorithm, encrypted) = parts.ok_or(DAMAGED)?;
-                    self.keys.push(password::open(algorithm, encrypted, password)?);
+                    match password::open(algorithm, encrypted, password) {
+                        Ok(key) => self.keys.push(key),
+                        Err(why) => self.locked_key = Some(why),
+                    }
                 }
                 [3] => {
                     let certificate = certificate(value).ok_or(DAMAGED)?.to_vec();

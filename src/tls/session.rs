@@ -5,12 +5,16 @@
 use std::io::{self, IoSlice, Read, Write};
 use std::mem;
 use std::net::TcpStream;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustls::{Connection, Error, InvalidMessage};
+use rustls::{
+    CertificateError, Connection, Error, InvalidMessage, PeerIncompatible, ServerConfig,
+    ServerConnection,
+};
 
 use super::certificate::Certificate;
 use super::host::is_for;
+use super::signatures::SUPPORTED_KEYS;
 use crate::sys;
 
 /// Bytes taken off the socket at a time: about a record.
@@ -29,6 +33,9 @@ struct State {
     offered: usize,
     /// Somebody sends what was in `tls`: what comes there now has to wait.
     sending: bool,
+    /// Until a cipher suite is negotiated: the configuration for a client that shares no key
+    /// exchange group with this connection, and the bytes to replay to it.
+    fallback: Option<(Arc<ServerConfig>, Vec<u8>)>,
 }
 
 /// A socket that takes what it has room for.
@@ -51,7 +58,13 @@ impl Write for Now<'_> {
 
 impl Session {
     pub fn new(tls: Connection) -> Self {
-        Self(Mutex::new(State { tls, sealed: Vec::new(), offered: 0, sending: false }))
+        let sealed = Vec::new();
+        Self(Mutex::new(State { tls, sealed, offered: 0, sending: false, fallback: None }))
+    }
+
+    pub(super) fn with_fallback(self, config: Arc<ServerConfig>) -> Self {
+        self.lock().fallback = Some((config, Vec::new()));
+        self
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -236,14 +249,26 @@ impl State {
     }
 
     fn open_some(&mut self, sealed: &mut &[u8]) -> io::Result<()> {
-        self.tls.read_tls(sealed)?;
-        let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-        self.tls.process_new_packets().map(drop).map_err(|e| match e {
-            Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-                invalid("the peer does not speak TLS".into())
+        let offered = *sealed;
+        let taken = self.tls.read_tls(sealed)?;
+        let processed = self.tls.process_new_packets().map(drop);
+        if let Some((config, mut hello)) = self.fallback.take() {
+            hello.extend_from_slice(&offered[..taken]);
+            if processed == Err(PeerIncompatible::NoKxGroupsInCommon.into()) {
+                return self.restart(config, &hello);
             }
-            e => invalid(e.to_string()),
-        })
+            let is_pending = self.tls.negotiated_cipher_suite().is_none();
+            self.fallback = is_pending.then_some((config, hello));
+        }
+        processed.map_err(describe)
+    }
+
+    fn restart(&mut self, config: Arc<ServerConfig>, mut hello: &[u8]) -> io::Result<()> {
+        self.tls = ServerConnection::new(config).map_err(describe)?.into();
+        while !hello.is_empty() && self.tls.read_tls(&mut hello)? > 0 {
+            self.tls.process_new_packets().map_err(describe)?;
+        }
+        Ok(())
     }
 
     /// Opens as much as there is room for: how much that was, and whether nothing will follow it.
@@ -260,4 +285,20 @@ impl State {
         }
         Ok((read, false))
     }
+}
+
+fn describe(error: Error) -> io::Error {
+    let why = match error {
+        Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
+            "the peer does not speak TLS".into()
+        }
+        Error::InvalidCertificate(CertificateError::Other(cause)) => {
+            format!("invalid peer certificate: {}", cause.0)
+        }
+        Error::NoCertificatesPresented => {
+            format!("{error}; it has none, or none with a supported key: {SUPPORTED_KEYS}")
+        }
+        error => error.to_string(),
+    };
+    io::Error::new(io::ErrorKind::InvalidData, why)
 }

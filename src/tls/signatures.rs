@@ -1,28 +1,70 @@
-//! Whether somebody has signed something. Pure.
+//! The supported key types and signature algorithms, and signature verification. Pure.
 
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
-use rustls::pki_types::SignatureVerificationAlgorithm;
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs};
+use rustls::pki_types::{SignatureVerificationAlgorithm, alg_id};
+use rustls::{DigitallySignedStruct, SignatureScheme};
 
 use super::certificate::{Certificate, Signed};
+use super::der::{Der, INTEGER, OID, SEQUENCE, tagged};
 
-/// The algorithms that are believed. None of them has SHA-1, which can be forged.
+pub(super) const SUPPORTED_KEYS: &str =
+    "RSA with 2048 to 8192 bits, EC on P-256, P-384 or P-521, Ed25519";
+
+/// Object identifiers without their last number.
+const PKCS1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1];
+const ECDSA_WITH_SHA2: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3];
+const SHA2: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2];
+const RSA_PSS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 10];
+
+/// The handshake schemes for RSASSA-PSS keys, which rustls lacks, each with the scheme that
+/// computes the same signature for a plain RSA key (RFC 8446, section 4.2.3).
+pub(super) const PSS_SCHEMES: [(SignatureScheme, SignatureScheme); 3] = [
+    (SignatureScheme::Unknown(0x0809), SignatureScheme::RSA_PSS_SHA256),
+    (SignatureScheme::Unknown(0x080a), SignatureScheme::RSA_PSS_SHA384),
+    (SignatureScheme::Unknown(0x080b), SignatureScheme::RSA_PSS_SHA512),
+];
+
+/// The algorithms for handshakes, CRLs and OCSP responses. None uses SHA-1.
 #[derive(Debug, Clone, Copy)]
 pub struct Signatures(pub WebPkiSupportedAlgorithms);
 
 impl Default for Signatures {
     fn default() -> Self {
-        // Deprecated for lacking algorithms that Java does not have either.
-        #[allow(deprecated)]
-        Self(ring::default_provider().signature_verification_algorithms)
+        Self(aws_lc_rs::default_provider().signature_verification_algorithms)
     }
 }
 
 impl Signatures {
     pub fn is_by(&self, signer: &Certificate<'_>, signed: &Signed<'_>) -> bool {
+        let signer = &as_plain_rsa(signer).unwrap_or(*signer);
         let mut algorithms = self.0.all.iter();
         algorithms.any(|algorithm| {
             *algorithm.signature_alg_id() == *signed.algorithm
                 && is_signed(*algorithm, signer, signed.content, signed.signature)
+        })
+    }
+
+    pub(super) fn handshake_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes().into_iter().chain(PSS_SCHEMES.map(|(pss, _)| pss)).collect()
+    }
+
+    pub(super) fn verifies_handshake(
+        &self,
+        signer: &Certificate<'_>,
+        message: &[u8],
+        signed: &DigitallySignedStruct,
+        is_tls12: bool,
+    ) -> bool {
+        let pss = PSS_SCHEMES.iter().find(|(pss, _)| *pss == signed.scheme);
+        let (signer, scheme) = match (as_plain_rsa(signer), pss) {
+            (Some(signer), Some((_, plain))) => (signer, *plain),
+            _ => (*signer, signed.scheme),
+        };
+        let mut schemes = self.0.mapping.iter();
+        schemes.find(|(known, _)| *known == scheme).is_some_and(|(_, algorithms)| {
+            // Only TLS 1.3 ties an ECDSA scheme to one curve, which is listed first.
+            let mut algorithms = algorithms.iter().take(if is_tls12 { usize::MAX } else { 1 });
+            algorithms.any(|one| is_signed(*one, &signer, message, signed.signature()))
         })
     }
 }
@@ -35,4 +77,39 @@ pub fn is_signed(
 ) -> bool {
     *algorithm.public_key_alg_id() == *by.key_algorithm
         && algorithm.verify_signature(by.key, message, signature).is_ok()
+}
+
+/// The certificate with its RSASSA-PSS key relabelled as a plain RSA key; `None` for other keys.
+pub(super) fn as_plain_rsa<'a>(certificate: &Certificate<'a>) -> Option<Certificate<'a>> {
+    let is_pss = Der(certificate.key_algorithm).body(OID) == Some(RSA_PSS);
+    let plain: &'static _ = &alg_id::RSA_ENCRYPTION;
+    is_pss.then_some(Certificate { key_algorithm: plain.as_ref(), ..*certificate })
+}
+
+/// Whether the key is one of [`SUPPORTED_KEYS`].
+pub(super) fn is_supported_key(certificate: &Certificate<'_>) -> bool {
+    let Certificate { key_algorithm, key, .. } = as_plain_rsa(certificate).unwrap_or(*certificate);
+    if *key_algorithm != *alg_id::RSA_ENCRYPTION {
+        let others = [alg_id::ECDSA_P256, alg_id::ECDSA_P384, alg_id::ECDSA_P521, alg_id::ED25519];
+        return others.iter().any(|other| **other == *key_algorithm);
+    }
+    let modulus = Der(key).inside(SEQUENCE).and_then(|mut key| key.body(INTEGER));
+    let bytes = modulus.unwrap_or_default().iter().skip_while(|byte| **byte == 0).count();
+    (2048..=8192).contains(&(8 * bytes))
+}
+
+/// Whether the signature is Ed25519, or RSA or ECDSA with a SHA-2 hash.
+pub(super) fn is_strong(signed: &Signed<'_>) -> bool {
+    let mut algorithm = Der(signed.algorithm);
+    let oid = algorithm.body(OID).unwrap_or_default();
+    if oid == RSA_PSS {
+        // Without this parameter the hash is SHA-1.
+        let hash = algorithm.inside(SEQUENCE).and_then(|mut parameters| {
+            parameters.inside(tagged(0))?.inside(SEQUENCE)?.body(OID)?.strip_prefix(SHA2)
+        });
+        return hash.is_some();
+    }
+    matches!(oid.strip_prefix(PKCS1), Some([11..=16]))
+        || oid.starts_with(ECDSA_WITH_SHA2)
+        || *signed.algorithm == *alg_id::ED25519
 }

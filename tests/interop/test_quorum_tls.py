@@ -137,6 +137,17 @@ def test_no_host_names(lab, quorum_kind, authority):
     ensemble.start()
     put(synced(ensemble[1]), "/a")
     assert_one_tree(ensemble, ["/a"])
+    if quorum_kind == zk.OURS:
+        said(ensemble, "verification is disabled: accepted certificate 'CN=elsewhere'")
+
+
+def test_hostname_verification_requires_no_certificate(lab, quorum_kind, authority):
+    """Without `fips-mode` hostnames are verified, but only of peers that are asked for one."""
+    lines = {"fips-mode": "false"} | stores(authority, clientAuth="none")
+    ensemble = lab.ensemble([quorum_kind] * 3, CONFIG | ONLY_TLS | lines).start()
+    put(synced(ensemble[1]), "/a")
+    assert_one_tree(ensemble, ["/a"])
+    assert not any("verification is disabled" in server.log.read_text() for server in ensemble)
 
 
 def shown(port, authority):

@@ -2,9 +2,11 @@
 
 use std::io;
 use std::net::{IpAddr, TcpStream};
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use super::MemberHosts;
+use crate::backoff::Seldom;
 use crate::config::{Address, Config, ConfigError, TlsFamily};
 use crate::net::names;
 use crate::stream::{Stream, TLS_HANDSHAKE};
@@ -20,6 +22,7 @@ pub struct PeerTls {
     takes_plain: bool,
     /// Whether DNS is asked what addresses are called; `None`: only those of members.
     reverse_lookup: Option<bool>,
+    mismatch_warning: Mutex<Seldom>,
 }
 
 impl PeerTls {
@@ -35,6 +38,7 @@ impl PeerTls {
             client: client.transpose().map_err(ConfigError::other)?,
             takes_plain: config.port_unification,
             reverse_lookup: settings.reverse_lookup,
+            mismatch_warning: Mutex::default(),
         }))
     }
 
@@ -52,7 +56,12 @@ impl PeerTls {
         let stream = stream.by_tls(tls.session(host)?);
         stream.shake_hands_until(deadline).map_err(failed)?;
         let hosts: Vec<_> = addresses.iter().map(|address| address.host.clone()).collect();
-        if tls.checks_hosts() && !is_for(&stream, peer, &hosts) {
+        if is_for(&stream, peer, &hosts) {
+            return Ok(stream);
+        }
+        if !tls.checks_hosts() {
+            self.warn_of_mismatch(&stream, peer, "hostnameVerification");
+        } else {
             const WANTED: &str = "the host that was looked for";
             // A name in the configuration is not for DNS to replace.
             if !is_listed(peer, &hosts) {
@@ -84,11 +93,29 @@ impl PeerTls {
         let stream = stream.by_tls(self.server.session()?);
         stream.shake_hands_until(deadline).map_err(failed)?;
         let hosts: Vec<_> = hosts.lock().iter().cloned().collect();
-        if self.server.checks_hosts() && !is_for(&stream, peer, &hosts) {
+        // Only `ssl.quorum.clientAuth` decides whether a certificate is required.
+        if stream.certificates().is_empty() || is_for(&stream, peer, &hosts) {
+            return Ok(stream);
+        }
+        if !self.server.checks_hosts() {
+            self.warn_of_mismatch(&stream, peer, "clientHostnameVerification");
+        } else {
             const WANTED: &str = "the address that it comes from, or the host of a member";
             self.check_name(&stream, peer, &hosts, WANTED)?;
         }
         Ok(stream)
+    }
+
+    fn warn_of_mismatch(&self, stream: &Stream, peer: IpAddr, setting: &str) {
+        let mut limit = self.mismatch_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if limit.is_due(Instant::now()) {
+            log::warn!(
+                "Quorum hostname verification is disabled: accepted certificate '{}' from {peer}, \
+                 which names neither that address nor the member's host. Issue a certificate for \
+                 each member's host, then set ssl.quorum.{setting}=true",
+                stream.peer_name().unwrap_or_default()
+            );
+        }
     }
 
     /// A certificate that is not for what was `wanted` may be for the name of the peer's address.
