@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use httparse::{EMPTY_HEADER, Status};
 
 use super::{Response, Seat};
+use crate::stream::Stream;
 
 /// Bytes of a head, and headers in it, at most.
 const MAX_HEAD: usize = 8 << 10;
@@ -56,10 +57,14 @@ pub struct Request {
     pub parameters: BTreeMap<String, String>,
     /// Where it comes from, whatever a header says.
     pub peer: IpAddr,
+    /// The subject of the client certificate that the TLS handshake verified.
+    pub subject: Option<String>,
     headers: Vec<(String, String)>,
     length: Length,
     /// HTTP/1.0, or older.
     is_old: bool,
+    /// A line of the head ends in LF alone, so a proxy may have seen the request end elsewhere.
+    has_bare_lf: bool,
 }
 
 /// How long a body is.
@@ -82,7 +87,11 @@ impl Request {
             let mut parsed = httparse::Request::new(&mut headers);
             let why = match parsed.parse(&input.bytes) {
                 Ok(Status::Complete(len)) => {
-                    let request = Self::of(&parsed, peer);
+                    let request = Self::of(&parsed, peer).map(|request| Self {
+                        subject: input.seat.by_tls.get().and_then(Stream::peer_name),
+                        has_bare_lf: has_bare_lf(&input.bytes[..len]),
+                        ..request
+                    });
                     input.bytes.drain(..len);
                     return Ok(Some(request.map_err(|why| Response::refusal(400, why))));
                 }
@@ -104,27 +113,32 @@ impl Request {
 
     fn of(parsed: &httparse::Request<'_, '_>, peer: IpAddr) -> Result<Self, String> {
         let target = parsed.path.unwrap_or_default();
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
         // A proxy is asked with the host in front.
-        let local = target
-            .split_once("://")
-            .map_or(target, |(_, rest)| rest.find('/').map_or("/", |slash| &rest[slash..]));
-        let (path, query) = local.split_once('?').unwrap_or((local, ""));
+        let path = match path.split_once("://") {
+            Some((scheme, rest)) if !scheme.contains('/') => {
+                rest.find('/').map_or("/", |slash| &rest[slash..])
+            }
+            _ => path,
+        };
         let mut parameters = BTreeMap::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let decoded = |text: &str| decode(&text.replace('+', " "));
             parameters.entry(decoded(name)?).or_insert(decoded(value)?);
         }
-        let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+        let text = |bytes| String::from_utf8_lossy(bytes).trim_matches([' ', '\t']).to_owned();
         let headers = parsed.headers.iter().map(|h| (h.name.to_owned(), text(h.value)));
         let mut request = Self {
             method: parsed.method.unwrap_or_default().to_owned(),
             path: decode(path)?,
             parameters,
             peer,
+            subject: None,
             headers: headers.collect(),
             length: Length::Bytes(0),
             is_old: parsed.version == Some(0),
+            has_bare_lf: false,
         };
         request.length = request.body_length()?;
         Ok(request)
@@ -146,6 +160,9 @@ impl Request {
         if lengths.next().is_some() {
             return Err("there is more than one Content-Length".to_owned());
         }
+        if self.all("Transfer-Encoding").count() > usize::from(!self.is_old) {
+            return Err("Transfer-Encoding is allowed once, and only with HTTP/1.1".to_owned());
+        }
         match (self.header("Transfer-Encoding"), length) {
             (None, None) => Ok(Length::Bytes(0)),
             (None, Some(length)) if length.bytes().all(|b| b.is_ascii_digit()) => {
@@ -164,7 +181,9 @@ impl Request {
 
     pub(super) fn wants_to_stay(&self) -> bool {
         let mut words = self.all("Connection").flat_map(|value| value.split(','));
-        !self.is_old && !words.any(|word| word.trim().eq_ignore_ascii_case("close"))
+        !self.is_old
+            && !self.has_bare_lf
+            && !words.any(|word| word.trim().eq_ignore_ascii_case("close"))
     }
 
     pub(super) fn body<'a, 'b>(&self, input: &'a mut Input<'b>) -> Body<'a, 'b> {
@@ -173,7 +192,8 @@ impl Request {
             Length::Bytes(n) => (n, false),
             Length::Chunks => (0, true),
         };
-        Body { input, left, chunked, begun: false, is_awaited: waits && (left > 0 || chunked) }
+        let is_awaited = waits && (left > 0 || chunked);
+        Body { input, left, chunked, begun: false, is_malformed: false, is_awaited }
     }
 }
 
@@ -185,6 +205,8 @@ pub struct Body<'a, 'b> {
     /// More chunks are to come.
     chunked: bool,
     begun: bool,
+    /// The framing was invalid, so there is no way to find the end.
+    is_malformed: bool,
     /// The peer sends it only when it is told that somebody wants it.
     is_awaited: bool,
 }
@@ -197,7 +219,7 @@ impl Body<'_, '_> {
 
     /// Reads what nobody has read, up to a limit.
     pub(super) fn skip(&mut self) -> io::Result<()> {
-        if self.is_awaited {
+        if self.is_awaited || self.is_malformed {
             return Ok(());
         }
         io::copy(&mut self.take(MAX_SKIPPED), &mut io::sink()).map(drop)
@@ -206,26 +228,43 @@ impl Body<'_, '_> {
     /// Reads the line before a chunk; those behind the last one, too.
     fn next_chunk(&mut self) -> io::Result<()> {
         let until = self.input.until();
-        if std::mem::replace(&mut self.begun, true) {
-            self.line(until)?;
+        if std::mem::replace(&mut self.begun, true) && self.line(until)? != b"\r\n" {
+            return Err(bad_chunk("a chunk is longer than its size"));
         }
         let line = self.line(until)?;
-        let Ok(Status::Complete((_, size))) = httparse::parse_chunk_size(&line) else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "no size of a chunk"));
+        self.left = match httparse::parse_chunk_size(&line) {
+            // The parser reads a missing size as 0.
+            Ok(Status::Complete((_, size))) if line[0].is_ascii_hexdigit() => size,
+            _ => return Err(bad_chunk("invalid chunk size")),
         };
-        self.left = size;
-        if size == 0 {
+        if self.left == 0 {
+            self.skip_trailers(until)?;
             self.chunked = false;
-            while self.line(until)?.len() > 2 {}
         }
         Ok(())
     }
 
-    /// A line with its end.
+    fn skip_trailers(&mut self, until: Instant) -> io::Result<()> {
+        for _ in 0..=MAX_HEADERS {
+            let line = self.line(until)?;
+            if line == b"\r\n" {
+                return Ok(());
+            }
+            if httparse::parse_headers(&line, &mut [EMPTY_HEADER; 1]).is_err() {
+                return Err(bad_chunk("invalid trailer"));
+            }
+        }
+        Err(bad_chunk("too many trailers"))
+    }
+
+    /// A line with its end, which must be the only CR and LF in it.
     fn line(&mut self, until: Instant) -> io::Result<Vec<u8>> {
         loop {
             let bytes = &mut self.input.bytes;
             if let Some(end) = bytes.iter().position(|b| *b == b'\n') {
+                if bytes[..end].iter().position(|b| *b == b'\r').is_none_or(|cr| cr + 1 != end) {
+                    return Err(bad_chunk("a line does not end in CRLF"));
+                }
                 return Ok(bytes.drain(..=end).collect());
             }
             if bytes.len() > MAX_HEAD || !self.input.fill(until)? {
@@ -242,7 +281,7 @@ impl Read for Body<'_, '_> {
             seat.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
         }
         if self.left == 0 && self.chunked {
-            self.next_chunk()?;
+            self.next_chunk().inspect_err(|_| self.is_malformed = true)?;
         }
         let len = into.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
         if len == 0 {
@@ -262,6 +301,14 @@ impl Read for Body<'_, '_> {
         self.left -= n as u64;
         if n > 0 { Ok(n) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
+}
+
+fn has_bare_lf(head: &[u8]) -> bool {
+    head.split_inclusive(|byte| *byte == b'\n').any(|line| !line.ends_with(b"\r\n"))
+}
+
+fn bad_chunk(why: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("Malformed chunked body: {why}"))
 }
 
 /// Undoes percent-encoding.

@@ -8,6 +8,9 @@ use super::Seat;
 /// Bytes of a file that are read at a time.
 const CHUNK: usize = 64 << 10;
 
+/// Sent with every response over TLS, as Java does.
+const HSTS: &str = "Strict-Transport-Security: max-age=86400; includeSubDomains\r\n";
+
 /// What a request is answered with.
 #[derive(Debug)]
 pub struct Response {
@@ -49,6 +52,9 @@ impl Response {
         );
         for (name, value) in &self.headers {
             head += &format!("{name}: {value}\r\n");
+        }
+        if seat.by_tls.get().is_some() {
+            head += HSTS;
         }
         head += if stays { "\r\n" } else { "Connection: close\r\n\r\n" };
         match self.content {

@@ -70,6 +70,9 @@ fn requests_are_understood() {
             "GET /a b/é {\"n\": \"\", \"x\": \"1\", \"y\": \"+ z\"} ",
         ),
         ("GET http://h:80/a?b=c HTTP/1.0\r\n\r\n", "GET /a {\"b\": \"c\"} "),
+        ("GET /a?b=http://h/c HTTP/1.0\r\n\r\n", "GET /a {\"b\": \"http://h/c\"} "),
+        ("GET http://h?b=/c HTTP/1.0\r\n\r\n", "GET / {\"b\": \"/c\"} "),
+        ("GET /a/http://h/c HTTP/1.0\r\n\r\n", "GET /a/http://h/c {} "),
         ("POST / HTTP/1.0\r\ncontent-length: 5\r\n\r\nhello", "POST / {} hello"),
         (
             "POST / HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n\
@@ -132,6 +135,44 @@ fn what_is_no_request_is_refused_and_ends_the_connection() {
         assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{bytes}: {answer}");
         assert!(answer.contains(part) && answer.contains("Connection: close"), "{answer}");
     }
+}
+
+#[test]
+fn ambiguous_framing_is_rejected_and_no_request_follows_it() {
+    const CHUNKED: &str = "1.1\r\nTransfer-Encoding: chunked\r\n";
+    let port = Port::open(LONG);
+    let trailers = format!("\r\n0\r\n{}\r\n", "a: b\r\n".repeat(101));
+    for (head, rest) in [
+        (CHUNKED, "Transfer-Encoding: identity\r\n\r\n0\r\n\r\n"),
+        ("1.0\r\nTransfer-Encoding: chunked\r\n", "\r\n0\r\n\r\n"),
+        ("1.1\r\nTransfer-Encoding: gzip, chunked\r\n", "\r\n0\r\n\r\n"),
+        ("1.1\r\nTransfer-Encoding: \u{a0}chunked\r\n", "\r\n0\r\n\r\n"),
+        ("1.1\r\nTransfer-Encoding : chunked\r\n", "\r\n0\r\n\r\n"),
+        ("1.1\r\nTransfer-Encoding:\r\n chunked\r\n", "\r\n0\r\n\r\n"),
+        ("1.1\r\nContent-Length: +1\r\n", "\r\na"),
+        ("1.1\r\nContent-Length: 1, 1\r\n", "\r\na"),
+        ("1.1\r\nContent-Length: 1\u{a0}\r\n", "\r\na"),
+        (CHUNKED, "\r\n1\r\nabc\r\n0\r\n\r\n"),
+        (CHUNKED, "\r\n1\r\na\n0\r\n\r\n"),
+        (CHUNKED, "\r\n1;x\na\r\n0\r\n\r\n"),
+        (CHUNKED, "\r\n\r\n\r\n"),
+        (CHUNKED, "\r\n;x\r\n\r\n"),
+        (CHUNKED, "\r\n10000000000000000\r\n\r\n"),
+        (CHUNKED, "\r\n0\r\n\n"),
+        (CHUNKED, "\r\n0\r\na: b\rc\r\n\r\n"),
+        (CHUNKED, "\r\n0\r\n"),
+        (CHUNKED, &trailers),
+    ] {
+        let answer = port.ask(&format!("POST / HTTP/{head}{rest}GET /next HTTP/1.0\r\n\r\n"));
+        assert!(answer.starts_with("HTTP/1.1 400 "), "{head}{rest}: {answer}");
+        assert!(!answer.contains("/next"), "{head}{rest}: {answer}");
+    }
+}
+
+#[test]
+fn a_head_with_bare_line_feeds_is_the_last_of_its_connection() {
+    let answer = Port::open(LONG).ask("GET /a HTTP/1.1\r\nb: c\n\nGET /next HTTP/1.0\r\n\r\n");
+    assert!(answer.ends_with("Connection: close\r\n\r\nGET /a {} "), "{answer}");
 }
 
 #[test]
