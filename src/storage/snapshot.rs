@@ -135,16 +135,31 @@ fn put_path(buf: &mut Vec<u8>, path: &[u8]) {
 /// Reads a snapshot file's content. `zxid` is the one in the file's name, which is the one that
 /// counts. Anything not as it should be is an error: the snapshot is then no snapshot.
 pub fn read_file(input: impl Read, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
-    read_sealed(input, Some(zxid), options)
+    read_sealed(input, Some(zxid), options, usize::MAX)
 }
 
 /// As [`read_file`], of a file whose name is not known: it has to say itself how far it goes.
 pub fn read_nameless(input: impl Read, options: TreeOptions) -> io::Result<DataTree> {
-    read_sealed(input, None, options)
+    read_upload(input, options, usize::MAX)
 }
 
-fn read_sealed(input: impl Read, zxid: Option<i64>, options: TreeOptions) -> io::Result<DataTree> {
-    let mut decoder = Decoder::new(input, READ_CHUNK, true);
+/// As [`read_nameless`], for untrusted input: no path, data or ACL may exceed `max_field` bytes.
+/// A server's own files have no such limit, so that lowering `jute.maxbuffer` loses no data.
+pub(crate) fn read_upload(
+    input: impl Read,
+    options: TreeOptions,
+    max_field: usize,
+) -> io::Result<DataTree> {
+    read_sealed(input, None, options, max_field)
+}
+
+fn read_sealed(
+    input: impl Read,
+    zxid: Option<i64>,
+    options: TreeOptions,
+    max_field: usize,
+) -> io::Result<DataTree> {
+    let mut decoder = Decoder { max_field, ..Decoder::new(input, READ_CHUNK, true) };
     let header = decoder.take(HEADER.len())?;
     if header[..4] != HEADER[..4] {
         return Err(invalid("this is no snapshot"));
@@ -192,16 +207,44 @@ struct Decoder<R> {
     adler: Adler32,
     /// Offset in the input at which `buf` begins.
     base: u64,
+    /// The largest string, buffer or ACL that is accepted, in bytes.
+    max_field: usize,
 }
 
 impl<R: Read> Decoder<R> {
     fn new(input: R, ahead: usize, sealed: bool) -> Self {
-        let (buf, adler) = (Vec::new(), Adler32::new());
-        Self { input, ahead, sealed, buf, taken: 0, filled: 0, hashed: 0, adler, base: 0 }
+        let (buf, adler, max_field) = (Vec::new(), Adler32::new(), usize::MAX);
+        Self {
+            input,
+            ahead,
+            sealed,
+            buf,
+            taken: 0,
+            filled: 0,
+            hashed: 0,
+            adler,
+            base: 0,
+            max_field,
+        }
     }
 
     fn error(&self, why: &str) -> io::Error {
-        invalid(&format!("at byte {}: {why}", self.base + self.taken as u64))
+        invalid(&format!("at byte {}: {why}", self.position()))
+    }
+
+    fn position(&self) -> u64 {
+        self.base + self.taken as u64
+    }
+
+    fn check_length(&self, length: usize) -> io::Result<usize> {
+        if length > self.max_field {
+            return Err(self.error(&format!(
+                "Unreasonable length = {length}, the limit is {}. If the snapshot is intact, raise \
+                 jute.maxbuffer",
+                self.max_field
+            )));
+        }
+        Ok(length)
     }
 
     /// Makes at least `n` bytes available, if there are as many.
@@ -267,7 +310,7 @@ impl<R: Read> Decoder<R> {
         match (self.i32_at(offset)?, null) {
             (-1, Some(n)) => Ok(n),
             (n, _) if n < 0 => Err(self.error(&format!("a length of {n}"))),
-            (n, _) => Ok(n as usize),
+            (n, _) => self.check_length(n as usize),
         }
     }
 
@@ -288,11 +331,12 @@ impl<R: Read> Decoder<R> {
         }
         for _ in 0..self.i32()? {
             let index = self.i64()?;
-            let mut acl = Vec::new();
+            let (mut acl, start) = (Vec::new(), self.position());
             for _ in 0..self.i32()? {
                 let perms = self.i32()?;
                 let id = crate::wire::Id::new(&self.string()?, &self.string()?);
                 acl.push(Acl { perms, id });
+                self.check_length((self.position() - start) as usize)?;
             }
             builder.add_acl(index, &acl);
         }

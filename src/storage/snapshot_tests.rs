@@ -55,6 +55,30 @@ fn assert_same(a: &DataTree, b: &DataTree) {
 }
 
 #[test]
+fn an_upload_has_bounded_fields_and_a_file_has_not() {
+    let upload = |bytes: &[u8], limit| read_upload(bytes, TreeOptions::default(), limit);
+    let file = file_of(&sample(1_000, true), true);
+    assert_same(&upload(&file, 1_000).unwrap(), &read(&file).unwrap());
+
+    // Each input ends right after the offending length: nothing is read on its word.
+    let input = |words: &[i32]| {
+        let words = words.iter().flat_map(|word| word.to_be_bytes());
+        HEADER.into_iter().chain(words).collect::<Vec<u8>>()
+    };
+    let many_entries = [&[0, 1, 0, 7, i32::MAX][..], &[0; 3 * 84]].concat();
+    for (field, bytes) in [
+        ("path", input(&[0, 0, i32::MAX])),
+        ("data", input(&[0, 0, 0, 1_000])),
+        ("ACL scheme", input(&[0, 1, 0, 7, 1, 31, 1_000])),
+        ("ACL id", input(&[0, 1, 0, 7, 1, 31, 0, 1_000])),
+        ("ACL", input(&many_entries)),
+    ] {
+        let error = upload(&bytes, 999).unwrap_err().to_string();
+        assert!(error.contains("Unreasonable length"), "{field}: {error}");
+    }
+}
+
+#[test]
 fn paths_are_written_as_java_writes_strings() {
     for (path, written) in [("/a", &b"/a"[..]), ("/ä", b"/\xc3\xa4"), ("/€", b"/\xe2\x82\xac")] {
         let mut buf = Vec::new();

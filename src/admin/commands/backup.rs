@@ -136,7 +136,8 @@ impl Backup {
             return Err(NOT_ALONE.to_owned());
         }
         let options = *insight.db.read().tree.options();
-        let tree = snapshot::read_nameless(body, options).map_err(|e| e.to_string())?;
+        let max_field = insight.config.jute_max_record() as usize;
+        let tree = snapshot::read_upload(body, options, max_field).map_err(|e| e.to_string())?;
         let zxid = check_zxid(tree.last_zxid()).map_err(|e| e.to_string())?;
         self.alone(|| match insight.status.restore(tree) {
             true => Ok(zxid),
