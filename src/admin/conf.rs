@@ -6,27 +6,6 @@ use super::{Value, host};
 use crate::config::{Config, PeerRole, QuorumConfig};
 use crate::storage::Layout;
 
-/// What is shown of a password.
-const HIDDEN: &str = "********";
-
-/// A setting's value, unless it is for nobody's eyes.
-pub fn shown<'a>(key: &str, value: &'a str) -> &'a str {
-    let key = key.to_lowercase();
-    let is_secret = ["password", "passwd", "superdigest"].iter().any(|end| key.ends_with(end));
-    if is_secret { HIDDEN } else { value }
-}
-
-/// A configuration file as it is shown.
-pub fn without_secrets(text: &str) -> String {
-    let line = |line: &str| match line.split_once(['=', ':']) {
-        Some((key, value)) if shown(key.trim(), value) == HIDDEN => {
-            format!("{}{HIDDEN}\n", &line[..=key.len()])
-        }
-        _ => line.to_owned(),
-    };
-    text.split_inclusive('\n').map(line).collect()
-}
-
 /// The directories of snapshots and of logs.
 pub fn directories(config: &Config) -> [PathBuf; 2] {
     let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());

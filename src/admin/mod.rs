@@ -14,6 +14,7 @@ pub mod host;
 mod http;
 mod java_text;
 mod json;
+mod masking;
 pub mod monitor;
 mod page;
 mod prometheus;

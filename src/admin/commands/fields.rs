@@ -7,7 +7,7 @@ use crate::admin::facts::{Insight, PathsBySession};
 use crate::admin::http::Request;
 use crate::admin::json::Json;
 use crate::admin::monitor::{self, mode};
-use crate::admin::{Value, conf, environment, full_version, host, java_text};
+use crate::admin::{Value, conf, environment, full_version, host, java_text, masking};
 use crate::config::{Address, PeerAddress, PeerRole, QuorumConfig, ServerSpec, WILDCARD};
 use crate::net::{ConnInfo, Serving};
 use crate::session::{ExpiryDump, GlobalDump, SessionDump};
@@ -142,12 +142,12 @@ pub fn set_trace_mask(insight: &Insight, request: &Request) -> Fields {
 }
 
 pub fn initial_configuration(insight: &Insight) -> Fields {
-    let text = conf::without_secrets(&insight.config.config_text);
+    let text = masking::file(&insight.config.config_text);
     fields([("initial_configuration", text.into())])
 }
 
 pub fn system_properties(insight: &Insight) -> Fields {
-    let shown = |(key, value): (&String, &String)| (key.clone(), conf::shown(key, value).into());
+    let shown = |(key, value): (&String, &String)| (key.clone(), masking::value(key, value).into());
     insight.config.properties.iter().map(shown).collect()
 }
 
