@@ -1,59 +1,195 @@
-//! Who somebody is who asks by HTTP, and who may take the data along, or replace them: whoever has
-//! every right on the root. Java: `Commands.handleAuthentication`, `Commands.handleAuthorization`.
+//! Authenticates HTTP requests, and decides which may read znodes or take and restore snapshots.
+//! Java: `Commands.handleAuthentication`, `Commands.handleAuthorization`.
+//!
+//! Java only requires all permissions on `/`. Since the digest scheme accepts any password, that
+//! admits everyone while `/` has its default ACL. A protected server therefore also requires a
+//! proven identity: one that the configuration, an ACL or the client truststore vouches for.
 
 use std::net::IpAddr;
+use std::{fmt, fs};
 
 use super::facts::Insight;
 use super::http::Request;
+use super::protection::{self, Protection, REQUIRE_IDENTITY};
 use crate::auth::Counts;
-use crate::wire::{Id, perms};
+use crate::config::{Config, StoreSettings, TlsFamily};
+use crate::tree::DataTree;
+use crate::wire::{Acl, Id, perms};
 
 const RIGHTS: [i32; 5] = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
 
-/// The status to refuse with, and why.
-pub type Refusal = (u16, &'static str);
+/// Why a request is rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Denied {
+    NoCredentials,
+    NotAuthenticated,
+    /// The handshake's verdict on a certificate does not apply to the client truststore.
+    TruststoresDiffer,
+    /// The identity is of no scheme in `enforce.auth.schemes`.
+    WrongScheme,
+    NotAuthorized,
+    /// Only `world:anyone` grants the permissions for a snapshot or restore.
+    Unproven(Protection),
+    /// Only `world:anyone` grants the permission to read a znode.
+    CertificateRequired,
+}
 
-const UNKNOWN: Refusal = (401, "Not authenticated");
+impl Denied {
+    pub fn status(self) -> u16 {
+        match self {
+            Self::NotAuthorized | Self::Unproven(_) | Self::CertificateRequired => 403,
+            _ => 401,
+        }
+    }
+}
 
-/// Who reads nodes. Without a header that is nobody in particular.
-pub fn reader(insight: &Insight, request: &Request) -> Result<Vec<Id>, Refusal> {
+impl fmt::Display for Denied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoCredentials => f.write_str("Auth info is missing for the command"),
+            Self::NotAuthenticated => f.write_str("Not authenticated"),
+            Self::TruststoresDiffer => f.write_str(
+                "Not authenticated: the x509 scheme needs the same truststore and revocation \
+                 settings under ssl. and ssl.quorum.",
+            ),
+            Self::WrongScheme => {
+                f.write_str("this server wants all clients to log in, and by another scheme")
+            }
+            Self::NotAuthorized => f.write_str("Not authorized"),
+            Self::Unproven(protection) => write!(
+                f,
+                "Proven identity required: this server is protected by {protection}. Authenticate \
+                 as a superuser or as a user that the ACL of / names with all permissions, or set \
+                 {REQUIRE_IDENTITY}=false to accept world:anyone"
+            ),
+            Self::CertificateRequired => write!(
+                f,
+                "Proven identity required: clients of this server need a certificate. Present \
+                 one, log in as a superuser or as a user that the znode's ACL names, or set \
+                 {REQUIRE_IDENTITY}=false to accept world:anyone"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Denied {}
+
+/// The identities of a request that reads znodes. As on the client port, a certificate counts
+/// without being asked for, and a request may have no identity at all.
+pub fn reader(insight: &Insight, request: &Request) -> Result<Vec<Id>, Denied> {
     let proof = request.header("Authorization");
-    let ids = proof.map(|proof| authenticate(insight, request, proof).ok_or(UNKNOWN));
-    let ids = ids.transpose()?.unwrap_or_default();
-    match insight.enforce.as_ref().is_none_or(|enforce| enforce.allows(&ids)) {
-        true => Ok(ids),
-        false => Err((401, "this server wants all clients to log in, and by another scheme")),
-    }
+    let ids = proof.map(|proof| authenticate(insight, request, proof));
+    let mut ids = ids.transpose()?.unwrap_or_default();
+    ids.extend(certificate_ids(insight, request).unwrap_or_default());
+    if passes_enforcement(insight, &ids) { Ok(ids) } else { Err(Denied::WrongScheme) }
 }
 
-/// Whether somebody may take the data along, or replace them.
-pub fn check(insight: &Insight, request: &Request) -> Result<(), Refusal> {
-    let Some(proof) = request.header("Authorization") else {
-        return Err((401, "Auth info is missing for the command"));
-    };
-    let ids = authenticate(insight, request, proof).ok_or(UNKNOWN)?;
+/// Where clients need a certificate, `world:anyone` in a znode's ACL means its holders only.
+pub fn check_read(insight: &Insight, acl: &[Acl], ids: &[Id]) -> Result<(), Denied> {
+    let config = &insight.config;
+    let allowed = !protection::requires_identity(config)
+        || !protection::clients_need_certificates(config)
+        || has_scheme(ids, "x509")
+        || has_scheme(ids, "super")
+        || is_named(insight, acl, perms::READ, ids);
+    if allowed { Ok(()) } else { Err(Denied::CertificateRequired) }
+}
+
+/// Whether a request may take or restore a snapshot.
+pub fn check(insight: &Insight, request: &Request) -> Result<(), Denied> {
+    let proof = request.header("Authorization").ok_or(Denied::NoCredentials)?;
+    let ids = authenticate(insight, request, proof)?;
     let db = insight.db.read();
-    let acl = db.tree.acl(db.tree.node(db.tree.root()).acl_id());
-    // Asked for all at once, one of them would do.
-    match RIGHTS.iter().all(|right| insight.auth.check_acl(acl, *right, &ids)) {
-        true => Ok(()),
-        false => Err((403, "Not authorized")),
+    if !has_all_permissions(insight, protection::root_acl(&db.tree), &ids) {
+        return Err(Denied::NotAuthorized);
     }
+    let config = &insight.config;
+    if !protection::requires_identity(config) || is_proven(insight, &db.tree, &ids) {
+        return Ok(());
+    }
+    // With `admin.portUnification`, plain HTTP avoids `admin.needClientAuth`.
+    let avoids_certificate = config.admin_need_client_auth && request.subject.is_none();
+    let protection = Protection::in_config(config)
+        .or(avoids_certificate.then_some(Protection::ClientCertificates))
+        .or_else(|| Protection::in_tree(config, &db.tree));
+    protection.map_or(Ok(()), |protection| Err(Denied::Unproven(protection)))
 }
 
-/// `digest user:password`, or `ip` alone.
-fn authenticate(insight: &Insight, request: &Request, proof: &str) -> Option<Vec<Id>> {
+/// A superuser, an administrator of `/`, or a certificate that could read and change every znode
+/// through the client port anyway.
+fn is_proven(insight: &Insight, tree: &DataTree, ids: &[Id]) -> bool {
+    has_scheme(ids, "super")
+        || is_named(insight, protection::root_acl(tree), perms::ADMIN, ids)
+        || (has_scheme(ids, "x509")
+            && passes_enforcement(insight, ids)
+            && protection::chosen_acls(tree).all(|acl| has_all_permissions(insight, acl, ids)))
+}
+
+fn has_scheme(ids: &[Id], scheme: &str) -> bool {
+    ids.iter().any(|id| id.scheme == scheme)
+}
+
+fn passes_enforcement(insight: &Insight, ids: &[Id]) -> bool {
+    insight.enforce.as_ref().is_none_or(|enforce| enforce.allows(ids))
+}
+
+fn has_all_permissions(insight: &Insight, acl: &[Acl], ids: &[Id]) -> bool {
+    // Asked for all at once, one of them would do.
+    RIGHTS.iter().all(|right| insight.auth.check_acl(acl, *right, ids))
+}
+
+/// Whether an entry that is not for everyone grants the permission. `check_acl` cannot tell: it
+/// passes everything under `skipACL`.
+fn is_named(insight: &Insight, acl: &[Acl], permission: i32, ids: &[Id]) -> bool {
+    let names = |entry: &Id, id: &Id| {
+        let provider = insight.auth.provider(&id.scheme);
+        id.scheme == entry.scheme && provider.is_some_and(|it| it.matches(&id.id, &entry.id))
+    };
+    acl.iter()
+        .filter(|entry| entry.perms & permission != 0 && !protection::matches_everyone(&entry.id))
+        .any(|entry| ids.iter().any(|id| names(&entry.id, id)))
+}
+
+/// `digest user:password`, or `ip` or `x509` alone.
+fn authenticate(insight: &Insight, request: &Request, proof: &str) -> Result<Vec<Id>, Denied> {
     let (scheme, data) = match *proof.split(' ').collect::<Vec<_>>() {
+        ["x509"] | ["x509", _] => return certificate_ids(insight, request),
         ["ip"] | ["ip", _] => ("ip", ""),
         ["digest", data] => ("digest", data),
-        _ => return None,
+        _ => return Err(Denied::NotAuthenticated),
     };
     let address = match request.header("X-Forwarded-For") {
-        Some(way) if insight.config.ip_use_x_forwarded_for => first_of(way)?,
+        Some(way) if insight.config.ip_use_x_forwarded_for => {
+            first_of(way).ok_or(Denied::NotAuthenticated)?
+        }
         _ => request.peer,
     };
-    let mut counts = Counts::default();
-    insight.auth.authenticate(scheme, address, data.as_bytes(), &mut counts).ok()
+    let ids = insight.auth.authenticate(scheme, address, data.as_bytes(), &mut Counts::default());
+    ids.map_err(|_| Denied::NotAuthenticated)
+}
+
+fn certificate_ids(insight: &Insight, request: &Request) -> Result<Vec<Id>, Denied> {
+    let subject = request.subject.as_deref().ok_or(Denied::NotAuthenticated)?;
+    let ids = insight.auth.ids_of_certificate(subject);
+    if ids.is_empty() {
+        Err(Denied::NotAuthenticated)
+    } else if handshake_applies_to_clients(&insight.config) {
+        Ok(ids)
+    } else {
+        Err(Denied::TruststoresDiffer)
+    }
+}
+
+/// The handshake verifies a certificate with the `ssl.quorum.` settings, but only the client
+/// truststore may vouch for an `x509` identity: another CA could issue the superuser's name.
+fn handshake_applies_to_clients(config: &Config) -> bool {
+    let (Ok(Some(https)), Ok(clients)) = (config.https(), config.tls_settings(TlsFamily::Clients))
+    else {
+        return false;
+    };
+    let content = |store: Option<StoreSettings>| fs::read(store?.path).ok();
+    (clients.revocation.is_none() || clients.revocation == https.revocation)
+        && content(clients.trust_store).is_some_and(|own| Some(own) == content(https.trust_store))
 }
 
 /// The client, and not the proxies that it came through.

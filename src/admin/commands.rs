@@ -118,9 +118,10 @@ impl Commands {
             return failure(if is_monitor { 500 } else { 200 }, name, NOT_SERVING.to_owned());
         }
         if !matches!(command.action, Action::Tell(_))
-            && let Err((status, why)) = access::check(&self.insight, request)
+            && let Err(denied) = access::check(&self.insight, request)
         {
-            return failure(status, name, why.to_owned());
+            log::warn!("Rejected AdminServer command {name} from {}: {denied}", request.peer);
+            return failure(denied.status(), name, denied.to_string());
         }
         let own_name = command.names[0];
         let wrong_method =

@@ -18,6 +18,7 @@ mod masking;
 pub mod monitor;
 mod page;
 mod prometheus;
+pub(crate) mod protection;
 pub mod status;
 mod words;
 

@@ -529,6 +529,10 @@ pub const FAMILIES: &[(&str, &str)] = &[
     ("group.G", "the members of group G, by colons; quorums are then hierarchical"),
     ("weight.N", "the weight of member N in its group; 1 when not set"),
     ("metricsProvider.*", "options of the metrics provider"),
+    (
+        "admin.requireProvenIdentity",
+        "false lets world:anyone take and restore snapshots of a protected server; true by default",
+    ),
     ("authProvider.N", "Java class of a further authentication provider"),
     ("superUser.x", "a further SASL user with all rights"),
     ("ssl.*", "key store, trust store, protocols and ciphers of the client port"),

@@ -102,6 +102,11 @@ impl AclTable {
         }
     }
 
+    /// The number of znodes that have a list other than the open one.
+    pub fn uses(&self, id: AclId) -> u32 {
+        self.entries[id.0 as usize].uses
+    }
+
     /// The lists in use, but for the open one.
     pub fn iter(&self) -> impl Iterator<Item = (AclId, &Arc<[Acl]>)> {
         let used = self.entries.iter().enumerate().skip(1).filter(|(_, e)| e.uses > 0);

@@ -153,6 +153,11 @@ impl DataTree {
         self.acls.get(id)
     }
 
+    /// Every ACL in use except the open one, with the number of znodes that have it.
+    pub(crate) fn acl_uses(&self) -> impl Iterator<Item = (AclId, u32)> {
+        self.acls.iter().map(|(id, _)| (id, self.acls.uses(id)))
+    }
+
     /// The names of a node's children, oldest first.
     pub fn children(&self, id: NodeId) -> impl Iterator<Item = &str> {
         self.child_ids(id).map(|child| self.slab.get(child).name())

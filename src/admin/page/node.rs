@@ -4,7 +4,7 @@
 use std::collections::BinaryHeap;
 use std::str;
 
-use crate::admin::access::{self, Refusal};
+use crate::admin::access::{self, Denied};
 use crate::admin::facts::Insight;
 use crate::admin::http::Request;
 use crate::admin::json::Json;
@@ -19,21 +19,28 @@ const CHILDREN: usize = 200;
 /// Bytes of data that are shown.
 const DATA: usize = 64 << 10;
 
+/// An HTTP status and the reason for it.
+type Refusal = (u16, String);
+
 /// The node at `path`, and those of its children whose names are not before `from`.
 pub fn read(insight: &Insight, request: &Request) -> Result<Json, Refusal> {
     if insight.serving() == Serving::No {
-        return Err((503, NOT_SERVING));
+        return Err((503, NOT_SERVING.into()));
     }
-    let ids = access::reader(insight, request)?;
+    let refusal = |denied: Denied| (denied.status(), denied.to_string());
+    let ids = access::reader(insight, request).map_err(refusal)?;
     let parameter = |name| request.parameters.get(name).map_or("", String::as_str);
     let db = insight.db.read();
     let tree = &db.tree;
-    let id = tree.lookup(parameter("path")).ok_or((404, "There is no such node"))?;
+    let id = tree.lookup(parameter("path"));
+    // Before the 404, which would reveal whether the path exists.
+    let acl = id.map_or(&[][..], |id| tree.acl(tree.node(id).acl_id()));
+    access::check_read(insight, acl, &ids).map_err(refusal)?;
+    let id = id.ok_or((404, "There is no such node".into()))?;
     let node = tree.node(id);
-    let acl: &[Acl] = tree.acl(node.acl_id());
     let may = |right| insight.auth.check_acl(acl, right, &ids);
     if !may(perms::READ) {
-        return Err((403, "You may not read this node: log in as somebody who may"));
+        return Err((403, "You may not read this node: log in as somebody who may".into()));
     }
     let owner = node.persisted().ephemeral_owner;
     let kind = match node.kind() {
