@@ -3,6 +3,8 @@
 //! server's own parts, but on a [`Trial`] of a disk, and closes each port again at once. So nothing
 //! changes, and a server that runs there, ours or Java's, is not disturbed.
 
+mod access;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -40,6 +42,8 @@ struct Report {
     would_recover: bool,
     warnings: Vec<String>,
     facts: Vec<String>,
+    /// `None` unless the data could be read.
+    acls: Option<access::Acls>,
 }
 
 /// Runs the command with the words that follow `check`.
@@ -65,6 +69,10 @@ pub fn run(arguments: &[String]) -> ExitCode {
         report.check_ports(&config, server.as_ref());
     }
     report.check_members(&config);
+    if errors.is_empty() {
+        report.facts.extend(access::ports(&config, report.acls));
+        report.warnings.extend(access::warning(&config, report.acls));
+    }
     report.print()
 }
 
@@ -185,6 +193,7 @@ impl Report {
                 }
                 Ok((tree, ..)) => {
                     self.gather();
+                    self.acls = Some(access::Acls::of(config, &tree));
                     return self.check_origin(config, &tree);
                 }
                 Err(error) if tries_left == 0 => {
