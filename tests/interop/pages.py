@@ -20,11 +20,16 @@ until zkServer.sh status; do sleep 1; done
 MEANT = {"PASSWORD": "open-sesame"}
 
 
-def follow(page, type_in, before=None):
+def follow(page, type_in, before=None, wanted=lambda _: True):
     """type_in(text, places, check) types something at each place, and returns what each shows.
-    before: for headings, what has happened before somebody reads there: a text and places."""
+    before: for headings, what has happened before somebody reads there: a text and places.
+    wanted(heading): whether to follow the part under that heading."""
+    is_wanted = True
     parts = PARTS.findall((zk.REPO / page).read_text())
     for (heading, kind, info, text), (_, then, when, shown) in itertools.pairwise([*parts, END]):
+        is_wanted = wanted(heading) if heading else is_wanted
+        if not is_wanted:
+            continue
         if heading in (before or {}):
             type_in(meant(before[heading][0]), before[heading][1], True)
         elif kind in ("sh", "properties"):

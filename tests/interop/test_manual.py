@@ -8,13 +8,33 @@ import pytest
 from kazoo.client import KazooClient
 
 import pages
+import probes
 import zk
 from machines import Machine, missing
 
+ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
 PLAIN = (
-    "sed -i '/^ssl/d; /^secure/d' /opt/zookeeper/conf/zoo.cfg; systemctl restart zookeeper",
-    ["zoo1", "zoo2", "zoo3"],
+    """
+cd /opt/zookeeper/conf
+sed -i -E '/^(ssl|secure|clientPort|admin.(force|need)|metricsProvider.httpHost)/d' zoo.cfg
+echo clientPort=2181 >> zoo.cfg
+cd
+systemctl restart zookeeper
+""",
+    ENSEMBLE,
 )
+# Everything optional that the security page must close, too.
+ALL_PORTS = """
+cat >> /opt/zookeeper/conf/zoo.cfg <<END
+observerMasterPort=2191
+admin.tree.enabled=true
+metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
+END
+systemctl restart zookeeper
+"""
+PROTOCOLS = {2181: "client", 2281: "client", 2888: "learner", 2191: "learner", 3888: "election"}
+PROTOCOLS |= {7000: "http", 8080: "http"}
+ROLLING_TLS = "## TLS for an ensemble that runs"
 # Apache's release as far as it matters here: its server, and a script to start and stop it.
 JAVAS_SERVER = """
 mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf} /var/lib/zookeeper
@@ -73,7 +93,7 @@ BEFORE = {
     "# Day to day": PLAIN,
     "## Back up": (ALONE, ["zoo5"]),
     "## Add and remove servers without restarts": ("rm -r /var/lib/zookeeper/*", ["zoo4"]),
-    "## TLS for an ensemble that runs": PLAIN,
+    ROLLING_TLS: PLAIN,
     "## The quorum is lost": ("systemctl stop zookeeper", ["zoo2", "zoo3"]),
 }
 
@@ -110,11 +130,70 @@ def machines(request, lab, network, release):
 
 
 @pytest.mark.parametrize("size", [5], indirect=True)
-def test_an_ensemble_from_its_first_day(machines, long):
-    """In the long form also how it gets TLS, and day to day."""
-    later = ("conf/SECURITY.md", "conf/OPERATING.md") if long else ()
-    for page in ("README.md", "conf/README.md", *later):
+def test_an_ensemble_from_its_first_day(machines, network, lab, long):
+    """Up to closed ports. In the long form also TLS by rolling restarts, and day to day."""
+    for page in ("README.md", "conf/README.md"):
         follow(page, machines)
+    members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
+    type_in(ALL_PORTS, [machine for machine, _ in members])
+    assert_ports_are_open(members)
+    follow("conf/SECURITY.md", machines, lambda heading: heading != ROLLING_TLS)
+    assert_ports_are_closed(members, lab)
+    if long:
+        follow("conf/SECURITY.md", machines, lambda heading: heading == ROLLING_TLS)
+        assert_ports_are_closed(members, lab)
+        follow("conf/OPERATING.md", machines)
+
+
+def listening_ports(members):
+    """(address, port) of every listening socket, once all serve. Those on loopback are left out:
+    other hosts cannot reach them. `check` must list them all."""
+    for machine, _ in members:
+        machine.run("until zkServer.sh status; do sleep 0.2; done")
+    found = []
+    for machine, host in members:
+        report = machine.run("runuser -u zookeeper -- zkServer.sh check")
+        for line in machine.run("ss -Hltn").splitlines():
+            address, port = line.split()[3].rsplit(":", 1)
+            assert re.search(rf" port \S+:{port}\b", report), f"{line}\n{report}"
+            if "127.0.0.1" not in address:
+                found.append((host.ip, int(port)))
+    return found
+
+
+def assert_ports_are_open(members):
+    """Proves the probes: before the security page, every port answers one of them."""
+    places = listening_ports(members)
+    assert {port for _, port in places} == PROTOCOLS.keys() - {2281}
+    for address, port in places:
+        answer = probes.answers((address, port), only=PROTOCOLS[port])
+        assert answer, (address, port)
+        assert port not in (2181, 8080) or b"world" in answer[PROTOCOLS[port]]
+
+
+def assert_ports_are_closed(members, lab):
+    first = members[0][0]
+    shell = "zkCli.sh -server zoo1:2281 -client-configuration client.cfg"
+    # Sessions change the zxid, so the znodes are compared.
+    dump = f"{shell} ls -R / 2>&1 | grep ^/; {shell} get -s /hello 2>&1 | grep -E '^world| = '"
+    places = listening_ports(members)
+    first.run(f"{shell} delete {probes.CREATED} || true")
+    before = first.run(dump)
+    assert "world" in before
+    assert probes.CREATED not in before
+    assert {port for _, port in places} == {2191, 2281, 2888, 3888, 8080}
+    certificate = lab.directory / "client.pem"
+    certificate.write_text(first.run("cat client.pem"))
+    for place in places:
+        assert probes.answers(place) == {}, place
+        assert probes.answers(place, probes.tls()) == {}, place
+        # A client's certificate opens the ports for clients, and none for servers.
+        is_for_clients = place[1] in (2281, 8080)
+        as_client = probes.answers(
+            place, probes.tls(certificate), PROTOCOLS[place[1]], writes=False
+        )
+        assert bool(as_client) == is_for_clients, place
+    assert first.run(dump) == before
 
 
 @pytest.mark.parametrize("size", [3], indirect=True)
@@ -181,12 +260,12 @@ def test_in_place_of_debians_own_package_and_back(debians, lab, machines):
     assert "there" in machine.run(f"{shell} get /ours")
 
 
-def follow(page, machines):
+def follow(page, machines, wanted=lambda _: True):
     def type_on(text, names, check):
         return type_in(text, [machines[name] for name in names], check)
 
     type_in("cd", machines.values())
-    pages.follow(page, type_on, BEFORE)
+    pages.follow(page, type_on, BEFORE, wanted)
 
 
 def type_in(text, machines, check=True):
