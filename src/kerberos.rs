@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::auth::gssapi::{Context, Initiator};
 use crate::auth::kerberos::Names;
 use crate::auth::sasl::Method;
-use crate::config::{Config, KerberosKeys};
+use crate::config::{Config, KerberosKeys, SaslUsers};
 use crate::gssapi::{self, Credentials, default_realm};
 
 /// One side of a connection.
@@ -72,9 +72,12 @@ pub fn heed_flags(defines: &[(String, String)]) {
 
 /// How principals become users.
 pub fn names(config: &Config, by_kerberos: bool) -> Result<Names, String> {
-    let realm = match config.property("zookeeper.kerberos.realm") {
+    let has_realms = matches!(&config.sasl_users, Some(SaslUsers::Passwords(users))
+        if users.0.keys().any(|user| user.contains('@')));
+    let named = ["zookeeper.kerberos.realm", "java.security.krb5.realm"];
+    let realm = match named.into_iter().find_map(|name| config.property(name)) {
         Some(realm) => realm.to_owned(),
-        None if by_kerberos => default_realm(),
+        None if by_kerberos || has_realms => default_realm(),
         None => String::new(),
     };
     let removed = [config.kerberos_remove_host, config.kerberos_remove_realm];

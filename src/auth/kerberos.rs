@@ -1,7 +1,9 @@
 //! From a principal of Kerberos to the user whom ACLs name: `service/host@REALM`, or parts of it.
 //! Pure. Java: `KerberosName`, `SaslServerCallbackHandler`.
 
-use super::pattern::Pattern;
+use std::fmt;
+
+use super::pattern::{Pattern, PatternError};
 
 /// How principals become users.
 #[derive(Debug, Default)]
@@ -17,7 +19,7 @@ enum Rule {
     /// The service, if the realm is the default one.
     Default,
     /// `RULE:[parts:text](pattern)s/from/to/g`
-    Made { parts: usize, text: String, fits: Option<Pattern>, change: Option<Change> },
+    Made { parts: usize, text: String, fits: Option<Pattern>, change: Option<Box<Change>> },
 }
 
 #[derive(Debug)]
@@ -27,6 +29,32 @@ struct Change {
     everywhere: bool,
 }
 
+/// Why a principal has no short name.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum MappingError {
+    Malformed,
+    NoRule,
+    /// The matching rule produced a name with `/` or `@`.
+    NotSimple(String),
+    /// The rule's format names a component that the principal does not have.
+    Format(String),
+    Replacement(PatternError),
+}
+
+impl fmt::Display for MappingError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Malformed => f.write_str("malformed Kerberos name"),
+            Self::NoRule => f.write_str("no rule of security.auth_to_local matches"),
+            Self::NotSimple(name) => write!(f, "security.auth_to_local makes {name:?} of it"),
+            Self::Format(format) => write!(f, "security.auth_to_local: invalid format {format:?}"),
+            Self::Replacement(error) => write!(f, "security.auth_to_local: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for MappingError {}
+
 struct Principal<'a> {
     service: &'a str,
     host: Option<&'a str>,
@@ -35,20 +63,28 @@ struct Principal<'a> {
 
 impl<'a> Principal<'a> {
     /// Without a realm all of it is the service.
-    fn read(text: &'a str) -> Result<Self, String> {
+    fn read(text: &'a str) -> Result<Self, MappingError> {
         let Some((name, realm)) = text.split_once('@') else {
             return Ok(Self { service: text, host: None, realm: None });
         };
         let (service, host) = name.split_once('/').map_or((name, None), |(s, h)| (s, Some(h)));
         if realm.contains(['/', '@']) || host.is_some_and(|host| host.contains('/')) {
-            return Err(format!("{text:?} is no Kerberos principal"));
+            return Err(MappingError::Malformed);
         }
         Ok(Self { service, host, realm: Some(realm) })
     }
 
-    /// The part that a rule calls `$n`.
-    fn part(&self, n: usize) -> &'a str {
-        [self.realm, Some(self.service), self.host].get(n).copied().flatten().unwrap_or_default()
+    /// Fills in a rule's format: `$0` is the realm, `$1` the service and `$2` the host.
+    fn format(&self, format: &str) -> Option<String> {
+        let mut pieces = format.split('$');
+        let mut text = pieces.next()?.to_owned();
+        for piece in pieces {
+            let literal = piece.trim_start_matches(|c: char| c.is_ascii_digit());
+            let index: usize = piece[..piece.len() - literal.len()].parse().ok()?;
+            text += (*[self.realm, Some(self.service), self.host].get(index)?)?;
+            text += literal;
+        }
+        Some(text)
     }
 }
 
@@ -63,14 +99,31 @@ impl Names {
 
     /// The user, or why there is none.
     pub fn user(&self, principal: &str) -> Result<String, String> {
+        self.map(principal).map_err(|error| format!("{principal}: {error}"))
+    }
+
+    /// The SASL identity of an authenticated principal. One that the rules do not map keeps its
+    /// full name. Java 3.9.5 uses the client's authorization ID instead (CVE-2026-100252).
+    pub(super) fn identity(&self, principal: &str) -> Result<String, MappingError> {
+        match self.map(principal) {
+            Err(error @ (MappingError::NoRule | MappingError::NotSimple(_))) => {
+                log::warn!(
+                    "Failed to set name based on Kerberos authentication rules: {principal}: \
+                     {error}. ACLs must use the full name"
+                );
+                Ok(principal.to_owned())
+            }
+            mapped => mapped,
+        }
+    }
+
+    fn map(&self, principal: &str) -> Result<String, MappingError> {
         let read = Principal::read(principal)?;
         let Some(realm) = read.realm else { return Ok(principal.to_owned()) };
         let mut made = self.rules.iter().filter_map(|rule| self.apply(rule, &read));
-        let mut user = made.next().ok_or_else(|| {
-            format!("no rule of security.auth_to_local fits the principal {principal}")
-        })?;
+        let mut user = made.next().ok_or(MappingError::NoRule)??;
         if user.contains(['/', '@']) {
-            return Err(format!("security.auth_to_local makes {user:?} of {principal}"));
+            return Err(MappingError::NotSimple(user));
         }
         if let Some(host) = read.host.filter(|_| self.keeps_host) {
             user += &format!("/{host}");
@@ -81,26 +134,33 @@ impl Names {
         Ok(user)
     }
 
-    fn apply(&self, rule: &Rule, principal: &Principal<'_>) -> Option<String> {
+    /// `None` if the rule does not match.
+    fn apply(
+        &self,
+        rule: &Rule,
+        principal: &Principal<'_>,
+    ) -> Option<Result<String, MappingError>> {
         match rule {
             Rule::Default => {
                 let is_ours = principal.realm == Some(&self.default_realm);
-                is_ours.then(|| principal.service.to_owned())
+                is_ours.then(|| Ok(principal.service.to_owned()))
             }
             Rule::Made { parts, text, fits, change } => {
                 if *parts != 1 + usize::from(principal.host.is_some()) {
                     return None;
                 }
-                let mut made = text.clone();
-                for n in 0..=2 {
-                    made = made.replace(&format!("${n}"), principal.part(n));
-                }
+                let Some(made) = principal.format(text) else {
+                    return Some(Err(MappingError::Format(text.clone())));
+                };
                 if fits.as_ref().is_some_and(|pattern| !pattern.is_all_of(&made)) {
                     return None;
                 }
                 Some(match change {
-                    Some(Change { from, to, everywhere }) => from.replace(&made, to, *everywhere),
-                    None => made,
+                    Some(change) => {
+                        let Change { from, to, everywhere } = &**change;
+                        from.replace(&made, to, *everywhere).map_err(MappingError::Replacement)
+                    }
+                    None => Ok(made),
                 })
             }
         }
@@ -145,12 +205,17 @@ fn read_rule(body: &str) -> Option<Result<(Rule, &str), String>> {
         rest = behind.strip_prefix('g').unwrap_or(behind);
         change = Some((from, to, behind.starts_with('g')));
     }
+    let compile = |pattern: &str| {
+        Pattern::new(pattern).map_err(|error| {
+            format!("Invalid auth_to_local pattern {pattern}: {error}. Rewrite the rule")
+        })
+    };
     let made = || {
-        let fits = fits.map(Pattern::new).transpose()?;
+        let fits = fits.map(compile).transpose()?;
         let change = change.map(|(from, to, everywhere)| {
-            Ok::<_, String>(Change { from: Pattern::new(from)?, to: to.into(), everywhere })
+            Ok::<_, String>(Change { from: compile(from)?, to: to.into(), everywhere })
         });
-        Ok(Rule::Made { parts, text: text.into(), fits, change: change.transpose()? })
+        Ok(Rule::Made { parts, text: text.into(), fits, change: change.transpose()?.map(Box::new) })
     };
     Some(made().map(|rule| (rule, rest)))
 }
@@ -178,6 +243,25 @@ mod tests {
         }
         assert!(user("", both, "bob@ELSEWHERE").unwrap_err().contains("no rule"));
         assert!(user("", both, "a/b/c@LAB").is_err() && user("", both, "a@b@LAB").is_err());
+    }
+
+    #[test]
+    fn an_unmapped_principal_keeps_its_full_name() {
+        let identity = |rules, principal| {
+            Names::new(rules, "LAB".into(), [true, true]).unwrap().identity(principal)
+        };
+        assert_eq!(identity("DEFAULT", "bob@LAB").as_deref(), Ok("bob"));
+        assert_eq!(identity("DEFAULT", "bob/h@OTHER").as_deref(), Ok("bob/h@OTHER"));
+        assert_eq!(identity("RULE:[1:x@$0]", "bob@LAB").as_deref(), Ok("bob@LAB"));
+        assert_eq!(identity("DEFAULT", "a@b@LAB"), Err(MappingError::Malformed));
+        for rules in ["RULE:[1:$2]", "RULE:[1:$]", "RULE:[1:$1]s/b/$1/"] {
+            assert!(identity(rules, "bob@LAB").is_err(), "{rules}");
+        }
+    }
+
+    #[test]
+    fn a_principal_is_not_read_as_a_format() {
+        assert_eq!(user("RULE:[2:$1]", [true, true], "$2/hbase@LAB").as_deref(), Ok("$2"));
     }
 
     #[test]

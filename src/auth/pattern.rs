@@ -1,164 +1,278 @@
-//! Patterns in rules for Kerberos names: what such rules use of regular expressions. Takes as long
-//! as text and pattern are, whatever they hold. Pure. Java: `java.util.regex.Pattern`.
+//! Java's regular expressions in `auth_to_local` rules, translated for `regex-lite`. A construct
+//! that has no equivalent is refused, so that no rule matches other names than it does on Java.
+//! Pure. Java: `java.util.regex.Pattern` and `Matcher`.
 
-/// See the module. With several alternatives the longest match counts.
-#[derive(Debug)]
-pub struct Pattern {
-    alternatives: Vec<Vec<Piece>>,
-    /// `^` and `$`.
-    at_start: bool,
-    at_end: bool,
+use std::fmt;
+
+use regex_lite::{Captures, Regex};
+
+/// Java's `.` matches no line terminator.
+const ANY: &str = r"[^\n\r\x{85}\x{2028}\x{2029}]";
+/// Java's `\p{Name}` classes, which are ASCII only.
+const POSIX_CLASSES: [&str; 13] = [
+    "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank",
+    "Cntrl", "XDigit", "Space",
+];
+
+/// A pattern or a replacement that cannot be used.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum PatternError {
+    Unsupported(String),
+    Invalid(String),
 }
 
-/// Some characters, and how often.
-#[derive(Debug, Clone)]
-struct Piece {
-    chars: Chars,
-    may_lack: bool,
-    repeats: bool,
-}
-
-#[derive(Debug, Clone)]
-enum Chars {
-    Any,
-    These { ranges: Vec<(char, char)>, but: bool },
-}
-
-impl Chars {
-    fn one(c: char) -> Self {
-        Self::These { ranges: vec![(c, c)], but: false }
-    }
-
-    /// What a backslash and this character stand for.
-    fn escaped(c: char) -> Option<Self> {
-        let ranges = match c.to_ascii_lowercase() {
-            'd' => vec![('0', '9')],
-            'w' => vec![('a', 'z'), ('A', 'Z'), ('0', '9'), ('_', '_')],
-            's' => vec![(' ', ' '), ('\t', '\r')],
-            _ if c.is_alphanumeric() => return None,
-            _ => return Some(Self::one(c)),
-        };
-        Some(Self::These { ranges, but: c.is_ascii_uppercase() })
-    }
-
-    fn has(&self, c: char) -> bool {
+impl fmt::Display for PatternError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Any => true,
-            Self::These { ranges, but } => {
-                ranges.iter().any(|(first, last)| (*first..=*last).contains(&c)) != *but
-            }
+            Self::Unsupported(what) => write!(f, "{what} is not supported"),
+            Self::Invalid(why) => f.write_str(why),
         }
     }
+}
+
+impl std::error::Error for PatternError {}
+
+/// A compiled pattern. Matching does not backtrack.
+#[derive(Debug)]
+pub(super) struct Pattern {
+    anywhere: Regex,
+    whole: Regex,
 }
 
 impl Pattern {
-    pub fn new(text: &str) -> Result<Self, String> {
-        let wrong = || {
-            format!("the pattern {text:?} has more than is known here: . [a-z] * + ? | ^ $ and \\")
-        };
-        let inner = text.strip_prefix('^').unwrap_or(text);
-        let at_end = inner.ends_with('$') && !inner.ends_with("\\$");
-        let inner = if at_end { &inner[..inner.len() - 1] } else { inner };
-        let (mut alternatives, mut chars) = (vec![Vec::new()], inner.chars().peekable());
+    pub(super) fn new(java: &str) -> Result<Self, PatternError> {
+        let translated = Translator { rest: java, out: String::new() }.translate()?;
+        let compile =
+            |text: &str| Regex::new(text).map_err(|e| PatternError::Invalid(e.to_string()));
+        Ok(Self {
+            anywhere: compile(&translated)?,
+            whole: compile(&format!("^(?:{translated})$"))?,
+        })
+    }
+
+    /// Java's `matches`.
+    pub(super) fn is_all_of(&self, text: &str) -> bool {
+        self.whole.is_match(text)
+    }
+
+    /// Java's `replaceFirst` and `replaceAll`. Unlike the crate, Java also replaces an empty match
+    /// that directly follows another match.
+    pub(super) fn replace(&self, text: &str, to: &str, all: bool) -> Result<String, PatternError> {
+        let (mut out, mut copied, mut from) = (String::new(), 0, 0);
+        while let Some(captures) = self.anywhere.captures_at(text, from) {
+            let Some(found) = captures.get(0) else { break };
+            out += &text[copied..found.start()];
+            self.substitute(&captures, to, &mut out)?;
+            (copied, from) = (found.end(), found.end());
+            match text[from..].chars().next() {
+                _ if !all => break,
+                Some(next) if found.is_empty() => from += next.len_utf8(),
+                None if found.is_empty() => break,
+                _ => {}
+            }
+        }
+        Ok(out + &text[copied..])
+    }
+
+    /// Appends `to`, in which `$1` and `${name}` are groups and a backslash escapes.
+    fn substitute(
+        &self,
+        groups: &Captures,
+        to: &str,
+        out: &mut String,
+    ) -> Result<(), PatternError> {
+        let invalid = || PatternError::Invalid(format!("invalid replacement {to:?}"));
+        let mut chars = to.chars().peekable();
         while let Some(c) = chars.next() {
-            let found = match c {
-                '|' => {
-                    alternatives.push(Vec::new());
-                    continue;
+            match c {
+                '\\' => out.push(chars.next().ok_or_else(invalid)?),
+                '$' => {
+                    let index = if chars.next_if_eq(&'{').is_some() {
+                        let name: String = chars.by_ref().take_while(|c| *c != '}').collect();
+                        self.anywhere.capture_names().position(|known| known == Some(&name))
+                    } else {
+                        // Further digits belong to the number as long as such a group exists.
+                        let extend = |index: usize, digit: &char| {
+                            let longer = index * 10 + digit.to_digit(10)? as usize;
+                            (longer < groups.len()).then_some(longer)
+                        };
+                        let mut index = chars.next().and_then(|digit| extend(0, &digit));
+                        while let Some(longer) =
+                            index.zip(chars.peek()).and_then(|(i, d)| extend(i, d))
+                        {
+                            index = Some(longer);
+                            chars.next();
+                        }
+                        index
+                    };
+                    *out += groups.get(index.ok_or_else(invalid)?).map_or("", |it| it.as_str());
                 }
-                '.' => Chars::Any,
-                '[' => read_class(&mut chars).ok_or_else(wrong)?,
-                '\\' => chars.next().and_then(Chars::escaped).ok_or_else(wrong)?,
-                '(' | ')' | '{' | '*' | '+' | '?' | '^' | '$' => return Err(wrong()),
-                c => Chars::one(c),
-            };
-            let pieces = alternatives.last_mut().ok_or_else(wrong)?;
-            let mut piece = Piece { chars: found, may_lack: false, repeats: false };
-            if let Some(sign) = chars.next_if(|c| "*+?".contains(*c)) {
-                (piece.may_lack, piece.repeats) = (sign != '+', sign != '?');
+                c => out.push(c),
             }
-            pieces.push(piece);
         }
-        Ok(Self { alternatives, at_start: text.starts_with('^'), at_end })
-    }
-
-    pub fn is_all_of(&self, text: &str) -> bool {
-        let chars: Vec<char> = text.chars().collect();
-        self.longest(&chars) == Some(chars.len())
-    }
-
-    /// Puts `to` where the pattern fits, first or everywhere.
-    pub fn replace(&self, text: &str, to: &str, everywhere: bool) -> String {
-        let chars: Vec<char> = text.chars().collect();
-        let (mut made, mut at) = (String::new(), 0);
-        while at <= chars.len() {
-            let found = self.longest(&chars[at..]).filter(|_| at == 0 || !self.at_start);
-            if let Some(length) = found {
-                made += to;
-                at += length;
-                if !everywhere {
-                    break;
-                }
-                if length > 0 {
-                    continue;
-                }
-            }
-            made.extend(chars.get(at));
-            at += 1;
-        }
-        made.extend(chars.get(at..).unwrap_or_default());
-        made
-    }
-
-    /// The length of the longest match that begins here.
-    fn longest(&self, text: &[char]) -> Option<usize> {
-        let lengths = self.alternatives.iter().filter_map(|pieces| {
-            // Before which pieces one can be, having read so far.
-            let mut places = vec![false; pieces.len() + 1];
-            places[0] = true;
-            let mut longest = None;
-            for at in 0..=text.len() {
-                for (i, piece) in pieces.iter().enumerate() {
-                    places[i + 1] |= places[i] && piece.may_lack;
-                }
-                if places[pieces.len()] && (at == text.len() || !self.at_end) {
-                    longest = Some(at);
-                }
-                let Some(c) = text.get(at) else { break };
-                let mut next = vec![false; pieces.len() + 1];
-                for (i, piece) in pieces.iter().enumerate() {
-                    if places[i] && piece.chars.has(*c) {
-                        next[i + 1] = true;
-                        next[i] |= piece.repeats;
-                    }
-                }
-                places = next;
-            }
-            longest
-        });
-        lengths.max()
+        Ok(())
     }
 }
 
-/// What stands behind `[`, up to `]`.
-fn read_class(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Chars> {
-    let but = chars.next_if_eq(&'^').is_some();
-    let mut ranges = Vec::new();
-    loop {
-        let first = match chars.next()? {
-            ']' if !ranges.is_empty() => return Some(Chars::These { ranges, but }),
-            '\\' => chars.next().filter(|c| !c.is_alphanumeric())?,
-            '[' | '&' => return None,
-            c => c,
-        };
-        if chars.next_if_eq(&'-').is_none() {
-            ranges.push((first, first));
-        } else if chars.peek() == Some(&']') {
-            ranges.extend([(first, first), ('-', '-')]);
-        } else {
-            ranges.push((first, chars.next()?));
+struct Translator<'a> {
+    rest: &'a str,
+    out: String,
+}
+
+impl<'a> Translator<'a> {
+    fn translate(mut self) -> Result<String, PatternError> {
+        while let Some(c) = self.next() {
+            match c {
+                '\\' => self.escape(false)?,
+                '[' => self.class()?,
+                '(' => self.group()?,
+                '*' | '+' | '?' | '{' => self.quantifier(c)?,
+                '.' => self.out += ANY,
+                ')' | '|' | '^' | '$' => self.out.push(c),
+                c => self.literal(c),
+            }
+        }
+        Ok(self.out)
+    }
+
+    fn next(&mut self) -> Option<char> {
+        let c = self.rest.chars().next()?;
+        self.rest = &self.rest[c.len_utf8()..];
+        Some(c)
+    }
+
+    fn skip(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// The text up to `end`, which is consumed too.
+    fn until(&mut self, end: char) -> Result<&'a str, PatternError> {
+        let missing = || PatternError::Invalid(format!("'{end}' is missing"));
+        let (text, rest) = self.rest.split_once(end).ok_or_else(missing)?;
+        self.rest = rest;
+        Ok(text)
+    }
+
+    /// Written as a code point, a character is special nowhere.
+    fn literal(&mut self, c: char) {
+        self.out += &format!("\\x{{{:x}}}", u32::from(c));
+    }
+
+    fn quantifier(&mut self, first: char) -> Result<(), PatternError> {
+        self.out.push(first);
+        if first == '{' {
+            let bounds = self.until('}')?;
+            if !bounds.chars().all(|c| c.is_ascii_digit() || c == ',') {
+                return Err(PatternError::Invalid(format!("invalid repetition {{{bounds}}}")));
+            }
+            self.out += &format!("{bounds}}}");
+        }
+        if self.skip("?") {
+            self.out.push('?');
+        }
+        match self.rest.starts_with(['+', '*', '?', '{']) {
+            true => Err(unsupported("a possessive or repeated quantifier")),
+            false => Ok(()),
         }
     }
+
+    fn group(&mut self) -> Result<(), PatternError> {
+        self.out.push('(');
+        if !self.skip("?") {
+            return Ok(());
+        }
+        let known = [":", "i:", "-i:", "i)", "-i)"].into_iter().find(|kind| self.skip(kind));
+        if let Some(kind) = known {
+            self.out += &format!("?{kind}");
+        } else if self.skip("<") && self.rest.starts_with(|c: char| c.is_ascii_alphabetic()) {
+            let name = self.until('>')?;
+            self.out += &format!("?P<{name}>");
+        } else {
+            return Err(unsupported("lookaround, an atomic group or a flag other than (?i)"));
+        }
+        Ok(())
+    }
+
+    fn class(&mut self) -> Result<(), PatternError> {
+        self.out.push('[');
+        if self.skip("^") {
+            self.out.push('^');
+        }
+        let start = self.out.len();
+        // Whether the last item was a single character, which a `-` may turn into a range.
+        let (mut can_start_range, mut in_range) = (false, false);
+        loop {
+            let is_set = self
+                .rest
+                .strip_prefix('\\')
+                .is_some_and(|rest| rest.starts_with(['d', 'D', 'w', 'W', 's', 'S', 'p', 'P']));
+            match self.next().ok_or(PatternError::Invalid("']' is missing".into()))? {
+                ']' if self.out.len() > start => break,
+                '[' => return Err(unsupported("a nested character class")),
+                '&' if self.rest.starts_with('&') => return Err(unsupported("an intersection")),
+                '-' if can_start_range && !self.rest.starts_with(']') => {
+                    self.out.push('-');
+                    (can_start_range, in_range) = (false, true);
+                    continue;
+                }
+                '\\' => self.escape(true)?,
+                c => self.literal(c),
+            }
+            (can_start_range, in_range) = (!is_set && !in_range, false);
+        }
+        self.out.push(']');
+        Ok(())
+    }
+
+    fn escape(&mut self, in_class: bool) -> Result<(), PatternError> {
+        let c = self.next().ok_or(PatternError::Invalid("trailing backslash".into()))?;
+        match c {
+            'Q' => {
+                let (quoted, rest) = self.rest.split_once("\\E").unwrap_or((self.rest, ""));
+                quoted.chars().for_each(|c| self.literal(c));
+                self.rest = rest;
+            }
+            'd' | 'D' | 'w' | 'W' | 's' | 'S' | 't' | 'n' | 'r' | 'f' | 'a' => {
+                self.out += &format!("\\{c}");
+            }
+            'b' | 'B' | 'A' | 'z' if !in_class => self.out += &format!("\\{c}"),
+            'Z' if !in_class => self.out.push('$'),
+            'e' => self.literal('\x1b'),
+            'x' | 'u' => self.code_point(c)?,
+            'p' | 'P' => {
+                let name = if self.skip("{") { self.until('}')? } else { "" };
+                if !POSIX_CLASSES.contains(&name) {
+                    return Err(unsupported("a Unicode character class"));
+                }
+                let negation = if c == 'P' { "^" } else { "" };
+                let class = format!("[:{negation}{}:]", name.to_ascii_lowercase());
+                self.out += &if in_class { class } else { format!("[{class}]") };
+            }
+            '1'..='9' | 'k' => return Err(unsupported("a backreference")),
+            c if c.is_ascii_alphanumeric() => return Err(unsupported(&format!("\\{c}"))),
+            c => self.literal(c),
+        }
+        Ok(())
+    }
+
+    /// `\xhh`, `\x{h…h}` or `\uhhhh`.
+    fn code_point(&mut self, kind: char) -> Result<(), PatternError> {
+        let digits = if kind == 'x' && self.skip("{") {
+            self.until('}')?
+        } else {
+            let length = if kind == 'x' { 2 } else { 4 };
+            let (digits, rest) = self.rest.split_at_checked(length).unwrap_or_default();
+            self.rest = rest;
+            digits
+        };
+        let c = u32::from_str_radix(digits, 16).ok().and_then(char::from_u32);
+        self.literal(c.ok_or(PatternError::Invalid(format!("invalid escape \\{kind}{digits}")))?);
+        Ok(())
+    }
+}
+
+fn unsupported(what: &str) -> PatternError {
+    PatternError::Unsupported(what.to_owned())
 }
 
 #[cfg(test)]
@@ -178,13 +292,42 @@ mod tests {
             ("[^a-c]x[.-]", "bx-", false),
             (r"\w+\.\d", "ab_1.7", true),
             ("nn|dn", "dn", true),
+            ("nn|dn", "nnx", false),
             ("^.*$", "ä/b", true),
+            (".*", "a\rb", false),
             ("a.*a.*a.*a.*a.*x", &"a".repeat(5_000), false),
         ] {
             assert_eq!(Pattern::new(pattern).unwrap().is_all_of(text), fits, "{pattern} {text}");
         }
-        for unknown in ["a(b)", "a{2}", "*", "a**", "[a", "[]", r"\b", "a\\"] {
-            assert!(Pattern::new(unknown).is_err(), "{unknown}");
+    }
+
+    #[test]
+    fn java_only_syntax_is_refused() {
+        for pattern in [
+            "a*+",
+            "a{2}+",
+            "a**",
+            "(?=a)",
+            "(?<!a)b",
+            "(?>a)",
+            "(?U)a",
+            "(?x)a",
+            r"(a)\1",
+            r"\v",
+            r"\h",
+            r"\pL",
+            r"\p{IsLatin}",
+            "[a[b]]",
+            "[[:alpha:]]",
+            "[a-z&&b]",
+            r"[\b]",
+        ] {
+            let error = Pattern::new(pattern).unwrap_err();
+            assert!(matches!(error, PatternError::Unsupported(_)), "{pattern}: {error}");
+        }
+        for pattern in ["*", "[a", "[]", "a\\", "a{", "a{x}", "(a", "a)|(b", r"\xZZ", "[b-a]"] {
+            let error = Pattern::new(pattern).unwrap_err();
+            assert!(matches!(error, PatternError::Invalid(_)), "{pattern}: {error}");
         }
     }
 
@@ -198,8 +341,13 @@ mod tests {
             ("b", "bob", true, "XoX"),
             ("^b", "bob", true, "Xob"),
             ("z", "bob", true, "bob"),
+            ("z*", "äö", true, "XäXöX"),
         ] {
-            assert_eq!(Pattern::new(pattern).unwrap().replace(text, "X", everywhere), made);
+            let replaced = Pattern::new(pattern).unwrap().replace(text, "X", everywhere);
+            assert_eq!(replaced.as_deref(), Ok(made));
+        }
+        for to in ["$2", "$", "$x", "${name}", "\\"] {
+            assert!(Pattern::new("(b)").unwrap().replace("bob", to, false).is_err(), "{to}");
         }
     }
 }

@@ -110,7 +110,7 @@ impl SaslServer {
     }
 
     fn ids(&self, proved: &str) -> Result<Vec<Id>, String> {
-        let user = self.names.user(proved)?;
+        let user = self.names.identity(proved).map_err(|error| format!("{proved}: {error}"))?;
         let mut ids = vec![Id::new("sasl", &user)];
         if self.super_users.contains(&user) {
             ids.push(Id::new("super", ""));
