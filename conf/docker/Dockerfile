@@ -26,10 +26,11 @@ ENV ZOO_CONF_DIR=/conf \
     ZOO_STANDALONE_ENABLED=true \
     ZOO_ADMINSERVER_ENABLED=true
 
-# nc is what health checks written for the official image ask with.
-RUN if ! command -v nc > /dev/null; then \
+# nc is what health checks written for the official image ask with. The server loads
+# libgssapi-krb5-2 when a JAAS file uses Kerberos.
+RUN if ! command -v nc > /dev/null || ! ldconfig -p | grep -q libgssapi_krb5; then \
       apt-get update && \
-      apt-get install -y --no-install-recommends netcat-openbsd && \
+      apt-get install -y --no-install-recommends netcat-openbsd libgssapi-krb5-2 && \
       rm -rf /var/lib/apt/lists/*; \
     fi && \
     groupadd --system --gid 1000 zookeeper && \

@@ -265,6 +265,7 @@ def test_a_server_on_its_own(user, mounted, tmp_path):
         assert "Mode: " in docker("exec", container, script, "status")
         said = docker("exec", container, "sh", "-c", "echo ruok | nc -w 2 127.0.0.1 2181")
         assert said == "imok"
+        assert "libgssapi_krb5.so.2" in docker("exec", container, "/sbin/ldconfig", "-p")
         cli = docker("exec", container, "zkCli.sh", "ls", "/")
         assert "[zookeeper]" in cli
         started = time.monotonic()
