@@ -329,7 +329,10 @@ impl<'a> ReadView<'a> {
         let mut watches = self.state.watches();
         let watcher = WatcherId(viewer.conn.0);
         for (kind, path) in set_watches(self.tree(), &mut watches, watcher, &request) {
-            reply::event(out, kind, &path, -1);
+            // As for a connected client, the watch is used up even if its event is withheld.
+            if !matches!(self.lookup_readable(viewer, &path), Err(ErrorCode::NoAuth)) {
+                reply::event(out, kind, &path, -1);
+            }
         }
         Ok(())
     }

@@ -383,7 +383,7 @@ impl Watches {
 }
 
 /// What a client that comes back wants to watch. Returns the events for what it missed,
-/// which need no permission; everything else is watched from now on.
+/// which the caller must filter by ACL; everything else is watched from now on.
 pub fn set_watches(
     tree: &DataTree,
     watches: &mut Watches,

@@ -231,7 +231,7 @@ fn set_watches_sends_what_was_missed_before_its_reply() {
         exist: vec!["/bob".into()],
         child: vec!["/open".into()],
     };
-    let frames = frames(&db, &[], code::SET_WATCHES, &request.to_bytes());
+    let frames = frames(&db, &bob(), code::SET_WATCHES, &request.to_bytes());
     let events: Vec<_> = frames[..frames.len() - 1]
         .iter()
         .map(|(header, body)| {
