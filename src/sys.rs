@@ -277,6 +277,24 @@ pub fn stop_process() {
     unsafe { libc::raise(libc::SIGTSTP) };
 }
 
+/// The name and home directory of the user that runs this process, from the user database.
+pub(crate) fn current_user() -> Option<(String, String)> {
+    let mut entry = std::mem::MaybeUninit::<libc::passwd>::zeroed();
+    let mut strings = vec![0; 16 << 10];
+    let mut found = std::ptr::null_mut();
+    // SAFETY: all buffers outlive the call and have the stated size. After a success `found` points
+    // to `entry`, whose strings are NUL-terminated in `strings`.
+    unsafe {
+        let (buffer, size) = (strings.as_mut_ptr(), strings.len());
+        libc::getpwuid_r(libc::getuid(), entry.as_mut_ptr(), buffer, size, &mut found);
+        let entry = found.as_ref()?;
+        let text = |field: *mut libc::c_char| {
+            (!field.is_null()).then(|| std::ffi::CStr::from_ptr(field).to_string_lossy().into())
+        };
+        text(entry.pw_name).zip(text(entry.pw_dir))
+    }
+}
+
 /// How a terminal treats what is typed.
 #[derive(Clone, Copy)]
 pub struct TerminalMode(libc::termios);

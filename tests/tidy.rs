@@ -259,6 +259,25 @@ fn a_metric_is_counted_or_documented_as_0() {
 }
 
 #[test]
+fn a_setting_is_read_or_documented_as_having_no_effect() {
+    let table = fs::read_to_string(root().join("src/config/table.rs")).unwrap();
+    let readers = sources()
+        .iter()
+        .filter(|s| s.path.starts_with("src/") && s.path != "src/config/table.rs" && !s.is_test());
+    let words: BTreeSet<&str> = readers.flat_map(Source::words).map(|(_, word)| word).collect();
+    let rows = table.split_once("\nsettings! {").unwrap().1.split_once("\n}\n}").unwrap().0;
+    let rows: Vec<&str> = rows.split("\";\n").collect();
+    assert!(rows.len() > 100, "only {} settings found", rows.len());
+    let found = rows.iter().filter_map(|row| {
+        let field = row.split_once(':')?.0.split_whitespace().last()?;
+        // The one election algorithm is only validated.
+        let is_read = words.contains(field) || field == "election_alg";
+        (!is_read && !row.contains("\"no effect: ")).then(|| format!("{field} is never read"))
+    });
+    none("settings", found.collect());
+}
+
+#[test]
 fn every_module_says_what_it_is_for() {
     let found = complaints(sources(), |source| match source.text.starts_with("//! ") {
         true => Vec::new(),

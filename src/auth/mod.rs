@@ -28,6 +28,7 @@ pub use ip::IpProvider;
 pub use sasl::{SaslProvider, SaslServer};
 pub use x509::X509Provider;
 
+use crate::config::MultiReadLimits;
 use crate::wire::{Acl, ErrorCode, Id};
 
 /// Why an auth packet was not accepted.
@@ -107,14 +108,20 @@ pub struct AuthSchemes {
     skip_acl: bool,
     providers: Vec<Box<dyn Provider>>,
     sasl: Option<SaslServer>,
+    /// Kept with the other access rules, which every thread that answers reads shares.
+    pub(crate) multi_read_limits: MultiReadLimits,
 }
 
 impl AuthSchemes {
     /// The registry with Java's built-in schemes, ip and digest. Fails when the configuration asks
     /// for a digest algorithm that we do not have.
     pub fn new(config: &AuthConfig<'_>) -> Result<Self, String> {
-        let mut registry =
-            Self { skip_acl: config.skip_acl, providers: vec![Box::new(IpProvider)], sasl: None };
+        let mut registry = Self {
+            skip_acl: config.skip_acl,
+            providers: vec![Box::new(IpProvider)],
+            sasl: None,
+            multi_read_limits: MultiReadLimits::NONE,
+        };
         if !config.digest_disabled {
             let digest = DigestProvider::new(config.digest_alg, config.super_digest)?;
             registry.register(Box::new(digest));

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, TcpStream};
 use std::time::{Duration, Instant};
-use std::{env, fmt, fs};
+use std::{fmt, fs};
 
 use super::conn::{Connection, invalid, resolve};
 use crate::auth::base64;
 use crate::auth::digest_md5::Answer;
 use crate::auth::sasl::SERVICE;
-use crate::config::launch::CommandLine;
-use crate::config::{Config, KerberosKeys, OwnLogin, TlsFamily, own_login, parse_jaas, properties};
+use crate::config::jvm::Jaas;
+use crate::config::{Config, KerberosKeys, OwnLogin, TlsFamily, load, own_login, properties};
 use crate::kerberos;
 use crate::net::names;
 use crate::stream::Stream;
@@ -22,7 +22,6 @@ use crate::{sys, tls};
 
 /// Environment variables that hold JVM options; the later counts.
 const FLAG_VARIABLES: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
-const JAAS_FILE: &str = "java.security.auth.login.config";
 
 /// See the module. By default servers are believed, and told nothing.
 #[derive(Debug, Default)]
@@ -54,7 +53,7 @@ impl Security {
     /// As the environment says, and a file of properties, which counts for more. An error says
     /// what is wrong with them.
     pub fn from_environment(file: Option<&str>) -> Result<Self, String> {
-        let mut all: BTreeMap<String, String> = environment().into_iter().collect();
+        let mut all: BTreeMap<String, String> = environment()?.into_iter().collect();
         if let Some(file) = file {
             let text = fs::read(file).map_err(|e| format!("-client-configuration {file}: {e}"))?;
             let entries = properties::parse(&properties::latin1(&text));
@@ -67,9 +66,9 @@ impl Security {
     /// For questions by TLS, to which no login belongs. These properties count where the
     /// environment has no others.
     pub fn for_questions(mut properties: BTreeMap<String, String>) -> Result<Self, String> {
-        properties.extend(environment());
+        properties.extend(environment()?);
         properties.insert("zookeeper.client.secure".into(), "true".into());
-        properties.remove(JAAS_FILE);
+        properties.insert("zookeeper.sasl.client".into(), "false".into());
         Self::new(properties)
     }
 
@@ -78,17 +77,21 @@ impl Security {
         let config_path = "the client's properties".to_owned();
         let config = Config { config_path, properties, ..Config::defaults() };
         let mut security = Self::default();
+        let mut jvm = load::client_jvm(&config.properties).map_err(|e| e.to_string())?;
         if is_on(&config, "zookeeper.client.secure", false) {
+            if let Some(error) = jvm.tls_restrictions(&config, TlsFamily::Clients).first() {
+                return Err(error.to_string());
+            }
             let settings = config.tls_settings(TlsFamily::Clients).map_err(|e| e.to_string());
             security.looks_up_names =
                 settings.as_ref().is_ok_and(|s| s.reverse_lookup == Some(true));
             let tls = settings.and_then(|settings| tls::Client::new(&settings));
             security.tls = Some(tls.map_err(|why| format!("zookeeper.client.secure=true: {why}"))?);
         }
-        if let Some(file) =
-            config.property(JAAS_FILE).filter(|_| is_on(&config, "zookeeper.sasl.client", true))
+        if is_on(&config, "zookeeper.sasl.client", true)
+            && let Some(jaas) = jvm.read_jaas(&|path| fs::read(path)).map_err(|e| e.to_string())?
         {
-            security.login = Login::read(file.trim_start_matches("file:"), &config)?;
+            security.login = Login::read(jaas, &config)?;
         }
         Ok(security)
     }
@@ -180,24 +183,20 @@ impl fmt::Debug for Login {
 
 /// See [`kerberos::heed_flags`].
 pub fn heed_flags() {
-    kerberos::heed_flags(&environment());
+    kerberos::heed_flags(&environment().unwrap_or_default());
 }
 
 /// The properties that the environment sets.
-fn environment() -> Vec<(String, String)> {
-    let flags = FLAG_VARIABLES.map(|name| env::var_os(name).unwrap_or_default());
-    let flags = flags.each_ref().map(|text| text.to_string_lossy());
-    CommandLine::sort(&[], &flags.each_ref().map(|text| &**text)).defines
+fn environment() -> Result<Vec<(String, String)>, String> {
+    let (options, errors) = load::options(&[], &FLAG_VARIABLES);
+    errors.first().map_or(Ok(options.defines), |error| Err(error.to_string()))
 }
 
 impl Login {
     /// `None`: the file is only for servers.
-    fn read(file: &str, config: &Config) -> Result<Option<Self>, String> {
-        const SECTION: &str = "zookeeper.sasl.clientconfig";
-        let text = fs::read_to_string(file).map_err(|e| format!("-D{JAAS_FILE}={file}: {e}"))?;
+    fn read(Jaas { files: file, sections }: Jaas, config: &Config) -> Result<Option<Self>, String> {
         let at = |why: String| format!("{file}: {why}");
-        let sections = parse_jaas(&text, &|name| config.property(name).map(str::to_owned));
-        let (sections, named) = (sections.map_err(at)?, config.property(SECTION));
+        let named = config.property("zookeeper.sasl.clientconfig");
         let section = named.unwrap_or("Client");
         if named.is_none() && !sections.contains_key(section) {
             return Ok(None);

@@ -10,7 +10,10 @@ use std::path::Path;
 use super::address::{Address, WILDCARD};
 use super::error::{ConfigError, Location, Note};
 use super::jaas::{self, SaslUsers, ServerUsers};
+use super::jvm::{Jaas, Jvm, Properties};
+use super::load::Read;
 use super::membership::{self, PeerRole, QuorumConfig, is_membership_key};
+use super::multi_read;
 use super::properties::{self, Entry, Malformed};
 use super::rule::Place;
 use super::table::{self, Config, IGNORED, Setting};
@@ -37,6 +40,10 @@ pub struct Draft {
     /// Full property name → where it was set last.
     origins: BTreeMap<String, Location>,
     ignored: Vec<String>,
+    jvm: Jvm,
+    jaas: Option<Jaas>,
+    /// Invalid values, by key, that are errors only if their feature is in use.
+    deferred: Vec<(String, ConfigError)>,
     /// What is wrong so far. The rest is read all the same: a server that runs is to be found and
     /// stopped, and whoever corrects a file wants to hear of everything at once.
     pub(super) errors: Vec<ConfigError>,
@@ -56,7 +63,13 @@ impl Draft {
         let last = properties::last_of_each(&entries);
         for entry in last.values() {
             let taken = draft.take_line(path, entry, last.contains_key("dynamicConfigFile"));
-            draft.errors.extend(taken.err());
+            let key = entry.key.trim();
+            match taken {
+                Err(error) if may_be_unused(key, entry.value.trim()) => {
+                    draft.deferred.push((key.to_owned(), error));
+                }
+                taken => draft.errors.extend(taken.err()),
+            }
         }
         draft.entries = last.into_values().cloned().collect();
         draft.entries.sort_by_key(|entry| entry.line);
@@ -90,6 +103,9 @@ impl Draft {
             entries: Vec::new(),
             origins: BTreeMap::new(),
             ignored: Vec::new(),
+            jvm: Jvm::default(),
+            jaas: None,
+            deferred: Vec::new(),
             errors: Vec::new(),
         };
         for (name, value) in defines {
@@ -175,7 +191,10 @@ impl Draft {
             let reason = format!("not allowed; allowed: {}", (row.allowed)());
             return Err(ConfigError::value(origin, row.name, value, reason));
         }
-        if !(row.is_documented)(value) {
+        if let Some(why) = row.why_no_effect() {
+            let text = format!("{origin}: Setting has no effect: {}; {why}", row.name);
+            self.config.notes.push(Note::warning(text));
+        } else if !(row.is_documented)(value) {
             self.config.notes.push(Note::warning(format!(
                 "{origin}: {}={value} is taken for {}, as Java takes it; allowed: {}",
                 row.name,
@@ -212,6 +231,21 @@ impl Draft {
                 self.config.notes.push(note);
             }
         }
+        self.jvm = Jvm::new(self.config.properties.clone());
+        self.config.notes.extend(multi_read::warnings(&self.config));
+    }
+
+    /// Reads the security properties and the JAAS files. `predefined` are the system properties
+    /// that a JVM sets by itself.
+    pub(super) fn read_jvm_files(&mut self, predefined: Properties, read: Read<'_>) {
+        let jvm = &mut self.jvm;
+        *jvm = Jvm::new(predefined.into_iter().chain(self.config.properties.clone()).collect());
+        match jvm.read_security_properties(read).and_then(|()| jvm.read_jaas(read)) {
+            Ok(jaas) => self.jaas = jaas,
+            Err(error) => self.errors.push(ConfigError::other(error)),
+        }
+        let skipped = jvm.skipped.iter().map(|why| format!("Ignoring a file, as Java does: {why}"));
+        self.config.notes.extend(skipped.map(Note::warning));
     }
 
     fn file_has(&self, key: &str) -> bool {
@@ -247,18 +281,48 @@ impl Draft {
     pub fn settle(mut self, around: &Surroundings) -> (Config, Vec<ConfigError>) {
         let steps = [
             self.check_quorum_sasl(),
-            self.read_jaas(around),
             self.settle_directories(),
             self.settle_numbers(),
             self.settle_client_addresses(),
             self.read_my_id(around),
             self.read_membership(around).and_then(|()| self.check_membership()),
             self.settle_own_server(),
-            self.check_ensemble(around),
+            self.read_jaas(around),
         ];
+        self.settle_deferred();
         self.errors.extend(steps.into_iter().filter_map(Result::err));
+        self.errors.extend(self.check_ensemble(around).err());
+        self.check_jvm_security();
         self.note_ignored();
         (self.config, self.errors)
+    }
+
+    fn settle_deferred(&mut self) {
+        for (key, error) in std::mem::take(&mut self.deferred) {
+            let is_used = match key.as_str() {
+                "metricsProvider.httpPort" => self.config.metrics_provider.contains("Prometheus"),
+                // Java takes any other word for false.
+                "metricsProvider.exportJvmInfo" => {
+                    self.config.metrics_export_jvm_info = false;
+                    false
+                }
+                _ => self.config.distributed,
+            };
+            match is_used {
+                true => self.errors.push(error),
+                false => self.config.notes.push(Note::warning(format!("{error}. Starting anyway"))),
+            }
+        }
+    }
+
+    fn check_jvm_security(&mut self) {
+        let unenforceable = self.jvm.unenforceable(&self.config);
+        self.errors.extend(unenforceable.iter().map(ConfigError::other));
+        for (name, action) in self.jvm.ineffective(&self.config) {
+            self.config
+                .notes
+                .push(Note::warning(format!("Setting has no effect: {name}. {action}")));
+        }
     }
 
     fn check_quorum_sasl(&self) -> Result<(), ConfigError> {
@@ -343,7 +407,12 @@ impl Draft {
         let plain = (config.client_port, &config.client_port_address);
         let secure = (config.secure_client_port, &config.secure_client_port_address);
         let client_address = self.listener("clientPort", plain)?;
-        let secure_client_address = self.listener("secureClientPort", secure)?;
+        let mut secure_client_address = self.listener("secureClientPort", secure)?;
+        // Templates write 0 for "no TLS". With a keystore, 0 is any free port.
+        let key_store = config.property("zookeeper.ssl.keyStore.location");
+        if secure.0 == Some(0) && key_store.is_none_or(|path| path.trim().is_empty()) {
+            (self.config.secure_client_port, secure_client_address) = (None, None);
+        }
         self.config.client_address = client_address;
         self.config.secure_client_address = secure_client_address;
         Ok(())
@@ -369,8 +438,15 @@ impl Draft {
 
     /// Who may log in by SASL.
     fn read_jaas(&mut self, around: &Surroundings) -> Result<(), ConfigError> {
-        let (Some(file), Some(text)) = (self.jaas_file(), &around.jaas) else {
-            return match self.config.quorum_enable_sasl {
+        if let (Some(file), Some(text)) = (self.jaas_file(), &around.jaas) {
+            let mut jaas = Jaas::default();
+            self.jvm.add_jaas(&mut jaas, file.to_owned(), text).map_err(ConfigError::other)?;
+            self.jaas = Some(jaas);
+        }
+        // A standalone server has no peers to authenticate.
+        let quorum_sasl = self.config.quorum_enable_sasl && self.config.distributed;
+        let Some(Jaas { files, sections }) = self.jaas.take() else {
+            return match quorum_sasl {
                 true => Err(self.error(
                     "quorum.auth.enableSasl",
                     "quorum.auth.enableSasl=true: the users stand in a JAAS file: add \
@@ -379,11 +455,9 @@ impl Draft {
                 false => Ok(()),
             };
         };
-        let origin = Location::Whole { file: file.to_owned() };
-        let sections = jaas::parse(text, &|name| self.config.property(name).map(str::to_owned))
-            .map_err(|why| ConfigError::at(&origin, why))?;
+        let origin = Location::Whole { file: files };
         let config = &mut self.config;
-        if config.quorum_enable_sasl {
+        if quorum_sasl {
             let own =
                 config.quorum_learner_require_sasl.then_some(&config.quorum_learner_login_context);
             let users = jaas::users(&sections, &config.quorum_server_login_context);
@@ -588,6 +662,15 @@ impl Draft {
                 self.ignored.join(", ")
             )));
         }
+    }
+}
+
+/// Whether Java accepts this value, which our table rejects, when its feature is not in use.
+fn may_be_unused(key: &str, value: &str) -> bool {
+    match key {
+        "metricsProvider.httpPort" | "metricsProvider.exportJvmInfo" => true,
+        "initLimit" | "syncLimit" | "connectToLearnerMasterLimit" => value.parse::<i32>().is_ok(),
+        _ => false,
     }
 }
 

@@ -12,6 +12,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::jvm;
+
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
 /// Users and their passwords. Shown nowhere.
@@ -121,12 +123,15 @@ pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Se
     let mut tokens = Tokens { rest: text, line: 1, property };
     let mut sections = BTreeMap::new();
     while let Some(token) = tokens.next()? {
-        let name = tokens.text(token, "the name of a section")?;
+        let name = match token {
+            Token::Text(name) | Token::SingleQuoted(name) => name,
+            Token::Sign(_) => return Err(tokens.error("expected the name of a section")),
+        };
         tokens.expect('{')?;
         let mut modules = Vec::new();
         loop {
             match tokens.next()? {
-                Some(Token::Sign('}')) if !modules.is_empty() => break,
+                Some(Token::Sign('}')) => break,
                 Some(token) => modules.push(tokens.module(token)?),
                 None => return Err(tokens.error("'}' is missing")),
             }
@@ -136,12 +141,16 @@ pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Se
             return Err(tokens.error(&format!("there are two sections {name}")));
         }
     }
+    // Java treats an empty section as missing.
+    sections.retain(|_, modules| !modules.is_empty());
     Ok(sections)
 }
 
 enum Token {
     Sign(char),
     Text(String),
+    /// Valid only as the name of a section.
+    SingleQuoted(String),
 }
 
 struct Tokens<'a> {
@@ -199,21 +208,24 @@ impl Tokens<'_> {
     fn text(&self, token: Token, what: &str) -> Result<String, String> {
         match token {
             Token::Text(text) => Ok(text),
+            Token::SingleQuoted(_) => Err(self.error("use double quotes, not single quotes")),
             Token::Sign(_) => Err(self.error(&format!("expected {what}"))),
         }
     }
 
     fn next(&mut self) -> Result<Option<Token>, String> {
-        self.skip_comments()?;
+        self.skip_comments();
         let Some(first) = self.rest.chars().next() else { return Ok(None) };
+        let is_letter = |c: char| c.is_ascii_alphabetic() || c >= '\u{a0}' || "_$*".contains(c);
         Ok(Some(match first {
-            '"' => Token::Text(self.quoted()?),
+            '"' => Token::Text(self.quoted(first)),
+            '\'' => Token::SingleQuoted(self.quoted(first)),
             '{' | '}' | ';' | '=' => {
                 self.take(1);
                 Token::Sign(first)
             }
-            _ if first.is_alphabetic() || "_$*".contains(first) => {
-                let goes_on = |c: char| c.is_alphanumeric() || "._-$*".contains(c);
+            _ if is_letter(first) => {
+                let goes_on = |c: char| is_letter(c) || c.is_ascii_digit() || ".-".contains(c);
                 let end = self.rest.find(|c| !goes_on(c)).unwrap_or(self.rest.len());
                 Token::Text(self.take(end).to_owned())
             }
@@ -221,29 +233,31 @@ impl Tokens<'_> {
         }))
     }
 
-    /// A single `/` begins a comment, too: a path needs quotes.
-    fn skip_comments(&mut self) -> Result<(), String> {
+    /// A single `/` begins a comment, too: a path needs quotes. The character after it is part of
+    /// the comment, even if it is a line break.
+    fn skip_comments(&mut self) {
         loop {
-            self.take(self.rest.len() - self.rest.trim_start().len());
-            if !self.rest.starts_with('/') {
-                return Ok(());
-            }
-            let end = match self.rest.starts_with("/*") {
-                true => self.rest.find("*/").map(|at| at + 2),
-                false => Some(self.rest.find('\n').unwrap_or(self.rest.len())),
+            self.take(self.rest.len() - self.rest.trim_start_matches(|c| c <= ' ').len());
+            let Some(after) = self.rest.strip_prefix('/') else { return };
+            let mut chars = after.chars();
+            let (second, body) = (chars.next(), chars.as_str());
+            let length = match second {
+                Some('*') => body.find("*/").map(|at| at + 2),
+                _ => body.find(['\n', '\r']),
             };
-            let end = end.ok_or_else(|| self.error("a comment without an end"))?;
-            self.take(end);
+            self.take(self.rest.len() - body.len() + length.unwrap_or(body.len()));
         }
     }
 
-    fn quoted(&mut self) -> Result<String, String> {
+    /// The end of the line closes a quote too.
+    fn quoted(&mut self, quote: char) -> String {
         let mut text = String::new();
         let mut chars = self.rest.char_indices().skip(1);
         let end = loop {
             match chars.next() {
-                Some((at, '"')) => break at + 1,
-                None | Some((_, '\n' | '\r')) => return Err(self.error("a quote without an end")),
+                Some((at, c)) if c == quote => break at + 1,
+                Some((at, '\n' | '\r')) => break at,
+                None => break self.rest.len(),
                 Some((at, '\\')) => {
                     let (escaped, length) = unescape(&self.rest[at + 1..]);
                     text.extend(escaped);
@@ -253,21 +267,15 @@ impl Tokens<'_> {
             }
         };
         self.take(end);
-        Ok(text)
+        text
     }
 
-    /// Puts in system properties for `${name}`, and `/` for `${/}`.
     fn expand(&self, value: &str) -> Result<String, String> {
-        let (mut text, mut rest) = (String::new(), value);
-        while let Some((before, after)) = rest.split_once("${") {
-            let Some((name, behind)) = after.split_once('}') else { break };
-            let known = if name == "/" { Some("/".into()) } else { (self.property)(name) };
-            let unknown = || self.error(&format!("there is no system property {name}"));
-            text += before;
-            text += &known.ok_or_else(unknown)?;
-            rest = behind;
+        let text = jvm::expand(value, self.property).map_err(|e| self.error(&e.to_string()))?;
+        match text.is_empty() && !value.is_empty() {
+            true => Err(self.error("a system property expands to an empty value")),
+            false => Ok(text),
         }
-        Ok(text + rest)
     }
 }
 
@@ -377,16 +385,16 @@ mod tests {
     fn errors_name_the_line_and_no_password() {
         for (text, error) in [
             ("Server { D required a=1; };", "line 1: '1' may stand in quotes only"),
-            ("Server { D required a='b'; };", "line 1: '\\'' may stand in quotes only"),
+            ("Server { D required a='b'; };", "line 1: use double quotes"),
             ("Server { D required a=b, c=d; };", "line 1: ',' may stand in quotes only"),
-            ("Server {\nD required a=\"secret\n; };", "line 2: a quote without an end"),
+            ("Server {\nD required a=\"secret; };", "line 2: ';' is missing"),
             ("Server {\n D maybe; };", "line 2: only required, requisite, sufficient or optional"),
             ("Server { D required a=b }", "line 1: expected an option, or ';'"),
             ("Server { D required; }", "line 1: expected ';'"),
-            ("Server { };", "line 1: expected the class of a login module"),
+            ("Server { ; };", "line 1: expected the class of a login module"),
             ("Server { D required; };\nServer { D required; };", "line 2: there are two sections"),
             ("Server { D required; ", "line 1: '}' is missing"),
-            ("/* ", "line 1: a comment without an end"),
+            ("Server { /* };", "line 1: '}' is missing"),
             ("Server { D required a=\"${nobody}\"; };", "line 1: there is no system property"),
             ("# users", "line 1: '#' may stand in quotes only"),
         ] {

@@ -32,7 +32,7 @@ impl CommandLine {
     }
 
     /// Takes a word that is a define or another JVM option.
-    fn take(&mut self, word: &str) -> bool {
+    pub(super) fn take(&mut self, word: &str) -> bool {
         if let Some(define) = word.strip_prefix("-D") {
             let (name, value) = define.split_once('=').unwrap_or((define, ""));
             self.defines.push((name.to_owned(), value.to_owned()));

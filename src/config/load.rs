@@ -7,44 +7,87 @@ use std::{env, fs, io};
 
 use super::draft::{Draft, Surroundings};
 use super::error::ConfigError;
+use super::jvm::{Jvm, JvmError, Properties};
+use super::jvm_options::{self, OptionsError};
 use super::launch::CommandLine;
 use super::next_dynamic_file;
 use super::table::Config;
+use crate::sys;
 
 /// Environment variables that hold JVM options, `-Dname=value` words among them; the later
 /// counts.
 const FLAG_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
 
-/// The words of the command line (`arguments`) and of the flag variables, sorted.
+/// The words of the command line (`arguments`), of the flag variables and of the JVM's own
+/// variables and option files, sorted. Options that cannot be read are left out.
 pub fn words(arguments: &[String]) -> CommandLine {
-    let flags: Vec<String> =
-        FLAG_VARIABLES.iter().map(|name| env::var(name).unwrap_or_default()).collect();
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    CommandLine::sort(arguments, &flags)
+    server_options(arguments).0
+}
+
+/// As [`words`], with an error for each source of options that cannot be read.
+pub(crate) fn server_options(arguments: &[String]) -> (CommandLine, Vec<OptionsError>) {
+    options(arguments, &FLAG_VARIABLES)
+}
+
+/// The options of a program whose script puts `script_variables` on the JVM's command line.
+pub(crate) fn options(
+    arguments: &[String],
+    script_variables: &[&str],
+) -> (CommandLine, Vec<OptionsError>) {
+    let variable = |name: &str| env::var_os(name).unwrap_or_default().to_string_lossy().into();
+    jvm_options::collect(arguments, script_variables, &variable, &|path| fs::read(path))
+}
+
+/// The system properties that a JVM defines by itself, as far as they exist without one.
+fn predefined_properties() -> Properties {
+    let text = |path: &Path| path.to_string_lossy().into_owned();
+    let (name, home) = sys::current_user().unzip();
+    let os_arch = if env::consts::ARCH == "x86_64" { "amd64" } else { env::consts::ARCH };
+    let known = [
+        ("user.name", name),
+        ("user.home", home.or_else(|| env::var("HOME").ok())),
+        ("user.dir", env::current_dir().ok().as_deref().map(text)),
+        ("java.home", env::var("JAVA_HOME").ok()),
+        ("java.io.tmpdir", Some("/tmp".into())),
+        ("os.name", cfg!(target_os = "linux").then(|| "Linux".into())),
+        ("os.arch", Some(os_arch.into())),
+        ("file.separator", Some("/".into())),
+        ("path.separator", Some(":".into())),
+        ("line.separator", Some("\n".into())),
+    ];
+    known.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}
+
+/// The properties of a client's JVM that was given these system properties.
+pub(crate) fn client_jvm(properties: &Properties) -> Result<Jvm, JvmError> {
+    let mut jvm = Jvm::new(predefined_properties().into_iter().chain(properties.clone()).collect());
+    jvm.read_security_properties(&|path| fs::read(path))?;
+    Ok(jvm)
 }
 
 /// Reads a file whole.
-type Read<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
+pub(crate) type Read<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 
 /// The configuration for a server started with these words: one names a configuration file,
 /// two to four are port, data directory, `tickTime` and `maxClientCnxns`.
 pub fn config(words: &CommandLine) -> Result<Config, ConfigError> {
-    config_read_by(words, &|path| fs::read(path))
+    let (draft, around) = draft(words, predefined_properties(), &|path| fs::read(path));
+    draft.finish(&around)
 }
 
 /// As [`config`], off whatever `read` reads.
 pub fn config_read_by(words: &CommandLine, read: Read<'_>) -> Result<Config, ConfigError> {
-    let (draft, around) = draft(words, read);
+    let (draft, around) = draft(words, Properties::new(), read);
     draft.finish(&around)
 }
 
 /// As [`config`], as far as the configuration can be read, with all that is wrong with it.
 pub fn examine(words: &CommandLine) -> (Config, Vec<ConfigError>) {
-    let (draft, around) = draft(words, &|path| fs::read(path));
+    let (draft, around) = draft(words, predefined_properties(), &|path| fs::read(path));
     draft.settle(&around)
 }
 
-fn draft(words: &CommandLine, read: Read<'_>) -> (Draft, Surroundings) {
+fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft, Surroundings) {
     let mut errors = Vec::new();
     let mut draft = match words.rest.as_slice() {
         [path] => {
@@ -54,15 +97,12 @@ fn draft(words: &CommandLine, read: Read<'_>) -> (Draft, Surroundings) {
         rest => Draft::from_words(rest, &words.defines),
     };
     draft.note_jvm_options(&words.jvm_options);
+    draft.read_jvm_files(predefined, read);
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     let mut around = Surroundings {
         dynamic: draft
             .dynamic_config_file()
             .map(|path| kept(&mut errors, read_config(path, read)).unwrap_or_default()),
-        jaas: draft
-            .jaas_file()
-            .and_then(|path| kept(&mut errors, read_config(path, read)))
-            .map(text),
         ..Surroundings::default()
     };
     if let [path] = words.rest.as_slice() {

@@ -10,9 +10,13 @@ mod address;
 mod draft;
 mod error;
 mod jaas;
+pub(crate) mod jvm;
+mod jvm_options;
+mod jvm_security;
 pub mod launch;
 pub mod load;
 pub mod membership;
+mod multi_read;
 pub mod properties;
 mod protection;
 mod reference;
@@ -28,6 +32,7 @@ pub use jaas::{
     KerberosKeys, OwnLogin, SaslUsers, ServerUsers, Users, own_login, parse as parse_jaas,
 };
 pub use membership::{Hierarchy, MembershipError, PeerAddress, PeerRole, QuorumConfig, ServerSpec};
+pub(crate) use multi_read::MultiReadLimits;
 pub use protection::{refuse_unsupported, unsupported};
 pub use reference::reference;
 pub use rule::Place;
@@ -99,5 +104,7 @@ fn next_dynamic_file(config_path: &str) -> String {
     format!("{config_path}.dynamic.next")
 }
 
+#[cfg(test)]
+mod jvm_tests;
 #[cfg(test)]
 mod tests;

@@ -15,11 +15,12 @@ pub fn unsupported(config: &Config) -> Vec<String> {
     let can_tls = cfg!(feature = "tls");
     let port = config.secure_client_address.is_some() && !can_tls;
     let https = config.admin_enable_server && config.admin_force_https;
+    let quorum_lacks_tls = config.distributed && !can_tls;
     let asked = [
         (port, "secureClientPort", no_tls),
         (config.client_port_unification && !can_tls, "client.portUnification=true", no_tls),
-        (config.ssl_quorum && !can_tls, "sslQuorum=true", no_tls),
-        (config.port_unification && !can_tls, "portUnification=true", no_tls),
+        (config.ssl_quorum && quorum_lacks_tls, "sslQuorum=true", no_tls),
+        (config.port_unification && quorum_lacks_tls, "portUnification=true", no_tls),
         (https && !can_tls, "admin.forceHttps=true", no_tls),
     ];
     let mut refusals: Vec<String> = asked

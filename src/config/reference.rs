@@ -17,6 +17,13 @@ pub fn reference() -> String {
         }
     }
     out.push_str(
+        "\n## Limits of multiRead\n\nA request that exceeds one fails with BadArguments. Default: \
+         0, no limit. In: zoo.cfg or after -Dzookeeper.\n\n",
+    );
+    for (name, meaning) in super::multi_read::SETTINGS {
+        out.push_str(&format!("- **{name}** – {meaning}.\n"));
+    }
+    out.push_str(
         "\n## Keys, certificates and versions of TLS\n\nBehind `ssl.` for clients, behind \
          `ssl.quorum.` between servers. In: zoo.cfg or behind -Dzookeeper.\n\n",
     );

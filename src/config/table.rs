@@ -33,6 +33,13 @@ pub struct Setting {
     pub show: fn(&Config) -> String,
 }
 
+impl Setting {
+    /// Why a setting that is accepted has no effect here; `None` if it has one.
+    pub(super) fn why_no_effect(&self) -> Option<&'static str> {
+        self.meaning.strip_prefix("no effect: ")
+    }
+}
+
 /// Settings that belong together.
 pub struct Section {
     pub title: &'static str,
@@ -323,9 +330,9 @@ settings! {
     kerberos_remove_realm: bool = false, Property "kerberos.removeRealmFromPrincipal", FLAG,
         "leave the realm out of Kerberos names";
     kerberos_canonicalize_host_names: bool = false, Property "kerberos.canonicalizeHostNames",
-        FLAG, "use canonical host names in Kerberos names";
+        FLAG, "no effect: _HOST is the host of the server.N line; write canonical names there";
     kerberos_min_relogin_time_ms: u32 = 60_000, Property "kerberos.minReLoginTimeMs",
-        Whole(0..=UINT), "ms between two logins to Kerberos at least";
+        Whole(0..=UINT), "no effect: a ticket is requested when a connection needs one";
     security_auth_to_local: String = text("DEFAULT"), Property "security.auth_to_local", Text,
         "rules from Kerberos names to users";
 }
@@ -333,17 +340,18 @@ settings! {
     client_port_unification: bool = false, Property "client.portUnification", FLAG,
         "TLS and plain text on one client port";
     client_cert_reload: bool = false, Property "client.certReload", FLAG,
-        "read the clients' key and trust stores again when they change";
+        "no effect: the client port always reloads a changed keystore or truststore";
     ssl_quorum: bool = false, File "sslQuorum", FLAG,
         "TLS between servers";
     port_unification: bool = false, File "portUnification", FLAG,
         "TLS and plain text on the ports between servers";
     ssl_quorum_reload_cert_files: bool = false, File "sslQuorumReloadCertFiles", FLAG,
-        "read the servers' key and trust stores again when they change";
+        "no effect: the quorum ports always reload a changed keystore or truststore";
     ssl_auth_provider: String = text("x509"), Property "ssl.authProvider", Text,
-        "scheme that a client's certificate is given to";
+        "scheme that authenticates client certificates; with TLS, any but x509 stops the start";
     fips_mode: bool = true, Property "fips-mode", FLAG,
-        "keep to what FIPS 140 allows";
+        "only sets the default of quorum hostname verification: off if true, on if false. It \
+         selects no algorithms, and the server is not FIPS 140 validated";
 }
 "Ensemble" {
     init_limit: u32 = 0, File "initLimit", Whole(0..=UINT),
@@ -372,10 +380,10 @@ settings! {
         "several addresses to a server";
     multi_address_check_enabled: bool = true,
         FileOrProperty "multiAddress.reachabilityCheckEnabled", FLAG,
-        "look which of a server's addresses can be reached";
+        "no effect: the addresses of a server are tried in turn";
     multi_address_check_timeout_ms: u32 = 1_000,
         FileOrProperty "multiAddress.reachabilityCheckTimeoutMs", Whole(0..=UINT),
-        "ms for that look";
+        "no effect: there is no separate reachability check";
     oracle_path: Option<String> = None, File "oraclePath", Maybe,
         "file whose '1' lets one of two servers go on alone";
     observer_master_port: i32 = 0, File "observerMasterPort", Whole(-INT..=65_535),
@@ -391,11 +399,12 @@ settings! {
     leader_max_concurrent_diff_syncs: u32 = 100, Property "leader.maxConcurrentDiffSyncs",
         Whole(0..=UINT), "learners that are sent proposals at a time";
     leader_ack_logging_frequency: u32 = 1_000, Property "leader.ackLoggingFrequency",
-        Whole(0..=UINT), "one proposal in so many has its acknowledgements measured";
+        Whole(0..=UINT), "no effect: every acknowledgement is measured";
     leader_max_time_to_wait_for_epoch_ms: i32 = -1, Property "leader.maxTimeToWaitForEpoch",
-        Whole(-INT..=INT), "ms that a leader waits for an epoch; negative for initLimit";
+        Whole(-INT..=INT),
+        "no effect: a leader that loses its supporters starts a new election at once";
     leader_connect_delay_during_retry_ms: u32 = 100, Property "leaderConnectDelayDuringRetryMs",
-        Whole(0..=UINT), "ms between two tries to connect to the leader";
+        Whole(0..=UINT), "no effect: the delay between retries grows automatically";
     force_snapshot_sync: bool = false, Property "forceSnapshotSync", FLAG,
         "always send learners a snapshot";
     fastleader_min_notification_interval_ms: u32 = 200,
@@ -411,11 +420,11 @@ settings! {
     quorum_cnxn_timeout_ms: i32 = -1, Property "quorumCnxnTimeoutMs", Whole(-INT..=INT),
         "ms that a read on an election connection may take; 0 or less: syncLimit";
     tcp_keep_alive: bool = false, Property "tcpKeepAlive", FLAG,
-        "SO_KEEPALIVE on connections for elections";
+        "no effect: election connections always use SO_KEEPALIVE";
     follower_no_delay: bool = true, Bare "follower.nodelay", FLAG,
-        "TCP_NODELAY on a learner's connection to its leader";
+        "no effect: TCP_NODELAY is always enabled";
     leader_no_delay: bool = true, Bare "leader.nodelay", FLAG,
-        "TCP_NODELAY on a leader's connections to learners";
+        "no effect: TCP_NODELAY is always enabled";
     quorum_enable_sasl: bool = false, File "quorum.auth.enableSasl", FLAG,
         "servers authenticate to each other by SASL";
     quorum_server_require_sasl: bool = false, File "quorum.auth.serverRequireSasl", FLAG,
@@ -441,7 +450,7 @@ settings! {
     admin_command_url: String = text("/commands"), Property "admin.commandURL", Text,
         "path under which the commands are found";
     admin_http_version: u32 = 11, Property "admin.httpVersion", Whole(0..=UINT),
-        "version of HTTP: 11 or 20";
+        "no effect: the AdminServer speaks HTTP/1.1";
     admin_port_unification: bool = false, Property "admin.portUnification", FLAG,
         "HTTP and HTTPS on its port";
     admin_force_https: bool = false, Property "admin.forceHttps", FLAG,
@@ -512,9 +521,7 @@ pub const IGNORED: &[&str] = &[
     "request_throttler.shutdownTimeout",
     "requireKerberosConfig",
     "serverCnxnFactory",
-    "ssl.context.supplier.class",
     "ssl.handshakeDetectionTimeoutMillis",
-    "ssl.quorum.context.supplier.class",
     "ssl.quorum.handshakeDetectionTimeoutMillis",
     "ssl.sslProvider",
     "test.allowDiscontinuousProposals",
@@ -535,6 +542,7 @@ pub const FAMILIES: &[(&str, &str)] = &[
     ),
     ("authProvider.N", "Java class of a further authentication provider"),
     ("superUser.x", "a further SASL user with all rights"),
+    ("ssl.context.supplier.class", "not supported: with TLS it stops the start; also ssl.quorum.…"),
     ("ssl.*", "key store, trust store, protocols and ciphers of the client port"),
     ("ssl.quorum.*", "the same between servers"),
 ];

@@ -628,10 +628,11 @@ fn sasl_users_come_from_the_jaas_file() {
 fn servers_log_in_by_the_jaas_file() {
     let with = |text: &str, jaas: Option<&str>| {
         let defines = [("java.security.auth.login.config".into(), "/j".into())];
-        let text = format!("dataDir=/d\nquorum.auth.enableSasl=true\n{text}");
+        let members = "initLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2";
+        let text = format!("dataDir=/d\nquorum.auth.enableSasl=true\n{text}\n{members}");
         let draft = Draft::from_file("/c/zoo.cfg", text.as_bytes(), &defines[..jaas.iter().len()]);
         let jaas = jaas.map(str::to_owned);
-        draft.finish(&Surroundings { jaas, ..Surroundings::default() })
+        draft.finish(&Surroundings { jaas, my_id: Some("1".into()), ..Surroundings::default() })
     };
     let jaas = "QuorumServer { D required user_zk=\"pw\"; };\n\
                 QuorumLearner { D required username=\"zk\" password=\"pw\"; };";
@@ -663,7 +664,9 @@ fn protection_that_is_not_there_is_refused() {
         "admin.forceHttps=true",
     ];
     for line in lines {
-        let refusals = unsupported(&read(&format!("dataDir=/d\n{line}")).unwrap()).join("");
+        let members = "initLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2";
+        let config = read(&format!("dataDir=/d\n{members}\n{line}")).unwrap();
+        let refusals = unsupported(&config).join("");
         assert_eq!(refusals.contains("cargo build"), !cfg!(feature = "tls"), "{refusals}");
     }
     let other = "dataDir=/d\nenforce.auth.enabled=true\nenforce.auth.schemes=digest,other";
@@ -671,7 +674,7 @@ fn protection_that_is_not_there_is_refused() {
     assert!(refusals.len() == 1 && refusals[0].contains("the scheme 'other'"), "{refusals:?}");
     let digest = "dataDir=/d\nenforce.auth.enabled=true\nenforce.auth.schemes=digest";
     assert!(unsupported(&read(digest).unwrap()).is_empty());
-    let unused = "dataDir=/d\nadmin.enableServer=false\nadmin.forceHttps=true";
+    let unused = "dataDir=/d\nadmin.enableServer=false\nadmin.forceHttps=true\nsslQuorum=true";
     assert!(unsupported(&read(unused).unwrap()).is_empty());
 }
 

@@ -210,7 +210,8 @@ impl<'a> ReadView<'a> {
         Ok(())
     }
 
-    fn put_children(&self, out: &mut Vec<u8>, path: &str, id: NodeId) {
+    /// Returns the total length of the names.
+    fn put_children(&self, out: &mut Vec<u8>, path: &str, id: NodeId) -> usize {
         let mut bytes = 0;
         out.put_count(self.tree().node(id).num_children());
         for name in self.tree().children(id) {
@@ -218,6 +219,7 @@ impl<'a> ReadView<'a> {
             bytes += name.len();
         }
         self.count(path, bytes);
+        bytes
     }
 
     /// Java counts a stat with every read, sent or not.
@@ -242,11 +244,15 @@ impl<'a> ReadView<'a> {
 
     /// Every part has a result of its own; watches are not set.
     fn multi_read(&self, v: &Viewer<'_>, r: &mut Reader<'_>, out: &mut Vec<u8>) -> ReadResult {
-        let start = out.len();
-        loop {
+        let (start, limits) = (out.len(), self.auth.multi_read_limits);
+        let mut payload = 0;
+        for ops in 1.. {
             let header: MultiHeader = r.record()?;
             if header.done {
                 break;
+            }
+            if ops > limits.max_ops {
+                return Err(multi_read_refused(v, "multiRead.maxOps", limits.max_ops));
             }
             if !matches!(header.op, code::GET_DATA | code::GET_CHILDREN) {
                 return Err(bad_value("part of a multiRead", header.op).into());
@@ -259,14 +265,19 @@ impl<'a> ReadView<'a> {
                         let node = self.tree().node(id);
                         put_data(out, node);
                         self.count(&path, node.data_len());
+                        payload += node.data_len();
                     } else {
-                        self.put_children(out, &path, id);
+                        payload += self.put_children(out, &path, id);
                     }
                 }
                 Err(e) => {
                     MultiHeader { op: code::ERROR, done: false, err: e.code() }.write(out);
                     out.put_i32(e.code());
                 }
+            }
+            if payload > limits.max_response_bytes {
+                let limit = limits.max_response_bytes;
+                return Err(multi_read_refused(v, "multiRead.maxResponseBytes", limit));
             }
             if out.len() - start > MAX_MULTI_REPLY {
                 return Err(ErrorCode::MarshallingError.into());
@@ -341,6 +352,15 @@ impl<'a> ReadView<'a> {
 /// A path; null, which no client sends, is not one.
 fn path<'a>(r: &mut Reader<'a>) -> Decoded<Cow<'a, str>> {
     r.opt_str()?.ok_or_else(|| bad_value("path", -1))
+}
+
+fn multi_read_refused(viewer: &Viewer<'_>, setting: &str, limit: usize) -> Refusal {
+    log::warn!(
+        "Rejected a multiRead of session 0x{:x}: it exceeds {setting}={limit}. Split the request \
+         or raise the limit",
+        viewer.session
+    );
+    ErrorCode::BadArguments.into()
 }
 
 fn bad_value(what: &'static str, value: i32) -> DecodeError {

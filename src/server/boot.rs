@@ -43,7 +43,11 @@ const SERVES_AFTER: Duration = Duration::from_millis(500);
 
 /// The configuration that the words behind `server` ask for.
 pub fn read_config(arguments: &[String]) -> Result<Config, ConfigError> {
-    load::config(&load::words(arguments)).and_then(config::refuse_unsupported)
+    let (words, errors) = load::server_options(arguments);
+    if let Some(error) = errors.first() {
+        return Err(ConfigError::other(error));
+    }
+    load::config(&words).and_then(config::refuse_unsupported)
 }
 
 fn has_client_tls(config: &Config) -> bool {
@@ -354,6 +358,7 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
         x509_super_user: config.x509_super_user.as_deref(),
     };
     let mut registry = AuthSchemes::new(&settings)?;
+    registry.multi_read_limits = config.multi_read_limits();
     if has_client_tls(config) {
         // ACLs without the scheme would lock out who is known by a certificate.
         registry.register(Box::new(X509Provider::new(settings.x509_super_user)));

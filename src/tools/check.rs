@@ -48,9 +48,10 @@ struct Report {
 
 /// Runs the command with the words that follow `check`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let words = load::words(arguments);
+    let (words, option_errors) = load::server_options(arguments);
     let (config, errors) = load::examine(&words);
     let mut report = Report::default();
+    report.errors.extend(option_errors.iter().map(ToString::to_string));
     report.errors.extend(errors.iter().map(ToString::to_string));
     report.errors.extend(config::unsupported(&config));
     let notes = config.notes.iter().filter(|note| note.severity != Severity::Info);

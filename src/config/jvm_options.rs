@@ -1,0 +1,180 @@
+//! Collects options from everywhere a JVM takes them: environment variables, the command line,
+//! `@argfiles` and `-XX:VMOptionsFile`. `-XX:Flags` is not read, since it cannot set a system
+//! property. Pure. Java: the launcher's `args.c` and HotSpot's `arguments.cpp`.
+
+use std::path::Path;
+use std::{fmt, io, mem};
+
+use super::launch::CommandLine;
+use super::load::Read;
+
+const OPTIONS_FILE: &str = "-XX:VMOptionsFile=";
+
+/// Options that could not be read. They may have held a security setting.
+#[derive(Debug)]
+pub(crate) enum OptionsError {
+    UnmatchedQuote { source: String },
+    Unreadable { source: String, path: String, error: io::Error },
+    Misplaced { source: String, option: String },
+}
+
+impl fmt::Display for OptionsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Invalid JVM options in ")?;
+        match self {
+            Self::UnmatchedQuote { source } => write!(f, "{source}: unmatched quote. Close it"),
+            Self::Unreadable { source, path, error } => {
+                write!(f, "{source}: cannot read {path}: {error}. Correct or remove the option")
+            }
+            Self::Misplaced { source, option } => {
+                write!(f, "{source}: Java does not expand {option} here. Move it to JVMFLAGS")
+            }
+        }
+    }
+}
+
+impl std::error::Error for OptionsError {}
+
+/// Returns the options in ascending order of precedence, and the errors of the sources that had to
+/// be skipped. `script_variables` are those that Apache's scripts put on the command line.
+pub(super) fn collect(
+    arguments: &[String],
+    script_variables: &[&str],
+    variable: &dyn Fn(&str) -> String,
+    read: Read<'_>,
+) -> (CommandLine, Vec<OptionsError>) {
+    let mut collector =
+        Collector { line: CommandLine::default(), errors: Vec::new(), read, argfiles: true };
+    for word in collector.split("JAVA_TOOL_OPTIONS", &variable("JAVA_TOOL_OPTIONS")) {
+        collector.vm_option("JAVA_TOOL_OPTIONS", word);
+    }
+    for word in collector.split("JDK_JAVA_OPTIONS", &variable("JDK_JAVA_OPTIONS")) {
+        collector.launcher_option("JDK_JAVA_OPTIONS", word);
+    }
+    for argument in arguments {
+        if argument.len() > 1 && argument.starts_with('-') {
+            collector.vm_option("the command line", argument.clone());
+        } else {
+            collector.line.rest.push(argument.clone());
+        }
+    }
+    for name in script_variables {
+        // The shell splits these without interpreting quotes.
+        for word in variable(name).split_ascii_whitespace() {
+            collector.launcher_option(name, word.to_owned());
+        }
+    }
+    for word in collector.split("_JAVA_OPTIONS", &variable("_JAVA_OPTIONS")) {
+        collector.vm_option("_JAVA_OPTIONS", word);
+    }
+    (collector.line, collector.errors)
+}
+
+struct Collector<'a> {
+    line: CommandLine,
+    errors: Vec<OptionsError>,
+    read: Read<'a>,
+    /// False after `--disable-@files`.
+    argfiles: bool,
+}
+
+impl Collector<'_> {
+    /// An option that passes through the `java` launcher, which expands `@argfiles`.
+    fn launcher_option(&mut self, source: &str, word: String) {
+        self.argfiles &= word != "--disable-@files";
+        match word.strip_prefix('@') {
+            Some(path) if self.argfiles && !path.is_empty() && !path.starts_with('@') => {
+                for word in split_argfile(&self.file(source, path)) {
+                    self.vm_option(path, word);
+                }
+            }
+            Some(_) => self.line.jvm_options.push(word),
+            None => self.vm_option(source, word),
+        }
+    }
+
+    /// An option that the VM reads, which expands `-XX:VMOptionsFile`.
+    fn vm_option(&mut self, source: &str, word: String) {
+        let Some(path) = word.strip_prefix(OPTIONS_FILE) else {
+            return self.final_option(source, word);
+        };
+        let text = self.file(source, path);
+        for word in self.split(path, &text) {
+            self.final_option(path, word);
+        }
+    }
+
+    fn final_option(&mut self, source: &str, word: String) {
+        if word.starts_with('@') || word.starts_with(OPTIONS_FILE) {
+            self.errors.push(OptionsError::Misplaced { source: source.to_owned(), option: word });
+        } else if !self.line.take(&word) {
+            self.line.jvm_options.push(word);
+        }
+    }
+
+    fn file(&mut self, source: &str, path: &str) -> String {
+        let bytes = (self.read)(Path::new(path)).unwrap_or_else(|error| {
+            let (source, path) = (source.to_owned(), path.to_owned());
+            self.errors.push(OptionsError::Unreadable { source, path, error });
+            Vec::new()
+        });
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    /// Splits at whitespace outside single or double quotes. There are no escapes.
+    fn split(&mut self, source: &str, text: &str) -> Vec<String> {
+        let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+        for c in text.chars() {
+            match (quote, c) {
+                (Some(open), _) if c == open => quote = None,
+                (None, '"' | '\'') => quote = Some(c),
+                (None, ' ' | '\t'..='\r') => words.push(mem::take(&mut word)),
+                _ => word.push(c),
+            }
+        }
+        if quote.is_some() {
+            self.errors.push(OptionsError::UnmatchedQuote { source: source.to_owned() });
+            return Vec::new();
+        }
+        words.push(word);
+        words.retain(|word| !word.is_empty());
+        words
+    }
+}
+
+/// Splits an `@argfile`: `#` starts a comment, a line break ends a quote, and a backslash is an
+/// escape only inside quotes.
+fn split_argfile(text: &str) -> Vec<String> {
+    let is_line_break = |c: &char| matches!(c, '\n' | '\r');
+    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    // A comment discards the part of a word that follows its last quote.
+    let mut quoted_len = 0;
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
+        match (quote, c) {
+            (_, '\n' | '\r') | (None, ' ' | '\t' | '\x0c') => {
+                words.push(mem::take(&mut word));
+                (quote, quoted_len) = (None, 0);
+            }
+            (None, '#') => {
+                word.truncate(quoted_len);
+                while chars.next_if(|c| !is_line_break(c)).is_some() {}
+                while chars.next_if(char::is_ascii_whitespace).is_some() {}
+            }
+            (None, '"' | '\'') => quote = Some(c),
+            (Some(open), _) if c == open => (quote, quoted_len) = (None, word.len()),
+            (Some(_), '\\') => match chars.next() {
+                Some('\n' | '\r') => while chars.next_if(char::is_ascii_whitespace).is_some() {},
+                Some('n') => word.push('\n'),
+                Some('r') => word.push('\r'),
+                Some('t') => word.push('\t'),
+                Some('f') => word.push('\x0c'),
+                other => word.extend(other),
+            },
+            _ => word.push(c),
+        }
+    }
+    words.push(word);
+    words.retain(|word| !word.is_empty());
+    words
+}

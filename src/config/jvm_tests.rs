@@ -1,0 +1,172 @@
+//! Settings that reach a JVM in other ways than `zoo.cfg`: each is applied or stops the start.
+//! `tests/interop/test_jvm.py` compares the syntax with a real JVM.
+
+use std::io;
+use std::path::Path;
+
+use super::launch::CommandLine;
+use super::*;
+
+const TLS: &str = "secureClientPort=2281\n";
+const QUORUM_TLS: &str =
+    "sslQuorum=true\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\n";
+const SECURITY: &str = "-Djava.security.properties=/security";
+const BOB: &str = "Server { D required user_bob=b; };";
+
+fn load(lines: &str, flags: &str, files: &[(&str, &str)]) -> Result<Config, ConfigError> {
+    let cfg = format!("dataDir=/d\n{lines}");
+    let read = |path: &Path| {
+        let mut all = files.iter().copied().chain([("/zoo.cfg", &*cfg), ("/d/myid", "1")]);
+        let found = all.find(|(name, _)| Path::new(name) == path);
+        found.map(|(_, text)| text.into()).ok_or(io::ErrorKind::NotFound.into())
+    };
+    load::config_read_by(&CommandLine::sort(&["/zoo.cfg".into()], &[flags]), &read)
+}
+
+#[track_caller]
+fn assert_refused(result: Result<Config, ConfigError>, expected: &str) {
+    let error = result.map(drop).expect_err(expected).to_string();
+    assert!(error.contains(expected), "{error}");
+}
+
+#[track_caller]
+fn assert_warns(result: Result<Config, ConfigError>, expected: &str) {
+    let notes = result.unwrap().notes;
+    let matches = |note: &Note| note.severity == Severity::Warning && note.text.contains(expected);
+    assert!(notes.iter().any(matches), "{expected}: {notes:?}");
+}
+
+#[test]
+fn custom_tls_classes_stop_only_a_server_that_would_use_them() {
+    for (uses, other, line) in [
+        (TLS, QUORUM_TLS, "ssl.authProvider=custom"),
+        ("client.portUnification=true\n", "", "ssl.authProvider=custom"),
+        (TLS, QUORUM_TLS, "authProvider.x509=com.example.Provider"),
+        (TLS, "", "authProvider.1=com.example.StrictX509Provider"),
+        (TLS, QUORUM_TLS, "ssl.context.supplier.class=com.example.Supplier"),
+        (QUORUM_TLS, TLS, "ssl.quorum.context.supplier.class=com.example.Supplier"),
+    ] {
+        let expected = format!("Unsupported security setting {line}. ");
+        assert_refused(load(&format!("{uses}{line}"), "", &[]), &expected);
+        assert_refused(load(uses, &format!("-Dzookeeper.{line}"), &[]), &expected);
+        load(&format!("{other}{line}"), "", &[]).unwrap();
+    }
+    let standard = "ssl.authProvider=x509\n\
+                    authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider";
+    load(&format!("{TLS}{standard}"), "", &[]).unwrap();
+}
+
+#[test]
+fn jsse_restrictions_need_their_zookeeper_equivalent() {
+    for (flag, equivalent) in [
+        ("jdk.tls.server.protocols=TLSv1.3", Some("ssl.enabledProtocols=TLSv1.3")),
+        ("jdk.tls.server.cipherSuites=TLS_AES_256_GCM_SHA384", Some("ssl.ciphersuites=X")),
+        ("jdk.tls.namedGroups=secp384r1", None),
+        ("jdk.tls.client.SignatureSchemes=ed25519", None),
+    ] {
+        let define = format!("-D{flag}");
+        assert_refused(load(TLS, &define, &[]), flag);
+        assert_refused(load(QUORUM_TLS, &define, &[]), flag);
+        load("", &define, &[]).unwrap();
+        if let Some(line) = equivalent {
+            load(&format!("{TLS}{line}"), &define, &[]).unwrap();
+        }
+    }
+    load(TLS, "-Djdk.tls.client.protocols=TLSv1.2 -Djava.security.manager=allow", &[]).unwrap();
+    assert_refused(load("", "-Djava.security.manager", &[]), "java.security.manager");
+}
+
+#[test]
+fn security_properties_are_already_met_or_stop_the_start() {
+    let with = |lines: &str, text: &str| load(lines, SECURITY, &[("/security", text)]);
+    let jdk = "jdk.tls.disabledAlgorithms=SSLv3, TLSv1, TLSv1.1, DTLSv1.0, RC4, DES, \\\n \
+               MD5withRSA, DH keySize < 1024, EC keySize < 224, 3DES_EDE_CBC, anon, NULL, ECDH\n\
+               jdk.certpath.disabledAlgorithms=MD2, SHA1 jdkCA & usage TLSServer, \
+               RSA keySize < 2048\nnetworkaddress.cache.ttl=5";
+    assert_eq!(with(TLS, jdk).unwrap().notes, []);
+    for line in [
+        "jdk.tls.disabledAlgorithms=TLSv1.2",
+        "jdk.tls.disabledAlgorithms=CHACHA20_POLY1305",
+        "jdk.certpath.disabledAlgorithms=RSA keySize < 3072",
+    ] {
+        assert_refused(with(TLS, line), line);
+        assert_refused(with("admin.forceHttps=true", line), line);
+        with("", line).unwrap();
+    }
+    with(&format!("{TLS}ssl.protocol=TLSv1.3"), "jdk.tls.disabledAlgorithms=TLSv1.2").unwrap();
+    let responder = "ocsp.responderURL=http://ocsp.example";
+    assert_refused(with(&format!("{TLS}ssl.ocsp=true"), responder), responder);
+    for line in ["login.configuration.provider=com.example.Config", "include=/more"] {
+        assert_refused(with("", line), line);
+    }
+    assert_warns(load("", SECURITY, &[]), "Ignoring a file");
+    assert_refused(load("", "-Djava.security.properties==https://a/b", &[]), "Unsupported URL");
+}
+
+#[test]
+fn a_disabled_sasl_mechanism_is_not_served() {
+    let flags = format!("{SECURITY} -Djava.security.auth.login.config=/jaas");
+    let with = |text| load("", &flags, &[("/jaas", BOB), ("/security", text)]);
+    assert_refused(with("jdk.sasl.disabledMechanisms=PLAIN, DIGEST-MD5"), "uses DIGEST-MD5");
+    assert!(with("jdk.sasl.disabledMechanisms=PLAIN, GSSAPI").unwrap().sasl_users.is_some());
+}
+
+#[test]
+fn jaas_files_are_found_where_java_looks() {
+    let files = [
+        ("/a b/jaas", BOB),
+        ("/jaas", BOB),
+        ("/client", "Client { D required; };"),
+        ("/home/.java.login.config", BOB),
+        ("/broken/.java.login.config", "Server {"),
+        ("/security", "login.config.url.1=file:${dir}jaas"),
+    ];
+    let named = |location: &str| format!("-Djava.security.auth.login.config={location} -Ddir=/ ");
+    for (flags, has_users) in [
+        (named("=/jaas"), true),
+        (named("file:///jaas"), true),
+        (named("file://localhost/a%20b/jaas"), true),
+        (named("${dir}jaas"), true),
+        (named("/client") + SECURITY, true),
+        (named("=/client") + SECURITY, false),
+        ("-Duser.home=/home".to_owned(), true),
+        ("-Duser.home=/broken".to_owned(), false),
+        (named("/client") + "-Duser.home=/home", false),
+    ] {
+        assert_eq!(load("", &flags, &files).unwrap().sasl_users.is_some(), has_users, "{flags}");
+    }
+    assert_refused(load("", &(named("/jaas") + SECURITY), &files), "Server is also in /jaas");
+    assert_refused(load("", &named("${nowhere}/jaas"), &files), "no system property nowhere");
+    assert_refused(load("", &named("/nowhere"), &files), "Error processing /nowhere");
+}
+
+#[test]
+fn settings_without_effect_are_warnings() {
+    for row in table::all().filter(|row| row.why_no_effect().is_some()) {
+        let (name, value) = (row.name, (row.show)(&Config::defaults()));
+        let flag = format!("-D{name}={value}");
+        let loaded = load(&format!("{name}={value}"), &flag, &[]);
+        assert_warns(loaded, &format!("Setting has no effect: {name}; "));
+    }
+    assert_warns(load("requireClientAuthScheme=sasl", "", &[]), "sessionRequireClientSASLAuth");
+    assert_warns(load(TLS, "-Dcom.sun.net.ssl.checkRevocation=true", &[]), "Set ssl.crl=true");
+    assert_warns(load(TLS, SECURITY, &[("/security", "ocsp.enable=true")]), "Set ssl.ocsp=true");
+    assert_warns(load("multiRead.maxOps=many", "", &[]), "Invalid limit multiRead.maxOps=many");
+}
+
+#[test]
+fn an_invalid_value_is_an_error_only_if_its_feature_is_in_use() {
+    let prometheus = "metricsProvider.className=\
+                      org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
+    for (uses, line) in [(prometheus, "metricsProvider.httpPort="), (QUORUM_TLS, "syncLimit=-1")] {
+        assert_warns(load(line, "", &[]), line);
+        assert_refused(load(&format!("{uses}{line}"), "", &[]), line);
+    }
+    assert_refused(load("syncLimit=x", "", &[]), "syncLimit=x");
+    let sasl = "quorum.auth.enableSasl=true";
+    load(sasl, "", &[]).unwrap();
+    assert_refused(load(&format!("{QUORUM_TLS}{sasl}"), "", &[]), "JAAS file");
+    let port = |lines| load(lines, "", &[]).unwrap().secure_client_address.map(|it| it.port);
+    assert_eq!(port("secureClientPort=0"), None);
+    assert_eq!(port("secureClientPort=0\nssl.keyStore.location=/k"), Some(0));
+}
