@@ -3,13 +3,14 @@
 //! the server another algorithm count here, too.
 //! Java: `DigestAuthenticationProvider.main`.
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use super::{INVALID_INVOCATION, print};
 use crate::auth::digest::Algorithm;
 use crate::cli::err;
 use crate::config::load;
+use crate::sys::TerminalMode;
 
 /// Runs the command with the words behind it.
 pub fn run(arguments: &[String]) -> ExitCode {
@@ -17,7 +18,12 @@ pub fn run(arguments: &[String]) -> ExitCode {
         err!("usage: digest USER[:PASSWORD]…\nWithout a password it is read from standard input.");
         return ExitCode::from(INVALID_INVOCATION);
     }
-    let defines = load::words(&[]).defines;
+    let (options, errors) = load::server_options(&[]);
+    if let Some(error) = errors.first() {
+        err!("{error}");
+        return ExitCode::from(INVALID_INVOCATION);
+    }
+    let defines = options.defines;
     let setting = "zookeeper.DigestAuthenticationProvider.digestAlg";
     let named = defines.iter().rfind(|(name, _)| name == setting);
     let algorithm = match named.map_or(Ok(Algorithm::Sha1), |(_, name)| Algorithm::by_name(name)) {
@@ -27,27 +33,72 @@ pub fn run(arguments: &[String]) -> ExitCode {
             return ExitCode::from(INVALID_INVOCATION);
         }
     };
-    print(|out| {
-        arguments.iter().try_for_each(|word| {
-            let user = match word.split_once(':') {
-                Some(_) => word.clone(),
-                None => format!("{word}:{}", ask()?),
-            };
-            writeln!(out, "{}", algorithm.digest(&user))
-        })
-    })
+    // Nothing is printed unless every password is valid: scripts append the output to zoo.cfg.
+    let credentials: io::Result<Vec<String>> = arguments.iter().map(|it| credentials(it)).collect();
+    match credentials {
+        Ok(all) => {
+            print(|out| all.iter().try_for_each(|it| writeln!(out, "{}", algorithm.digest(it))))
+        }
+        Err(error) => {
+            err!("{error}");
+            ExitCode::from(INVALID_INVOCATION)
+        }
+    }
 }
 
-/// So that others do not see it in the list of processes.
-fn ask() -> io::Result<String> {
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+/// `user:password` for an argument. A password on standard input stays out of the process list.
+fn credentials(argument: &str) -> io::Result<String> {
+    let (user, password) = match argument.split_once(':') {
+        Some((user, password)) => (user, password.to_owned()),
+        None if io::stdin().is_terminal() => (argument, prompt(argument)?),
+        None => (argument, io::stdin().lines().next().transpose()?.unwrap_or_default()),
+    };
+    match password.is_empty() {
+        true => Err(io::Error::other(format!(
+            "Empty password for user {user}. Type one, or pass it on standard input"
+        ))),
+        false => Ok(format!("{user}:{password}")),
+    }
+}
+
+/// Reads a password from the terminal without echo.
+fn prompt(user: &str) -> io::Result<String> {
+    let original = TerminalMode::now()?;
+    // In this mode Ctrl-C is a key, so the terminal is always restored.
+    original.by_key().set()?;
+    eprint!("Password for {user}: ");
+    let password = read_keys(io::stdin().lock());
+    original.set()?;
+    err!("");
+    password
+}
+
+/// Reads up to Enter, with Backspace, Ctrl-U, Ctrl-C and Ctrl-D.
+fn read_keys(input: impl io::BufRead) -> io::Result<String> {
+    let mut line: Vec<u8> = Vec::new();
+    for key in input.bytes() {
+        match key? {
+            b'\n' | b'\r' | 0x04 => break,
+            0x03 => return Err(io::Error::other("Interrupted")),
+            0x15 => line.clear(),
+            // Removes one UTF-8 character.
+            0x08 | 0x7f => while line.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {},
+            byte => line.push(byte),
+        }
+    }
+    String::from_utf8(line).map_err(io::Error::other)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_typed_password_can_be_edited() {
+        let typed = |keys: &str| read_keys(keys.as_bytes()).ok();
+        assert_eq!(typed("wrong\x15sä\x7fesame\nmore").as_deref(), Some("sesame"));
+        assert_eq!(typed("ses\x03ame\n"), None);
+    }
 
     #[test]
     fn the_hash_of_apaches_manual() {
