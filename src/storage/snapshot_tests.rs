@@ -79,6 +79,23 @@ fn an_upload_has_bounded_fields_and_a_file_has_not() {
 }
 
 #[test]
+fn a_deep_tree_needs_no_deep_stack() {
+    let round_trip = || {
+        let mut builder = TreeBuilder::new(TreeOptions::default());
+        let mut path = String::new();
+        for _ in 0..4_000 {
+            builder.add_node(&path, None, -1, &StatPersisted::default()).unwrap();
+            path += "/a";
+        }
+        let tree = builder.finish(0x42, None).unwrap();
+        assert_same(&tree, &read(&file_of(&tree, true)).unwrap());
+    };
+    // Too small for one frame per level.
+    let small_stack = std::thread::Builder::new().stack_size(64 << 10);
+    small_stack.spawn(round_trip).unwrap().join().unwrap();
+}
+
+#[test]
 fn paths_are_written_as_java_writes_strings() {
     for (path, written) in [("/a", &b"/a"[..]), ("/ä", b"/\xc3\xa4"), ("/€", b"/\xe2\x82\xac")] {
         let mut buf = Vec::new();

@@ -163,6 +163,22 @@ def test_servers(lab, quorum_kind, realm, java):
     assert_one_tree(ensemble, ["/a", "/b"])
 
 
+def test_a_principal_without_a_host_is_no_member(lab, quorum_kind, realm):
+    member, eve = f"peer/127.0.0.1@{REALM}", f"eve@{REALM}"
+    key_tab = realm.keys(member, eve)
+    config = CONFIG | BETWEEN_SERVERS | {"quorum.auth.kerberos.servicePrincipal": "peer/_HOST"}
+    ensemble = lab.ensemble([quorum_kind] * 3, config)
+    for server, principal in zip(ensemble, (member, member, eve)):
+        file = server.directory / "jaas.conf"
+        learner = section("QuorumLearner", key_tab, principal)
+        file.write_text(section("QuorumServer", key_tab, member) + learner)
+        server.flags = flags(realm, file)
+    ensemble.start(wait=False)
+    said(ensemble, f"the host of {eve} is in no server.N line", "is not authorized to connect")
+    ensemble[1].wait_serving()
+    assert ensemble[3].mode() is None
+
+
 def test_tickets_end(lab, quorum_kind, realm):
     """Servers get new ones. Their host has capitals in zoo.cfg, and none in their principal."""
     if quorum_kind != zk.OURS:
