@@ -5,14 +5,15 @@
 //! admits everyone while `/` has its default ACL. A protected server therefore also requires a
 //! proven identity: one that the configuration, an ACL or the client truststore vouches for.
 
+use std::fmt;
 use std::net::IpAddr;
-use std::{fmt, fs};
 
 use super::facts::Insight;
 use super::http::Request;
 use super::protection::{self, Protection, REQUIRE_IDENTITY};
 use crate::auth::Counts;
-use crate::config::{Config, StoreSettings, TlsFamily};
+use crate::config::TlsFamily;
+use crate::tls;
 use crate::tree::DataTree;
 use crate::wire::{Acl, Id, perms};
 
@@ -23,8 +24,6 @@ const RIGHTS: [i32; 5] = [perms::READ, perms::WRITE, perms::CREATE, perms::DELET
 pub enum Denied {
     NoCredentials,
     NotAuthenticated,
-    /// The handshake's verdict on a certificate does not apply to the client truststore.
-    TruststoresDiffer,
     /// The identity is of no scheme in `enforce.auth.schemes`.
     WrongScheme,
     NotAuthorized,
@@ -48,10 +47,6 @@ impl fmt::Display for Denied {
         match self {
             Self::NoCredentials => f.write_str("Auth info is missing for the command"),
             Self::NotAuthenticated => f.write_str("Not authenticated"),
-            Self::TruststoresDiffer => f.write_str(
-                "Not authenticated: the x509 scheme needs the same truststore and revocation \
-                 settings under ssl. and ssl.quorum.",
-            ),
             Self::WrongScheme => {
                 f.write_str("this server wants all clients to log in, and by another scheme")
             }
@@ -108,7 +103,7 @@ pub fn check(insight: &Insight, request: &Request) -> Result<(), Denied> {
         return Ok(());
     }
     // With `admin.portUnification`, plain HTTP avoids `admin.needClientAuth`.
-    let avoids_certificate = config.admin_need_client_auth && request.subject.is_none();
+    let avoids_certificate = config.admin_need_client_auth && request.certificates.is_empty();
     let protection = Protection::in_config(config)
         .or(avoids_certificate.then_some(Protection::ClientCertificates))
         .or_else(|| Protection::in_tree(config, &db.tree));
@@ -168,28 +163,13 @@ fn authenticate(insight: &Insight, request: &Request, proof: &str) -> Result<Vec
     ids.map_err(|_| Denied::NotAuthenticated)
 }
 
-fn certificate_ids(insight: &Insight, request: &Request) -> Result<Vec<Id>, Denied> {
-    let subject = request.subject.as_deref().ok_or(Denied::NotAuthenticated)?;
-    let ids = insight.auth.ids_of_certificate(subject);
-    if ids.is_empty() {
-        Err(Denied::NotAuthenticated)
-    } else if handshake_applies_to_clients(&insight.config) {
-        Ok(ids)
-    } else {
-        Err(Denied::TruststoresDiffer)
-    }
-}
-
 /// The handshake verifies a certificate with the `ssl.quorum.` settings, but only the client
 /// truststore may vouch for an `x509` identity: another CA could issue the superuser's name.
-fn handshake_applies_to_clients(config: &Config) -> bool {
-    let (Ok(Some(https)), Ok(clients)) = (config.https(), config.tls_settings(TlsFamily::Clients))
-    else {
-        return false;
-    };
-    let content = |store: Option<StoreSettings>| fs::read(store?.path).ok();
-    (clients.revocation.is_none() || clients.revocation == https.revocation)
-        && content(clients.trust_store).is_some_and(|own| Some(own) == content(https.trust_store))
+fn certificate_ids(insight: &Insight, request: &Request) -> Result<Vec<Id>, Denied> {
+    let settings = insight.config.tls_settings(TlsFamily::Clients).ok();
+    let subject = settings.and_then(|it| tls::Server::trusted_subject(&it, &request.certificates));
+    let ids = subject.map(|subject| insight.auth.ids_of_certificate(&subject));
+    ids.filter(|ids| !ids.is_empty()).ok_or(Denied::NotAuthenticated)
 }
 
 /// The client, and not the proxies that it came through.

@@ -30,6 +30,10 @@ impl Server {
         None
     }
 
+    pub(crate) fn trusted_subject(_: &TlsSettings, _: &[Vec<u8>]) -> Option<String> {
+        None
+    }
+
     pub fn for_many(_: &TlsSettings) -> Result<Self, String> {
         Err(HOW.into())
     }

@@ -117,6 +117,17 @@ impl Server {
         })
     }
 
+    /// The subject of a chain from another port's handshake, if a port with these settings would
+    /// accept it too. Reads the truststore, and may wait for revocation checks.
+    pub(crate) fn trusted_subject(settings: &TlsSettings, chain: &[Vec<u8>]) -> Option<String> {
+        let chain: Vec<_> = chain.iter().map(|der| CertificateDer::from(&der[..])).collect();
+        let (leaf, intermediates) = chain.split_first()?;
+        let verifier = verifier(settings, true).ok()?;
+        let checked = verifier.check_client(leaf, intermediates, UnixTime::now());
+        checked.inspect_err(|why| log::info!("Failed to trust certificate: {why}")).ok()?;
+        Certificate::read(leaf)?.name()
+    }
+
     /// Whose certificate a server with these settings shows, and when it ends: seconds since 1970.
     pub fn own_certificate(settings: &TlsSettings) -> Option<(String, i64)> {
         let own = own_keys(settings).ok().flatten()?;

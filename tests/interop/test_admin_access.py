@@ -151,11 +151,15 @@ def test_only_the_client_truststore_vouches_for_an_identity(lab, kind, authority
     """The CA of the servers issues the superuser's name."""
     other = Authority(lab.directory)
     more = {"X509AuthenticationProvider.superUser": "CN=root"}
-    more |= {"ssl.quorum.trustStore.location": other.made("trust-java-p12")}
     tls = context(other, "root")
     tls.load_verify_locations(authority.pem)
+    both = lab.directory / "both.pem"
+    both.write_text(other.pem.read_text() + authority.issue("root")[1].read_text())
+    more |= {"ssl.quorum.trustStore.location": both, "ssl.quorum.trustStore.type": "PEM"}
     for each in {zk.JAVA, kind}:
-        assert snapshot_status(serve_https(lab, each, authority, more), tls) == {401}
+        server = serve_https(lab, each, authority, more)
+        assert snapshot_status(server, tls) == {401}
+        assert snapshot_status(server, context(authority, "root")) == {200}
 
 
 @pytest.mark.usefixtures("program_with_tls")

@@ -57,8 +57,8 @@ pub struct Request {
     pub parameters: BTreeMap<String, String>,
     /// Where it comes from, whatever a header says.
     pub peer: IpAddr,
-    /// The subject of the client certificate that the TLS handshake verified.
-    pub subject: Option<String>,
+    /// The chain that the client presented in the TLS handshake.
+    pub certificates: Vec<Vec<u8>>,
     headers: Vec<(String, String)>,
     length: Length,
     /// HTTP/1.0, or older.
@@ -88,7 +88,11 @@ impl Request {
             let why = match parsed.parse(&input.bytes) {
                 Ok(Status::Complete(len)) => {
                     let request = Self::of(&parsed, peer).map(|request| Self {
-                        subject: input.seat.by_tls.get().and_then(Stream::peer_name),
+                        certificates: input
+                            .seat
+                            .by_tls
+                            .get()
+                            .map_or(Vec::new(), Stream::certificates),
                         has_bare_lf: has_bare_lf(&input.bytes[..len]),
                         ..request
                     });
@@ -134,7 +138,7 @@ impl Request {
             path: decode(path)?,
             parameters,
             peer,
-            subject: None,
+            certificates: Vec::new(),
             headers: headers.collect(),
             length: Length::Bytes(0),
             is_old: parsed.version == Some(0),
