@@ -38,7 +38,7 @@ pub mod mem_disk;
 pub mod member_files;
 mod member_state;
 pub mod purge;
-pub(crate) mod quarantine;
+pub mod quarantine;
 pub mod recovery;
 pub(crate) mod retained;
 mod salvage;

@@ -160,6 +160,13 @@ fn histories_that_promote_an_observer() {
     [101_340, 1_015_459].into_iter().for_each(|seed| run(damage::SEEDS + seed, 1));
 }
 
+/// In the first, an epoch begins in a new log as the power fails. In the second, a repair has to
+/// quarantine an older corrupt log.
+#[test]
+fn histories_with_damage_to_older_logs() {
+    [600, 8_011_920].into_iter().for_each(|seed| run(damage::SEEDS + seed, 1));
+}
+
 fn run(from: u64, count: u64) {
     quiet_panics();
     trace::capture_logs();

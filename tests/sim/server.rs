@@ -19,7 +19,7 @@ use ironkeeper::server::mesh::Members;
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, MemDisk, Unsynced};
 use ironkeeper::storage::{
     Layout, LogCommand, LogEvent, LogOptions, LogWorker, RecoveryOptions, SnapshotOptions,
-    SnapshotPolicy, StorageError, purge, snap_store,
+    SnapshotPolicy, StorageError, purge, quarantine, snap_store,
 };
 use ironkeeper::tree::{DataTree, Db, FrozenTree, OwnerRules, Seed, TreeOptions, Watches};
 
@@ -679,8 +679,14 @@ impl World {
         let zxid = tree.last_zxid();
         let dir = storage.layout.snap_dir();
         trace!(self.now, "[{}] snapshot {zxid:#x} is written", s + 1);
-        match snap_store::save(&*storage.disk, &dir, &tree, storage.snapshot) {
-            Ok(_) => {
+        let is_repair = self.damaged.repairing.get(&s) == Some(&RepairStep::WriteSnapshot);
+        let saved = snap_store::save(&*storage.disk, &dir, &tree, storage.snapshot);
+        let complete = |file| match is_repair {
+            true => quarantine::superseded_by(&*storage.disk, &storage.layout, &file, &[]),
+            false => Ok(()),
+        };
+        match saved.and_then(complete) {
+            Ok(()) => {
                 self.coverage.snapshots += 1;
                 self.damaged.took_step(s, RepairStep::WriteSnapshot);
                 if self.knobs.purge
