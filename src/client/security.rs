@@ -79,7 +79,9 @@ impl Security {
         let mut security = Self::default();
         let mut jvm = load::client_jvm(&config.properties).map_err(|e| e.to_string())?;
         if is_on(&config, "zookeeper.client.secure", false) {
-            if let Some(error) = jvm.tls_restrictions(&config, TlsFamily::Clients).first() {
+            if let Some(error) =
+                jvm.tls_restrictions(&config, TlsFamily::Clients, &["client"]).first()
+            {
                 return Err(error.to_string());
             }
             let settings = config.tls_settings(TlsFamily::Clients).map_err(|e| e.to_string());

@@ -16,6 +16,8 @@ const NEVER_USED: &str = "sslv2 sslv2hello sslv3 tlsv1 tlsv1.1 dtlsv1.0 dtlsv1.2
     rc4_128 des des40_cbc des_cbc desede 3des_ede_cbc anon null dh dhe diffiehellman ecdh dsa \
     tls_rsa_* md2 md5 md5withrsa sha1 sha1withrsa sha1withecdsa sha1withdsa rsa_pkcs1_sha1 \
     ecdsa_sha1 dsa_sha1";
+/// The key exchange groups that the TLS code uses.
+const GROUPS: [&str; 4] = ["x25519", "secp256r1", "secp384r1", "secp521r1"];
 /// The smallest keys that the TLS code accepts, in bits.
 const MIN_KEY_SIZES: [(&str, u32); 2] = [("rsa", 2_048), ("ec", 256)];
 
@@ -50,11 +52,11 @@ impl Jvm {
         found.extend(self.disabled_mechanisms(config));
         if config.secure_client_address.is_some() || config.client_port_unification {
             found.extend(self.certificate_providers(config));
-            found.extend(self.tls_restrictions(config, TlsFamily::Clients));
+            found.extend(self.tls_restrictions(config, TlsFamily::Clients, &["server"]));
         }
         let quorum_tls = config.distributed && (config.ssl_quorum || config.port_unification);
         if quorum_tls || config.https().is_ok_and(|https| https.is_some()) {
-            let more = self.tls_restrictions(config, TlsFamily::Servers);
+            let more = self.tls_restrictions(config, TlsFamily::Servers, &["server", "client"]);
             let more: Vec<_> = more.into_iter().filter(|it| !found.contains(it)).collect();
             found.extend(more);
         }
@@ -111,10 +113,12 @@ impl Jvm {
     }
 
     /// Restrictions on the TLS connections of one family that its own settings do not express.
+    /// `sides` are those that this process takes, as JSSE's property names have them.
     pub(crate) fn tls_restrictions(
         &self,
         config: &Config,
         family: TlsFamily,
+        sides: &[&str],
     ) -> Vec<Unenforceable> {
         // Invalid TLS settings are reported when the keystores are loaded.
         let Ok(tls) = config.tls_settings(family) else { return Vec::new() };
@@ -122,7 +126,9 @@ impl Jvm {
         let mut found = Vec::new();
         for (name, value) in self.system.iter().filter(|(_, value)| !value.trim().is_empty()) {
             let jsse = name.strip_prefix("jdk.tls.").unwrap_or_default();
-            let action = match jsse.trim_start_matches("server.").trim_start_matches("client.") {
+            let of_side = jsse.split_once('.').filter(|(side, _)| sides.contains(side));
+            let action = match of_side.map_or(jsse, |(_, rest)| rest) {
+                "namedGroups" if GROUPS.iter().all(|group| value.contains(group)) => continue,
                 "protocols" if tls.tls12 && !value.contains("TLSv1.2") => {
                     format!("Set {prefix}enabledProtocols=TLSv1.3")
                 }

@@ -62,7 +62,7 @@ fn jsse_restrictions_need_their_zookeeper_equivalent() {
         ("jdk.tls.server.protocols=TLSv1.3", Some("ssl.enabledProtocols=TLSv1.3")),
         ("jdk.tls.server.cipherSuites=TLS_AES_256_GCM_SHA384", Some("ssl.ciphersuites=X")),
         ("jdk.tls.namedGroups=secp384r1", None),
-        ("jdk.tls.client.SignatureSchemes=ed25519", None),
+        ("jdk.tls.server.SignatureSchemes=ed25519", None),
     ] {
         let define = format!("-D{flag}");
         assert_refused(load(TLS, &define, &[]), flag);
@@ -73,6 +73,10 @@ fn jsse_restrictions_need_their_zookeeper_equivalent() {
         }
     }
     load(TLS, "-Djdk.tls.client.protocols=TLSv1.2 -Djava.security.manager=allow", &[]).unwrap();
+    let outgoing = "-Djdk.tls.client.protocols=TLSv1.3";
+    load(TLS, outgoing, &[]).unwrap();
+    assert_refused(load(QUORUM_TLS, outgoing, &[]), &outgoing[2..]);
+    load(TLS, "-Djdk.tls.namedGroups=x25519,secp256r1,secp384r1,secp521r1,x448", &[]).unwrap();
     assert_refused(load("", "-Djava.security.manager", &[]), "java.security.manager");
 }
 
