@@ -19,6 +19,7 @@ use super::certificate::Certificate;
 use super::identity;
 use super::key_manager::KeyManager;
 use super::key_store::KeyStore;
+use super::p521::Secp521r1;
 use super::reloaded::Reloaded;
 use super::revocation::Revocation;
 use super::session::Session;
@@ -34,7 +35,7 @@ const ENDS_SOON: i64 = 30;
 #[derive(Debug, Clone)]
 struct Made {
     config: Arc<ServerConfig>,
-    /// For clients that offer only P-384. In one list rustls would prefer that group to X25519,
+    /// For clients that offer only P-384 or P-521. In one list rustls would prefer those to X25519,
     /// which costs Java clients a round trip and doubles the CPU time of a handshake.
     fallback: Arc<ServerConfig>,
     /// If clients may have certificates.
@@ -101,7 +102,7 @@ impl Server {
             Ok::<_, String>(Arc::new(config))
         };
         let config = with_groups(vec![kx_group::X25519, kx_group::SECP256R1])?;
-        Ok(Made { config, fallback: with_groups(vec![kx_group::SECP384R1])?, verifier })
+        Ok(Made { config, fallback: with_groups(vec![kx_group::SECP384R1, &Secp521r1])?, verifier })
     }
 
     /// What is still to be found out about who has shown these certificates, if anything is. Only
@@ -215,7 +216,8 @@ impl Client {
 /// The algorithms.
 fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
     let mut provider = aws_lc_rs::default_provider();
-    provider.kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    provider.kx_groups =
+        vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1, &Secp521r1];
     if let Some(wanted) = &settings.cipher_suites {
         let java_name = |suite: &rustls::SupportedCipherSuite| {
             suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")

@@ -125,10 +125,16 @@ impl<'a> Certificate<'a> {
             && self.extension(EXTENDED_KEY_USAGE).is_none_or(has_purpose)
     }
 
-    /// RFC 5280 allows an empty subject only beside a critical subject alternative name.
-    pub(super) fn has_valid_subject(&self) -> bool {
-        let is_name = |e: &Extension<'_>| e.is_critical && e.oid == SUBJECT_ALTERNATIVE_NAME;
-        !self.subject.is_empty() || read(self.extensions).is_some_and(|all| all.iter().any(is_name))
+    /// An empty subject needs critical alternative names. Those must not be empty, and their URIs
+    /// must be absolute (RFC 5280, section 4.2.1.6).
+    pub(super) fn has_valid_names(&self) -> bool {
+        let is_names = |e: &Extension<'_>| e.is_critical && e.oid == SUBJECT_ALTERNATIVE_NAME;
+        if !read(self.extensions).is_some_and(|all| all.iter().any(is_names)) {
+            return !self.subject.is_empty();
+        }
+        let names = self.alternative_names();
+        let is_relative = |(kind, name): &(u8, &[u8])| *kind == URI & 0x1f && !name.contains(&b':');
+        !names.is_empty() && !names.iter().any(is_relative)
     }
 
     /// Whether it has a critical extension that the library accepts and Java rejects.

@@ -2,7 +2,7 @@
 //! validation (RFC 5280) and the ciphers of keystores.
 #![allow(unsafe_code)]
 
-use std::ffi::{CStr, c_int, c_long, c_ulong};
+use std::ffi::{CStr, c_int, c_long, c_uint, c_ulong};
 use std::fmt;
 use std::ptr::{self, NonNull};
 
@@ -91,29 +91,30 @@ impl fmt::Display for PathError {
 }
 
 /// A list that borrows the certificates, which must outlive it.
-fn stack(certificates: &[X509]) -> Option<Owned<sys::OPENSSL_STACK>> {
+fn stack(certificates: &[&X509]) -> Option<Owned<sys::OPENSSL_STACK>> {
     // SAFETY: the list only stores the pointers.
     unsafe {
         let stack = Owned::new(sys::OPENSSL_sk_new_null(), sys::OPENSSL_sk_free)?;
-        let push = |one: &X509| sys::OPENSSL_sk_push(stack.get(), one.0.get().cast()) != 0;
+        let push = |one: &&X509| sys::OPENSSL_sk_push(stack.get(), one.0.get().cast()) != 0;
         certificates.iter().all(push).then_some(stack)
     }
 }
 
-/// Validates a path from `leaf` to `anchor` at `now`, in seconds since 1970. Returns the indexes
-/// of the intermediates on that path, beginning with the leaf's issuer.
-pub(super) fn validate_path(
+/// Validates a path from `leaf` to `anchor` at `now`, in seconds since 1970. Returns the
+/// intermediates on that path, beginning with the leaf's issuer.
+pub(super) fn validate_path<'a>(
     leaf: &X509,
-    intermediates: &[X509],
+    intermediates: &[&'a X509],
     anchor: &X509,
     now: i64,
-) -> Result<Vec<usize>, PathError> {
+) -> Result<Vec<&'a X509>, PathError> {
     const FLAGS: c_int = sys::X509_V_FLAG_PARTIAL_CHAIN
         | sys::X509_V_FLAG_TRUSTED_FIRST
+        | sys::X509_V_FLAG_CB_ISSUER_CHECK
         | sys::X509_V_FLAG_POLICY_CHECK;
     let no_memory = PathError::OUT_OF_MEMORY;
     let untrusted = stack(intermediates).ok_or(no_memory)?;
-    let trusted = stack(std::slice::from_ref(anchor)).ok_or(no_memory)?;
+    let trusted = stack(&[anchor]).ok_or(no_memory)?;
     // SAFETY: the context is declared last, so everything that it points to outlives it.
     unsafe {
         let store = Owned::new(sys::X509_STORE_new(), sys::X509_STORE_free).ok_or(no_memory)?;
@@ -124,44 +125,60 @@ pub(super) fn validate_path(
             return Err(no_memory);
         }
         // Without an initial policy the library fails every path that requires one.
+        let parameters = sys::X509_STORE_CTX_get0_param(ctx);
         let any_policy = sys::OBJ_nid2obj(sys::NID_any_policy);
-        if sys::X509_VERIFY_PARAM_add0_policy(sys::X509_STORE_CTX_get0_param(ctx), any_policy) != 1
-        {
+        if sys::X509_VERIFY_PARAM_add0_policy(parameters, any_policy) != 1 {
             return Err(no_memory);
         }
+        // `name_constraints.rs` has Java's rule for common names.
+        let never = sys::X509_CHECK_FLAG_NEVER_CHECK_SUBJECT as c_uint;
+        sys::X509_VERIFY_PARAM_set_hostflags(parameters, never);
         sys::X509_STORE_CTX_set0_trusted_stack(ctx, trusted.get().cast());
         sys::X509_STORE_CTX_set_flags(ctx, FLAGS as c_ulong);
         sys::X509_STORE_CTX_set_time_posix(ctx, 0, now);
-        sys::X509_STORE_CTX_set_verify_cb(ctx, Some(exempt_anchor));
+        sys::X509_STORE_CTX_set_verify_cb(ctx, Some(tolerate_as_java_does));
         if sys::X509_verify_cert(ctx) != 1 {
             return Err(PathError(sys::X509_STORE_CTX_get_error(ctx)));
         }
-        let path = sys::X509_STORE_CTX_get0_chain(ctx).cast();
-        let index_of = |depth| {
-            let on_path = sys::OPENSSL_sk_value(path, depth).cast();
-            intermediates.iter().position(|one| one.0.get() == on_path)
-        };
-        Ok((1..sys::OPENSSL_sk_num(path)).filter_map(index_of).collect())
+        let path = items(sys::X509_STORE_CTX_get0_chain(ctx)).skip(1);
+        let borrowed = |item| intermediates.iter().copied().find(|one| one.0.get() == item);
+        Ok(path.filter_map(borrowed).collect())
     }
 }
 
-/// In RFC 5280 and in Java a trust anchor is not part of the path, so its dates, path length and
-/// unknown extensions do not count. The library checks these only after it has found the
-/// anchor.
-unsafe extern "C" fn exempt_anchor(ok: c_int, ctx: *mut sys::X509_STORE_CTX) -> c_int {
-    const EXEMPT: [c_int; 4] = [
-        sys::X509_V_ERR_CERT_HAS_EXPIRED,
-        sys::X509_V_ERR_CERT_NOT_YET_VALID,
-        sys::X509_V_ERR_PATH_LENGTH_EXCEEDED,
-        sys::X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION,
-    ];
+/// # Safety
+///
+/// `list` must stay valid while the iterator is used.
+unsafe fn items(list: *mut sys::stack_st_X509) -> impl ExactSizeIterator<Item = *mut sys::X509> {
+    // SAFETY: the indexes are within the list.
+    unsafe {
+        let indexes = 0..sys::OPENSSL_sk_num(list.cast());
+        indexes.map(move |index| sys::OPENSSL_sk_value(list.cast(), index).cast())
+    }
+}
+
+/// Overrides two kinds of error that RFC 5280 and Java do not know. Neither skips a signature.
+unsafe extern "C" fn tolerate_as_java_does(ok: c_int, ctx: *mut sys::X509_STORE_CTX) -> c_int {
     // SAFETY: the library passes the context that it is validating.
-    let (error, depth, length) = unsafe {
-        let length = sys::OPENSSL_sk_num(sys::X509_STORE_CTX_get0_chain(ctx).cast());
-        (sys::X509_STORE_CTX_get_error(ctx), sys::X509_STORE_CTX_get_error_depth(ctx), length)
+    let is_tolerated = unsafe {
+        match sys::X509_STORE_CTX_get_error(ctx) {
+            // The anchor is not part of the path. These checks run once the path ends in it.
+            sys::X509_V_ERR_CERT_HAS_EXPIRED
+            | sys::X509_V_ERR_CERT_NOT_YET_VALID
+            | sys::X509_V_ERR_PATH_LENGTH_EXCEEDED
+            | sys::X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION => {
+                let depth = sys::X509_STORE_CTX_get_error_depth(ctx) as usize;
+                depth > 0 && depth + 1 == items(sys::X509_STORE_CTX_get0_chain(ctx)).len()
+            }
+            // A renewed intermediate keeps its name and key, but not always its identifiers.
+            sys::X509_V_ERR_AKID_SKID_MISMATCH | sys::X509_V_ERR_AKID_ISSUER_SERIAL_MISMATCH => {
+                let issuer = sys::X509_STORE_CTX_get0_current_issuer(ctx);
+                items(sys::X509_STORE_CTX_get0_untrusted(ctx)).any(|one| one == issuer)
+            }
+            _ => false,
+        }
     };
-    let is_anchor = depth > 0 && depth as usize + 1 == length;
-    c_int::from(ok == 1 || is_anchor && EXEMPT.contains(&error))
+    c_int::from(ok == 1 || is_tolerated)
 }
 
 /// A cipher in CBC mode with PKCS#7 padding.

@@ -17,6 +17,7 @@ mod libcrypto;
 mod name;
 mod name_constraints;
 pub mod ocsp;
+mod p521;
 pub mod password;
 mod pem;
 mod pkcs12;

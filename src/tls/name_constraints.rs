@@ -1,9 +1,9 @@
 //! Applies DNS and IP name constraints to the common name, as Java does when there is no subject
-//! alternative name of that type. The library does so only for a leaf whose name has a dot, but a
-//! subject like `CN=admin` is an identity in ACLs. Pure. Java: `NameConstraintsExtension.verify`.
+//! alternative name of that type. The library's own rule differs: it would let `CN=admin` pass,
+//! which is an identity in ACLs. Pure. Java: `NameConstraintsExtension.verify`.
 
 use std::iter;
-use std::net::IpAddr;
+use std::net::Ipv6Addr;
 
 use super::certificate::Certificate;
 use super::der::{Der, SEQUENCE, tagged};
@@ -13,6 +13,10 @@ const NAME_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x1e];
 /// Types of `GeneralName`.
 const DNS: u8 = 2;
 const IP: u8 = 7;
+
+pub(super) fn has_constraints(ca: &Certificate<'_>) -> bool {
+    ca.extension(NAME_CONSTRAINTS).is_some()
+}
 
 /// Whether the constraints of `ca` allow the common name of a certificate below it.
 pub(super) fn allow_common_name(ca: &Certificate<'_>, certificate: &Certificate<'_>) -> bool {
@@ -35,13 +39,22 @@ fn host_in(certificate: &Certificate<'_>) -> Option<(u8, Vec<u8>)> {
         label.starts_with(|c: char| c.is_ascii_alphanumeric())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
     };
-    let (kind, name) = match name.parse() {
-        Ok(IpAddr::V4(address)) => (IP, address.octets().to_vec()),
-        Ok(IpAddr::V6(address)) => (IP, address.octets().to_vec()),
-        Err(_) if name.split('.').all(is_label) => (DNS, name.to_ascii_lowercase().into_bytes()),
-        Err(_) => return None,
+    let ipv6 = || Some(name.parse::<Ipv6Addr>().ok()?.octets().to_vec());
+    let (kind, name) = match ipv4(&name).or_else(ipv6) {
+        Some(address) => (IP, address),
+        None if name.split('.').all(is_label) => (DNS, name.to_ascii_lowercase().into_bytes()),
+        None => return None,
     };
     certificate.alternative_names().iter().all(|(other, _)| *other != kind).then_some((kind, name))
+}
+
+/// Java allows leading zeros, and fewer than four numbers: the last fills the remaining bytes.
+fn ipv4(text: &str) -> Option<Vec<u8>> {
+    let mut numbers = text.rsplit('.');
+    let last = numbers.next()?.parse::<u32>().ok()?.to_be_bytes();
+    let first: Vec<u8> = numbers.rev().map(|number| number.parse().ok()).collect::<Option<_>>()?;
+    let (overlap, rest) = last.split_at_checked(first.len())?;
+    (!rest.is_empty() && overlap.iter().all(|byte| *byte == 0)).then(|| [&first, rest].concat())
 }
 
 fn bases(subtrees: Option<Der<'_>>, kind: u8) -> Vec<&[u8]> {

@@ -30,11 +30,17 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
     let text = text.replace("----------", "-----\n-----").replace("-----END ", "\n-----END ");
     let (mut lines, mut blocks) = (text.lines().map(str::trim), Vec::new());
     while let Some(line) = lines.next() {
-        // Text may precede the marker, but a block that is commented out is not read.
-        let marker = line.split_once(BEGIN).filter(|(before, _)| !before.starts_with('#'));
-        let Some(label) = marker.and_then(|(_, rest)| rest.strip_suffix("-----")) else { continue };
+        let Some((before, marker)) = line.split_once(BEGIN) else { continue };
+        let Some(label) = marker.strip_suffix("-----") else { continue };
         let end = format!("-----END {label}-----");
-        let body: Vec<&str> = lines.by_ref().take_while(|line| !line.starts_with(&end)).collect();
+        let body: Vec<&str> = lines.clone().take_while(|line| !line.starts_with(&end)).collect();
+        // Text may precede a marker, but also mention it, or comment the whole block out.
+        if !before.is_empty()
+            && (before.starts_with('#') || decode(body.concat().as_bytes()).is_none())
+        {
+            continue;
+        }
+        lines.nth(body.len());
         let damaged = || format!("the block {label} is damaged");
         if body.iter().any(|line| line.starts_with("Proc-Type:")) {
             return Err(format!(

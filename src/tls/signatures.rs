@@ -98,7 +98,7 @@ pub(super) fn is_supported_key(certificate: &Certificate<'_>) -> bool {
     (2048..=8192).contains(&(8 * bytes))
 }
 
-/// Whether the signature is Ed25519, or RSA or ECDSA with a SHA-2 hash.
+/// Whether the signature is Ed25519, or RSA or ECDSA with SHA-256, SHA-384 or SHA-512.
 pub(super) fn is_strong(signed: &Signed<'_>) -> bool {
     let mut algorithm = Der(signed.algorithm);
     let oid = algorithm.body(OID).unwrap_or_default();
@@ -107,9 +107,9 @@ pub(super) fn is_strong(signed: &Signed<'_>) -> bool {
         let hash = algorithm.inside(SEQUENCE).and_then(|mut parameters| {
             parameters.inside(tagged(0))?.inside(SEQUENCE)?.body(OID)?.strip_prefix(SHA2)
         });
-        return hash.is_some();
+        return matches!(hash, Some([1..=3]));
     }
-    matches!(oid.strip_prefix(PKCS1), Some([11..=16]))
-        || oid.starts_with(ECDSA_WITH_SHA2)
+    matches!(oid.strip_prefix(PKCS1), Some([11..=13]))
+        || matches!(oid.strip_prefix(ECDSA_WITH_SHA2), Some([2..=4]))
         || *signed.algorithm == *alg_id::ED25519
 }

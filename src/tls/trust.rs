@@ -1,14 +1,14 @@
 //! Decides whether a peer's certificate chain is trusted. AWS-LC validates the path; this module
 //! adds the rules that the JDK applies on top of RFC 5280. Pure. Java: `PKIXValidator`.
 
-use std::{fmt, iter};
+use std::{fmt, iter, ptr};
 
 use rustls::pki_types::CertificateDer;
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
 use super::libcrypto::{PathError, X509, validate_path};
-use super::name_constraints::allow_common_name;
+use super::name_constraints::{allow_common_name, has_constraints};
 use super::signatures::{self, SUPPORTED_KEYS};
 
 /// Java's `jdk.tls.maxCertificateChainLength`.
@@ -81,8 +81,7 @@ impl TrustStore {
             return Err(Rejection::TooLong);
         }
         let certificate = Certificate::read(leaf).ok_or(Rejection::Malformed)?;
-        let name = certificate.name().filter(|_| certificate.has_valid_subject());
-        let name = name.ok_or(Rejection::Malformed)?;
+        let name = certificate.name().ok_or(Rejection::Malformed)?;
         if !signatures::is_supported_key(&certificate) {
             return Err(Rejection::UnsupportedKey(name));
         }
@@ -93,53 +92,80 @@ impl TrustStore {
         if !certificate.permits(usage) {
             return Err(Rejection::Usage(name, usage));
         }
-        let chain: Vec<&[u8]> = iter::once(leaf).chain(intermediates).map(AsRef::as_ref).collect();
-        let parsed: Option<Vec<X509>> = chain.iter().map(|der| X509::parse(der)).collect();
-        let parsed = parsed.ok_or(Rejection::Malformed)?;
-        // The library does not backtrack, and CAs often keep their name when they get a new key.
-        let mut result = Err(Rejection::Path(name.clone(), PathError::UNKNOWN_ISSUER));
+        let chain = iter::once(leaf).chain(intermediates).map(|der| Entry::parse(der));
+        let chain: Vec<Entry<'_>> = chain.collect::<Option<_>>().ok_or(Rejection::Malformed)?;
+        // CAs often keep their name when they get a new key, so several anchors may fit.
+        let mut result = Err(Rejection::Path(name, PathError::UNKNOWN_ISSUER));
         for (der, anchor) in self.0.iter().filter_map(|(der, x509)| Some((der, x509.as_ref()?))) {
-            if result.is_err() && parsed.iter().any(|one| one.names_issuer(anchor)) {
-                let on_path = |used: Vec<usize>| used.into_iter().map(|i| chain[i + 1]);
-                result = path_to(anchor, &parsed, now)
-                    .map_err(|error| {
-                        unsupported_key(&chain, der).unwrap_or(Rejection::Path(name.clone(), error))
-                    })
-                    .and_then(|used| checked(iter::once(chain[0]).chain(on_path(used)), der));
+            if result.is_err() && chain.iter().any(|entry| entry.x509.names_issuer(anchor)) {
+                let fields = Certificate::read(der).ok_or(Rejection::Malformed);
+                result = fields.and_then(|fields| path_to(anchor, fields, &chain, now));
             }
         }
         result
     }
 }
 
-/// The indexes of the intermediates between the leaf, `chain[0]`, and the anchor.
-fn path_to(anchor: &X509, chain: &[X509], now: i64) -> Result<Vec<usize>, PathError> {
-    let leaf = &chain[0];
-    match validate_path(leaf, &chain[1..], anchor, now) {
-        // The library takes a leaf with the name of its CA for self-signed, and Java does not.
-        // Validating it as its own anchor checks its dates and extensions.
-        Err(PathError::SELF_SIGNED) if leaf.is_issued_by(anchor) => {
-            validate_path(leaf, &[], leaf, now)
-        }
-        result => result,
+/// A certificate that the peer has presented.
+struct Entry<'a> {
+    fields: Certificate<'a>,
+    x509: X509,
+}
+
+impl<'a> Entry<'a> {
+    fn parse(der: &'a [u8]) -> Option<Self> {
+        Some(Self { fields: Certificate::read(der)?, x509: X509::parse(der)? })
     }
 }
 
-/// The library reports a key that it cannot use as a bad signature.
-fn unsupported_key(chain: &[&[u8]], anchor: &[u8]) -> Option<Rejection> {
-    let mut all = chain.iter().copied().chain([anchor]).filter_map(Certificate::read);
-    all.find(|one| !signatures::is_supported_key(one))?.name().map(Rejection::UnsupportedKey)
+/// The path from the leaf, `chain[0]`, to the anchor, both included.
+fn path_to<'a>(
+    anchor: &X509,
+    anchor_fields: Certificate<'a>,
+    chain: &[Entry<'a>],
+    now: i64,
+) -> Result<Vec<Certificate<'a>>, Rejection> {
+    let leaf = &chain[0];
+    let without = |skipped| {
+        let others = (1..chain.len()).filter(|i| *i != skipped).map(|i| &chain[i].x509);
+        validate_path(&leaf.x509, &others.collect::<Vec<_>>(), anchor, now)
+    };
+    let used = match without(0) {
+        // The library takes a leaf with the name of its CA for self-signed, and Java does not.
+        // Validating it as its own anchor checks its dates and extensions, but no constraints.
+        Err(PathError::SELF_SIGNED)
+            if leaf.x509.is_issued_by(anchor) && !has_constraints(&anchor_fields) =>
+        {
+            validate_path(&leaf.x509, &[], &leaf.x509, now)
+        }
+        // It does not backtrack either, so a cross-signed certificate can lead it astray.
+        Err(error) => (1..chain.len()).find_map(|skipped| without(skipped).ok()).ok_or(error),
+        used => used,
+    };
+    let used = used.map_err(|error| {
+        // A key that the library cannot use shows as a bad signature.
+        let mut all = chain.iter().map(|entry| &entry.fields).chain([&anchor_fields]);
+        match all.find(|one| !signatures::is_supported_key(one)) {
+            Some(unsupported) => Rejection::UnsupportedKey(name(unsupported)),
+            None => Rejection::Path(name(&leaf.fields), error),
+        }
+    })?;
+    let entry_of = |x509: &X509| chain.iter().find(|entry| ptr::eq(&entry.x509, x509));
+    let entries = iter::once(leaf).chain(used.into_iter().filter_map(entry_of));
+    let path: Vec<_> = entries.map(|entry| entry.fields).chain([anchor_fields]).collect();
+    check_java_rules(&path).map(|()| path)
 }
 
-/// Checks the algorithms and extensions on a valid path, and returns it with its anchor.
-fn checked<'a>(
-    path: impl Iterator<Item = &'a [u8]>,
-    anchor: &'a [u8],
-) -> Result<Vec<Certificate<'a>>, Rejection> {
-    let path: Option<Vec<_>> = path.chain([anchor]).map(Certificate::read).collect();
-    let path = path.ok_or(Rejection::Malformed)?;
-    let name = |certificate: &Certificate<'_>| certificate.name().unwrap_or_default();
+fn name(certificate: &Certificate<'_>) -> String {
+    certificate.name().unwrap_or_default()
+}
+
+/// Checks the names, algorithms and extensions on a valid path.
+fn check_java_rules(path: &[Certificate<'_>]) -> Result<(), Rejection> {
     for (depth, (certificate, issuer)) in path.iter().zip(&path[1..]).enumerate() {
+        if issuer.subject.is_empty() || !certificate.has_valid_names() {
+            return Err(Rejection::Malformed);
+        }
         let is_self_issued_ca = depth > 0 && certificate.subject == certificate.issuer;
         let mut intermediates = path[depth + 1..path.len() - 1].iter();
         if !is_self_issued_ca && !intermediates.all(|ca| allow_common_name(ca, certificate)) {
@@ -155,5 +181,5 @@ fn checked<'a>(
             return Err(Rejection::CriticalExtension(name(certificate)));
         }
     }
-    Ok(path)
+    Ok(())
 }

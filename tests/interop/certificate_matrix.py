@@ -106,6 +106,7 @@ class Matrix(Pki):
         self.algorithms(long)
         self.intermediates()
         self.chains()
+        self.renewals()
         self.trust_anchors()
         self.name_constraints()
         self.policies()
@@ -134,6 +135,10 @@ class Matrix(Pki):
         self.add("critical SAN", BOTH, leaf("subjectAltName=critical,DNS:a.test"))
         self.add("serial number 0", BOTH, leaf(sign="-set_serial 0"))
         self.add("negative serial number", BOTH, leaf(sign="-set_serial -5"))
+        contradictory = leaf("basicConstraints=CA:FALSE,pathlen:0")
+        self.add("pathlen without CA", BOTH, contradictory, "inconsistent certificate extension")
+        self.add("empty critical SAN", NEITHER, leaf("2.5.29.17=critical,DER:3000"))
+        self.add("relative URI", NEITHER, leaf("subjectAltName=critical,URI:relative"))
         self.add("self-signed", NEITHER, self.issue(None))
         self.add("unknown CA", NEITHER, self.issue(self.ca(None)))
         impostor = self.ca(None, NO_KEY_IDS, subject="/CN=root")
@@ -188,6 +193,7 @@ class Matrix(Pki):
                 leaf = self.issue(issuer, sign=f"-{digest} {padding}")
                 java = None if (name, digest) == ("PSS", "sha1") else BOTH
                 self.add(f"{name} {digest}", java, leaf, weak_signature * (digest == "sha1"))
+        self.add("ECDSA sha224", None, self.issue(self.root, sign="-sha224"), weak_signature)
         self.add("RSA md5", NEITHER, self.issue(rsa_ca, sign="-md5"))
         old_root = self.trust(self.ca(None, key=rsa(2048), sign="-sha1"))
         self.add("root signed with SHA-1", BOTH, self.issue(old_root))
@@ -207,6 +213,8 @@ class Matrix(Pki):
             ("pathlen 0", BOTH, f"{CA},pathlen:0"),
         ]:
             self.add(f"intermediate: {name}", java, self.issue(self.issue(self.root, extensions)))
+        unnamed = self.ca(self.root, "subjectAltName=critical,DNS:a.test", subject="/")
+        self.add("intermediate: empty subject", NEITHER, self.issue(unnamed))
         self.add("intermediate: expired", NEITHER, self.issue(self.ca(self.root, days=-1)))
         self.add("version 1 under an intermediate", BOTH, self.issue(self.ca(self.root), ""))
         for length, java in [(0, NEITHER), (1, BOTH)]:
@@ -229,6 +237,32 @@ class Matrix(Pki):
             lower = self.ca(lower)
         self.add("chain of 10", BOTH, self.issue(lower))
         self.add("chain of 11", NEITHER, self.issue(self.ca(lower)))
+
+    def renewals(self):
+        """A CA gets another certificate for its name and key."""
+        by_serial = f"{LEAF}\nauthorityKeyIdentifier=keyid,issuer:always"
+        old = self.ca(self.root, subject="/CN=renewed")
+        again = functools.partial(self.ca, subject="/CN=renewed", key=old.key)
+        leaf, new = self.issue(old, by_serial), again(self.root)
+        self.add("renewed intermediate", BOTH, leaf, chain=[leaf, new])
+        leaf, new = self.issue(old), again(self.root, "subjectKeyIdentifier=01020304")
+        self.add("renewed intermediate, other key identifier", BOTH, leaf, chain=[leaf, new])
+        other_key = self.ca(self.root, subject="/CN=renewed")
+        self.add("intermediate with another key", NEITHER, leaf, chain=[leaf, other_key])
+        no_signing = again(self.root, "subjectKeyIdentifier=01020304\nkeyUsage=cRLSign")
+        self.add("renewed without keyCertSign", NEITHER, leaf, chain=[leaf, no_signing])
+        foreign = again(self.ca(None))
+        self.add("cross-signed, foreign first", BOTH, leaf, chain=[leaf, foreign, old])
+        self.add("cross-signed, foreign only", NEITHER, leaf, chain=[leaf, foreign])
+        self.add(
+            "new root before its cross certificate", BOTH, leaf, chain=[leaf, again(None), old]
+        )
+        root = self.ca(None, subject="/CN=renewed root")
+        self.trust(self.ca(None, subject="/CN=renewed root", key=root.key))
+        self.add("renewed root", BOTH, self.issue(root))
+        self.add("renewed root, named by serial number", NEITHER, self.issue(root, by_serial))
+        link = self.ca(self.root, subject="/CN=root")
+        self.add("root with a new key, and a link", BOTH, self.issue(link))
 
     def trust_anchors(self):
         for name, java, extensions in [
@@ -283,7 +317,7 @@ class Matrix(Pki):
         constraint = "nameConstraints=critical,permitted;DNS:a.test"
         issuer = self.ca(self.root, constraint)
         for name, java in [("zk.a.test", BOTH), ("zk.b.test", NEITHER), ("admin", NEITHER),
-                           ("an admin", BOTH)]:  # fmt: skip
+                           ("an admin", BOTH), ("*.b.test", BOTH), ("12345", BOTH)]:  # fmt: skip
             self.add(f"permitted DNS: CN={name}", java, self.issue(issuer, subject=f"/CN={name}"))
         for name, java in [("ca.a.test", BOTH), ("Issuing", NEITHER)]:
             leaf = self.issue(self.ca(issuer, subject=f"/CN={name}"))
@@ -294,9 +328,11 @@ class Matrix(Pki):
         leaf = self.issue(issuer, "subjectAltName=DNS:zk.a.test", subject="/CN=zk.b.test")
         self.add("permitted DNS: SAN overrides CN", BOTH, leaf)
         issuer = self.ca(self.root, "nameConstraints=critical,permitted;IP:10.0.0.0/255.0.0.0")
-        for name, java in [("10.1.2.3", BOTH), ("11.1.2.3", NEITHER)]:
+        for name, java in [("10.1.2.3", BOTH), ("11.1.2.3", NEITHER), ("11.1.2.03", NEITHER)]:
             self.add(f"permitted IP: CN={name}", java, self.issue(issuer, subject=f"/CN={name}"))
-        leaf = self.issue(self.trust(self.ca(None, constraint)), "subjectAltName=DNS:zk.b.test")
+        anchor = self.trust(self.ca(None, constraint))
+        self.add("user of a constrained anchor", BOTH, self.issue(anchor, subject="/CN=john.doe"))
+        leaf = self.issue(anchor, "subjectAltName=DNS:zk.b.test")
         self.add("outside the constraints of the anchor", BOTH, leaf, "permitted subtree violation")
 
     def policies(self):

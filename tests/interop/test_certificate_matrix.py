@@ -62,7 +62,9 @@ def member(lab, kind, settings, peer_ports=()):
     ports = [*peer_ports, zk.free_port()]
     lines = {f"server.{n}": f"127.0.0.1:{zk.free_port()}:{p}" for n, p in enumerate(ports, 1)}
     lines |= {"initLimit": 10, "syncLimit": 5, "standaloneEnabled": "false", "sslQuorum": "true"}
-    server = lab.server(kind, lines | settings, ["-Dzookeeper.fastleader.maxNotificationInterval=500"])
+    server = lab.server(
+        kind, lines | settings, ["-Dzookeeper.fastleader.maxNotificationInterval=500"]
+    )
     (server.data / "myid").write_text(str(len(ports)))
     server.election_port = ports[-1]
     return server
@@ -102,7 +104,10 @@ def assert_verdicts(server, cases, verdicts, side, version):
         if server.kind != zk.OURS:
             return case.java[side] if case.java else verdicts[case.name]
         # rustls has no signature schemes for these keys in TLS 1.2.
-        return not (case.stricter or (case.name, version) == ("RSA-PSS key", TLS12)) and case.java[side]
+        return (
+            not (case.stricter or (case.name, version) == ("RSA-PSS key", TLS12))
+            and case.java[side]
+        )
 
     wrong = {c.name: verdicts[c.name] for c in cases if verdicts[c.name] != expected(c)}
     assert not wrong, f"{server.kind}: {wrong}"

@@ -6,7 +6,7 @@ import ssl
 import pytest
 
 import zk
-from certificates import Authority
+from certificates import Authority, run
 from ensembles import CONFIG, Loads, assert_one_tree, put, said, synced, wait_leader_among
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
@@ -43,6 +43,15 @@ def test_ensembles(lab, quorum_kind, authority, java):
     connection.end()
     ensemble[3].start()
     assert_one_tree(ensemble, ["/first", "/second"])
+
+
+def test_a_java_peer_with_a_p521_key_in_tls_1_2(lab, quorum_kind, authority):
+    run("openssl", "ecparam", "-name", "secp521r1", "-out", lab.directory / "curve")
+    authority.issue("p521", key=f"ec:{lab.directory}/curve")
+    lines = CONFIG | ONLY_TLS | stores(authority, "p521", enabledProtocols="TLSv1.2")
+    ensemble = lab.ensemble([quorum_kind, zk.JAVA], lines).start()
+    put(synced(ensemble[1]), "/a")
+    assert_one_tree(ensemble, ["/a"])
 
 
 @pytest.mark.parametrize("last", ["ours", "java"])

@@ -130,8 +130,12 @@ class Stores(Pki):
             yield f"PEM: {name}", self.write("pem", text.encode()), ""
         yield "PEM: byte order mark", self.write("pem", (BOM + root).encode()), ""
         yield "PEM: with a key", self.bundle(self.server.key, self.root.pem), ""
-        removed = "".join(f"# {line}\n" for line in self.foreign_root.pem.read_text().splitlines())
-        yield "PEM: a CA commented out", self.write("pem", (removed + root).encode()), ""
+        for sign in ("#", ";"):
+            lines = self.foreign_root.pem.read_text().splitlines()
+            text = "".join(f"{sign} {line}\n" for line in lines) + root
+            yield f"PEM: a CA commented out with {sign}", self.write("pem", text.encode()), ""
+        text = f"Paste the CA here, from -----BEGIN CERTIFICATE-----\n{root}"
+        yield "PEM: a mention of the marker", self.write("pem", text.encode()), ""
         # Each has a long name and a bad signature, which does not matter for a trust anchor.
         model = self.ca(None, subject="/CN=NUMBER" + f"/OU={'x' * 60}" * 3).der()
         many = [model.replace(b"NUMBER", b"%06d" % n) for n in range(500)]
@@ -181,7 +185,7 @@ def test_truststores(lab, kinds, stores):
             server.kill()
 
 
-@pytest.mark.parametrize("curve", ["X25519", "prime256v1", "secp384r1"])
+@pytest.mark.parametrize("curve", ["X25519", "prime256v1", "secp384r1", "secp521r1"])
 def test_a_client_that_offers_one_group(lab, kind, stores, curve):
     server = lab.server(kind, tls_settings(stores.keystore, stores.root.pem, "")).start()
     client = context(ssl.PROTOCOL_TLS_CLIENT, stores.client, TLS13)
