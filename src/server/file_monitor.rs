@@ -136,8 +136,8 @@ impl FileMonitor {
         })
     }
 
-    /// Runs a check and reports its findings, provided that the server is in the same epoch, and not
-    /// synchronizing, before and after it. Returns `None` otherwise.
+    /// Runs a check and reports its findings, provided that the server is in the same epoch, and
+    /// not synchronizing, before and after it. Returns `None` otherwise.
     fn while_settled(&self, check: impl FnOnce(&Expected, Epochs) -> Vec<Finding>) -> Option<()> {
         let ask = || self.status.inspect(Node::checkable_epochs).flatten();
         let (expected, epochs) = (self.manifest.expected()?, ask()?);
