@@ -12,7 +12,7 @@ use super::conn::{Connection, invalid, resolve};
 use crate::auth::base64;
 use crate::auth::digest_md5::Answer;
 use crate::auth::sasl::SERVICE;
-use crate::config::jvm::Jaas;
+use crate::config::jvm::{JAAS_FILE, Jaas};
 use crate::config::{Config, KerberosKeys, OwnLogin, TlsFamily, load, own_login, properties};
 use crate::kerberos;
 use crate::net::names;
@@ -90,8 +90,10 @@ impl Security {
             let tls = settings.and_then(|settings| tls::Client::new(&settings));
             security.tls = Some(tls.map_err(|why| format!("zookeeper.client.secure=true: {why}"))?);
         }
+        let setting = config.property(JAAS_FILE).map(|file| format!("-D{JAAS_FILE}={file}: "));
+        let with_setting = |error| format!("{}{error}", setting.unwrap_or_default());
         if is_on(&config, "zookeeper.sasl.client", true)
-            && let Some(jaas) = jvm.read_jaas(&|path| fs::read(path)).map_err(|e| e.to_string())?
+            && let Some(jaas) = jvm.read_jaas(&|path| fs::read(path)).map_err(with_setting)?
         {
             security.login = Login::read(jaas, &config)?;
         }

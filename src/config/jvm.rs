@@ -10,7 +10,7 @@ use super::jaas::{self, Sections};
 use super::load::Read;
 use super::properties;
 
-const JAAS_FILE: &str = "java.security.auth.login.config";
+pub(crate) const JAAS_FILE: &str = "java.security.auth.login.config";
 const SECURITY_FILE: &str = "java.security.properties";
 
 /// Properties by name.
