@@ -60,7 +60,9 @@ def matrix_settings(matrix):
 def member(lab, kind, settings, peer_ports=()):
     """A voter with the highest id, so it connects to the election ports of its peers."""
     ports = [*peer_ports, zk.free_port()]
-    lines = {f"server.{n}": f"127.0.0.1:{zk.free_port()}:{p}" for n, p in enumerate(ports, 1)}
+    # The peers are never elected, so they need no quorum ports of their own.
+    quorum_port = zk.free_port()
+    lines = {f"server.{n}": f"127.0.0.1:{quorum_port}:{p}" for n, p in enumerate(ports, 1)}
     lines |= {"initLimit": 10, "syncLimit": 5, "standaloneEnabled": "false", "sslQuorum": "true"}
     server = lab.server(
         kind, lines | settings, ["-Dzookeeper.fastleader.maxNotificationInterval=500"]
@@ -166,8 +168,8 @@ def test_outgoing_quorum_connections(lab, kind, matrix):
     for one in both(kind):
         verdicts, ports, peers = {}, [], []
         for case in matrix.cases:
-            ports.append(zk.free_port())
-            listener = socket.create_server(("127.0.0.1", ports[-1]))
+            listener = socket.create_server(("127.0.0.1", 0))
+            ports.append(listener.getsockname()[1])
             listener.settimeout(120)
             peers.append(threading.Thread(target=present, args=(listener, case, verdicts)))
             peers[-1].start()

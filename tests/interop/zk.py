@@ -96,12 +96,14 @@ def cover(files):
 def free_port(count=1):
     """The first of `count` consecutive TCP ports nobody listens on, outside the range that the
     kernel gives to clients."""
-    while True:
-        first = random.randrange(21000, 31000)
+    # A claim lasts as long as the process, so single ports would leave no block in their range.
+    candidates = range(21000, 31000) if count == 1 else range(12000, 20000, count)
+    for first in random.sample(candidates, len(candidates)):
         ports = range(first, first + count)
         if _taken_ports.isdisjoint(ports) and all(claim(port) for port in ports):
             _taken_ports.update(ports)
             return first
+    raise AssertionError(f"no {count} consecutive ports are free")
 
 
 def claim(port):
