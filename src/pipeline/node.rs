@@ -486,6 +486,7 @@ impl Node {
             .into_iter()
             .chain(election.map(|ms| ms as i64))
             .chain(self.next_review())
+            .chain(self.withdrawal_at())
             .fold(role, i64::min)
     }
 

@@ -140,16 +140,24 @@ impl Node {
     /// is committed, a quorum of the voters in force has logged it, and one of them is elected. A
     /// single voter has no such others: it waits for the joiner, which may have what it has lost.
     pub(super) fn withdraw_unlogged(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let Role::Looking(looking) = &self.role else { return };
-        let in_vain = cx.now.mono - looking.since > IN_VAIN_MS && !self.recovery.is_recovering();
-        let Membership { committed, last_seen, .. } = &mut self.membership;
-        let is_single = committed.participants().all(|voter| voter.id == self.settings.my_id);
-        if in_vain && !is_single && last_seen.version > committed.version.max(self.appended) {
+        if self.withdrawal_at().is_some_and(|at| at <= cx.now.mono) {
+            let Membership { committed, last_seen, .. } = &mut self.membership;
             log::warn!("nobody is elected under the configuration proposed last: it is withdrawn");
             *last_seen = Arc::clone(committed);
             self.keep(MemberOrder::Withdraw, out);
             self.tell_members(cx, out);
         }
+    }
+
+    /// When [`Node::withdraw_unlogged`] is due. It needs a deadline of its own: a peer that keeps
+    /// beginning rounds postpones that of the election indefinitely.
+    pub(super) fn withdrawal_at(&self) -> Option<i64> {
+        let Role::Looking(looking) = &self.role else { return None };
+        let Membership { committed, last_seen, .. } = &self.membership;
+        let is_unlogged = last_seen.version > committed.version.max(self.appended);
+        let has_peers = || committed.participants().any(|voter| voter.id != self.settings.my_id);
+        (is_unlogged && has_peers() && !self.recovery.is_recovering())
+            .then_some(looking.since + IN_VAIN_MS + 1)
     }
 
     /// Learns of a pending reconfiguration that a peer has logged and this server has missed. With
