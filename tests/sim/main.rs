@@ -167,6 +167,12 @@ fn histories_with_damage_to_older_logs() {
     [600, 8_011_920].into_iter().for_each(|seed| run(damage::SEEDS + seed, 1));
 }
 
+/// A voter has a reconfiguration only in its snapshot, while another voter is damaged.
+#[test]
+fn a_history_with_a_snapshot_ahead_of_the_configuration_file() {
+    run(damage::SEEDS + 9_076_776, 1);
+}
+
 fn run(from: u64, count: u64) {
     quiet_panics();
     trace::capture_logs();

@@ -162,11 +162,12 @@ impl Node {
 
     /// Learns of a pending reconfiguration that a peer has logged and this server has missed. With
     /// a voter unavailable, the only complete log may be a joiner's, and this server could not vote
-    /// for a joiner that it does not know.
+    /// for a joiner that it does not know. It may even have the transaction: a snapshot can be
+    /// durable before the log and the configuration file are.
     pub(super) fn adopt_proposal(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
         if let (Ok(config), Role::Looking(looking)) = (self.read_config(text), &mut self.role)
-            && config.version > self.membership.last_seen.version.max(self.appended)
-            && epoch_of(config.version) >= self.current_epoch
+            && config.version > self.membership.last_seen.version
+            && epoch_of(config.version) >= self.current_epoch.max(epoch_of(self.appended))
         {
             // The election gets its full time before the proposal is withdrawn again.
             looking.since = cx.now.mono;
