@@ -755,7 +755,7 @@ impl Node {
     /// since the last one, or when this server begins. Only while serving: then all that is
     /// applied is committed. A snapshot with more in it, written late, would bring back what the
     /// next leader has cut off meanwhile (ZOOKEEPER-4837). Nor by who keeps no log: there would be
-    /// a hole before it.
+    /// a hole before it. [`Node::repair_without_leader`] is the one exception.
     fn maybe_snapshot(&mut self, tree: &DataTree, out: &mut Outputs) {
         if !self.role_serves() || self.recovery.is_recovering() {
             self.begins |= self.snapshot_at.take().is_some();

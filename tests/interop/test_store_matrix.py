@@ -181,7 +181,9 @@ def test_truststores(lab, kinds, stores):
             server = member(lab, kind, tls_settings(stores.keystore, truststore, password)).start()
             for file, is_trusted in [(stores.client, True), (stores.stranger, False)]:
                 assert bool(identities(server, file)) == is_trusted, (kind, name)
-                assert election_port_accepts(server, file) == is_trusted, (kind, name)
+                # With that many CAs, Java fails this TLS 1.2 handshake for every peer.
+                if kind == zk.OURS or "500 CAs" not in name:
+                    assert election_port_accepts(server, file) == is_trusted, (kind, name)
             server.kill()
 
 
