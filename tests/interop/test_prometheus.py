@@ -5,6 +5,7 @@ import json
 import math
 import re
 import subprocess
+import time
 import urllib.parse
 
 import pytest
@@ -117,6 +118,11 @@ class Prometheus:
         values = [float(series["value"][1]) for series in found["data"]["result"]]
         return [value for value in values if not math.isnan(value)]
 
+    def wait_for_scrapes(self):
+        """Waits until every server has been scraped successfully after this call."""
+        scraped = f"count(up == 1 and timestamp(up) > {time.time():f})"
+        zk.wait_for("a scrape of each server", lambda: self.ask(scraped) == [3])
+
     def end(self):
         self.process.kill()
         self.process.wait()
@@ -145,9 +151,9 @@ def prometheus(kind):
                 reader = tree.client(ensemble[3])
                 tree.must(reader, wire.GET_DATA, string("/load0-0") + flag(True))
                 load.advance(100)
-                # Rates need two scrapes after the last start.
-                scraped = "count(count_over_time(uptime[5s]) > 2)"
-                zk.wait_for("more scrapes", lambda: prometheus.ask(scraped) == [3])
+                # A rate needs two samples, and the new leader's series have only just appeared.
+                for _ in range(2):
+                    prometheus.wait_for_scrapes()
             yield prometheus, ensemble
         finally:
             prometheus.end()
