@@ -5,28 +5,28 @@ compile_error!("IronKeeper runs on Linux only: it relies on epoll and /proc.");
 
 pub mod admin;
 pub mod auth;
-pub mod backoff;
+pub mod base;
 pub mod cli;
 pub mod client;
+mod compat;
 pub mod config;
-pub mod gssapi;
-pub mod hash;
-pub mod kerberos;
-pub mod mailbox;
-pub mod metrics;
 pub mod net;
+pub mod peer;
 pub mod pipeline;
 pub mod quorum;
+pub mod replica;
 pub mod server;
 pub mod session;
 pub mod storage;
-pub mod stream;
-pub mod sys;
 #[cfg(feature = "tls")]
 pub mod tls;
 #[cfg(not(feature = "tls"))]
 #[path = "tls/absent.rs"]
 pub mod tls;
 pub mod tools;
+pub mod transport;
 pub mod tree;
 pub mod wire;
+
+#[doc(hidden)]
+pub use crate::compat::root::*;

@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded, select, unbounded};
 use ironkeeper::config::QuorumConfig;
+use ironkeeper::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
 use ironkeeper::quorum::election::{Election, Event, Output, Settings};
 use ironkeeper::quorum::{JointVerifier, Vote};
-use ironkeeper::server::mesh::{Members, Mesh, MeshConfig, MeshEvent};
 use ironkeeper::wire::election::ServerState;
 use ironkeeper::wire::quorum::{LearnerInfo, packet};
 use ironkeeper::wire::{QuorumPacket, Reader, Record};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes};
+use ironkeeper::base::metrics::ServerMetrics;
 use ironkeeper::config::Config;
-use ironkeeper::metrics::ServerMetrics;
 use ironkeeper::pipeline::Caller;
 use ironkeeper::pipeline::commit::Origin;
 use ironkeeper::pipeline::prep::{Context, Outcome, Prep, PrepRequest};

@@ -11,16 +11,19 @@ use std::sync::LazyLock;
 
 use source::{Source, is_under};
 
-/// Each may use those before it, and [`EVERYBODYS`].
-const LAYERS: [&str; 15] = [
-    "wire", "config", "tree", "storage", "session", "auth", "tls", "quorum", "pipeline", "net",
-    "admin", "server", "client", "cli", "tools",
+/// Each may use those before it.
+#[rustfmt::skip]
+const LAYERS: [&str; 19] = [
+    "base", "wire", "config", "tree", "storage", "session", "auth", "tls", "transport", "quorum",
+    "pipeline", "replica", "net", "peer", "admin", "server", "client", "cli", "tools",
 ];
-const EVERYBODYS: [&str; 7] =
-    ["metrics", "hash", "mailbox", "backoff", "stream", "sys", "kerberos"];
-const PURE: [&str; 7] = ["wire", "config", "tree", "session", "auth", "quorum", "pipeline"];
-/// The file of a pure layer that is its shell.
-const SHELLS: [&str; 1] = ["src/config/load.rs"];
+/// The files of `src` that belong to no layer.
+const ROOTS: [&str; 4] = ["ARCHITECTURE.md", "compat.rs", "lib.rs", "main.rs"];
+const PURE: [&str; 8] =
+    ["wire", "config", "tree", "session", "auth", "quorum", "pipeline", "replica"];
+/// The files of pure layers that are their shells.
+const SHELLS: [&str; 3] =
+    ["src/config/load.rs", "src/auth/kerberos/login.rs", "src/auth/kerberos/libgssapi.rs"];
 /// The file of the storage layer that touches files and the clock.
 const DISK: &str = "src/storage/disk.rs";
 
@@ -36,7 +39,7 @@ const ADDRESSES: [&str; 7] = [
 ];
 /// Paths into the world outside, and to threads. A table that is made by `new` has a random hash;
 /// those of `hash` are made by `with_hasher`. (What libc does is unsafe, so `sys` alone does it.)
-const WORLD: [&str; 21] = [
+const WORLD: [&str; 22] = [
     "std::fs",
     "std::net",
     "std::thread",
@@ -48,12 +51,13 @@ const WORLD: [&str; 21] = [
     "std::io::stderr",
     "crossbeam_channel",
     "mio",
-    "crate::mailbox",
-    "crate::backoff",
-    "crate::stream",
-    "crate::sys",
-    "crate::gssapi",
-    "crate::kerberos",
+    "crate::base::mailbox",
+    "crate::base::backoff",
+    "crate::base::background",
+    "crate::base::sys",
+    "crate::transport",
+    "crate::auth::kerberos::libgssapi",
+    "crate::auth::kerberos::login",
     "HashMap::new",
     "HashMap::with_capacity",
     "HashSet::new",
@@ -126,12 +130,17 @@ fn sources_of(layers: &[&str]) -> impl Iterator<Item = &'static Source> {
     sources().iter().filter(in_them).filter(|s| !s.is_test())
 }
 
+/// The re-export of a module's released paths.
+fn is_compat_glob(path: &str) -> bool {
+    path.starts_with("crate::compat::") && path.ends_with("::*")
+}
+
 #[test]
 fn a_layer_uses_only_those_above_it() {
     let found = complaints(sources_of(&LAYERS), |source| {
         let own = source.layer().and_then(|l| LAYERS.iter().position(|x| *x == l)).unwrap();
-        let allowed = |layer: &str| LAYERS[..=own].contains(&layer) || EVERYBODYS.contains(&layer);
-        let paths = source.paths().into_iter();
+        let allowed = |layer: &str| LAYERS[..=own].contains(&layer);
+        let paths = source.paths().into_iter().filter(|(_, path)| !is_compat_glob(path));
         paths
             .filter_map(|(line, path)| {
                 let layer = path.strip_prefix("crate::")?.split("::").next()?.to_owned();
@@ -155,13 +164,12 @@ fn nobody_leaves_a_layer_by_super() {
 }
 
 #[test]
-fn every_folder_of_src_is_a_layer() {
+fn all_of_src_is_in_a_layer() {
     for entry in fs::read_dir(root().join("src")).unwrap() {
         let entry = entry.unwrap();
         let name = entry.file_name().into_string().unwrap();
-        if entry.file_type().unwrap().is_dir() {
-            assert!(LAYERS.contains(&name.as_str()), "src/{name} is no layer");
-        }
+        let known = if entry.file_type().unwrap().is_dir() { &LAYERS[..] } else { &ROOTS };
+        assert!(known.contains(&name.as_str()), "src/{name} is in no layer");
     }
 }
 
@@ -195,7 +203,7 @@ fn worldly(source: &Source) -> Vec<String> {
 
 #[test]
 fn unsafe_code_is_only_in_wrappers_of_c_libraries() {
-    let wrappers = ["src/sys.rs", "src/gssapi.rs", "src/tls/libcrypto.rs"];
+    let wrappers = ["src/base/sys.rs", "src/auth/kerberos/libgssapi.rs", "src/tls/libcrypto.rs"];
     let others = sources().iter().filter(|s| !wrappers.contains(&s.path.as_str()));
     let found = complaints(others, |source| {
         let words = source.words().into_iter().filter(|(_, word)| *word == "unsafe");
@@ -233,7 +241,7 @@ fn is_meant(pattern: &str, name: &str) -> bool {
 #[test]
 fn a_metric_is_counted_or_documented_as_0() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
-    let metrics = read("src/metrics.rs");
+    let metrics = read("src/base/metrics.rs");
     let declared = metrics.split_once("\nmetrics! {").and_then(|(_, rest)| rest.split_once("\n}"));
     let names = declared.unwrap().0.split([' ', '\n', ';']);
     let names: BTreeSet<&str> =
@@ -244,7 +252,7 @@ fn a_metric_is_counted_or_documented_as_0() {
     let patterns: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
     let counting = sources()
         .iter()
-        .filter(|s| s.path.starts_with("src/") && s.path != "src/metrics.rs" && !s.is_test());
+        .filter(|s| s.path.starts_with("src/") && s.path != "src/base/metrics.rs" && !s.is_test());
     let words: BTreeSet<&str> = counting.flat_map(Source::words).map(|(_, word)| word).collect();
     assert!(names.len() > 100 && patterns.len() > 20, "{} {}", names.len(), patterns.len());
     let found = names.into_iter().filter_map(|name| {

@@ -7,8 +7,8 @@ mod mutate;
 use std::collections::{BTreeMap, HashMap};
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes, Counts, ip};
+use ironkeeper::base::metrics::ServerMetrics;
 use ironkeeper::config::Config;
-use ironkeeper::metrics::ServerMetrics;
 use ironkeeper::pipeline::Caller;
 use ironkeeper::pipeline::commit::Origin;
 use ironkeeper::pipeline::prep::{Context, Outcome, Prep, PrepRequest};

@@ -10,10 +10,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::history::History;
 use super::{Status, conf, host};
 use crate::auth::{AuthSchemes, EnforceAuth};
+use crate::base::metrics::{self, Totals};
 use crate::config::{Config, QuorumConfig};
-use crate::metrics::{self, Totals};
 use crate::net::{Clients, ConnInfo, NetTotals, ServerView, Serving};
-use crate::pipeline::node::{Node, NodeReport, RoleReport};
+use crate::replica::{NodeReport, Replica, RoleReport};
 use crate::session::SessionDump;
 use crate::storage::layout;
 use crate::tree::{
@@ -58,7 +58,7 @@ impl Insight {
         State {
             serving: view.serving(),
             role: status.role(),
-            node: status.inspect(Node::report),
+            node: status.inspect(Replica::report),
             uptime_ms: status.uptime_ms(),
             now: status.now(),
             net: clients.totals(),
@@ -100,7 +100,7 @@ impl Insight {
 
     /// `None` while the role changes, or when the commit thread does not answer.
     pub fn sessions(&self) -> Option<SessionDump> {
-        self.status.inspect(Node::session_dump).flatten()
+        self.status.inspect(Replica::session_dump).flatten()
     }
 
     pub fn ephemerals(&self) -> PathsBySession {

@@ -8,10 +8,11 @@ use std::{fs, io, thread};
 
 use super::facts::Insight;
 use super::{conf, history};
+use crate::base::sys;
 use crate::config::{Config, QuorumConfig, ServerSpec, TlsFamily};
-use crate::pipeline::node::{Node, NodeReport, Silence};
+use crate::replica::{NodeReport, Replica, Silence};
 use crate::storage::layout;
-use crate::{sys, tls};
+use crate::tls;
 
 /// An election takes less.
 const ELECTION_MS: i64 = 5_000;
@@ -311,7 +312,7 @@ pub fn start(insight: Arc<Insight>) -> io::Result<()> {
             next += history::STEP;
             thread::sleep(next.saturating_duration_since(Instant::now()));
             insight.history().add(&insight.metrics.totals());
-            let node = insight.status.inspect(Node::report);
+            let node = insight.status.inspect(Replica::report);
             for (trouble, text) in alerts(&insight, node.as_ref()) {
                 let (now, Some(interval)) = (Instant::now(), trouble.interval()) else { continue };
                 if told.get(&trouble).is_none_or(|at| now - *at >= interval) {

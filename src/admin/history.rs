@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::health::Certificate;
 use super::json::Json;
-use crate::metrics::{SummaryTotal, Totals};
+use crate::base::metrics::{SummaryTotal, Totals};
 
 /// Between two samples.
 pub const STEP: Duration = Duration::from_secs(10);
@@ -123,7 +123,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Registry;
+    use crate::base::metrics::Registry;
 
     #[test]
     fn trouble_is_remembered_until_there_is_none_for_long() {

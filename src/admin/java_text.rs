@@ -5,8 +5,8 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use super::Value;
+use crate::base::sys;
 use crate::config::Address;
-use crate::sys;
 
 /// A fractional number: always with a point, with an exponent from ten million on and below a
 /// thousandth.

@@ -30,8 +30,9 @@ use std::time::Duration;
 use crossbeam_channel::Receiver;
 
 use crate::config::{Address, ZOOKEEPER_RELEASE};
-use crate::net::{FourLetterWord, Listener};
+use crate::net::FourLetterWord;
 use crate::tls;
+use crate::transport::Listener;
 use commands::{Backup, Commands};
 use prometheus::Metrics;
 

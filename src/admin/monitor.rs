@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use super::facts::{Quota, State};
 use super::java_text::average;
 use super::{Value, full_version};
-use crate::metrics::{Basics, Sizes, Totals};
+use crate::base::metrics::{Basics, Sizes, Totals};
 use crate::net::Serving;
-use crate::pipeline::node::{LearnerReport, RoleReport};
+use crate::replica::{LearnerReport, RoleReport};
 
 /// Keys, without `zk_`, and values.
 pub type Values = Vec<(String, Value)>;

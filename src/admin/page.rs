@@ -13,9 +13,9 @@ use super::json::Json;
 use super::{full_version, health, monitor};
 use crate::config::{Address, Config, PeerRole, QuorumConfig, ServerSpec, WILDCARD};
 use crate::net::{ConnInfo, Serving};
-use crate::pipeline::node::NodeReport;
 use crate::quorum::QuorumVerifier;
 use crate::quorum::leader::Contact;
+use crate::replica::NodeReport;
 
 /// Path, media type and text.
 const FILES: [(&str, &str, &str); 6] = [

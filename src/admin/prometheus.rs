@@ -12,11 +12,11 @@ use super::http::{Body, Request, Response, Site};
 use super::java_text::double;
 use super::monitor::{gauges, mode};
 use super::{Value, host};
-use crate::metrics::{SummaryTotal, Totals};
+use crate::base::metrics::{SummaryTotal, Totals};
+use crate::base::sys;
 use crate::net::Serving;
-use crate::pipeline::node::Silence;
+use crate::replica::Silence;
 use crate::storage::{Layout, RealDisk, set_aside};
-use crate::sys;
 
 const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -275,7 +275,7 @@ fn escaped(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Registry;
+    use crate::base::metrics::Registry;
 
     #[test]
     fn samples_look_like_those_of_java_s_client_library() {

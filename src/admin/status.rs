@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crossbeam_channel::bounded;
 
-use crate::mailbox::Sender;
-use crate::pipeline::node::{Event, Inspection, Node, Restoration, RoleReport, SnapshotFor};
+use crate::base::mailbox::Sender;
+use crate::replica::{Event, Inspection, Replica, Restoration, RoleReport, SnapshotFor};
 use crate::storage::SnapshotFile;
 use crate::tree::DataTree;
 
@@ -59,7 +59,7 @@ impl Status {
     /// Asks the node, on the commit thread. `None` when that does not answer in time.
     pub fn inspect<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&Node) -> T + Send + 'static,
+        question: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Option<T> {
         let (answer, answered) = bounded(1);
         let asked = Instant::now();
@@ -104,7 +104,7 @@ impl Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mailbox::{Receiver, UNBOUNDED, mailbox};
+    use crate::base::mailbox::{Receiver, UNBOUNDED, mailbox};
     use mio::{Poll, Token, Waker};
 
     fn events() -> (Sender<Event>, Receiver<Event>) {

@@ -8,7 +8,6 @@ pub mod digest;
 pub mod digest_md5;
 mod enforce;
 mod ensemble;
-pub mod gssapi;
 pub mod ip;
 pub mod kerberos;
 mod md5;
@@ -21,6 +20,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+#[doc(hidden)]
+pub use crate::compat::auth::*;
 pub use digest::DigestProvider;
 pub use enforce::EnforceAuth;
 pub use ensemble::EnsembleProvider;

@@ -7,8 +7,8 @@ use std::net::IpAddr;
 
 use super::base64::encode_into;
 use super::digest_md5::{self, Proved, Service};
-use super::gssapi::{Acceptor, Context, Step};
 use super::kerberos::Names;
+use super::kerberos::mechanism::{Acceptor, Context, Step};
 use super::{AuthError, Counts, Provider};
 use crate::config::Users;
 use crate::wire::Id;

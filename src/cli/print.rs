@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::{IsTerminal, Write};
 
 use super::format;
-use crate::sys::local_time;
+use crate::base::sys::local_time;
 use crate::wire::Stat;
 
 /// A line on standard output. Who closes the pipe early has read enough.

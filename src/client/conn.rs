@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use crate::stream::Stream;
+use crate::transport::stream::Stream;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader};
 use crate::wire::{Put, Reader, Record};
 

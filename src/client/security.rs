@@ -11,14 +11,15 @@ use std::{fmt, fs};
 use super::conn::{Connection, invalid, resolve};
 use crate::auth::base64;
 use crate::auth::digest_md5::Answer;
+use crate::auth::kerberos::login;
 use crate::auth::sasl::SERVICE;
+use crate::base::sys;
 use crate::config::jvm::{JAAS_FILE, Jaas};
 use crate::config::{Config, KerberosKeys, OwnLogin, TlsFamily, load, own_login, properties};
-use crate::kerberos;
-use crate::net::names;
-use crate::stream::Stream;
+use crate::tls;
+use crate::transport::dns;
+use crate::transport::stream::Stream;
 use crate::wire::{Put, code};
-use crate::{sys, tls};
 
 /// Environment variables that hold JVM options; the later counts.
 const FLAG_VARIABLES: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
@@ -175,7 +176,7 @@ fn host_of(server: &str) -> &str {
 }
 
 fn name_of(address: IpAddr) -> Option<String> {
-    names::confirmed_name(address).ok().flatten()
+    dns::confirmed_name(address).ok().flatten()
 }
 
 /// Without the password.
@@ -185,9 +186,9 @@ impl fmt::Debug for Login {
     }
 }
 
-/// See [`kerberos::heed_flags`].
+/// See [`login::heed_flags`].
 pub fn heed_flags() {
-    kerberos::heed_flags(&environment().unwrap_or_default());
+    login::heed_flags(&environment().unwrap_or_default());
 }
 
 /// The properties that the environment sets.
@@ -217,7 +218,7 @@ impl Login {
         keys: &KerberosKeys,
     ) -> io::Result<()> {
         let named = self.server.of(host_of(server), connection.stream().peer_address()?);
-        let to = kerberos::of_own_realm(&named, keys);
+        let to = login::of_own_realm(&named, keys);
         let refused = |why: String| {
             let text = format!(
                 "no login by Kerberos as {} says: {why}; the server is taken for {to}, and \
@@ -226,7 +227,7 @@ impl Login {
             );
             io::Error::new(io::ErrorKind::PermissionDenied, text)
         };
-        let mut initiator = kerberos::connect(keys, &to).map_err(refused)?;
+        let mut initiator = login::connect(keys, &to).map_err(refused)?;
         let mut token = Vec::new();
         while !initiator.is_done() {
             let answer = initiator.answer(&token).map_err(refused)?;

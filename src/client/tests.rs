@@ -11,7 +11,7 @@ use crossbeam_channel::{Receiver, unbounded};
 use super::conn::{Connection, read_frame};
 use super::error::CONNECTION_LOSS;
 use super::*;
-use crate::stream::{Stream, toy};
+use crate::transport::stream::{Stream, toy};
 use crate::wire::op::xid;
 use crate::wire::proto::{
     ConnectRequest, ConnectResponse, GetDataResponse, ReplyHeader, RequestHeader, SetWatches2,

@@ -12,7 +12,7 @@ use super::jvm_options::{self, OptionsError};
 use super::launch::CommandLine;
 use super::next_dynamic_file;
 use super::table::Config;
-use crate::sys;
+use crate::base::sys;
 
 /// Environment variables that hold JVM options, `-Dname=value` words among them; the later
 /// counts.

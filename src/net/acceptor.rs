@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::Shared;
 use super::handshakes::Letter;
-use super::listener::Arrival;
 use super::mail::Mail;
-use crate::mailbox::Sender;
-use crate::metrics::ServerMetrics;
-use crate::stream::Stream;
-use crate::sys;
+use crate::base::mailbox::Sender;
+use crate::base::metrics::ServerMetrics;
+use crate::base::sys;
+use crate::transport::listener::Arrival;
+use crate::transport::stream::Stream;
 
 /// Files that the process may open besides its clients, for logs, snapshots and links; a quarter of
 /// all if there are few.

@@ -9,7 +9,7 @@ use mio::{Interest, Registry, Token};
 use super::connection::{Connection, Fate};
 use super::options::Options;
 use crate::pipeline::ConnId;
-use crate::stream::Stream;
+use crate::transport::stream::Stream;
 
 /// A serial number is a place in the table (low bits) and how often the place was used before.
 const PLACE_BITS: u32 = 20;

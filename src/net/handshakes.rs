@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Registry, Token};
 
+use super::Shared;
 use super::acceptor::Complaints;
 use super::mail::Mail;
-use super::{Shared, names};
-use crate::mailbox::{Receiver, Sender};
-use crate::metrics::ServerMetrics;
-use crate::stream::{Stream, TLS_HANDSHAKE};
+use crate::base::mailbox::{Receiver, Sender};
+use crate::base::metrics::ServerMetrics;
 use crate::tls;
+use crate::transport::dns;
+use crate::transport::stream::{Stream, TLS_HANDSHAKE};
 
 pub const WAKE: Token = Token(usize::MAX);
 
@@ -231,7 +232,7 @@ impl Handshakes {
         }
         let find_out = move || {
             revocation.map_or(Ok(()), |examine| examine())?;
-            let name = unnamed.map_or(Ok(None), names::confirmed_name);
+            let name = unnamed.map_or(Ok(None), dns::confirmed_name);
             name.map_err(|e| format!("the name of its address cannot be looked up: {e}"))
         };
         let own = self.own.clone();

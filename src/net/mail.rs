@@ -6,7 +6,7 @@ use crossbeam_channel::Sender;
 
 use super::stats::ConnInfo;
 use crate::pipeline::{ConnId, ToIo};
-use crate::stream::Stream;
+use crate::transport::stream::Stream;
 
 /// See the module.
 #[derive(Debug)]

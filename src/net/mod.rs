@@ -8,9 +8,7 @@ mod client_table;
 mod connection;
 mod handshakes;
 mod io_thread;
-pub mod listener;
 mod mail;
-pub mod names;
 mod options;
 mod round;
 mod stats;
@@ -28,16 +26,17 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use crossbeam_channel::{Sender, unbounded};
 use mio::{Poll, Waker};
 
+#[doc(hidden)]
+pub use crate::compat::net::*;
 pub use connection::{Connection, Fate};
-pub use listener::Listener;
 pub use options::Options;
 pub use round::{FourLetterWord, Round, Tally};
 pub use stats::{ConnInfo, NetTotals};
 pub use view::{ServerView, Serving};
 
 use crate::auth::{AuthSchemes, EnforceAuth};
-use crate::mailbox::{self, UNBOUNDED, mailbox};
-use crate::metrics::{self, ServerMetrics};
+use crate::base::mailbox::{self, UNBOUNDED, mailbox};
+use crate::base::metrics::{self, ServerMetrics};
 use crate::pipeline::throttle::{self, BlueThrottle, SessionKind};
 use crate::pipeline::{ConnId, IoEvent, ToIo};
 use crate::tls;

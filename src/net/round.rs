@@ -6,7 +6,7 @@ use super::options::Options;
 use super::stats::NetStats;
 use super::view::{ServerView, Serving};
 use crate::auth::{Counts, EnforceAuth};
-use crate::metrics::ServerMetrics;
+use crate::base::metrics::ServerMetrics;
 use crate::pipeline::read::{ReadView, is_walk};
 use crate::pipeline::throttle::SessionKind;
 use crate::pipeline::{ConnId, IoEvent};

@@ -10,7 +10,7 @@ use crate::auth::AuthConfig;
 use crate::config::Address;
 use crate::pipeline::throttle::RequestLimits;
 use crate::pipeline::{ClientRequest, CloseReason, ConnId, ReplyEntry, reply};
-use crate::stream::{Stream, toy};
+use crate::transport::stream::{Stream, toy};
 use crate::tree::{DataTree, Seed, TreeOptions, WatcherId, Watches};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReadRequest, ReplyHeader};
 use crate::wire::txn::{SetDataTxn, Txn, TxnHeader};

@@ -18,11 +18,11 @@ use super::connection::{Connection, Fate};
 use super::mail::Mail;
 use super::round::{FourLetterWord, Round, Tally};
 use super::{Shared, Submit};
-use crate::mailbox::Receiver;
-use crate::metrics::ServerMetrics;
+use crate::base::mailbox::Receiver;
+use crate::base::metrics::ServerMetrics;
 use crate::pipeline::read::ReadView;
 use crate::pipeline::{ConnId, IoEvent, ToIo};
-use crate::stream::Stream;
+use crate::transport::stream::Stream;
 use crate::tree::WatcherId;
 use crate::wire::perms;
 

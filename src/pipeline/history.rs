@@ -13,7 +13,7 @@ pub fn digest_of(txn: &[u8]) -> Option<TxnDigest> {
 
 /// The tree's digest after these transactions, given newest first. A failed one has no digest and
 /// changes nothing; any other without a digest was logged with `digest.enabled=false`.
-pub(super) fn digest_after<'a>(txns: impl Iterator<Item = &'a [u8]>) -> Option<TxnDigest> {
+pub(crate) fn digest_after<'a>(txns: impl Iterator<Item = &'a [u8]>) -> Option<TxnDigest> {
     let mut records = txns.map_while(|txn| TxnRecord::read(&mut Reader::new(txn)).ok());
     records.find(|record| !matches!(record.txn, Txn::Error(_)))?.digest
 }
@@ -73,7 +73,7 @@ impl CommittedLog {
     }
 
     /// The transactions up to `zxid`, newest first.
-    pub(super) fn back_from(&self, zxid: i64) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn back_from(&self, zxid: i64) -> impl Iterator<Item = &[u8]> {
         let upto = self.txns.partition_point(|txn| txn.zxid <= zxid);
         self.txns.range(..upto).rev().map(|txn| &*txn.bytes)
     }

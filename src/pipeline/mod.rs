@@ -7,7 +7,6 @@
 pub mod audit;
 pub mod commit;
 pub mod history;
-pub mod node;
 pub mod outbox;
 pub mod prep;
 pub mod read;
@@ -17,6 +16,9 @@ pub mod throttle;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
+
+#[doc(hidden)]
+pub use crate::compat::pipeline::*;
 
 use crate::auth::ip;
 use crate::wire::proto::ConnectRequest;

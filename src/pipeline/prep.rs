@@ -25,8 +25,8 @@ pub use reconfig::Ensemble;
 use super::commit::Origin;
 use super::log_undecodable;
 use crate::auth::AuthSchemes;
+use crate::base::metrics::ServerMetrics;
 use crate::config::QuorumConfig;
-use crate::metrics::ServerMetrics;
 use crate::session::{Owner, SessionTracker};
 use crate::tree::{DIGEST_VERSION, DataTree};
 use crate::wire::{

@@ -6,15 +6,13 @@ use std::time::Duration;
 use mio::{Events, Poll, Registry, Token, Waker};
 
 use super::peers::Peers;
-use crate::mailbox::{Receiver, Sender, mailbox};
-use crate::pipeline::node::Event;
+use crate::base::mailbox::{Receiver, Sender, mailbox};
+use crate::peer::packets::CATCHING_UP;
 use crate::quorum::leader::LinkId;
+use crate::replica::Event;
 
 /// Batches of events that may wait for the commit thread; who sends more waits.
 const EVENTS_MAX: usize = 4_096;
-
-/// How long to let the log catch up before links are looked at again: it wakes nobody.
-pub const CATCHING_UP: Duration = Duration::from_millis(10);
 
 const WAKE: Token = Token(usize::MAX);
 

@@ -13,26 +13,26 @@ use std::time::{Duration, Instant};
 use log::Level;
 
 use crate::admin::host;
+use crate::auth::kerberos::login;
 use crate::auth::sasl::Method;
 use crate::auth::{AuthConfig, AuthSchemes, SaslServer, X509Provider};
+use crate::base::sys;
 use crate::config::{self, Address, Config, ConfigError, SaslUsers, Severity, TlsFamily, load};
-use crate::kerberos;
-use crate::net::listener;
 use crate::pipeline::audit::Audit;
 use crate::pipeline::history::{CommittedLog, CommittedTxn};
-use crate::pipeline::node::{Boot, Event, NodeSettings, ObserverSettings, QuorumSettings};
 use crate::pipeline::prep::PrepOptions;
 use crate::pipeline::throttle::LOG_BACKLOG;
 use crate::quorum::election;
 use crate::quorum::leader::{LAST_COUNTER, SyncLimits};
+use crate::replica::{Boot, Event, NodeSettings, ObserverSettings, QuorumSettings};
 use crate::storage::data_dir::DataDir;
 use crate::storage::recovery::RecoveryStats;
 use crate::storage::{
     self, Compression, Layout, LogOptions, MemberFiles, MemberState, Recovered, RecoveryOptions,
     SharedDisk, SnapshotOptions, SnapshotPolicy, StorageError, epoch,
 };
-use crate::sys;
 use crate::tls;
+use crate::transport::listener;
 use crate::tree::{DataTree, OwnerRules, Seed, TreeOptions};
 
 /// How long the data may still be those of a server that ends: it takes time to give back memory.
@@ -368,9 +368,9 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
         let super_users = config.properties.iter().filter(named).map(|(_, user)| user.clone());
         let method = match users {
             SaslUsers::Passwords(users) => Method::Passwords(users.clone(), sys::random),
-            SaslUsers::Kerberos(keys) => kerberos::accept(keys)?,
+            SaslUsers::Kerberos(keys) => login::accept(keys)?,
         };
-        let names = kerberos::names(config, matches!(method, Method::Kerberos(_)))?;
+        let names = login::names(config, matches!(method, Method::Kerberos(_)))?;
         let mut server = SaslServer::new(method, names, super_users.collect());
         server.keeps_failed_clients = config.allow_sasl_failed_clients;
         registry.serve_sasl(server, &settings);

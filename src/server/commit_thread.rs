@@ -12,9 +12,10 @@ use super::log_thread::Orders;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
 use crate::admin::Status;
-use crate::backoff::Seldom;
-use crate::net::{Clients, Listener, ServerView, Serving};
-use crate::pipeline::node::{Command, Cx, Event, Node, Now, Outputs};
+use crate::base::backoff::Seldom;
+use crate::net::{Clients, ServerView, Serving};
+use crate::replica::{Command, Cx, Event, Now, Outputs, Replica};
+use crate::transport::Listener;
 use crate::tree::Db;
 
 /// What is taken before outputs are delivered: so many events, or requests if an event brings
@@ -36,7 +37,7 @@ const BEHIND: &str = "the disk of dataLogDir is slower than what is written, or 
 
 /// Everything the commit thread delivers to.
 pub struct CommitThread {
-    pub node: Node,
+    pub node: Replica,
     pub db: Arc<Db>,
     pub clients: Clients,
     /// Of clients.

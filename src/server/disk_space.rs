@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::boot::StorageSettings;
-use crate::pipeline::node::Boot;
+use crate::base::sys;
+use crate::replica::Boot;
 use crate::storage::compaction;
 use crate::storage::{Layout, RealDisk, layout, snap_store};
-use crate::sys;
 use crate::tree::DataTree;
 
 /// An empty file in the log directory: the operator allows the next start to compact.

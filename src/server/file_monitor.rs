@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use super::boot::StorageSettings;
 use super::disk_space::FreeSpace;
 use crate::admin::Status;
-use crate::pipeline::node::{Boot, Cx, Node, Outputs};
+use crate::base::sys;
+use crate::replica::{Boot, Cx, Outputs, Replica};
 use crate::storage::epoch::Epochs;
 use crate::storage::manifest::{self, Expected, Finding, Manifest};
 use crate::storage::{Layout, SharedDisk};
-use crate::sys;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A repair that produced no snapshot, for example on a full disk, is retried after this time.
@@ -62,7 +62,7 @@ impl FileMonitor {
     }
 
     /// Passes news to the node. The commit thread calls this for every batch.
-    pub(crate) fn notify(&self, node: &mut Node, cx: Cx<'_>, out: &mut Outputs) {
+    pub(crate) fn notify(&self, node: &mut Replica, cx: Cx<'_>, out: &mut Outputs) {
         if self.manifest.take_repair_request() {
             node.repair_files(cx, out);
         }
@@ -139,7 +139,7 @@ impl FileMonitor {
     /// Runs a check and reports its findings, provided that the server is in the same epoch, and
     /// not synchronizing, before and after it. Returns `None` otherwise.
     fn while_settled(&self, check: impl FnOnce(&Expected, Epochs) -> Vec<Finding>) -> Option<()> {
-        let ask = || self.status.inspect(Node::checkable_epochs).flatten();
+        let ask = || self.status.inspect(Replica::checkable_epochs).flatten();
         let (expected, epochs) = (self.manifest.expected()?, ask()?);
         let findings = check(&expected, epochs);
         if !findings.is_empty() {

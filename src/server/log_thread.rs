@@ -8,13 +8,14 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::boot::{self, StorageSettings};
+use super::exit;
 use super::file_monitor::FileMonitor;
 use super::peers::Links;
-use super::{background, exit};
-use crate::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
-use crate::metrics::ServerMetrics;
-use crate::pipeline::node::{Event, LinkCommand, LogOrder};
+use crate::base::background;
+use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
+use crate::base::metrics::ServerMetrics;
 use crate::quorum::leader::LinkId;
+use crate::replica::{Event, LinkCommand, LogOrder};
 use crate::storage::log_worker::is_slow;
 use crate::storage::{
     Committed, LogCommand, LogEvent, LogWorker, MemberFiles, MemberState, StorageError,

@@ -24,9 +24,9 @@ use std::{env, thread};
 use env_logger::{Builder, Target};
 use log::{LevelFilter, Log, Metadata, Record};
 
+use crate::base::sys;
 use crate::config::Config;
 use crate::pipeline::audit;
-use crate::sys;
 use limiter::{CallSite, Limiter};
 use lines::Lines;
 

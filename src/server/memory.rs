@@ -5,7 +5,7 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::sys;
+use crate::base::sys;
 
 /// Bytes, at least. They take some ms.
 const STEP: u32 = 32 << 20;

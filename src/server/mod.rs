@@ -3,26 +3,20 @@
 //! Java: `QuorumPeerMain`, `ZooKeeperServerMain`.
 
 mod arrivals;
-mod background;
 pub mod boot;
 mod commit_thread;
 pub(crate) mod disk_space;
 mod exit;
 mod file_monitor;
-pub mod link;
 mod log_thread;
 pub mod logging;
 mod memory;
-pub mod mesh;
 mod oracle;
-mod packets;
-pub mod peer_security;
 mod peers;
 #[cfg(test)]
 #[path = "../../tests/process/port.rs"]
-mod port;
+pub(crate) mod port;
 mod snapshots;
-mod sockets;
 mod watchdog;
 
 use std::io;
@@ -33,25 +27,31 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, bounded};
 
+#[doc(hidden)]
+pub use crate::compat::server::*;
+
 use crate::admin::{self, DEFAULT_TRACE_MASK, Insight, Status};
 use crate::auth::EnforceAuth;
+use crate::auth::kerberos::login;
+use crate::base::mailbox::Sender;
+use crate::base::metrics::{self, ServerMetrics};
+use crate::base::sys;
 use crate::config::{Address, Config, ConfigError, load};
-use crate::mailbox::Sender;
-use crate::metrics::{self, ServerMetrics};
-use crate::net::{self, Backend, Listener, NetHandle, ServerView, Submit, listener, names};
+use crate::net::{self, Backend, NetHandle, ServerView, Submit};
+use crate::peer::link::LinkSettings;
+use crate::peer::security::PeerSecurity;
 use crate::pipeline::IoEvent;
-use crate::pipeline::node::{Event, Node};
+use crate::replica::{Event, Replica};
 use crate::storage::recovery::RecoveryStats;
 use crate::storage::set_aside;
+use crate::tls;
+use crate::transport::{Listener, dns, listener};
 use crate::tree::{Db, Seed, Watches};
-use crate::{kerberos, sys, tls};
 use arrivals::Arrivals;
 use boot::StorageSettings;
 use commit_thread::CommitThread;
 use file_monitor::FileMonitor;
-use link::LinkSettings;
 use log_thread::Reports;
-use peer_security::PeerSecurity;
 use peers::{Links, Peers};
 use snapshots::{PurgePlan, Snapshots};
 use watchdog::Watchdog;
@@ -93,7 +93,7 @@ impl From<ConfigError> for Failure {
 pub fn run(arguments: &[String]) -> ! {
     exit::heed_panics();
     sys::ignore_hangup();
-    kerberos::heed_flags(&load::words(arguments).defines);
+    login::heed_flags(&load::words(arguments).defines);
     // Before there is any other thread: the signals would be for that one, too.
     let told_to_end = heed_signals();
     let config = boot::read_config(arguments);
@@ -124,7 +124,7 @@ pub fn run(arguments: &[String]) -> ! {
 fn start(config: Config, arguments: &[String]) -> Result<Server, Failure> {
     let started = Instant::now();
     boot::announce(&config);
-    names::Order::of(&config.prefer_ipv6).set();
+    dns::Order::of(&config.prefer_ipv6).set();
     let config = take_data(config, arguments)?;
     // What is wrong with keys is said before the data are read, which may take long.
     let protection = Protection::read(&config)?;
@@ -257,7 +257,7 @@ impl Server {
         let http = [admin::start_http(&insight, https)?, admin::start_metrics(&insight)?];
         let auth = Arc::clone(&insight.auth);
         let settings = boot::node_settings(&config, auth, net.clients().io_threads());
-        let node = Node::new(settings, metrics.shard(), policy, boot).with_member_state(state);
+        let node = Replica::new(settings, metrics.shard(), policy, boot).with_member_state(state);
         let peers = config.distributed.then(|| {
             start_peers(&config, peer_security, &storage, links, &events, &arrivals, &view)
         });
@@ -448,7 +448,7 @@ fn start_peers(
     }
     let sync_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit.max(1));
     let settings = LinkSettings {
-        max_packet: config.jute_max_record() as usize + packets::MAX_AUTHINFO,
+        max_packet: config.jute_max_record() as usize + crate::peer::packets::MAX_AUTHINFO,
         max_waiting: link::MAX_WAITING,
         waiting: Arc::default(),
         write_timeout: Duration::from_millis(sync_ms),

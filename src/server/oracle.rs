@@ -7,8 +7,8 @@ use std::io::{self, Read};
 use std::thread;
 use std::time::Duration;
 
-use crate::mailbox::Sender;
-use crate::pipeline::node::Event;
+use crate::base::mailbox::Sender;
+use crate::replica::Event;
 
 /// An answer is at most so old.
 const INTERVAL: Duration = Duration::from_millis(50);

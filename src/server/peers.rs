@@ -13,17 +13,17 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::bounded;
 
 use super::exit;
-use super::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
-use super::mesh::{Members, Mesh, MeshConfig, MeshEvent};
-use super::peer_security::{PeerSecurity, Reception};
-use super::sockets;
-use crate::backoff::{Backoff, Seldom};
+use crate::base::backoff::{Backoff, Seldom};
+use crate::base::mailbox::Sender;
 use crate::config::{Address, Config, PeerAddress, QuorumConfig, WILDCARD};
-use crate::mailbox::Sender;
-use crate::net::Listener;
-use crate::pipeline::node::{Command, Event, LearnerPort, LinkCommand};
+use crate::peer::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
+use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
+use crate::peer::security::{PeerSecurity, Reception};
 use crate::quorum::leader::LinkId;
-use crate::stream::Stream;
+use crate::replica::{Command, Event, LearnerPort, LinkCommand};
+use crate::transport::Listener;
+use crate::transport::connect;
+use crate::transport::stream::Stream;
 
 /// Between two tries to reach the leader, who may not listen yet: the first and the last.
 const RETRY: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
@@ -311,7 +311,7 @@ impl Shared {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let timeout = left.max(RETRY[0]);
-            let reached = sockets::connect_within(addresses.to_vec(), timeout).and_then(|socket| {
+            let reached = connect::connect_within(addresses.to_vec(), timeout).and_then(|socket| {
                 // Who has answered is there, but may need a moment for its part of TLS.
                 let deadline = Instant::now() + self.settings.write_timeout;
                 let stream = self.security.connected(socket, addresses, deadline)?;
@@ -344,9 +344,9 @@ mod tests {
     use mio::{Poll, Token, Waker};
 
     use super::*;
+    use crate::base::mailbox::{UNBOUNDED, mailbox};
     use crate::config::launch::CommandLine;
     use crate::config::load::config_read_by;
-    use crate::mailbox::{UNBOUNDED, mailbox};
     use crate::net::ServerView;
     use crate::server::port::free_port;
     use crate::storage::Layout;

@@ -13,15 +13,15 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use super::boot::StorageSettings;
 use super::file_monitor::{self, FileMonitor};
 use super::{disk_space, exit};
-use crate::mailbox;
-use crate::metrics::ServerMetrics;
-use crate::pipeline::node::{Boot, Event, SnapshotFor};
+use crate::base::mailbox;
+use crate::base::metrics::ServerMetrics;
+use crate::base::sys;
+use crate::replica::{Boot, Event, SnapshotFor};
 use crate::storage::disk::is_full;
 use crate::storage::manifest::Manifest;
 use crate::storage::{
     Compression, MemberState, SnapshotFile, StorageError, purge, quarantine, snap_store,
 };
-use crate::sys;
 use crate::tree::{DataTree, FrozenTree};
 
 /// How many logs without a snapshot behind them a start may find and go on beside them.

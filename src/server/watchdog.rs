@@ -15,9 +15,9 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 
 use super::exit;
-use crate::mailbox;
+use crate::base::mailbox;
 use crate::net::Clients;
-use crate::pipeline::node::{Event, Inspection};
+use crate::replica::{Event, Inspection};
 
 const BEAT: Duration = Duration::from_secs(1);
 /// Beats that the commit thread and I/O threads have for a no-op.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::hash::IdMap;
+use crate::base::hash::IdMap;
 use std::hash::Hash;
 
 /// Things that expire unless they are touched in time. Deadlines are rounded up to a multiple of

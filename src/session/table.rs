@@ -1,7 +1,7 @@
 //! Sessions that this server expires itself: with owner, deadline and closing mark.
 //! Java: `server.SessionTrackerImpl`.
 
-use crate::hash::IdMap;
+use crate::base::hash::IdMap;
 
 use super::{ExpiryDump, ExpiryQueue, Owner};
 use crate::wire::ErrorCode;

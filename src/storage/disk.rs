@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::sys;
+use crate::base::sys;
 
 /// Bytes that the medium writes whole or not at all.
 pub const SECTOR: u64 = 512;

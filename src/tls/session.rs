@@ -15,7 +15,7 @@ use rustls::{
 use super::certificate::Certificate;
 use super::host::is_for;
 use super::signatures::SUPPORTED_KEYS;
-use crate::sys;
+use crate::base::sys;
 
 /// Bytes taken off the socket at a time: about a record.
 const RECEIVED: usize = 16 << 10;

@@ -14,7 +14,7 @@ use super::key_store::KeyStore;
 use super::password::{MAX_ROUNDS, salt_and_rounds};
 use super::{Client, Server};
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
-use crate::stream::{Stream, toy};
+use crate::transport::stream::{Stream, toy};
 
 /// A private key and a certificate that it has signed itself, in PEM.
 fn identity(name: &str) -> String {

@@ -17,14 +17,14 @@ use super::processes::{self, Process};
 use super::status;
 use super::trial::Trial;
 use crate::auth::EnforceAuth;
+use crate::base::sys;
 use crate::cli::out;
 use crate::config::{self, Address, Config, QuorumConfig, Severity, WILDCARD, load};
-use crate::net::{listener, names};
+use crate::peer::security::PeerSecurity;
 use crate::server::boot::{self, StorageSettings};
 use crate::server::logging::one_line;
-use crate::server::peer_security::PeerSecurity;
 use crate::storage::{Disk, layout};
-use crate::sys;
+use crate::transport::{dns, listener};
 use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::data_report::Condition;
 
@@ -256,7 +256,7 @@ impl Report {
         let places = members.flat_map(|server| server.addresses.iter().map(|it| (server.id, it)));
         let lookups: Vec<_> = places
             .flat_map(|(id, place)| [(id, place.quorum()), (id, place.election())])
-            .map(|(id, place)| (id, place.clone(), thread::spawn(move || names::resolve(&place))))
+            .map(|(id, place)| (id, place.clone(), thread::spawn(move || dns::resolve(&place))))
             .collect();
         let (mut taken, mut unknown) = (BTreeMap::new(), Vec::new());
         for (id, place, lookup) in lookups {

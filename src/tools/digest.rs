@@ -8,9 +8,9 @@ use std::process::ExitCode;
 
 use super::{INVALID_INVOCATION, print};
 use crate::auth::digest::Algorithm;
+use crate::base::sys::TerminalMode;
 use crate::cli::err;
 use crate::config::load;
-use crate::sys::TerminalMode;
 
 /// Runs the command with the words behind it.
 pub fn run(arguments: &[String]) -> ExitCode {

@@ -5,11 +5,11 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use crate::base::sys;
 use crate::cli::{err, out};
 use crate::server::disk_space;
 use crate::storage::purge::{OldFile, old_files, remove};
 use crate::storage::{Disk, Layout, RealDisk, StorageError};
-use crate::sys;
 
 const USAGE: &str = "\
 Usage:

@@ -11,11 +11,11 @@ use super::trial::Trial;
 use super::{INVALID_INVOCATION, names_only_a_config, processes, status};
 use crate::cli::{err, out};
 use crate::config::Config;
-use crate::net::listener;
 use crate::quorum::JointVerifier;
 use crate::server::boot::{self, StorageSettings};
 use crate::storage::data_dir::DataDir;
 use crate::storage::{Layout, RealDisk, StorageError, set_aside};
+use crate::transport::listener;
 
 const USAGE: &str = "\
 usage: ironkeeper recover [--dry-run] [-Dname=value…] CONFIG

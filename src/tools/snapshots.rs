@@ -11,11 +11,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::{INVALID_INVOCATION, print};
 use crate::admin::{Json, Value};
 use crate::auth::base64;
+use crate::base::sys;
 use crate::cli::err;
 use crate::storage::retained::original_name;
 use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::{RealDisk, layout};
-use crate::sys;
 use crate::tree::{DataTree, NodeId, TreeOptions, Znode};
 
 const USAGE: &str = "\

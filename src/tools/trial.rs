@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::base::sys;
 use crate::storage::disk::{DirEntry, DiskFile, Existing, parent};
 use crate::storage::{Disk, RealDisk};
-use crate::sys;
 
 /// What a new file has: nobody reads again what he has just written.
 const NOTHING: &str = "/dev/null";

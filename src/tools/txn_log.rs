@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use super::print;
+use crate::base::sys;
 use crate::cli::err;
 use crate::storage::adler::adler32;
-use crate::sys;
 use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of};
 
 const USAGE: &str = "\

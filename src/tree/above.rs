@@ -54,7 +54,7 @@ fn up_to_slash(path: &str, within: usize) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hash::Seed;
+    use crate::base::hash::Seed;
     use std::hash::BuildHasher;
 
     fn above(keys: &[&str], path: &str) -> Vec<String> {

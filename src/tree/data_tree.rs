@@ -16,7 +16,7 @@ use super::index::{Index, hash_path};
 use super::node::{EphemeralKind, NodeId, OwnerRules, Znode, ttl_of};
 use super::quota::{self, QuotaBreach, QuotaPaths, StatsTrack};
 use super::slab::Slab;
-use crate::hash::Seed;
+use crate::base::hash::Seed;
 
 /// The node of the ensemble's membership.
 pub const CONFIG_NODE: &str = "/zookeeper/config";

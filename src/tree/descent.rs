@@ -2,7 +2,7 @@
 //! so that its own history is not the sender's.
 
 use super::DataTree;
-use crate::hash::{IdMap, Seed};
+use crate::base::hash::{IdMap, Seed};
 use crate::wire::{counter_of, epoch_of, epoch_start};
 
 /// What two trees tell about their histories.

@@ -7,7 +7,7 @@
 use std::hash::{BuildHasher, Hasher};
 
 use super::node::NodeId;
-use crate::hash::Seed;
+use crate::base::hash::Seed;
 
 /// The hash of a path.
 pub(super) fn hash_path(seed: Seed, path: &str) -> u64 {

@@ -19,7 +19,7 @@ mod quota;
 mod slab;
 mod watches;
 
-pub use crate::hash::Seed;
+pub use crate::base::hash::Seed;
 pub use acl::AclId;
 pub use apply::{Applied, OnTrigger, Trigger};
 pub use build::{BuildError, TreeBuilder};

@@ -12,7 +12,7 @@ use crate::wire::{Acl, EventType};
 
 use super::above::{at_or_above, parent};
 use super::{DataTree, Trigger};
-use crate::hash::Seed;
+use crate::base::hash::Seed;
 
 /// A connection that watches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use super::options::Options;
 use ironkeeper::client::conn::{Connection, Hello};
 use ironkeeper::config::{ClientAuth, Password, StoreSettings, TlsSettings};
-use ironkeeper::stream::Stream;
 use ironkeeper::tls;
+use ironkeeper::transport::stream::Stream;
 
 /// How long a server may take for each step.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -10,7 +10,7 @@ use super::histogram::Histogram;
 use super::link::{Link, Reply};
 use super::request::Kind;
 use ironkeeper::client::conn::Connection;
-use ironkeeper::stream::Stream;
+use ironkeeper::transport::stream::Stream;
 
 /// Bytes taken off a socket at once: the largest reply fits.
 const SCRATCH: usize = 2 << 20;

@@ -6,7 +6,7 @@ use std::io;
 
 use super::request::Kind;
 use ironkeeper::client::conn::invalid;
-use ironkeeper::stream::Stream;
+use ironkeeper::transport::stream::Stream;
 
 /// Length prefix and reply header: the part of a reply that the generator looks at.
 const REPLY_HEAD: usize = 20;

@@ -14,7 +14,7 @@ use super::process;
 use super::report::Report;
 use super::setup;
 use ironkeeper::client::conn::{Connection, invalid, put_request};
-use ironkeeper::stream::Stream;
+use ironkeeper::transport::stream::Stream;
 use ironkeeper::wire::op::xid;
 use ironkeeper::wire::proto::{ReadRequest, SetDataRequest};
 use ironkeeper::wire::{Record, code};

@@ -6,15 +6,15 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes};
+use ironkeeper::base::metrics::ServerMetrics;
 use ironkeeper::config::{Config, QuorumConfig};
-use ironkeeper::metrics::ServerMetrics;
-use ironkeeper::pipeline::node::{
-    Command, Cx, Event, LinkCommand, LinkEvent, LogOrder, Node, NodeSettings, Now,
-    ObserverSettings, Outputs, QuorumSettings,
-};
 use ironkeeper::pipeline::{ConnId, IoEvent};
 use ironkeeper::quorum::election;
 use ironkeeper::quorum::leader::LinkId;
+use ironkeeper::replica::{
+    Command, Cx, Event, LinkCommand, LinkEvent, LogOrder, NodeSettings, Now, ObserverSettings,
+    Outputs, QuorumSettings, Replica,
+};
 use ironkeeper::server::boot::{self, StorageSettings};
 use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
 use ironkeeper::storage::{
@@ -105,7 +105,7 @@ enum Gossip {
 }
 
 struct Process {
-    node: Node,
+    node: Replica,
     db: Arc<Db>,
     out: Outputs,
     worker: LogWorker,
@@ -374,7 +374,7 @@ impl Ensemble {
         let policy = SnapshotPolicy::new(1 << 40, 0, 0);
         let metrics = Arc::clone(&SHARED.metrics);
         server.process = Some(Process {
-            node: Node::new(settings(s), metrics, policy, boot),
+            node: Replica::new(settings(s), metrics, policy, boot),
             db: Arc::new(Db::new(tree, Watches::new(Seed::default()))),
             out: Outputs::new(1),
             worker: LogWorker::new(disk, layout, log, snapshot, last),
@@ -532,7 +532,7 @@ impl Ensemble {
         self.act(s, |node, cx, out| node.step(event, cx, out));
     }
 
-    fn act(&mut self, s: usize, act: impl FnOnce(&mut Node, Cx<'_>, &mut Outputs)) {
+    fn act(&mut self, s: usize, act: impl FnOnce(&mut Replica, Cx<'_>, &mut Outputs)) {
         let now = Now { mono: self.now, wall: WALL_START + self.now };
         let Some(p) = &mut self.servers[s].process else { return };
         let db = Arc::clone(&p.db);

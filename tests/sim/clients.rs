@@ -7,9 +7,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes};
 use ironkeeper::config::QuorumConfig;
-use ironkeeper::pipeline::node::Event;
 use ironkeeper::pipeline::read::{ReadView, Viewer, is_read};
 use ironkeeper::pipeline::{Caller, ClientRequest, ConnId, IoEvent, ToIo};
+use ironkeeper::replica::Event;
 use ironkeeper::tree::{CONFIG_NODE, WatcherId};
 use ironkeeper::wire::proto::{
     ConnectRequest, CreateRequest, GetDataResponse, MultiHeader, ReadRequest, ReconfigRequest,

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use ironkeeper::pipeline::node::{Event, LinkCommand, LinkEvent};
 use ironkeeper::quorum::leader::LinkId;
 use ironkeeper::quorum::sync_plan::OnDisk;
+use ironkeeper::replica::{Event, LinkCommand, LinkEvent};
 use ironkeeper::storage::log_range::{self, CommonPoint, LogRange, Wanted};
 use ironkeeper::storage::{StorageError, snapshot};
 use ironkeeper::wire::election::Notification;

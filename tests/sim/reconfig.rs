@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use ironkeeper::config::launch::CommandLine;
 use ironkeeper::config::{Config, PeerRole, QuorumConfig, load};
-use ironkeeper::pipeline::node::{NodeSettings, QuorumSettings};
+use ironkeeper::peer::mesh::Members;
+use ironkeeper::replica::{NodeSettings, QuorumSettings};
 use ironkeeper::server::boot;
-use ironkeeper::server::mesh::Members;
 use ironkeeper::storage::mem_disk::Unsynced;
 use ironkeeper::storage::{MemberFiles, MemberOrder, disk};
 use ironkeeper::tree::CONFIG_NODE;

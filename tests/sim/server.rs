@@ -1,21 +1,21 @@
-//! One simulated server: the very `Node`, `LogWorker` and recovery of production, in a shell that
+//! One simulated server: the production `Replica`, `LogWorker` and recovery, in a shell that
 //! does what the threads of `src/server` do.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes};
+use ironkeeper::base::metrics::ServerMetrics;
 use ironkeeper::config::{Config, PeerRole};
-use ironkeeper::metrics::ServerMetrics;
+use ironkeeper::peer::mesh::Members;
 use ironkeeper::pipeline::ToIo;
-use ironkeeper::pipeline::node::{
-    Command, Cx, Event, LearnerPort, LinkCommand, LogOrder, Node, NodeSettings, Now,
-    ObserverSettings, Outputs, QuorumSettings,
-};
 use ironkeeper::quorum::election;
 use ironkeeper::quorum::leader::LinkId;
+use ironkeeper::replica::{
+    Command, Cx, Event, LearnerPort, LinkCommand, LogOrder, NodeSettings, Now, ObserverSettings,
+    Outputs, QuorumSettings, Replica,
+};
 use ironkeeper::server::boot::{self, StorageSettings};
-use ironkeeper::server::mesh::Members;
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, MemDisk, Unsynced};
 use ironkeeper::storage::{
     Layout, LogCommand, LogEvent, LogOptions, LogWorker, RecoveryOptions, SnapshotOptions,
@@ -60,7 +60,7 @@ pub struct Server {
 pub struct Process {
     pub inc: u64,
     started: Time,
-    node: Node,
+    node: Replica,
     pub db: Arc<Db>,
     out: Outputs,
     inbox: VecDeque<Event>,
@@ -265,7 +265,7 @@ impl World {
         let peers = Members::new(&quorum.config, last_seen, server.id).peers;
         let proposed = Some(last_seen.version).filter(|version| *version > quorum.config.version);
         let settings = NodeSettings { quorum: Some(quorum), ..server.settings.clone() };
-        let node = Node::new(settings, metrics, policy, boot).with_member_state(state);
+        let node = Replica::new(settings, metrics, policy, boot).with_member_state(state);
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
         files.into_iter().for_each(|files| worker.keep_members(files));
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use ironkeeper::config::QuorumConfig;
-use ironkeeper::pipeline::node::{Event, LinkEvent};
 use ironkeeper::quorum::leader::LinkId;
+use ironkeeper::replica::{Event, LinkEvent};
 
 use super::checks::Checks;
 use super::clients::{Client, Conn};

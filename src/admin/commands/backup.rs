@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use super::{answer, failure};
 use crate::admin::facts::Insight;
 use crate::admin::http::{Body, Content, Request, Response};
+use crate::base::metrics::ServerMetrics;
 use crate::config::Config;
-use crate::metrics::ServerMetrics;
 use crate::storage::{SnapshotFile, snapshot};
 
 /// One in each of the intervals that follow each other from the start on.

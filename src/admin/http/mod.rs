@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::base::metrics::ServerMetrics;
 use crate::config::Address;
-use crate::metrics::ServerMetrics;
-use crate::net::Listener;
-use crate::stream::{Stream, TLS_HANDSHAKE};
 use crate::tls;
+use crate::transport::Listener;
+use crate::transport::stream::{Stream, TLS_HANDSHAKE};
 use request::Input;
 pub use request::{Body, Request};
 pub use response::{Content, Response};

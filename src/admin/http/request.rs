@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use httparse::{EMPTY_HEADER, Status};
 
 use super::{Response, Seat};
-use crate::stream::Stream;
+use crate::transport::stream::Stream;
 
 /// Bytes of a head, and headers in it, at most.
 const MAX_HEAD: usize = 8 << 10;

@@ -20,7 +20,7 @@ use keys::Keys;
 use layout::Size;
 
 use super::print::{escaped, out_part};
-use crate::sys::{self, TerminalMode};
+use crate::base::sys::{self, TerminalMode};
 
 /// When a terminal does not know its size.
 const USUAL_SIZE: (u16, u16) = (80, 24);

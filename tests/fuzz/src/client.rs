@@ -7,15 +7,15 @@ use std::sync::{Arc, LazyLock};
 use ironkeeper::auth::kerberos::Names;
 use ironkeeper::auth::sasl::Method;
 use ironkeeper::auth::{AuthConfig, AuthSchemes, SaslServer};
+use ironkeeper::base::metrics::ServerMetrics;
 use ironkeeper::config::Config;
 use ironkeeper::config::Users;
-use ironkeeper::metrics::ServerMetrics;
 use ironkeeper::net::{Connection, Fate, Options, Round, ServerView, Serving, Tally};
 use ironkeeper::pipeline::history::CommittedLog;
-use ironkeeper::pipeline::node::{Boot, Cx, Event, LogOrder, Node, NodeSettings, Now, Outputs};
 use ironkeeper::pipeline::prep::PrepOptions;
 use ironkeeper::pipeline::read::ReadView;
 use ironkeeper::pipeline::{ConnId, IoEvent, ToIo};
+use ironkeeper::replica::{Boot, Cx, Event, LogOrder, NodeSettings, Now, Outputs, Replica};
 use ironkeeper::server::boot;
 use ironkeeper::storage::{LogCommand, SnapshotPolicy};
 use ironkeeper::tree::{DataTree, Db, Seed, TreeOptions, Watches};
@@ -41,7 +41,7 @@ static LASTING: LazyLock<(Arc<AuthSchemes>, Arc<ServerMetrics>, Options)> = Lazy
 
 struct Server {
     db: Db,
-    node: Node,
+    node: Replica,
     out: Outputs,
     logged: Vec<Arc<[u8]>>,
     auth: Arc<AuthSchemes>,
@@ -78,7 +78,7 @@ impl Server {
         let policy = SnapshotPolicy::new(1 << 40, 0, 0);
         let mut server = Self {
             db: Db::new(tree, Watches::new(Seed::default())),
-            node: Node::new(settings(&auth), metrics, policy, boot),
+            node: Replica::new(settings(&auth), metrics, policy, boot),
             out: Outputs::new(1),
             logged: Vec::new(),
             auth,

@@ -6,8 +6,8 @@ use std::fs;
 use std::sync::LazyLock;
 
 use ironkeeper::auth::digest_md5::{self, Answer, Service};
-use ironkeeper::auth::gssapi::{Acceptor, Context, Initiator, Step};
 use ironkeeper::auth::kerberos::Names;
+use ironkeeper::auth::kerberos::mechanism::{Acceptor, Context, Initiator, Step};
 use ironkeeper::tls::certificate::Certificate;
 use ironkeeper::tls::host;
 use ironkeeper::tls::key_store::KeyStore;

@@ -1,0 +1,636 @@
+//! One TCP link between a learner and its leader, seen from either end: a reader thread that
+//! turns bytes into packets until the learner is synchronised (`packets.rs`), a writer thread that
+//! writes what the commit thread has put into the link's outbox. What the socket takes at once the
+//! commit thread writes itself: nobody need be woken for that. Decides nothing.
+//! Java: the socket halves of `LearnerHandler` and `Learner`.
+
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use mio::Registry;
+
+use super::packets::{self, PacketReader, Steady};
+use crate::base::background;
+use crate::net::ServerView;
+use crate::quorum::leader::LinkId;
+use crate::quorum::sync_plan::OnDisk;
+use crate::replica::{LinkCommand, LinkEvent};
+use crate::storage::log_range::{self, CommonPoint, LogRange, Wanted};
+use crate::storage::log_reader::RawTxn;
+use crate::storage::{Layout, SharedDisk, StorageError, snapshot};
+use crate::transport::stream::Stream;
+use crate::tree::TreeOptions;
+use crate::wire::Record;
+use crate::wire::quorum::{QuorumPacket, packet};
+
+/// Links that learners have opened are numbered from here on; those to a leader by the node. The
+/// numbers are tokens of a poll, too, so 32 bits have to do on some machines.
+pub const FIRST_LEARNER_LINK: LinkId = 1 << 30;
+
+/// Bytes that may wait for peers, see [`may_wait`].
+pub const MAX_WAITING: usize = 512 << 20;
+
+/// More at once than this is a long transfer.
+const LONG_BYTES: usize = 1 << 20;
+
+/// Between two lines in the log about a long transfer.
+const TOLD_EVERY: Duration = Duration::from_secs(10);
+
+/// Bounds and whereabouts a link needs.
+#[derive(Clone)]
+pub struct LinkSettings {
+    /// Bytes of the largest packet that a learner may send.
+    pub max_packet: usize,
+    /// [`MAX_WAITING`].
+    pub max_waiting: usize,
+    /// Bytes that wait on all links.
+    pub waiting: Arc<AtomicUsize>,
+    pub write_timeout: Duration,
+    pub disk: SharedDisk,
+    pub layout: Layout,
+    pub tree_options: TreeOptions,
+    /// The commit thread's poll, for the sockets of steady links.
+    pub poll: Arc<Registry>,
+    /// Says when this server is behind.
+    pub view: Arc<ServerView>,
+}
+
+impl LinkSettings {
+    /// Whether a link is to be left unread: what a leader sends has to be logged, and the log is
+    /// behind.
+    pub fn holds_back(&self, id: LinkId) -> bool {
+        id < FIRST_LEARNER_LINK && self.view.is_behind()
+    }
+}
+
+/// How much may wait for a peer while `waiting` bytes do for all of them: as much as is left, so
+/// that one alone has half of it, and many do not take the memory of all; but a little in any case.
+fn may_wait(max: usize, waiting: usize) -> usize {
+    max.saturating_sub(waiting).max(max / 16)
+}
+
+/// What waits for a link's writer. A peer that is too far behind is cut off: it will be
+/// synchronised anew when it comes back. While a long transfer is under way more may wait, as much
+/// as the peer has taken of it: who takes it faster than new transactions come will catch up.
+#[derive(Default)]
+struct Outbox {
+    state: Mutex<OutboxState>,
+    changed: Condvar,
+    /// Bytes that the peer has taken of a long transfer.
+    taken: AtomicUsize,
+}
+
+#[derive(Default)]
+struct OutboxState {
+    items: VecDeque<LinkCommand>,
+    bytes: usize,
+    /// The writer has taken items, of so many bytes, and is not done with them.
+    writing: Option<usize>,
+    /// A long transfer is among them, and has begun.
+    long: bool,
+    closed: bool,
+}
+
+impl OutboxState {
+    /// The socket is nobody's until something is queued.
+    fn is_idle(&self) -> bool {
+        self.items.is_empty() && self.writing.is_none() && !self.closed
+    }
+}
+
+impl Outbox {
+    fn lock(&self) -> MutexGuard<'_, OutboxState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One end of a link, for those who send.
+pub struct Link {
+    outbox: Arc<Outbox>,
+    max_waiting: usize,
+    waiting: Arc<AtomicUsize>,
+    stream: Arc<Stream>,
+    steady: Arc<Steady>,
+    poll: Arc<Registry>,
+}
+
+impl Link {
+    /// Starts the two threads. `report` is called from them; what `up` reports comes before all.
+    pub fn start(
+        id: LinkId,
+        stream: Stream,
+        settings: LinkSettings,
+        up: impl FnOnce() + Send + 'static,
+        report: impl Fn(LinkId, LinkEvent) + Send + Sync + Clone + 'static,
+    ) -> io::Result<Self> {
+        stream.set_write_timeout(settings.write_timeout)?;
+        let stream = Arc::new(stream);
+        let outbox = Arc::<Outbox>::default();
+        let link = Self {
+            outbox: Arc::clone(&outbox),
+            max_waiting: settings.max_waiting,
+            waiting: Arc::clone(&settings.waiting),
+            stream: Arc::clone(&stream),
+            steady: Arc::default(),
+            poll: Arc::clone(&settings.poll),
+        };
+        let mut input = PacketReader::new(Arc::clone(&stream), settings.max_packet);
+        let steady = Arc::clone(&link.steady);
+        let mut writer = Writer {
+            id,
+            output: stream,
+            outbox,
+            settings: settings.clone(),
+            report: report.clone(),
+        };
+        thread::Builder::new().name(format!("link-{id}-write")).spawn(move || {
+            if let Err(e) = writer.run() {
+                log::info!("link {id}: cannot write: {e}");
+            }
+            // The reader notices and reports.
+            writer.output.shut_down();
+            writer.end();
+        })?;
+        let reading = thread::Builder::new().name(format!("link-{id}-read")).spawn(move || {
+            up();
+            let read = packets::read_until_steady(id, &mut input, &settings, &report);
+            let handed_over = read.and_then(|()| {
+                let begun = steady.begin(id, input, &settings.poll);
+                begun.map_err(|e| format!("cannot be polled: {e}"))
+            });
+            if let Err(reason) = handed_over {
+                report(id, LinkEvent::Closed { reason });
+            }
+        });
+        // Without a reader nobody would know of the link: its writer must not keep it open.
+        reading.inspect_err(|_| link.close())?;
+        Ok(link)
+    }
+
+    /// Sends something: at once as far as the socket takes it, else behind what waits already. A
+    /// link whose outbox is full is closed.
+    pub fn send(&self, mut item: LinkCommand) {
+        let mut state = self.outbox.lock();
+        if let LinkCommand::Bytes(bytes) = &mut item
+            && state.is_idle()
+        {
+            // A broken socket is the writer's to find out.
+            let taken = self.stream.write_now(bytes).unwrap_or(0);
+            if taken == bytes.len() {
+                return;
+            }
+            bytes.drain(..taken);
+        }
+        if state.closed {
+            return;
+        }
+        let len = if let LinkCommand::Bytes(bytes) = &item { bytes.len() } else { 0 };
+        state.bytes += len;
+        let waiting = self.waiting.fetch_add(len, Relaxed) + len;
+        let taken = self.outbox.taken.load(Relaxed);
+        if state.bytes > may_wait(self.max_waiting, waiting) + taken {
+            log::warn!("peer does not keep up: {} bytes wait for it; link closed", state.bytes);
+            state.closed = true;
+            self.stream.shut_down();
+        }
+        state.items.push_back(item);
+        drop(state);
+        self.outbox.changed.notify_one();
+    }
+
+    /// Closes the link: what is queued already is still written if the peer takes it at once. A
+    /// long transfer is broken off: whoever is waiting for its end has no vote meanwhile.
+    pub fn close(&self) {
+        let mut state = self.outbox.lock();
+        state.closed = true;
+        if state.long {
+            self.stream.shut_down();
+        }
+        drop(state);
+        self.outbox.changed.notify_one();
+        self.steady.close(&self.poll);
+    }
+
+    /// See [`Steady::read`].
+    pub fn read(&self, closing: bool, report: impl FnMut(LinkEvent)) -> bool {
+        self.steady.read(closing, &self.poll, report)
+    }
+}
+
+struct Writer<F> {
+    id: LinkId,
+    output: Arc<Stream>,
+    outbox: Arc<Outbox>,
+    settings: LinkSettings,
+    report: F,
+}
+
+impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
+    fn run(&mut self) -> io::Result<()> {
+        loop {
+            let (items, closed) = {
+                let mut state = self.outbox.lock();
+                state.long = false;
+                let written = state.writing.take().unwrap_or_default();
+                self.settings.waiting.fetch_sub(written, Relaxed);
+                while state.items.is_empty() && !state.closed {
+                    let waited = self.outbox.changed.wait(state);
+                    state = waited.unwrap_or_else(PoisonError::into_inner);
+                }
+                state.writing = Some(std::mem::take(&mut state.bytes));
+                self.outbox.taken.store(0, Relaxed);
+                (std::mem::take(&mut state.items), state.closed)
+            };
+            self.write_all(items)?;
+            if closed {
+                return Ok(());
+            }
+        }
+    }
+
+    /// What has not been written never will be.
+    fn end(&self) {
+        let mut state = self.outbox.lock();
+        state.closed = true;
+        state.items.clear();
+        let unwritten = state.bytes + state.writing.unwrap_or_default();
+        self.settings.waiting.fetch_sub(unwritten, Relaxed);
+    }
+
+    /// In pieces: it may be much, and is not to be in memory twice.
+    fn write_all(&mut self, items: VecDeque<LinkCommand>) -> io::Result<()> {
+        let mut batch: Vec<u8> = Vec::new();
+        for item in items {
+            match item {
+                LinkCommand::Bytes(bytes) if batch.is_empty() => batch = bytes,
+                LinkCommand::Bytes(bytes) => batch.extend_from_slice(&bytes),
+                LinkCommand::Transactions(txns) => {
+                    for (zxid, bytes) in txns {
+                        put_committed(&mut batch, zxid, bytes);
+                        self.write_if_long(&mut batch)?;
+                    }
+                }
+                other => {
+                    self.write(&batch)?;
+                    batch.clear();
+                    self.write_long(other)?;
+                }
+            }
+            self.write_if_long(&mut batch)?;
+        }
+        self.write(&batch)
+    }
+
+    fn write_if_long(&mut self, batch: &mut Vec<u8>) -> io::Result<()> {
+        if batch.len() > LONG_BYTES {
+            self.write(batch)?;
+            batch.clear();
+        }
+        Ok(())
+    }
+
+    /// What is much may be long on its way.
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match bytes.len() > LONG_BYTES {
+            true => self.begin_long("of transactions are sent")?.write_all(bytes),
+            false => (&*self.output).write_all(bytes),
+        }
+    }
+
+    /// Fails if the link is closed already.
+    fn begin_long(&self, what: &'static str) -> io::Result<Progressing<'_, F>> {
+        let mut state = self.outbox.lock();
+        if state.closed {
+            return Err(io::Error::other("it is closed"));
+        }
+        state.long = true;
+        let told = Told::new(self.id, what);
+        let Self { id, output, outbox, report, .. } = self;
+        Ok(Progressing { id: *id, output, outbox, report, told })
+    }
+
+    fn write_long(&mut self, item: LinkCommand) -> io::Result<()> {
+        match item {
+            LinkCommand::Bytes(_) | LinkCommand::Transactions(_) | LinkCommand::Close => Ok(()),
+            LinkCommand::Snapshot(tree) => {
+                let snap = QuorumPacket::bare(packet::SNAP, tree.last_zxid());
+                let mut out = self.begin_long("of the snapshot are sent")?;
+                out.write_all(&snap.to_bytes())?;
+                background::run("snapshot-link", || snapshot::write_stream(&tree, &mut out))?
+            }
+            LinkCommand::SearchLog(wanted) => {
+                let found = self.search_log(wanted);
+                (self.report)(self.id, LinkEvent::LogSearched(found));
+                Ok(())
+            }
+            LinkCommand::LogRange { after, upto } => self.write_range(after, upto),
+        }
+    }
+
+    /// A log that cannot be read is no reason to send nothing: there is the snapshot. Nor is one
+    /// that takes long: the learner hears nothing meanwhile, and does not wait for ever.
+    fn search_log(&self, wanted: Wanted) -> Option<OnDisk> {
+        let LinkSettings { disk, layout, write_timeout, .. } = &self.settings;
+        let deadline = Instant::now() + *write_timeout / 2;
+        let mut progress = || {
+            (self.report)(self.id, LinkEvent::Progress);
+            if Instant::now() < deadline && !self.outbox.lock().closed {
+                return Ok(());
+            }
+            let late = io::Error::from(io::ErrorKind::TimedOut);
+            Err(StorageError::io("searching", &layout.log_dir())(late))
+        };
+        let found = log_range::find(&**disk, layout, wanted, &mut progress).unwrap_or_else(|e| {
+            log::warn!("link {}: no transactions from the logs: {e}", self.id);
+            None
+        });
+        found.map(|CommonPoint { floor, digest }| OnDisk { floor, upto: wanted.upto, digest })
+    }
+
+    fn write_range(&mut self, after: i64, upto: i64) -> io::Result<()> {
+        let mut out = self.begin_long("of the logs are sent")?;
+        let LinkSettings { disk, layout, .. } = &self.settings;
+        let mut progress = || {
+            (self.report)(self.id, LinkEvent::Progress);
+            Ok(())
+        };
+        let range = LogRange::seek(&**disk, layout, (after, upto), &mut progress);
+        let range = range.map_err(io::Error::other)?.filter(|range| range.shared().floor == after);
+        let Some(mut range) = range else {
+            return Err(io::Error::other(format!("the logs hold {after:#x} no more")));
+        };
+        let mut batch = Vec::new();
+        while range.advance(&**disk).map_err(io::Error::other)? {
+            let RawTxn { zxid, bytes } = range.record();
+            put_committed(&mut batch, zxid, bytes);
+            if batch.len() > LONG_BYTES {
+                out.write_all(&batch)?;
+                batch.clear();
+            }
+        }
+        out.write_all(&batch)
+    }
+}
+
+fn put_committed(batch: &mut Vec<u8>, zxid: i64, txn: impl Into<Arc<[u8]>>) {
+    QuorumPacket::new(packet::PROPOSAL, zxid, txn).write(batch);
+    QuorumPacket::bare(packet::COMMIT, zxid).write(batch);
+}
+
+/// Tells the log now and then how far a long transfer has come.
+pub struct Told {
+    id: LinkId,
+    what: &'static str,
+    bytes: usize,
+    next: Instant,
+}
+
+impl Told {
+    pub fn new(id: LinkId, what: &'static str) -> Self {
+        Self { id, what, bytes: 0, next: Instant::now() + TOLD_EVERY }
+    }
+
+    pub fn add(&mut self, bytes: usize) {
+        if let Some(line) = self.line(bytes, Instant::now()) {
+            log::info!("{line}");
+        }
+    }
+
+    /// What is to be told after `bytes` more, if it is time.
+    fn line(&mut self, bytes: usize, now: Instant) -> Option<String> {
+        self.bytes += bytes;
+        if now < self.next {
+            return None;
+        }
+        self.next = now + TOLD_EVERY;
+        Some(format!("link {}: {} MB {} so far", self.id, self.bytes >> 20, self.what))
+    }
+}
+
+/// Reports progress whenever the kernel has taken some, at the latest when a write has timed out
+/// with only part of it taken.
+struct Progressing<'a, F> {
+    id: LinkId,
+    output: &'a Stream,
+    outbox: &'a Outbox,
+    report: &'a F,
+    told: Told,
+}
+
+impl<F: Fn(LinkId, LinkEvent)> Write for Progressing<'_, F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let n = self.output.write(bytes)?;
+        self.outbox.taken.fetch_add(n, Relaxed);
+        self.told.add(n);
+        (self.report)(self.id, LinkEvent::Progress);
+        Ok(n)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::net::TcpStream;
+
+    use crossbeam_channel::unbounded;
+    use mio::{Events, Poll};
+
+    use super::*;
+    use crate::storage::mem_disk::MemDisk;
+    use crate::transport::stream::toy;
+    use crate::tree::DataTree;
+    use crate::wire::txn::CreateTxn;
+    use crate::wire::{Acl, Txn, TxnHeader};
+
+    /// More than sockets hold by themselves.
+    const TREE_BYTES: usize = 64 << 20;
+    const MAX_WAITING: usize = 1 << 20;
+    const DEADLINE: Duration = Duration::from_secs(60);
+
+    fn big_tree() -> DataTree {
+        let mut tree = DataTree::new(TreeOptions::default());
+        for i in 0..64 {
+            let (path, data) = (format!("/{i}"), Some(vec![7; TREE_BYTES / 64].into()));
+            let (acl, ephemeral) = (Acl::open_unsafe().into(), false);
+            let txn = Txn::Create(CreateTxn { path, data, acl, ephemeral, parent_cversion: -1 });
+            let header = TxnHeader { client_id: 1, cxid: 1, zxid: i + 1, time: 1, op: txn.op() };
+            tree.apply(&header, &txn, &mut |_| {});
+        }
+        tree
+    }
+
+    /// A link that has begun to send a snapshot, and its other end.
+    fn sending() -> (Link, TcpStream, Poll) {
+        let (link, far, poll) = connected();
+        link.send(LinkCommand::Snapshot(big_tree().freeze()));
+        (link, far, poll)
+    }
+
+    fn connected() -> (Link, TcpStream, Poll) {
+        let [near, far] = toy::ends(Stream::from);
+        let (link, poll) = start(near, |_, _| {});
+        (link, far.into_socket(), poll)
+    }
+
+    fn start(
+        near: Stream,
+        report: impl Fn(LinkId, LinkEvent) + Send + Sync + Clone + 'static,
+    ) -> (Link, Poll) {
+        let poll = Poll::new().unwrap();
+        let settings = LinkSettings {
+            max_packet: MAX_WAITING,
+            max_waiting: MAX_WAITING,
+            waiting: Arc::default(),
+            write_timeout: DEADLINE,
+            disk: Arc::new(MemDisk::new()),
+            layout: Layout::new("/data", None),
+            tree_options: TreeOptions::default(),
+            poll: Arc::new(poll.registry().try_clone().unwrap()),
+            view: Arc::new(ServerView::new(0, 0)),
+        };
+        (Link::start(1, near, settings, || {}, report).unwrap(), poll)
+    }
+
+    /// It is a [`toy`] of what TLS does.
+    #[test]
+    fn a_link_may_be_more_than_a_socket() {
+        let [near, far] = toy::ends(Stream::toy);
+        let (reports, reported) = unbounded();
+        let packets_in = |event| match event {
+            LinkEvent::Packets(packets) => packets,
+            other => panic!("{other:?}"),
+        };
+        // With the first the link is steady. The second is off the socket by then.
+        let ack = QuorumPacket::bare(packet::ACK, 1);
+        (0..2).for_each(|_| (&far).write_all(&ack.to_bytes()).unwrap());
+        let (link, mut poll) = start(near, move |_, event| reports.send(event).unwrap());
+        let mut packets = Vec::new();
+        while packets.len() < 2 {
+            packets.extend(packets_in(reported.recv_timeout(DEADLINE).unwrap()));
+        }
+        let packet = QuorumPacket::new(packet::ACK, 1, vec![7; 100_000]);
+        (0..9).for_each(|_| (&far).write_all(&packet.to_bytes()).unwrap());
+        let mut events = Events::with_capacity(1);
+        while packets.len() < 11 {
+            poll.poll(&mut events, Some(DEADLINE)).unwrap();
+            assert!(!events.is_empty(), "{} packets", packets.len());
+            while !link.read(false, |event| packets.extend(packets_in(event))) {}
+        }
+        assert!(packets[..2] == [ack.clone(), ack] && packets[2..] == vec![packet; 9]);
+        // The socket takes some at once, the writer has the rest.
+        let (mut sent, txn) = (b"begin".to_vec(), Arc::<[u8]>::from(vec![7; MAX_WAITING]));
+        link.send(LinkCommand::Bytes(sent.clone()));
+        (1..=24).for_each(|zxid| put_committed(&mut sent, zxid, Arc::clone(&txn)));
+        let txns = (1..=24).map(|zxid| (zxid, Arc::clone(&txn))).collect();
+        link.send(LinkCommand::Transactions(txns));
+        link.send(LinkCommand::Bytes(b"end".to_vec()));
+        sent.extend_from_slice(b"end");
+        let mut got = vec![0; sent.len()];
+        (&far).read_exact(&mut got).unwrap();
+        assert!(got == sent);
+        link.close();
+    }
+
+    #[test]
+    fn a_peer_that_takes_a_snapshot_may_have_as_much_waiting() {
+        let (link, mut far, _poll) = sending();
+        let mut taken = vec![0; TREE_BYTES / 2];
+        far.read_exact(&mut taken).unwrap();
+        // Less than was taken, for the link may not have counted the last of that yet.
+        let waiting = TREE_BYTES / 4;
+        let proposal = vec![9; MAX_WAITING];
+        (0..waiting / MAX_WAITING).for_each(|_| link.send(LinkCommand::Bytes(proposal.clone())));
+        assert!(!link.outbox.lock().closed);
+        link.send(LinkCommand::Bytes(b"end".to_vec()));
+        let mut rest = Vec::new();
+        while !rest.ends_with(b"end") {
+            let n = far.read(&mut taken).unwrap();
+            assert!(n > 0, "the link is closed");
+            rest.extend_from_slice(&taken[..n]);
+        }
+        assert!(rest[..rest.len() - 3].ends_with(&vec![9; waiting]));
+        link.close();
+    }
+
+    /// Its vote is missing in the next election until then.
+    #[test]
+    fn a_peer_that_takes_a_snapshot_is_let_go_when_the_link_closes() {
+        let (link, mut far, _poll) = sending();
+        // The transfer has begun, and waits for the peer; another one would follow.
+        far.read_exact(&mut [0; 1]).unwrap();
+        link.send(LinkCommand::Snapshot(big_tree().freeze()));
+        link.close();
+        let mut rest = Vec::new();
+        far.read_to_end(&mut rest).unwrap();
+        assert!(rest.len() < TREE_BYTES, "{} bytes", rest.len());
+    }
+
+    /// It would never be in step if the link were closed for that.
+    #[test]
+    fn what_a_learner_lacks_may_be_any_length() {
+        let (link, mut far, _poll) = connected();
+        let txn: Arc<[u8]> = vec![7; MAX_WAITING].into();
+        let txns = (1..=64).map(|zxid| (zxid, Arc::clone(&txn))).collect();
+        link.send(LinkCommand::Transactions(txns));
+        link.send(LinkCommand::Bytes(b"end".to_vec()));
+        let (mut taken, mut some) = (Vec::new(), vec![0; MAX_WAITING]);
+        while !taken.ends_with(b"end") {
+            let n = far.read(&mut some).unwrap();
+            assert!(n > 0, "the link is closed after {} bytes", taken.len());
+            taken.extend_from_slice(&some[..n]);
+        }
+        assert!(taken.len() > 64 * MAX_WAITING);
+        link.close();
+    }
+
+    #[test]
+    fn many_peers_share_what_one_may_have_waiting() {
+        let closed_with = |links: usize| {
+            let mut waiting = vec![0; links];
+            loop {
+                for link in 0..links {
+                    waiting[link] += 1;
+                    if waiting[link] > may_wait(1_600, waiting.iter().sum()) {
+                        return waiting[link] - 1;
+                    }
+                }
+            }
+        };
+        assert_eq!([1, 3, 100].map(closed_with), [800, 400, 100]);
+    }
+
+    #[test]
+    fn a_peer_that_takes_nothing_is_cut_off() {
+        let (link, far, _poll) = sending();
+        let deadline = Instant::now() + DEADLINE;
+        while !link.outbox.lock().closed {
+            assert!(Instant::now() < deadline, "anything may wait for it");
+            link.send(LinkCommand::Bytes(vec![9; MAX_WAITING]));
+        }
+        // What the sockets hold counts as taken.
+        assert!(link.outbox.lock().bytes < TREE_BYTES);
+        drop(far);
+    }
+
+    #[test]
+    fn a_long_transfer_is_told_of_every_ten_seconds() {
+        let start = Instant::now();
+        let mut told = Told { id: 7, what: "are sent", bytes: 0, next: start + TOLD_EVERY };
+        let mut lines = Vec::new();
+        for second in 1..=29 {
+            let line = told.line(1 << 20, start + Duration::from_secs(second));
+            lines.extend(line.map(|line| (second, line)));
+        }
+        let expected =
+            [(10, "link 7: 10 MB are sent so far"), (20, "link 7: 20 MB are sent so far")];
+        assert_eq!(lines, expected.map(|(second, line)| (second, line.to_string())));
+    }
+}

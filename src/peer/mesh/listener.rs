@@ -1,0 +1,104 @@
+//! Accepts on the election addresses and learns who dialled.
+//! Java: `QuorumCnxManager.Listener`, `receiveConnection`, `handleConnection`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use log::{error, warn};
+
+use super::{MeshEvent, Shared, dial, lock};
+use crate::base::backoff::Seldom;
+use crate::config::{Address, WILDCARD};
+use crate::peer::security::Reception;
+use crate::transport::Listener;
+use crate::transport::stream::Stream;
+use crate::wire::election::{ANONYMOUS_OBSERVER, Handshake};
+
+pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
+    let config = &shared.config;
+    let security = Arc::clone(&config.security);
+    let reception = Reception::new("election", security, config.silence_timeout);
+    let mut trouble = Seldom::default();
+    Listener::start("elections", -1, Vec::new(), move |arrival| {
+        let prepared = arrival.and_then(|(socket, from)| {
+            dial::set_options(&shared.config, &socket)?;
+            Ok((socket, from))
+        });
+        match prepared {
+            Ok((socket, from)) => {
+                let shared = Arc::clone(&shared);
+                reception.receive((socket, from), move |stream, deadline| {
+                    receive(&shared, stream, from.ip(), deadline)
+                });
+            }
+            Err(error) if trouble.is_due(Instant::now()) => {
+                warn!("cannot accept election connections, trying again: {error}");
+            }
+            Err(_) => {}
+        }
+    })
+}
+
+/// Where to listen: with quorumListenOnAllIPs, at the ports of all interfaces; names are not
+/// resolved then.
+pub(super) fn places(shared: &Shared, own: Vec<Address>) -> Vec<Address> {
+    if !shared.config.listen_on_all_ips {
+        return own;
+    }
+    let ports: BTreeSet<u16> = own.iter().map(|address| address.port).collect();
+    ports.into_iter().map(|port| Address { host: WILDCARD.into(), port }).collect()
+}
+
+/// No port could be bound for so long. A name that nobody knows may be that of a new container: it
+/// is waited for.
+pub(super) fn heed_failure(shared: &Shared, error: &io::Error, so_long: Duration) {
+    let attempts = shared.config.bind_attempts;
+    let is_over = attempts > 0 && so_long >= Duration::from_secs(u64::from(attempts) - 1);
+    if is_over && error.kind() != io::ErrorKind::NotFound {
+        let failed = MeshEvent::ListenerFailed { error: error.to_string() };
+        shared.emit(failed, || shared.is_closed());
+    }
+}
+
+/// Reads who dialled and applies the tie rule: a greater id's connection is the link; to a
+/// smaller one we dial back.
+fn receive(
+    shared: &Arc<Shared>,
+    stream: Stream,
+    from: IpAddr,
+    deadline: Instant,
+) -> io::Result<()> {
+    let handshake = Handshake::read_from(&mut stream.until(deadline))?;
+    shared.config.security.check_login(&stream, deadline)?;
+    let sid = match handshake.sid {
+        ANONYMOUS_OBSERVER => shared.next_anonymous.fetch_sub(1, Ordering::Relaxed),
+        sid => sid,
+    };
+    if sid == shared.config.sid {
+        if lock(&shared.same_id).is_due(Instant::now()) {
+            let own: Vec<_> = lock(&shared.own).iter().map(Address::to_string).collect();
+            error!(
+                "a server at {from} has our own myid {sid}, which is for {}: correct the file \
+                 `myid` of one of us, or the address of another server, if that is ours",
+                own.join("|")
+            );
+        }
+        return Ok(());
+    }
+    let peer = shared.peer_or_stranger(sid)?;
+    let addresses: Vec<_> =
+        handshake.addresses.into_iter().map(|(host, port)| Address { host, port }).collect();
+    peer.called(from, &addresses);
+    if sid > shared.config.sid {
+        peer.offer(stream);
+    } else {
+        // Nothing more will be read, and nothing of it was meant to be answered.
+        stream.shut_down();
+        peer.dial_back(addresses);
+    }
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! Connections between servers: leader–learner links, the election mesh and peer authentication.
+//! These threads move packets; the replica makes every decision.
+
+pub mod link;
+pub mod mesh;
+pub(crate) mod packets;
+pub mod security;

@@ -1,0 +1,196 @@
+//! What a standalone server and a leader have in common: they decide what each request becomes.
+//! Java: `PrepRequestProcessor` with `SessionTrackerImpl`.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::membership::EnsembleView;
+use super::{Cx, InFlight, Leading, NodeSettings, Now, Outputs, Replica, Role};
+use crate::config::QuorumConfig;
+use crate::pipeline::commit::{Origin, Work};
+use crate::pipeline::prep::{self, Context, Outcome, Prep, PrepRequest, Prepared};
+use crate::session::{Owner, SessionTracker, Sessions, TrackerKind, first_session_id};
+use crate::tree::{DataTree, NodeId};
+use crate::wire::{Put, TxnRecord, code};
+
+/// Between deletions of containers, at least; ms.
+const REAPING_MS: i64 = 100;
+
+/// Prep, the sessions it checks, and what it has decided.
+pub struct Authority {
+    pub prep: Prep,
+    pub sessions: SessionTracker,
+    pub(super) in_flight: VecDeque<InFlight>,
+    pub(super) next_reaping: i64,
+    /// Containers and TTL nodes that had served their time when they were looked for.
+    reapable: VecDeque<NodeId>,
+}
+
+impl Authority {
+    pub fn standalone(settings: &NodeSettings, tree: &DataTree, now: Now) -> Self {
+        Self::new(settings, TrackerKind::Standalone, 1, tree.last_zxid(), tree, now)
+    }
+
+    /// A leader's, whose first transaction follows `epoch_start`.
+    pub fn leader(settings: &NodeSettings, epoch_start: i64, tree: &DataTree, now: Now) -> Self {
+        let kind = TrackerKind::Leader { local_sessions: settings.local_sessions };
+        Self::new(settings, kind, settings.my_id, epoch_start, tree, now)
+    }
+
+    fn new(
+        settings: &NodeSettings,
+        kind: TrackerKind,
+        server_id: i64,
+        last_zxid: i64,
+        tree: &DataTree,
+        now: Now,
+    ) -> Self {
+        let first_id = first_session_id(now.wall, server_id);
+        let mut sessions =
+            SessionTracker::new(kind, tree.sessions(), settings.tick_ms, first_id, now.mono);
+        // A fuzzy snapshot without the logs that belong to it may have nodes of sessions that it
+        // does not have. They go soon.
+        for owner in tree.ephemeral_owners() {
+            if !tree.sessions().contains_key(&owner) {
+                sessions.track_session(owner, 0, now.mono);
+            }
+        }
+        let prep = Prep::new(settings.prep.clone(), last_zxid, tree);
+        let next_reaping = now.mono + settings.container_check_ms;
+        let (in_flight, reapable) = (VecDeque::new(), VecDeque::new());
+        Self { prep, sessions, in_flight, next_reaping, reapable }
+    }
+
+    /// A client brings its session to another server, or back to this one. A local session stays
+    /// where it was made.
+    pub fn take_over(&mut self, session: i64, timeout_ms: i32, owner: Owner, now: i64) -> bool {
+        let may_move = owner == Owner::ThisServer || !self.sessions.is_local(session);
+        may_move
+            && self.sessions.touch_session(session, timeout_ms, now)
+            && self.sessions.set_owner(session, Some(owner)).is_ok()
+    }
+}
+
+impl Replica {
+    /// Makes a transaction of a request and sends it on its way to log and learners.
+    pub(super) fn decide(&mut self, request: PrepRequest<'_>, cx: Cx<'_>, out: &mut Outputs) {
+        let (auth, metrics) = (Arc::clone(&self.settings.auth), Arc::clone(&self.metrics));
+        let ensemble;
+        let (authority, ensemble) = match &mut self.role {
+            Role::Standalone(authority) => (&mut **authority, None),
+            Role::Leading(leading) => {
+                let Leading { core, authority, .. } = &mut **leading;
+                let Some(authority) = authority else { return };
+                if !core.may_propose() {
+                    // Answered by nobody: there is an election in a moment.
+                    return;
+                }
+                ensemble = EnsembleView { membership: &self.membership, leader: core };
+                (authority, Some(&ensemble as &dyn prep::Ensemble))
+            }
+            _ => return,
+        };
+        let mut context = Context {
+            tree: &cx.db.tree,
+            sessions: &mut authority.sessions,
+            auth: &auth,
+            ensemble,
+            time: cx.now.wall,
+            now: cx.now.mono,
+            metrics: &metrics,
+        };
+        match (authority.prep.prepare(&request, &mut context), request.origin) {
+            // Nobody waits for it here.
+            (Outcome::Txn(prepared), Origin::Elsewhere { .. }) => {
+                self.propose(prepared, Origin::Nobody, cx, out);
+            }
+            (Outcome::Txn(prepared), origin) => self.propose(prepared, origin, cx, out),
+            (Outcome::NoTxn(Err(err)), Origin::Client(to)) => {
+                self.in_order(Work::Refuse { to, err })
+            }
+            // `sync` on the server that orders the writes: due when all in flight is committed.
+            (Outcome::NoTxn(Ok(())), Origin::Client(to)) => {
+                self.in_order(Work::Sync { to, path: request.body.into() })
+            }
+            (Outcome::NoTxn(_), _) => {}
+        }
+    }
+
+    fn propose(&mut self, prepared: Prepared, origin: Origin, cx: Cx<'_>, out: &mut Outputs) {
+        let Prepared { header, txn, digest, bytes, reconfig, .. } = prepared;
+        let reconfig: Option<Arc<QuorumConfig>> = reconfig.map(Arc::from);
+        if let Some(config) = &reconfig {
+            self.see_config(Arc::clone(config), cx, out);
+        }
+        let zxid = header.zxid;
+        let record = TxnRecord { header, txn, digest };
+        let work = Work::Txn { record, bytes: Arc::clone(&bytes), origin };
+        if let Some(authority) = self.role.authority() {
+            authority.in_flight.push_back(InFlight { zxid, work });
+        }
+        self.append(zxid, Arc::clone(&bytes), out);
+        if let Role::Leading(leading) = &mut self.role {
+            self.metrics.proposal_count.add(1);
+            self.metrics.proposal_sizes.set(bytes.len());
+            leading.core.set_behind(self.backlog.is_behind());
+            leading.core.propose(zxid, bytes, &mut leading.out);
+            if let Some(config) = reconfig {
+                leading.core.reconfigure(config);
+            }
+        }
+    }
+
+    /// Gives work that is no transaction its place behind all that is in flight.
+    pub(super) fn in_order(&mut self, work: Work) {
+        let in_flight = self.role.authority().map(|authority| &mut authority.in_flight);
+        match in_flight.and_then(|list| Some((list.back()?.zxid, list))) {
+            Some((zxid, list)) => list.push_back(InFlight { zxid, work }),
+            None => self.ready.push_back(work),
+        }
+    }
+
+    /// Closes the sessions whose time is up.
+    pub(super) fn expire_sessions(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let sessions = self.role.sessions_mut();
+        for session in sessions.map_or_else(Vec::new, |s| s.expire(cx.now.mono)) {
+            if self.is_local_session(session) {
+                self.expire_local(session, out);
+                continue;
+            }
+            log::info!("Expiring session {session:#x}, timeout exceeded");
+            self.metrics.stale_sessions_expired.add(1);
+            let close = PrepRequest::own(session, code::CLOSE_SESSION, &[]);
+            self.decide(close, cx, out);
+        }
+    }
+
+    /// Deletes containers and TTL nodes that have served their time, a few at once: others'
+    /// writes go between, and all that were found have their turn before more are looked for.
+    pub(super) fn reap_containers(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let now = cx.now.mono;
+        let Some(authority) = self.role.authority().filter(|a| a.next_reaping <= now) else {
+            return;
+        };
+        let Authority { next_reaping, reapable, .. } = authority;
+        let max_never_used = self.settings.container_max_never_used_ms;
+        if reapable.is_empty() {
+            *reapable = cx.db.tree.expired_containers(cx.now.wall, max_never_used);
+        }
+        let per_minute = self.settings.container_max_per_minute.max(1);
+        let pause = REAPING_MS.max(60_000 / per_minute);
+        let few = (per_minute * pause / 60_000).max(1) as usize;
+        let few: Vec<NodeId> = reapable.drain(..few.min(reapable.len())).collect();
+        let is_done = reapable.is_empty();
+        *next_reaping = now + if is_done { self.settings.container_check_ms } else { pause };
+        for id in few {
+            let Some(path) = cx.db.tree.expired_container(id, cx.now.wall, max_never_used) else {
+                continue;
+            };
+            log::info!("Attempting to delete candidate container: {path}");
+            let mut body = Vec::new();
+            body.put_str(&path);
+            let delete = PrepRequest::own(0, code::DELETE_CONTAINER, &body);
+            self.decide(delete, cx, out);
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! The node without a leader: stepping down from a role in good order, and the election of the
+//! next one. Java: `QuorumPeer.run`.
+
+use std::sync::Arc;
+
+use super::observing::some_of;
+use super::outputs::RoleReport;
+use super::{Command, Cx, Draining, Event, LinkCommand, LogMark, Looking, Outputs, Replica, Role};
+use crate::config::{PeerRole, QuorumConfig};
+use crate::quorum::Vote;
+use crate::quorum::election::{self, Election};
+use crate::quorum::leader::{LeaderCore, LeaderOutput};
+use crate::wire::election::ServerState;
+
+/// Between two tries to follow a leader that does not take this server, ms: doubling, so often.
+const PAUSE_MS: i64 = 200;
+const DOUBLINGS: u32 = 3;
+
+impl Replica {
+    /// Leaves the role: clients and peers are let go, what is in the log comes into memory, and
+    /// when the log has nothing left to do, an election starts. Nothing of the old role can arrive
+    /// late: links have new numbers, and the log is drained first (ZOOKEEPER-4712).
+    pub(super) fn step_down(&mut self, reason: &str, out: &mut Outputs) {
+        let role = std::mem::replace(&mut self.role, Role::Draining(Draining::default()));
+        let (mut reload, mut delay) = (false, 0);
+        match role {
+            Role::Leading(leading) => {
+                log::warn!("Shutdown called. For the reason {reason}");
+                self.accepted_by_others =
+                    self.accepted_by_others.max(leading.core.highest_accepted());
+                out.commands.push(Command::ListenForLearners(None));
+                for link in leading.core.all_links() {
+                    out.link(link, LinkCommand::Close);
+                }
+                let in_flight = leading.authority.into_iter().flat_map(|a| a.in_flight);
+                self.ready.extend(in_flight.filter_map(Self::orphan));
+            }
+            Role::Following(mut following) => {
+                log::warn!("no longer following {}: {reason}", following.leader);
+                out.link(following.link, LinkCommand::Close);
+                if let Some(core) = following.observers.take() {
+                    out.commands.push(Command::ListenForLearners(None));
+                    core.all_links()
+                        .into_iter()
+                        .for_each(|link| out.link(link, LinkCommand::Close));
+                }
+                let in_vain = following.core.is_some() && !following.serves();
+                self.in_vain = if in_vain { self.in_vain + 1 } else { 0 };
+                if self.in_vain > 1 {
+                    delay = PAUSE_MS << (self.in_vain - 2).min(DOUBLINGS);
+                }
+                if following.observer {
+                    let most = self.settings.observers.election_delay_ms;
+                    delay += some_of(most, out.random);
+                }
+                reload = following.doubts_memory
+                    || following.core.as_ref().is_some_and(|core| core.tree_in_doubt())
+                    || self.must_forget_unlogged(self.membership.committed());
+                let uncommitted = Self::take_uncommitted(&mut following);
+                if !reload {
+                    self.ready.extend(uncommitted);
+                }
+            }
+            Role::Standalone(_) | Role::Draining(_) | Role::Looking(_) => {}
+        }
+        self.drain(reload, delay, out);
+    }
+
+    /// As [`Replica::step_down`], once what is committed is applied and answered.
+    pub(super) fn leave(&mut self, reason: &str, out: &mut Outputs) {
+        let waits = self.has_ready();
+        match self.role.leaving().filter(|_| waits) {
+            Some(leaving) => _ = leaving.get_or_insert_with(|| reason.to_string()),
+            None => self.step_down(reason, out),
+        }
+    }
+
+    /// Whether a configuration makes a voter of an observer that kept no log: a voter has only what
+    /// it has on disk, and gets the rest anew.
+    fn must_forget_unlogged(&self, config: &QuorumConfig) -> bool {
+        self.unlogged && config.role_of(self.settings.my_id) == PeerRole::Participant
+    }
+
+    fn drain(&mut self, reload: bool, delay: i64, out: &mut Outputs) {
+        self.let_clients_go(out);
+        self.election.iter_mut().for_each(Election::end_role);
+        self.role = Role::Draining(Draining { reload, delay, ..Draining::default() });
+        self.report_role("", "election", out);
+        if reload {
+            self.replacement = None;
+            self.ready.clear();
+            self.order_reload(out);
+        } else {
+            self.mark_flushed(LogMark::Drained);
+        }
+    }
+
+    /// An observer waits a little: many may have lost the same master at once. So does a voter that
+    /// its leader does not take: it would come back as fast as it is refused.
+    pub(super) fn look_soon(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        match &mut self.role {
+            Role::Draining(draining) if draining.delay > 0 => {
+                draining.looks_at = Some(cx.now.mono + draining.delay);
+            }
+            _ => self.start_looking(cx, out),
+        }
+    }
+
+    pub(super) fn tick_draining(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if let Role::Draining(Draining { looks_at: Some(at), .. }) = self.role
+            && at <= cx.now.mono
+        {
+            self.start_looking(cx, out);
+        }
+    }
+
+    /// Starts an election with what the log has.
+    pub(super) fn start_looking(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.role = Role::Looking(Looking { since: cx.now.mono, read_only: None });
+        self.unavailable_since.get_or_insert(cx.now.mono);
+        self.metrics.looking_count.add(1);
+        self.report_role("", "election", out);
+        self.show_config(cx);
+        let shunned = self.divergence.shunned(cx.now.mono);
+        self.step_election(election::Event::Shun(shunned), cx, out);
+        let (current_epoch, last_logged_zxid) =
+            self.recovery.candidacy(&self.membership.verifier()).unwrap_or_else(|| {
+                self.divergence.candidacy(self.current_epoch, self.appended, cx.now.mono)
+            });
+        let start = election::Event::Start { current_epoch, last_logged_zxid };
+        self.step_election(start, cx, out);
+    }
+
+    fn new_election(&self) -> Option<Election> {
+        let quorum = self.settings.quorum.as_ref()?;
+        let role = self.membership.committed().role_of(self.settings.my_id);
+        Some(Election::new(quorum.election.clone(), self.membership.verifier(), role))
+    }
+
+    pub(super) fn on_election_event(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
+        let event = match event {
+            Event::Vote { from, mut notification } => {
+                self.on_report(from, &mut notification, cx, out);
+                if let Role::Leading(leading) = &mut self.role
+                    && notification.state == ServerState::Looking
+                    && notification.leader == from
+                {
+                    leading.core.stands(from, notification.zxid);
+                    if notification.zxid == -1 {
+                        leading.core.discard_epoch_ack(from);
+                    }
+                }
+                election::Event::Received { from, notification }
+            }
+            Event::PeerConnected { sid } => {
+                self.silent.remove(&sid);
+                election::Event::Connected { sid }
+            }
+            Event::PeerDisconnected { sid } => {
+                self.update_recovery(|recovery| recovery.disconnected(sid), cx, out);
+                self.as_waiting_leader(|core, out| core.supporter_unreachable(sid, out));
+                election::Event::Disconnected { sid }
+            }
+            _ => return,
+        };
+        self.step_election(event, cx, out);
+    }
+
+    pub(super) fn tick_election(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let due = self.election.as_ref().and_then(Election::next_deadline);
+        if due.is_some_and(|at| at as i64 <= cx.now.mono) {
+            self.step_election(election::Event::Tick, cx, out);
+        }
+    }
+
+    /// Leader or follower of an established epoch, and about to serve: votes say so from now on
+    /// (ZOOKEEPER-1732).
+    pub(super) fn tell_election(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
+        if let Some(since) = self.unavailable_since.take() {
+            let took = cx.now.mono - since;
+            self.metrics.unavailable_time.add(took);
+            if matches!(self.role, Role::Leading(_)) {
+                self.metrics.leader_unavailable_time.add(took);
+            }
+        }
+        self.remember_voters();
+        self.step_election(election::Event::EpochEstablished { epoch }, cx, out);
+    }
+
+    pub(super) fn step_election(&mut self, event: election::Event, cx: Cx<'_>, out: &mut Outputs) {
+        if self.election.is_none() {
+            self.election = self.new_election();
+        }
+        let Some(election) = &mut self.election else { return };
+        let mut outputs = Vec::new();
+        election.step(event, cx.now.mono as u64, &mut outputs);
+        for output in outputs {
+            match output {
+                election::Output::Send { to, mut notification } => {
+                    self.attach_report(to, &mut notification);
+                    out.commands.push(Command::SendVote { to, notification });
+                }
+                election::Output::Decided { state, vote, supporters } => {
+                    self.on_decided(state, vote, cx, out);
+                    if let Role::Leading(leading) = &mut self.role {
+                        leading.core.elected_by(supporters);
+                    }
+                }
+                election::Output::NewerConfig { from, config } => {
+                    log::info!("server {from} knows a later configuration than we");
+                    self.on_newer_config(config, cx, out);
+                }
+                election::Output::PeerLooking { sid } => {
+                    self.as_waiting_leader(|core, out| core.supporter_looks(sid, out));
+                }
+            }
+        }
+    }
+
+    /// Another server's vote shows a later configuration. If memory has to be forgotten first, the
+    /// next vote brings it again.
+    fn on_newer_config(&mut self, config: QuorumConfig, cx: Cx<'_>, out: &mut Outputs) {
+        if !self.must_forget_unlogged(&config) {
+            self.activate(Arc::new(config), None, cx, out);
+        } else if matches!(self.role, Role::Looking(_)) {
+            self.drain(true, 0, out);
+        }
+    }
+
+    /// Tells the leader, if this server is one, that it may have lost a voter; `hears` gives
+    /// whether it steps down for that.
+    fn as_waiting_leader(
+        &mut self,
+        hears: impl FnOnce(&mut LeaderCore, &mut Vec<LeaderOutput>) -> bool,
+    ) {
+        if let Role::Leading(leading) = &mut self.role
+            && hears(&mut leading.core, &mut leading.out)
+        {
+            self.metrics.quit_leading_due_to_disloyal_voter.add(1);
+        }
+    }
+
+    fn on_decided(&mut self, state: ServerState, vote: Vote, cx: Cx<'_>, out: &mut Outputs) {
+        let leader = vote.leader;
+        let Role::Looking(looking) = &mut self.role else { return };
+        let took = cx.now.mono - looking.since;
+        self.end_read_only(out);
+        if self.stays_out(leader, vote.peer_epoch, cx) {
+            return;
+        }
+        self.metrics.election_time.add(took);
+        log::info!("{state:?} - LEADER ELECTION TOOK - {took} MS, leader is {leader}");
+        self.take_role(state, leader, cx, out);
+    }
+
+    pub(super) fn take_role(
+        &mut self,
+        state: ServerState,
+        leader: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        match state {
+            // Under a waiver, recovering members can agree before they hear a better candidate.
+            ServerState::Leading if self.recovery.is_recovering() => {
+                self.drain(false, PAUSE_MS, out)
+            }
+            ServerState::Leading => self.start_leading(cx, out),
+            ServerState::Following => self.start_following(leader, false, cx, out),
+            ServerState::Observing => self.start_following(leader, true, cx, out),
+            ServerState::Looking => {}
+        }
+    }
+
+    pub(super) fn report_role(
+        &self,
+        mode: &'static str,
+        zab_state: &'static str,
+        out: &mut Outputs,
+    ) {
+        let leader = match &self.role {
+            Role::Leading(_) => Some(self.settings.my_id),
+            Role::Following(f) => Some(f.master),
+            _ => None,
+        };
+        out.commands.push(Command::Report(RoleReport { mode, zab_state, leader }));
+    }
+}

@@ -1,0 +1,192 @@
+//! Connects [`Recovery`] to the node's elections and roles.
+
+use std::collections::BTreeSet;
+
+use super::{Cx, Outputs, Replica, Role};
+use crate::quorum::election;
+use crate::quorum::recovery::Recovery;
+use crate::storage::MemberState;
+use crate::wire::data_report::{self, Condition, DataReport};
+use crate::wire::election::{Notification, ServerState};
+
+/// How long running peers get to answer before a survivor leads alone or an alert is raised, ms.
+const GRACE_MS: i64 = 3_000;
+/// How often the situation is reviewed meanwhile, ms.
+const REVIEW_MS: i64 = 250;
+
+impl Replica {
+    /// Sets the state that was loaded from disk. Call before [`Replica::start`].
+    pub fn with_member_state(mut self, state: MemberState) -> Self {
+        self.recovery = Recovery::new(self.settings.my_id, state);
+        self
+    }
+
+    /// The member state, if it has changed. The driver must save it before it delivers any output.
+    pub fn take_member_state(&mut self) -> Option<&MemberState> {
+        self.recovery.take_change()
+    }
+
+    pub(crate) fn member_state(&self) -> &MemberState {
+        self.recovery.state()
+    }
+
+    /// The epoch that this server has joined last; 0 for a standalone server.
+    pub(crate) fn current_epoch(&self) -> i64 {
+        self.current_epoch
+    }
+
+    pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
+        let verifier = self.membership.verifier();
+        self.recovery.report_for(to, self.appended, &verifier).attach_to(vote);
+        if let Some(next) = verifier.next().filter(|next| next.version() <= self.appended) {
+            data_report::attach_proposal(vote, &next.config().to_string());
+        }
+    }
+
+    /// Processes a vote's report. This precedes the vote itself, so that a replaced disk never
+    /// supports the peer that knows about it.
+    pub(super) fn on_report(
+        &mut self,
+        from: i64,
+        vote: &mut Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let (report, verifier) = (DataReport::take_from(vote), self.membership.verifier());
+        let proposal = data_report::take_proposal(vote);
+        if verifier.is_voter(from) && from != self.settings.my_id && !self.serves_with_quorum() {
+            self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
+            if let Some(text) = proposal.filter(|_| self.has_waited(cx))
+                && vote.config == Some(self.membership.committed().to_string())
+            {
+                self.adopt_proposal(&text, cx, out);
+            }
+        }
+    }
+
+    /// Applies `update` and the transitions that follow; votes again if the vote has changed.
+    pub(super) fn update_recovery(
+        &mut self,
+        update: impl FnOnce(&mut Recovery),
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let verifier = self.membership.verifier();
+        let candidacy = self.recovery.candidacy(&verifier);
+        update(&mut self.recovery);
+        if !matches!(self.role, Role::Looking(_) | Role::Leading(_)) {
+            return;
+        }
+        if let Some(witness) = self.recovery.detect_replacement() {
+            log::info!(
+                "Joining an existing ensemble: server {witness} has history, and this disk has not \
+                 joined an epoch. This server is recovering until it has synced from a leader"
+            );
+        }
+        if self.recovery.rejoin_if_reachable(&verifier) {
+            self.vote_again("a quorum of voters is reachable again", cx, out);
+        } else if self.recovery.candidacy(&verifier) != candidacy {
+            self.vote_again("this server is recovering", cx, out);
+        }
+    }
+
+    fn vote_again(&mut self, reason: &str, cx: Cx<'_>, out: &mut Outputs) {
+        if matches!(self.role, Role::Looking(_)) {
+            self.end_read_only(out);
+            self.start_looking(cx, out);
+        } else {
+            self.step_down(reason, out);
+        }
+    }
+
+    /// The files or the history of this running server have turned out to be wrong.
+    pub(super) fn mark_damaged(&mut self) {
+        self.recovery.mark_damaged(self.appended);
+        self.snapshot_at = None;
+        if let Role::Following(following) = &mut self.role {
+            following.has_snapshot = false;
+        }
+    }
+
+    /// `currentEpoch` is durable, and with it everything that the leader sent before NEWLEADER.
+    pub(super) fn on_epoch_joined(&mut self) {
+        self.recovery.joined_epoch();
+        if let Role::Following(following) = &self.role
+            && following.has_snapshot
+            && self.recovery.is_recovering()
+        {
+            let (master, zxid) = (following.master, self.appended);
+            log::info!("Recovery complete: resynced from server {master} up to zxid {zxid:#x}");
+            self.recovery.resynced(self.membership.committed());
+        }
+    }
+
+    fn serves_with_quorum(&self) -> bool {
+        match &self.role {
+            Role::Leading(leading) => leading.authority.is_some() && !leading.core.is_alone(),
+            Role::Following(following) => following.serves() && !self.recovery.is_recovering(),
+            _ => false,
+        }
+    }
+
+    /// Call when this server begins to serve, and when the committed configuration changes.
+    pub(super) fn remember_voters(&mut self) {
+        if self.serves_with_quorum() {
+            self.recovery.serving(self.membership.committed());
+        }
+    }
+
+    /// The voters that a new leader must not count if they come with an empty disk.
+    pub(super) fn voters_with_history(&self) -> BTreeSet<i64> {
+        let verifier = self.membership.verifier();
+        let (mut voters, is_waived) = (verifier.voters(), self.recovery.is_waived(&verifier));
+        voters.retain(|sid| !is_waived && self.recovery.expects_data_of(*sid, &verifier));
+        voters
+    }
+
+    /// When [`Replica::review_recovery`] is due, monotonic ms.
+    pub(super) fn next_review(&self) -> Option<i64> {
+        let is_pending = self.recovery.involves_recovery()
+            || self.recovery.is(Condition::Survivor)
+            || !self.recovery.state().alert.is_empty();
+        is_pending.then_some(self.reviewed_at + REVIEW_MS)
+    }
+
+    pub(super) fn review_recovery(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let now = cx.now.mono;
+        if self.next_review().is_none_or(|at| now < at) {
+            return;
+        }
+        self.reviewed_at = now;
+        self.update_recovery(|_| {}, cx, out);
+        if !self.has_waited(cx) {
+            return;
+        }
+        if !self.recovery.may_lead_alone() {
+            let alert = self.recovery.update_alert(self.appended, &self.membership.verifier());
+            alert.into_iter().for_each(|alert| log::warn!("{alert}"));
+        } else if matches!(self.role, Role::Looking(_)) {
+            self.lead_alone(cx, out);
+        }
+    }
+
+    fn has_waited(&self, cx: Cx<'_>) -> bool {
+        self.unavailable_since.is_some_and(|since| cx.now.mono - since >= GRACE_MS)
+    }
+
+    fn lead_alone(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.end_read_only(out);
+        let event = election::Event::Appointed {
+            state: ServerState::Leading,
+            leader: self.settings.my_id,
+            current_epoch: self.current_epoch,
+            last_logged_zxid: self.appended,
+        };
+        self.step_election(event, cx, out);
+        self.start_leading(cx, out);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.core.lead_alone(cx.now.mono, &mut leading.out);
+        }
+        log::warn!("{}", self.recovery.alert_leading_alone());
+    }
+}

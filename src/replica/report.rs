@@ -1,0 +1,242 @@
+//! What a node tells about itself when somebody asks (`mntr`, `conf`, `dump`), and what it counts
+//! for that.
+
+use std::io;
+use std::sync::Arc;
+
+use super::{InFlight, Now, Replica, Role};
+use crate::base::metrics::{OpenSet, Summary, SummaryTotal};
+use crate::config::QuorumConfig;
+use crate::pipeline::commit::Work;
+use crate::quorum::Election;
+use crate::quorum::leader::{Contact, LinkId, SyncKind};
+use crate::quorum::learner::LearnerCore;
+use crate::session::{SessionDump, Sessions};
+use crate::wire::Txn;
+
+/// State that the metrics show.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeReport {
+    pub local_sessions: usize,
+    /// Voters of the ensemble; `None` for a standalone server, and one that serves read-only.
+    pub quorum_size: Option<usize>,
+    /// Observers that are synchronised with this server, a leader or an observer master.
+    pub synced_observers: Option<usize>,
+    /// Their ids.
+    pub observers: Vec<i64>,
+    /// Other voters to whom there is no connection for elections, and why if that is known.
+    pub unreachable: Vec<(i64, Option<Silence>)>,
+    /// In force; of a member of an ensemble.
+    pub membership: Option<Arc<QuorumConfig>>,
+    /// Who leads, as far as this server knows.
+    pub leader: Option<i64>,
+    /// The learners of a leader; whom a learner learns from.
+    pub contacts: Vec<Contact>,
+    /// Of a leader that serves.
+    pub learners: Option<LearnerReport>,
+}
+
+impl NodeReport {
+    /// Whether there is no connection for elections to another voter.
+    pub fn is_silent(&self, sid: i64) -> bool {
+        self.unreachable.iter().any(|(silent, _)| *silent == sid)
+    }
+}
+
+/// Why a server cannot be reached.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Silence {
+    /// Nobody knows its host name.
+    Nameless,
+    /// Nobody listens at its port.
+    Refuses,
+    TimesOut,
+    /// It ends each connection. Most likely it is another server.
+    HangsUp,
+    Other(String),
+}
+
+impl From<&io::Error> for Silence {
+    fn from(error: &io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::NotFound => Self::Nameless,
+            io::ErrorKind::ConnectionRefused => Self::Refuses,
+            io::ErrorKind::TimedOut => Self::TimesOut,
+            _ => Self::Other(error.to_string()),
+        }
+    }
+}
+
+/// A leader's learners.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LearnerReport {
+    pub connected: usize,
+    /// Followers with and without a vote; Java counts both here.
+    pub synced_followers: usize,
+    pub synced_non_voting_followers: usize,
+    pub pending_syncs: usize,
+    /// Transactions that the epoch has left.
+    pub zxids_left: u32,
+    /// When this server began to lead, on the node's clock, ms.
+    pub leading_since: i64,
+}
+
+impl Replica {
+    pub fn report(&self) -> NodeReport {
+        let is_read_only = matches!(&self.role, Role::Looking(l) if l.read_only.is_some());
+        let quorum = self.settings.quorum.as_ref().filter(|_| !is_read_only);
+        NodeReport {
+            local_sessions: self.role.sessions().map_or(0, Sessions::local_count),
+            quorum_size: quorum.map(|_| self.membership.committed().participants().count()),
+            synced_observers: self.synced_observers(),
+            observers: self.observer_ids(),
+            unreachable: self.unreachable(),
+            membership: self.settings.quorum.as_ref().map(|_| self.membership()),
+            leader: match &self.role {
+                Role::Leading(_) => Some(self.settings.my_id),
+                Role::Following(following) => Some(following.leader),
+                _ => None,
+            },
+            contacts: self.contacts(),
+            learners: self.learner_report(),
+        }
+    }
+
+    fn unreachable(&self) -> Vec<(i64, Option<Silence>)> {
+        let silent = self.election.iter().flat_map(Election::unreachable);
+        silent.map(|sid| (sid, self.silent.get(&sid).cloned())).collect()
+    }
+
+    /// Strangers come and go.
+    pub(super) fn note_silence(&mut self, sid: i64, why: Silence) {
+        if self.membership.committed().servers.contains_key(&sid) {
+            self.silent.insert(sid, why);
+        }
+    }
+
+    fn contacts(&self) -> Vec<Contact> {
+        match &self.role {
+            Role::Leading(leading) => leading.core.contacts(),
+            Role::Following(following) => {
+                let master = |core: &LearnerCore| Contact {
+                    sid: following.master,
+                    is_synced: core.is_serving(),
+                    log: None,
+                    heard: core.heard(),
+                };
+                following.core.iter().map(master).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn synced_observers(&self) -> Option<usize> {
+        match &self.role {
+            Role::Leading(l) if l.core.is_established() => Some(l.core.synced_counts().2),
+            Role::Following(f) => f.observers.as_ref().map(|core| core.synced_count()),
+            _ => None,
+        }
+    }
+
+    fn observer_ids(&self) -> Vec<i64> {
+        match &self.role {
+            Role::Leading(leading) => leading.core.synced_observers(),
+            Role::Following(following) => {
+                following.observers.as_ref().map_or(Vec::new(), |core| core.synced_observers())
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn learner_report(&self) -> Option<LearnerReport> {
+        let Role::Leading(leading) = &self.role else { return None };
+        let core = &leading.core;
+        let (voters, others, _) = core.synced_counts();
+        core.is_established().then(|| LearnerReport {
+            connected: core.learner_count(),
+            synced_followers: voters + others,
+            synced_non_voting_followers: others,
+            pending_syncs: core.pending_syncs(),
+            zxids_left: core.zxids_left(),
+            leading_since: leading.started,
+        })
+    }
+
+    /// Counts, when one has begun or ended to be synchronised in some way, how many are being so.
+    pub(super) fn count_syncing(&self, begun_or_ended: Option<SyncKind>) {
+        let Some(kind) = begun_or_ended else { return };
+        let running = match &self.role {
+            Role::Leading(leading) => leading.core.syncing(kind),
+            Role::Following(f) => f.observers.as_ref().map_or(0, |core| core.syncing(kind)),
+            _ => return,
+        };
+        let counts = match kind {
+            SyncKind::Snapshot => &self.metrics.inflight_snap_count,
+            SyncKind::Transactions => &self.metrics.inflight_diff_count,
+        };
+        counts.add(running as i64);
+    }
+
+    /// Counts how long a follower took to acknowledge a proposal, if no quorum was quicker, and
+    /// what it has still to acknowledge.
+    pub(super) fn count_ack(&self, link: LinkId, zxid: i64, now: Now) {
+        let Role::Leading(leading) = &self.role else { return };
+        let Some(Contact { sid, log: Some((_, behind)), .. }) = leading.core.contact(link) else {
+            return;
+        };
+        let sid = sid.to_string();
+        self.metrics.unacknowledged.add(&sid, behind);
+        let in_flight = leading.authority.iter().flat_map(|authority| {
+            let first = authority.in_flight.partition_point(|f| f.zxid < zxid);
+            authority.in_flight.get(first).filter(|f| f.zxid == zxid)
+        });
+        for InFlight { work, .. } in in_flight {
+            if let Work::Txn { record, .. } = work
+                && now.wall >= record.header.time
+            {
+                self.metrics.ack_latency.add(&sid, now.wall - record.header.time);
+            }
+        }
+    }
+
+    /// The membership in force.
+    pub fn membership(&self) -> Arc<QuorumConfig> {
+        Arc::clone(self.membership.committed())
+    }
+
+    /// Sessions and when they expire; `None` between two roles.
+    pub fn session_dump(&self) -> Option<SessionDump> {
+        self.role.sessions().map(Sessions::dump)
+    }
+}
+
+/// Counts how long ago a transaction was made. The leader's clock may be ahead of ours: such a time
+/// says nothing. Java: `Request.logLatency`.
+pub(super) fn count_latency(latency: &Summary, made_at: i64, now: Now) {
+    if now.wall >= made_at {
+        latency.add(now.wall - made_at);
+    }
+}
+
+/// Counts what a transaction writes, by namespace: the length of its path and its data.
+pub(super) fn count_writes(txn: &Txn, writes: &OpenSet<'_, SummaryTotal>) {
+    let count = |path: &str, data: Option<&[u8]>| {
+        writes.add_to_namespace(path, path.len() + data.map_or(0, <[u8]>::len));
+    };
+    match txn {
+        Txn::Create(t) | Txn::Create2(t) => count(&t.path, t.data.as_deref()),
+        Txn::CreateContainer(t) => count(&t.path, t.data.as_deref()),
+        Txn::CreateTtl(t) => count(&t.path, t.data.as_deref()),
+        Txn::SetData(t) | Txn::Reconfig(t) => count(&t.path, t.data.as_deref()),
+        Txn::Delete(path) | Txn::DeleteContainer(path) => count(path, None),
+        Txn::CloseSession(Some(t)) => {
+            t.paths.iter().flatten().for_each(|path| count(path, None));
+        }
+        Txn::Multi(txns) => txns.iter().for_each(|txn| count_writes(txn, writes)),
+        Txn::CloseSession(None)
+        | Txn::CreateSession(_)
+        | Txn::SetAcl(_)
+        | Txn::Check(..)
+        | Txn::Error(_) => {}
+    }
+}

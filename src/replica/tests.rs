@@ -1,0 +1,756 @@
+//! A node whose disk, peers and clients are this test.
+
+use super::*;
+use crate::config::Config;
+use crate::pipeline::prep::PrepOptions;
+use crate::pipeline::{Caller, ClientRequest};
+use crate::server::boot;
+use crate::storage::MemberOrder;
+use crate::tree::{Db, Seed, TreeOptions, WatchKind, WatcherId, Watches};
+use crate::wire::election::ServerState;
+use crate::wire::proto::ConnectRequest;
+use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, packet, write_inform_and_activate};
+use crate::wire::txn::{CreateContainerTxn, CreateTxn, SetDataTxn, TxnHeader};
+use crate::wire::{Acl, Put, Reader, Record, Txn, TxnRecord, code, epoch_start};
+
+const CONN: ConnId = ConnId(7);
+const EPOCH: i64 = 1;
+const FIRST: i64 = EPOCH << 32 | 1;
+
+/// Server 1 votes; server 2 is what `role` says.
+fn config(role: &str, version: i64) -> String {
+    format!("server.1=h1:1:2:participant\nserver.2=h2:1:2:{role}\nversion={version:x}")
+}
+
+struct Bench {
+    node: Replica,
+    db: Db,
+    out: Outputs,
+}
+
+impl Bench {
+    fn new(my_id: i64, members: &str) -> Self {
+        Self::with(my_id, members, |_| {})
+    }
+
+    fn with(my_id: i64, members: &str, change: impl FnOnce(&mut NodeSettings)) -> Self {
+        let members = Arc::new(QuorumConfig::parse(members, false).unwrap());
+        let mut settings = settings(my_id, members);
+        change(&mut settings);
+        let metrics = Arc::new(ServerMetrics::default());
+        let policy = SnapshotPolicy::new(100_000, 0, 0);
+        let (accepted_epoch, current_epoch, last_logged, newest_snapshot) = (0, 0, 0, 0);
+        let recent = CommittedLog::new(500);
+        let boot = Boot {
+            accepted_epoch,
+            current_epoch,
+            last_logged,
+            newest_snapshot,
+            recent,
+            has_hole: false,
+        };
+        let node = Replica::new(settings, metrics, policy, boot);
+        let db = Db::new(DataTree::new(TreeOptions::default()), Watches::new(Seed(1, 2)));
+        let mut bench = Self { node, db, out: Outputs::new(1) };
+        bench.node.start(Cx { db: &bench.db.read(), now: NOW }, &mut bench.out);
+        bench
+    }
+
+    fn step(&mut self, event: Event) {
+        self.batch(vec![event]);
+    }
+
+    fn batch(&mut self, events: Vec<Event>) {
+        for event in events {
+            self.node.step(event, Cx { db: &self.db.read(), now: NOW }, &mut self.out);
+        }
+        if self.node.has_ready() {
+            self.node.commit(&mut self.db.write(), NOW, &mut self.out);
+        }
+        self.node.end_batch(&mut self.out);
+    }
+
+    /// The log has done all it was told.
+    fn log_done(&mut self) {
+        self.step(Event::LogDone { token: self.node.next_token - 1 });
+    }
+
+    fn reload_ordered(&mut self) -> bool {
+        std::mem::take(&mut self.out.log).iter().any(|order| matches!(order, LogOrder::Reload))
+    }
+
+    fn reloaded(&mut self) {
+        let tree = Box::new(DataTree::new(TreeOptions::default()));
+        self.step(Event::Reloaded { tree, recent: CommittedLog::new(500) });
+    }
+
+    fn vote(&mut self, from: i64, state: ServerState, config: Option<String>) {
+        self.vote_for(from, (from, state), config);
+    }
+
+    fn vote_for(&mut self, leader: i64, (from, state): (i64, ServerState), config: Option<String>) {
+        let notification = Notification {
+            state,
+            leader,
+            zxid: 0,
+            election_epoch: 1,
+            peer_epoch: 0,
+            version: 2,
+            config,
+        };
+        self.step(Event::Vote { from, notification });
+    }
+
+    /// The zxid of the last vote sent.
+    fn voted_for(&self) -> i64 {
+        let zxid = |command: &Command| match command {
+            Command::SendVote { notification, .. } => Some(notification.zxid),
+            _ => None,
+        };
+        self.out.commands.iter().rev().find_map(zxid).expect("a vote")
+    }
+
+    /// Connects to the leader that it has found.
+    fn connect(&mut self) -> LinkId {
+        let link = |command: Command| match command {
+            Command::ConnectLeader { link, .. } => Some(link),
+            _ => None,
+        };
+        let link =
+            self.out.commands.drain(..).filter_map(link).next_back().expect("it has a leader");
+        self.step(Event::LeaderConnected { link });
+        let version = PROTOCOL_VERSION.to_be_bytes();
+        self.hear(link, QuorumPacket::new(packet::LEADERINFO, epoch_start(EPOCH), version));
+        self.log_done();
+        link
+    }
+
+    fn wait_until_it_looks(&mut self) {
+        if let Some(at) = self.looks_at() {
+            let now = Now { mono: at, ..NOW };
+            self.node.step(Event::Tick, Cx { db: &self.db.read(), now }, &mut self.out);
+        }
+        assert!(matches!(self.node.role, Role::Looking(_)));
+    }
+
+    fn looks_at(&self) -> Option<i64> {
+        let Role::Draining(draining) = &self.node.role else { return None };
+        draining.looks_at
+    }
+
+    fn hear(&mut self, link: LinkId, packet: QuorumPacket) {
+        self.step(Event::Link { link, event: LinkEvent::Packets(vec![packet]) });
+    }
+
+    /// What was sent to the leader since the last time.
+    fn sent(&mut self, link: LinkId) -> Vec<(i32, i64)> {
+        let commands = self.out.links.remove(&link).unwrap_or_default();
+        let bytes = commands.into_iter().flat_map(|command| match command {
+            LinkCommand::Bytes(bytes) => bytes,
+            other => panic!("{other:?}"),
+        });
+        let bytes: Vec<u8> = bytes.collect();
+        let mut reader = Reader::new(&bytes);
+        let mut packets = Vec::new();
+        while !reader.is_empty() {
+            let packet = QuorumPacket::read(&mut reader).expect("a packet");
+            packets.push((packet.kind, packet.zxid));
+        }
+        packets
+    }
+
+    /// A client brings its session.
+    fn reopen(&mut self) -> Vec<ToIo> {
+        self.greet(0x1_0000_0000_0005)
+    }
+
+    /// A client connects; 0: it has no session yet.
+    fn greet(&mut self, session_id: i64) -> Vec<ToIo> {
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: 0,
+            timeout: 10_000,
+            session_id,
+            passwd: Some(generate_password(session_id).into()),
+            read_only: None,
+        };
+        let addr = std::net::IpAddr::from([127, 0, 0, 1]);
+        self.step(Event::Io(vec![IoEvent::Connect { conn: CONN, addr, request }]));
+        self.told()
+    }
+
+    /// What clients were told since the last time.
+    fn told(&mut self) -> Vec<ToIo> {
+        let mut told = Vec::new();
+        self.out.io.drain(|_, message| told.push(message));
+        told
+    }
+}
+
+const NOW: Now = Now { mono: 1_000, wall: 1_700_000_000_000 };
+
+/// An observer keeps no log.
+fn settings(my_id: i64, members: Arc<QuorumConfig>) -> NodeSettings {
+    let auth = Arc::new(auth::AuthSchemes::new(&auth::AuthConfig::default()).unwrap());
+    let base = boot::node_settings(&Config::defaults(), auth, 1);
+    NodeSettings {
+        my_id,
+        tick_ms: 2_000,
+        init_limit: 10,
+        sync_limit: 5,
+        quorum: Some(QuorumSettings {
+            config: members,
+            last_seen: None,
+            client_address: None,
+            election: election::Settings {
+                reconfig_enabled: true,
+                ..election::Settings::new(my_id)
+            },
+        }),
+        prep: PrepOptions { reconfig: true, ..base.prep },
+        observers: ObserverSettings { election_delay_ms: 0, log: false, ..base.observers },
+        ..base
+    }
+}
+
+fn txn(zxid: i64, txn: Txn) -> Vec<u8> {
+    let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: txn.op() };
+    TxnRecord { header, txn, digest: None }.to_bytes()
+}
+
+/// An observer that is in step and has one transaction, in memory.
+fn observer() -> (Bench, LinkId) {
+    let mut bench = Bench::new(2, &config("observer", 0));
+    bench.vote(1, ServerState::Leading, None);
+    let link = bench.connect();
+    assert_eq!(bench.sent(link), [(packet::OBSERVERINFO, 0), (packet::ACKEPOCH, 0)]);
+    bench.hear(link, QuorumPacket::bare(packet::DIFF, 0));
+    bench.hear(link, QuorumPacket::bare(packet::NEWLEADER, epoch_start(EPOCH)));
+    bench.log_done();
+    bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));
+    let first = txn(FIRST, Txn::Error(-101));
+    bench.hear(link, QuorumPacket::new(packet::INFORM, FIRST, first));
+    assert_eq!(bench.node.appended, FIRST);
+    bench.out.log.clear();
+    (bench, link)
+}
+
+#[test]
+fn an_observer_without_a_log_that_becomes_a_voter_has_what_its_disk_has() {
+    let (mut bench, link) = observer();
+    let (path, text) = ("/zookeeper/config".to_owned(), config("participant", FIRST + 1));
+    let data = Some(text.into_bytes().into());
+    let reconfig = txn(FIRST + 1, Txn::Reconfig(SetDataTxn { path, data, version: -1 }));
+    let data = write_inform_and_activate(1, &reconfig);
+    bench.hear(link, QuorumPacket::new(packet::INFORM_AND_ACTIVATE, FIRST + 1, data));
+    assert!(bench.reload_ordered());
+    bench.reloaded();
+    let link = bench.connect();
+    // Of an epoch that it had accepted as an observer.
+    assert_eq!(
+        bench.sent(link),
+        [(packet::FOLLOWERINFO, epoch_start(EPOCH)), (packet::ACKEPOCH, 0)]
+    );
+}
+
+#[test]
+fn an_observer_without_a_log_learns_in_an_election_that_it_votes() {
+    let (mut bench, link) = observer();
+    let reason = String::new();
+    bench.step(Event::Link { link, event: LinkEvent::Closed { reason } });
+    assert!(!bench.reload_ordered(), "an observer goes on with what it has");
+    bench.log_done();
+    let newer = || Some(config("participant", FIRST + 1));
+    bench.vote(1, ServerState::Looking, newer());
+    assert!(bench.reload_ordered());
+    bench.vote(1, ServerState::Looking, newer());
+    assert!(!bench.reload_ordered(), "once is enough");
+    bench.reloaded();
+    bench.vote(1, ServerState::Looking, newer());
+    assert_eq!(bench.voted_for(), 0);
+}
+
+/// Java's leaders leave a voter outside that has accepted a later epoch, until the next election.
+#[test]
+fn a_voter_that_its_leader_does_not_take_comes_back_after_a_pause() {
+    let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
+    let mut bench = Bench::new(2, &three);
+    for waits in [false, true, true] {
+        bench.vote_for(1, (1, ServerState::Leading), None);
+        bench.vote_for(1, (3, ServerState::Following), None);
+        let link = bench.connect();
+        let reason = "refused".into();
+        bench.step(Event::Link { link, event: LinkEvent::Closed { reason } });
+        bench.log_done();
+        assert_eq!(bench.looks_at().is_some(), waits);
+        bench.wait_until_it_looks();
+    }
+}
+
+/// Its followers would otherwise rejoin it, and elect no other leader while its disk hangs.
+#[test]
+fn a_former_leader_sends_no_vote_until_its_log_is_flushed() {
+    let mut bench = leader(|_| {});
+    let states_sent = |bench: &mut Bench| -> Vec<ServerState> {
+        bench.out.commands.clear();
+        bench.step(Event::PeerConnected { sid: 2 });
+        bench.vote(2, ServerState::Looking, None);
+        let state = |command: &Command| match command {
+            Command::SendVote { notification, .. } => Some(notification.state),
+            _ => None,
+        };
+        bench.out.commands.iter().filter_map(state).collect()
+    };
+    assert_eq!(states_sent(&mut bench), [ServerState::Leading; 2]);
+    bench.node.step_down("its disk hangs", &mut bench.out);
+    assert_eq!(states_sent(&mut bench), []);
+    bench.log_done();
+    assert_eq!(states_sent(&mut bench), [ServerState::Leading; 2]);
+}
+
+/// A leader that a reconfiguration replaces is gone as soon as it has said so.
+#[test]
+fn what_is_committed_is_told_before_clients_are_let_go() {
+    let (mut bench, link) = observer();
+    bench.told();
+    bench.db.write().watches().add("/", WatcherId(CONN.0), WatchKind::Child);
+    let (path, acl) = ("/a".to_owned(), Acl::open_unsafe().into());
+    let create = CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: 1 };
+    let create = txn(FIRST + 1, Txn::Create(create));
+    let inform = QuorumPacket::new(packet::INFORM, FIRST + 1, create);
+    let closed = LinkEvent::Closed { reason: String::new() };
+    let events = [LinkEvent::Packets(vec![inform]), closed];
+    bench.batch(events.map(|event| Event::Link { link, event }).into());
+    let told = bench.told();
+    assert!(matches!(told[..], [ToIo::Event { .. }, ToIo::CloseAll { .. }]), "{told:?}");
+}
+
+#[test]
+fn a_session_is_not_judged_before_there_is_somebody_to_judge_it() {
+    let closed = |told: &[ToIo]| {
+        matches!(told, [ToIo::Close { conn: CONN, reason: CloseReason::NotServing }])
+    };
+    // One voter: it leads, and has no epoch yet.
+    let mut bench = Bench::new(1, &config("observer", 0));
+    assert!(matches!(&bench.node.role, Role::Leading(l) if l.authority.is_none()));
+    let told = bench.reopen();
+    assert!(closed(&told), "{told:?}");
+
+    let mut bench = Bench::new(2, &config("observer", 0));
+    bench.vote(1, ServerState::Leading, None);
+    let link = bench.connect();
+    bench.sent(link);
+    let told = bench.reopen();
+    assert!(closed(&told), "{told:?}");
+    assert_eq!(bench.sent(link), []);
+}
+
+/// Server 1 leads alone, or is alone.
+fn leader(change: impl FnOnce(&mut NodeSettings)) -> Bench {
+    let mut bench = Bench::with(1, &config("observer", 0), change);
+    while matches!(&bench.node.role, Role::Leading(l) if l.authority.is_none()) {
+        bench.log_done();
+    }
+    bench.told();
+    bench
+}
+
+const LEARNER: LinkId = 1;
+
+/// A Java observer has come whose log ends at `last`.
+fn with_java_observer(mut bench: Bench, last: i64) -> Bench {
+    bench.step(Event::LearnerConnected { link: LEARNER });
+    let info = LearnerInfo {
+        sid: 2,
+        protocol_version: PROTOCOL_VERSION,
+        config_version: 0,
+        last_zxid: None,
+    };
+    bench.hear(LEARNER, QuorumPacket::new(packet::OBSERVERINFO, 0, info.to_bytes()));
+    assert_eq!(bench.sent(LEARNER), [(packet::LEADERINFO, epoch_start(EPOCH))]);
+    bench.hear(LEARNER, QuorumPacket::new(packet::ACKEPOCH, last, 0i32.to_be_bytes()));
+    bench
+}
+
+/// A Java observer that hears of NEWLEADER first ends its process.
+#[test]
+fn a_learner_that_has_to_wait_is_sent_away_before_it_hears_anything() {
+    let mut bench = with_java_observer(leader(|settings| settings.sync_limits.diffs = 0), 0);
+    let told = bench.out.links.remove(&LEARNER).expect("an answer");
+    assert!(matches!(told[0], LinkCommand::Close), "{told:?}");
+}
+
+/// A Java learner replays at its next start what in its log is later than its snapshot.
+#[test]
+fn the_snapshot_for_a_java_learner_is_not_earlier_than_its_log() {
+    for (last, expected) in [(EPOCH << 32 | 9, EPOCH << 32 | 9), (-1, 0)] {
+        let mut bench = with_java_observer(leader(|_| {}), last);
+        let told = bench.out.links.remove(&LEARNER).expect("an answer");
+        let LinkCommand::Snapshot(tree) = &told[0] else { panic!("{told:?}") };
+        assert_eq!(tree.last_zxid(), expected);
+    }
+}
+
+/// A client's request; its number is that of its slot, too.
+fn ask(session: i64, xid: i32, op: i32, body: Vec<u8>) -> IoEvent {
+    let (slot, body, caller) = (xid as u32, body.into(), Caller::default());
+    IoEvent::Request(ClientRequest { conn: CONN, slot, session, xid, op, body, caller })
+}
+
+fn set_data(path: &str) -> Vec<u8> {
+    let mut body = Vec::new();
+    body.put_str(path);
+    body.put_buffer(Some(b"data"));
+    body.put_i32(-1);
+    body
+}
+
+#[test]
+fn the_last_write_of_an_epoch_is_answered() {
+    let mut bench = leader(|settings| settings.last_counter = 2);
+    bench.greet(0);
+    bench.log_done();
+    let told = bench.told();
+    let [ToIo::Session { session, .. }] = told[..] else { panic!("{told:?}") };
+    bench.step(Event::Io(vec![ask(session, 1, code::SET_DATA, set_data("/"))]));
+    bench.log_done();
+    let told = bench.told();
+    assert!(matches!(told[..], [ToIo::Replies { .. }, ToIo::CloseAll { .. }]), "{told:?}");
+}
+
+#[test]
+fn a_server_is_behind_until_its_log_has_caught_up() {
+    let mut bench = leader(|settings| settings.log_backlog = 1_000);
+    bench.greet(0);
+    bench.log_done();
+    let told = bench.told();
+    let [ToIo::Session { session, .. }] = told[..] else { panic!("{told:?}") };
+    let mut writes = 0;
+    while !bench.node.is_behind() {
+        writes += 1;
+        bench.step(Event::Io(vec![ask(session, writes, code::SET_DATA, set_data("/"))]));
+    }
+    assert!((2..10).contains(&writes), "{writes} writes");
+    bench.log_done();
+    assert!(!bench.node.is_behind());
+}
+
+/// A client sends a write, a read and closeSession without waiting for answers.
+#[test]
+fn a_local_session_is_closed_behind_what_it_has_asked_before() {
+    let mut bench = leader(|settings| settings.local_sessions = true);
+    let told = bench.greet(0);
+    let [ToIo::Session { session, .. }] = told[..] else { panic!("{told:?}") };
+    let mut exists = Vec::new();
+    exists.put_str("/");
+    exists.put_bool(false);
+    bench.step(Event::Io(vec![
+        ask(session, 1, code::SET_DATA, set_data("/")),
+        ask(session, 2, code::EXISTS, exists),
+        ask(session, 3, code::CLOSE_SESSION, Vec::new()),
+        ask(session, 4, code::SET_DATA, set_data("/")),
+    ]));
+    bench.log_done();
+    let told = bench.told();
+    let [ToIo::Replies { entries, .. }] = &told[..] else { panic!("{told:?}") };
+    let answered = entries.iter().map(|entry| (entry.slot, entry.then_close));
+    assert!(answered.eq([(1, false), (2, false), (3, true)]), "{entries:?}");
+    assert!(bench.node.local.is_empty());
+}
+
+#[test]
+fn ephemerals_without_a_session_go() {
+    let members = Arc::new(QuorumConfig::parse(&config("observer", 0), false).unwrap());
+    let mut tree = DataTree::new(TreeOptions::default());
+    let (path, acl) = ("/e".to_owned(), Acl::open_unsafe().into());
+    let create = CreateTxn { path, data: None, acl, ephemeral: true, parent_cversion: 1 };
+    let header = TxnHeader { client_id: 9, cxid: 1, zxid: 1, time: 0, op: code::CREATE };
+    tree.apply(&header, &Txn::Create(create), &mut |_| {});
+    let settings = settings(1, members);
+    let mut authority = Authority::standalone(&settings, &tree, NOW);
+    assert_eq!(authority.sessions.expire(NOW.mono + settings.tick_ms), [9]);
+}
+
+/// An observer with a client: its session, too.
+fn observer_with_client() -> (Bench, LinkId, i64) {
+    let (mut bench, link) = observer();
+    let session = 0x1_0000_0000_0005;
+    bench.reopen();
+    bench.sent(link);
+    let mut valid = Vec::new();
+    valid.put_i64(session);
+    valid.put_bool(true);
+    bench.hear(link, QuorumPacket::new(packet::REVALIDATE, -1, valid));
+    bench.told();
+    (bench, link, session)
+}
+
+/// A leader of Java's commits nothing any more once it has answered such a one.
+#[test]
+fn a_write_that_cannot_be_read_is_refused_in_its_turn_and_not_passed_on() {
+    let (mut bench, link, session) = observer_with_client();
+    let bad = |op| ask(session, 2, op, vec![0xff; 3]);
+    bench.step(Event::Io(vec![ask(session, 1, code::SET_DATA, set_data("/")), bad(code::DELETE)]));
+    assert_eq!(bench.sent(link), [(packet::REQUEST, -1)]);
+    assert!(bench.told().is_empty(), "answered before the write that it is behind");
+    let data = SetDataTxn { path: "/".into(), data: None, version: 1 };
+    let set = TxnRecord {
+        header: TxnHeader { client_id: session, cxid: 1, zxid: FIRST + 1, time: 0, op: 5 },
+        txn: Txn::SetData(data),
+        digest: None,
+    };
+    bench.hear(link, QuorumPacket::new(packet::INFORM, FIRST + 1, set.to_bytes()));
+    let answered = bench.told();
+    let [ToIo::Replies { entries, .. }] = &answered[..] else { panic!("{answered:?}") };
+    assert!(entries.iter().map(|entry| entry.slot).eq([1, 2]), "{entries:?}");
+    for op in [code::CREATE, code::CREATE_TTL, code::SET_ACL, code::RECONFIG, code::CHECK] {
+        bench.step(Event::Io(vec![bad(op)]));
+        assert_eq!((bench.sent(link), bench.told().len()), (vec![], 1), "{op}");
+    }
+}
+
+#[test]
+fn every_container_that_has_served_its_time_has_its_turn() {
+    let mut bench = leader(|settings| {
+        settings.container_max_per_minute = 1;
+        settings.container_max_never_used_ms = 1;
+    });
+    let create = |bench: &Bench, path: &str| {
+        let (path, acl) = (path.to_owned(), Acl::open_unsafe().into());
+        let txn = CreateContainerTxn { path, data: None, acl, parent_cversion: -1 };
+        let tree = &mut bench.db.write().tree;
+        let zxid = tree.last_zxid();
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: 19 };
+        tree.apply(&header, &Txn::CreateContainer(txn), &mut |_| {});
+    };
+    create(&bench, "/a");
+    create(&bench, "/b");
+    for minute in 1..=2 {
+        let now = Now { mono: NOW.mono + minute * 60_000, ..NOW };
+        bench.node.step(Event::Tick, Cx { db: &bench.db.read(), now }, &mut bench.out);
+        bench.batch(vec![]);
+        bench.log_done();
+        // Where the last one was.
+        create(&bench, "/another");
+    }
+    let db = bench.db.read();
+    let left = ["/a", "/b", "/another"].map(|path| db.tree.lookup(path).is_some());
+    assert_eq!(left, [false, false, true]);
+}
+
+/// Server 3 leads, and a reconfiguration without it appoints this one.
+#[test]
+fn who_is_appointed_to_lead_does_not_wait_for_a_voter_that_looks_again() {
+    let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
+    let mut bench = Bench::new(2, &three);
+    bench.vote_for(3, (3, ServerState::Leading), None);
+    bench.vote_for(3, (1, ServerState::Following), None);
+    let link = bench.connect();
+    bench.hear(link, QuorumPacket::bare(packet::DIFF, 0));
+    bench.hear(link, QuorumPacket::bare(packet::NEWLEADER, epoch_start(EPOCH)));
+    bench.log_done();
+    bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));
+    let (path, text) = ("/zookeeper/config".to_owned(), config("participant", FIRST));
+    let data = Some(text.into_bytes().into());
+    let reconfig = txn(FIRST, Txn::Reconfig(SetDataTxn { path, data, version: -1 }));
+    bench.hear(link, QuorumPacket::new(packet::PROPOSAL, FIRST, reconfig));
+    let appointed = 2i64.to_be_bytes();
+    bench.hear(link, QuorumPacket::new(packet::COMMIT_AND_ACTIVATE, FIRST, appointed));
+    bench.log_done();
+    // Java's servers make their links anew for each configuration; and 3 has no vote any more.
+    bench.step(Event::PeerDisconnected { sid: 1 });
+    bench.vote(3, ServerState::Looking, None);
+    assert!(matches!(bench.node.role, Role::Leading(_)));
+    bench.vote(1, ServerState::Looking, None);
+    assert!(matches!(bench.node.role, Role::Draining(_)));
+}
+
+#[test]
+fn a_configuration_that_a_later_one_has_overtaken_is_no_reconfiguration_under_way() {
+    let parse =
+        |version| Arc::new(QuorumConfig::parse(&config("observer", version), false).unwrap());
+    for (seen, expected) in [(5, 7), (9, 9)] {
+        let mut settings = settings(1, parse(7)).quorum.unwrap();
+        settings.last_seen = Some(parse(seen));
+        assert_eq!(membership::Membership::new(&settings).configs().last_seen.version, expected);
+    }
+}
+
+#[test]
+fn a_reconfiguration_that_is_not_logged_is_withdrawn_when_nobody_is_elected_under_it() {
+    let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
+    let single = config("observer", 0);
+    for (members, withdraws) in [(three, true), (single, false)] {
+        let proposed = config("participant", FIRST);
+        let proposed = Arc::new(QuorumConfig::parse(&proposed, false).unwrap());
+        let mut bench = Bench::with(1, &members, |settings| {
+            settings.quorum.as_mut().unwrap().last_seen = Some(proposed);
+        });
+        for (ms, version) in [(4_000, FIRST), (6_000, if withdraws { 0 } else { FIRST })] {
+            let now = Now { mono: NOW.mono + ms, ..NOW };
+            bench.node.step(Event::Tick, Cx { db: &bench.db.read(), now }, &mut bench.out);
+            assert_eq!(bench.node.membership.configs().last_seen.version, version);
+        }
+        let is_order = |order: &LogOrder| {
+            matches!(order, LogOrder::Do(LogCommand::Members(MemberOrder::Withdraw)))
+        };
+        assert_eq!(bench.out.log.iter().any(is_order), withdraws);
+    }
+}
+
+/// Only the leader knows what others have written before.
+#[test]
+fn a_sync_is_answered_when_the_leader_has_answered_it() {
+    let (mut bench, link, session) = observer_with_client();
+    let mut path = Vec::new();
+    path.put_str("/");
+    bench.step(Event::Io(vec![ask(session, 1, code::SYNC, path)]));
+    assert_eq!(bench.sent(link), [(packet::REQUEST, -1)]);
+    assert!(bench.told().is_empty(), "answered before the leader has said anything");
+    bench.hear(link, QuorumPacket::bare(packet::SYNC, 0));
+    let told = bench.told();
+    assert!(matches!(told[..], [ToIo::Replies { .. }]), "{told:?}");
+}
+
+#[test]
+fn a_session_expires_when_it_is_not_heard_of_and_no_earlier() {
+    let roles: [fn(&mut NodeSettings); 2] = [|_| {}, |settings| settings.quorum = None];
+    for role in roles {
+        let mut bench = leader(role);
+        bench.greet(0);
+        bench.log_done();
+        let told = bench.told();
+        let [ToIo::Session { session, .. }] = told[..] else { panic!("{told:?}") };
+        let mut expired = |after_ms, heard_of: &[i64]| {
+            let now = Now { mono: NOW.mono + after_ms, ..NOW };
+            let touch = IoEvent::Touch(heard_of.to_vec());
+            for event in [Event::Io(vec![touch]), Event::Tick] {
+                bench.node.step(event, Cx { db: &bench.db.read(), now }, &mut bench.out);
+            }
+            bench.node.metrics.stale_sessions_expired.get()
+        };
+        // It may be silent for 10 s.
+        for after_ms in [7_000, 14_000, 21_000] {
+            assert_eq!(expired(after_ms, &[session]), 0, "after {after_ms} ms");
+        }
+        assert_eq!(expired(35_000, &[]), 1);
+    }
+}
+
+/// It may be needed for the epoch of a leader that has all that it has.
+#[test]
+fn who_needs_a_snapshot_says_so_until_it_has_one() {
+    let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
+    for (appended, asks_with) in [(0, 0), (1, -1)] {
+        let mut bench = Bench::new(2, &three);
+        bench.node.newest_snapshot = 9;
+        for asks in [0, asks_with, asks_with] {
+            bench.vote_for(1, (1, ServerState::Leading), None);
+            bench.vote_for(1, (3, ServerState::Following), None);
+            let link = bench.connect();
+            assert_eq!(bench.sent(link).last(), Some(&(packet::ACKEPOCH, asks)), "{appended}");
+            bench.hear(link, QuorumPacket::bare(packet::TRUNC, 5));
+            match bench.node.reloads {
+                // Asked for everything and offered less.
+                0 => bench.log_done(),
+                _ => bench.reloaded(),
+            }
+            bench.wait_until_it_looks();
+            bench.node.appended = appended;
+        }
+    }
+}
+
+/// So whoever has the newest snapshot and the newest log has everything.
+#[test]
+fn a_snapshot_ends_where_the_log_goes_on_in_a_new_file() {
+    let roles: [fn(&mut NodeSettings); 2] = [|_| {}, |settings| settings.quorum = None];
+    for role in roles {
+        let mut bench = leader(role);
+        bench.out.log.clear();
+        bench.greet(0);
+        bench.node.begins = true;
+        bench.step(Event::Tick);
+        bench.greet(0);
+        let rolled_after = bench.out.log.iter().map_while(|order| match order {
+            LogOrder::Do(LogCommand::Roll) => None,
+            LogOrder::Do(LogCommand::Append { zxid, .. }) => Some(*zxid),
+            _ => Some(0),
+        });
+        let rolled_after = rolled_after.max();
+        bench.log_done();
+        let snapshot = bench.out.commands.iter().find_map(|command| match command {
+            Command::TakeSnapshot(tree) => Some(tree.last_zxid()),
+            _ => None,
+        });
+        assert_eq!(snapshot, rolled_after);
+        assert_eq!(snapshot, Some(bench.db.read().tree.last_zxid() - 1));
+    }
+}
+
+#[test]
+fn who_begins_takes_a_snapshot_of_what_is_new() {
+    let mut bench = leader(|settings| settings.quorum = None);
+    let snapshots = |bench: &mut Bench| {
+        let taken = |command: &Command| matches!(command, Command::TakeSnapshot(_));
+        bench.out.commands.drain(..).filter(taken).count()
+    };
+    assert_eq!(snapshots(&mut bench), 0, "there is nothing yet");
+    bench.greet(0);
+    bench.log_done();
+    assert_eq!(snapshots(&mut bench), 0, "it has begun before");
+    bench.node.begins = true;
+    bench.step(Event::Tick);
+    assert_eq!(snapshots(&mut bench), 1);
+    bench.node.begins = true;
+    bench.step(Event::SnapshotDone { zxid: 1 });
+    assert_eq!(snapshots(&mut bench), 0, "all is in the last one");
+}
+
+#[test]
+fn a_snapshot_for_somebody_waits_for_the_one_under_way() {
+    let wanted = || {
+        let waits = Arc::new(());
+        let held = Arc::clone(&waits);
+        (Event::SnapshotWanted(SnapshotFor(Box::new(move |_| drop(held)))), waits)
+    };
+    let mut bench = leader(|settings| settings.quorum = None);
+    let mut begun_by = |event| {
+        bench.step(event);
+        let begins = |command: &Command| matches!(command, Command::SaveFor(..));
+        bench.out.commands.drain(..).any(|command| begins(&command))
+    };
+    assert!(begun_by(wanted().0));
+    assert!(!begun_by(wanted().0));
+    assert!(begun_by(Event::SnapshotDone { zxid: 0 }));
+    // What a server has that does not serve may never be committed.
+    let mut looking = Bench::new(1, &config("participant", 0));
+    let (event, waits) = wanted();
+    looking.step(event);
+    assert_eq!(Arc::strong_count(&waits), 1, "nobody tells who waits");
+}
+
+#[test]
+fn a_restored_tree_is_served_once_it_is_on_disk() {
+    let mut bench = leader(|settings| settings.quorum = None);
+    bench.greet(0);
+    bench.log_done();
+    let mut tree = Box::new(DataTree::new(TreeOptions::default()));
+    tree.set_last_zxid(77);
+    bench.out.commands.clear();
+    let done = Inspection(Box::new(|_| {}));
+    bench.step(Event::Restore(Restoration { tree: Some(tree), done }));
+    let has =
+        |bench: &Bench, wanted: fn(&Command) -> bool| bench.out.commands.iter().position(wanted);
+    assert!(has(&bench, |c| matches!(c, Command::StopServing)).is_some());
+    assert_ne!(bench.db.read().tree.last_zxid(), 77);
+    bench.log_done();
+    assert_eq!(bench.db.read().tree.last_zxid(), 77);
+    let serves = has(&bench, |c| matches!(c, Command::Serve { read_only: false }));
+    assert!(serves.is_some() && serves < has(&bench, |c| matches!(c, Command::Answer(_))));
+    bench.out.log.clear();
+    bench.greet(0);
+    let appended =
+        |order: &LogOrder| matches!(order, LogOrder::Do(LogCommand::Append { zxid: 78, .. }));
+    assert!(bench.out.log.iter().any(appended), "{:?}", bench.out.log);
+}

@@ -1,0 +1,9 @@
+//! TCP for clients and peers alike: DNS lookups, listening, connecting, and streams with or without
+//! TLS. Knows nothing about the protocols that it carries.
+
+pub(crate) mod connect;
+pub mod dns;
+pub mod listener;
+pub mod stream;
+
+pub use listener::Listener;
