@@ -154,7 +154,7 @@ impl Proposal {
 }
 
 /// The text of the configuration that a transaction proposes.
-fn proposed_config(record: &TxnRecord) -> Option<String> {
+pub(crate) fn proposed_config(record: &TxnRecord) -> Option<String> {
     match &record.txn {
         Txn::Reconfig(txn) => {
             Some(String::from_utf8_lossy(txn.data.as_deref().unwrap_or_default()).into_owned())

@@ -14,11 +14,13 @@ use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, ReplyTo, Work};
 use crate::pipeline::history::CommittedLog;
 use crate::quorum::leader::LinkId;
-use crate::quorum::learner::{LearnerCore, LearnerOutput, LearnerSettings, LogState};
+use crate::quorum::learner::{
+    LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
+};
 use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::LearnerSessionTracker;
 use crate::storage::LogCommand;
-use crate::tree::DataTree;
+use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::data_report::Condition;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, TreeState, packet, write_touches};
 use crate::wire::{Record, Txn, TxnRecord, code, time_of};
@@ -81,6 +83,8 @@ pub struct Following {
     pub(super) is_forgotten: bool,
     /// The leader's snapshot has replaced this server's history.
     pub(super) has_snapshot: bool,
+    /// The last committed configuration in what the leader sent before UPTODATE.
+    synced_config: Option<String>,
     pub(super) leaving: Option<String>,
     started: i64,
     /// When the core wants to see the clock next, ms.
@@ -111,6 +115,7 @@ impl Following {
             voted_epoch: 0,
             is_forgotten: false,
             has_snapshot: false,
+            synced_config: None,
             leaving: None,
             started: now,
             next_tick: now,
@@ -434,7 +439,8 @@ impl Replica {
                 self.activate_text(&config, designated_leader, cx, out);
             }
             LearnerOutput::ActivateUpTo { config, upto } => {
-                self.activate_upto(&config, upto, cx, out);
+                let synced = following.synced_config.take();
+                self.activate_upto(&config, synced.as_deref(), upto, cx, out);
             }
             LearnerOutput::Serve { epoch } => self.serve_as_learner(epoch, cx, out),
             LearnerOutput::Revalidated { session, valid } => {
@@ -489,6 +495,9 @@ impl Replica {
         let origin = following.origin_of(&record);
         let (session, zxid) = (record.header.client_id, record.header.zxid);
         let reconfig = matches!(record.txn, Txn::Reconfig(_));
+        if reconfig && !following.serves() {
+            following.synced_config = proposed_config(&record);
+        }
         let work = Work::Txn { record, bytes: Arc::clone(&bytes), origin };
         self.ready.push_back(work);
         following.due_here(session, &mut self.ready);
@@ -511,6 +520,8 @@ impl Replica {
     fn install_snapshot(&mut self, zxid: i64, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Following(following) = &mut self.role else { return };
         let Some(mut tree) = following.snapshot.take() else { return };
+        let config = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data());
+        following.synced_config = config.map(|data| String::from_utf8_lossy(data).into_owned());
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
         if !self.may_install(&tree, cx, out) {

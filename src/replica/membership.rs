@@ -167,7 +167,7 @@ impl Replica {
     pub(super) fn adopt_proposal(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
         if let (Ok(config), Role::Looking(looking)) = (self.read_config(text), &mut self.role)
             && config.version > self.membership.last_seen.version
-            && epoch_of(config.version) >= self.current_epoch.max(epoch_of(self.appended))
+            && may_be_pending(config.version, self.current_epoch, self.appended)
         {
             // The election gets its full time before the proposal is withdrawn again.
             looking.since = cx.now.mono;
@@ -229,15 +229,26 @@ impl Replica {
     /// later than `upto`. (A Java learner does not look: ours would spread, by its votes, what may
     /// never be committed.) No transaction of this epoch makes one of a later epoch: that one has
     /// outlived its data, and the leader put it in force when it was established.
-    pub(super) fn activate_upto(&mut self, text: &str, upto: i64, cx: Cx<'_>, out: &mut Outputs) {
-        match self.read_config(text) {
-            Err(e) => log::error!("the leader leads with {e}"),
-            Ok(config) if config.version > upto && epoch_of(config.version) <= epoch_of(upto) => {}
-            Ok(config) => {
-                if self.activate(config, None, cx, out) {
-                    self.step_down("changes proposed in reconfig", out);
-                }
-            }
+    ///
+    /// While NEWLEADER's is pending, the active one is `synced`: the last in the leader's history.
+    pub(super) fn activate_upto(
+        &mut self,
+        text: &str,
+        synced: Option<&str>,
+        upto: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let is_pending = |version| version > upto && epoch_of(version) <= epoch_of(upto);
+        let active = match self.read_config(text) {
+            Err(e) => return log::error!("the leader leads with {e}"),
+            Ok(config) if !is_pending(config.version) => Some(config),
+            Ok(_) => synced.and_then(|text| self.read_config(text).ok()),
+        };
+        if let Some(config) = active.filter(|config| !is_pending(config.version))
+            && self.activate(config, None, cx, out)
+        {
+            self.step_down("changes proposed in reconfig", out);
         }
     }
 
@@ -380,6 +391,13 @@ impl Replica {
         self.step_election(event, cx, out);
         self.take_role(state, leader, cx, out);
     }
+}
+
+/// Whether a server's history admits the reconfiguration `version`. A later epoch has decided it,
+/// unless that epoch has no transaction yet and continues a history that contains it.
+fn may_be_pending(version: i64, current_epoch: i64, last_logged: i64) -> bool {
+    let is_logged = epoch_of(version) == epoch_of(last_logged) && version <= last_logged;
+    is_logged || epoch_of(version) >= current_epoch.max(epoch_of(last_logged))
 }
 
 /// Where a server's line, not its own configuration file, says that its clients connect.

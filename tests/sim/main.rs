@@ -173,6 +173,18 @@ fn a_history_with_a_snapshot_ahead_of_the_configuration_file() {
     run(damage::SEEDS + 9_076_776, 1);
 }
 
+/// A joiner has a pending reconfiguration in its history and a later epoch, and has restarted.
+#[test]
+fn a_history_with_a_joiner_that_forgot_its_reconfiguration() {
+    run(damage::SEEDS + 10_008_597, 1);
+}
+
+/// A learner misses one reconfiguration and syncs while the next is pending.
+#[test]
+fn a_history_with_a_sync_between_two_reconfigurations() {
+    run(damage::SEEDS + 10_011_409, 1);
+}
+
 fn run(from: u64, count: u64) {
     quiet_panics();
     trace::capture_logs();
