@@ -111,7 +111,7 @@ impl log::Log for ToTrace {
                 REPLACED.with(|replaced| replaced.borrow_mut().insert(peer));
             }
         }
-        if record.level() == log::Level::Warn && record.target().contains("::node::") {
+        if record.level() == log::Level::Warn && record.target().starts_with("ironkeeper::replica::") {
             let text = record.args().to_string();
             if text.starts_with("No intact quorum") {
                 NO_INTACT_QUORUM.set(true);
