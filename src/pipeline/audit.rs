@@ -4,11 +4,13 @@
 
 use std::sync::Arc;
 
-use super::commit::ReplyTo;
+use super::origin::ReplyTo;
 use super::prep::asked::{self, AuditedChange};
 use crate::auth::AuthSchemes;
 use crate::tree::Applied;
 use crate::wire::{CreateMode, code};
+
+pub use super::origin::Audited;
 
 /// By this target the log knows these lines: they may have a file of their own.
 pub const TARGET: &str = "audit";
@@ -48,13 +50,6 @@ impl Audit {
         let (session, znode) = (Some(session), Some(path));
         Event { session, user: &self.server, operation, znode, ..Event::default() }.log("success");
     }
-}
-
-/// What an audit needs of a request when that is answered.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Audited {
-    session: i64,
-    body: Box<[u8]>,
 }
 
 impl Audited {

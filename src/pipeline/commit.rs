@@ -5,68 +5,21 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::audit::{self, Audit, Audited};
+use super::audit::{self, Audit};
 use super::history::{CommittedLog, CommittedTxn};
 use super::outbox::IoOutbox;
 use super::read::{ReadView, Viewer};
 use super::reply::{self, Verdict};
-use super::{Caller, CloseReason, ConnId, ToIo, log_undecodable};
+use super::{CloseReason, ConnId, ToIo, log_undecodable};
 use crate::auth::AuthSchemes;
 use crate::base::metrics::ServerMetrics;
 use crate::config::QuorumConfig;
-use crate::session::Owner;
 use crate::tree::{Applied, DbState, Trigger, WatcherId, Watches};
 use crate::wire::op::{EventType, xid};
 use crate::wire::proto::PathRequest;
 use crate::wire::{Acl, ErrorCode, Record, Txn, TxnRecord, code};
 
-/// Where a reply goes: a slot of a connection, and the request it answers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReplyTo {
-    pub conn: ConnId,
-    pub slot: u32,
-    pub xid: i32,
-    pub op: i32,
-    pub caller: Caller,
-    /// There where writes are audited.
-    pub audited: Option<Audited>,
-}
-
-/// Where a request comes from, and who waits for its transaction.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
-    /// This server itself; or another, of whose requests only the transactions are seen here.
-    Nobody,
-    Client(ReplyTo),
-    /// A connection that is to get the session that the transaction creates.
-    NewSession {
-        conn: ConnId,
-        timeout_ms: i32,
-    },
-    /// A client who is answered elsewhere, by the learner that passes its request on.
-    Elsewhere {
-        owner: Owner,
-        caller: Caller,
-    },
-}
-
-impl Origin {
-    /// Through which server the request comes; `None`: it is this server's own.
-    pub fn owner(&self) -> Option<Owner> {
-        match self {
-            Self::Nobody => None,
-            Self::Client(_) | Self::NewSession { .. } => Some(Owner::ThisServer),
-            Self::Elsewhere { owner, .. } => Some(*owner),
-        }
-    }
-
-    pub fn caller(&self) -> Option<&Caller> {
-        match self {
-            Self::Nobody | Self::NewSession { .. } => None,
-            Self::Client(ReplyTo { caller, .. }) | Self::Elsewhere { caller, .. } => Some(caller),
-        }
-    }
-}
+pub use super::origin::{Origin, ReplyTo};
 
 /// What has its place in the order of commits.
 #[derive(Debug)]

@@ -7,6 +7,7 @@
 pub mod audit;
 pub mod commit;
 pub mod history;
+mod origin;
 pub mod outbox;
 pub mod prep;
 pub mod read;

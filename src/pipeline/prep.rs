@@ -22,8 +22,8 @@ pub use multi::creates_ephemeral;
 pub use ops::check_readable;
 pub use reconfig::Ensemble;
 
-use super::commit::Origin;
 use super::log_undecodable;
+use super::origin::Origin;
 use crate::auth::AuthSchemes;
 use crate::base::metrics::ServerMetrics;
 use crate::config::QuorumConfig;
