@@ -28,6 +28,9 @@ use crate::wire::data_report::{Condition, DataReport, MAX_EPOCH_FLOOR};
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::{counter_of, epoch_of};
 
+/// How often an unresolved recovery is reviewed, ms.
+const REVIEW_MS: i64 = 250;
+
 /// What a connected voter sent last.
 #[derive(Debug, Clone, Copy)]
 struct Peer {
@@ -45,12 +48,14 @@ pub(crate) struct Recovery {
     saved: Option<MemberState>,
     /// The voters heard from since this member was last part of an established quorum.
     peers: BTreeMap<i64, Peer>,
+    /// When the last review began, monotonic ms.
+    reviewed_at: i64,
 }
 
 impl Recovery {
     pub fn new(my_id: i64, saved: MemberState) -> Self {
         let state = MemberState { alert: String::new(), ..saved.clone() };
-        Self { my_id, state, saved: Some(saved), peers: BTreeMap::new() }
+        Self { my_id, state, saved: Some(saved), peers: BTreeMap::new(), reviewed_at: 0 }
     }
 
     pub fn state(&self) -> &MemberState {
@@ -243,6 +248,23 @@ impl Recovery {
     /// Whether this member or a reachable voter is recovering.
     pub fn involves_recovery(&self) -> bool {
         self.is_recovering() || self.reports().any(|(_, report)| report.condition.is_recovering())
+    }
+
+    /// When the next periodic review is due, monotonic ms; `None` if there is nothing to resolve.
+    pub fn next_review(&self) -> Option<i64> {
+        let is_pending = self.involves_recovery()
+            || self.is(Condition::Survivor)
+            || !self.state.alert.is_empty();
+        is_pending.then_some(self.reviewed_at + REVIEW_MS)
+    }
+
+    /// Returns whether a review is due, and if so restarts the interval.
+    pub fn begin_review(&mut self, now: i64) -> bool {
+        let is_due = self.next_review().is_some_and(|at| at <= now);
+        if is_due {
+            self.reviewed_at = now;
+        }
+        is_due
     }
 
     /// Updates the explanation of why no leader can be elected. Returns it if it is new.

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use super::{Cx, LocalSession, Outputs, Replica, Role};
+use super::{Cx, Outputs, Replica, Role};
 use crate::pipeline::audit::Audited;
 use crate::pipeline::commit::{OrderedRead, Origin, ReplyTo, Work};
 use crate::pipeline::prep::{PrepRequest, check_readable, eager_acl_check};
@@ -29,18 +29,18 @@ impl Replica {
                 }
             }
             IoEvent::Disconnected { conn, session } => {
-                if self.is_connected(session, conn) {
-                    self.local.remove(&session);
+                if self.connections.is_attached(session, conn) {
+                    self.connections.detach(session);
                 }
                 // A read of it may have set a watch since its own thread removed them.
-                self.ready.push_back(Work::Forget(conn));
+                self.commits.push(Work::Forget(conn));
             }
         }
     }
 
     fn touch(&mut self, session: i64, now: i64) {
-        if let Some(LocalSession { timeout_ms, .. }) = self.local.get(&session) {
-            self.role.touch_all(&[(session, *timeout_ms)], now);
+        if let Some(connection) = self.connections.get(session) {
+            self.role.touch_all(&[(session, connection.timeout_ms)], now);
         }
     }
 
@@ -48,7 +48,7 @@ impl Replica {
         let Some(sessions) = self.role.sessions_mut() else { return close(conn, out) };
         let session = sessions.create_session(timeout_ms, cx.now.mono);
         if sessions.is_local(session) {
-            return self.establish(conn, session, timeout_ms, out);
+            return self.connections.attach(conn, session, timeout_ms, out);
         }
         self.make_global(session, timeout_ms, Origin::NewSession { conn, timeout_ms }, cx, out);
     }
@@ -81,13 +81,10 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let session = request.session_id;
-        if let Some(old) = self.local.remove(&session) {
-            let reason = CloseReason::ClientReconnected;
-            out.io.push(old.conn, ToIo::Close { conn: old.conn, reason });
-        }
+        self.connections.close(session, CloseReason::ClientReconnected, out);
         if !check_password(session, request.passwd.as_deref()) {
             log::warn!("{addr}: incorrect password for session {session:#x}");
-            return self.finish_reopen(conn, session, request.timeout, false, out);
+            return self.connections.finish_reopen(conn, session, request.timeout, false, out);
         }
         let now = cx.now.mono;
         // Who serves nobody yet does not know what sessions there are, or may not ask.
@@ -98,42 +95,26 @@ impl Replica {
             match &mut self.role {
                 // Whether it lives only a leader knows.
                 Role::Following(f) => return f.revalidate(session, conn, request.timeout),
-                role => match role.authority() {
+                role => match role.sequencer() {
                     Some(a) => a.take_over(session, request.timeout, Owner::ThisServer, now),
                     None => return close(conn, out),
                 },
             }
         };
-        self.finish_reopen(conn, session, request.timeout, valid, out);
-    }
-
-    pub(super) fn finish_reopen(
-        &mut self,
-        conn: ConnId,
-        session: i64,
-        timeout_ms: i32,
-        valid: bool,
-        out: &mut Outputs,
-    ) {
-        if valid {
-            self.establish(conn, session, timeout_ms, out);
-        } else {
-            let refused = ToIo::Session { conn, session: 0, timeout_ms: 0, passwd: [0; 16] };
-            out.io.push(conn, refused);
-        }
+        self.connections.finish_reopen(conn, session, request.timeout, valid, out);
     }
 
     fn on_request(&mut self, request: ClientRequest, cx: Cx<'_>, out: &mut Outputs) {
         let ClientRequest { conn, slot, session, xid, op, body, caller } = request;
-        let Some(local) = self.local.get(&session) else {
+        let Some(connection) = self.connections.get(session) else {
             // The session is closed or has moved away: the client learns it by reconnecting.
             let reason = CloseReason::SessionExpired;
             return out.io.push(conn, ToIo::Close { conn, reason });
         };
-        if local.conn != conn {
+        if connection.id != conn {
             return out.io.push(conn, ToIo::Close { conn, reason: CloseReason::SessionMoved });
         }
-        if local.closing {
+        if connection.is_closing {
             // The connection ends with the answer to that.
             return;
         }
@@ -145,7 +126,7 @@ impl Replica {
         }
         self.touch(session, cx.now.mono);
         if op == code::CLOSE_SESSION && self.is_local_session(session) {
-            self.local.entry(session).and_modify(|local| local.closing = true);
+            self.connections.mark_closing(session);
             return self.in_turn(session, Work::CloseLocal { to, session });
         }
         let (auth, options) = (&self.settings.auth, &self.settings.prep);
@@ -172,13 +153,11 @@ impl Replica {
         let request = PrepRequest { session, cxid: xid, op, body: &body, origin, upgrade_error };
         self.decide(request, cx, out);
     }
-}
 
-impl Replica {
     /// What needs no transaction, but its place behind the session's unanswered writes.
     fn in_turn(&mut self, session: i64, work: Work) {
         match &mut self.role {
-            Role::Following(f) => self.ready.extend(f.behind_writes(session, work)),
+            Role::Following(f) => self.commits.extend(f.behind_writes(session, work)),
             _ => self.in_order(work),
         }
     }

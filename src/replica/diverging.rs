@@ -45,7 +45,7 @@ impl Replica {
         let Some(TreeState { zxid, digest }) = following.expected.take_if(reached) else { return };
         let ours = match tree.known_digest() {
             Some(d) if zxid == last => Some(TxnDigest { version: d.version, digest: d.digest }),
-            _ => self.stage.ring().digest_at(zxid).filter(|_| tree.trusts_logged_digest(zxid)),
+            _ => self.commits.recent().digest_at(zxid).filter(|_| tree.trusts_logged_digest(zxid)),
         };
         following.may_truncate |= ours == Some(digest);
         match ours {
@@ -66,7 +66,7 @@ impl Replica {
             let has_quorum = self.prevails(under) && self.divergence.has_differed_from(leader);
             self.divergence.differs(under, has_quorum, now.mono)
         } else if self.divergence.may_differ(under) {
-            self.wants_snapshot = true;
+            self.sync.require_snapshot();
             return self.step_down("digests cannot be compared: requesting a snapshot", out);
         } else {
             Remedy::GoOn
@@ -94,12 +94,13 @@ impl Replica {
     /// Whether a tree that the leader has sent may take the place of the one here. If not, this
     /// server has left.
     pub(super) fn may_install(&mut self, theirs: &DataTree, cx: Cx<'_>, out: &mut Outputs) -> bool {
-        let is_rolled_back = self.sets_history_aside() || theirs.last_zxid() < self.newest_snapshot;
+        let is_rolled_back =
+            self.sets_history_aside() || theirs.last_zxid() < self.snapshots.newest();
         let refusal = if !self.sets_history_aside()
             && let Some(reason) = self.speaks_against(theirs, cx)
         {
             reason
-        } else if is_rolled_back && self.snapshot_running {
+        } else if is_rolled_back && self.snapshots.is_running() {
             // It would appear among the leader's files.
             "a snapshot of what is here is still being written".into()
         } else {
@@ -125,7 +126,7 @@ impl Replica {
         match descent {
             Descent::Possible => None,
             // Each transaction of a standalone server was acknowledged to somebody.
-            _ if epoch_of(self.appended) == 0 && self.current_epoch == 0 => {
+            _ if epoch_of(self.log.last_zxid()) == 0 && self.epochs.current() == 0 => {
                 if theirs.node_count() < ours.node_count() {
                     self.divergence.stay_out_of(under, now);
                     return Some(format!("server {leader} has nothing of what is here"));
@@ -143,7 +144,8 @@ impl Replica {
 
     /// Whether the files here are kept when a leader's snapshot takes their place.
     pub(super) fn sets_history_aside(&self) -> bool {
-        let is_overruled = self.appended > 0 && self.under().is_some_and(|u| self.is_chosen(u));
+        let is_overruled =
+            self.log.last_zxid() > 0 && self.under().is_some_and(|u| self.is_chosen(u));
         is_overruled || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)
     }
 
@@ -216,7 +218,7 @@ impl Replica {
                  away, start it. To keep what is here: stop all, move version-2 away on the \
                  others, run 'ironkeeper recover CONFIG' here, and start this server first",
                 self.what_is_here(cx),
-                self.current_epoch,
+                self.epochs.current(),
                 self.settings.data_dir
             );
         }
@@ -226,12 +228,12 @@ impl Replica {
     }
 
     fn what_is_here(&self, cx: Cx<'_>) -> String {
-        let ring = self.stage.ring();
+        let ring = self.commits.recent();
         let last = ring.from(ring.len().saturating_sub(1)).next();
         let written = last.and_then(|txn| time_of(&txn.bytes));
         let age = written.map_or(String::new(), |at| format!(" of {} ago", span(cx.now.wall - at)));
         let nodes = cx.db.tree.node_count();
-        format!("{nodes} nodes, and transactions up to {:#x}{age}", self.appended)
+        format!("{nodes} nodes, and transactions up to {:#x}{age}", self.log.last_zxid())
     }
 }
 

@@ -2,13 +2,13 @@
 //! clients' writes on to the leader.
 //! Java: `FollowerZooKeeperServer`, `ObserverZooKeeperServer`, `LearnerZooKeeperServer`.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::epochs::EpochTracker;
+use super::forwarded::ForwardedRequests;
 use super::observing::Master;
 use super::report::count_latency;
-use super::{Command, Cx, InFlight, LinkEvent, LogMark, LogOrder, Now, Outputs, Replica, Role};
-use crate::base::hash::IdMap;
+use super::{Command, Cx, LinkEvent, LogOrder, Now, Outputs, Replica, Role};
 use crate::config::PeerAddress;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, ReplyTo, Work};
@@ -19,27 +19,10 @@ use crate::quorum::learner::{
 };
 use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::LearnerSessionTracker;
-use crate::storage::LogCommand;
 use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::data_report::Condition;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, TreeState, packet, write_touches};
 use crate::wire::{Record, Txn, TxnRecord, code, time_of};
-
-/// What a session of this server waits for, in the order of its requests.
-enum Waiting {
-    Write(ReplyTo),
-    /// A `sync` with its path.
-    Sync(ReplyTo, Box<[u8]>),
-    /// A read, or a refusal: nothing that the leader is asked for.
-    Here(Work),
-}
-
-/// Who sent a `sync`.
-enum Syncing {
-    /// The session of a client of this server.
-    Client(i64),
-    Observer(LinkId),
-}
 
 /// The learner's role.
 pub struct Following {
@@ -57,14 +40,7 @@ pub struct Following {
     pub out: Vec<LearnerOutput>,
     /// There once this server serves.
     pub(super) sessions: Option<LearnerSessionTracker>,
-    /// Requests sent to the leader and not answered, by session, in order.
-    forwarded: IdMap<i64, VecDeque<Waiting>>,
-    /// Who sent the `sync` requests that are at the leader, in order.
-    syncs: VecDeque<Syncing>,
-    /// Who waits for a new session: by its id.
-    new_sessions: IdMap<i64, Origin>,
-    /// Connections that brought a session, until the leader has judged it.
-    revalidations: IdMap<i64, (ConnId, i32)>,
+    forwarded: ForwardedRequests,
     /// A snapshot that has come off the link, until the core asks for it.
     snapshot: Option<Box<DataTree>>,
     /// The tree that the leader has at a zxid, until the one here is there.
@@ -103,10 +79,7 @@ impl Following {
             core: None,
             out: Vec::new(),
             sessions: None,
-            forwarded: IdMap::default(),
-            syncs: VecDeque::new(),
-            new_sessions: IdMap::default(),
-            revalidations: IdMap::default(),
+            forwarded: ForwardedRequests::default(),
             snapshot: None,
             expected: None,
             may_truncate: true,
@@ -143,12 +116,12 @@ impl Following {
 
     /// The session is closed: nobody waits for its answers.
     pub fn forget_requests(&mut self, session: i64) {
-        self.forwarded.remove(&session);
+        self.forwarded.remove_session(session);
     }
 
     /// Asks the leader for a global session.
     pub fn forward_create_session(&mut self, session: i64, body: &[u8], origin: Origin) {
-        self.new_sessions.insert(session, origin);
+        self.forwarded.add_new_session(session, origin);
         self.with_core(|core, out| {
             core.forward(session, 0, code::CREATE_SESSION, body, &[], out);
         });
@@ -156,7 +129,7 @@ impl Following {
 
     /// Asks the leader whether the session lives.
     pub fn revalidate(&mut self, session_id: i64, conn: ConnId, timeout: i32) {
-        self.revalidations.insert(session_id, (conn, timeout));
+        self.forwarded.add_revalidation(session_id, conn, timeout);
         let data = write_touches([SessionTouch { session_id, timeout }]);
         self.send(QuorumPacket::new(packet::REVALIDATE, -1, data));
     }
@@ -166,13 +139,7 @@ impl Following {
         self.with_core(|core, out| {
             core.forward(session, to.xid, to.op, body, &to.caller.ids, out);
         });
-        let waiting = if to.op == code::SYNC {
-            self.syncs.push_back(Syncing::Client(session));
-            Waiting::Sync(to, body.into())
-        } else {
-            Waiting::Write(to)
-        };
-        self.forwarded.entry(session).or_default().push_back(waiting);
+        self.forwarded.add(session, to, body);
     }
 
     /// Lets the log acknowledge what the flush just ordered makes durable.
@@ -193,65 +160,22 @@ impl Following {
 
     /// Passes an observer's `sync` on. It comes back as SYNC.
     pub fn forward_sync(&mut self, link: LinkId, packet: QuorumPacket) {
-        self.syncs.push_back(Syncing::Observer(link));
+        self.forwarded.add_observer_sync(link);
         self.send(packet);
-    }
-
-    /// Who waits for this transaction here.
-    fn origin_of(&mut self, record: &TxnRecord) -> Origin {
-        let (session, cxid) = (record.header.client_id, record.header.cxid);
-        if record.header.op == code::CREATE_SESSION {
-            return self.new_sessions.remove(&session).unwrap_or(Origin::Nobody);
-        }
-        let first = self.forwarded.get(&session).and_then(VecDeque::front);
-        let is_first = matches!(first, Some(Waiting::Write(to)) if to.xid == cxid);
-        match is_first.then(|| self.pop_waiting(session)) {
-            Some(Some(Waiting::Write(to))) => Origin::Client(to),
-            _ => Origin::Nobody,
-        }
-    }
-
-    fn pop_waiting(&mut self, session: i64) -> Option<Waiting> {
-        let waiting = self.forwarded.get_mut(&session)?;
-        let first = waiting.pop_front();
-        if waiting.is_empty() {
-            self.forwarded.remove(&session);
-        }
-        first
     }
 
     /// Waits for the writes that the session has sent before; given back when there are none.
     pub fn behind_writes(&mut self, session: i64, work: Work) -> Option<Work> {
-        match self.forwarded.get_mut(&session) {
-            Some(waiting) => waiting.push_back(Waiting::Here(work)),
-            None => return Some(work),
-        }
-        None
+        self.forwarded.defer(session, work)
     }
 
-    /// What needs no leader and whose turn has come, now that what was before it is answered.
-    fn due_here(&mut self, session: i64, ready: &mut VecDeque<Work>) {
-        while let Some(Waiting::Here(_)) = self.forwarded.get(&session).and_then(VecDeque::front) {
-            if let Some(Waiting::Here(work)) = self.pop_waiting(session) {
-                ready.push_back(work);
-            }
-        }
-    }
-
-    /// The oldest `sync` is answered by the leader. Gives the observer that waits for that.
-    fn sync_done(&mut self, ready: &mut VecDeque<Work>) -> Option<LinkId> {
-        let session = match self.syncs.pop_front()? {
-            Syncing::Client(session) => session,
-            Syncing::Observer(link) => return Some(link),
-        };
-        // Without it, the session was closed meanwhile.
-        if let Some(Waiting::Sync(..)) = self.forwarded.get(&session).and_then(VecDeque::front)
-            && let Some(Waiting::Sync(to, path)) = self.pop_waiting(session)
-        {
-            ready.push_back(Work::Sync { to, path });
-            self.due_here(session, ready);
-        }
-        None
+    /// The transactions that were logged but not seen committed. They are in the log, so memory
+    /// must have them too before this server votes (ZOOKEEPER-2845).
+    pub(super) fn take_uncommitted(&mut self) -> Vec<Work> {
+        let Some(core) = self.core.take() else { return Vec::new() };
+        core.into_uncommitted()
+            .map(|(record, bytes)| Work::Txn { record: *record, bytes, origin: Origin::Nobody })
+            .collect()
     }
 }
 
@@ -263,7 +187,14 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        let Some(master) = self.find_master(leader, observer, out.random) else {
+        let master = self.masters.find_master(
+            leader,
+            observer,
+            &self.settings,
+            &self.membership,
+            out.random,
+        );
+        let Some(master) = master else {
             // Its configuration is later than ours; the next notification brings it.
             log::error!("elected leader {leader} is not in the configuration");
             return self.start_looking(cx, out);
@@ -271,10 +202,11 @@ impl Replica {
         if master.sid != leader {
             log::info!("observing by way of server {}", master.sid);
         }
-        let link = self.new_link();
+        let link = self.sync.begin_attempt();
         let mut following = Following::new(link, leader, observer, master, cx.now.mono);
         let is_promoted = self.membership.is_proposed_voter(self.settings.my_id);
-        following.logs = !observer || self.settings.observers.log || is_promoted && !self.unlogged;
+        following.logs =
+            !observer || self.settings.observers.log || is_promoted && !self.log.has_unlogged();
         self.role = Role::Following(Box::new(following));
         self.dial(cx, out);
         self.report_role("", "discovery", out);
@@ -308,7 +240,7 @@ impl Replica {
             sync_limit: self.settings.sync_limit,
             config_version: self.membership.committed().version,
             has_oracle: self.membership.oracle().is_some(),
-            voted_epoch: self.election.as_ref().map_or(0, |e| e.vote().peer_epoch),
+            voted_epoch: self.election.voted_for().map_or(0, |(epoch, _)| epoch),
         };
         let log = self.log_state();
         match &mut self.role {
@@ -323,22 +255,24 @@ impl Replica {
 
     /// What this server tells a leader about its log.
     fn log_state(&self) -> LogState {
-        let elected_with = self.election.as_ref().map(|e| (e.vote().peer_epoch, e.vote().zxid));
+        let elected_with = self.election.voted_for();
         let recovering = self.recovery.candidacy(&self.membership.verifier());
         let gives_up = self.divergence.takes_over() || self.recovery.is(Condition::Damaged);
         LogState {
-            accepted_epoch: self.accepted_epoch,
-            current_epoch: if recovering.is_some() { 0 } else { self.current_epoch },
+            accepted_epoch: self.epochs.accepted(),
+            current_epoch: if recovering.is_some() { 0 } else { self.epochs.current() },
             last_logged: match recovering {
                 Some((_, zxid)) => zxid,
-                None if !self.wants_snapshot => self.appended,
+                None if !self.sync.needs_snapshot() => self.log.last_zxid(),
                 // The leader has all that is here, and its epoch may need this server.
-                None if elected_with >= Some((self.current_epoch, self.appended)) => 0,
+                None if elected_with >= Some((self.epochs.current(), self.log.last_zxid())) => 0,
                 None => -1,
             },
             // What is given up holds this server back no more.
-            last_zxid: if gives_up { 0 } else { self.appended },
-            needs_snapshot: recovering.is_some() || self.wants_snapshot || self.appended == -1,
+            last_zxid: if gives_up { 0 } else { self.log.last_zxid() },
+            needs_snapshot: recovering.is_some()
+                || self.sync.needs_snapshot()
+                || self.log.last_zxid() == -1,
         }
     }
 
@@ -403,13 +337,17 @@ impl Replica {
                     touches.map(|(session_id, timeout)| SessionTouch { session_id, timeout });
                 out.send(link, &QuorumPacket::new(packet::PING, zxid, write_touches(touches)));
             }
-            LearnerOutput::SetAcceptedEpoch(epoch) => self.set_accepted_epoch(epoch, out),
+            LearnerOutput::SetAcceptedEpoch(epoch) => {
+                EpochTracker::write_accepted(epoch, &mut self.log, out)
+            }
             // Its ACK of NEWLEADER would count towards a quorum, so the history must be durable.
-            LearnerOutput::SetCurrentEpoch(_) if self.unlogged && is_promoted() => {
+            LearnerOutput::SetCurrentEpoch(_) if self.log.has_unlogged() && is_promoted() => {
                 following.doubts_memory = true;
                 self.step_down("an observer that becomes a voter needs a log", out);
             }
-            LearnerOutput::SetCurrentEpoch(epoch) => self.set_current_epoch(epoch, out),
+            LearnerOutput::SetCurrentEpoch(epoch) => {
+                EpochTracker::write_current(epoch, &mut self.log, out)
+            }
             LearnerOutput::Truncate { zxid } => self.truncate(zxid, logs, out),
             LearnerOutput::InstallSnapshot { zxid } => self.install_snapshot(zxid, cx, out),
             LearnerOutput::UnknownToLeader { forgotten } => {
@@ -429,8 +367,7 @@ impl Replica {
                 if logs {
                     self.append(zxid, bytes, out);
                 } else {
-                    self.appended = zxid;
-                    self.unlogged = true;
+                    self.log.append_unlogged(zxid);
                 }
             }
             LearnerOutput::Commit(record, bytes) => self.on_committed(*record, bytes, cx, out),
@@ -446,9 +383,9 @@ impl Replica {
             LearnerOutput::Revalidated { session, valid } => {
                 self.on_revalidated(session, valid, cx, out);
             }
-            LearnerOutput::WantSnapshot => self.wants_snapshot = true,
+            LearnerOutput::WantSnapshot => self.sync.require_snapshot(),
             LearnerOutput::SyncDone => {
-                if let Some(observer) = following.sync_done(&mut self.ready) {
+                if let Some(observer) = following.forwarded.sync_done(&mut self.commits) {
                     out.send(observer, &QuorumPacket::bare(packet::SYNC, 0));
                 }
             }
@@ -459,18 +396,16 @@ impl Replica {
     fn truncate(&mut self, zxid: i64, logs: bool, out: &mut Outputs) {
         let Role::Following(following) = &self.role else { return };
         let is_shared = following.may_truncate;
-        if zxid >= self.newest_snapshot && logs && is_shared {
+        if zxid >= self.snapshots.newest() && logs && is_shared {
             log::warn!("Truncating log to get in sync with the leader {zxid:#x}");
-            self.appended = zxid;
-            self.begins = true;
-            self.order(LogMark::Cut, |token| LogCommand::Truncate { zxid, token }, out);
-            return self.order_reload(out);
+            self.snapshots.force();
+            return self.log.truncate(zxid, out);
         }
-        self.wants_snapshot = true;
+        self.sync.require_snapshot();
         let reason = format!(
             "TRUNC to {zxid:#x}, but the newest snapshot is at {:#x}, logs are {}, and it is {} \
              that both are alike up to there: a snapshot is needed",
-            self.newest_snapshot,
+            self.snapshots.newest(),
             if logs { "kept" } else { "not kept" },
             if is_shared { "known" } else { "not known" }
         );
@@ -492,15 +427,15 @@ impl Replica {
         self.metrics.learner_commit_received_count.add(1);
         let latency = &self.metrics.commit_propagation_latency;
         count_latency(latency, record.header.time, cx.now);
-        let origin = following.origin_of(&record);
+        let origin = following.forwarded.take_origin(&record);
         let (session, zxid) = (record.header.client_id, record.header.zxid);
         let reconfig = matches!(record.txn, Txn::Reconfig(_));
         if reconfig && !following.serves() {
             following.synced_config = proposed_config(&record);
         }
         let work = Work::Txn { record, bytes: Arc::clone(&bytes), origin };
-        self.ready.push_back(work);
-        following.due_here(session, &mut self.ready);
+        self.commits.push(work);
+        following.forwarded.release_deferred(session, &mut self.commits);
         self.as_observer_master(cx, out, |core, o| core.committed(zxid, bytes, reconfig, o));
     }
 
@@ -512,8 +447,8 @@ impl Replica {
             return;
         }
         let Role::Following(following) = &mut self.role else { return };
-        if let Some((conn, timeout_ms)) = following.revalidations.remove(&session) {
-            self.finish_reopen(conn, session, timeout_ms, valid, out);
+        if let Some((conn, timeout_ms)) = following.forwarded.take_revalidation(session) {
+            self.connections.finish_reopen(conn, session, timeout_ms, valid, out);
         }
     }
 
@@ -528,22 +463,15 @@ impl Replica {
             return;
         }
         log::info!("got a snapshot from the leader at {zxid:#x}, {} nodes", tree.node_count());
-        self.unlogged = false;
-        self.wants_snapshot = false;
-        self.newest_snapshot = zxid;
-        let tree_on_disk = Box::new(tree.freeze());
-        if self.sets_history_aside() {
+        let set_aside = self.sets_history_aside();
+        if set_aside {
             self.tell_of_take_over(&tree, cx);
-            let replace = |token| LogCommand::ReplaceHistory { tree: tree_on_disk, token };
-            self.order(LogMark::Cut, replace, out);
-        } else {
-            let install = |token| LogCommand::InstallSnapshot { tree: tree_on_disk, token };
-            self.order(LogMark::Cut, install, out);
         }
+        self.log.install_snapshot(tree.freeze(), set_aside, out);
+        self.sync.clear_snapshot_need();
         self.on_snapshot_accepted();
-        self.appended = zxid;
-        self.snapshots.snapshot_taken(out.random);
-        self.replacement = Some((tree, CommittedLog::new(self.settings.commit_log_count)));
+        self.snapshots.installed(zxid, out.random);
+        self.commits.replace_tree(tree, CommittedLog::new(self.settings.commit_log_count));
     }
 
     /// The tree in memory has been replaced by what the core wanted.
@@ -562,8 +490,7 @@ impl Replica {
             Role::Draining(draining) => {
                 draining.reload = false;
                 let restored = draining.restored.take();
-                self.appended = cx.db.tree.last_zxid();
-                self.unlogged = false;
+                self.log.reset_to(cx.db.tree.last_zxid());
                 match restored {
                     Some(restoration) => self.serve_restored(restoration, cx, out),
                     None => self.take_next_role(cx, out),
@@ -607,34 +534,5 @@ impl Replica {
         self.tell_election(epoch, cx, out);
         self.report_role(mode, "broadcast", out);
         out.commands.push(Command::Serve { read_only: false });
-    }
-
-    /// What a learner has logged and not seen committed: it is in the log, so memory must have it
-    /// too before this server votes (ZOOKEEPER-2845).
-    pub(super) fn take_uncommitted(following: &mut Following) -> Vec<Work> {
-        let Some(core) = following.core.take() else { return Vec::new() };
-        core.into_uncommitted()
-            .map(|(record, bytes): (Box<TxnRecord>, Arc<[u8]>)| Work::Txn {
-                record: *record,
-                bytes,
-                origin: Origin::Nobody,
-            })
-            .collect()
-    }
-
-    /// In-flight work of a leader that leads no more.
-    pub(super) fn orphan(in_flight: InFlight) -> Option<Work> {
-        match in_flight.work {
-            Work::Txn { record, bytes, .. } => {
-                Some(Work::Txn { record, bytes, origin: Origin::Nobody })
-            }
-            Work::Forget(conn) => Some(Work::Forget(conn)),
-            Work::Config { .. }
-            | Work::Sync { .. }
-            | Work::Refuse { .. }
-            | Work::Dismiss { .. }
-            | Work::CloseLocal { .. }
-            | Work::Read(_) => None,
-        }
     }
 }

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use super::{Authority, Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role};
+use super::epochs::EpochTracker;
+use super::{Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer};
 use crate::pipeline::Caller;
-use crate::pipeline::commit::{Origin, Work};
-use crate::pipeline::history::digest_after;
+use crate::pipeline::commit::Origin;
+use crate::pipeline::history::{CommittedLog, digest_after};
 use crate::pipeline::prep::PrepRequest;
 use crate::quorum::divergence::Divergence;
 use crate::quorum::leader::{
@@ -26,7 +27,7 @@ use crate::wire::{Record, TxnDigest, code, counter_of, epoch_of, epoch_start};
 pub struct Leading {
     pub core: LeaderCore,
     /// There once the leader is established.
-    pub authority: Option<Authority>,
+    pub authority: Option<Sequencer>,
     pub out: Vec<LeaderOutput>,
     pub(super) leaving: Option<String>,
     pub(super) started: i64,
@@ -35,7 +36,7 @@ pub struct Leading {
 impl Leading {
     pub fn next_deadline(&self) -> i64 {
         let core = self.core.next_deadline();
-        self.authority.as_ref().map_or(core, |authority| core.min(authority.next_reaping))
+        self.authority.as_ref().map_or(core, |sequencer| core.min(sequencer.next_reaping()))
     }
 }
 
@@ -52,12 +53,13 @@ impl Replica {
             sync_limits: self.settings.sync_limits,
             last_counter: self.settings.last_counter,
         };
-        let mine = StateSummary { current_epoch: self.current_epoch, last_zxid: self.appended };
+        let mine =
+            StateSummary { current_epoch: self.epochs.current(), last_zxid: self.log.last_zxid() };
         let mut cores_out = Vec::new();
         let mut core = LeaderCore::new(
             settings,
             self.membership.configs(),
-            self.accepted_epoch.max(self.accepted_by_others).max(epoch_floor),
+            self.epochs.highest_accepted().max(epoch_floor),
             mine,
             cx.now.mono,
             &mut cores_out,
@@ -162,10 +164,10 @@ impl Replica {
             LeaderOutput::Send { link, packet } => out.send(link, &packet),
             LeaderOutput::Close { link, reason } => close_learner(link, &reason, out),
             LeaderOutput::SetAcceptedEpoch(epoch) => {
-                self.set_accepted_epoch(epoch, out);
+                EpochTracker::write_accepted(epoch, &mut self.log, out);
             }
             LeaderOutput::SetCurrentEpoch(epoch) => {
-                self.set_current_epoch(epoch, out);
+                EpochTracker::write_current(epoch, &mut self.log, out);
                 self.report_role("", "synchronization", out);
             }
             LeaderOutput::FindHistory { link, peer } => self.find_history(link, peer, cx, out),
@@ -197,7 +199,7 @@ impl Replica {
                 let owner = Owner::Learner { link, observer };
                 if let Role::Leading(l) = &mut self.role {
                     let take_over =
-                        |a: &mut Authority| a.take_over(session, timeout, owner, cx.now.mono);
+                        |a: &mut Sequencer| a.take_over(session, timeout, owner, cx.now.mono);
                     let valid = l.authority.as_mut().is_some_and(take_over);
                     l.core.revalidated(link, session, valid, &mut l.out);
                 }
@@ -209,17 +211,17 @@ impl Replica {
     /// A quorum stands behind this server: from here on it decides.
     fn established(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
         assert!(
-            self.ready.iter().all(|work| work.txn().is_none()),
+            self.commits.unapplied().next().is_none(),
             "established with commits that are not applied"
         );
         // What is here is the history now.
-        self.wants_snapshot = false;
+        self.sync.clear_snapshot_need();
         self.divergence = Divergence::default();
-        self.begins = true;
+        self.snapshots.force();
         let Role::Leading(leading) = &mut self.role else { return };
         let tree = &cx.db.tree;
         let start = epoch_start(epoch);
-        leading.authority = Some(Authority::leader(&self.settings, start, tree, cx.now));
+        leading.authority = Some(Sequencer::leader(&self.settings, start, tree, cx.now));
         log::info!(
             "LEADING - established epoch {epoch:#x} after {} ms, {} sessions",
             cx.now.mono - leading.started,
@@ -238,10 +240,11 @@ impl Replica {
 
     /// Lets the link look into the logs on disk for a learner who lacks more than memory has.
     pub(super) fn find_history(&mut self, link: LinkId, peer: i64, cx: Cx<'_>, out: &mut Outputs) {
-        let ring = self.stage.ring();
-        let mut waiting = self.ready.iter().filter_map(Work::txn).map(|(zxid, _)| zxid);
+        let ring = self.commits.recent();
         let first = match ring.is_empty() {
-            true => waiting.next().unwrap_or(cx.db.tree.last_zxid() + 1),
+            true => {
+                self.commits.unapplied().next().map_or(cx.db.tree.last_zxid() + 1, |(zxid, _)| zxid)
+            }
             false => ring.zxid_at(0),
         };
         let upto = match &self.role {
@@ -272,8 +275,8 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        let ring = self.stage.ring();
-        let unapplied: Vec<(i64, Arc<[u8]>)> = self.ready.iter().filter_map(Work::txn).collect();
+        let ring = self.commits.recent();
+        let unapplied: Vec<(i64, Arc<[u8]>)> = self.commits.unapplied().collect();
         let zxid_at = |i: usize| {
             if i < ring.len() { ring.zxid_at(i) } else { unapplied[i - ring.len()].0 }
         };
@@ -295,7 +298,7 @@ impl Replica {
             return;
         }
         self.count_syncing(Some(kind));
-        let data = self.state_to_compare((peer, disk), plan, &unapplied, &cx.db.tree);
+        let data = state_to_compare((peer, disk), plan, ring, &unapplied, &cx.db.tree);
         let transactions = |kind, zxid, from| {
             self.metrics.diff_count.add(1);
             out.send(link, &QuorumPacket { data, ..QuorumPacket::bare(kind, zxid) });
@@ -331,36 +334,34 @@ impl Replica {
     }
 }
 
-impl Replica {
-    /// What a learner is told of the tree here, so that it finds out whether it has the same
-    /// history: the digest where what it is sent begins or, if that is not known any more, at the
-    /// end. A Java learner does not ask for it.
-    fn state_to_compare(
-        &self,
-        (peer, disk): (LearnerLog, Option<OnDisk>),
-        plan: SyncPlan,
-        unapplied: &[(i64, Arc<[u8]>)],
-        tree: &DataTree,
-    ) -> Option<Arc<[u8]>> {
-        let digest_at = |zxid| {
-            let known = tree.known_digest().filter(|digest| digest.zxid == zxid);
-            let behind = unapplied.iter().rev().filter(|(at, _)| *at <= zxid);
-            let txns = behind.map(|(_, txn)| &**txn).chain(self.stage.ring().back_from(zxid));
-            let logged = digest_after(txns)
-                .or_else(|| disk.filter(|disk| disk.floor == zxid)?.digest)
-                .filter(|_| tree.trusts_logged_digest(zxid));
-            known.map(|d| TxnDigest { version: d.version, digest: d.digest }).or(logged)
-        };
-        let begins_at = match plan {
-            SyncPlan::Diff { .. } => peer.last,
-            SyncPlan::Trunc { zxid, .. } => zxid,
-            SyncPlan::Snap => return None,
-        };
-        let last = unapplied.last().map_or(tree.last_zxid(), |(zxid, _)| *zxid);
-        let state = |zxid| digest_at(zxid).map(|digest| TreeState { zxid, digest });
-        let state = state(begins_at).or_else(|| state(last)).filter(|_| peer.undoes);
-        state.map(|state| state.to_bytes().into())
-    }
+/// What a learner is told of the tree here, so that it finds out whether it has the same
+/// history: the digest where what it is sent begins or, if that is not known any more, at the
+/// end. A Java learner does not ask for it.
+fn state_to_compare(
+    (peer, disk): (LearnerLog, Option<OnDisk>),
+    plan: SyncPlan,
+    ring: &CommittedLog,
+    unapplied: &[(i64, Arc<[u8]>)],
+    tree: &DataTree,
+) -> Option<Arc<[u8]>> {
+    let digest_at = |zxid| {
+        let known = tree.known_digest().filter(|digest| digest.zxid == zxid);
+        let behind = unapplied.iter().rev().filter(|(at, _)| *at <= zxid);
+        let txns = behind.map(|(_, txn)| &**txn).chain(ring.back_from(zxid));
+        let logged = digest_after(txns)
+            .or_else(|| disk.filter(|disk| disk.floor == zxid)?.digest)
+            .filter(|_| tree.trusts_logged_digest(zxid));
+        known.map(|d| TxnDigest { version: d.version, digest: d.digest }).or(logged)
+    };
+    let begins_at = match plan {
+        SyncPlan::Diff { .. } => peer.last,
+        SyncPlan::Trunc { zxid, .. } => zxid,
+        SyncPlan::Snap => return None,
+    };
+    let last = unapplied.last().map_or(tree.last_zxid(), |(zxid, _)| *zxid);
+    let state = |zxid| digest_at(zxid).map(|digest| TreeState { zxid, digest });
+    let state = state(begins_at).or_else(|| state(last)).filter(|_| peer.undoes);
+    state.map(|state| state.to_bytes().into())
 }
 
 impl Role {

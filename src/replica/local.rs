@@ -3,10 +3,10 @@
 //! Java: `UpgradeableSessionTracker`, `QuorumZooKeeperServer.checkUpgradeSession`,
 //! `ReadOnlyZooKeeperServer`.
 
-use super::{Command, Cx, LocalSession, Looking, Outputs, Replica, Role};
+use super::{Command, Cx, Looking, Outputs, Replica, Role};
+use crate::pipeline::CloseReason;
 use crate::pipeline::commit::Origin;
 use crate::pipeline::prep::creates_ephemeral;
-use crate::pipeline::{CloseReason, ToIo};
 use crate::session::{LearnerSessionTracker, first_session_id};
 use crate::wire::ErrorCode;
 
@@ -32,9 +32,7 @@ impl Replica {
         log::info!("Expiring local session {session:#x}, timeout exceeded");
         self.metrics.stale_sessions_expired.add(1);
         self.forget_session(session);
-        if let Some(LocalSession { conn, .. }) = self.local.remove(&session) {
-            out.io.push(conn, ToIo::Close { conn, reason: CloseReason::SessionExpired });
-        }
+        self.connections.close(session, CloseReason::SessionExpired, out);
     }
 
     /// Makes the session global first if the request is to create an ephemeral node. Gives the
@@ -90,7 +88,7 @@ impl Replica {
         if let Role::Looking(looking) = &mut self.role
             && looking.read_only.take().is_some()
         {
-            self.let_clients_go(out);
+            self.connections.stop_serving(out);
         }
     }
 
@@ -99,12 +97,5 @@ impl Replica {
         let known = cx.db.tree.sessions().clone();
         let first_id = first_session_id(cx.now.wall, self.settings.my_id);
         LearnerSessionTracker::new(known, self.settings.tick_ms, first_id, local)
-    }
-
-    /// Nobody is served until the next [`Command::Serve`].
-    pub(super) fn let_clients_go(&mut self, out: &mut Outputs) {
-        self.local.clear();
-        out.commands.push(Command::StopServing);
-        out.io.push_all(|| ToIo::CloseAll { reason: CloseReason::NotServing });
     }
 }

@@ -5,16 +5,13 @@ use std::sync::Arc;
 
 use super::observing::some_of;
 use super::outputs::RoleReport;
+use super::sync_state::BACKOFF_MS;
 use super::{Command, Cx, Draining, Event, LinkCommand, LogMark, Looking, Outputs, Replica, Role};
 use crate::config::{PeerRole, QuorumConfig};
 use crate::quorum::Vote;
 use crate::quorum::election::{self, Election};
 use crate::quorum::leader::{LeaderCore, LeaderOutput};
 use crate::wire::election::ServerState;
-
-/// Between two tries to follow a leader that does not take this server, ms: doubling, so often.
-const PAUSE_MS: i64 = 200;
-const DOUBLINGS: u32 = 3;
 
 impl Replica {
     /// Leaves the role: clients and peers are let go, what is in the log comes into memory, and
@@ -26,14 +23,14 @@ impl Replica {
         match role {
             Role::Leading(leading) => {
                 log::warn!("Shutdown called. For the reason {reason}");
-                self.accepted_by_others =
-                    self.accepted_by_others.max(leading.core.highest_accepted());
+                self.epochs.note_accepted_by_learner(leading.core.highest_accepted());
                 out.commands.push(Command::ListenForLearners(None));
                 for link in leading.core.all_links() {
                     out.link(link, LinkCommand::Close);
                 }
-                let in_flight = leading.authority.into_iter().flat_map(|a| a.in_flight);
-                self.ready.extend(in_flight.filter_map(Self::orphan));
+                if let Some(sequencer) = leading.authority {
+                    self.commits.extend(sequencer.into_uncommitted());
+                }
             }
             Role::Following(mut following) => {
                 log::warn!("no longer following {}: {reason}", following.leader);
@@ -44,11 +41,7 @@ impl Replica {
                         .into_iter()
                         .for_each(|link| out.link(link, LinkCommand::Close));
                 }
-                let in_vain = following.core.is_some() && !following.serves();
-                self.in_vain = if in_vain { self.in_vain + 1 } else { 0 };
-                if self.in_vain > 1 {
-                    delay = PAUSE_MS << (self.in_vain - 2).min(DOUBLINGS);
-                }
+                delay = self.sync.end_attempt(following.core.is_some() && !following.serves());
                 if following.observer {
                     let most = self.settings.observers.election_delay_ms;
                     delay += some_of(most, out.random);
@@ -56,9 +49,9 @@ impl Replica {
                 reload = following.doubts_memory
                     || following.core.as_ref().is_some_and(|core| core.tree_in_doubt())
                     || self.must_forget_unlogged(self.membership.committed());
-                let uncommitted = Self::take_uncommitted(&mut following);
+                let uncommitted = following.take_uncommitted();
                 if !reload {
-                    self.ready.extend(uncommitted);
+                    self.commits.extend(uncommitted);
                 }
             }
             Role::Standalone(_) | Role::Draining(_) | Role::Looking(_) => {}
@@ -78,20 +71,19 @@ impl Replica {
     /// Whether a configuration makes a voter of an observer that kept no log: a voter has only what
     /// it has on disk, and gets the rest anew.
     fn must_forget_unlogged(&self, config: &QuorumConfig) -> bool {
-        self.unlogged && config.role_of(self.settings.my_id) == PeerRole::Participant
+        self.log.has_unlogged() && config.role_of(self.settings.my_id) == PeerRole::Participant
     }
 
     fn drain(&mut self, reload: bool, delay: i64, out: &mut Outputs) {
-        self.let_clients_go(out);
-        self.election.iter_mut().for_each(Election::end_role);
+        self.connections.stop_serving(out);
+        self.election.end_role();
         self.role = Role::Draining(Draining { reload, delay, ..Draining::default() });
         self.report_role("", "election", out);
         if reload {
-            self.replacement = None;
-            self.ready.clear();
-            self.order_reload(out);
+            self.commits.clear();
+            self.log.reload(out);
         } else {
-            self.mark_flushed(LogMark::Drained);
+            self.log.mark_next_flush(LogMark::Drained);
         }
     }
 
@@ -117,7 +109,7 @@ impl Replica {
     /// Starts an election with what the log has.
     pub(super) fn start_looking(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         self.role = Role::Looking(Looking { since: cx.now.mono, read_only: None });
-        self.unavailable_since.get_or_insert(cx.now.mono);
+        self.election.begin_outage(cx.now.mono);
         self.metrics.looking_count.add(1);
         self.report_role("", "election", out);
         self.show_config(cx);
@@ -125,16 +117,10 @@ impl Replica {
         self.step_election(election::Event::Shun(shunned), cx, out);
         let (current_epoch, last_logged_zxid) =
             self.recovery.candidacy(&self.membership.verifier()).unwrap_or_else(|| {
-                self.divergence.candidacy(self.current_epoch, self.appended, cx.now.mono)
+                self.divergence.candidacy(self.epochs.current(), self.log.last_zxid(), cx.now.mono)
             });
         let start = election::Event::Start { current_epoch, last_logged_zxid };
         self.step_election(start, cx, out);
-    }
-
-    fn new_election(&self) -> Option<Election> {
-        let quorum = self.settings.quorum.as_ref()?;
-        let role = self.membership.committed().role_of(self.settings.my_id);
-        Some(Election::new(quorum.election.clone(), self.membership.verifier(), role))
     }
 
     pub(super) fn on_election_event(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
@@ -153,7 +139,7 @@ impl Replica {
                 election::Event::Received { from, notification }
             }
             Event::PeerConnected { sid } => {
-                self.silent.remove(&sid);
+                self.election.peer_connected(sid);
                 election::Event::Connected { sid }
             }
             Event::PeerDisconnected { sid } => {
@@ -167,8 +153,7 @@ impl Replica {
     }
 
     pub(super) fn tick_election(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let due = self.election.as_ref().and_then(Election::next_deadline);
-        if due.is_some_and(|at| at as i64 <= cx.now.mono) {
+        if self.election.next_deadline().is_some_and(|at| at <= cx.now.mono) {
             self.step_election(election::Event::Tick, cx, out);
         }
     }
@@ -176,8 +161,7 @@ impl Replica {
     /// Leader or follower of an established epoch, and about to serve: votes say so from now on
     /// (ZOOKEEPER-1732).
     pub(super) fn tell_election(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
-        if let Some(since) = self.unavailable_since.take() {
-            let took = cx.now.mono - since;
+        if let Some(took) = self.election.end_outage(cx.now.mono) {
             self.metrics.unavailable_time.add(took);
             if matches!(self.role, Role::Leading(_)) {
                 self.metrics.leader_unavailable_time.add(took);
@@ -188,13 +172,12 @@ impl Replica {
     }
 
     pub(super) fn step_election(&mut self, event: election::Event, cx: Cx<'_>, out: &mut Outputs) {
-        if self.election.is_none() {
-            self.election = self.new_election();
-        }
-        let Some(election) = &mut self.election else { return };
-        let mut outputs = Vec::new();
-        election.step(event, cx.now.mono as u64, &mut outputs);
-        for output in outputs {
+        let create = || {
+            let quorum = self.settings.quorum.as_ref()?;
+            let role = self.membership.committed().role_of(self.settings.my_id);
+            Some(Election::new(quorum.election.clone(), self.membership.verifier(), role))
+        };
+        for output in self.election.step(event, cx.now.mono, create) {
             match output {
                 election::Output::Send { to, mut notification } => {
                     self.attach_report(to, &mut notification);
@@ -263,7 +246,7 @@ impl Replica {
         match state {
             // Under a waiver, recovering members can agree before they hear a better candidate.
             ServerState::Leading if self.recovery.is_recovering() => {
-                self.drain(false, PAUSE_MS, out)
+                self.drain(false, BACKOFF_MS, out)
             }
             ServerState::Leading => self.start_leading(cx, out),
             ServerState::Following => self.start_following(leader, false, cx, out),

@@ -154,7 +154,7 @@ impl Replica {
     pub(super) fn withdrawal_at(&self) -> Option<i64> {
         let Role::Looking(looking) = &self.role else { return None };
         let Membership { committed, last_seen, .. } = &self.membership;
-        let is_unlogged = last_seen.version > committed.version.max(self.appended);
+        let is_unlogged = last_seen.version > committed.version.max(self.log.last_zxid());
         let has_peers = || committed.participants().any(|voter| voter.id != self.settings.my_id);
         (is_unlogged && has_peers() && !self.recovery.is_recovering())
             .then_some(looking.since + IN_VAIN_MS + 1)
@@ -167,7 +167,7 @@ impl Replica {
     pub(super) fn adopt_proposal(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
         if let (Ok(config), Role::Looking(looking)) = (self.read_config(text), &mut self.role)
             && config.version > self.membership.last_seen.version
-            && may_be_pending(config.version, self.current_epoch, self.appended)
+            && may_be_pending(config.version, self.epochs.current(), self.log.last_zxid())
         {
             // The election gets its full time before the proposal is withdrawn again.
             looking.since = cx.now.mono;
@@ -310,7 +310,7 @@ impl Replica {
         let erase_client_address = own_client_address(config, self.settings.my_id).is_some();
         let config = Arc::clone(config);
         self.membership.kept = config.version;
-        self.mark_flushed(LogMark::Config(config.version));
+        self.log.mark_next_flush(LogMark::Config(config.version));
         self.keep(MemberOrder::Activate { config, erase_client_address }, out);
     }
 
@@ -318,7 +318,7 @@ impl Replica {
     /// transaction. Java: `initConfigInZKDatabase`.
     pub(super) fn show_config(&mut self, cx: Cx<'_>) {
         let config = Arc::clone(&self.membership.committed);
-        self.ready.push_back(Work::Config { config, time: cx.now.wall });
+        self.commits.push(Work::Config { config, time: cx.now.wall });
     }
 
     /// Whether the leader of the moment does not lead under the new configuration.
@@ -385,8 +385,8 @@ impl Replica {
         let event = election::Event::Appointed {
             state,
             leader,
-            current_epoch: self.current_epoch,
-            last_logged_zxid: self.appended,
+            current_epoch: self.epochs.current(),
+            last_logged_zxid: self.log.last_zxid(),
         };
         self.step_election(event, cx, out);
         self.take_role(state, leader, cx, out);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::leading::close_learner;
 use super::{Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role};
-use crate::pipeline::commit::Work;
 use crate::quorum::leader::LinkId;
 use crate::quorum::observer_master::{
     ObserverMasterCore, ObserverMasterOutput, ObserverMasterSettings,
@@ -23,7 +22,7 @@ impl Replica {
             sync_limit: self.settings.sync_limit,
             sync_limits: self.settings.sync_limits,
         };
-        let unapplied = self.ready.iter().rev().find_map(Work::txn);
+        let unapplied = self.commits.unapplied().next_back();
         let committed = unapplied.map_or(cx.db.tree.last_zxid(), |(zxid, _)| zxid);
         let config = Arc::clone(self.membership.committed());
         let core = ObserverMasterCore::new(settings, epoch, config, committed, cx.now.mono);

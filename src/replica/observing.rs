@@ -2,22 +2,9 @@
 //! one after the other, in an order of its own, and the leader when none of them serves it;
 //! elsewhere the leader. Java: `QuorumPeer.findLearnerMaster`, `Observer.waitForReconnectDelay`.
 
-use super::Replica;
+use super::membership::Membership;
+use super::settings::NodeSettings;
 use crate::config::PeerAddress;
-
-/// What is configured for observers and those who serve them.
-#[derive(Debug, Clone, Copy)]
-pub struct ObserverSettings {
-    /// `observerMasterPort`: followers serve observers there.
-    pub master_port: Option<u16>,
-    /// `observer.reconnectDelayMs`: longest wait before connecting to the leader, or before a new
-    /// round of the observer masters.
-    pub reconnect_delay_ms: i64,
-    /// `observer.election.DelayMs`: longest wait before looking for a leader again.
-    pub election_delay_ms: i64,
-    /// `syncEnabled`: observers log what they apply.
-    pub log: bool,
-}
 
 /// Whom to learn from.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,6 +31,35 @@ pub(super) struct MasterChoice {
 }
 
 impl MasterChoice {
+    /// Whom to learn from under this leader; `None` if the configuration does not have it.
+    pub fn find_master(
+        &mut self,
+        leader: i64,
+        observer: bool,
+        settings: &NodeSettings,
+        membership: &Membership,
+        random: u64,
+    ) -> Option<Master> {
+        // A leader needs an observer that is about to vote, and no follower serves without it.
+        let is_promoted = membership.is_proposed_voter(settings.my_id);
+        let settings = settings.observers;
+        let port = settings.master_port.filter(|_| observer && !is_promoted);
+        let waits = observer && (port.is_none() || self.begins_again());
+        let delay = if waits { some_of(settings.reconnect_delay_ms, random) } else { 0 };
+        if let Some(port) = port {
+            let voters = membership.committed().participants().map(|spec| spec.id);
+            let followers: Vec<i64> = voters.filter(|sid| *sid != leader).collect();
+            if let Some(sid) = self.next(&followers, random) {
+                let spec = membership.server(sid)?;
+                let at_port = |a: &PeerAddress| PeerAddress { quorum_port: port, ..a.clone() };
+                let addresses = spec.addresses.iter().map(at_port).collect();
+                return Some(Master { sid, addresses, delay });
+            }
+        }
+        let addresses = membership.server(leader)?.addresses.clone();
+        Some(Master { sid: leader, addresses, delay })
+    }
+
     /// The next one: one of these followers, or `None` for the leader.
     fn next(&mut self, followers: &[i64], random: u64) -> Option<i64> {
         loop {
@@ -89,35 +105,6 @@ fn shuffle(list: &mut [i64], mut random: u64) {
 /// A random part of a delay, ms.
 pub(super) fn some_of(most_ms: i64, random: u64) -> i64 {
     if most_ms > 0 { (random % most_ms as u64) as i64 } else { 0 }
-}
-
-impl Replica {
-    /// Whom to learn from under this leader; `None` if the configuration does not have it.
-    pub(super) fn find_master(
-        &mut self,
-        leader: i64,
-        observer: bool,
-        random: u64,
-    ) -> Option<Master> {
-        let settings = self.settings.observers;
-        // A leader needs an observer that is about to vote, and no follower serves without it.
-        let is_promoted = self.membership.is_proposed_voter(self.settings.my_id);
-        let port = settings.master_port.filter(|_| observer && !is_promoted);
-        let waits = observer && (port.is_none() || self.masters.begins_again());
-        let delay = if waits { some_of(settings.reconnect_delay_ms, random) } else { 0 };
-        if let Some(port) = port {
-            let voters = self.membership.committed().participants().map(|spec| spec.id);
-            let followers: Vec<i64> = voters.filter(|sid| *sid != leader).collect();
-            if let Some(sid) = self.masters.next(&followers, random) {
-                let spec = self.membership.server(sid)?;
-                let at_port = |a: &PeerAddress| PeerAddress { quorum_port: port, ..a.clone() };
-                let addresses = spec.addresses.iter().map(at_port).collect();
-                return Some(Master { sid, addresses, delay });
-            }
-        }
-        let addresses = self.membership.server(leader)?.addresses.clone();
-        Some(Master { sid: leader, addresses, delay })
-    }
 }
 
 #[cfg(test)]

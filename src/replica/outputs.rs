@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Inspection, SnapshotFor};
+use super::events::{Inspection, SnapshotFor};
 use crate::config::{Address, PeerAddress, QuorumConfig};
 use crate::pipeline::outbox::IoOutbox;
 use crate::quorum::leader::LinkId;

@@ -6,13 +6,11 @@ use super::{Cx, Outputs, Replica, Role};
 use crate::quorum::election;
 use crate::quorum::recovery::Recovery;
 use crate::storage::MemberState;
-use crate::wire::data_report::{self, Condition, DataReport};
+use crate::wire::data_report::{self, DataReport};
 use crate::wire::election::{Notification, ServerState};
 
 /// How long running peers get to answer before a survivor leads alone or an alert is raised, ms.
 const GRACE_MS: i64 = 3_000;
-/// How often the situation is reviewed meanwhile, ms.
-const REVIEW_MS: i64 = 250;
 
 impl Replica {
     /// Sets the state that was loaded from disk. Call before [`Replica::start`].
@@ -32,13 +30,13 @@ impl Replica {
 
     /// The epoch that this server has joined last; 0 for a standalone server.
     pub(crate) fn current_epoch(&self) -> i64 {
-        self.current_epoch
+        self.epochs.current()
     }
 
     pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
         let verifier = self.membership.verifier();
-        self.recovery.report_for(to, self.appended, &verifier).attach_to(vote);
-        if let Some(next) = verifier.next().filter(|next| next.version() <= self.appended) {
+        self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote);
+        if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
             data_report::attach_proposal(vote, &next.config().to_string());
         }
     }
@@ -101,8 +99,8 @@ impl Replica {
 
     /// The files or the history of this running server have turned out to be wrong.
     pub(super) fn mark_damaged(&mut self) {
-        self.recovery.mark_damaged(self.appended);
-        self.snapshot_at = None;
+        self.recovery.mark_damaged(self.log.last_zxid());
+        self.snapshots.cancel_scheduled();
         if let Role::Following(following) = &mut self.role {
             following.has_snapshot = false;
         }
@@ -115,7 +113,7 @@ impl Replica {
             && following.has_snapshot
             && self.recovery.is_recovering()
         {
-            let (master, zxid) = (following.master, self.appended);
+            let (master, zxid) = (following.master, self.log.last_zxid());
             log::info!("Recovery complete: resynced from server {master} up to zxid {zxid:#x}");
             self.recovery.resynced(self.membership.committed());
         }
@@ -144,26 +142,17 @@ impl Replica {
         voters
     }
 
-    /// When [`Replica::review_recovery`] is due, monotonic ms.
-    pub(super) fn next_review(&self) -> Option<i64> {
-        let is_pending = self.recovery.involves_recovery()
-            || self.recovery.is(Condition::Survivor)
-            || !self.recovery.state().alert.is_empty();
-        is_pending.then_some(self.reviewed_at + REVIEW_MS)
-    }
-
     pub(super) fn review_recovery(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let now = cx.now.mono;
-        if self.next_review().is_none_or(|at| now < at) {
+        if !self.recovery.begin_review(cx.now.mono) {
             return;
         }
-        self.reviewed_at = now;
         self.update_recovery(|_| {}, cx, out);
         if !self.has_waited(cx) {
             return;
         }
         if !self.recovery.may_lead_alone() {
-            let alert = self.recovery.update_alert(self.appended, &self.membership.verifier());
+            let alert =
+                self.recovery.update_alert(self.log.last_zxid(), &self.membership.verifier());
             alert.into_iter().for_each(|alert| log::warn!("{alert}"));
         } else if matches!(self.role, Role::Looking(_)) {
             self.lead_alone(cx, out);
@@ -171,7 +160,7 @@ impl Replica {
     }
 
     fn has_waited(&self, cx: Cx<'_>) -> bool {
-        self.unavailable_since.is_some_and(|since| cx.now.mono - since >= GRACE_MS)
+        self.election.outage_ms(cx.now.mono).is_some_and(|ms| ms >= GRACE_MS)
     }
 
     fn lead_alone(&mut self, cx: Cx<'_>, out: &mut Outputs) {
@@ -179,8 +168,8 @@ impl Replica {
         let event = election::Event::Appointed {
             state: ServerState::Leading,
             leader: self.settings.my_id,
-            current_epoch: self.current_epoch,
-            last_logged_zxid: self.appended,
+            current_epoch: self.epochs.current(),
+            last_logged_zxid: self.log.last_zxid(),
         };
         self.step_election(event, cx, out);
         self.start_leading(cx, out);

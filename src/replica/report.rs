@@ -1,14 +1,11 @@
 //! What a node tells about itself when somebody asks (`mntr`, `conf`, `dump`), and what it counts
 //! for that.
 
-use std::io;
 use std::sync::Arc;
 
-use super::{InFlight, Now, Replica, Role};
+use super::{Now, Replica, Role, Silence};
 use crate::base::metrics::{OpenSet, Summary, SummaryTotal};
 use crate::config::QuorumConfig;
-use crate::pipeline::commit::Work;
-use crate::quorum::Election;
 use crate::quorum::leader::{Contact, LinkId, SyncKind};
 use crate::quorum::learner::LearnerCore;
 use crate::session::{SessionDump, Sessions};
@@ -43,30 +40,6 @@ impl NodeReport {
     }
 }
 
-/// Why a server cannot be reached.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Silence {
-    /// Nobody knows its host name.
-    Nameless,
-    /// Nobody listens at its port.
-    Refuses,
-    TimesOut,
-    /// It ends each connection. Most likely it is another server.
-    HangsUp,
-    Other(String),
-}
-
-impl From<&io::Error> for Silence {
-    fn from(error: &io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::NotFound => Self::Nameless,
-            io::ErrorKind::ConnectionRefused => Self::Refuses,
-            io::ErrorKind::TimedOut => Self::TimesOut,
-            _ => Self::Other(error.to_string()),
-        }
-    }
-}
-
 /// A leader's learners.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LearnerReport {
@@ -90,7 +63,7 @@ impl Replica {
             quorum_size: quorum.map(|_| self.membership.committed().participants().count()),
             synced_observers: self.synced_observers(),
             observers: self.observer_ids(),
-            unreachable: self.unreachable(),
+            unreachable: self.election.unreachable(),
             membership: self.settings.quorum.as_ref().map(|_| self.membership()),
             leader: match &self.role {
                 Role::Leading(_) => Some(self.settings.my_id),
@@ -99,18 +72,6 @@ impl Replica {
             },
             contacts: self.contacts(),
             learners: self.learner_report(),
-        }
-    }
-
-    fn unreachable(&self) -> Vec<(i64, Option<Silence>)> {
-        let silent = self.election.iter().flat_map(Election::unreachable);
-        silent.map(|sid| (sid, self.silent.get(&sid).cloned())).collect()
-    }
-
-    /// Strangers come and go.
-    pub(super) fn note_silence(&mut self, sid: i64, why: Silence) {
-        if self.membership.committed().servers.contains_key(&sid) {
-            self.silent.insert(sid, why);
         }
     }
 
@@ -186,16 +147,10 @@ impl Replica {
         };
         let sid = sid.to_string();
         self.metrics.unacknowledged.add(&sid, behind);
-        let in_flight = leading.authority.iter().flat_map(|authority| {
-            let first = authority.in_flight.partition_point(|f| f.zxid < zxid);
-            authority.in_flight.get(first).filter(|f| f.zxid == zxid)
-        });
-        for InFlight { work, .. } in in_flight {
-            if let Work::Txn { record, .. } = work
-                && now.wall >= record.header.time
-            {
-                self.metrics.ack_latency.add(&sid, now.wall - record.header.time);
-            }
+        if let Some(proposed_at) = leading.authority.as_ref().and_then(|s| s.proposed_at(zxid))
+            && now.wall >= proposed_at
+        {
+            self.metrics.ack_latency.add(&sid, now.wall - proposed_at);
         }
     }
 

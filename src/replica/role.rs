@@ -1,13 +1,13 @@
 //! The roles of a server, each with all that only it needs: what a role knew is gone with it.
 
-use super::{Authority, Following, Leading, Restoration};
+use super::{Following, Leading, Restoration, Sequencer};
 use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::{LearnerSessionTracker, Sessions};
 
 /// What the server is to its ensemble at this moment.
 pub(super) enum Role {
     /// Alone: decides everything itself.
-    Standalone(Box<Authority>),
+    Standalone(Box<Sequencer>),
     /// Between two roles: the log finishes what it was told, then an election starts.
     Draining(Draining),
     Looking(Looking),
@@ -37,9 +37,9 @@ pub(super) struct Looking {
 
 impl Role {
     /// There while this server decides what requests become.
-    pub fn authority(&mut self) -> Option<&mut Authority> {
+    pub fn sequencer(&mut self) -> Option<&mut Sequencer> {
         match self {
-            Self::Standalone(authority) => Some(authority),
+            Self::Standalone(sequencer) => Some(sequencer),
             Self::Leading(leading) => leading.authority.as_mut(),
             _ => None,
         }
@@ -56,7 +56,7 @@ impl Role {
     /// There while this server serves anybody.
     pub fn sessions(&self) -> Option<&dyn Sessions> {
         match self {
-            Self::Standalone(authority) => Some(&authority.sessions),
+            Self::Standalone(sequencer) => Some(&sequencer.sessions),
             Self::Leading(leading) => leading.authority.as_ref().map(|a| &a.sessions as _),
             Self::Following(following) => following.sessions.as_ref().map(|s| s as _),
             Self::Looking(looking) => looking.read_only.as_ref().map(|s| s as _),
@@ -66,7 +66,7 @@ impl Role {
 
     pub fn sessions_mut(&mut self) -> Option<&mut dyn Sessions> {
         match self {
-            Self::Standalone(authority) => Some(&mut authority.sessions),
+            Self::Standalone(sequencer) => Some(&mut sequencer.sessions),
             Self::Leading(leading) => leading.authority.as_mut().map(|a| &mut a.sessions as _),
             Self::Following(following) => following.sessions.as_mut().map(|s| s as _),
             Self::Looking(looking) => looking.read_only.as_mut().map(|s| s as _),

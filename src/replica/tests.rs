@@ -1,15 +1,21 @@
 //! A node whose disk, peers and clients are this test.
 
 use super::*;
-use crate::config::Config;
+use crate::auth;
+use crate::config::{Config, QuorumConfig};
 use crate::pipeline::prep::PrepOptions;
-use crate::pipeline::{Caller, ClientRequest};
+use crate::pipeline::{Caller, ClientRequest, IoEvent, ToIo};
+use crate::quorum::election;
+use crate::quorum::leader::LinkId;
 use crate::server::boot;
-use crate::storage::MemberOrder;
+use crate::session::generate_password;
+use crate::storage::{LogCommand, MemberOrder};
 use crate::tree::{Db, Seed, TreeOptions, WatchKind, WatcherId, Watches};
-use crate::wire::election::ServerState;
+use crate::wire::election::{Notification, ServerState};
 use crate::wire::proto::ConnectRequest;
-use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, packet, write_inform_and_activate};
+use crate::wire::quorum::{
+    LearnerInfo, PROTOCOL_VERSION, QuorumPacket, packet, write_inform_and_activate,
+};
 use crate::wire::txn::{CreateContainerTxn, CreateTxn, SetDataTxn, TxnHeader};
 use crate::wire::{Acl, Put, Reader, Record, Txn, TxnRecord, code, epoch_start};
 
@@ -72,7 +78,7 @@ impl Bench {
 
     /// The log has done all it was told.
     fn log_done(&mut self) {
-        self.step(Event::LogDone { token: self.node.next_token - 1 });
+        self.step(Event::LogDone { token: self.node.log.last_token() });
     }
 
     fn reload_ordered(&mut self) -> bool {
@@ -230,7 +236,7 @@ fn observer() -> (Bench, LinkId) {
     bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));
     let first = txn(FIRST, Txn::Error(-101));
     bench.hear(link, QuorumPacket::new(packet::INFORM, FIRST, first));
-    assert_eq!(bench.node.appended, FIRST);
+    assert_eq!(bench.node.log.last_zxid(), FIRST);
     bench.out.log.clear();
     (bench, link)
 }
@@ -455,7 +461,7 @@ fn a_local_session_is_closed_behind_what_it_has_asked_before() {
     let [ToIo::Replies { entries, .. }] = &told[..] else { panic!("{told:?}") };
     let answered = entries.iter().map(|entry| (entry.slot, entry.then_close));
     assert!(answered.eq([(1, false), (2, false), (3, true)]), "{entries:?}");
-    assert!(bench.node.local.is_empty());
+    assert!(bench.node.local_sessions().is_empty());
 }
 
 #[test]
@@ -467,8 +473,8 @@ fn ephemerals_without_a_session_go() {
     let header = TxnHeader { client_id: 9, cxid: 1, zxid: 1, time: 0, op: code::CREATE };
     tree.apply(&header, &Txn::Create(create), &mut |_| {});
     let settings = settings(1, members);
-    let mut authority = Authority::standalone(&settings, &tree, NOW);
-    assert_eq!(authority.sessions.expire(NOW.mono + settings.tick_ms), [9]);
+    let mut sequencer = Sequencer::standalone(&settings, &tree, NOW);
+    assert_eq!(sequencer.sessions.expire(NOW.mono + settings.tick_ms), [9]);
 }
 
 /// An observer with a client: its session, too.
@@ -643,20 +649,20 @@ fn who_needs_a_snapshot_says_so_until_it_has_one() {
     let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
     for (appended, asks_with) in [(0, 0), (1, -1)] {
         let mut bench = Bench::new(2, &three);
-        bench.node.newest_snapshot = 9;
+        bench.node.snapshots.installed(9, 0);
         for asks in [0, asks_with, asks_with] {
             bench.vote_for(1, (1, ServerState::Leading), None);
             bench.vote_for(1, (3, ServerState::Following), None);
             let link = bench.connect();
             assert_eq!(bench.sent(link).last(), Some(&(packet::ACKEPOCH, asks)), "{appended}");
             bench.hear(link, QuorumPacket::bare(packet::TRUNC, 5));
-            match bench.node.reloads {
+            match bench.node.log.is_reloading() {
                 // Asked for everything and offered less.
-                0 => bench.log_done(),
-                _ => bench.reloaded(),
+                false => bench.log_done(),
+                true => bench.reloaded(),
             }
             bench.wait_until_it_looks();
-            bench.node.appended = appended;
+            bench.node.log.reset_to(appended);
         }
     }
 }
@@ -669,7 +675,7 @@ fn a_snapshot_ends_where_the_log_goes_on_in_a_new_file() {
         let mut bench = leader(role);
         bench.out.log.clear();
         bench.greet(0);
-        bench.node.begins = true;
+        bench.node.snapshots.force();
         bench.step(Event::Tick);
         bench.greet(0);
         let rolled_after = bench.out.log.iter().map_while(|order| match order {
@@ -699,10 +705,10 @@ fn who_begins_takes_a_snapshot_of_what_is_new() {
     bench.greet(0);
     bench.log_done();
     assert_eq!(snapshots(&mut bench), 0, "it has begun before");
-    bench.node.begins = true;
+    bench.node.snapshots.force();
     bench.step(Event::Tick);
     assert_eq!(snapshots(&mut bench), 1);
-    bench.node.begins = true;
+    bench.node.snapshots.force();
     bench.step(Event::SnapshotDone { zxid: 1 });
     assert_eq!(snapshots(&mut bench), 0, "all is in the last one");
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::membership::EnsembleView;
-use super::{Cx, InFlight, Leading, NodeSettings, Now, Outputs, Replica, Role};
+use super::{Cx, Leading, NodeSettings, Now, Outputs, Replica, Role};
 use crate::config::QuorumConfig;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::{self, Context, Outcome, Prep, PrepRequest, Prepared};
@@ -16,17 +16,25 @@ use crate::wire::{Put, TxnRecord, code};
 /// Between deletions of containers, at least; ms.
 const REAPING_MS: i64 = 100;
 
-/// Prep, the sessions it checks, and what it has decided.
-pub struct Authority {
+/// A transaction, or work that follows it, that is ordered but not yet committed.
+struct InFlight {
+    zxid: i64,
+    work: Work,
+}
+
+/// Turns requests into an ordered stream of transactions, and owns the sessions that it checks them
+/// against. Invariant: `in_flight` is sorted by zxid, with each transaction before other work of
+/// the same zxid.
+pub struct Sequencer {
     pub prep: Prep,
     pub sessions: SessionTracker,
-    pub(super) in_flight: VecDeque<InFlight>,
-    pub(super) next_reaping: i64,
+    in_flight: VecDeque<InFlight>,
+    next_reaping: i64,
     /// Containers and TTL nodes that had served their time when they were looked for.
     reapable: VecDeque<NodeId>,
 }
 
-impl Authority {
+impl Sequencer {
     pub fn standalone(settings: &NodeSettings, tree: &DataTree, now: Now) -> Self {
         Self::new(settings, TrackerKind::Standalone, 1, tree.last_zxid(), tree, now)
     }
@@ -69,6 +77,69 @@ impl Authority {
             && self.sessions.touch_session(session, timeout_ms, now)
             && self.sessions.set_owner(session, Some(owner)).is_ok()
     }
+
+    /// Queues work that is not a transaction after all that is in flight. Returns it if nothing is.
+    fn defer(&mut self, work: Work) -> Option<Work> {
+        let Some(last) = self.in_flight.back() else { return Some(work) };
+        self.in_flight.push_back(InFlight { zxid: last.zxid, work });
+        None
+    }
+
+    /// Removes the oldest work in flight if the commit of `zxid` covers it.
+    pub(super) fn pop_committed(&mut self, zxid: i64) -> Option<Work> {
+        self.in_flight.front().filter(|oldest| oldest.zxid <= zxid)?;
+        self.in_flight.pop_front().map(|oldest| oldest.work)
+    }
+
+    /// When a transaction that is still in flight was created, wall-clock ms.
+    pub(super) fn proposed_at(&self, zxid: i64) -> Option<i64> {
+        let first = self.in_flight.partition_point(|f| f.zxid < zxid);
+        match &self.in_flight.get(first).filter(|f| f.zxid == zxid)?.work {
+            Work::Txn { record, .. } => Some(record.header.time),
+            _ => None,
+        }
+    }
+
+    /// The work that a leader must still apply when it steps down, without any replies.
+    pub(super) fn into_uncommitted(self) -> impl Iterator<Item = Work> {
+        self.in_flight.into_iter().filter_map(|in_flight| match in_flight.work {
+            Work::Txn { record, bytes, .. } => {
+                Some(Work::Txn { record, bytes, origin: Origin::Nobody })
+            }
+            Work::Forget(conn) => Some(Work::Forget(conn)),
+            Work::Config { .. }
+            | Work::Sync { .. }
+            | Work::Refuse { .. }
+            | Work::Dismiss { .. }
+            | Work::CloseLocal { .. }
+            | Work::Read(_) => None,
+        })
+    }
+
+    /// When the next containers are due for deletion, monotonic ms.
+    pub(super) fn next_reaping(&self) -> i64 {
+        self.next_reaping
+    }
+
+    /// The expired containers and TTL nodes to delete now. All candidates of one scan are returned,
+    /// at the configured rate, before the tree is scanned again.
+    fn take_reapable(&mut self, settings: &NodeSettings, cx: Cx<'_>) -> Vec<NodeId> {
+        let now = cx.now.mono;
+        if now < self.next_reaping {
+            return Vec::new();
+        }
+        if self.reapable.is_empty() {
+            let max_never_used = settings.container_max_never_used_ms;
+            self.reapable = cx.db.tree.expired_containers(cx.now.wall, max_never_used);
+        }
+        let per_minute = settings.container_max_per_minute.max(1);
+        let pause = REAPING_MS.max(60_000 / per_minute);
+        let count = (per_minute * pause / 60_000).max(1) as usize;
+        let batch = self.reapable.drain(..count.min(self.reapable.len())).collect();
+        let is_done = self.reapable.is_empty();
+        self.next_reaping = now + if is_done { settings.container_check_ms } else { pause };
+        batch
+    }
 }
 
 impl Replica {
@@ -76,30 +147,30 @@ impl Replica {
     pub(super) fn decide(&mut self, request: PrepRequest<'_>, cx: Cx<'_>, out: &mut Outputs) {
         let (auth, metrics) = (Arc::clone(&self.settings.auth), Arc::clone(&self.metrics));
         let ensemble;
-        let (authority, ensemble) = match &mut self.role {
-            Role::Standalone(authority) => (&mut **authority, None),
+        let (sequencer, ensemble) = match &mut self.role {
+            Role::Standalone(sequencer) => (&mut **sequencer, None),
             Role::Leading(leading) => {
-                let Leading { core, authority, .. } = &mut **leading;
-                let Some(authority) = authority else { return };
+                let Leading { core, authority: sequencer, .. } = &mut **leading;
+                let Some(sequencer) = sequencer else { return };
                 if !core.may_propose() {
                     // Answered by nobody: there is an election in a moment.
                     return;
                 }
                 ensemble = EnsembleView { membership: &self.membership, leader: core };
-                (authority, Some(&ensemble as &dyn prep::Ensemble))
+                (sequencer, Some(&ensemble as &dyn prep::Ensemble))
             }
             _ => return,
         };
         let mut context = Context {
             tree: &cx.db.tree,
-            sessions: &mut authority.sessions,
+            sessions: &mut sequencer.sessions,
             auth: &auth,
             ensemble,
             time: cx.now.wall,
             now: cx.now.mono,
             metrics: &metrics,
         };
-        match (authority.prep.prepare(&request, &mut context), request.origin) {
+        match (sequencer.prep.prepare(&request, &mut context), request.origin) {
             // Nobody waits for it here.
             (Outcome::Txn(prepared), Origin::Elsewhere { .. }) => {
                 self.propose(prepared, Origin::Nobody, cx, out);
@@ -125,14 +196,14 @@ impl Replica {
         let zxid = header.zxid;
         let record = TxnRecord { header, txn, digest };
         let work = Work::Txn { record, bytes: Arc::clone(&bytes), origin };
-        if let Some(authority) = self.role.authority() {
-            authority.in_flight.push_back(InFlight { zxid, work });
+        if let Some(sequencer) = self.role.sequencer() {
+            sequencer.in_flight.push_back(InFlight { zxid, work });
         }
         self.append(zxid, Arc::clone(&bytes), out);
         if let Role::Leading(leading) = &mut self.role {
             self.metrics.proposal_count.add(1);
             self.metrics.proposal_sizes.set(bytes.len());
-            leading.core.set_behind(self.backlog.is_behind());
+            leading.core.set_behind(self.log.is_behind());
             leading.core.propose(zxid, bytes, &mut leading.out);
             if let Some(config) = reconfig {
                 leading.core.reconfigure(config);
@@ -142,10 +213,9 @@ impl Replica {
 
     /// Gives work that is no transaction its place behind all that is in flight.
     pub(super) fn in_order(&mut self, work: Work) {
-        let in_flight = self.role.authority().map(|authority| &mut authority.in_flight);
-        match in_flight.and_then(|list| Some((list.back()?.zxid, list))) {
-            Some((zxid, list)) => list.push_back(InFlight { zxid, work }),
-            None => self.ready.push_back(work),
+        match self.role.sequencer() {
+            Some(sequencer) => self.commits.extend(sequencer.defer(work)),
+            None => self.commits.push(work),
         }
     }
 
@@ -164,25 +234,11 @@ impl Replica {
         }
     }
 
-    /// Deletes containers and TTL nodes that have served their time, a few at once: others'
-    /// writes go between, and all that were found have their turn before more are looked for.
+    /// Deletes expired containers and TTL nodes in small batches, so that other writes interleave.
     pub(super) fn reap_containers(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let now = cx.now.mono;
-        let Some(authority) = self.role.authority().filter(|a| a.next_reaping <= now) else {
-            return;
-        };
-        let Authority { next_reaping, reapable, .. } = authority;
+        let Some(sequencer) = self.role.sequencer() else { return };
         let max_never_used = self.settings.container_max_never_used_ms;
-        if reapable.is_empty() {
-            *reapable = cx.db.tree.expired_containers(cx.now.wall, max_never_used);
-        }
-        let per_minute = self.settings.container_max_per_minute.max(1);
-        let pause = REAPING_MS.max(60_000 / per_minute);
-        let few = (per_minute * pause / 60_000).max(1) as usize;
-        let few: Vec<NodeId> = reapable.drain(..few.min(reapable.len())).collect();
-        let is_done = reapable.is_empty();
-        *next_reaping = now + if is_done { self.settings.container_check_ms } else { pause };
-        for id in few {
+        for id in sequencer.take_reapable(&self.settings, cx) {
             let Some(path) = cx.db.tree.expired_container(id, cx.now.wall, max_never_used) else {
                 continue;
             };

@@ -1,0 +1,49 @@
+//! What a learner carries from one attempt to sync with a leader to the next. Everything that ends
+//! with the attempt belongs to the role, `Following`.
+
+use crate::quorum::leader::LinkId;
+
+/// The first backoff after repeated failures, ms. It doubles up to [`MAX_DOUBLINGS`] times.
+pub(super) const BACKOFF_MS: i64 = 200;
+const MAX_DOUBLINGS: u32 = 3;
+
+/// Invariant: link ids are never reused, so an event from an earlier attempt matches no role.
+pub(super) struct SyncState {
+    last_link: LinkId,
+    needs_snapshot: bool,
+    /// Consecutive attempts that connected to a leader and ended before this server served.
+    failures: u32,
+}
+
+impl SyncState {
+    pub fn new() -> Self {
+        Self { last_link: 1, needs_snapshot: false, failures: 0 }
+    }
+
+    /// Returns the id of the link for a new attempt.
+    pub fn begin_attempt(&mut self) -> LinkId {
+        self.last_link += 1;
+        self.last_link
+    }
+
+    /// Returns how long to wait before the next election, ms. Without a backoff, a learner that its
+    /// leader rejects would reconnect in a tight loop.
+    pub fn end_attempt(&mut self, has_failed: bool) -> i64 {
+        self.failures = if has_failed { self.failures + 1 } else { 0 };
+        self.failures.checked_sub(2).map_or(0, |n| BACKOFF_MS << n.min(MAX_DOUBLINGS))
+    }
+
+    /// Whether the next leader must send a SNAP, because a DIFF or TRUNC could not be used.
+    pub fn needs_snapshot(&self) -> bool {
+        self.needs_snapshot
+    }
+
+    pub fn require_snapshot(&mut self) {
+        self.needs_snapshot = true;
+    }
+
+    /// This server has installed a leader's snapshot, or has become the leader itself.
+    pub fn clear_snapshot_need(&mut self) {
+        self.needs_snapshot = false;
+    }
+}
