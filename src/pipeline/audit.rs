@@ -1,5 +1,5 @@
-//! Who has changed what: a line for each write that a client of this server has asked for, done or
-//! refused, and for the ephemeral nodes that go with a session. Reads leave none.
+//! The audit log: one line for each write that a client of this server requests, whether it
+//! succeeds or fails, and for each ephemeral znode deleted with its session. Reads are not audited.
 //! Java: `AuditHelper`, `AuditEvent`.
 
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use crate::wire::{CreateMode, code};
 
 pub use super::origin::Audited;
 
-/// By this target the log knows these lines: they may have a file of their own.
+/// The log target of audit lines, by which the logger can route them to a separate file.
 pub const TARGET: &str = "audit";
 
-/// Writes the lines. What there is to tell of a client's request is in its [`ReplyTo`].
+/// Logs the server's own audit events. Client requests are logged by [`answered`].
 #[derive(Debug, Clone)]
 pub struct Audit {
-    /// Who runs this server, and does what no client asks for.
+    /// The user that runs the server, to whom internal operations are attributed.
     server: Arc<str>,
 }
 
-/// One line; what is empty is left out.
+/// One audit line. Fields that are `None` are omitted.
 #[derive(Default)]
 struct Event<'a> {
     session: Option<i64>,
@@ -39,12 +39,12 @@ impl Audit {
         Self { server: server.into() }
     }
 
-    /// The server begins to serve, or was told to end.
+    /// Logs the start or the shutdown of the server.
     pub fn server(&self, operation: &str, result: &str) {
         Event { user: &self.server, operation, ..Event::default() }.log(result);
     }
 
-    /// An ephemeral node is gone with its session.
+    /// Logs the deletion of an ephemeral znode whose session was closed or has expired.
     pub fn ephemeral_deleted(&self, session: i64, path: &str) {
         let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
         let (session, znode) = (Some(session), Some(path));
@@ -53,18 +53,18 @@ impl Audit {
 }
 
 impl Audited {
-    /// `None`: there is nothing to tell of such a request.
+    /// Returns `None` if requests of this type are not audited.
     pub fn new(session: i64, op: i32, body: &[u8]) -> Option<Self> {
         asked::is_audited(op).then(|| Self { session, body: body.into() })
     }
 }
 
-/// Tells of a request that has been answered; `applied` is what came of its transaction, if there
-/// was one.
+/// Logs a request that has been answered. `applied` is the result of its transaction, if it had
+/// one.
 pub fn answered(auth: &AuthSchemes, to: &ReplyTo, applied: Option<&Applied<'_>>) {
     let Some(Audited { session, body }) = &to.audited else { return };
-    // What makes no sense is in the log already.
-    let Ok(asked) = asked::changes(to.op, body) else { return };
+    // A malformed request has already been reported in the server log.
+    let Ok(changes) = asked::changes(to.op, body) else { return };
     let names = to.caller.ids.iter().map(|id| auth.user_name(id));
     let users: Vec<&str> = names.filter(|name| !name.trim().is_empty()).collect();
     let users = users.join(",");
@@ -75,9 +75,9 @@ pub fn answered(auth: &AuthSchemes, to: &ReplyTo, applied: Option<&Applied<'_>>)
     if to.op == code::MULTI && done.is_none() {
         return Event { operation: "multiOperation", ..base() }.log("failure");
     }
-    for (n, asked) in asked.iter().enumerate() {
-        let Some(AuditedChange { operation, path, mode, acl }) = asked else { continue };
-        // A sequential node has its number only now.
+    for (n, change) in changes.iter().enumerate() {
+        let Some(AuditedChange { operation, path, mode, acl }) = change else { continue };
+        // The full path of a sequential znode is known only from the result.
         let part = match to.op {
             code::MULTI => done.and_then(|done| done.sub.get(n)),
             _ => done,
@@ -108,13 +108,13 @@ impl Event<'_> {
         ];
         let shown = fields.into_iter().filter_map(|(name, value)| Some((name, value?)));
         let fields: Vec<String> =
-            shown.map(|(name, value)| format!("{name}={}", clean(value))).collect();
+            shown.map(|(name, value)| format!("{name}={}", sanitize(value))).collect();
         fields.join("\t")
     }
 }
 
-/// A value cannot look like another field, or another line.
-fn clean(value: &str) -> String {
+/// Removes control characters, so that a value cannot forge another field or line.
+fn sanitize(value: &str) -> String {
     value.chars().filter(|c| !c.is_control()).collect()
 }
 

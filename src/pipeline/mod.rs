@@ -1,6 +1,6 @@
-//! The corridor that requests walk, one station a file, in order:
-//! [`prep`] → (log thread, learners) → [`commit`], led by [`node`]; reads are answered by [`read`]
-//! on the connection's own I/O thread. Pure: no socket, file, thread or clock; time is an argument.
+//! The request pipeline, one stage per file: [`prep`] → (log thread, learners) → [`commit`], driven
+//! by [`crate::replica`]. Reads are answered by [`read`] on the connection's own I/O thread.
+//! Pure: no socket, file, thread or clock; time is an argument.
 //!
 //! The values that move along it are defined here.
 
@@ -52,7 +52,8 @@ pub fn log_undecodable(
 ) {
     let shown = &body[..body.len().min(SHOWN)];
     log::warn!(
-        "request {op} of session 0x{session:x} from {from} cannot be decoded: {why}; {shown:02x?}"
+        "Failed to decode request of type {op} in session 0x{session:x} from {from}: {why}. Body \
+         starts with {shown:02x?}"
     );
 }
 

@@ -12,22 +12,22 @@ pub struct ReplyTo {
     pub xid: i32,
     pub op: i32,
     pub caller: Caller,
-    /// There where writes are audited.
+    /// Present if the request is audited.
     pub audited: Option<Audited>,
 }
 
 /// Where a request comes from, and who waits for its transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// This server itself; or another, of whose requests only the transactions are seen here.
+    /// No client waits here: the request is internal, or this server sees only its transaction.
     Nobody,
     Client(ReplyTo),
-    /// A connection that is to get the session that the transaction creates.
+    /// The connection that receives the session that the transaction creates.
     NewSession {
         conn: ConnId,
         timeout_ms: i32,
     },
-    /// A client who is answered elsewhere, by the learner that passes its request on.
+    /// A client of the learner that forwarded the request, which also sends the reply.
     Elsewhere {
         owner: Owner,
         caller: Caller,
@@ -35,7 +35,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// Through which server the request comes; `None`: it is this server's own.
+    /// The server that received the request from its client; `None` for an internal request.
     pub fn owner(&self) -> Option<Owner> {
         match self {
             Self::Nobody => None,
@@ -52,7 +52,7 @@ impl Origin {
     }
 }
 
-/// What an audit needs of a request when that is answered.
+/// The parts of a request that the audit log needs when the request is answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Audited {
     pub(super) session: i64,

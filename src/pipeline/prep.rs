@@ -283,8 +283,8 @@ impl Prep {
             let (bytes, limit) = (self.scratch.len() + AROUND_TXN, self.options.max_txn);
             if bytes > limit {
                 log::warn!(
-                    "Request {} of session 0x{:x} refused: its transaction would have {bytes} \
-                     bytes, and jute.maxbuffer and its extra size allow {limit}",
+                    "Transaction too large: rejected request of type {} in session 0x{:x}. It \
+                     needs {bytes} bytes, and jute.maxbuffer plus its extra size allows {limit}",
                     request.op,
                     request.session
                 );
@@ -312,7 +312,7 @@ impl Prep {
         };
         if err > ErrorCode::ApiError.code() && err != 0 {
             log::info!(
-                "Request {} of session 0x{:x} (cxid {}) fails with {err}",
+                "Request failed: type {}, session 0x{:x}, cxid {}, error code {err}",
                 request.op,
                 request.session,
                 request.cxid

@@ -255,7 +255,7 @@ impl<'a> ReadView<'a> {
                 return Err(multi_read_refused(v, "multiRead.maxOps", limits.max_ops));
             }
             if !matches!(header.op, code::GET_DATA | code::GET_CHILDREN) {
-                return Err(bad_value("part of a multiRead", header.op).into());
+                return Err(bad_value("multiRead operation type", header.op).into());
             }
             let (path, _watch) = (path(r)?, r.bool()?);
             match self.lookup_readable(v, &path) {

@@ -382,7 +382,10 @@ impl LeaderCore {
         left.extend(&self.newleader_acks);
         let lacks = !self.is_quorum_of_all(|sid| left.contains(&sid));
         if lacks {
-            self.step_down(format!("no quorum supports us any more, left are {left:?}"), out);
+            self.step_down(
+                format!("lost the support of a quorum, remaining supporters: {left:?}"),
+                out,
+            );
         }
         lacks
     }
@@ -405,7 +408,7 @@ impl LeaderCore {
             self.waits_in_vain(out);
         }
         if !self.may_commit && self.is_established() && !self.has_synced_quorum() {
-            self.step_down("another is to lead under the new configuration".into(), out);
+            self.step_down("the new configuration designates another leader".into(), out);
         }
     }
 
@@ -439,7 +442,9 @@ impl LeaderCore {
             }
             (Stage::Syncing, packet::ACK) => self.on_newleader_ack(link, now, out),
             (Stage::Active | Stage::Synced, _) => self.on_active(link, packet, now, out),
-            (stage, kind) => Err(format!("unexpected {} while {stage:?}", packet::name(kind))),
+            (stage, kind) => {
+                Err(format!("unexpected {} packet in stage {stage:?}", packet::name(kind)))
+            }
         };
         if let Err(reason) = result {
             self.close(link, reason, out);
@@ -648,7 +653,7 @@ impl LeaderCore {
             );
         }
         if self.holds_up_the_quorum(now) {
-            let reason = "the disk of this server holds up what a quorum has logged";
+            let reason = "slow disk: the leader's log is delaying commits that a quorum has logged";
             return self.step_down(reason.into(), out);
         }
         // Also before this leader is established: who has acknowledged NEWLEADER and hears nothing
@@ -721,7 +726,10 @@ impl LeaderCore {
             if l.stage == Stage::Active && !l.observer && owes {
                 let (zxid, since) = *l.unacked.get_or_insert((last_proposed, now));
                 if l.acked < zxid && now - since > sync {
-                    given_up.push((*link, format!("server {} does not log {zxid:#x}", l.sid)));
+                    given_up.push((
+                        *link,
+                        format!("ACK timeout: server {} has not acknowledged {zxid:#x}", l.sid),
+                    ));
                 }
             }
         }
@@ -735,7 +743,7 @@ impl LeaderCore {
     fn why_not_established(&self) -> String {
         match self.phase {
             Phase::Discovery => format!(
-                "Timeout while waiting for epoch from quorum, heard of {:?}",
+                "Timeout while waiting for epoch from quorum, received from {:?}",
                 self.epoch_infos
             ),
             Phase::EpochAcks => format!(

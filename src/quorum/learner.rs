@@ -264,7 +264,7 @@ impl LearnerCore {
             Phase::Ended => return,
             Phase::AwaitsLeaderInfo => self.on_leader_info(&packet, out),
             Phase::AwaitsSync => self.on_sync_start(&packet, out),
-            Phase::AcceptingEpoch => Err(format!("early {}", packet::name(packet.kind))),
+            Phase::AcceptingEpoch => Err(format!("premature {} packet", packet::name(packet.kind))),
             _ => self.on_stream(packet, out),
         };
         if let Err(reason) = result {
@@ -286,7 +286,8 @@ impl LearnerCore {
         };
         let limit = ticks * self.settings.tick_ms;
         if now - self.heard > limit {
-            let reason = format!("no packet from the leader for {} ms", now - self.heard);
+            let reason =
+                format!("read timeout: no packet from the leader for {} ms", now - self.heard);
             self.step_down(reason, out);
         }
     }
@@ -326,7 +327,7 @@ impl LearnerCore {
         if (newest > self.epoch || forgotten) && !self.settings.has_oracle {
             out.push(LearnerOutput::UnknownToLeader { forgotten });
             if self.settings.voted_epoch == self.epoch {
-                let what = format!("epoch {newest:#x}, which is logged here");
+                let what = format!("epoch {newest:#x}, which is in this server's log");
                 return Err(format!("the leader does not know {what}"));
             }
         } else {
@@ -422,13 +423,13 @@ impl LearnerCore {
             packet::COMMIT => self.on_commit(packet.zxid, out),
             packet::COMMIT_AND_ACTIVATE => {
                 let designated_leader: i64 =
-                    packet.decode().map_err(|e| format!("bad COMMITANDACTIVATE: {e}"))?;
+                    packet.decode().map_err(|e| format!("malformed COMMITANDACTIVATE: {e}"))?;
                 self.on_commit_and_activate(packet.zxid, designated_leader, out)
             }
             packet::INFORM => self.on_inform(packet.data.unwrap_or_default(), out),
             packet::INFORM_AND_ACTIVATE => {
                 let (designated_leader, txn) = read_inform_and_activate(packet.payload())
-                    .map_err(|e| format!("bad INFORMANDACTIVATE: {e}"))?;
+                    .map_err(|e| format!("malformed INFORMANDACTIVATE: {e}"))?;
                 self.on_proposal(txn.into(), out)?;
                 self.on_commit_and_activate(packet.zxid, designated_leader, out)
             }
@@ -443,7 +444,7 @@ impl LearnerCore {
             }
             packet::REVALIDATE => {
                 let answer: Revalidated =
-                    packet.decode().map_err(|e| format!("bad REVALIDATE: {e}"))?;
+                    packet.decode().map_err(|e| format!("malformed REVALIDATE: {e}"))?;
                 let (session, valid) = (answer.session_id, answer.valid);
                 out.push(LearnerOutput::Revalidated { session, valid });
                 Ok(())
@@ -462,13 +463,13 @@ impl LearnerCore {
         out: &mut Vec<LearnerOutput>,
     ) -> Result<(), String> {
         let record = TxnRecord::read(&mut Reader::new(&bytes))
-            .map_err(|e| format!("undecodable proposal: {e}"))?;
+            .map_err(|e| format!("malformed proposal: {e}"))?;
         let zxid = record.header.zxid;
         if zxid > self.appended {
             if !self.is_next(zxid) {
                 out.push(LearnerOutput::WantSnapshot);
                 let last = self.appended;
-                return Err(format!("proposal {zxid:#x} does not follow {last:#x}"));
+                return Err(format!("proposal out of order: {zxid:#x} does not follow {last:#x}"));
             }
             self.appended = zxid;
             out.extend(proposed_config(&record).map(LearnerOutput::LastSeenConfig));
@@ -516,7 +517,7 @@ impl LearnerCore {
         let proposed = self.pending.iter().find(|p| p.zxid() == zxid);
         let config = proposed
             .and_then(|p| proposed_config(&p.record))
-            .ok_or_else(|| format!("{zxid:#x} is to be activated and no reconfiguration"))?;
+            .ok_or_else(|| format!("cannot activate {zxid:#x}: not a pending reconfiguration"))?;
         self.on_commit(zxid, out)?;
         out.push(LearnerOutput::Activate { config, designated_leader });
         Ok(())
@@ -545,7 +546,10 @@ impl LearnerCore {
         out: &mut Vec<LearnerOutput>,
     ) -> Result<(), String> {
         if self.phase != Phase::Syncing || epoch_of(packet.zxid) != self.epoch {
-            return Err(format!("NEWLEADER {:#x} in {:?}", packet.zxid, self.phase));
+            return Err(format!(
+                "unexpected NEWLEADER {:#x} in phase {:?}",
+                packet.zxid, self.phase
+            ));
         }
         if packet.payload().len() > 1 {
             let text = String::from_utf8_lossy(packet.payload()).into_owned();
@@ -580,7 +584,7 @@ impl LearnerCore {
 
     fn on_uptodate(&mut self, out: &mut Vec<LearnerOutput>) -> Result<(), String> {
         if self.phase != Phase::AwaitsUpToDate {
-            return Err(format!("UPTODATE in {:?}", self.phase));
+            return Err(format!("unexpected UPTODATE in phase {:?}", self.phase));
         }
         assert!(self.epoch_durable && self.tree_ready, "serving before the sync is complete");
         self.phase = Phase::Serving;

@@ -179,7 +179,7 @@ pub(super) enum LearnerMessage<'a> {
 
 impl<'a> LearnerMessage<'a> {
     pub fn read(packet: &'a QuorumPacket) -> Result<Self, String> {
-        let bad = |e| format!("bad {}: {e}", packet::name(packet.kind));
+        let bad = |e| format!("malformed {}: {e}", packet::name(packet.kind));
         match packet.kind {
             packet::ACK => Ok(Self::Ack),
             packet::PING => {
@@ -190,7 +190,7 @@ impl<'a> LearnerMessage<'a> {
             packet::REQUEST => {
                 ForwardedRequest::read(packet.payload()).map(Self::Request).map_err(bad)
             }
-            other => Err(format!("unexpected {}", packet::name(other))),
+            other => Err(format!("unexpected {} packet", packet::name(other))),
         }
     }
 }
@@ -203,20 +203,20 @@ pub(super) fn introduce(
     info: &QuorumPacket,
     config_version: i64,
 ) -> Result<Vec<LinkId>, String> {
-    let who: LearnerInfo = info.decode().map_err(|e| format!("bad LearnerInfo: {e}"))?;
+    let who: LearnerInfo = info.decode().map_err(|e| format!("malformed LearnerInfo: {e}"))?;
     if who.protocol_version < PROTOCOL_VERSION {
-        return Err(format!("protocol {:#x} is too old (before 3.4)", who.protocol_version));
+        return Err(format!("unsupported protocol {:#x} (before 3.4)", who.protocol_version));
     }
     if who.config_version > config_version {
         return Err(format!(
-            "Follower is ahead of the leader (has a later activated configuration): \
-             {:x} against {config_version:x}",
+            "Follower is ahead of the leader (has a later activated configuration): follower \
+             version {:x}, leader version {config_version:x}",
             who.config_version,
         ));
     }
     let same = learners.iter().filter(|(id, l)| **id != link && l.sid == who.sid);
     let older = same.map(|(id, _)| *id).collect();
-    let learner = learners.get_mut(&link).ok_or("link is gone")?;
+    let learner = learners.get_mut(&link).ok_or("connection already closed")?;
     learner.sid = who.sid;
     learner.observer = info.kind == packet::OBSERVERINFO;
     learner.undoes = who.protocol_version >= PROTOCOL_UNDOES;
@@ -238,9 +238,9 @@ pub(super) fn begin_sync(
         SyncKind::Snapshot => limits.snapshots,
         SyncKind::Transactions => limits.diffs,
     };
-    let learner = learners.get_mut(&link).ok_or("link is gone")?;
+    let learner = learners.get_mut(&link).ok_or("connection already closed")?;
     if learner.observer && running >= most {
-        return Err(format!("{running} learners are being synchronised, allowed are {most}"));
+        return Err(format!("too many concurrent syncs: {running} in progress, limit {most}"));
     }
     learner.sync = Some(kind);
     Ok(())
@@ -269,7 +269,9 @@ pub(super) fn silent(learners: &Learners, now: i64, init: i64, sync: i64) -> Vec
     let is_over =
         |l: &Learner| l.may_be_silent_for(init, sync).is_some_and(|limit| now - l.heard > limit);
     let silent = learners.iter().filter(|(_, l)| is_over(l));
-    let why = |l: &Learner| format!("server {} is silent for {} ms", l.sid, now - l.heard);
+    let why = |l: &Learner| {
+        format!("read timeout: no packet from server {} for {} ms", l.sid, now - l.heard)
+    };
     silent.map(|(link, l)| (*link, why(l))).collect()
 }
 

@@ -175,7 +175,9 @@ impl ObserverMasterCore {
                 Ok(())
             }
             (Stage::Active, _) => self.on_active(link, packet, out),
-            (stage, kind) => Err(format!("unexpected {} while {stage:?}", packet::name(kind))),
+            (stage, kind) => {
+                Err(format!("unexpected {} packet in stage {stage:?}", packet::name(kind)))
+            }
         };
         if let Err(reason) = result {
             self.close(link, reason, out);
@@ -191,7 +193,7 @@ impl ObserverMasterCore {
         let version = self.config.version;
         let older = learners::introduce(&mut self.learners, link, info, version)?;
         for old in older {
-            self.close(old, "the observer has connected again".into(), out);
+            self.close(old, "the observer has reconnected".into(), out);
         }
         if let Some(learner) = self.learners.get_mut(&link) {
             learner.stage = Stage::AcksEpoch;

@@ -31,7 +31,7 @@ use crate::wire::{counter_of, epoch_of};
 /// How often an unresolved recovery is reviewed, ms.
 const REVIEW_MS: i64 = 250;
 
-/// What a connected voter sent last.
+/// The last vote received from a connected voter.
 #[derive(Debug, Clone, Copy)]
 struct Peer {
     /// `None` for a Java server whose votes have not shown what it holds.
@@ -39,7 +39,7 @@ struct Peer {
     is_looking: bool,
 }
 
-/// One member's part in the protocol.
+/// One member's recovery state, and what it knows about its peers.
 #[derive(Debug)]
 pub(crate) struct Recovery {
     my_id: i64,
@@ -99,14 +99,14 @@ impl Recovery {
         Some(witness)
     }
 
-    /// `currentEpoch` is durable.
+    /// Called when `currentEpoch` is durable.
     pub fn joined_epoch(&mut self) {
         if self.is(Condition::New) {
             self.state.condition = Condition::Intact;
         }
     }
 
-    /// A leader's snapshot and epoch are durable.
+    /// Called when a leader's snapshot and epoch are durable.
     pub fn resynced(&mut self, config: &QuorumConfig) {
         assert!(self.is_recovering(), "resynced while {:?}", self.state.condition);
         self.state = MemberState::default();
@@ -139,7 +139,7 @@ impl Recovery {
 
     // ---- peers -----------------------------------------------------------------------------
 
-    /// Notes a voter's notification, and the report that came with it.
+    /// Records a voter's notification, and the report that came with it.
     pub fn heard(
         &mut self,
         from: i64,
@@ -300,9 +300,9 @@ impl Recovery {
         let remedy = match self.reports().any(|(_, r)| r.condition == Condition::Survivor) {
             true => "Do not recover a second server",
             false => {
-                "If the missing data is gone for good, stop the server that holds the most, run \
-                 'ironkeeper recover CONFIG' there and start it again: writes that it lacks are \
-                 lost"
+                "If the missing data is permanently lost, stop the server with the most recent \
+                 data, run 'ironkeeper recover CONFIG' there and start it again: writes that it \
+                 lacks are lost"
             }
         };
         let holdings = holdings.collect::<Vec<_>>().join("; ");

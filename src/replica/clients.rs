@@ -83,7 +83,7 @@ impl Replica {
         let session = request.session_id;
         self.connections.close(session, CloseReason::ClientReconnected, out);
         if !check_password(session, request.passwd.as_deref()) {
-            log::warn!("{addr}: incorrect password for session {session:#x}");
+            log::warn!("Incorrect password from {addr} for session {session:#x}");
             return self.connections.finish_reopen(conn, session, request.timeout, false, out);
         }
         let now = cx.now.mono;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::events::Silence;
+use super::events::UnreachableCause;
 use crate::quorum::election::{Election, Event, Output};
 
 #[derive(Default)]
@@ -11,7 +11,7 @@ pub(super) struct ElectionState {
     /// Created by the first event, and never replaced. A standalone server has none.
     election: Option<Election>,
     /// Why the last attempt to connect to a member failed; removed when it connects.
-    failures: BTreeMap<i64, Silence>,
+    failures: BTreeMap<i64, UnreachableCause>,
     /// When the first election since this server last served began, monotonic ms.
     unavailable_since: Option<i64>,
 }
@@ -54,12 +54,12 @@ impl ElectionState {
         self.failures.remove(&sid);
     }
 
-    pub fn peer_unreachable(&mut self, sid: i64, cause: Silence) {
+    pub fn peer_unreachable(&mut self, sid: i64, cause: UnreachableCause) {
         self.failures.insert(sid, cause);
     }
 
     /// The voters without an election connection, each with the cause if it is known.
-    pub fn unreachable(&self) -> Vec<(i64, Option<Silence>)> {
+    pub fn unreachable(&self) -> Vec<(i64, Option<UnreachableCause>)> {
         let voters = self.election.iter().flat_map(Election::unreachable);
         voters.map(|sid| (sid, self.failures.get(&sid).cloned())).collect()
     }

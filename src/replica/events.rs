@@ -12,20 +12,20 @@ use crate::tree::DataTree;
 use crate::wire::election::Notification;
 use crate::wire::quorum::QuorumPacket;
 
-/// Something that happened.
+/// An input of [`Replica::step`].
 #[derive(Debug)]
 pub enum Event {
     Io(Vec<IoEvent>),
-    /// Every command to the log up to the one with this token is done and durable.
+    /// Every log command up to the one with this token is complete and durable.
     LogDone {
         token: Token,
     },
-    /// The tree as the disk has it, asked for by [`super::LogOrder::Reload`] or a truncation.
+    /// The tree loaded from disk, in answer to [`super::LogOrder::Reload`].
     Reloaded {
         tree: Box<DataTree>,
         recent: CommittedLog,
     },
-    /// A snapshot is written.
+    /// The running snapshot has finished.
     SnapshotDone {
         zxid: i64,
     },
@@ -33,7 +33,7 @@ pub enum Event {
     LearnerConnected {
         link: LinkId,
     },
-    /// The link to the leader, asked for by [`super::Command::ConnectLeader`], is up – or not.
+    /// The connection requested by [`super::Command::ConnectLeader`] is established.
     LeaderConnected {
         link: LinkId,
     },
@@ -55,35 +55,35 @@ pub enum Event {
     PeerDisconnected {
         sid: i64,
     },
-    /// Why another server is not connected, if it is not yet.
+    /// An attempt to connect to a peer's election port has failed.
     PeerSilent {
         sid: i64,
-        why: Silence,
+        why: UnreachableCause,
     },
-    /// What the oracle says (`oraclePath`).
+    /// The oracle's current answer (`oraclePath`).
     Oracle {
         answer: bool,
     },
     /// Time has passed.
     Tick,
-    /// So much time has passed while the process, or its machine, stood still.
+    /// The process or its host was paused for this long.
     StoodStill {
         ms: i64,
     },
-    /// Somebody wants to know something of the node.
+    /// A query of the replica's state.
     Inspect(Inspection),
-    /// Somebody wants to know whether the log does its work: answered when a no-op has been there,
-    /// or at once while it is at something that takes as long as there is data.
+    /// A liveness check of the log. It is answered when a no-op has passed through the log, or
+    /// immediately if the log is busy with a command whose duration depends on the amount of data.
     ProbeLog(Inspection),
-    /// Somebody wants a snapshot of what is committed now.
+    /// A request for a snapshot of the committed state.
     SnapshotWanted(SnapshotFor),
-    /// Somebody has kept these data, and wants them back.
+    /// A request to restore a backup.
     Restore(Restoration),
-    /// The server ends; for the thread that drives the node.
+    /// The server is shutting down. Only the thread that drives the replica acts on this.
     Stop,
 }
 
-/// A question to the node, answered on the commit thread.
+/// A callback that reads the replica's state on the commit thread.
 pub struct Inspection(pub Box<dyn FnOnce(&Replica) + Send>);
 
 impl fmt::Debug for Inspection {
@@ -92,7 +92,7 @@ impl fmt::Debug for Inspection {
     }
 }
 
-/// What a link to a learner or leader tells.
+/// An event on the connection to a learner or a leader.
 #[derive(Debug)]
 pub enum LinkEvent {
     Packets(Vec<QuorumPacket>),
@@ -101,19 +101,19 @@ pub enum LinkEvent {
         zxid: i64,
         tree: Box<DataTree>,
     },
-    /// What [`super::LinkCommand::SearchLog`] has found.
+    /// The result of [`super::LinkCommand::SearchLog`].
     LogSearched(Option<OnDisk>),
     /// Part of a long transfer was read or written.
     Progress,
-    /// The link is of no use any more. Nothing follows.
+    /// The connection is closed. No further event follows.
     Closed {
         reason: String,
     },
 }
 
-/// Hears where the snapshot is that was wanted: `None` if the disk is full.
-/// Forgotten by a server that does not serve, since what it has may never be committed, and by one
-/// that keeps no log.
+/// Receives the file of a requested snapshot, or `None` if the disk is full. It is dropped without
+/// a call if the server is not serving, since its data may never be committed, or if it keeps no
+/// log.
 pub struct SnapshotFor(pub Box<dyn FnOnce(Option<SnapshotFile>) + Send>);
 
 impl fmt::Debug for SnapshotFor {
@@ -122,29 +122,29 @@ impl fmt::Debug for SnapshotFor {
     }
 }
 
-/// A tree to go on with.
+/// A backup to restore.
 #[derive(Debug)]
 pub struct Restoration {
-    /// Taken when the disk has it.
+    /// Moved out once it is durable.
     pub tree: Option<Box<DataTree>>,
-    /// Called once the tree is served; never if it is refused.
+    /// Called once the tree is served; never if the restore is rejected.
     pub done: Inspection,
 }
 
 /// Why a server cannot be reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Silence {
-    /// Nobody knows its host name.
+pub enum UnreachableCause {
+    /// Its hostname does not resolve.
     Nameless,
-    /// Nobody listens at its port.
+    /// The connection was refused.
     Refuses,
     TimesOut,
-    /// It ends each connection. Most likely it is another server.
+    /// It closes every connection, most likely because it is not the expected server.
     HangsUp,
     Other(String),
 }
 
-impl From<&io::Error> for Silence {
+impl From<&io::Error> for UnreachableCause {
     fn from(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::NotFound => Self::Nameless,

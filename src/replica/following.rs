@@ -196,11 +196,11 @@ impl Replica {
         );
         let Some(master) = master else {
             // Its configuration is later than ours; the next notification brings it.
-            log::error!("elected leader {leader} is not in the configuration");
+            log::error!("Couldn't find the leader with id = {leader} in the configuration");
             return self.start_looking(cx, out);
         };
         if master.sid != leader {
-            log::info!("observing by way of server {}", master.sid);
+            log::info!("Observing through observer master: server {}", master.sid);
         }
         let link = self.sync.begin_attempt();
         let mut following = Following::new(link, leader, observer, master, cx.now.mono);
@@ -278,7 +278,7 @@ impl Replica {
 
     pub(super) fn on_leader_lost(&mut self, link: LinkId, reason: &str, out: &mut Outputs) {
         if matches!(&self.role, Role::Following(f) if f.link == link) {
-            self.step_down(&format!("the leader is out of reach: {reason}"), out);
+            self.step_down(&format!("cannot connect to the leader: {reason}"), out);
         }
     }
 
@@ -295,7 +295,7 @@ impl Replica {
             LinkEvent::LogSearched(_) => {}
             LinkEvent::Progress => following.with_core(|core, _| core.progress(cx.now.mono)),
             LinkEvent::Closed { reason } => {
-                self.leave(&format!("link to the leader: {reason}"), out);
+                self.leave(&format!("connection to the leader closed: {reason}"), out);
             }
         }
     }
@@ -403,11 +403,11 @@ impl Replica {
         }
         self.sync.require_snapshot();
         let reason = format!(
-            "TRUNC to {zxid:#x}, but the newest snapshot is at {:#x}, logs are {}, and it is {} \
-             that both are alike up to there: a snapshot is needed",
+            "cannot truncate to {zxid:#x} (newest snapshot {:#x}, transaction log {}, common \
+             history {}): requesting a snapshot",
             self.snapshots.newest(),
-            if logs { "kept" } else { "not kept" },
-            if is_shared { "known" } else { "not known" }
+            if logs { "enabled" } else { "disabled" },
+            if is_shared { "verified" } else { "not verified" }
         );
         self.step_down(&reason, out);
     }
@@ -462,10 +462,13 @@ impl Replica {
         if !self.may_install(&tree, cx, out) {
             return;
         }
-        log::info!("got a snapshot from the leader at {zxid:#x}, {} nodes", tree.node_count());
+        log::info!(
+            "Getting a snapshot from leader {zxid:#x}: received {} znodes",
+            tree.node_count()
+        );
         let set_aside = self.sets_history_aside();
         if set_aside {
-            self.tell_of_take_over(&tree, cx);
+            self.log_resync(&tree, cx);
         }
         self.log.install_snapshot(tree.freeze(), set_aside, out);
         self.sync.clear_snapshot_need();
@@ -480,7 +483,7 @@ impl Replica {
         if cx.db.tree.last_zxid() == -1 && !self.recovery.is(Condition::New) {
             self.mark_damaged();
             if matches!(self.role, Role::Following(_)) {
-                return self.step_down("the data directory is damaged", out);
+                return self.step_down("the data directory is corrupt", out);
             }
         }
         match &mut self.role {
@@ -502,7 +505,7 @@ impl Replica {
 
     fn serve_as_learner(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
         if self.recovery.is_recovering() {
-            return self.step_down("this server has to resync first", out);
+            return self.step_down("this server must resync before it can serve", out);
         }
         // What is committed and not applied yet will tell the tracker itself.
         let sessions = self.learner_sessions(self.settings.local_sessions, cx);
@@ -517,10 +520,11 @@ impl Replica {
         }
         let Role::Following(following) = &mut self.role else { return };
         let took = cx.now.mono - following.started;
+        let state = if following.observer { "observing" } else { "following" };
         log::info!(
-            "FOLLOWING - serving in epoch {epoch:#x} under leader {} after {} ms",
-            following.leader,
-            took
+            "Peer state changed: {state} - broadcast (epoch {epoch:#x}, leader {}, synced in \
+             {took} ms)",
+            following.leader
         );
         let mode = if following.observer {
             self.metrics.observer_sync_time.add(took);

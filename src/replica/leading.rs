@@ -104,12 +104,15 @@ impl Replica {
                         core.history_found(link, found, cx.now.mono, core_out)
                     }
                     LinkEvent::Closed { reason } => {
-                        log::info!("learner's link {link} is closed: {reason}");
+                        log::info!("Learner disconnected: link {link}: {reason}");
                         core.disconnected(link, core_out);
                         out.link(link, LinkCommand::Close);
                     }
                     LinkEvent::Snapshot { .. } => {
-                        core_out.push(LeaderOutput::Close { link, reason: "sent a SNAP".into() });
+                        core_out.push(LeaderOutput::Close {
+                            link,
+                            reason: "unexpected SNAP packet".into(),
+                        });
                         core.disconnected(link, core_out);
                     }
                 }
@@ -223,7 +226,8 @@ impl Replica {
         let start = epoch_start(epoch);
         leading.authority = Some(Sequencer::leader(&self.settings, start, tree, cx.now));
         log::info!(
-            "LEADING - established epoch {epoch:#x} after {} ms, {} sessions",
+            "Peer state changed: leading - broadcast (epoch {epoch:#x}, established in {} ms, {} \
+             sessions)",
             cx.now.mono - leading.started,
             tree.sessions().len()
         );
@@ -289,7 +293,11 @@ impl Replica {
             true => SyncPlan::Snap,
             false => sync_plan(peer, History { ring: &view, last, disk }),
         };
-        log::info!("server {sid} is at {:#x}, we are at {last:#x}: {plan:x?}", peer.last);
+        log::info!(
+            "Synchronizing with Learner sid: {sid} peerLastZxid={:#x} lastProcessedZxid={last:#x} \
+             plan={plan:x?}",
+            peer.last
+        );
         let kind = match plan {
             SyncPlan::Snap => SyncKind::Snapshot,
             _ => SyncKind::Transactions,
@@ -390,6 +398,6 @@ fn is_superseded(packet: &QuorumPacket, next: &QuorumPacket) -> bool {
 
 /// Lets a learner go.
 pub(super) fn close_learner(link: LinkId, reason: &str, out: &mut Outputs) {
-    log::warn!("closing learner's link {link}: {reason}");
+    log::warn!("Closing connection to learner: link {link}: {reason}");
     out.link(link, LinkCommand::Close);
 }

@@ -33,7 +33,11 @@ impl Replica {
                 }
             }
             Role::Following(mut following) => {
-                log::warn!("no longer following {}: {reason}", following.leader);
+                let activity = if following.observer { "observing" } else { "following" };
+                log::warn!(
+                    "Exception when {activity} the leader (server {}): {reason}",
+                    following.leader
+                );
                 out.link(following.link, LinkCommand::Close);
                 if let Some(core) = following.observers.take() {
                     out.commands.push(Command::ListenForLearners(None));
@@ -108,6 +112,9 @@ impl Replica {
 
     /// Starts an election with what the log has.
     pub(super) fn start_looking(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if !matches!(self.role, Role::Looking(_)) {
+            log::info!("Peer state changed: looking");
+        }
         self.role = Role::Looking(Looking { since: cx.now.mono, read_only: None });
         self.election.begin_outage(cx.now.mono);
         self.metrics.looking_count.add(1);
@@ -190,7 +197,7 @@ impl Replica {
                     }
                 }
                 election::Output::NewerConfig { from, config } => {
-                    log::info!("server {from} knows a later configuration than we");
+                    log::info!("Received a newer configuration from server {from}");
                     self.on_newer_config(config, cx, out);
                 }
                 election::Output::PeerLooking { sid } => {
@@ -228,11 +235,12 @@ impl Replica {
         let Role::Looking(looking) = &mut self.role else { return };
         let took = cx.now.mono - looking.since;
         self.end_read_only(out);
-        if self.stays_out(leader, vote.peer_epoch, cx) {
+        if self.refuses_to_join(leader, vote.peer_epoch, cx) {
             return;
         }
         self.metrics.election_time.add(took);
-        log::info!("{state:?} - LEADER ELECTION TOOK - {took} MS, leader is {leader}");
+        let name = format!("{state:?}").to_uppercase();
+        log::info!("{name} - LEADER ELECTION TOOK - {took} MS, leader is {leader}");
         self.take_role(state, leader, cx, out);
     }
 

@@ -113,7 +113,7 @@ impl Replica {
         let multi_address = self.settings.prep.multi_address;
         match QuorumConfig::parse(text, multi_address) {
             Ok(config) => Ok(Arc::new(config)),
-            Err(e) => Err(format!("a configuration that makes no sense ({e}): {text:?}")),
+            Err(e) => Err(format!("{e} in {text:?}")),
         }
     }
 
@@ -124,7 +124,7 @@ impl Replica {
         if !self.reconfig_enabled() || config.version == known {
             return;
         }
-        log::info!("a configuration is proposed: {}", one_line(&config));
+        log::info!("Configuration proposed: {}", one_line(&config));
         let order = match config.version > self.membership.committed.version {
             true => MemberOrder::Propose(Arc::clone(&config)),
             false => MemberOrder::Withdraw,
@@ -179,7 +179,7 @@ impl Replica {
     pub(super) fn see_config_text(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
         match self.read_config(text) {
             Ok(config) => self.see_config(config, cx, out),
-            Err(e) => log::error!("the leader proposes {e}"),
+            Err(e) => log::error!("Invalid configuration proposed by the leader: {e}"),
         }
     }
 
@@ -193,7 +193,9 @@ impl Replica {
         out: &mut Outputs,
     ) {
         match self.read_config(text) {
-            Err(e) => self.step_down(&format!("the leader activates {e}"), out),
+            Err(e) => {
+                self.step_down(&format!("invalid configuration committed by the leader: {e}"), out)
+            }
             Ok(config) => {
                 self.as_observer_master(cx, out, |core, o| {
                     core.activated(Arc::clone(&config), designated_leader, o);
@@ -265,7 +267,7 @@ impl Replica {
         if !self.reconfig_enabled() || config.version <= self.membership.committed.version {
             return false;
         }
-        log::info!("configuration in force: {}", one_line(&config));
+        log::info!("Configuration committed: {}", one_line(&config));
         let old = std::mem::replace(&mut self.membership.committed, Arc::clone(&config));
         if config.version > self.membership.last_seen.version {
             self.membership.last_seen = Arc::clone(&config);
@@ -380,7 +382,9 @@ impl Replica {
             PeerRole::Participant => ServerState::Following,
             PeerRole::Observer => ServerState::Observing,
         };
-        log::info!("{state:?} - server {leader} is appointed to lead");
+        log::info!(
+            "Leader designated by reconfiguration: server {leader}. This server is now {state:?}"
+        );
         self.show_config(cx);
         let event = election::Event::Appointed {
             state,

@@ -1,6 +1,6 @@
-//! A server, but for its threads: the roles it plays one after the other, and what is common to
-//! them. Everything that happens comes in as an [`Event`]; everything that is to be done goes out
-//! as data in [`Outputs`]. Pure: the commit thread drives it in production, the simulator in tests.
+//! A server without its threads: its roles, and the state that they share. Every input is an
+//! [`Event`], and every effect is returned as data in [`Outputs`]. Pure: the commit thread drives
+//! it in production, the simulator in tests.
 //! Java: `QuorumPeer`, and `ZooKeeperServer` with its per-role subclasses.
 
 // Components: state with private fields.
@@ -61,7 +61,9 @@ use sync_state::SyncState;
 
 #[doc(hidden)]
 pub use crate::compat::replica::*;
-pub use events::{Event, Inspection, LinkEvent, Restoration, Silence, SnapshotFor};
+#[doc(hidden)]
+pub use events::UnreachableCause as Silence;
+pub use events::{Event, Inspection, LinkEvent, Restoration, SnapshotFor, UnreachableCause};
 pub use following::Following;
 pub use leading::Leading;
 pub use outputs::{Command, LearnerPort, LinkCommand, LogOrder, Outputs, RoleReport};
@@ -187,7 +189,7 @@ impl Replica {
             }
             Event::SnapshotDone { zxid } => {
                 self.snapshots.finished();
-                log::debug!("snapshot {zxid:#x} is on disk");
+                log::debug!("Snapshot written: zxid {zxid:#x}");
             }
             Event::LearnerConnected { link } => self.on_learner_connected(link, cx, out),
             Event::LeaderConnected { link } => self.on_leader_connected(link, cx, out),
@@ -411,7 +413,7 @@ impl Replica {
         // A later match proves the tree right, for example once a non-ASCII path is deleted again.
         if mismatches > 0 && !db.tree.trusts_logged_digest(db.tree.last_zxid()) {
             self.metrics.digest_mismatches_count.add(mismatches as i64);
-            self.on_difference(&db.tree, now, out);
+            self.on_digest_mismatch(&db.tree, now, out);
         }
         if matches!(&self.role, Role::Following(following) if following.serves()) {
             // Whatever the leader committed while it wrote its snapshot precedes UPTODATE.

@@ -105,7 +105,7 @@ impl Replica {
                 self.as_observer_master(cx, out, |core, _| core.progress(link, now))
             }
             LinkEvent::Closed { reason } => {
-                log::info!("observer's link {link} is closed: {reason}");
+                log::info!("Observer disconnected: link {link}: {reason}");
                 self.as_observer_master(cx, out, |core, _| core.disconnected(link));
                 None
             }

@@ -1,4 +1,4 @@
-//! Connects [`Recovery`] to the node's elections and roles.
+//! Connects [`Recovery`] to the replica's elections and roles.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ impl Replica {
         self.recovery.state()
     }
 
-    /// The epoch that this server has joined last; 0 for a standalone server.
+    /// The last epoch that this server joined; 0 for a standalone server.
     pub(crate) fn current_epoch(&self) -> i64 {
         self.epochs.current()
     }
@@ -54,7 +54,7 @@ impl Replica {
         let proposal = data_report::take_proposal(vote);
         if verifier.is_voter(from) && from != self.settings.my_id && !self.serves_with_quorum() {
             self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
-            if let Some(text) = proposal.filter(|_| self.has_waited(cx))
+            if let Some(text) = proposal.filter(|_| self.grace_has_passed(cx))
                 && vote.config == Some(self.membership.committed().to_string())
             {
                 self.adopt_proposal(&text, cx, out);
@@ -97,7 +97,7 @@ impl Replica {
         }
     }
 
-    /// The files or the history of this running server have turned out to be wrong.
+    /// Records that this running server has found its files corrupt or its history diverged.
     pub(super) fn mark_damaged(&mut self) {
         self.recovery.mark_damaged(self.log.last_zxid());
         self.snapshots.cancel_scheduled();
@@ -106,7 +106,8 @@ impl Replica {
         }
     }
 
-    /// `currentEpoch` is durable, and with it everything that the leader sent before NEWLEADER.
+    /// Called when `currentEpoch` is durable, and with it all that the leader sent before
+    /// NEWLEADER.
     pub(super) fn on_epoch_joined(&mut self) {
         self.recovery.joined_epoch();
         if let Role::Following(following) = &self.role
@@ -147,7 +148,7 @@ impl Replica {
             return;
         }
         self.update_recovery(|_| {}, cx, out);
-        if !self.has_waited(cx) {
+        if !self.grace_has_passed(cx) {
             return;
         }
         if !self.recovery.may_lead_alone() {
@@ -159,7 +160,7 @@ impl Replica {
         }
     }
 
-    fn has_waited(&self, cx: Cx<'_>) -> bool {
+    fn grace_has_passed(&self, cx: Cx<'_>) -> bool {
         self.election.outage_ms(cx.now.mono).is_some_and(|ms| ms >= GRACE_MS)
     }
 

@@ -1,5 +1,5 @@
-//! Snapshots that the state of the disk calls for: to replace lost or corrupt files, and to keep a
-//! filling disk purgeable.
+//! Snapshots triggered by the state of the disk: to replace lost or corrupt files, and to let a
+//! purge free space on a disk that is filling up.
 
 use super::{Cx, Outputs, Replica, Role};
 use crate::storage::epoch::Epochs;
@@ -18,12 +18,12 @@ impl Replica {
     /// snapshot may include uncommitted transactions; a TRUNC below it turns into a SNAP.
     pub(super) fn repair_without_leader(&mut self, tree: &DataTree, out: &mut Outputs) {
         let is_ready = !self.snapshots.is_running() && tree.last_zxid() == self.log.last_zxid();
-        if is_ready && self.waits_with_data() && self.begin_repair(out) {
+        if is_ready && self.is_looking_with_data() && self.begin_repair(out) {
             self.roll_and_snapshot(tree, out);
         }
     }
 
-    fn waits_with_data(&self) -> bool {
+    fn is_looking_with_data(&self) -> bool {
         matches!(self.role, Role::Looking(_))
             && self.log.last_zxid() > 0
             && !self.log.has_unlogged()
@@ -49,7 +49,8 @@ impl Replica {
         let settled = self.log.is_only_appending()
             && !self.snapshots.needs_repair()
             && self.recovery.is_saved();
-        let has_files = self.role_serves() && !self.log.has_unlogged() || self.waits_with_data();
+        let has_files =
+            self.role_serves() && !self.log.has_unlogged() || self.is_looking_with_data();
         (has_files && settled).then_some(self.epochs.durable())
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Now, Replica, Role, Silence};
+use super::{Now, Replica, Role, UnreachableCause};
 use crate::base::metrics::{OpenSet, Summary, SummaryTotal};
 use crate::config::QuorumConfig;
 use crate::quorum::leader::{Contact, LinkId, SyncKind};
@@ -22,7 +22,7 @@ pub struct NodeReport {
     /// Their ids.
     pub observers: Vec<i64>,
     /// Other voters to whom there is no connection for elections, and why if that is known.
-    pub unreachable: Vec<(i64, Option<Silence>)>,
+    pub unreachable: Vec<(i64, Option<UnreachableCause>)>,
     /// In force; of a member of an ensemble.
     pub membership: Option<Arc<QuorumConfig>>,
     /// Who leads, as far as this server knows.

@@ -1,24 +1,23 @@
-//! Data that somebody takes along, and a standalone server that goes on with them.
-//! Java: `ZooKeeperServer.takeSnapshot`, `ZooKeeperServer.restoreFromSnapshot`.
+//! Restores a standalone server from a backup. Java: `ZooKeeperServer.restoreFromSnapshot`.
 
 use super::{Command, Cx, Draining, Outputs, Replica, Restoration, Role};
 use crate::pipeline::history::CommittedLog;
 
 impl Replica {
-    /// Lets the clients go and sets aside what is here. Clients find their sessions again if the
-    /// new tree has them.
+    /// Disconnects all clients and sets the current files aside. Clients can resume their sessions
+    /// if the restored tree has them.
     ///
     /// The restored tree gets a zxid above every logged one, in memory and on disk. Otherwise zxids
     /// would be reused, and clients that have seen later ones would be refused.
     pub(super) fn restore(&mut self, mut restoration: Restoration, out: &mut Outputs) {
-        // A snapshot that is still being written would appear among the new files.
-        let may = matches!(self.role, Role::Standalone(_)) && !self.snapshots.is_running();
-        let Some(tree) = restoration.tree.as_mut().filter(|_| may) else { return };
-        let (taken_at, nodes) = (tree.last_zxid(), tree.node_count());
+        // A snapshot that is still being written would end up among the new files.
+        let is_allowed = matches!(self.role, Role::Standalone(_)) && !self.snapshots.is_running();
+        let Some(tree) = restoration.tree.as_mut().filter(|_| is_allowed) else { return };
+        let (taken_at, znodes) = (tree.last_zxid(), tree.node_count());
         let zxid = taken_at.max(self.log.last_zxid().saturating_add(1));
         tree.set_last_zxid(zxid);
         log::warn!(
-            "Restoring a snapshot taken at {taken_at:#x} with {nodes} znodes; zxids continue from \
+            "Restoring a snapshot taken at {taken_at:#x} with {znodes} znodes; zxids continue from \
              {zxid:#x}. The previous data is kept in {}/set-aside.*",
             self.settings.data_dir
         );
@@ -32,7 +31,7 @@ impl Replica {
         self.snapshots.installed(zxid, out.random);
     }
 
-    /// The disk has the tree: memory is to have it, too.
+    /// Installs the restored tree in memory, now that it is durable.
     pub(super) fn on_restored(&mut self) {
         let Role::Draining(Draining { restored: Some(restoration), .. }) = &mut self.role else {
             return;

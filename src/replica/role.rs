@@ -1,42 +1,43 @@
-//! The roles of a server, each with all that only it needs: what a role knew is gone with it.
+//! The roles of a server. Each owns the state that only it needs, which is dropped when it ends.
 
 use super::{Following, Leading, Restoration, Sequencer};
 use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::{LearnerSessionTracker, Sessions};
 
-/// What the server is to its ensemble at this moment.
+/// The server's current role.
 pub(super) enum Role {
-    /// Alone: decides everything itself.
+    /// Not part of an ensemble.
     Standalone(Box<Sequencer>),
-    /// Between two roles: the log finishes what it was told, then an election starts.
+    /// Between two roles: the log completes its pending commands, then an election starts.
     Draining(Draining),
     Looking(Looking),
     Leading(Box<Leading>),
     Following(Box<Following>),
 }
 
-/// See [`Role::Draining`].
+/// The state of a server between two roles.
 #[derive(Debug, Default)]
 pub(super) struct Draining {
-    /// The tree is to be loaded from disk first.
+    /// The tree must be reloaded from disk first.
     pub reload: bool,
-    /// How long this server waits then before it looks for a leader, ms; and until when it waits.
+    /// How long to wait after draining before the election starts, ms.
     pub delay: i64,
+    /// When that wait ends, monotonic ms.
     pub looks_at: Option<i64>,
-    /// What this server goes on with, if it is a standalone one.
+    /// The backup that a standalone server is restoring.
     pub restored: Option<Restoration>,
 }
 
-/// Without a leader.
+/// The state of a server that takes part in an election.
 #[derive(Debug)]
 pub(super) struct Looking {
     pub since: i64,
-    /// There while this server serves read-only: all its sessions are local ones.
+    /// Present while this server serves read-only; all its sessions are local.
     pub read_only: Option<LearnerSessionTracker>,
 }
 
 impl Role {
-    /// There while this server decides what requests become.
+    /// Present on a standalone server and on an established leader.
     pub fn sequencer(&mut self) -> Option<&mut Sequencer> {
         match self {
             Self::Standalone(sequencer) => Some(sequencer),
@@ -45,7 +46,7 @@ impl Role {
         }
     }
 
-    /// There while this server is an observer master.
+    /// Present while this server is an observer master.
     pub fn observers(&mut self) -> Option<&mut ObserverMasterCore> {
         match self {
             Self::Following(following) => following.observers.as_mut(),
@@ -53,7 +54,7 @@ impl Role {
         }
     }
 
-    /// There while this server serves anybody.
+    /// Present while this server tracks sessions, that is, while it serves.
     pub fn sessions(&self) -> Option<&dyn Sessions> {
         match self {
             Self::Standalone(sequencer) => Some(&sequencer.sessions),
@@ -74,7 +75,7 @@ impl Role {
         }
     }
 
-    /// Somebody has heard of these sessions: id, time-out in ms.
+    /// Renews sessions, each given as its id and its timeout in ms.
     pub fn touch_all(&mut self, sessions: &[(i64, i32)], now: i64) {
         let Some(tracker) = self.sessions_mut() else { return };
         for (session, timeout_ms) in sessions {
@@ -82,7 +83,7 @@ impl Role {
         }
     }
 
-    /// Why the role ends when what is committed is applied. Only who follows or leads can leave.
+    /// The reason to step down once committed work is applied. `None` unless leading or following.
     pub fn leaving(&mut self) -> Option<&mut Option<String>> {
         match self {
             Self::Leading(leading) => Some(&mut leading.leaving),

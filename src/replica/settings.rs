@@ -8,11 +8,11 @@ use crate::pipeline::audit::Audit;
 use crate::quorum::election;
 use crate::quorum::leader::SyncLimits;
 
-/// What a node is configured with.
+/// The configuration of a replica.
 #[derive(Clone)]
 pub struct NodeSettings {
     pub my_id: i64,
-    /// `dataDir`, for people who read the log.
+    /// `dataDir`, for log messages only.
     pub data_dir: String,
     pub tick_ms: i64,
     pub init_limit: i64,
@@ -33,38 +33,38 @@ pub struct NodeSettings {
     pub container_check_ms: i64,
     pub container_max_per_minute: i64,
     pub container_max_never_used_ms: i64,
-    /// `enableEagerACLCheck`, of an ensemble's member.
+    /// `enableEagerACLCheck`; applies to members of an ensemble.
     pub eager_acl_check: bool,
     /// `leaderServes`.
     pub leader_serves: bool,
     pub observers: ObserverSettings,
-    /// How much of the logs on disk may be sent rather than a snapshot, in sizes of the newest
-    /// snapshot; negative: nothing.
+    /// The most that a learner is sent from the logs on disk instead of a snapshot, as a multiple
+    /// of the newest snapshot's size. A negative value disables syncing from disk.
     pub snapshot_size_factor: f64,
-    /// `forceSnapshotSync`: learners get a snapshot whatever they have.
+    /// `forceSnapshotSync`: learners always receive a snapshot.
     pub force_snapshot_sync: bool,
     pub sync_limits: SyncLimits,
-    /// How many transactions an epoch has.
+    /// The maximum number of transactions in an epoch.
     pub last_counter: u32,
-    /// See [`crate::pipeline::throttle::LogBacklog`].
+    /// The limit of the [`crate::pipeline::throttle::LogBacklog`], in bytes.
     pub log_backlog: usize,
 }
 
-/// What an ensemble's member is configured with besides.
+/// The additional configuration of a member of an ensemble.
 #[derive(Debug, Clone)]
 pub struct QuorumSettings {
     pub config: Arc<QuorumConfig>,
-    /// Proposed and not known to be decided.
+    /// A proposed configuration that is not known to be committed.
     pub last_seen: Option<Arc<QuorumConfig>>,
     /// Where clients connect.
     pub client_address: Option<Address>,
     pub election: election::Settings,
 }
 
-/// What is configured for observers and those who serve them.
+/// The configuration of observers and observer masters.
 #[derive(Debug, Clone, Copy)]
 pub struct ObserverSettings {
-    /// `observerMasterPort`: followers serve observers there.
+    /// `observerMasterPort`: the port on which followers serve observers.
     pub master_port: Option<u16>,
     /// `observer.reconnectDelayMs`: longest wait before connecting to the leader, or before a new
     /// round of the observer masters.

@@ -1,4 +1,4 @@
-//! What a request asks for, in the words of an audit.
+//! Decodes a request into the changes that the audit log reports.
 
 use std::fmt::Write;
 
@@ -7,18 +7,18 @@ use super::ops::{Op, read_set_acl};
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::{Acl, CreateMode, DecodeError, Reader, code, perms};
 
-/// One change, or the refusal of all.
+/// One requested change.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AuditedChange {
     pub operation: &'static str,
     pub path: Option<String>,
-    /// How a node is to be created.
+    /// The mode of a `create`.
     pub mode: Option<CreateMode>,
-    /// The new list, where that is the change.
+    /// The new ACL of a `setAcl`.
     pub acl: Option<String>,
 }
 
-/// Whether an audit wants to know of requests of this kind.
+/// Whether requests of this type are audited.
 pub fn is_audited(op: i32) -> bool {
     matches!(
         op,
@@ -34,7 +34,7 @@ pub fn is_audited(op: i32) -> bool {
     )
 }
 
-/// The changes that a request asks for: of a multi, each part's. A check is none.
+/// The changes that a request asks for, one entry per operation of a multi; `None` for a check.
 pub fn changes(op: i32, body: &[u8]) -> Result<Vec<Option<AuditedChange>>, DecodeError> {
     let mut r = Reader::new(body);
     Ok(match op {
@@ -62,7 +62,7 @@ fn change(op: &Op<'_>) -> Option<AuditedChange> {
     Some(AuditedChange { operation, path: op.path().map(Into::into), mode, acl: None })
 }
 
-/// `scheme:id:cdrwa` of each entry, with nothing between them, as Java has it.
+/// Formats each entry as `scheme:id:cdrwa`, without separators, as Java does.
 fn acl_text(acl: &[Acl]) -> String {
     let letters = [
         (perms::CREATE, 'c'),

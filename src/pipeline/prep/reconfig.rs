@@ -38,8 +38,8 @@ impl Step<'_> {
         if !self.options.keeps_members {
             // A server that cannot keep it ends, and one request would end all of them.
             return Err(bad_arguments(
-                "the leader may not write its configuration file, or not beside it: mount the \
-                 directory of that file, not the file alone, and let the server write there",
+                "the leader cannot write its configuration file or that file's directory. Mount \
+                 the directory instead of the single file, and make both writable by the server",
             )
             .into());
         }
@@ -60,9 +60,7 @@ impl Step<'_> {
         config.check_size().map_err(bad_arguments)?;
         let text = config.to_string().into_bytes();
         if text.len() + AROUND_CONFIG > self.options.max_txn {
-            return Err(
-                bad_arguments("the configuration is larger than jute.maxbuffer allows").into()
-            );
+            return Err(bad_arguments("the configuration exceeds jute.maxbuffer").into());
         }
         let least = if self.options.standalone { 2 } else { 1 };
         if config.participants().count() < least {
@@ -80,8 +78,9 @@ impl Step<'_> {
         let mut node = self.node(CONFIG_NODE)?;
         self.check_acl(&node.acl, perms::WRITE).inspect_err(|_| {
             log::warn!(
-                "Reconfig failed - this takes a superuser (`ironkeeper digest super` makes its \
-                 superDigest), or whom the ACL of {CONFIG_NODE} lets write"
+                "Reconfig failed - permission denied. Authenticate as the superuser (`ironkeeper \
+                 digest super` generates the superDigest), or as a user with write permission on \
+                 {CONFIG_NODE}"
             );
         })?;
         node.stat.version = -1;
@@ -129,8 +128,8 @@ fn changed_membership(
     // Without a version it is what the leader's own file says, where 0.0.0.0 is good for itself.
     if let Some(id) = kept.wildcard().filter(|_| last.version == 0) {
         return Err(bad_arguments(format_args!(
-            "the leader knows server.{id} by an address that stands for any, at which the others \
-             would look for it in vain: add server.{id}, too, with the address that they know"
+            "the leader has a wildcard address for server.{id}, which other servers cannot connect \
+             to. Add server.{id} with a routable address in the same request"
         )));
     }
     Ok(QuorumConfig { version: last.version, servers, hierarchy: None })
@@ -187,7 +186,7 @@ fn items(list: Option<&str>) -> impl Iterator<Item = &str> {
 /// Java fails on the number, not on the argument: −5.
 fn server_id(text: &str) -> Result<i64, ErrorCode> {
     text.parse().map_err(|_| {
-        log::warn!("Reconfig failed - {text:?} is not a server id");
+        log::warn!("Reconfig failed - invalid server id {text:?}");
         ErrorCode::MarshallingError
     })
 }

@@ -39,17 +39,19 @@ impl LeaderCore {
         out: &mut Vec<LeaderOutput>,
     ) -> Result<(), String> {
         if self.alone {
-            return Err("this server leads alone until a quorum of voters is reachable".into());
+            return Err(
+                "this server accepts no learners until a quorum of voters is reachable".into()
+            );
         }
         let older = learners::introduce(&mut self.learners, link, info, self.verifier.version())?;
         let sid = self.learners[&link].sid;
         for old in older {
-            self.close(old, format!("server {sid} has connected again"), out);
+            self.close(old, format!("server {sid} has reconnected"), out);
         }
         let accepted = epoch_of(info.zxid);
         if accepted >= i64::from(i32::MAX) {
             return Err(format!(
-                "server {sid} has accepted epoch {accepted:#x}, which is out of range"
+                "epoch out of range: server {sid} has accepted epoch {accepted:#x}"
             ));
         }
         if self.is_stranger(link, now) {
@@ -68,7 +70,10 @@ impl LeaderCore {
         } else if accepted > self.epoch && self.is_voter(sid) {
             // It has promised not to follow this epoch, and would stay away until the next
             // election. Java's leaders leave it outside.
-            self.step_down(format!("server {sid} has accepted epoch {accepted:#x}"), out);
+            self.step_down(
+                format!("a voter has accepted a later epoch: server {sid}, epoch {accepted:#x}"),
+                out,
+            );
         } else if self.phase != Phase::AcceptingEpoch {
             self.send_leader_info(link, out);
         }
@@ -91,9 +96,9 @@ impl LeaderCore {
         let reminder = self.strangers.entry(sid).or_insert_with(|| Reminder::new(now));
         if reminder.is_due(now, self.settings.tick_ms * self.settings.sync_limit / 2) {
             log::error!(
-                "server {sid} is not let in: it has transactions of epoch {last:#x}, and a quorum \
-                 follows this server in epoch {:#x} without having heard of them. Its disk is \
-                 another ensemble's, or the others have lost theirs; its log says what to do",
+                "Rejecting diverged server {sid}: it has transactions from epoch {last:#x}, which \
+                 are unknown to the quorum of the current epoch {:#x}. Either its data belongs to \
+                 another ensemble, or the other servers have lost data. See its log for the remedy",
                 self.epoch
             );
         }
@@ -143,20 +148,24 @@ impl LeaderCore {
         now: i64,
         out: &mut Vec<LeaderOutput>,
     ) -> Result<(), String> {
-        let epoch: i32 = ack.decode().map_err(|e| format!("bad ACKEPOCH: {e}"))?;
+        let epoch: i32 = ack.decode().map_err(|e| format!("malformed ACKEPOCH: {e}"))?;
         let theirs = StateSummary { current_epoch: i64::from(epoch), last_zxid: ack.zxid };
         // −1: it had accepted this very epoch before, so this is no vote for it.
         let counts = epoch != -1;
         if self.phase == Phase::EpochAcks && counts && theirs > self.mine {
             if self.supported_by_replaced {
-                self.step_down("a replaced disk has elected a lagging leader".into(), out);
+                self.step_down(
+                    "this leader lags behind, and was elected by a server with a replaced disk"
+                        .into(),
+                    out,
+                );
             }
             return Err(format!(
-                "Follower is ahead of the leader: epoch {epoch}, zxid {:#x} against {:?}",
+                "Follower is ahead of the leader: follower epoch {epoch}, zxid {:#x}; leader {:?}",
                 ack.zxid, self.mine
             ));
         }
-        let learner = self.learners.get_mut(&link).ok_or("link is gone")?;
+        let learner = self.learners.get_mut(&link).ok_or("connection already closed")?;
         learner.stage = Stage::AwaitsSync { peer: ack.zxid };
         let sid = learner.sid;
         match self.phase {

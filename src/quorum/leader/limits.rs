@@ -101,7 +101,10 @@ impl LeaderCore {
     pub(super) fn warn_of_end(&self) {
         if self.is_worth_a_warning() {
             let left = self.zxids_left();
-            log::warn!("{left} transactions are left in this epoch; then there is an election");
+            log::warn!(
+                "Approaching zxid rollover: {left} transactions remain in this epoch before a \
+                 leader election is forced"
+            );
         }
     }
 

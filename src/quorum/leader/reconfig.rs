@@ -44,8 +44,8 @@ impl LeaderCore {
             if let Some(id) = self.verifier.config().wildcard() {
                 // All would take it for that server's address.
                 return log::warn!(
-                    "the configuration gets no version: server.{id} has an address that stands for \
-                     any; give it one that others reach it by, on every server"
+                    "Cannot assign a version to the configuration: server.{id} has a wildcard \
+                     address. Configure a routable address for it on every server"
                 );
             }
             let config = QuorumConfig { version: zxid, ..(**self.verifier.config()).clone() };

@@ -48,7 +48,7 @@ impl LeaderCore {
         out: &mut Vec<LeaderOutput>,
     ) -> Result<(), String> {
         let start = epoch_start(self.epoch);
-        let learner = self.learners.get_mut(&link).ok_or("link is gone")?;
+        let learner = self.learners.get_mut(&link).ok_or("connection already closed")?;
         learner.stage = Stage::Synced;
         learner.acked = learner.acked.max(start);
         let sid = learner.sid;

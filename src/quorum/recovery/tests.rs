@@ -1,4 +1,4 @@
-//! Who may vote, given what the members report to one another.
+//! Tests which members may vote, given the reports that they exchange.
 
 use std::sync::Arc;
 
