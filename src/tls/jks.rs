@@ -4,8 +4,8 @@
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 
 use super::der::{Der, OCTET_STRING, OID, SEQUENCE};
-use super::key_store::{Entry, WRONG_PASSWORD};
 use super::password::utf16;
+use super::store_entry::{Entry, WRONG_PASSWORD};
 
 pub const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const KEY: u32 = 1;

@@ -3,15 +3,8 @@
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
+pub use super::store_entry::{Entry, WRONG_PASSWORD};
 use super::{jks, pem, pkcs12};
-
-/// An entry of a JKS or PKCS12 file.
-#[derive(Debug)]
-pub enum Entry {
-    /// In PKCS#8, with certificates among which its own is.
-    Key(Vec<u8>, Vec<Vec<u8>>),
-    Trusted(Vec<u8>),
-}
 
 /// A private key, and certificates among which its own is.
 pub type Key = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
@@ -24,7 +17,6 @@ pub struct KeyStore {
     pub trusted: Vec<CertificateDer<'static>>,
 }
 
-pub const WRONG_PASSWORD: &str = "the password is wrong, or the file damaged";
 const JCEKS: [u8; 4] = [0xce; 4];
 
 impl KeyStore {

@@ -27,6 +27,7 @@ mod revocation;
 pub mod revoked_list;
 mod session;
 pub mod signatures;
+mod store_entry;
 #[cfg(test)]
 pub mod tests;
 mod trust;

@@ -4,8 +4,8 @@ use ring::{digest, hmac};
 
 use super::ber;
 use super::der::{Der, INTEGER, OCTET_STRING, OID, SEQUENCE, SET, tagged};
-use super::key_store::{Entry, WRONG_PASSWORD};
 use super::password::{self, Purpose, derive};
+use super::store_entry::{Entry, WRONG_PASSWORD};
 
 /// First byte of the file.
 pub const FIRST: u8 = SEQUENCE;
