@@ -3,6 +3,7 @@
 
 use super::der::{Der, OCTET_STRING, SEQUENCE};
 use super::password;
+use crate::auth::base64;
 
 /// What a file holds, in its order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,9 +36,7 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
         let end = format!("-----END {label}-----");
         let body: Vec<&str> = lines.clone().take_while(|line| !line.starts_with(&end)).collect();
         // Text may precede a marker, but also mention it, or comment the whole block out.
-        if !before.is_empty()
-            && (before.starts_with('#') || decode(body.concat().as_bytes()).is_none())
-        {
+        if !before.is_empty() && (before.starts_with('#') || decode(&body.concat()).is_none()) {
             continue;
         }
         lines.nth(body.len());
@@ -48,7 +47,7 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
                  openssl pkcs8 -topk8"
             ));
         }
-        let data = || decode(body.concat().as_bytes()).ok_or_else(damaged);
+        let data = || decode(&body.concat()).ok_or_else(damaged);
         blocks.push(match label {
             "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => {
                 // Behind a trusted one is what it is trusted for.
@@ -72,26 +71,9 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
     Ok(blocks)
 }
 
-/// Base64; `None` if it is none.
-fn decode(text: &[u8]) -> Option<Vec<u8>> {
-    let digits = text.iter().rposition(|c| *c != b'=').map_or(0, |last| last + 1);
-    let (mut out, mut bits, mut count) = (Vec::with_capacity(digits / 4 * 3 + 2), 0u32, 0);
-    for c in &text[..digits] {
-        let digit = match c {
-            b'A'..=b'Z' => c - b'A',
-            b'a'..=b'z' => c - b'a' + 26,
-            b'0'..=b'9' => c - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        (bits, count) = (bits << 6 | u32::from(digit), count + 6);
-        if count >= 8 {
-            count -= 8;
-            out.push((bits >> count) as u8);
-        }
-    }
-    (text.len().is_multiple_of(4) && text.len() - digits <= 2).then_some(out)
+/// Decodes base64 that has exactly the padding it needs, as PEM requires.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    base64::decode(text).filter(|_| text.len().is_multiple_of(4) && !text.ends_with("==="))
 }
 
 #[cfg(test)]
@@ -99,18 +81,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base64() {
+    fn base64_must_be_padded_exactly() {
         for (text, bytes) in [
             ("", Some(&b""[..])),
             ("Zg==", Some(b"f")),
             ("Zm8=", Some(b"fo")),
             ("Zm9vYmFy", Some(b"foobar")),
             ("+/+/", Some(&[0xfb, 0xff, 0xbf])),
+            ("Zg", None),
+            ("Zm9v====", None),
             ("Zg=", None),
             ("Z===", None),
             ("Zm 8", None),
         ] {
-            assert_eq!(decode(text.as_bytes()).as_deref(), bytes, "{text}");
+            assert_eq!(decode(text).as_deref(), bytes, "{text}");
         }
     }
 
