@@ -1,16 +1,17 @@
-//! In place of TLS in a build without the cargo feature `tls`: types of which there is no value, so
-//! that nobody else has to ask whether there is TLS.
+//! Replaces the TLS module in a build without the cargo feature `tls`. The types are uninhabited,
+//! so callers need no conditional compilation.
 
 use std::io;
 use std::net::TcpStream;
 
 use crate::config::TlsSettings;
 
-/// What has to be built for TLS.
-const HOW: &str =
-    "this build has no TLS; `cargo build --release --features tls` makes one that has";
+const NOT_BUILT: &str =
+    "this build has no TLS support; rebuild with `cargo build --release --features tls`";
 
-pub type Examination = Box<dyn FnOnce() -> Result<(), String> + Send>;
+pub type RevocationCheck = Box<dyn FnOnce() -> Result<(), String> + Send>;
+#[doc(hidden)]
+pub use RevocationCheck as Examination;
 
 #[derive(Debug)]
 pub enum Server {}
@@ -23,7 +24,7 @@ pub enum Session {}
 
 impl Server {
     pub fn new(_: &TlsSettings) -> Result<Self, String> {
-        Err(HOW.into())
+        Err(NOT_BUILT.into())
     }
 
     pub fn own_certificate(_: &TlsSettings) -> Option<(String, i64)> {
@@ -35,7 +36,7 @@ impl Server {
     }
 
     pub fn for_many(_: &TlsSettings) -> Result<Self, String> {
-        Err(HOW.into())
+        Err(NOT_BUILT.into())
     }
 
     pub fn checks_hosts(&self) -> bool {
@@ -46,7 +47,7 @@ impl Server {
         match *self {}
     }
 
-    pub fn examination(&self, _: Vec<Vec<u8>>) -> Option<Examination> {
+    pub fn examination(&self, _: Vec<Vec<u8>>) -> Option<RevocationCheck> {
         match *self {}
     }
 
@@ -57,7 +58,7 @@ impl Server {
 
 impl Client {
     pub fn new(_: &TlsSettings) -> Result<Self, String> {
-        Err(HOW.into())
+        Err(NOT_BUILT.into())
     }
 
     pub fn checks_hosts(&self) -> bool {

@@ -1,20 +1,20 @@
-//! What is read of a certificate (RFC 5280) beside the library that judges it: whom it names, and
-//! what it takes to judge one that the library does not read. Pure.
+//! Parses the fields of an X.509 certificate (RFC 5280) that are needed outside AWS-LC's path
+//! validation: for identities, handshake signatures, revocation and the JDK's rules. Pure.
 
 use super::der::{Der, INTEGER, SEQUENCE, tagged};
 use super::name;
 
-/// Version 3, as it is written. Only such a certificate has extensions.
+/// The encoding of version 3, the only version that has extensions.
 const VERSION_3: u32 = 2;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// Something with a signature: a certificate, or what an issuer says of certificates.
+/// A signed structure: a certificate, a CRL or an OCSP response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Signed<'a> {
-    /// With its tag and its length.
+    /// The signed bytes, including tag and length.
     pub content: &'a [u8],
-    /// As the library compares them: without tag and length.
+    /// The `AlgorithmIdentifier` without tag and length, as rustls compares it.
     pub algorithm: &'a [u8],
     pub signature: &'a [u8],
 }
@@ -26,23 +26,23 @@ impl<'a> Signed<'a> {
     }
 }
 
-/// See the module.
+/// A parsed certificate that borrows its DER encoding. Parsing does not validate it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Certificate<'a> {
     pub signed: Signed<'a>,
     /// 1 to 3.
     pub version: u32,
-    /// By which its issuer knows it.
+    /// The serial number.
     pub serial: &'a [u8],
     pub issuer: &'a [u8],
     pub subject: &'a [u8],
-    /// Seconds since 1970, both included.
+    /// `notBefore` and `notAfter` in seconds since 1970, both inclusive.
     pub valid: (i64, i64),
-    /// With its tag and its length.
+    /// The `SubjectPublicKeyInfo`, including tag and length.
     pub key_info: &'a [u8],
     pub key_algorithm: &'a [u8],
     pub key: &'a [u8],
-    /// See `extensions.rs`.
+    /// Parsed on demand by `extensions.rs`.
     pub extensions: Der<'a>,
 }
 
@@ -57,19 +57,19 @@ impl<'a> Certificate<'a> {
         let serial = der.body(INTEGER)?;
         let algorithm = der.body(SEQUENCE)?;
         let issuer = der.body(SEQUENCE)?;
-        let mut dates = der.inside(SEQUENCE)?;
-        let valid = (time(&mut dates)?, time(&mut dates)?);
+        let mut validity = der.inside(SEQUENCE)?;
+        let valid = (time(&mut validity)?, time(&mut validity)?);
         let subject = der.body(SEQUENCE)?;
         let key_info = der.any()?;
         let mut key = Der(key_info.whole).inside(SEQUENCE)?;
         let key_algorithm = key.body(SEQUENCE)?;
-        // Two numbers that nobody uses may be between.
+        // Skips the obsolete `issuerUniqueID` and `subjectUniqueID`.
         let extensions = std::iter::from_fn(|| der.any()).find(|value| value.tag == tagged(3));
         let extensions = match extensions {
             Some(extensions) if version == VERSION_3 => Der(extensions.body).inside(SEQUENCE)?,
             _ => Der(&[]),
         };
-        // Else somebody could have it judged by another algorithm than it was signed by.
+        // The unsigned copy of the algorithm must match the signed one, to prevent substitution.
         (algorithm == signed.algorithm).then_some(())?;
         Some(Self {
             signed,
@@ -85,7 +85,7 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// Whom it is for, as Java's `getSubjectX500Principal().getName()` has it; empty for nobody.
+    /// The subject, formatted like Java's `getSubjectX500Principal().getName()`. May be empty.
     pub fn name(&self) -> Option<String> {
         name::text(self.subject)
     }
@@ -95,8 +95,8 @@ impl<'a> Certificate<'a> {
     }
 }
 
-/// Seconds since 1970. They are written with two or four digits of a year, and ten more; what is
-/// behind them is always `Z`.
+/// Reads a `UTCTime` or `GeneralizedTime` as seconds since 1970. Only the forms of RFC 5280 are
+/// accepted: with seconds, without fractions, ending in `Z`.
 pub fn time(der: &mut Der<'_>) -> Option<i64> {
     let value = der.any()?;
     let digits = value.body.strip_suffix(b"Z")?;
@@ -120,7 +120,7 @@ pub fn time(der: &mut Der<'_>) -> Option<i64> {
     Some(((days(year, month, day) * 24 + hour) * 60 + minute) * 60 + second)
 }
 
-/// From 1970 to a day of the Gregorian calendar.
+/// Days from 1970-01-01 to a date of the Gregorian calendar.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     // Years that begin in March have their leap day at the end.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };

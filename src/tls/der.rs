@@ -1,5 +1,5 @@
-//! DER, in which certificates, keys and PKCS12 stores are written: values with a tag and a length.
-//! Pure.
+//! A minimal reader and writer for DER, the ASN.1 encoding of certificates, keys and PKCS12
+//! keystores. Pure.
 
 pub const BOOLEAN: u8 = 0x01;
 pub const INTEGER: u8 = 0x02;
@@ -10,21 +10,21 @@ pub const ENUMERATED: u8 = 0x0a;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 
-/// The constructed value with a number of its own that a sequence may have: `[0]`, `[1]` and so on.
+/// The tag of a constructed, context-specific value: `[0]`, `[1]` and so on.
 pub const fn tagged(number: u8) -> u8 {
     0xa0 | number
 }
 
-/// One value.
+/// A tag-length-value element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Value<'a> {
     pub tag: u8,
     pub body: &'a [u8],
-    /// With its tag and its length.
+    /// The complete encoding, including tag and length.
     pub whole: &'a [u8],
 }
 
-/// Values in a row. `None` is all it says of what is no DER, or not what was expected.
+/// A cursor over consecutive values. Its methods return `None` for malformed or unexpected input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Der<'a>(pub &'a [u8]);
 
@@ -33,12 +33,12 @@ impl<'a> Der<'a> {
         self.0.is_empty()
     }
 
-    /// The next value, whatever it is.
+    /// Reads the next value, whatever its tag.
     pub fn any(&mut self) -> Option<Value<'a>> {
         let (&tag, rest) = self.0.split_first()?;
         let (&first, rest) = rest.split_first()?;
         let digits = if first < 0x80 { 0 } else { usize::from(first & 0x7f) };
-        // A tag of several bytes, a length without an end, or one beyond all memory.
+        // Multi-byte tags, indefinite lengths and lengths above 32 bits are not supported.
         if tag & 0x1f == 0x1f || first == 0x80 || digits > 4 {
             return None;
         }
@@ -47,13 +47,13 @@ impl<'a> Der<'a> {
             0 => usize::from(first),
             _ => length.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)),
         };
-        let (body, behind) = rest.split_at_checked(length)?;
-        let whole = &self.0[..self.0.len() - behind.len()];
-        self.0 = behind;
+        let (body, remaining) = rest.split_at_checked(length)?;
+        let whole = &self.0[..self.0.len() - remaining.len()];
+        self.0 = remaining;
         Some(Value { tag, body, whole })
     }
 
-    /// The body of the next value if it has this tag; else nothing is taken.
+    /// Reads the body of the next value if it has this tag. Otherwise consumes nothing.
     pub fn body(&mut self, tag: u8) -> Option<&'a [u8]> {
         let mut ahead = *self;
         let value = ahead.any().filter(|value| value.tag == tag)?;
@@ -61,12 +61,12 @@ impl<'a> Der<'a> {
         Some(value.body)
     }
 
-    /// The same, as values in a row.
+    /// Like [`Self::body`], but returns a cursor over the nested values.
     pub fn inside(&mut self, tag: u8) -> Option<Der<'a>> {
         self.body(tag).map(Der)
     }
 
-    /// A number that is not negative.
+    /// Reads a non-negative `INTEGER` of at most 32 bits.
     pub fn number(&mut self) -> Option<u32> {
         let body = self.body(INTEGER)?;
         let digits = body.strip_prefix(&[0]).unwrap_or(body);
@@ -75,13 +75,13 @@ impl<'a> Der<'a> {
             .then(|| digits.iter().fold(0, |number, byte| number << 8 | u32::from(*byte)))
     }
 
-    /// The bytes of a string of bits that has whole ones.
+    /// Reads a `BIT STRING` that has no unused bits.
     pub fn bits(&mut self) -> Option<&'a [u8]> {
         self.body(BIT_STRING)?.strip_prefix(&[0])
     }
 }
 
-/// A value, written.
+/// Encodes a value whose body is the concatenation of `parts`.
 pub fn write(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = vec![tag];
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn values_round_trip() {
         for length in [0, 1, 127, 128, 255, 256, 70_000] {
             let body = vec![7; length];
             let written = write(OCTET_STRING, &[&body, b"."]);
@@ -111,12 +111,12 @@ mod tests {
             let value = der.any().unwrap();
             assert_eq!((value.tag, value.body.len()), (OCTET_STRING, length + 1));
             assert!(der.is_empty() && value.whole == written);
-            assert!((0..written.len()).all(|cut| Der(&written[..cut]).any().is_none()));
+            assert!((0..written.len()).all(|end| Der(&written[..end]).any().is_none()));
         }
     }
 
     #[test]
-    fn numbers() {
+    fn integers_are_unsigned_and_fit_32_bits() {
         for (bytes, number) in [
             (&[2, 1, 5][..], Some(5)),
             (&[2, 2, 0, 200], Some(200)),

@@ -1,5 +1,5 @@
-//! Fetches what certificates refer to. It takes a bounded time and gives bounded bytes, whoever
-//! answers. Java: `URICertStore`, `OCSP`.
+//! Fetches CRLs and OCSP responses from `http:` and `file:` URLs. Sizes and socket waits are
+//! limited; DNS lookups rely on the resolver's timeout. Java: `URICertStore`, `OCSP`.
 
 use std::ffi::OsString;
 use std::fs;
@@ -8,21 +8,22 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::ffi::OsStringExt;
 use std::time::{Duration, Instant, SystemTime};
 
-/// How long somebody may be silent, and how long he may take.
-const SILENCE: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The longest lists of public authorities have some 20 MB.
-const MOST: usize = 64 << 20;
+/// Limits each connection attempt, read and write.
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Limits the time to receive a whole response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The largest CRLs of public CAs are about 20 MB.
+const MAX_BYTES: usize = 64 << 20;
 
-/// What has been fetched.
+/// The body of a response, or the contents of a file.
 #[derive(Debug)]
 pub struct Document {
     pub bytes: Vec<u8>,
-    /// When it was changed, in the words of who has it.
+    /// The `Last-Modified` header, or the file's modification time. Opaque to the caller.
     pub modified: Option<String>,
 }
 
-/// `None`: it is not another one than that of `modified`.
+/// Returns `None` if the document is unchanged since `modified`.
 pub fn get(url: &str, modified: Option<&str>) -> io::Result<Option<Document>> {
     if let Some(path) = url.strip_prefix("file:") {
         return read(path, modified);
@@ -31,22 +32,22 @@ pub fn get(url: &str, modified: Option<&str>) -> io::Result<Option<Document>> {
     exchange(url, "GET", &condition.unwrap_or_default(), b"")
 }
 
-/// The answer to a question.
-pub fn post(url: &str, kind: &str, question: &[u8]) -> io::Result<Vec<u8>> {
-    let headers = format!("Content-Type: {kind}\r\nContent-Length: {}\r\n", question.len());
-    Ok(exchange(url, "POST", &headers, question)?.map_or_else(Vec::new, |document| document.bytes))
+/// Returns the body of the response.
+pub fn post(url: &str, content_type: &str, request: &[u8]) -> io::Result<Vec<u8>> {
+    let headers = format!("Content-Type: {content_type}\r\nContent-Length: {}\r\n", request.len());
+    Ok(exchange(url, "POST", &headers, request)?.map_or_else(Vec::new, |document| document.bytes))
 }
 
-/// `path`: also behind two slashes and a host, which is this one.
+/// `path` may start with `//` or `//localhost`.
 fn read(path: &str, modified: Option<&str>) -> io::Result<Option<Document>> {
     let path = path.strip_prefix("//").map_or(path, |path| path.trim_start_matches("localhost"));
     let path = decode(path);
-    let about = fs::metadata(&path)?;
-    // Others may never end, or never begin.
-    if !about.is_file() || about.len() > MOST as u64 {
-        return Err(io::Error::other("it is no file, or too large"));
+    let meta = fs::metadata(&path)?;
+    // Reading a device or a FIFO could block forever.
+    if !meta.is_file() || meta.len() > MAX_BYTES as u64 {
+        return Err(io::Error::other("not a regular file, or too large"));
     }
-    let since = about.modified()?.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let since = meta.modified()?.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let since = format!("{since:?}");
     if modified == Some(&since) {
         return Ok(None);
@@ -67,20 +68,19 @@ fn decode(path: &str) -> OsString {
 }
 
 fn exchange(url: &str, method: &str, headers: &str, body: &[u8]) -> io::Result<Option<Document>> {
-    let (host, path) = split(url).ok_or_else(|| {
-        io::Error::other("it cannot be asked; addresses that begin with http: and file: can")
-    })?;
+    let (host, path) = split(url)
+        .ok_or_else(|| io::Error::other("unsupported URL; only http: and file: are supported"))?;
     let mut socket = connect(host)?;
-    // By this version nobody sends a body in pieces.
+    // HTTP/1.0 rules out a chunked response.
     let head = format!("{method} {path} HTTP/1.0\r\nHost: {host}\r\n{headers}\r\n");
-    socket.set_write_timeout(Some(SILENCE))?;
-    socket.set_read_timeout(Some(SILENCE))?;
+    socket.set_write_timeout(Some(IO_TIMEOUT))?;
+    socket.set_read_timeout(Some(IO_TIMEOUT))?;
     socket.write_all(&[head.as_bytes(), body].concat())?;
-    let answer = receive(&mut socket, Instant::now() + PATIENCE)?;
+    let response = receive(&mut socket, Instant::now() + RESPONSE_TIMEOUT)?;
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut head = httparse::Response::new(&mut headers);
-    let Ok(httparse::Status::Complete(size)) = head.parse(&answer) else {
-        return Err(io::Error::other("the answer is not HTTP"));
+    let Ok(httparse::Status::Complete(size)) = head.parse(&response) else {
+        return Err(io::Error::other("invalid HTTP response"));
     };
     let header = |name: &str| {
         let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
@@ -88,26 +88,26 @@ fn exchange(url: &str, method: &str, headers: &str, body: &[u8]) -> io::Result<O
     };
     let length = header("Content-Length").and_then(|length| length.trim().parse::<usize>().ok());
     match head.code {
-        Some(200) if length.is_some_and(|length| answer.len() - size < length) => {
-            Err(io::Error::other("the answer ends too early"))
+        Some(200) if length.is_some_and(|length| response.len() - size < length) => {
+            Err(io::Error::other("truncated HTTP response"))
         }
         Some(200) => Ok(Some(Document {
-            bytes: answer[size..].to_vec(),
+            bytes: response[size..].to_vec(),
             modified: header("Last-Modified").map(str::to_owned),
         })),
         Some(304) => Ok(None),
-        code => Err(io::Error::other(format!("the answer is HTTP {}", code.unwrap_or_default()))),
+        code => Err(io::Error::other(format!("HTTP status {}", code.unwrap_or_default()))),
     }
 }
 
-/// The host with its port, and the rest, which begins with a slash.
+/// Splits an `http:` URL into host with port, and a path that starts with a slash.
 fn split(url: &str) -> Option<(&str, String)> {
     let scheme = url.get(..7).filter(|scheme| scheme.eq_ignore_ascii_case("http://"))?;
     let rest = &url[scheme.len()..];
     let (host, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    // It is to be no more than a part of one line of the request.
-    let is_one_word = !host.is_empty() && url.bytes().all(|byte| byte.is_ascii_graphic());
-    is_one_word.then(|| (host, format!("/{}", path.trim_start_matches('/'))))
+    // Whitespace and control characters would allow header injection.
+    let is_safe = !host.is_empty() && url.bytes().all(|byte| byte.is_ascii_graphic());
+    is_safe.then(|| (host, format!("/{}", path.trim_start_matches('/'))))
 }
 
 fn connect(host: &str) -> io::Result<TcpStream> {
@@ -115,7 +115,7 @@ fn connect(host: &str) -> io::Result<TcpStream> {
     let host = if has_port { host.to_owned() } else { format!("{host}:80") };
     let mut result = Err(io::ErrorKind::NotFound.into());
     for address in host.to_socket_addrs()? {
-        result = TcpStream::connect_timeout(&address, SILENCE);
+        result = TcpStream::connect_timeout(&address, IO_TIMEOUT);
         if result.is_ok() {
             break;
         }
@@ -123,15 +123,17 @@ fn connect(host: &str) -> io::Result<TcpStream> {
     result
 }
 
-/// All that comes.
+/// Reads until the server closes the connection.
 fn receive(socket: &mut TcpStream, deadline: Instant) -> io::Result<Vec<u8>> {
-    let (mut received, mut some) = (Vec::new(), [0; 16 << 10]);
+    let (mut received, mut buffer) = (Vec::new(), [0; 16 << 10]);
     while Instant::now() < deadline {
-        match socket.read(&mut some) {
+        match socket.read(&mut buffer) {
             Ok(0) => return Ok(received),
-            Ok(n) if received.len() + n > MOST => return Err(io::Error::other("it is too large")),
-            Ok(n) => received.extend_from_slice(&some[..n]),
-            // That is how the system says it.
+            Ok(n) if received.len() + n > MAX_BYTES => {
+                return Err(io::Error::other("HTTP response too large"));
+            }
+            Ok(n) => received.extend_from_slice(&buffer[..n]),
+            // Linux reports a read timeout as `WouldBlock`.
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
             Err(e) => return Err(e),
         }
@@ -147,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_adds_nothing_to_the_request() {
+    fn urls_cannot_inject_headers() {
         assert_eq!(split("http://a.test:81/b?c"), Some(("a.test:81", "/b?c".into())));
         for url in ["http://a.test/b\r\nX: y", "http://a.test/b c", "http:///b", "ldap://a.test/"] {
             assert_eq!(split(url), None, "{url:?}");
@@ -155,9 +157,9 @@ mod tests {
     }
 
     #[test]
-    fn answers() {
+    fn responses_are_parsed() {
         let long = format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\nlong", "x".repeat(40_000));
-        for (answer, expected) in [
+        for (response, expected) in [
             ("HTTP/1.0 200 OK\r\n\r\nall", Ok(Some("all"))),
             (
                 "HTTP/1.1 200 OK\r\nlast-modified: now\r\ncontent-length: 3\r\n\r\nall",
@@ -165,40 +167,37 @@ mod tests {
             ),
             (&long, Ok(Some("long"))),
             ("HTTP/1.1 304 Not Modified\r\n\r\n", Ok(None)),
-            ("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nall", Err("the answer ends too early")),
-            ("HTTP/1.1 404 Not Found\r\n\r\nno", Err("the answer is HTTP 404")),
-            ("220 mail.example", Err("the answer is not HTTP")),
-            ("", Err("the answer is not HTTP")),
+            ("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nall", Err("truncated HTTP response")),
+            ("HTTP/1.1 404 Not Found\r\n\r\nno", Err("HTTP status 404")),
+            ("220 mail.example", Err("invalid HTTP response")),
+            ("", Err("invalid HTTP response")),
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let url = format!("HTTP://{}?a=b", listener.local_addr().unwrap());
             thread::scope(|scope| {
-                let asked = scope.spawn(|| get(&url, Some("then")));
+                let client = scope.spawn(|| get(&url, Some("then")));
                 let (mut socket, _) = listener.accept().unwrap();
-                let mut question = Vec::new();
-                while !question.ends_with(b"\r\n\r\n") {
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n") {
                     let mut byte = [0];
                     socket.read_exact(&mut byte).unwrap();
-                    question.extend(byte);
+                    request.extend(byte);
                 }
-                let question = String::from_utf8(question).unwrap();
-                assert!(
-                    question.starts_with("GET /?a=b HTTP/1.0\r\nHost: 127.0.0.1:"),
-                    "{question}"
-                );
-                assert!(question.contains("\r\nIf-Modified-Since: then\r\n"), "{question}");
-                socket.write_all(answer.as_bytes()).unwrap();
+                let request = String::from_utf8(request).unwrap();
+                assert!(request.starts_with("GET /?a=b HTTP/1.0\r\nHost: 127.0.0.1:"), "{request}");
+                assert!(request.contains("\r\nIf-Modified-Since: then\r\n"), "{request}");
+                socket.write_all(response.as_bytes()).unwrap();
                 drop(socket);
-                let found = asked.join().unwrap().map_err(|e| e.to_string());
+                let found = client.join().unwrap().map_err(|e| e.to_string());
                 let found = found.map(|found| found.map(|document| document.bytes));
                 let expected = expected.map(|text| text.map(|text| text.as_bytes().to_vec()));
-                assert_eq!(found, expected.map_err(str::to_owned), "{answer}");
+                assert_eq!(found, expected.map_err(str::to_owned), "{response}");
             });
         }
     }
 
     #[test]
-    fn places() {
+    fn urls_are_split_and_decoded() {
         for (url, expected) in [
             ("http://ca.example", Some(("ca.example", "/"))),
             ("http://ca.example:81/a?b", Some(("ca.example:81", "/a?b"))),

@@ -1,4 +1,4 @@
-//! From settings to sessions. Java: `X509Util.createSSLContextAndOptions`.
+//! Builds TLS servers and clients from the settings. Java: `X509Util.createSSLContextAndOptions`.
 
 use std::fs;
 use std::io;
@@ -20,7 +20,7 @@ use super::identity;
 use super::key_manager::KeyManager;
 use super::key_store::KeyStore;
 use super::p521::Secp521r1;
-use super::reloaded::Reloaded;
+use super::reload::Reloadable;
 use super::revocation::Revocation;
 use super::session::Session;
 use super::trust::TrustStore;
@@ -28,64 +28,69 @@ use super::verifier::Verifier;
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// Days for which there are warnings.
-const ENDS_SOON: i64 = 30;
+/// The expiry warning starts this many days before the server's certificate expires.
+const EXPIRY_WARNING_DAYS: i64 = 30;
 
-/// What a server makes of its files.
+/// The part of a server that is rebuilt when its keystore or truststore changes.
 #[derive(Debug, Clone)]
-struct Made {
+struct ServerContext {
     config: Arc<ServerConfig>,
     /// For clients that offer only P-384 or P-521. In one list rustls would prefer those to X25519,
     /// which costs Java clients a round trip and doubles the CPU time of a handshake.
     fallback: Arc<ServerConfig>,
-    /// If clients may have certificates.
+    /// `None` with `clientAuth=none`.
     verifier: Option<Arc<Verifier>>,
 }
 
-/// Finds out whether a certificate is revoked. It waits for others.
-pub type Examination = Box<dyn FnOnce() -> Result<(), String> + Send>;
+/// A deferred revocation check. It may block on an OCSP responder or a CRL download.
+pub type RevocationCheck = Box<dyn FnOnce() -> Result<(), String> + Send>;
 
-/// Who accepts connections.
+/// Creates the TLS sessions of accepted connections.
 #[derive(Debug)]
 pub struct Server {
-    made: Reloaded<Made>,
+    context: Reloadable<ServerContext>,
     settings: TlsSettings,
-    /// When certificates were looked at that may end.
-    looked: Mutex<Instant>,
+    /// When the certificates were last checked for expiry.
+    last_expiry_check: Mutex<Instant>,
 }
 
 impl Server {
-    /// Reads the files. An error names the setting that is wrong. A handshake may take a while,
-    /// where others are asked whether a certificate is revoked.
+    /// Loads the keystore and truststore. An error names the offending setting. Revocation is
+    /// checked during the handshake, which may therefore block.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
-        Self::with(settings, |settings| Self::make(settings, false))
+        Self::with(settings, |settings| Self::build(settings, false))
     }
 
-    /// For a thread that shakes hands with many: what takes a while is left to it, as an
-    /// [`Examination`].
+    /// Like [`Self::new`], for a thread that multiplexes handshakes and must not block. The caller
+    /// must run the check from [`Self::examination`] before it trusts a client.
     pub fn for_many(settings: &TlsSettings) -> Result<Self, String> {
-        Self::with(settings, |settings| Self::make(settings, true))
+        Self::with(settings, |settings| Self::build(settings, true))
     }
 
     fn with(
         settings: &TlsSettings,
-        make: fn(&TlsSettings) -> Result<Made, String>,
+        build: fn(&TlsSettings) -> Result<ServerContext, String>,
     ) -> Result<Self, String> {
-        let made = Reloaded::new(settings, make)?;
-        warn_of_ends(settings);
-        Ok(Self { made, settings: settings.clone(), looked: Mutex::new(Instant::now()) })
+        let context = Reloadable::new(settings, build)?;
+        warn_about_expiry(settings);
+        Ok(Self {
+            context,
+            settings: settings.clone(),
+            last_expiry_check: Mutex::new(Instant::now()),
+        })
     }
 
-    fn make(settings: &TlsSettings, is_for_many: bool) -> Result<Made, String> {
+    fn build(settings: &TlsSettings, defers_revocation: bool) -> Result<ServerContext, String> {
         let provider = provider(settings)?;
-        let missing = || format!("there is no key store: set {}keyStore.location", settings.prefix);
+        let missing =
+            || format!("no keystore is configured: set {}keyStore.location", settings.prefix);
         let own = Arc::new(own_keys(settings)?.ok_or_else(missing)?);
         let verifier = match settings.client_auth {
             ClientAuth::None => None,
             wanted => Some(verifier(settings, wanted == ClientAuth::Need)?),
         };
         let verifier =
-            verifier.map(|verifier| Arc::new(verifier.deferring_revocation(is_for_many)));
+            verifier.map(|verifier| Arc::new(verifier.deferring_revocation(defers_revocation)));
         let with_groups = |kx_groups| {
             let provider = Arc::new(CryptoProvider { kx_groups, ..provider.clone() });
             let config = ServerConfig::builder_with_provider(provider)
@@ -102,17 +107,22 @@ impl Server {
             Ok::<_, String>(Arc::new(config))
         };
         let config = with_groups(vec![kx_group::X25519, kx_group::SECP256R1])?;
-        Ok(Made { config, fallback: with_groups(vec![kx_group::SECP384R1, &Secp521r1])?, verifier })
+        Ok(ServerContext {
+            config,
+            fallback: with_groups(vec![kx_group::SECP384R1, &Secp521r1])?,
+            verifier,
+        })
     }
 
-    /// What is still to be found out about who has shown these certificates, if anything is. Only
-    /// a server [for many](Self::for_many) leaves it.
-    pub fn examination(&self, shown: Vec<Vec<u8>>) -> Option<Examination> {
-        let verifier = self.made.get().verifier.filter(|verifier| verifier.defers_revocation())?;
-        let shown: Vec<CertificateDer<'_>> = shown.into_iter().map(CertificateDer::from).collect();
-        (!shown.is_empty()).then(|| -> Examination {
+    /// The pending revocation check for a client's chain, if any. Only a server from
+    /// [`Self::for_many`] defers it.
+    pub fn examination(&self, chain: Vec<Vec<u8>>) -> Option<RevocationCheck> {
+        let verifier =
+            self.context.get().verifier.filter(|verifier| verifier.defers_revocation())?;
+        let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();
+        (!chain.is_empty()).then(|| -> RevocationCheck {
             Box::new(move || {
-                let checked = verifier.check_client(&shown[0], &shown[1..], UnixTime::now());
+                let checked = verifier.check_client(&chain[0], &chain[1..], UnixTime::now());
                 checked.map_err(|cause| cause.to_string())
             })
         })
@@ -129,56 +139,57 @@ impl Server {
         Certificate::read(leaf)?.name()
     }
 
-    /// Whose certificate a server with these settings shows, and when it ends: seconds since 1970.
+    /// The subject of the certificate that a server with these settings presents, and its expiry in
+    /// seconds since 1970.
     pub fn own_certificate(settings: &TlsSettings) -> Option<(String, i64)> {
         let own = own_keys(settings).ok().flatten()?;
         let read = Certificate::read(own.preferred()?.cert.first()?)?;
         Some((read.name().unwrap_or_default(), read.valid.1))
     }
 
-    /// Whether who connects must have a certificate for the host that it comes from: see
-    /// [`Session::is_with`].
+    /// Whether the caller must verify the client's hostname, with [`Session::is_with`].
     pub fn checks_hosts(&self) -> bool {
         self.settings.checks_client_hosts
     }
 
-    /// Whether that may be the name of its address.
+    /// Whether hostname verification may use a reverse DNS lookup of the client's address.
     pub fn looks_up_names(&self) -> bool {
         self.settings.reverse_lookup == Some(true)
     }
 
-    /// For a connection that has been accepted.
+    /// Creates the session for an accepted connection.
     pub fn session(&self) -> io::Result<Session> {
-        self.remind();
-        let Made { config, fallback, .. } = self.made.get();
+        self.repeat_expiry_warnings();
+        let ServerContext { config, fallback, .. } = self.context.get();
         let connection = ServerConnection::new(config).map_err(io::Error::other)?;
         Ok(Session::new(connection.into()).with_fallback(fallback))
     }
 }
 
 impl Server {
-    /// Once a day.
-    fn remind(&self) {
-        let mut looked = self.looked.lock().unwrap_or_else(PoisonError::into_inner);
-        if looked.elapsed() >= DAY {
-            *looked = Instant::now();
-            drop(looked);
-            warn_of_ends(&self.settings);
+    /// Repeats the expiry warnings, at most once a day.
+    fn repeat_expiry_warnings(&self) {
+        let mut last_expiry_check =
+            self.last_expiry_check.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_expiry_check.elapsed() >= DAY {
+            *last_expiry_check = Instant::now();
+            drop(last_expiry_check);
+            warn_about_expiry(&self.settings);
         }
     }
 }
 
-/// Who connects.
+/// Creates the TLS sessions of outgoing connections.
 #[derive(Debug)]
 pub struct Client {
-    config: Reloaded<Arc<ClientConfig>>,
+    config: Reloadable<Arc<ClientConfig>>,
     checks_hosts: bool,
 }
 
 impl Client {
-    /// Reads the files. An error names the setting that is wrong.
+    /// Loads the keystore and truststore. An error names the offending setting.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
-        let config = Reloaded::new(settings, Self::config)?;
+        let config = Reloadable::new(settings, Self::config)?;
         Ok(Self { config, checks_hosts: settings.checks_server_hosts })
     }
 
@@ -197,23 +208,23 @@ impl Client {
         Ok(Arc::new(config))
     }
 
-    /// Whether who answers must have a certificate for the host that was looked for: see
-    /// [`Session::is_with`].
+    /// Whether the caller must verify the server's hostname, with [`Session::is_with`].
     pub fn checks_hosts(&self) -> bool {
         self.checks_hosts
     }
 
-    /// For a connection to a host, which is a name or an address as text.
+    /// Creates the session for a connection to `host`, a hostname or an IP address.
     pub fn session(&self, host: &str) -> io::Result<Session> {
-        // A name that is none can still be known to the system.
-        let nobody = || ServerName::try_from("invalid");
-        let name = ServerName::try_from(host).or_else(|_| nobody()).map_err(io::Error::other)?;
+        // The resolver may know a host whose name rustls rejects as a DNS name.
+        let placeholder = || ServerName::try_from("invalid");
+        let name =
+            ServerName::try_from(host).or_else(|_| placeholder()).map_err(io::Error::other)?;
         let connection = ClientConnection::new(self.config.get(), name.to_owned());
         Ok(Session::new(connection.map_err(io::Error::other)?.into()))
     }
 }
 
-/// The algorithms.
+/// The key exchange groups and the configured cipher suites.
 fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
     let mut provider = aws_lc_rs::default_provider();
     provider.kx_groups =
@@ -225,13 +236,16 @@ fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
         let setting = format!("{}ciphersuites={wanted}", settings.prefix);
         let wanted: Vec<&str> = wanted.split(',').map(str::trim).collect();
         let known: Vec<String> = provider.cipher_suites.iter().map(java_name).collect();
-        let others: Vec<&str> =
+        let unsupported: Vec<&str> =
             wanted.iter().copied().filter(|name| !known.iter().any(|k| k == name)).collect();
-        if others.len() == wanted.len() {
-            return Err(format!("{setting}: none of them is known; allowed: {}", known.join(",")));
+        if unsupported.len() == wanted.len() {
+            return Err(format!(
+                "{setting}: no supported cipher suite; supported: {}",
+                known.join(",")
+            ));
         }
-        if !others.is_empty() {
-            log::warn!("{setting}: ignored, as they are not known here: {}", others.join(","));
+        if !unsupported.is_empty() {
+            log::warn!("Ignoring unsupported cipher suites: {} ({setting})", unsupported.join(","));
         }
         provider.cipher_suites.retain(|suite| wanted.contains(&java_name(suite).as_str()));
     }
@@ -244,40 +258,42 @@ fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
 }
 
 fn read(store: &StoreSettings) -> Result<KeyStore, String> {
-    let at = |why: String| format!("{}: {why}", store.setting);
+    let with_setting = |why: String| format!("{}: {why}", store.setting);
     let password = match &store.password {
         Password::Text(text) => text.clone(),
         Password::File(path) => {
-            let unread = |e| at(format!("its password in {} cannot be read: {e}", path.display()));
-            let text = fs::read_to_string(path).map_err(unread)?;
+            let unreadable =
+                |e| with_setting(format!("cannot read the password file {}: {e}", path.display()));
+            let text = fs::read_to_string(path).map_err(unreadable)?;
             let text = text.strip_suffix('\n').unwrap_or(&text);
             text.strip_suffix('\r').unwrap_or(text).to_owned()
         }
     };
-    let bytes = fs::read(&store.path).map_err(|e| at(format!("it cannot be read: {e}")))?;
-    KeyStore::read(&bytes, &password).map_err(at)
+    let bytes =
+        fs::read(&store.path).map_err(|e| with_setting(format!("cannot read the file: {e}")))?;
+    KeyStore::read(&bytes, &password).map_err(with_setting)
 }
 
-/// Says which certificates end soon, or have ended and are believed all the same.
-fn warn_of_ends(settings: &TlsSettings) {
+/// Warns if this server's certificate expires soon, or a truststore entry has expired.
+fn warn_about_expiry(settings: &TlsSettings) {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let days_left = |certificate: &CertificateDer<'_>| {
         let read = Certificate::read(certificate)?;
         let days = (read.valid.1 - now.as_secs() as i64).div_euclid(DAY.as_secs() as i64);
         Some((read.name().unwrap_or_default(), days))
     };
-    // What cannot be read has been told already.
+    // Load errors are reported elsewhere.
     let own = own_keys(settings).ok().flatten();
     let own = own.and_then(|own| days_left(own.preferred()?.cert.first()?));
-    let own = own.filter(|(_, days)| *days < ENDS_SOON);
+    let own = own.filter(|(_, days)| *days < EXPIRY_WARNING_DAYS);
     if let (Some((name, days)), Some(store)) = (own, &settings.key_store) {
-        let (end, when) = match days {
-            ..0 => ("has ended".to_owned(), "now"),
-            days => (format!("ends in {days} days"), "before"),
+        let (condition, detail) = match days {
+            ..0 => ("has expired", String::new()),
+            days => ("expires soon", format!(" expires in {days} days")),
         };
         log::warn!(
-            "{}: the certificate of {name} {end}; replace the file {when}, and the next connection \
-             gets the new one",
+            "Certificate {condition}: {name}{detail} ({}). Replace the keystore; new connections \
+             use it without a restart",
             store.setting
         );
     }
@@ -285,8 +301,8 @@ fn warn_of_ends(settings: &TlsSettings) {
     for (store, found) in trusted {
         for (name, _) in found.trusted.iter().filter_map(days_left).filter(|(_, days)| *days < 0) {
             log::warn!(
-                "{}: the certificate of {name} has ended. It is believed all the same, since it \
-                 stands there: remove it if it should not be",
+                "Expired certificate in the truststore: {name} ({}). It is still trusted; remove \
+                 it to stop trusting it",
                 store.setting
             );
         }
@@ -296,7 +312,7 @@ fn warn_of_ends(settings: &TlsSettings) {
 /// The usable keys of this side, if it has a keystore.
 fn own_keys(settings: &TlsSettings) -> Result<Option<KeyManager>, String> {
     let Some(store) = &settings.key_store else { return Ok(None) };
-    let (mut keys, mut why) = (Vec::new(), "there is no private key in it");
+    let (mut keys, mut why) = (Vec::new(), "the keystore contains no private key");
     for key in read(store)?.keys {
         match identity::certify(key) {
             Ok(key) => keys.push(Arc::new(key)),
@@ -312,12 +328,12 @@ fn own_keys(settings: &TlsSettings) -> Result<Option<KeyManager>, String> {
 fn verifier(settings: &TlsSettings, mandatory: bool) -> Result<Verifier, String> {
     let missing = || {
         let prefix = settings.prefix;
-        format!("{prefix}trustStore.location is not set: it tells whose certificates to believe")
+        format!("{prefix}trustStore.location is not set; it is needed to verify peer certificates")
     };
     let store = settings.trust_store.as_ref().ok_or_else(missing)?;
     let trust = TrustStore::new(read(store)?.trusted);
     if trust.entries().next().is_none() {
-        return Err(format!("{}: there is no certificate in it to trust", store.setting));
+        return Err(format!("{}: the truststore contains no trusted certificate", store.setting));
     }
     Ok(Verifier::new(trust, mandatory, settings.revocation.map(Revocation::new)))
 }

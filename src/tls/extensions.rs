@@ -1,5 +1,4 @@
-//! What certificates say beside their names and keys, and what lists of revoked ones do: extensions
-//! (RFC 5280, section 4.2). Pure.
+//! X.509 extensions of certificates and CRLs (RFC 5280, section 4.2). Pure.
 
 use std::{fmt, iter};
 
@@ -14,7 +13,7 @@ const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
 const CERTIFICATE_POLICIES: &[u8] = &[0x55, 0x1d, 0x20];
 const NETSCAPE_CERT_TYPE: &[u8] = &[0x60, 0x86, 0x48, 1, 0x86, 0xf8, 0x42, 1, 1];
 const AUTHORITY_INFO_ACCESS: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 1, 1];
-/// A way to ask, and what a key is for.
+/// The access method `id-ad-ocsp` and the key purpose `id-kp-OCSPSigning`.
 const OCSP: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 0x30, 1];
 const OCSP_SIGNING: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 9];
 const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 0x25, 0];
@@ -29,9 +28,9 @@ const SERVER_AUTH: [&[u8]; 3] = [
 const DIGITAL_SIGNATURE: u8 = 0x80;
 const SSL_CLIENT: u8 = 0x80;
 const SSL_SERVER: u8 = 0x40;
-/// `cRLSign`, in the first byte of what a key is for.
-const LIST_SIGNING: u8 = 0x02;
-/// The kind of a name that is a URI, as `[6]` without a value inside.
+/// `cRLSign`, in the first byte of the key usage.
+const CRL_SIGN: u8 = 0x02;
+/// The tag of a `GeneralName` that is a URI: a primitive `[6]`.
 const URI: u8 = 0x86;
 
 /// The side of a connection that presents a certificate.
@@ -50,16 +49,16 @@ impl fmt::Display for Usage {
     }
 }
 
-/// See the module.
+/// An extension whose value is not parsed yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extension<'a> {
     pub oid: &'a [u8],
-    /// Who does not know it must refuse the whole.
+    /// An unrecognized critical extension makes the certificate or CRL unusable.
     pub is_critical: bool,
     pub value: Der<'a>,
 }
 
-/// `None` if one of them is damaged.
+/// Returns `None` if any extension is malformed.
 pub fn read(mut all: Der<'_>) -> Option<Vec<Extension<'_>>> {
     let mut extensions = Vec::new();
     while !all.is_empty() {
@@ -71,7 +70,7 @@ pub fn read(mut all: Der<'_>) -> Option<Vec<Extension<'_>>> {
     Some(extensions)
 }
 
-/// The URIs among names, if they are of characters that one may have.
+/// The URIs in `GeneralNames` that consist of printable ASCII without spaces.
 pub fn uris(mut names: Der<'_>) -> Vec<&str> {
     let names = iter::from_fn(|| names.any()).filter(|name| name.tag == URI);
     let uris = names.filter_map(|name| std::str::from_utf8(name.body).ok());
@@ -84,22 +83,22 @@ impl<'a> Certificate<'a> {
         all.into_iter().find(|extension| extension.oid == oid).map(|extension| extension.value)
     }
 
-    /// Names and addresses of hosts (`subjectAltName`), each with the number of its kind.
+    /// The subject alternative names, each with its `GeneralName` type.
     pub fn alternative_names(&self) -> Vec<(u8, &'a [u8])> {
         let names = self.extension(SUBJECT_ALTERNATIVE_NAME).and_then(|mut v| v.inside(SEQUENCE));
         let mut names = names.unwrap_or(Der(&[]));
         iter::from_fn(|| names.any()).map(|v| (v.tag & 0x1f, v.body)).collect()
     }
 
-    /// Whether it may sign others.
+    /// Whether the basic constraints mark this certificate as a CA.
     pub fn is_authority(&self) -> bool {
         let constraints = self.extension(BASIC_CONSTRAINTS).and_then(|mut v| v.inside(SEQUENCE));
         constraints.and_then(|mut v| v.body(BOOLEAN)).is_some_and(|value| value != [0])
     }
 
-    /// Whether it may sign lists of those that it has revoked.
+    /// Whether the key usage permits signing CRLs.
     pub fn may_sign_lists(&self) -> bool {
-        self.allows_bit(KEY_USAGE, LIST_SIGNING)
+        self.allows_bit(KEY_USAGE, CRL_SIGN)
     }
 
     /// Whether a bit string extension is absent, or has this bit in its first byte.
@@ -152,29 +151,30 @@ impl<'a> Certificate<'a> {
             .is_none_or(|all| all.iter().any(|e| e.is_critical && is_unsupported(e)))
     }
 
-    /// Whether it may answer for who has signed it.
+    /// Whether the extended key usage permits signing OCSP responses for the issuer.
     pub fn may_sign_answers(&self) -> bool {
         let purposes = self.extension(EXTENDED_KEY_USAGE).and_then(|mut v| v.inside(SEQUENCE));
         purposes.is_some_and(|mut all| iter::from_fn(|| all.body(OID)).any(|p| p == OCSP_SIGNING))
     }
 
-    /// Where the lists of revoked certificates are that may name it.
+    /// The URLs of the CRL distribution points.
     pub fn lists(&self) -> Vec<&'a str> {
         let points = self.extension(DISTRIBUTION_POINTS).and_then(|mut v| v.inside(SEQUENCE));
         let mut points = points.unwrap_or(Der(&[]));
         let names = iter::from_fn(|| points.inside(SEQUENCE)).filter_map(|mut point| {
             let names = point.inside(tagged(0))?.inside(tagged(0))?;
-            // Behind it are those that tell only some reasons, or that others sign.
+            // Skips distribution points that have `reasons` or a `cRLIssuer`.
             point.is_empty().then_some(names)
         });
         names.flat_map(uris).collect()
     }
 
-    /// Who can be asked whether it is revoked.
+    /// The URL of the first OCSP responder in the authority information access extension.
     pub fn responder(&self) -> Option<&'a str> {
-        let mut ways = self.extension(AUTHORITY_INFO_ACCESS)?.inside(SEQUENCE)?;
-        let mut ways = iter::from_fn(|| ways.inside(SEQUENCE));
-        let way = ways.find_map(|mut way| (way.body(OID)? == OCSP).then_some(way))?;
-        uris(way).first().copied()
+        let mut descriptions = self.extension(AUTHORITY_INFO_ACCESS)?.inside(SEQUENCE)?;
+        let mut descriptions = iter::from_fn(|| descriptions.inside(SEQUENCE));
+        let description = descriptions
+            .find_map(|mut description| (description.body(OID)? == OCSP).then_some(description))?;
+        uris(description).first().copied()
     }
 }

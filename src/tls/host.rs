@@ -1,33 +1,35 @@
-//! Whether a certificate is for a host. Pure. Java: `ZKHostnameVerifier`.
+//! Hostname verification. Pure. Java: `ZKHostnameVerifier`.
 
 use std::net::IpAddr;
 
 use super::certificate::Certificate;
 use super::name;
 
-/// Kinds of alternative names.
+/// Types of `GeneralName`.
 const DNS: u8 = 2;
-const ADDRESS: u8 = 7;
+const IP: u8 = 7;
 
-/// `host`: a name, or an address as text. The common name counts if there are no alternative names.
+/// Whether the certificate is valid for `host`, a hostname or an IP address. The common name is
+/// used only if there is no subject alternative name of type DNS or IP.
 pub fn is_for(certificate: &Certificate<'_>, host: &str) -> bool {
     let host = host.trim_end_matches('.');
     let address = host.parse::<IpAddr>().ok();
     let mut names = certificate.alternative_names();
-    names.retain(|(kind, _)| [DNS, ADDRESS].contains(kind));
+    names.retain(|(kind, _)| [DNS, IP].contains(kind));
     if names.is_empty() {
-        return name::common_name(certificate.subject).is_some_and(|name| fits(&name, host));
+        return name::common_name(certificate.subject)
+            .is_some_and(|name| matches_pattern(&name, host));
     }
     names.iter().any(|(kind, value)| match (*kind, address) {
-        (ADDRESS, Some(IpAddr::V4(address))) => *value == address.octets(),
-        (ADDRESS, Some(IpAddr::V6(address))) => *value == address.octets(),
-        (DNS, None) => std::str::from_utf8(value).is_ok_and(|name| fits(name, host)),
+        (IP, Some(IpAddr::V4(address))) => *value == address.octets(),
+        (IP, Some(IpAddr::V6(address))) => *value == address.octets(),
+        (DNS, None) => std::str::from_utf8(value).is_ok_and(|name| matches_pattern(name, host)),
         _ => false,
     })
 }
 
-/// Case does not matter, and one `*` stands for anything but dots.
-fn fits(pattern: &str, host: &str) -> bool {
+/// Ignores case. One `*` matches any characters but dots, and never matches an IP address.
+fn matches_pattern(pattern: &str, host: &str) -> bool {
     let (pattern, host) = (pattern.to_ascii_lowercase(), host.to_ascii_lowercase());
     match pattern.split_once('*') {
         None => pattern == host,
@@ -43,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns() {
+    fn wildcards_match_within_one_label() {
         for (pattern, host, expected) in [
             ("zk1.example", "ZK1.Example", true),
             ("zk1.example", "zk2.example", false),
@@ -56,7 +58,7 @@ mod tests {
             ("*.0.0.1", "127.0.0.1", false),
             ("127.0.0.1", "127.0.0.1", true),
         ] {
-            assert_eq!(fits(pattern, host), expected, "{pattern} {host}");
+            assert_eq!(matches_pattern(pattern, host), expected, "{pattern} {host}");
         }
     }
 }

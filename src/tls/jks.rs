@@ -1,5 +1,4 @@
-//! JKS, in which keytool kept keys and certificates before Java 9, and does when asked to. All
-//! numbers are big-endian. Pure.
+//! Reads JKS keystores, keytool's default format before Java 9. All numbers are big-endian. Pure.
 
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 
@@ -10,19 +9,19 @@ use super::store_entry::{Entry, WRONG_PASSWORD};
 pub const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const KEY: u32 = 1;
 const CERTIFICATE: u32 = 2;
-/// How keys are encrypted: 1.3.6.1.4.1.42.2.17.1.1.
-const CIPHER: &[u8] = &[0x2b, 6, 1, 4, 1, 0x2a, 2, 17, 1, 1];
-const SALT: usize = 20;
+/// The JDK's key protection algorithm, 1.3.6.1.4.1.42.2.17.1.1.
+const KEY_PROTECTOR: &[u8] = &[0x2b, 6, 1, 4, 1, 0x2a, 2, 17, 1, 1];
+const SALT_LEN: usize = 20;
 
 fn sha1(parts: &[&[u8]]) -> [u8; SHA1_OUTPUT_LEN] {
     let mut context = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
     parts.iter().for_each(|part| context.update(part));
-    let mut sum = [0; SHA1_OUTPUT_LEN];
-    sum.copy_from_slice(context.finish().as_ref());
-    sum
+    let mut digest = [0; SHA1_OUTPUT_LEN];
+    digest.copy_from_slice(context.finish().as_ref());
+    digest
 }
 
-/// What has not been read yet.
+/// The unread part of the file.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
@@ -55,19 +54,19 @@ impl<'a> Input<'a> {
 }
 
 pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Entry>, &'static str> {
-    const DAMAGED: &str = "the file is damaged";
+    const CORRUPT: &str = "the JKS file is corrupt";
     let password = utf16(password);
-    let (content, sum) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
+    let (content, digest) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(CORRUPT)?;
     let expected = sha1(&[&password, b"Mighty Aphrodite", content]);
-    if *sum != expected {
+    if *digest != expected {
         return Err(WRONG_PASSWORD);
     }
-    entries(content, &password).ok_or(DAMAGED)?
+    entries(content, &password).ok_or(CORRUPT)?
 }
 
 type Entries = Result<Vec<Entry>, &'static str>;
 
-/// `None` if something is not as it should be.
+/// Returns `None` if the file is malformed.
 fn entries(content: &[u8], password: &[u8]) -> Option<Entries> {
     let mut input = Input(content.strip_prefix(&MAGIC)?);
     let (version, count) = (input.number()?, input.number()?);
@@ -75,7 +74,7 @@ fn entries(content: &[u8], password: &[u8]) -> Option<Entries> {
     for _ in 0..count {
         let kind = input.number()?;
         input.text()?;
-        // When it was made.
+        // The creation date.
         input.take(8)?;
         entries.push(match kind {
             CERTIFICATE => Entry::Trusted(input.certificate(version)?),
@@ -83,7 +82,7 @@ fn entries(content: &[u8], password: &[u8]) -> Option<Entries> {
                 let (key, length) = (input.block()?, input.number()?);
                 let chain = (0..length).map(|_| input.certificate(version));
                 let chain = chain.collect::<Option<Vec<_>>>()?;
-                match open(key, password)? {
+                match decrypt_key(key, password)? {
                     Some(key) => Entry::Key(key, chain),
                     // As in Java, the other entries are still usable.
                     None => continue,
@@ -93,21 +92,21 @@ fn entries(content: &[u8], password: &[u8]) -> Option<Entries> {
         });
     }
     if entries.is_empty() && count > 0 {
-        return Some(Err("the key has another password than the store"));
+        return Some(Err("the key password differs from the keystore password"));
     }
     Some(Ok(entries))
 }
 
-/// `Some(None)`: the password is another.
-fn open(key: &[u8], password: &[u8]) -> Option<Option<Vec<u8>>> {
+/// Returns `None` if the entry is malformed, and `Some(None)` if the password is wrong.
+fn decrypt_key(key: &[u8], password: &[u8]) -> Option<Option<Vec<u8>>> {
     let mut key = Der(key).inside(SEQUENCE)?;
-    (key.inside(SEQUENCE)?.body(OID)? == CIPHER).then_some(())?;
-    let (salt, rest) = key.body(OCTET_STRING)?.split_at_checked(SALT)?;
+    (key.inside(SEQUENCE)?.body(OID)? == KEY_PROTECTOR).then_some(())?;
+    let (salt, rest) = key.body(OCTET_STRING)?.split_at_checked(SALT_LEN)?;
     let (encrypted, check) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>()?;
-    let (mut key, mut mask) = (encrypted.to_vec(), salt.to_vec());
+    let (mut key, mut keystream) = (encrypted.to_vec(), salt.to_vec());
     for part in key.chunks_mut(SHA1_OUTPUT_LEN) {
-        mask = sha1(&[password, &mask]).to_vec();
-        part.iter_mut().zip(&mask).for_each(|(byte, mask)| *byte ^= mask);
+        keystream = sha1(&[password, &keystream]).to_vec();
+        part.iter_mut().zip(&keystream).for_each(|(byte, mask)| *byte ^= mask);
     }
     Some((*check == sha1(&[password, &key])).then_some(key))
 }

@@ -1,4 +1,4 @@
-//! Chooses among the keys of a keystore for each handshake. Pure. Java: `X509KeyManagerImpl`.
+//! Chooses among the keys of a keystore for each handshake. Java: `X509KeyManagerImpl`.
 
 use std::sync::Arc;
 

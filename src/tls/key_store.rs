@@ -1,19 +1,19 @@
-//! Files with keys and certificates, of whatever format: their content tells which. Java goes by
-//! their names, but keytool writes PKCS12 into files called `.jks`. Pure.
+//! Reads a keystore or truststore in PEM, PKCS12 or JKS format. The format is detected from the
+//! contents: Java goes by the file extension, but keytool writes PKCS12 into `.jks` files. Pure.
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 pub use super::store_entry::{Entry, WRONG_PASSWORD};
 use super::{jks, pem, pkcs12};
 
-/// A private key, and certificates among which its own is.
+/// A private key, and unordered certificates that should include its own.
 pub type Key = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
 
-/// What a file holds.
+/// The contents of a keystore or truststore.
 #[derive(Debug, Default)]
 pub struct KeyStore {
     pub keys: Vec<Key>,
-    /// Whom it says to trust.
+    /// The trusted certificates.
     pub trusted: Vec<CertificateDer<'static>>,
 }
 
@@ -24,15 +24,15 @@ impl KeyStore {
         let entries = if bytes.starts_with(&jks::MAGIC) {
             jks::read(bytes, password)?
         } else if bytes.starts_with(&JCEKS) {
-            return Err("JCEKS key stores are not supported; convert it: keytool -importkeystore \
-                        -srcstoretype JCEKS -deststoretype PKCS12"
+            return Err("JCEKS keystores are not supported; convert the file with keytool \
+                        -importkeystore -srcstoretype JCEKS -deststoretype PKCS12"
                 .into());
         } else if pem::is_pem(bytes) {
-            return pem::read(bytes, password).map(Self::of_blocks);
-        } else if bytes.first() == Some(&pkcs12::FIRST) {
+            return pem::read(bytes, password).map(Self::from_pem);
+        } else if bytes.first() == Some(&pkcs12::FIRST_BYTE) {
             pkcs12::read(bytes, password)?
         } else {
-            return Err("the file is neither PEM nor PKCS12 nor JKS".into());
+            return Err("unrecognized keystore format; supported: PEM, PKCS12, JKS".into());
         };
         let mut store = Self::default();
         for entry in entries {
@@ -47,8 +47,9 @@ impl KeyStore {
         Ok(store)
     }
 
-    /// In a file of blocks nothing says which certificates are for what: all are for everything.
-    fn of_blocks(blocks: Vec<pem::Block>) -> Self {
+    /// PEM does not mark trusted certificates, so each certificate is both trusted and a candidate
+    /// for every key's chain.
+    fn from_pem(blocks: Vec<pem::Block>) -> Self {
         let (mut keys, mut trusted) = (Vec::new(), Vec::new());
         for block in blocks {
             match block {
@@ -56,7 +57,7 @@ impl KeyStore {
                 pem::Block::PrivateKey(key) => keys.push(PrivateKeyDer::Pkcs8(key.into())),
                 pem::Block::RsaKey(key) => keys.push(PrivateKeyDer::Pkcs1(key.into())),
                 pem::Block::EcKey(key) => keys.push(PrivateKeyDer::Sec1(key.into())),
-                pem::Block::List(_) => {}
+                pem::Block::Crl(_) => {}
             }
         }
         let keys = keys.into_iter().map(|key| (key, trusted.clone())).collect();

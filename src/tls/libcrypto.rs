@@ -136,7 +136,7 @@ pub(super) fn validate_path<'a>(
         sys::X509_STORE_CTX_set0_trusted_stack(ctx, trusted.get().cast());
         sys::X509_STORE_CTX_set_flags(ctx, FLAGS as c_ulong);
         sys::X509_STORE_CTX_set_time_posix(ctx, 0, now);
-        sys::X509_STORE_CTX_set_verify_cb(ctx, Some(tolerate_as_java_does));
+        sys::X509_STORE_CTX_set_verify_cb(ctx, Some(verify_callback));
         if sys::X509_verify_cert(ctx) != 1 {
             return Err(PathError(sys::X509_STORE_CTX_get_error(ctx)));
         }
@@ -158,7 +158,7 @@ unsafe fn items(list: *mut sys::stack_st_X509) -> impl ExactSizeIterator<Item = 
 }
 
 /// Overrides two kinds of error that RFC 5280 and Java do not know. Neither skips a signature.
-unsafe extern "C" fn tolerate_as_java_does(ok: c_int, ctx: *mut sys::X509_STORE_CTX) -> c_int {
+unsafe extern "C" fn verify_callback(ok: c_int, ctx: *mut sys::X509_STORE_CTX) -> c_int {
     // SAFETY: the library passes the context that it is validating.
     let is_tolerated = unsafe {
         match sys::X509_STORE_CTX_get_error(ctx) {

@@ -1,9 +1,10 @@
 //! TLS with rustls and AWS-LC: keystores in Java's formats, certificate validation, subject names
-//! and revocation. Only `endpoint`, `reloaded` and `download` read files, and only `download` opens
+//! and revocation. Only `endpoint`, `reload` and `download` read files, and only `download` opens
 //! sockets. Without the cargo feature `tls`, `absent.rs` replaces this module. Java: `X509Util`.
 
 mod ber;
 pub mod certificate;
+pub mod crl;
 pub mod der;
 mod download;
 mod endpoint;
@@ -22,9 +23,8 @@ pub mod password;
 mod pem;
 mod pkcs12;
 mod pss_key;
-mod reloaded;
+mod reload;
 mod revocation;
-pub mod revoked_list;
 mod session;
 pub mod signatures;
 mod store_entry;
@@ -33,5 +33,7 @@ pub mod tests;
 mod trust;
 mod verifier;
 
+#[doc(hidden)]
+pub use crl as revoked_list;
 pub use endpoint::{Client, Server};
 pub use session::Session;

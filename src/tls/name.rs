@@ -1,9 +1,9 @@
-//! The names in certificates as Java prints them (RFC 2253): they stand in ACLs, so that each
-//! character counts. Pure. Java: `X500Principal.getName`.
+//! Formats distinguished names as Java does (RFC 2253). ACLs compare these strings, so every
+//! character matters. Pure. Java: `X500Principal.getName`.
 
 use super::der::{Der, OID, SEQUENCE, SET};
 
-/// Attributes that are printed by a keyword, by their encoded ids.
+/// The attribute types that are printed as a keyword, with their encoded OIDs.
 const KEYWORDS: [(&str, &[u8]); 9] = [
     ("CN", &[0x55, 4, 3]),
     ("C", &[0x55, 4, 6]),
@@ -20,7 +20,7 @@ const KEYWORDS: [(&str, &[u8]); 9] = [
 const STRINGS: [u8; 7] = [12, 19, 20, 22, 27, 28, 30];
 const ESCAPED: &str = ",=+<>#;\"\\";
 
-/// The text of a name's encoding; `None` if it is none.
+/// Formats the body of an encoded `Name`. Returns `None` if it is malformed.
 pub fn text(name: &[u8]) -> Option<String> {
     let (mut der, mut parts) = (Der(name), Vec::new());
     while !der.is_empty() {
@@ -48,16 +48,16 @@ pub fn common_name(name: &[u8]) -> Option<String> {
 }
 
 fn attribute(mut der: Der<'_>) -> Option<String> {
-    let (id, value) = (der.body(OID)?, der.any()?);
+    let (oid, value) = (der.body(OID)?, der.any()?);
     // Java reads every type of string as UTF-8, and gives all invalid bytes the same character.
     // Such a value is printed in hex here, so that distinct names stay distinct identities.
     let text = std::str::from_utf8(value.body).ok().filter(|_| STRINGS.contains(&value.tag));
-    match (KEYWORDS.iter().find(|(_, known)| *known == id), text) {
+    match (KEYWORDS.iter().find(|(_, known)| *known == oid), text) {
         (Some((keyword, _)), Some(text)) => Some(format!("{keyword}={}", escaped(text))),
         (known, _) => {
-            let id = known.map_or_else(|| dotted(id), |(keyword, _)| (*keyword).to_owned());
+            let oid = known.map_or_else(|| dotted(oid), |(keyword, _)| (*keyword).to_owned());
             let hex: String = value.whole.iter().map(|byte| format!("{byte:02x}")).collect();
-            Some(format!("{id}=#{hex}"))
+            Some(format!("{oid}=#{hex}"))
         }
     }
 }
@@ -81,12 +81,12 @@ fn escaped(value: &str) -> String {
     out
 }
 
-fn dotted(id: &[u8]) -> String {
+fn dotted(oid: &[u8]) -> String {
     let (mut numbers, mut number) = (Vec::new(), 0u64);
-    for byte in id {
+    for byte in oid {
         number = number << 7 | u64::from(byte & 0x7f);
         if byte & 0x80 == 0 {
-            // The first two share a number.
+            // The first two arcs are encoded as one number.
             if numbers.is_empty() {
                 let first = (number / 40).min(2);
                 numbers.push(first.to_string());
@@ -106,10 +106,12 @@ mod tests {
 
     const UTF8: u8 = 12;
 
-    fn part(attributes: &[(&[u8], u8, &[u8])]) -> Vec<u8> {
+    fn rdn(attributes: &[(&[u8], u8, &[u8])]) -> Vec<u8> {
         let attributes: Vec<Vec<u8>> = attributes
             .iter()
-            .map(|(id, tag, value)| write(SEQUENCE, &[&write(OID, &[id]), &write(*tag, &[value])]))
+            .map(|(oid, tag, value)| {
+                write(SEQUENCE, &[&write(OID, &[oid]), &write(*tag, &[value])])
+            })
             .collect();
         write(SET, &attributes.iter().map(Vec::as_slice).collect::<Vec<_>>())
     }
@@ -118,7 +120,7 @@ mod tests {
     fn names_are_printed_as_java_prints_them() {
         const CN: &[u8] = &[0x55, 4, 3];
         const EMAIL: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 9, 1];
-        let one = |value: &str| part(&[(CN, UTF8, value.as_bytes())]);
+        let one = |value: &str| rdn(&[(CN, UTF8, value.as_bytes())]);
         for (name, printed) in [
             (one("bob"), "CN=bob"),
             (one("a,b=c+d<e>f#g;h\"i\\j"), r#"CN=a\,b\=c\+d\<e\>f\#g\;h\"i\\j"#),
@@ -126,12 +128,12 @@ mod tests {
             (one(" "), r"CN=\ "),
             (one("a\0b"), r"CN=a\00b"),
             (one("jürg"), "CN=jürg"),
-            (part(&[(CN, 30, &[0, b'a', 0, b'b'])]), r"CN=\00a\00b"),
-            (part(&[(CN, 20, b"j\xfcrg")]), "CN=#14046afc7267"),
-            (part(&[(EMAIL, 22, b"bob@x")]), "1.2.840.113549.1.9.1=#1605626f624078"),
-            (part(&[(CN, 2, &[5])]), "CN=#020105"),
-            (part(&[(CN, 19, b"a"), (&[0x55, 4, 10], 19, b"b")]), "CN=a+O=b"),
-            ([part(&[(&[0x55, 4, 6], 19, b"CH")]), one("bob")].concat(), "CN=bob,C=CH"),
+            (rdn(&[(CN, 30, &[0, b'a', 0, b'b'])]), r"CN=\00a\00b"),
+            (rdn(&[(CN, 20, b"j\xfcrg")]), "CN=#14046afc7267"),
+            (rdn(&[(EMAIL, 22, b"bob@x")]), "1.2.840.113549.1.9.1=#1605626f624078"),
+            (rdn(&[(CN, 2, &[5])]), "CN=#020105"),
+            (rdn(&[(CN, 19, b"a"), (&[0x55, 4, 10], 19, b"b")]), "CN=a+O=b"),
+            ([rdn(&[(&[0x55, 4, 6], 19, b"CH")]), one("bob")].concat(), "CN=bob,C=CH"),
             (Vec::new(), ""),
         ] {
             assert_eq!(text(&name).as_deref(), Some(printed));

@@ -1,21 +1,22 @@
-//! Asking whether a certificate is revoked, and reading the answer (RFC 6960). Pure.
+//! Builds OCSP requests and verifies OCSP responses (RFC 6960). Pure.
 
 use std::iter;
 
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::certificate::{Certificate, Signed, time};
+use super::crl::SKEW;
 use super::der::{Der, ENUMERATED, INTEGER, OCTET_STRING, OID, SEQUENCE, tagged, write};
-use super::revoked_list::SKEW;
 use super::signatures::Signatures;
 
 const SHA1: &[u8] = &[0x2b, 0x0e, 3, 2, 0x1a];
-const BASIC_ANSWER: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 0x30, 1, 1];
-/// What may be said of a certificate, without a value inside and with one.
+const BASIC_RESPONSE: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 0x30, 1, 1];
+/// The tags of `CertStatus`.
 const GOOD: u8 = 0x80;
 const REVOKED: u8 = 0xa1;
 
-/// Which certificate is meant. These sums tell only who is who: nobody has to trust them.
+/// The `CertID` of a request or response. Its SHA-1 hashes only identify the issuer; trust comes
+/// from the signature of the response.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Subject {
     issuer_name: [u8; 20],
@@ -43,89 +44,94 @@ impl Subject {
         })
     }
 
-    /// The question whether it is revoked.
+    /// Encodes an unsigned OCSP request for this certificate.
     pub fn question(&self) -> Vec<u8> {
         let sha1 = write(SEQUENCE, &[&write(OID, &[SHA1]), &[5, 0]]);
-        let sums = [&self.issuer_name, &self.issuer_key].map(|sum| write(OCTET_STRING, &[sum]));
+        let hashes = [&self.issuer_name, &self.issuer_key].map(|hash| write(OCTET_STRING, &[hash]));
         let serial = write(INTEGER, &[&self.serial]);
-        let subject = write(SEQUENCE, &[&sha1, &sums[0], &sums[1], &serial]);
-        // A list of one question, inside the request without its signature, inside the request.
-        (0..4).fold(subject, |inside, _| write(SEQUENCE, &[&inside]))
+        let subject = write(SEQUENCE, &[&sha1, &hashes[0], &hashes[1], &serial]);
+        // Wraps the `CertID` in `Request`, `requestList`, `TBSRequest` and `OCSPRequest`.
+        (0..4).fold(subject, |inner, _| write(SEQUENCE, &[&inner]))
     }
 
-    /// Whether it is revoked; else why the answer does not tell.
+    /// Verifies a response and returns whether the certificate is revoked. An error means that the
+    /// status is undetermined.
     pub fn is_revoked(
         &self,
-        answer: &[u8],
+        response: &[u8],
         issuer: &Certificate<'_>,
         signatures: &Signatures,
         now: i64,
     ) -> Result<bool, &'static str> {
-        const NONE: &str = "it gives no answer, or a damaged one";
-        let (signed, others) = open(answer).ok_or(NONE)?;
-        let is_revoked = self.find(signed.content, now).ok_or(NONE)?;
-        let is_believed = signatures.is_by(issuer, &signed)
-            || is_by_delegate(&signed, others, issuer, signatures, now);
-        is_believed.then_some(is_revoked).ok_or(
-            "the answer is signed neither by the issuer nor by whom it has chosen for that, or in \
-             a way that can be forged",
+        const MALFORMED: &str = "unsuccessful or malformed OCSP response";
+        let (signed, certificates) = parse_response(response).ok_or(MALFORMED)?;
+        let is_revoked = self.find(signed.content, now).ok_or(MALFORMED)?;
+        let is_authentic = signatures.is_by(issuer, &signed)
+            || is_by_delegate(&signed, certificates, issuer, signatures, now);
+        is_authentic.then_some(is_revoked).ok_or(
+            "the OCSP response is not signed by the issuer or an authorized responder, or uses a \
+             weak or unsupported signature algorithm",
         )?
     }
 
-    /// What is said of it at this time; `None` if the bytes make no sense.
+    /// The status of this certificate at `now`. Returns `None` if the response is malformed.
     fn find(&self, content: &[u8], now: i64) -> Option<Result<bool, &'static str>> {
         let mut data = Der(content).inside(SEQUENCE)?;
         data.body(tagged(0)); // The version.
-        data.any()?; // Who answers: the signature tells.
+        data.any()?; // The responder ID; the signature identifies the responder.
         time(&mut data)?;
         let mut all = data.inside(SEQUENCE)?;
         while !all.is_empty() {
-            let mut answer = all.inside(SEQUENCE)?;
-            let (subject, status) = (Self::read(&mut answer), answer.any()?);
-            let from = time(&mut answer)?;
-            // Without an end it is of that moment.
-            let until = match answer.inside(tagged(0)) {
-                Some(mut until) => time(&mut until)?,
-                None => from,
+            let mut response = all.inside(SEQUENCE)?;
+            let (subject, status) = (Self::read(&mut response), response.any()?);
+            let this_update = time(&mut response)?;
+            // Without `nextUpdate`, the response is valid only around `thisUpdate`.
+            let next_update = match response.inside(tagged(0)) {
+                Some(mut next_update) => time(&mut next_update)?,
+                None => this_update,
             };
-            if subject.as_ref() == Some(self) && (from - SKEW..=until + SKEW).contains(&now) {
+            if subject.as_ref() == Some(self)
+                && (this_update - SKEW..=next_update + SKEW).contains(&now)
+            {
                 return Some(match status.tag {
                     GOOD => Ok(false),
                     REVOKED => Ok(time(&mut Der(status.body))? <= now),
-                    _ => Err("it does not know the certificate"),
+                    _ => Err("the OCSP responder reports the status as unknown"),
                 });
             }
         }
-        Some(Err("the answer is too old, or of another certificate"))
+        Some(Err("the OCSP response has expired, is not yet valid, or is for another certificate"))
     }
 }
 
-/// What is signed, and the certificates that are with it.
-fn open(answer: &[u8]) -> Option<(Signed<'_>, Der<'_>)> {
-    let mut answer = Der(answer).inside(SEQUENCE)?;
-    (answer.body(ENUMERATED)? == [0]).then_some(())?;
-    let mut answer = answer.inside(tagged(0))?.inside(SEQUENCE)?;
-    (answer.body(OID)? == BASIC_ANSWER).then_some(())?;
-    let mut parts = answer.inside(OCTET_STRING)?.inside(SEQUENCE)?;
+/// Returns the signed part of a successful response, and the certificates that it includes.
+fn parse_response(response: &[u8]) -> Option<(Signed<'_>, Der<'_>)> {
+    let mut response = Der(response).inside(SEQUENCE)?;
+    (response.body(ENUMERATED)? == [0]).then_some(())?;
+    let mut response = response.inside(tagged(0))?.inside(SEQUENCE)?;
+    (response.body(OID)? == BASIC_RESPONSE).then_some(())?;
+    let mut parts = response.inside(OCTET_STRING)?.inside(SEQUENCE)?;
     let signed = Signed::read(&mut parts)?;
-    let others = parts.inside(tagged(0)).and_then(|mut others| others.inside(SEQUENCE));
-    Some((signed, others.unwrap_or(Der(&[]))))
+    let certificates =
+        parts.inside(tagged(0)).and_then(|mut certificates| certificates.inside(SEQUENCE));
+    Some((signed, certificates.unwrap_or(Der(&[]))))
 }
 
-/// Whether one of these certificates has signed it, that the issuer has given out for answers.
+/// Whether the response is signed by an included certificate that the issuer has authorized for
+/// OCSP signing.
 fn is_by_delegate(
     signed: &Signed<'_>,
-    mut others: Der<'_>,
+    mut certificates: Der<'_>,
     issuer: &Certificate<'_>,
     signatures: &Signatures,
     now: i64,
 ) -> bool {
-    let others = iter::from_fn(|| others.any()).take(8);
-    others.filter_map(|other| Certificate::read(other.whole)).any(|other| {
-        other.may_sign_answers()
-            && other.issuer == issuer.subject
-            && other.is_valid_at(now)
-            && signatures.is_by(issuer, &other.signed)
-            && signatures.is_by(&other, signed)
+    let certificates = iter::from_fn(|| certificates.any()).take(8);
+    certificates.filter_map(|responder| Certificate::read(responder.whole)).any(|responder| {
+        responder.may_sign_answers()
+            && responder.issuer == issuer.subject
+            && responder.is_valid_at(now)
+            && signatures.is_by(issuer, &responder.signed)
+            && signatures.is_by(&responder, signed)
     })
 }

@@ -1,5 +1,5 @@
 //! ECDHE on P-521, which rustls lacks. In TLS 1.2 a peer uses its P-521 certificate only if this
-//! group is offered. Pure.
+//! group is offered.
 
 use aws_lc_rs::agreement::{self, ECDH_P521, PrivateKey, UnparsedPublicKey};
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};

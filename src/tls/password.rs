@@ -1,5 +1,5 @@
-//! What a password opens: private keys and key stores. PBES2 (RFC 8018) is what programs write
-//! today; the rest is of RFC 7292, for PKCS12. Pure.
+//! Password-based decryption of private keys and keystores: PBES2 (RFC 8018), which current tools
+//! write, and the legacy PKCS12 schemes (RFC 7292). Pure.
 
 use std::num::NonZeroU32;
 
@@ -11,72 +11,71 @@ use super::libcrypto::Cipher;
 const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
 const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 12];
 const TRIPLE_DES: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
-/// Behind it is the number of a hash function for HMAC.
+/// OID prefix; the last arc selects the hash function of the HMAC.
 const HMACS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2];
-/// Behind it is the number of AES with a mode and a length.
+/// OID prefix; the last arc selects the key length and mode.
 const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
-/// Behind it is the number of a cipher with SHA-1.
+/// OID prefix; the last arc selects a cipher whose key is derived with SHA-1.
 const PKCS12_CIPHERS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
 
-const UNKNOWN: &str = "it is encrypted in a way that is not supported; keytool and openssl write \
-                       ones that are";
-const WRONG: &str = "the password is wrong";
+const UNSUPPORTED: &str = "unsupported encryption algorithm; export the file again with keytool or \
+                       openssl";
+const WRONG_PASSWORD: &str = "the password is wrong";
 
-/// Java's limit, too. A damaged number of rounds would take hours.
+/// The maximum iteration count, as in Java. A corrupt count could otherwise take hours.
 pub const MAX_ROUNDS: u32 = 5_000_000;
 
-/// The bytes of a password in old formats.
+/// A password in UTF-16BE, as JKS and the PKCS12 key derivation use it.
 pub fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// Decrypts what `algorithm` says how it is encrypted (an `AlgorithmIdentifier` without tag and
-/// length).
+/// Decrypts `data`. `algorithm` is an `AlgorithmIdentifier` without tag and length.
 pub fn open(algorithm: &[u8], data: &[u8], password: &str) -> Result<Vec<u8>, &'static str> {
     let mut algorithm = Der(algorithm);
-    let (id, parameters) = (algorithm.body(OID), algorithm.inside(SEQUENCE));
-    let (Some(id), Some(parameters)) = (id, parameters) else { return Err(UNKNOWN) };
-    let (cipher, key, iv) = match id.strip_prefix(PKCS12_CIPHERS) {
-        Some(number) => of_pkcs12(number, parameters, password),
-        None if id == PBES2 => of_pbes2(parameters, password),
+    let (oid, parameters) = (algorithm.body(OID), algorithm.inside(SEQUENCE));
+    let (Some(oid), Some(parameters)) = (oid, parameters) else { return Err(UNSUPPORTED) };
+    let (cipher, key, iv) = match oid.strip_prefix(PKCS12_CIPHERS) {
+        Some(number) => pkcs12_cipher(number, parameters, password),
+        None if oid == PBES2 => pbes2_cipher(parameters, password),
         None => None,
     }
-    .ok_or(UNKNOWN)?;
-    cipher.decrypt(&key, &iv, data).ok_or(WRONG)
+    .ok_or(UNSUPPORTED)?;
+    cipher.decrypt(&key, &iv, data).ok_or(WRONG_PASSWORD)
 }
 
-fn of_pbes2(mut parameters: Der<'_>, password: &str) -> Option<(Cipher, Vec<u8>, Vec<u8>)> {
+fn pbes2_cipher(mut parameters: Der<'_>, password: &str) -> Option<(Cipher, Vec<u8>, Vec<u8>)> {
     let (mut derivation, mut scheme) = (parameters.inside(SEQUENCE)?, parameters.inside(SEQUENCE)?);
     (derivation.body(OID)? == PBKDF2).then_some(())?;
     let mut derivation = derivation.inside(SEQUENCE)?;
     let (salt, rounds) = salt_and_rounds(&mut derivation)?;
-    // The length of the key, which the cipher says, too.
+    // Skips the optional key length, which the cipher determines.
     derivation.number();
-    let function = match derivation.inside(SEQUENCE) {
-        Some(mut function) => function.body(OID)?.strip_prefix(HMACS)?,
+    let prf = match derivation.inside(SEQUENCE) {
+        Some(mut prf) => prf.body(OID)?.strip_prefix(HMACS)?,
         None => &[7],
     };
-    let function = match function {
+    let prf = match prf {
         [7] => pbkdf2::PBKDF2_HMAC_SHA1,
         [9] => pbkdf2::PBKDF2_HMAC_SHA256,
         [10] => pbkdf2::PBKDF2_HMAC_SHA384,
         [11] => pbkdf2::PBKDF2_HMAC_SHA512,
         _ => return None,
     };
-    let id = scheme.body(OID)?;
-    let cipher = match id.strip_prefix(AES) {
+    let oid = scheme.body(OID)?;
+    let cipher = match oid.strip_prefix(AES) {
         Some([2]) => Cipher::Aes128,
         Some([22]) => Cipher::Aes192,
         Some([42]) => Cipher::Aes256,
-        None if id == TRIPLE_DES => Cipher::TripleDes,
+        None if oid == TRIPLE_DES => Cipher::TripleDes,
         _ => return None,
     };
     let mut key = vec![0; cipher.key_len()];
-    pbkdf2::derive(function, NonZeroU32::new(rounds)?, salt, password.as_bytes(), &mut key);
+    pbkdf2::derive(prf, NonZeroU32::new(rounds)?, salt, password.as_bytes(), &mut key);
     Some((cipher, key, scheme.body(OCTET_STRING)?.to_vec()))
 }
 
-fn of_pkcs12(
+fn pkcs12_cipher(
     number: &[u8],
     mut parameters: Der<'_>,
     password: &str,
@@ -95,12 +94,13 @@ fn of_pkcs12(
     Some((cipher, derived(Purpose::Key, cipher.key_len()), derived(Purpose::Iv, 8)))
 }
 
-/// `None`, too, if there are too many rounds.
+/// Reads a salt and an iteration count. Returns `None` if they are malformed or the count exceeds
+/// [`MAX_ROUNDS`].
 pub fn salt_and_rounds<'a>(parameters: &mut Der<'a>) -> Option<(&'a [u8], u32)> {
     Some((parameters.body(OCTET_STRING)?, parameters.number().filter(|n| *n <= MAX_ROUNDS)?))
 }
 
-/// What bytes are derived from a password for.
+/// The ID byte of the PKCS12 key derivation (RFC 7292, appendix B.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     Key = 1,
@@ -108,7 +108,7 @@ pub enum Purpose {
     Mac = 3,
 }
 
-/// Bytes for a purpose as PKCS12 derives them (RFC 7292, B.2).
+/// The PKCS12 key derivation function (RFC 7292, appendix B.2).
 pub fn derive(
     hash: &'static digest::Algorithm,
     purpose: Purpose,
@@ -127,16 +127,16 @@ pub fn derive(
     let mut out = Vec::new();
     while out.len() < length {
         let first = [&vec![purpose as u8; block], input.as_slice()].concat();
-        let mut sum = digest::digest(hash, &first);
+        let mut hashed = digest::digest(hash, &first);
         for _ in 1..rounds {
-            sum = digest::digest(hash, sum.as_ref());
+            hashed = digest::digest(hash, hashed.as_ref());
         }
-        out.extend_from_slice(sum.as_ref());
-        // The sum and one more are added to each block of the input.
+        out.extend_from_slice(hashed.as_ref());
+        // Adds the hash plus one to each block of the input.
         for part in input.chunks_mut(block) {
             let mut carry = 1;
             for i in (0..block).rev() {
-                let added = sum.as_ref()[i % sum.as_ref().len()];
+                let added = hashed.as_ref()[i % hashed.as_ref().len()];
                 carry += u16::from(part[i]) + u16::from(added);
                 part[i] = carry as u8;
                 carry >>= 8;

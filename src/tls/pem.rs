@@ -1,11 +1,10 @@
-//! PEM (RFC 7468): blocks of base64 between lines that say what they are. Text may be around them.
-//! Pure.
+//! Reads PEM files (RFC 7468). Text outside the blocks is ignored. Pure.
 
 use super::der::{Der, OCTET_STRING, SEQUENCE};
 use super::password;
 use crate::auth::base64;
 
-/// What a file holds, in its order.
+/// The DER contents of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Block {
     Certificate(Vec<u8>),
@@ -13,18 +12,18 @@ pub enum Block {
     PrivateKey(Vec<u8>),
     RsaKey(Vec<u8>),
     EcKey(Vec<u8>),
-    /// Of revoked certificates.
-    List(Vec<u8>),
+    Crl(Vec<u8>),
 }
 
 const BEGIN: &str = "-----BEGIN ";
 
-/// Whether bytes are in this format.
+/// Whether the bytes contain a `BEGIN` marker.
 pub fn is_pem(bytes: &[u8]) -> bool {
     bytes.windows(BEGIN.len()).any(|window| window == BEGIN.as_bytes())
 }
 
-/// The certificates and private keys. Others, like the parameters of a curve, are passed over.
+/// Returns the certificates, private keys and CRLs in file order. Other blocks, such as EC
+/// parameters, are skipped.
 pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
     // Concatenated files may each begin with a byte order mark, or lack their last newline.
     let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace('\r', "\n");
@@ -40,29 +39,29 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
             continue;
         }
         lines.nth(body.len());
-        let damaged = || format!("the block {label} is damaged");
+        let malformed = || format!("malformed PEM block {label}");
         if body.iter().any(|line| line.starts_with("Proc-Type:")) {
             return Err(format!(
-                "the block {label} is encrypted in a way that is not supported; convert it: \
+                "unsupported legacy encryption in PEM block {label}; convert the key with \
                  openssl pkcs8 -topk8"
             ));
         }
-        let data = || decode(&body.concat()).ok_or_else(damaged);
+        let data = || decode(&body.concat()).ok_or_else(malformed);
         blocks.push(match label {
             "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => {
-                // Behind a trusted one is what it is trusted for.
+                // Drops OpenSSL's trust settings, which follow a `TRUSTED CERTIFICATE`.
                 let data = data()?;
-                Block::Certificate(Der(&data).any().ok_or_else(damaged)?.whole.to_vec())
+                Block::Certificate(Der(&data).any().ok_or_else(malformed)?.whole.to_vec())
             }
             "PRIVATE KEY" => Block::PrivateKey(data()?),
             "RSA PRIVATE KEY" => Block::RsaKey(data()?),
             "EC PRIVATE KEY" => Block::EcKey(data()?),
-            "X509 CRL" => Block::List(data()?),
+            "X509 CRL" => Block::Crl(data()?),
             "ENCRYPTED PRIVATE KEY" => {
                 let data = data()?;
-                let mut key = Der(&data).inside(SEQUENCE).ok_or_else(damaged)?;
+                let mut key = Der(&data).inside(SEQUENCE).ok_or_else(malformed)?;
                 let parts = key.body(SEQUENCE).zip(key.body(OCTET_STRING));
-                let (algorithm, encrypted) = parts.ok_or_else(damaged)?;
+                let (algorithm, encrypted) = parts.ok_or_else(malformed)?;
                 Block::PrivateKey(password::open(algorithm, encrypted, password)?)
             }
             _ => continue,
@@ -99,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_stand_between_other_text() {
+    fn text_around_blocks_is_ignored() {
         let text = "subject=x\r\n\
                     -----BEGIN CERTIFICATE-----\r\nMAA=\r\n-----END CERTIFICATE-----\r\n\
                     -----BEGIN EC PARAMETERS-----\nBgg=\n-----END EC PARAMETERS-----\n\
@@ -107,8 +106,8 @@ mod tests {
         let expected = [Block::Certificate(vec![0x30, 0]), Block::PrivateKey(b"foobar".to_vec())];
         assert_eq!(read(text.as_bytes(), ""), Ok(expected.to_vec()));
         assert!(is_pem(text.as_bytes()) && !is_pem(b"-----BEGI"));
-        let damaged = text.replace("MAA=", "MAA");
-        let why = read(damaged.as_bytes(), "").unwrap_err();
-        assert_eq!(why, "the block CERTIFICATE is damaged");
+        let malformed = text.replace("MAA=", "MAA");
+        let why = read(malformed.as_bytes(), "").unwrap_err();
+        assert_eq!(why, "malformed PEM block CERTIFICATE");
     }
 }

@@ -1,138 +1,148 @@
-//! Whether certificates have been revoked since they were signed. Who has signed one tells, where
-//! the certificate itself says: in a list, or to who asks. One of which nobody tells is refused.
-//! Java: the JDK's `RevocationChecker`, as `X509Util.createTrustManager` sets it up.
+//! Checks revocation with the OCSP responder and the CRL distribution points that a certificate
+//! names. It fails closed: a certificate whose status is undetermined is rejected. Java: the JDK's
+//! `RevocationChecker`, as `X509Util.createTrustManager` configures it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::certificate::Certificate;
+use super::crl::Crl;
 use super::der::SEQUENCE;
 use super::download;
 use super::ocsp::Subject;
 use super::pem::{self, Block};
-use super::revoked_list::RevokedList;
 use super::signatures::Signatures;
 use crate::config::RevokedBy;
 
 #[cfg(test)]
 mod tests;
 
-/// After how many seconds a list is looked for anew, and after how many while there is none. Who
-/// has it may be silent, which holds up all whom it tells of.
-const LOOK_AGAIN: i64 = 30;
-const TRY_AGAIN: i64 = 5;
-/// Lists that are kept; with more, all are forgotten.
-const MOST_LISTS: usize = 1_000;
+/// Seconds between attempts to refresh a cached CRL.
+const REFRESH_INTERVAL: i64 = 30;
+/// Seconds between attempts while no CRL is cached. Each attempt on an unresponsive server delays
+/// all handshakes that need its CRL.
+const RETRY_INTERVAL: i64 = 5;
+/// The cache is cleared when it reaches this many entries.
+const MAX_CACHED_CRLS: usize = 1_000;
 
-/// See the module.
+/// Checks certification paths and caches CRLs. OCSP responses are not cached.
 #[derive(Debug)]
 pub struct Revocation {
-    by: RevokedBy,
+    mode: RevokedBy,
     signatures: Signatures,
-    /// Who needs a list waits for whoever fetches it.
-    lists: Mutex<HashMap<Place, Arc<Mutex<Kept>>>>,
+    /// The outer lock is held only to find an entry. The entry's lock is held during a download, so
+    /// threads that need the same CRL wait for it instead of downloading it too.
+    cache: Mutex<HashMap<CacheKey, Arc<Mutex<CachedCrl>>>>,
 }
 
-/// Where a list is, and whose key has signed it.
-type Place = (String, Vec<u8>);
+/// The URL of a CRL and the public key of its issuer.
+type CacheKey = (String, Vec<u8>);
 
-/// A list that was looked for.
+/// The last CRL downloaded from a distribution point, if any.
 #[derive(Debug, Default)]
-struct Kept {
-    list: Option<RevokedList>,
-    /// When it was changed, in the words of who has it.
+struct CachedCrl {
+    crl: Option<Crl>,
+    /// Makes the next download conditional.
     modified: Option<String>,
-    /// When it was looked for, and what was in the way.
-    looked: Option<(i64, Option<String>)>,
+    /// The time of the last download attempt, and its error.
+    last_attempt: Option<(i64, Option<String>)>,
 }
 
-/// A certificate that may be revoked, who has signed it, and what time it is.
+/// A certificate to check, its issuer, and the time in seconds since 1970.
 #[derive(Clone, Copy)]
-struct Case<'a> {
+struct Query<'a> {
     certificate: &'a Certificate<'a>,
     issuer: &'a Certificate<'a>,
     now: i64,
 }
 
 impl Revocation {
-    pub fn new(by: RevokedBy) -> Self {
-        Self { by, signatures: Signatures::default(), lists: Mutex::default() }
+    pub fn new(mode: RevokedBy) -> Self {
+        Self { mode, signatures: Signatures::default(), cache: Mutex::default() }
     }
 
-    /// `path`: a certificate, who has signed it, and so on to one that is trusted. An error says
-    /// which of them is not to be believed, and why. This may wait for others.
+    /// Checks a path from the leaf to the trust anchor, which is itself not checked. An error names
+    /// the rejected certificate and the reason. May block on the network.
     pub fn check(&self, path: &[Certificate<'_>], now: i64) -> Result<(), String> {
         let pairs = path.iter().zip(path.iter().skip(1));
-        // The last first: who is revoked has no say in the others.
-        pairs
-            .rev()
-            .try_for_each(|(certificate, issuer)| self.decide(Case { certificate, issuer, now }))
+        // Starts at the anchor, so that a revoked CA never vouches for the certificates below it.
+        pairs.rev().try_for_each(|(certificate, issuer)| {
+            self.check_certificate(Query { certificate, issuer, now })
+        })
     }
 
-    fn decide(&self, case: Case<'_>) -> Result<(), String> {
-        let responder = case.certificate.responder().filter(|_| self.by == RevokedBy::Answers);
-        let answers = responder.into_iter().map(|url| (url, self.ask(url, case)));
-        let lists = case.certificate.lists().into_iter().map(|url| (url, self.look_up(url, case)));
-        let (name, mut troubles) = (case.certificate.name().unwrap_or_default(), Vec::new());
-        for (url, is_revoked) in answers.chain(lists) {
+    fn check_certificate(&self, query: Query<'_>) -> Result<(), String> {
+        let responder = query.certificate.responder().filter(|_| self.mode == RevokedBy::Answers);
+        let ocsp = responder.into_iter().map(|url| (url, self.check_ocsp(url, query)));
+        let crls =
+            query.certificate.lists().into_iter().map(|url| (url, self.check_crl(url, query)));
+        let (name, mut errors) = (query.certificate.name().unwrap_or_default(), Vec::new());
+        for (url, is_revoked) in ocsp.chain(crls) {
             match is_revoked {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
-                    return Err(format!("the certificate of {name} is revoked, says {url}"));
+                    return Err(format!(
+                        "Certificate has been revoked: {name}, according to {url}"
+                    ));
                 }
-                Err(why) => troubles.push(format!("{url}: {why}")),
+                Err(why) => errors.push(format!("{url}: {why}")),
             }
         }
-        let why = match (troubles.is_empty(), self.by) {
-            (false, _) => troubles.join("; "),
-            (true, RevokedBy::Lists) => "it names no list".into(),
-            (true, RevokedBy::Answers) => "it names neither somebody to ask nor a list".into(),
-        };
-        Err(format!("nobody tells whether the certificate of {name} is revoked: {why}"))
-    }
-
-    fn ask(&self, url: &str, case: Case<'_>) -> Result<bool, String> {
-        let subject = Subject::new(case.certificate, case.issuer);
-        let answer = download::post(url, "application/ocsp-request", &subject.question());
-        let answer = answer.map_err(|e| e.to_string())?;
-        Ok(subject.is_revoked(&answer, case.issuer, &self.signatures, case.now)?)
-    }
-
-    fn look_up(&self, url: &str, case: Case<'_>) -> Result<bool, String> {
-        let place = (url.to_owned(), case.issuer.key_info.to_vec());
-        let kept = {
-            let mut lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
-            if lists.len() >= MOST_LISTS {
-                lists.clear();
+        let why = match (errors.is_empty(), self.mode) {
+            (false, _) => errors.join("; "),
+            (true, RevokedBy::Lists) => "it has no CRL distribution point".into(),
+            (true, RevokedBy::Answers) => {
+                "it has no OCSP responder URL and no CRL distribution point".into()
             }
-            Arc::clone(lists.entry(place).or_default())
         };
-        let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.renew(url, case, &self.signatures);
-        match &kept.list {
-            Some(list) => Ok(list.is_revoked(case.certificate, case.now)?),
-            None => Err(kept.trouble().unwrap_or_default().into()),
+        Err(format!("Cannot determine the revocation status of certificate {name}: {why}"))
+    }
+
+    fn check_ocsp(&self, url: &str, query: Query<'_>) -> Result<bool, String> {
+        let subject = Subject::new(query.certificate, query.issuer);
+        let response = download::post(url, "application/ocsp-request", &subject.question());
+        let response = response.map_err(|e| e.to_string())?;
+        Ok(subject.is_revoked(&response, query.issuer, &self.signatures, query.now)?)
+    }
+
+    fn check_crl(&self, url: &str, query: Query<'_>) -> Result<bool, String> {
+        let key = (url.to_owned(), query.issuer.key_info.to_vec());
+        let cached = {
+            let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+            if cache.len() >= MAX_CACHED_CRLS {
+                cache.clear();
+            }
+            Arc::clone(cache.entry(key).or_default())
+        };
+        let mut cached = cached.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.refresh(url, query, &self.signatures);
+        match &cached.crl {
+            Some(crl) => Ok(crl.is_revoked(query.certificate, query.now)?),
+            None => Err(cached.last_error().unwrap_or_default().into()),
         }
     }
 }
 
-impl Kept {
-    fn trouble(&self) -> Option<&str> {
-        self.looked.as_ref().and_then(|(_, trouble)| trouble.as_deref())
+impl CachedCrl {
+    fn last_error(&self) -> Option<&str> {
+        self.last_attempt.as_ref().and_then(|(_, error)| error.as_deref())
     }
 
-    /// Looks for another list if it is time. Until there is one, that of before counts to its end.
-    fn renew(&mut self, url: &str, case: Case<'_>, signatures: &Signatures) {
-        let patience = if self.list.is_none() { TRY_AGAIN } else { LOOK_AGAIN };
-        // The clock may be turned back.
-        if self.looked.as_ref().is_some_and(|(at, _)| (*at..*at + patience).contains(&case.now)) {
+    /// Downloads the CRL if that is due. After a failure the cached CRL is used until it expires.
+    fn refresh(&mut self, url: &str, query: Query<'_>, signatures: &Signatures) {
+        let interval = if self.crl.is_none() { RETRY_INTERVAL } else { REFRESH_INTERVAL };
+        // A range, so that setting the clock back does not postpone the next attempt.
+        let is_recent = |at: i64| (at..at + interval).contains(&query.now);
+        if self.last_attempt.as_ref().is_some_and(|(at, _)| is_recent(*at)) {
             return;
         }
-        let trouble = self.fetch(url, case.issuer, signatures).err();
-        if let (Some(why), Some(_)) = (&trouble, &self.list) {
-            log::warn!("{url}: {why}. Until its end the list of the revoked counts that was there");
+        let error = self.fetch(url, query.issuer, signatures).err();
+        if let (Some(why), Some(_)) = (&error, &self.crl) {
+            log::warn!(
+                "Failed to refresh CRL from {url}: {why}. Using the cached CRL until it expires"
+            );
         }
-        self.looked = Some((case.now, trouble));
+        self.last_attempt = Some((query.now, error));
     }
 
     fn fetch(
@@ -143,15 +153,15 @@ impl Kept {
     ) -> Result<(), String> {
         let document = download::get(url, self.modified.as_deref()).map_err(|e| e.to_string())?;
         let Some(document) = document else { return Ok(()) };
-        let list = match document.bytes.first() {
+        let crl = match document.bytes.first() {
             Some(&SEQUENCE) => document.bytes,
             _ => {
                 let blocks = pem::read(&document.bytes, "")?.into_iter();
-                let list = |block| if let Block::List(list) = block { Some(list) } else { None };
-                blocks.filter_map(list).next().unwrap_or_default()
+                let crl = |block| if let Block::Crl(crl) = block { Some(crl) } else { None };
+                blocks.filter_map(crl).next().unwrap_or_default()
             }
         };
-        self.list = Some(RevokedList::read(&list, issuer, signatures)?);
+        self.crl = Some(Crl::read(&crl, issuer, signatures)?);
         self.modified = document.modified;
         Ok(())
     }

@@ -1,6 +1,5 @@
-//! The state of a connection: what has been received and not read, sealed and not sent. Two threads
-//! may use it, one that reads and one that writes, and nobody keeps it while he waits for the
-//! socket.
+//! The TLS state and buffers of one connection. One thread may read while another writes: the lock
+//! is never held during a blocking socket call.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::mem;
@@ -17,36 +16,38 @@ use super::host::is_for;
 use super::signatures::SUPPORTED_KEYS;
 use crate::base::sys;
 
-/// Bytes taken off the socket at a time: about a record.
-const RECEIVED: usize = 16 << 10;
+/// The size of one socket read: about one TLS record.
+const READ_SIZE: usize = 16 << 10;
 
-/// See the module.
+/// One side of a TLS connection. The caller owns the socket. Methods that end in `_now` do not wait
+/// for it.
 #[derive(Debug)]
 pub struct Session(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
     tls: Connection,
-    /// Received, and not opened yet: who reads had no more room.
-    sealed: Vec<u8>,
-    /// How much of what is to be written is sealed in `tls`, and not said to be written yet.
-    offered: usize,
-    /// Somebody sends what was in `tls`: what comes there now has to wait.
+    /// Received but not yet decrypted, because the reader's buffer was full.
+    ciphertext: Vec<u8>,
+    /// Plaintext bytes that are encrypted in `tls` but not yet reported as written. The caller must
+    /// pass them again in its next write.
+    pending: usize,
+    /// A blocking write is in progress without the lock. Later records must wait, to stay in order.
     sending: bool,
     /// Until a cipher suite is negotiated: the configuration for a client that shares no key
     /// exchange group with this connection, and the bytes to replay to it.
     fallback: Option<(Arc<ServerConfig>, Vec<u8>)>,
 }
 
-/// A socket that takes what it has room for.
-struct Now<'a>(&'a TcpStream);
+/// Writes to a socket without blocking.
+struct NonBlocking<'a>(&'a TcpStream);
 
-impl Write for Now<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         sys::send_now(self.0, bytes)
     }
 
-    /// A handshake has several records at a time, and so has much of everything else.
+    /// Sends several records, such as a handshake flight, with one system call.
     fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
         sys::send_all_now(self.0, records)
     }
@@ -58,8 +59,8 @@ impl Write for Now<'_> {
 
 impl Session {
     pub fn new(tls: Connection) -> Self {
-        let sealed = Vec::new();
-        Self(Mutex::new(State { tls, sealed, offered: 0, sending: false, fallback: None }))
+        let ciphertext = Vec::new();
+        Self(Mutex::new(State { tls, ciphertext, pending: 0, sending: false, fallback: None }))
     }
 
     pub(super) fn with_fallback(self, config: Arc<ServerConfig>) -> Self {
@@ -71,22 +72,22 @@ impl Session {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Goes on with the handshake as far as it can without waiting; whether it is over.
+    /// Advances the handshake without waiting for the socket. Returns whether it is complete.
     pub fn shake_hands_now(&self, socket: &TcpStream) -> io::Result<bool> {
-        match self.shake_hands(socket, |into| sys::recv_now(socket, into)) {
+        match self.handshake(socket, |into| sys::recv_now(socket, into)) {
             Ok(()) => Ok(!self.wants_write()),
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(false),
             Err(e) => Err(e),
         }
     }
 
-    /// `receive` gives what the socket has, and is called without the lock: it may wait.
-    fn shake_hands(
+    /// `receive` reads from the socket. It is called without the lock, so it may block.
+    fn handshake(
         &self,
         socket: &TcpStream,
         mut receive: impl FnMut(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<()> {
-        let mut some = [0; RECEIVED];
+        let mut buffer = [0; READ_SIZE];
         loop {
             {
                 let mut state = self.lock();
@@ -95,53 +96,54 @@ impl Session {
                     return Ok(());
                 }
             }
-            let n = receive(&mut some)?;
+            let n = receive(&mut buffer)?;
             if n == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            let (mut state, mut sealed) = (self.lock(), &some[..n]);
-            while !sealed.is_empty() && state.tls.is_handshaking() {
-                let opened = state.open_some(&mut sealed);
-                if opened.is_err() {
-                    // The peer is told why, if there is room.
+            let (mut state, mut ciphertext) = (self.lock(), &buffer[..n]);
+            while !ciphertext.is_empty() && state.tls.is_handshaking() {
+                let processed = state.process_records(&mut ciphertext);
+                if processed.is_err() {
+                    // Sends the alert, if the socket accepts it.
                     let _ = state.send_now(socket);
                 }
-                opened?;
+                processed?;
             }
-            state.sealed = sealed.to_vec();
+            state.ciphertext = ciphertext.to_vec();
         }
     }
 
-    /// How much was read, and whether that was all there was. `receive`: as above.
+    /// Returns the number of plaintext bytes read, and whether the input is drained. `receive`
+    /// reads from the socket; it is called without the lock, so it may block.
     pub fn read(
         &self,
         socket: &TcpStream,
         into: &mut [u8],
         mut receive: impl FnMut(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<(usize, bool)> {
-        let (mut some, mut received, mut is_all) = ([0; RECEIVED], 0, false);
+        let (mut buffer, mut received, mut is_drained) = ([0; READ_SIZE], 0, false);
         loop {
             {
                 let mut state = self.lock();
-                let before = mem::take(&mut state.sealed);
-                let mut sealed = if received > 0 { &some[..received] } else { &before[..] };
-                let read = state.open(&mut sealed, into);
-                state.sealed = sealed.to_vec();
+                let buffered = mem::take(&mut state.ciphertext);
+                let mut ciphertext = if received > 0 { &buffer[..received] } else { &buffered[..] };
+                let read = state.decrypt(&mut ciphertext, into);
+                state.ciphertext = ciphertext.to_vec();
                 state.send_now(socket)?;
-                let (read, is_over) = read?;
-                if read > 0 || is_over || into.is_empty() {
-                    return Ok((read, is_all && !is_over && read < into.len()));
+                let (read, is_closed) = read?;
+                if read > 0 || is_closed || into.is_empty() {
+                    return Ok((read, is_drained && !is_closed && read < into.len()));
                 }
             }
-            received = receive(&mut some)?;
+            received = receive(&mut buffer)?;
             if received == 0 {
                 return Ok((0, true));
             }
-            is_all = received < some.len();
+            is_drained = received < buffer.len();
         }
     }
 
-    /// The next byte to be read, if it is here.
+    /// Returns the next plaintext byte without consuming it, or `None` if it has not arrived.
     pub fn peek_now(&self, socket: &TcpStream) -> io::Result<Option<u8>> {
         let mut state = self.lock();
         loop {
@@ -151,96 +153,96 @@ impl Session {
                 Err(e) if e.kind() != io::ErrorKind::WouldBlock => return Err(e),
                 Err(_) => {}
             }
-            if state.sealed.is_empty() {
-                let mut some = [0; RECEIVED];
-                match sys::recv_now(socket, &mut some) {
+            if state.ciphertext.is_empty() {
+                let mut buffer = [0; READ_SIZE];
+                match sys::recv_now(socket, &mut buffer) {
                     Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                    Ok(n) => state.sealed = some[..n].to_vec(),
+                    Ok(n) => state.ciphertext = buffer[..n].to_vec(),
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(None),
                     Err(e) => return Err(e),
                 }
             }
-            let before = mem::take(&mut state.sealed);
-            let mut sealed = &before[..];
-            state.open_some(&mut sealed)?;
-            state.sealed = sealed.to_vec();
+            let buffered = mem::take(&mut state.ciphertext);
+            let mut ciphertext = &buffered[..];
+            state.process_records(&mut ciphertext)?;
+            state.ciphertext = ciphertext.to_vec();
         }
     }
 
-    /// Returns how many bytes are sent, to the last of the records that they are in.
+    /// Returns the number of plaintext bytes whose records have been sent completely.
     pub fn write_now(&self, socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         let (mut state, mut written) = (self.lock(), 0);
         loop {
-            state.offer(&bytes[written..])?;
+            state.encrypt(&bytes[written..])?;
             state.send_now(socket)?;
-            if state.tls.wants_write() || state.offered == 0 {
+            if state.tls.wants_write() || state.pending == 0 {
                 return Ok(written);
             }
-            written += mem::take(&mut state.offered);
+            written += mem::take(&mut state.pending);
         }
     }
 
-    /// The same for at least some, with a socket that waits.
+    /// Like [`Self::write_now`], but blocks until some bytes are sent.
     pub fn write(&self, mut socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         let mut state = self.lock();
-        state.offer(bytes)?;
+        state.encrypt(bytes)?;
         while state.tls.wants_write() {
-            let mut sealed = Vec::new();
-            state.tls.write_tls(&mut sealed)?;
+            let mut ciphertext = Vec::new();
+            state.tls.write_tls(&mut ciphertext)?;
             state.sending = true;
             drop(state);
-            socket.write_all(&sealed)?;
+            socket.write_all(&ciphertext)?;
             state = self.lock();
         }
         state.sending = false;
-        Ok(mem::take(&mut state.offered))
+        Ok(mem::take(&mut state.pending))
     }
 
-    /// Whether something is sealed that the socket had no room for.
+    /// Whether encrypted data is waiting to be sent.
     pub fn wants_write(&self) -> bool {
         self.lock().tls.wants_write()
     }
 
-    /// Whom the peer's certificate names, as Java prints it; `None` if it has shown none.
+    /// The subject of the peer's certificate in Java's format, or `None` if it presented none.
     pub fn peer_name(&self) -> Option<String> {
         let state = self.lock();
         Certificate::read(state.tls.peer_certificates()?.first()?)?.name()
     }
 
-    /// What the peer has shown, its own first.
+    /// The peer's certificate chain, leaf first.
     pub fn certificates(&self) -> Vec<Vec<u8>> {
         let state = self.lock();
         state.tls.peer_certificates().unwrap_or_default().iter().map(|c| c.to_vec()).collect()
     }
 
-    /// Whether the peer has a certificate for a host: a name, or an address as text.
+    /// Whether the peer's certificate is valid for `host`, a hostname or an IP address.
     pub fn is_with(&self, host: &str) -> bool {
         let state = self.lock();
-        let own = state.tls.peer_certificates().and_then(<[_]>::first);
-        own.and_then(|own| Certificate::read(own)).is_some_and(|own| is_for(&own, host))
+        let leaf = state.tls.peer_certificates().and_then(<[_]>::first);
+        leaf.and_then(|leaf| Certificate::read(leaf)).is_some_and(|leaf| is_for(&leaf, host))
     }
 
-    /// Tells the peer that nothing more will come, without waiting.
+    /// Sends `close_notify` without blocking.
     pub fn say_goodbye(&self, socket: &TcpStream) {
         let mut state = self.lock();
         state.tls.send_close_notify();
-        // Who is gone need not know.
+        // The peer may have closed the connection already.
         let _ = state.send_now(socket);
     }
 }
 
 impl State {
-    /// Seals the beginning of what is to be written, unless it is already.
-    fn offer(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.offered == 0 && !bytes.is_empty() {
-            self.offered = self.tls.writer().write(bytes)?;
+    /// Encrypts a prefix of `bytes`, unless an earlier prefix is still pending.
+    fn encrypt(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.pending == 0 && !bytes.is_empty() {
+            self.pending = self.tls.writer().write(bytes)?;
         }
         Ok(())
     }
 
     fn send_now(&mut self, socket: &TcpStream) -> io::Result<()> {
         while !self.sending && self.tls.wants_write() {
-            match self.tls.write_tls(&mut Now(socket)) {
+            match self.tls.write_tls(&mut NonBlocking(socket)) {
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
                 sent => drop(sent?),
             }
@@ -248,12 +250,12 @@ impl State {
         Ok(())
     }
 
-    fn open_some(&mut self, sealed: &mut &[u8]) -> io::Result<()> {
-        let offered = *sealed;
-        let taken = self.tls.read_tls(sealed)?;
+    fn process_records(&mut self, ciphertext: &mut &[u8]) -> io::Result<()> {
+        let input = *ciphertext;
+        let taken = self.tls.read_tls(ciphertext)?;
         let processed = self.tls.process_new_packets().map(drop);
         if let Some((config, mut hello)) = self.fallback.take() {
-            hello.extend_from_slice(&offered[..taken]);
+            hello.extend_from_slice(&input[..taken]);
             if processed == Err(PeerIncompatible::NoKxGroupsInCommon.into()) {
                 return self.restart(config, &hello);
             }
@@ -271,16 +273,17 @@ impl State {
         Ok(())
     }
 
-    /// Opens as much as there is room for: how much that was, and whether nothing will follow it.
-    fn open(&mut self, sealed: &mut &[u8], into: &mut [u8]) -> io::Result<(usize, bool)> {
+    /// Decrypts until `into` is full or the input runs out. Returns the number of bytes, and
+    /// whether the peer has sent `close_notify`.
+    fn decrypt(&mut self, ciphertext: &mut &[u8], into: &mut [u8]) -> io::Result<(usize, bool)> {
         let mut read = 0;
         while read < into.len() {
             match self.tls.reader().read(&mut into[read..]) {
                 Ok(0) => return Ok((read, true)),
                 Ok(n) => read += n,
                 Err(e) if e.kind() != io::ErrorKind::WouldBlock => return Err(e),
-                Err(_) if sealed.is_empty() => return Ok((read, false)),
-                Err(_) => self.open_some(sealed)?,
+                Err(_) if ciphertext.is_empty() => return Ok((read, false)),
+                Err(_) => self.process_records(ciphertext)?,
             }
         }
         Ok((read, false))
@@ -290,13 +293,13 @@ impl State {
 fn describe(error: Error) -> io::Error {
     let why = match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "the peer does not speak TLS".into()
+            "not an SSL/TLS record: the peer is not using TLS".into()
         }
         Error::InvalidCertificate(CertificateError::Other(cause)) => {
             format!("invalid peer certificate: {}", cause.0)
         }
         Error::NoCertificatesPresented => {
-            format!("{error}; it has none, or none with a supported key: {SUPPORTED_KEYS}")
+            format!("{error}; the peer has no certificate with a supported key: {SUPPORTED_KEYS}")
         }
         error => error.to_string(),
     };

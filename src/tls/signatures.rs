@@ -35,6 +35,7 @@ impl Default for Signatures {
 }
 
 impl Signatures {
+    /// Whether `signed` has a valid signature by the key of `signer`.
     pub fn is_by(&self, signer: &Certificate<'_>, signed: &Signed<'_>) -> bool {
         let signer = &as_plain_rsa(signer).unwrap_or(*signer);
         let mut algorithms = self.0.all.iter();
@@ -69,14 +70,15 @@ impl Signatures {
     }
 }
 
+/// Verifies a signature with one algorithm, which must match the key type of `signer`.
 pub fn is_signed(
     algorithm: &dyn SignatureVerificationAlgorithm,
-    by: &Certificate<'_>,
+    signer: &Certificate<'_>,
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    *algorithm.public_key_alg_id() == *by.key_algorithm
-        && algorithm.verify_signature(by.key, message, signature).is_ok()
+    *algorithm.public_key_alg_id() == *signer.key_algorithm
+        && algorithm.verify_signature(signer.key, message, signature).is_ok()
 }
 
 /// The certificate with its RSASSA-PSS key relabelled as a plain RSA key; `None` for other keys.

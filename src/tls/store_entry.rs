@@ -9,4 +9,4 @@ pub enum Entry {
 }
 
 /// The error for a failed integrity check, which cannot distinguish the two causes.
-pub const WRONG_PASSWORD: &str = "the password is wrong, or the file damaged";
+pub const WRONG_PASSWORD: &str = "the password is wrong, or the file is corrupt";

@@ -1,4 +1,4 @@
-//! Certificates made for a test, and two ends that know each other by them.
+//! Keystore tests, and a mutually authenticated connection for the tests of other modules.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use super::{Client, Server};
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 use crate::transport::stream::{Stream, toy};
 
-/// A private key and a certificate that it has signed itself, in PEM.
+/// A private key and its self-signed certificate, in PEM.
 fn identity(name: &str) -> String {
     let (random, signing) = (SystemRandom::new(), &ECDSA_P256_SHA256_ASN1_SIGNING);
     let key = EcdsaKeyPair::generate_pkcs8(signing, &random).unwrap();
@@ -25,14 +25,15 @@ fn identity(name: &str) -> String {
     let name = write(SEQUENCE, &[&write(SET, &[&write(SEQUENCE, &[&common_name])])]);
     // ecdsa-with-SHA256; a public key on the curve P-256.
     let algorithm = write(SEQUENCE, &[&[6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2]]);
-    let kind =
+    let key_algorithm =
         [6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
     let bits = |bytes: &[u8]| write(BIT_STRING, &[&[0], bytes]);
-    let public = write(SEQUENCE, &[&write(SEQUENCE, &[&kind]), &bits(pair.public_key().as_ref())]);
-    let dates =
+    let public =
+        write(SEQUENCE, &[&write(SEQUENCE, &[&key_algorithm]), &bits(pair.public_key().as_ref())]);
+    let validity =
         write(SEQUENCE, &[&write(23, &[b"200101000000Z"]), &write(23, &[b"491231000000Z"])]);
-    let number = write(INTEGER, &[&[1]]);
-    let signed = write(SEQUENCE, &[&number, &algorithm, &name, &dates, &name, &public]);
+    let serial = write(INTEGER, &[&[1]]);
+    let signed = write(SEQUENCE, &[&serial, &algorithm, &name, &validity, &name, &public]);
     let signature = bits(pair.sign(&random, &signed).unwrap().as_ref());
     let certificate = write(SEQUENCE, &[&signed, &algorithm, &signature]);
     pem("PRIVATE KEY", key.as_ref()) + &pem("CERTIFICATE", &certificate)
@@ -64,8 +65,8 @@ fn settings(own: &Path, other: &Path) -> TlsSettings {
     }
 }
 
-/// A server and a client whose certificates are of version 1, as those of many guides.
-pub static SIDES: LazyLock<(Server, Client)> = LazyLock::new(|| {
+/// A server and a client with version 1 certificates, which many tutorials produce.
+pub static ENDPOINTS: LazyLock<(Server, Client)> = LazyLock::new(|| {
     let dir = std::env::temp_dir().join(format!("ironkeeper-tls-{}", std::process::id()));
     fs::create_dir(&dir).unwrap();
     let [server, client]: [PathBuf; 2] = ["server", "client"].map(|name| {
@@ -73,21 +74,21 @@ pub static SIDES: LazyLock<(Server, Client)> = LazyLock::new(|| {
         fs::write(&path, identity(name)).unwrap();
         path
     });
-    let sides = (
+    let endpoints = (
         Server::new(&settings(&server, &client)).unwrap(),
         Client::new(&settings(&client, &server)).unwrap(),
     );
     fs::remove_dir_all(&dir).unwrap();
-    sides
+    endpoints
 });
 
-/// The two ends of a connection: the client's, and the server's.
+/// Both ends of an established connection: the client's, then the server's.
 pub fn ends() -> [Stream; 2] {
-    let [near, far] = toy::ends(Stream::from);
-    let near = near.by_tls(SIDES.1.session("server").unwrap());
-    let far = far.by_tls(SIDES.0.session().unwrap());
-    while !(near.shake_hands_now().unwrap() & far.shake_hands_now().unwrap()) {}
-    [near, far]
+    let [client, server] = toy::ends(Stream::from);
+    let client = client.by_tls(ENDPOINTS.1.session("server").unwrap());
+    let server = server.by_tls(ENDPOINTS.0.session().unwrap());
+    while !(client.shake_hands_now().unwrap() & server.shake_hands_now().unwrap()) {}
+    [client, server]
 }
 
 const STORES: [(&str, &[u8]); 4] = [
@@ -98,7 +99,7 @@ const STORES: [(&str, &[u8]); 4] = [
 ];
 
 #[test]
-fn key_stores_of_others_are_read() {
+fn keystores_from_openssl_and_keytool_load() {
     for (name, bytes) in STORES {
         let store = KeyStore::read(bytes, "secret").unwrap();
         assert!(store.trusted.is_empty(), "{name}");
@@ -111,15 +112,16 @@ fn key_stores_of_others_are_read() {
 }
 
 #[test]
-fn damaged_key_stores_are_refused() {
+fn truncated_keystores_are_rejected_and_bit_flips_do_not_panic() {
     for (name, bytes) in STORES {
         for at in 0..bytes.len() {
-            assert!(KeyStore::read(&bytes[..at], "secret").is_err(), "{name} to {at}");
+            assert!(KeyStore::read(&bytes[..at], "secret").is_err(), "{name} truncated to {at}");
             for bit in [1, 0x80] {
-                let mut damaged = bytes.to_vec();
-                damaged[at] ^= bit;
-                // Without a checksum some damage is to the certificate alone.
-                let read = KeyStore::read(&damaged, "secret").map(|store| store.keys);
+                let mut corrupt = bytes.to_vec();
+                corrupt[at] ^= bit;
+                // Without a MAC, corruption of the certificate can go undetected. It must not
+                // panic.
+                let read = KeyStore::read(&corrupt, "secret").map(|store| store.keys);
                 read.into_iter().flatten().for_each(|key| drop(certify(key)));
             }
         }
@@ -127,13 +129,15 @@ fn damaged_key_stores_are_refused() {
 }
 
 #[test]
-fn endless_rounds_are_not_begun() {
+fn excessive_iteration_counts_are_rejected() {
     let mut file = Der(STORES[0].1).inside(SEQUENCE).unwrap();
     let [version, content] = [(); 2].map(|()| file.any().unwrap().whole);
     let mut mac = file.inside(SEQUENCE).unwrap();
-    let [sum, salt] = [(); 2].map(|()| mac.any().unwrap().whole);
+    let [digest, salt] = [(); 2].map(|()| mac.any().unwrap().whole);
     let rounds = write(INTEGER, &[&(MAX_ROUNDS + 1).to_be_bytes()]);
-    let file = write(SEQUENCE, &[version, content, &write(SEQUENCE, &[sum, salt, &rounds])]);
-    assert!(KeyStore::read(&file, "secret").unwrap_err().contains("no PKCS12 file"));
+    let file = write(SEQUENCE, &[version, content, &write(SEQUENCE, &[digest, salt, &rounds])]);
+    assert!(
+        KeyStore::read(&file, "secret").unwrap_err().contains("corrupt or unsupported PKCS12 file")
+    );
     assert_eq!(salt_and_rounds(&mut Der(&[salt, &rounds].concat())), None);
 }

@@ -131,14 +131,14 @@ fn path_to<'a>(
         validate_path(&leaf.x509, &others.collect::<Vec<_>>(), anchor, now)
     };
     let used = match without(0) {
-        // The library takes a leaf with the name of its CA for self-signed, and Java does not.
-        // Validating it as its own anchor checks its dates and extensions, but no constraints.
+        // Unlike Java, the library treats a leaf with the name of its CA as self-signed. Validating
+        // it as its own anchor checks its dates and extensions, but no constraints.
         Err(PathError::SELF_SIGNED)
             if leaf.x509.is_issued_by(anchor) && !has_constraints(&anchor_fields) =>
         {
             validate_path(&leaf.x509, &[], &leaf.x509, now)
         }
-        // It does not backtrack either, so a cross-signed certificate can lead it astray.
+        // The library does not backtrack, so a cross-signed certificate can hide a valid path.
         Err(error) => (1..chain.len()).find_map(|skipped| without(skipped).ok()).ok_or(error),
         used => used,
     };
