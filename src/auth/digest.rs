@@ -56,8 +56,8 @@ impl Algorithm {
         };
         found.ok_or_else(|| {
             format!(
-                "DigestAuthenticationProvider.digestAlg={name} is not known; allowed: SHA1, \
-                 SHA-256, SHA-512, SHA3-256 and their other sizes, MD5"
+                "Unsupported ACL digest algorithm: DigestAuthenticationProvider.digestAlg={name}; \
+                 supported: SHA1, MD5, and SHA-n or SHA3-n with n = 224, 256, 384 or 512"
             )
         })
     }

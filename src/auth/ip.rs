@@ -17,7 +17,7 @@ pub fn id_of(addr: IpAddr) -> Id {
 
 /// The address among the ids of a connection, for the log.
 pub fn address_in(ids: &[Id]) -> &str {
-    ids.iter().find(|id| id.scheme == "ip").map_or("nowhere", |id| &id.id)
+    ids.iter().find(|id| id.scheme == "ip").map_or("unknown", |id| &id.id)
 }
 
 /// An address as Java's `InetAddress.getHostAddress` writes it: IPv6 without "::", IPv4 inside

@@ -1,9 +1,10 @@
-//! MD5 (RFC 1321), which SASL's DIGEST-MD5 is made of. Fit for nothing else any more.
+//! MD5 (RFC 1321), for SASL DIGEST-MD5 and `digestAlg=MD5`. It is broken: do not use it elsewhere.
 
-/// Bits by which each step of a round turns.
-const TURNS: [[u32; 4]; 4] = [[7, 12, 17, 22], [5, 9, 14, 20], [4, 11, 16, 23], [6, 10, 15, 21]];
+/// The rotation amounts of each round.
+const ROTATIONS: [[u32; 4]; 4] =
+    [[7, 12, 17, 22], [5, 9, 14, 20], [4, 11, 16, 23], [6, 10, 15, 21]];
 
-/// The sum of all parts, one behind the other.
+/// The digest of the concatenated parts.
 pub fn md5(parts: &[&[u8]]) -> [u8; 16] {
     let mut bytes = parts.concat();
     let bits = 8 * bytes.len() as u64;
@@ -15,16 +16,16 @@ pub fn md5(parts: &[&[u8]]) -> [u8; 16] {
     let end = bytes.len() - 8;
     bytes[end..].copy_from_slice(&bits.to_le_bytes());
 
-    // Whole parts of 2^32 · |sin n|.
+    // The integer parts of 2^32 · |sin n|, for n from 1 to 64.
     let sines: [u32; 64] =
         std::array::from_fn(|n| ((n as f64 + 1.0).sin().abs() * 2f64.powi(32)) as u32);
-    let mut sum = [0x6745_2301u32, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
+    let mut state = [0x6745_2301u32, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
     for block in bytes.chunks_exact(64) {
         let word = |n: usize| {
             let four = [block[4 * n], block[4 * n + 1], block[4 * n + 2], block[4 * n + 3]];
             u32::from_le_bytes(four)
         };
-        let [mut a, mut b, mut c, mut d] = sum;
+        let [mut a, mut b, mut c, mut d] = state;
         for (step, sine) in sines.iter().enumerate() {
             let (mixed, n) = match step / 16 {
                 0 => (b & c | !b & d, step),
@@ -33,21 +34,21 @@ pub fn md5(parts: &[&[u8]]) -> [u8; 16] {
                 _ => (c ^ (b | !d), 7 * step),
             };
             let added = a.wrapping_add(mixed).wrapping_add(*sine).wrapping_add(word(n % 16));
-            let turned = added.rotate_left(TURNS[step / 16][step % 4]);
-            (a, d, c, b) = (d, c, b, b.wrapping_add(turned));
+            let rotated = added.rotate_left(ROTATIONS[step / 16][step % 4]);
+            (a, d, c, b) = (d, c, b, b.wrapping_add(rotated));
         }
-        for (total, part) in sum.iter_mut().zip([a, b, c, d]) {
+        for (total, part) in state.iter_mut().zip([a, b, c, d]) {
             *total = total.wrapping_add(part);
         }
     }
     let mut digest = [0; 16];
-    for (four, word) in digest.chunks_exact_mut(4).zip(sum) {
+    for (four, word) in digest.chunks_exact_mut(4).zip(state) {
         four.copy_from_slice(&word.to_le_bytes());
     }
     digest
 }
 
-/// As people write it.
+/// Lowercase hexadecimal.
 pub fn hex(digest: [u8; 16]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_of_every_length_around_a_block() {
+    fn digests_around_the_block_boundary() {
         let table = [
             (0, "d41d8cd98f00b204e9800998ecf8427e"),
             (1, "0cc175b9c0f1b6a831c399e269772661"),

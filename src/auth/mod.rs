@@ -145,8 +145,10 @@ impl AuthSchemes {
             }
             Some("SASLAuthenticationProvider") => Box::new(SaslProvider::new(config.any_sasl_user)),
             _ => {
-                let what = "has no counterpart here: its scheme is unknown, so nobody can";
-                return Err(format!("{class} {what} authenticate by it, or is let in by its ACLs"));
+                return Err(format!(
+                    "Problems loading {class}: unsupported authentication provider. Clients cannot \
+                     authenticate with its scheme, and ACL entries of that scheme grant no access"
+                ));
             }
         };
         self.register(provider);
@@ -413,7 +415,7 @@ mod tests {
         );
         for class in [&format!("{PROVIDERS}OtherAuthenticationProvider"), "com.example.Own", ""] {
             let why = r.register_class(class, &config).unwrap_err();
-            assert!(why.starts_with(class) && why.contains("no counterpart"), "{why}");
+            assert!(why.starts_with(&format!("Problems loading {class}: unsupported")), "{why}");
         }
     }
 

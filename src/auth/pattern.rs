@@ -1,5 +1,5 @@
 //! Java's regular expressions in `auth_to_local` rules, translated for `regex-lite`. A construct
-//! that has no equivalent is refused, so that no rule matches other names than it does on Java.
+//! that has no equivalent is rejected, so that every rule matches the same names as in Java.
 //! Pure. Java: `java.util.regex.Pattern` and `Matcher`.
 
 use std::fmt;
@@ -51,7 +51,7 @@ impl Pattern {
     }
 
     /// Java's `matches`.
-    pub(super) fn is_all_of(&self, text: &str) -> bool {
+    pub(super) fn matches(&self, text: &str) -> bool {
         self.whole.is_match(text)
     }
 
@@ -153,7 +153,7 @@ impl<'a> Translator<'a> {
         Ok(text)
     }
 
-    /// Written as a code point, a character is special nowhere.
+    /// Emits the character as a code point, which is never a metacharacter.
     fn literal(&mut self, c: char) {
         self.out += &format!("\\x{{{:x}}}", u32::from(c));
     }
@@ -280,8 +280,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_texts() {
-        for (pattern, text, fits) in [
+    fn matching_covers_the_whole_text() {
+        for (pattern, text, expected) in [
             ("hbase@.*LAB", "hbase@OLD-LAB", true),
             ("hbase@.*LAB", "hbase@LAB.TEST", false),
             ("a+b", "aaab", true),
@@ -297,12 +297,12 @@ mod tests {
             (".*", "a\rb", false),
             ("a.*a.*a.*a.*a.*x", &"a".repeat(5_000), false),
         ] {
-            assert_eq!(Pattern::new(pattern).unwrap().is_all_of(text), fits, "{pattern} {text}");
+            assert_eq!(Pattern::new(pattern).unwrap().matches(text), expected, "{pattern} {text}");
         }
     }
 
     #[test]
-    fn java_only_syntax_is_refused() {
+    fn java_only_syntax_is_rejected() {
         for pattern in [
             "a*+",
             "a{2}+",
@@ -332,8 +332,8 @@ mod tests {
     }
 
     #[test]
-    fn replacing() {
-        for (pattern, text, everywhere, made) in [
+    fn replacement_follows_java() {
+        for (pattern, text, all, expected) in [
             (".*", "bob@LAB", false, "X"),
             (".*", "bob", true, "XX"),
             ("@.*$", "bob@LAB", false, "bobX"),
@@ -343,8 +343,8 @@ mod tests {
             ("z", "bob", true, "bob"),
             ("z*", "äö", true, "XäXöX"),
         ] {
-            let replaced = Pattern::new(pattern).unwrap().replace(text, "X", everywhere);
-            assert_eq!(replaced.as_deref(), Ok(made));
+            let replaced = Pattern::new(pattern).unwrap().replace(text, "X", all);
+            assert_eq!(replaced.as_deref(), Ok(expected));
         }
         for to in ["$2", "$", "$x", "${name}", "\\"] {
             assert!(Pattern::new("(b)").unwrap().replace("bob", to, false).is_err(), "{to}");

@@ -1,6 +1,6 @@
-//! Scheme `sasl`: clients prove who they are before or between their requests, by a password
-//! (DIGEST-MD5) or by Kerberos (GSSAPI).
-//! Java: `ZooKeeperSaslServer`, `SaslServerCallbackHandler`, `SASLAuthenticationProvider`.
+//! Scheme `sasl`: a client authenticates before or between its requests, with a password
+//! (DIGEST-MD5) or with Kerberos (GSSAPI). Java: `ZooKeeperSaslServer`,
+//! `SaslServerCallbackHandler`, `SASLAuthenticationProvider`.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -13,17 +13,17 @@ use super::{AuthError, Counts, Provider};
 use crate::config::Users;
 use crate::wire::Id;
 
-/// What servers are called by their clients.
+/// The DIGEST-MD5 service name that clients use.
 pub const SERVICE: Service = Service { protocol: "zookeeper", realm: "zk-sasl-md5" };
 
 /// The user that matches every entry of the scheme.
 const SUPER: &str = "super";
 
-/// How clients prove who they are.
+/// The SASL mechanism that a server accepts.
 pub enum Method {
-    /// Bytes that never come twice and that nobody can foretell belong to it.
+    /// DIGEST-MD5, with a source of unique, unpredictable nonces.
     Passwords(Users, fn() -> [u8; 30]),
-    /// What makes the server's side of a connection.
+    /// GSSAPI, with a factory for the acceptor's security context.
     Kerberos(Box<dyn Fn() -> Box<dyn Context> + Send + Sync>),
 }
 
@@ -36,17 +36,17 @@ impl fmt::Debug for Method {
     }
 }
 
-/// The server's side, for all connections.
+/// The server side of SASL, shared by all connections.
 pub struct SaslServer {
     method: Method,
     names: Names,
-    /// `superUser` and its kin: users to whom everything is allowed.
+    /// The users of `superUser` and `superUser.*`, who bypass all ACL checks.
     super_users: Vec<String>,
-    /// `allowSaslFailedClients`: who fails goes on as nobody.
+    /// `allowSaslFailedClients`: a client that fails stays connected, without a SASL identity.
     pub keeps_failed_clients: bool,
 }
 
-/// How far a connection is. Belongs to it alone, or a client might get another's name.
+/// The state of one connection's exchange. Sharing it could give a client another's identity.
 #[derive(Debug, Default)]
 pub enum Exchange {
     #[default]
@@ -58,11 +58,11 @@ pub enum Exchange {
     Over,
 }
 
-/// What a client gets for a token.
+/// The reply to a client's token.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SaslReply {
     pub token: Option<Vec<u8>>,
-    /// Who it has proved to be; empty until the end.
+    /// The authenticated identities; empty until the exchange completes.
     pub ids: Vec<Id>,
 }
 
@@ -71,7 +71,7 @@ impl SaslServer {
         Self { method, names, super_users, keeps_failed_clients: false }
     }
 
-    /// Takes the next token of an exchange; an error ends it.
+    /// Processes the next token. An error ends the exchange.
     pub fn answer(&self, exchange: &mut Exchange, token: &[u8]) -> Result<SaslReply, String> {
         match (std::mem::replace(exchange, Exchange::Over), &self.method) {
             (Exchange::New, Method::Passwords(_, random)) => {
@@ -86,15 +86,15 @@ impl SaslServer {
                 let Proved { user, answer } = digest_md5::prove(SERVICE, &nonce, token, password)?;
                 Ok(SaslReply { token: Some(answer.into()), ids: self.ids(&user)? })
             }
-            (Exchange::New, Method::Kerberos(begin)) => {
-                self.go_on(exchange, Acceptor::new(begin()), token)
+            (Exchange::New, Method::Kerberos(new_context)) => {
+                self.kerberos_step(exchange, Acceptor::new(new_context()), token)
             }
-            (Exchange::Kerberos(acceptor), _) => self.go_on(exchange, acceptor, token),
-            _ => Err("the client has authenticated, or failed to, already".into()),
+            (Exchange::Kerberos(acceptor), _) => self.kerberos_step(exchange, acceptor, token),
+            _ => Err("the SASL exchange has already completed or failed".into()),
         }
     }
 
-    fn go_on(
+    fn kerberos_step(
         &self,
         exchange: &mut Exchange,
         mut acceptor: Acceptor,
@@ -109,8 +109,9 @@ impl SaslServer {
         }
     }
 
-    fn ids(&self, proved: &str) -> Result<Vec<Id>, String> {
-        let user = self.names.identity(proved).map_err(|error| format!("{proved}: {error}"))?;
+    fn ids(&self, principal: &str) -> Result<Vec<Id>, String> {
+        let user =
+            self.names.identity(principal).map_err(|error| format!("{principal}: {error}"))?;
         let mut ids = vec![Id::new("sasl", &user)];
         if self.super_users.contains(&user) {
             ids.push(Id::new("super", ""));
@@ -119,10 +120,10 @@ impl SaslServer {
     }
 }
 
-/// The scheme in ACLs.
+/// Validates and matches `sasl` ACL entries.
 #[derive(Debug)]
 pub struct SaslProvider {
-    /// `letAnySaslUserDoX`: a name in ACLs that stands for every user.
+    /// `letAnySaslUserDoX`: an ACL ID that matches every SASL user.
     anyone: Option<String>,
 }
 
@@ -137,7 +138,7 @@ impl Provider for SaslProvider {
         "sasl"
     }
 
-    /// There are packets of its own for that.
+    /// SASL has its own request type, so an auth packet always fails.
     fn authenticate(&self, _: IpAddr, _: &[u8], _: &mut Counts) -> Result<Vec<Id>, AuthError> {
         Err(AuthError::Failed)
     }
@@ -165,9 +166,9 @@ mod tests {
 
     use super::*;
 
-    /// The server's side of an exchange that a Java client went through.
+    /// Recorded from an exchange with a Java client.
     const NONCE: &str = "0tO2Biaoq9povDJyz+HhVkisWq3zLbGutin43Jb9";
-    const ANSWER: &[u8] = b"charset=utf-8,username=\"bob\",realm=\"zk-sasl-md5\",\
+    const RESPONSE: &[u8] = b"charset=utf-8,username=\"bob\",realm=\"zk-sasl-md5\",\
         nonce=\"0tO2Biaoq9povDJyz+HhVkisWq3zLbGutin43Jb9\",nc=00000001,\
         cnonce=\"RkToKFVbTOkkqdOXKw8+A4TU/cZ4wb1qrHYwBVaj\",digest-uri=\"zookeeper/zk-sasl-md5\",\
         maxbuf=65536,response=f4c3f4b6be2535e23c8fe65238b473ec,qop=auth,authzid=\"bob\"";
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exchange_has_two_tokens_and_gives_a_name() {
+    fn two_tokens_authenticate_a_client() {
         let mut exchange = Exchange::default();
         let server = server(&[]);
         let challenge = server.answer(&mut exchange, b"").unwrap();
@@ -188,21 +189,21 @@ mod tests {
                 && String::from_utf8(challenge.token.unwrap()).unwrap().contains(&"A".repeat(40))
         );
         let mut exchange = Exchange::Challenged { nonce: NONCE.into() };
-        let done = server.answer(&mut exchange, ANSWER).unwrap();
+        let done = server.answer(&mut exchange, RESPONSE).unwrap();
         assert_eq!(done.ids, [Id::new("sasl", "bob")]);
-        assert!(server.answer(&mut exchange, ANSWER).is_err(), "a third token");
+        assert!(server.answer(&mut exchange, RESPONSE).is_err(), "a third token");
         assert!(server.answer(&mut Exchange::Over, b"").is_err());
     }
 
     #[test]
-    fn super_users_may_do_everything() {
+    fn superusers_get_the_super_identity() {
         let mut exchange = Exchange::Challenged { nonce: NONCE.into() };
-        let done = server(&["bob"]).answer(&mut exchange, ANSWER).unwrap();
+        let done = server(&["bob"]).answer(&mut exchange, RESPONSE).unwrap();
         assert_eq!(done.ids, [Id::new("sasl", "bob"), Id::new("super", "")]);
     }
 
     #[test]
-    fn users_in_acls() {
+    fn acl_ids_are_validated_and_matched() {
         let provider = SaslProvider::new(Some("anyone"));
         for (id, valid) in [
             ("bob", true),
@@ -215,13 +216,13 @@ mod tests {
         ] {
             assert_eq!(provider.is_valid(id), valid, "{id}");
         }
-        for (id, entry, fits) in [
+        for (id, entry, expected) in [
             ("bob", "bob", true),
             ("bob", "eve", false),
             ("super", "bob", true),
             ("bob", "anyone", true),
         ] {
-            assert_eq!(provider.matches(id, entry), fits, "{id} {entry}");
+            assert_eq!(provider.matches(id, entry), expected, "{id} {entry}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! SHA-2 and SHA-3 (FIPS 180-4, 202), for digest ACLs of ensembles that do not want SHA-1. A few
-//! bytes at a time: simple rather than quick. Pure.
+//! SHA-2 (FIPS 180-4) and SHA-3 (FIPS 202), for digest ACLs with a `digestAlg` other than SHA-1.
+//! Inputs are short, so the code is simple rather than fast. Pure.
 
-/// The first 64 bits behind the point of the cube roots of the first 80 primes.
-const ROUNDS: [u64; 80] = [
+/// The first 64 bits of the fractional parts of the cube roots of the first 80 primes.
+const ROUND_CONSTANTS: [u64; 80] = [
     0x428a_2f98_d728_ae22,
     0x7137_4491_23ef_65cd,
     0xb5c0_fbcf_ec4d_3b2f,
@@ -84,8 +84,8 @@ const ROUNDS: [u64; 80] = [
     0x5fcb_6fab_3ad6_faec,
     0x6c44_198c_4a47_5817,
 ];
-/// The same of the square roots of the first 16.
-const STARTS: [u64; 16] = [
+/// The first 64 bits of the fractional parts of the square roots of the first 16 primes.
+const INITIAL_VALUES: [u64; 16] = [
     0x6a09_e667_f3bc_c908,
     0xbb67_ae85_84ca_a73b,
     0x3c6e_f372_fe94_f82b,
@@ -104,19 +104,19 @@ const STARTS: [u64; 16] = [
     0x47b5_481d_befa_4fa4,
 ];
 
-/// SHA-2 with words of one size: how far they are turned, and moved, in each of its four mixers.
+/// Defines SHA-2 for one word size, given the rotation and shift amounts of Σ0, Σ1, σ0 and σ1.
 macro_rules! sha2 {
-    ($name:ident, $word:ident, $rounds:expr, $turns:expr, $moves:expr) => {
-        fn $name(bytes: &[u8], mut sum: [$word; 8]) -> Vec<u8> {
+    ($name:ident, $word:ident, $rounds:expr, $big_sigmas:expr, $small_sigmas:expr) => {
+        fn $name(bytes: &[u8], mut hash: [$word; 8]) -> Vec<u8> {
             const SIZE: usize = size_of::<$word>();
-            let turned = |x: $word, by: [u32; 3]| {
+            let big_sigma = |x: $word, by: [u32; 3]| {
                 x.rotate_right(by[0]) ^ x.rotate_right(by[1]) ^ x.rotate_right(by[2])
             };
-            let moved = |x: $word, by: [u32; 3]| {
+            let small_sigma = |x: $word, by: [u32; 3]| {
                 x.rotate_right(by[0]) ^ x.rotate_right(by[1]) ^ (x >> by[2])
             };
             let mut padded = [bytes, &[0x80]].concat();
-            // The length stands at the end of a block, in two words.
+            // The last two words of the final block hold the message length.
             padded.resize((padded.len() + 2 * SIZE).next_multiple_of(16 * SIZE) - 8, 0);
             padded.extend_from_slice(&(8 * bytes.len() as u64).to_be_bytes());
             for block in padded.chunks_exact(16 * SIZE) {
@@ -125,46 +125,49 @@ macro_rules! sha2 {
                     .map(|word| word.iter().fold(0, |all, byte| all << 8 | $word::from(*byte)))
                     .collect();
                 for n in 16..$rounds {
-                    let parts = [words[n - 16], moved(words[n - 15], $moves[0]), words[n - 7]];
-                    let last = moved(words[n - 2], $moves[1]);
+                    let parts =
+                        [words[n - 16], small_sigma(words[n - 15], $small_sigmas[0]), words[n - 7]];
+                    let last = small_sigma(words[n - 2], $small_sigmas[1]);
                     words.push(parts.into_iter().fold(last, $word::wrapping_add));
                 }
-                let [mut a, mut b, mut c, mut d, mut e, mut f, mut g, mut h] = sum;
-                for (word, constant) in words.into_iter().zip(ROUNDS) {
+                let [mut a, mut b, mut c, mut d, mut e, mut f, mut g, mut h] = hash;
+                for (word, constant) in words.into_iter().zip(ROUND_CONSTANTS) {
                     let constant = (constant >> (64 - 8 * SIZE)) as $word;
                     let parts = [h, e & f ^ !e & g, constant, word];
-                    let one = parts.into_iter().fold(turned(e, $turns[1]), $word::wrapping_add);
-                    let two = turned(a, $turns[0]).wrapping_add(a & b ^ a & c ^ b & c);
-                    (h, g, f, e) = (g, f, e, d.wrapping_add(one));
-                    (d, c, b, a) = (c, b, a, one.wrapping_add(two));
+                    let t1 =
+                        parts.into_iter().fold(big_sigma(e, $big_sigmas[1]), $word::wrapping_add);
+                    let t2 = big_sigma(a, $big_sigmas[0]).wrapping_add(a & b ^ a & c ^ b & c);
+                    (h, g, f, e) = (g, f, e, d.wrapping_add(t1));
+                    (d, c, b, a) = (c, b, a, t1.wrapping_add(t2));
                 }
-                for (total, part) in sum.iter_mut().zip([a, b, c, d, e, f, g, h]) {
+                for (total, part) in hash.iter_mut().zip([a, b, c, d, e, f, g, h]) {
                     *total = total.wrapping_add(part);
                 }
             }
-            sum.into_iter().flat_map($word::to_be_bytes).collect()
+            hash.into_iter().flat_map($word::to_be_bytes).collect()
         }
     };
 }
 
-sha2!(with_32_bits, u32, 64, [[2, 13, 22], [6, 11, 25]], [[7, 18, 3], [17, 19, 10]]);
-sha2!(with_64_bits, u64, 80, [[28, 34, 39], [14, 18, 41]], [[1, 8, 7], [19, 61, 6]]);
+sha2!(sha2_32, u32, 64, [[2, 13, 22], [6, 11, 25]], [[7, 18, 3], [17, 19, 10]]);
+sha2!(sha2_64, u64, 80, [[28, 34, 39], [14, 18, 41]], [[1, 8, 7], [19, 61, 6]]);
 
 /// `bits` is 224, 256, 384 or 512.
 pub fn sha2(bits: usize, bytes: &[u8]) -> Vec<u8> {
-    let start = |from: usize| std::array::from_fn(|n| STARTS[from + n]);
-    let halves = |from: usize, by: u32| std::array::from_fn(|n| (STARTS[from + n] >> by) as u32);
-    let mut sum = match bits {
-        224 => with_32_bits(bytes, halves(8, 0)),
-        256 => with_32_bits(bytes, halves(0, 32)),
-        384 => with_64_bits(bytes, start(8)),
-        _ => with_64_bits(bytes, start(0)),
+    let start = |from: usize| std::array::from_fn(|n| INITIAL_VALUES[from + n]);
+    let halves =
+        |from: usize, by: u32| std::array::from_fn(|n| (INITIAL_VALUES[from + n] >> by) as u32);
+    let mut hash = match bits {
+        224 => sha2_32(bytes, halves(8, 0)),
+        256 => sha2_32(bytes, halves(0, 32)),
+        384 => sha2_64(bytes, start(8)),
+        _ => sha2_64(bytes, start(0)),
     };
-    sum.truncate(bits / 8);
-    sum
+    hash.truncate(bits / 8);
+    hash
 }
 
-/// The same sizes.
+/// `bits` is 224, 256, 384 or 512.
 pub fn sha3(bits: usize, bytes: &[u8]) -> Vec<u8> {
     let block = 200 - bits / 4;
     let mut padded = [bytes, &[6]].concat();
@@ -185,8 +188,8 @@ pub fn sha3(bits: usize, bytes: &[u8]) -> Vec<u8> {
 
 /// Keccak-f\[1600\].
 fn permute(state: &mut [u64; 25]) {
-    // Gives the bits of the round constants.
-    let mut register = 1u8;
+    // The LFSR that generates the round constants.
+    let mut lfsr = 1u8;
     for _ in 0..24 {
         let columns: [u64; 5] =
             std::array::from_fn(|x| (0..5).fold(0, |c, y| c ^ state[x + 5 * y]));
@@ -196,8 +199,8 @@ fn permute(state: &mut [u64; 25]) {
         let (mut at, mut carried) = ((1, 0), state[1]);
         for step in 1..25 {
             at = (at.1, (2 * at.0 + 3 * at.1) % 5);
-            let turned = carried.rotate_left(step * (step + 1) / 2 % 64);
-            carried = std::mem::replace(&mut state[at.0 + 5 * at.1], turned);
+            let rotated = carried.rotate_left(step * (step + 1) / 2 % 64);
+            carried = std::mem::replace(&mut state[at.0 + 5 * at.1], rotated);
         }
         for row in state.chunks_exact_mut(5) {
             let old = [row[0], row[1], row[2], row[3], row[4]];
@@ -206,8 +209,8 @@ fn permute(state: &mut [u64; 25]) {
             }
         }
         for bit in 0..7 {
-            state[0] ^= u64::from(register & 1) << ((1 << bit) - 1);
-            register = (register << 1) ^ ((register >> 7) * 0x71);
+            state[0] ^= u64::from(lfsr & 1) << ((1 << bit) - 1);
+            lfsr = (lfsr << 1) ^ ((lfsr >> 7) * 0x71);
         }
     }
 }
@@ -216,14 +219,14 @@ fn permute(state: &mut [u64; 25]) {
 mod tests {
     use super::*;
 
-    fn start(sum: Vec<u8>) -> String {
-        sum[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    fn hex_prefix(hash: Vec<u8>) -> String {
+        hash[..8].iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Of openssl, for texts that end around the end of a block.
+    /// The expected values are from openssl, for lengths around the block boundaries.
     #[test]
-    fn sums_of_every_size() {
-        for (bits, length, sum) in [
+    fn digests_match_openssl() {
+        for (bits, length, hash) in [
             (224, 0, "d14a028c2a3a2bc9"),
             (224, 3, "ed782653bfec275c"),
             (224, 55, "fb0bd626a70c2854"),
@@ -245,9 +248,9 @@ mod tests {
             (512, 128, "b73d1929aa615934"),
             (512, 261, "e0af06009a72e23b"),
         ] {
-            assert_eq!(start(sha2(bits, &vec![b'a'; length])), sum, "sha2 {bits} {length}");
+            assert_eq!(hex_prefix(sha2(bits, &vec![b'a'; length])), hash, "sha2 {bits} {length}");
         }
-        for (bits, length, sum) in [
+        for (bits, length, hash) in [
             (224, 0, "6b4e03423667dbb7"),
             (224, 3, "a99a788ac95cc8b7"),
             (224, 143, "73b1b22b54f515f6"),
@@ -269,7 +272,7 @@ mod tests {
             (512, 72, "a8ae722a78e10cbb"),
             (512, 149, "0e65ff97a243fdf7"),
         ] {
-            assert_eq!(start(sha3(bits, &vec![b'a'; length])), sum, "sha3 {bits} {length}");
+            assert_eq!(hex_prefix(sha3(bits, &vec![b'a'; length])), hash, "sha3 {bits} {length}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Clients that a certificate names. TLS has checked it when they are here, so that there is
-//! nothing to authenticate by. Java: `X509AuthenticationProvider`.
+//! Scheme `x509`: a client's identity is the subject of its certificate. The TLS handshake
+//! authenticates it, so an auth packet always fails. Java: `X509AuthenticationProvider`.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use crate::wire::Id;
 
 const SCHEME: &str = "x509";
 
-/// Attributes that may stand in an ACL by a keyword; others do by their numbers.
+/// The attribute types that an ACL may name by keyword. Others need a numeric OID.
 const KEYWORDS: [&str; 21] = [
     "CN",
     "C",
@@ -33,10 +33,10 @@ const KEYWORDS: [&str; 21] = [
     "SERIALNUMBER",
 ];
 
-/// The scheme in ACLs.
+/// Validates and matches `x509` ACL entries.
 #[derive(Debug)]
 pub struct X509Provider {
-    /// `X509AuthenticationProvider.superUser`: the name of who may do everything.
+    /// `X509AuthenticationProvider.superUser`: the subject that bypasses all ACL checks.
     super_user: Option<String>,
 }
 
@@ -56,9 +56,9 @@ impl Provider for X509Provider {
         Err(AuthError::Failed)
     }
 
-    /// The name is kept as it is given, and has to be that of the certificate to the letter.
+    /// Checks only the syntax. The name is not normalized, and must equal the subject exactly.
     fn is_valid(&self, id: &str) -> bool {
-        id.is_empty() || are_attributes(id)
+        id.is_empty() || is_distinguished_name(id)
     }
 
     fn matches(&self, id: &str, acl_expr: &str) -> bool {
@@ -70,16 +70,16 @@ impl Provider for X509Provider {
     }
 
     fn ids_of_certificate(&self, name: &str) -> Vec<Id> {
-        let own = Id::new(SCHEME, name);
+        let identity = Id::new(SCHEME, name);
         match self.super_user.as_deref() == Some(name) {
-            true => vec![Id::new("super", name), own],
-            false => vec![own],
+            true => vec![Id::new("super", name), identity],
+            false => vec![identity],
         }
     }
 }
 
-/// Whether text is a list of attributes as Java's `X500Principal` reads one.
-fn are_attributes(mut text: &str) -> bool {
+/// Whether Java's `X500Principal` would parse the text as a distinguished name.
+fn is_distinguished_name(mut text: &str) -> bool {
     while let Some(rest) = after_attribute(text) {
         let mut rest = rest.chars();
         if rest.next().is_none() {
@@ -90,11 +90,11 @@ fn are_attributes(mut text: &str) -> bool {
     false
 }
 
-/// What follows the first attribute: nothing, or a separator and the others.
+/// Parses one attribute. Returns the remaining text, which is empty or starts with a separator.
 fn after_attribute(text: &str) -> Option<&str> {
     const BLANKS: [char; 2] = [' ', '\n'];
     let (key, value) = text.split_once('=')?;
-    is_key(key.trim()).then_some(())?;
+    is_attribute_type(key.trim()).then_some(())?;
     let value = value.trim_start_matches(BLANKS);
     let rest = match value.strip_prefix('"') {
         Some(quoted) => {
@@ -109,21 +109,21 @@ fn after_attribute(text: &str) -> Option<&str> {
     (rest.is_empty() || rest.starts_with([',', ';', '+'])).then_some(rest)
 }
 
-fn is_key(key: &str) -> bool {
+fn is_attribute_type(key: &str) -> bool {
     let numbers = key.strip_prefix("OID.").unwrap_or(key).split('.').map(str::parse::<u32>);
-    let is_id = match numbers.collect::<Result<Vec<_>, _>>().as_deref() {
+    let is_oid = match numbers.collect::<Result<Vec<_>, _>>().as_deref() {
         Ok([first, second, ..]) => *first < 2 && *second < 40 || *first == 2,
         _ => false,
     };
-    is_id || KEYWORDS.iter().any(|known| known.eq_ignore_ascii_case(key))
+    is_oid || KEYWORDS.iter().any(|known| known.eq_ignore_ascii_case(key))
 }
 
-/// Where the first of some characters is, or the end; `None` if something has a backslash before it
-/// that needs none.
-fn end_of_value(text: &str, ends: &str) -> Option<usize> {
+/// The offset of the first unescaped character of `terminators`, or the length of the text. Returns
+/// `None` for an invalid escape.
+fn end_of_value(text: &str, terminators: &str) -> Option<usize> {
     let mut chars = text.char_indices();
     while let Some((at, c)) = chars.next() {
-        if ends.contains(c) {
+        if terminators.contains(c) {
             return Some(at);
         }
         if c == '\\' {
@@ -136,7 +136,7 @@ fn end_of_value(text: &str, ends: &str) -> Option<usize> {
     Some(text.len())
 }
 
-/// Whether it is a value in DER, in hexadecimal digits.
+/// Whether the text is one DER value in hexadecimal.
 fn is_der(hex: &str) -> bool {
     let digits = hex.as_bytes().as_chunks::<2>();
     let byte = |pair: &[u8; 2]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_in_acls() {
+    fn acl_ids_must_be_distinguished_names() {
         let provider = X509Provider::new(None);
         for (name, expected) in [
             ("CN=bob", true),
@@ -182,15 +182,15 @@ mod tests {
     }
 
     #[test]
-    fn who_has_a_certificate_has_its_name_and_one_may_do_everything() {
+    fn the_subject_is_the_identity_and_may_be_the_superuser() {
         let provider = X509Provider::new(Some("CN=root"));
         assert_eq!(provider.ids_of_certificate("CN=bob"), [Id::new("x509", "CN=bob")]);
         let root = [Id::new("super", "CN=root"), Id::new("x509", "CN=root")];
         assert_eq!(provider.ids_of_certificate("CN=root"), root);
-        for (id, entry, fits) in
+        for (id, entry, expected) in
             [("CN=bob", "CN=bob", true), ("CN=bob", "cn=bob", false), ("CN=root", "CN=bob", true)]
         {
-            assert_eq!(provider.matches(id, entry), fits, "{id} {entry}");
+            assert_eq!(provider.matches(id, entry), expected, "{id} {entry}");
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Kerberos by the system's own library, which is opened when a configuration asks for it: no
-//! program needs it otherwise. Thin wrappers; what is said over a connection is `auth/gssapi.rs`.
+//! Safe wrappers for the GSS-API of MIT Kerberos. The library is loaded with `dlopen` on first use,
+//! so it is needed only if the configuration uses Kerberos. The SASL exchange is in
+//! [`super::mechanism`].
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
@@ -7,19 +8,19 @@ use std::ptr::{null, null_mut};
 use std::sync::OnceLock;
 
 const LIBRARY: &CStr = c"libgssapi_krb5.so.2";
-const NAME: &str = "the system's library libgssapi_krb5.so.2";
+const NAME: &str = "the system library libgssapi_krb5.so.2";
 const PACKAGES: &str = "libgssapi-krb5-2 (Debian), krb5-libs (Red Hat)";
 
-/// Bits of a status: the rest says nothing of success.
+/// The calling error and routine error fields of a major status. The other bits are informational.
 const ERRORS: u32 = 0xffff_0000;
 const CONTINUE_NEEDED: u32 = 1;
 
 const INITIATE: c_int = 1;
 const ACCEPT: c_int = 2;
-/// Both sides prove who they are; what is said later is in order, and nobody else's.
+/// `GSS_C_MUTUAL_FLAG`, `GSS_C_SEQUENCE_FLAG` and `GSS_C_INTEG_FLAG`.
 const FLAGS: u32 = 2 | 8 | 32;
 
-/// Kerberos 5 (1.2.840.113554.1.2.2), and below it the kind of name that is a principal.
+/// The OIDs of the Kerberos 5 mechanism (1.2.840.113554.1.2.2) and of its principal name type.
 const KERBEROS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 1, 2, 2];
 const PRINCIPAL: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 1, 2, 2, 1];
 
@@ -53,10 +54,10 @@ struct KeyValues {
     elements: *const KeyValue,
 }
 
-/// What the library hides.
+/// An opaque pointer of the library.
 type Handle = *mut c_void;
 
-/// The functions that are used, by their names in C.
+/// The resolved functions, under their C names.
 struct Library {
     gss_acquire_cred_from: unsafe extern "C" fn(
         *mut u32,
@@ -130,48 +131,51 @@ struct Library {
 
 impl Library {
     fn open() -> Result<Self, String> {
-        // SAFETY: the name ends with a zero byte.
+        // SAFETY: the name is NUL-terminated.
         let library = unsafe { libc::dlopen(LIBRARY.as_ptr(), libc::RTLD_NOW) };
         if library.is_null() {
-            return Err(format!("Kerberos needs {NAME} ({}): install {PACKAGES}", last_error()));
+            return Err(format!(
+                "Failed to load {NAME}: {}. Kerberos requires it; install {PACKAGES}",
+                last_error()
+            ));
         }
         Ok(Self {
-            gss_acquire_cred_from: found(library, c"gss_acquire_cred_from")?,
-            gss_release_cred: found(library, c"gss_release_cred")?,
-            gss_import_name: found(library, c"gss_import_name")?,
-            gss_display_name: found(library, c"gss_display_name")?,
-            gss_release_name: found(library, c"gss_release_name")?,
-            gss_accept_sec_context: found(library, c"gss_accept_sec_context")?,
-            gss_init_sec_context: found(library, c"gss_init_sec_context")?,
-            gss_delete_sec_context: found(library, c"gss_delete_sec_context")?,
-            gss_wrap: found(library, c"gss_wrap")?,
-            gss_unwrap: found(library, c"gss_unwrap")?,
-            gss_display_status: found(library, c"gss_display_status")?,
-            gss_release_buffer: found(library, c"gss_release_buffer")?,
-            krb5_init_context: found(library, c"krb5_init_context")?,
-            krb5_free_context: found(library, c"krb5_free_context")?,
-            krb5_get_default_realm: found(library, c"krb5_get_default_realm")?,
-            krb5_free_default_realm: found(library, c"krb5_free_default_realm")?,
+            gss_acquire_cred_from: resolve(library, c"gss_acquire_cred_from")?,
+            gss_release_cred: resolve(library, c"gss_release_cred")?,
+            gss_import_name: resolve(library, c"gss_import_name")?,
+            gss_display_name: resolve(library, c"gss_display_name")?,
+            gss_release_name: resolve(library, c"gss_release_name")?,
+            gss_accept_sec_context: resolve(library, c"gss_accept_sec_context")?,
+            gss_init_sec_context: resolve(library, c"gss_init_sec_context")?,
+            gss_delete_sec_context: resolve(library, c"gss_delete_sec_context")?,
+            gss_wrap: resolve(library, c"gss_wrap")?,
+            gss_unwrap: resolve(library, c"gss_unwrap")?,
+            gss_display_status: resolve(library, c"gss_display_status")?,
+            gss_release_buffer: resolve(library, c"gss_release_buffer")?,
+            krb5_init_context: resolve(library, c"krb5_init_context")?,
+            krb5_free_context: resolve(library, c"krb5_free_context")?,
+            krb5_get_default_realm: resolve(library, c"krb5_get_default_realm")?,
+            krb5_free_default_realm: resolve(library, c"krb5_free_default_realm")?,
         })
     }
 }
 
-/// A function of an open library. The type is that of krb5.h, gssapi.h and gssapi_ext.h.
-fn found<F: Copy>(library: Handle, name: &CStr) -> Result<F, String> {
-    // SAFETY: the name ends with a zero byte.
+/// Resolves a function. `F` must match its declaration in krb5.h, gssapi.h or gssapi_ext.h.
+fn resolve<F: Copy>(library: Handle, name: &CStr) -> Result<F, String> {
+    // SAFETY: the name is NUL-terminated.
     let function = unsafe { libc::dlsym(library, name.as_ptr()) };
     if function.is_null() {
-        return Err(format!("{NAME} is too old: {}", last_error()));
+        return Err(format!("Missing function in {NAME}: {}. Upgrade the library", last_error()));
     }
     assert_eq!(size_of::<F>(), size_of::<Handle>());
-    // SAFETY: a pointer to a function is as large as any, and the library stays open.
+    // SAFETY: `F` is a function pointer of the same size, and the library is never unloaded.
     Ok(unsafe { std::mem::transmute_copy(&function) })
 }
 
 fn last_error() -> String {
-    // SAFETY: it is a text, or none.
+    // SAFETY: `dlerror` returns a NUL-terminated string or null.
     let error = unsafe { libc::dlerror().as_ref().map(|error| CStr::from_ptr(error)) };
-    error.map_or("without a reason".into(), CStr::to_string_lossy).into_owned()
+    error.map_or("unknown error".into(), CStr::to_string_lossy).into_owned()
 }
 
 fn library() -> Result<&'static Library, String> {
@@ -182,25 +186,25 @@ fn library() -> Result<&'static Library, String> {
 impl Buffer {
     const EMPTY: Self = Self { length: 0, value: null_mut() };
 
-    /// The library only reads it.
-    fn of(bytes: &[u8]) -> Self {
+    /// Borrows `bytes` as an input buffer, which the library only reads.
+    fn new(bytes: &[u8]) -> Self {
         Self { length: bytes.len(), value: bytes.as_ptr().cast_mut().cast() }
     }
 }
 
 impl Oid {
-    fn of(bytes: &'static [u8]) -> Self {
+    fn new(bytes: &'static [u8]) -> Self {
         Self { length: bytes.len() as u32, elements: bytes.as_ptr().cast() }
     }
 }
 
 impl Library {
-    /// Takes over what the library has made.
+    /// Copies and releases a buffer that the library has allocated.
     fn take(&self, mut buffer: Buffer) -> Vec<u8> {
         if buffer.value.is_null() {
             return Vec::new();
         }
-        // SAFETY: the library has filled the buffer, and gets it back.
+        // SAFETY: the library has filled the buffer, and it is released once, after the copy.
         unsafe {
             let bytes = std::slice::from_raw_parts(buffer.value.cast(), buffer.length).to_vec();
             (self.gss_release_buffer)(&mut 0, &mut buffer);
@@ -208,53 +212,54 @@ impl Library {
         }
     }
 
-    /// An error in the library's words: first what kind it is, then what Kerberos has to say.
+    /// Converts a failure to an error with the library's texts for the major and minor status.
     fn check(&self, what: &str, status: u32, minor: u32) -> Result<u32, String> {
         if status & ERRORS == 0 {
             return Ok(status);
         }
-        let words = [(status, 1), (minor, 2)].map(|(code, kind)| {
+        let texts = [(status, 1), (minor, 2)].map(|(code, kind)| {
             let (mut more, mut text) = (0, Buffer::EMPTY);
-            // SAFETY: all that is pointed to is live.
+            // SAFETY: all pointers are valid for the duration of the call.
             unsafe {
                 (self.gss_display_status)(
                     &mut 0,
                     code,
                     kind,
-                    &Oid::of(KERBEROS),
+                    &Oid::new(KERBEROS),
                     &mut more,
                     &mut text,
                 );
             }
             String::from_utf8_lossy(&self.take(text)).into_owned()
         });
-        Err(format!("{what}: {}", words.join(": ")))
+        Err(format!("{what}: {}", texts.join(": ")))
     }
 
     fn name(&self, principal: &str) -> Result<Name, String> {
         let (mut minor, mut name) = (0, null_mut());
-        let kind = Oid::of(PRINCIPAL);
-        // SAFETY: as above.
+        let kind = Oid::new(PRINCIPAL);
+        // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
-            (self.gss_import_name)(&mut minor, &Buffer::of(principal.as_bytes()), &kind, &mut name)
+            (self.gss_import_name)(&mut minor, &Buffer::new(principal.as_bytes()), &kind, &mut name)
         };
-        self.check(&format!("the principal {principal}"), status, minor)?;
+        self.check(&format!("invalid principal {principal}"), status, minor)?;
         Ok(Name(name))
     }
 }
 
-/// Has the library read another file than /etc/krb5.conf. Only while there is no other thread.
+/// Makes the library read `path` instead of /etc/krb5.conf. This sets an environment variable, so
+/// call it only before any other thread starts.
 pub fn use_config(path: &str) {
-    // SAFETY: nobody else reads the environment meanwhile.
+    // SAFETY: no other thread exists that could read the environment.
     unsafe { std::env::set_var("KRB5_CONFIG", path) };
 }
 
-/// The realm of principals without one; empty if there is none.
+/// The default realm. Empty if none is configured or the library cannot be loaded.
 pub fn default_realm() -> String {
     let (Ok(library), mut context, mut realm) = (library(), null_mut(), null_mut()) else {
         return String::new();
     };
-    // SAFETY: what one call has made the next ones get, until it is given back.
+    // SAFETY: the context and the realm are used only between their creation and their release.
     unsafe {
         if (library.krb5_init_context)(&mut context) != 0 {
             return String::new();
@@ -274,32 +279,30 @@ struct Name(Handle);
 impl Drop for Name {
     fn drop(&mut self) {
         if let Ok(library) = library() {
-            // SAFETY: it is the library's, and nobody else has it.
+            // SAFETY: the library has allocated the handle, and this is its only owner.
             unsafe { (library.gss_release_name)(&mut 0, &mut self.0) };
         }
     }
 }
 
-/// The keys of a principal, for one side of connections.
+/// The credentials of a principal, for either accepting or initiating connections.
 #[derive(Debug)]
 pub struct Credentials(Handle);
 
-// SAFETY: the library locks what it changes in them.
+// SAFETY: the library locks credentials internally.
 unsafe impl Send for Credentials {}
-// SAFETY: the same.
+// SAFETY: as for `Send`.
 unsafe impl Sync for Credentials {}
 
 impl Credentials {
-    /// For connections that are accepted. Without a principal any of the file will do, without a
-    /// file it is the system's.
+    /// Acceptor credentials. The defaults are the system keytab and any principal in the keytab.
     pub fn to_accept(key_tab: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
         Self::acquire(ACCEPT, principal, &[("keytab", key_tab)])
     }
 
-    /// For connections that are made. They have a ticket, which ends some time: who connects later
-    /// needs new ones.
+    /// Initiator credentials. Their ticket expires, so acquire them again for each connection.
     pub fn to_connect(key_tab: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
-        // Without keys there may be tickets of somebody who has logged in to the system.
+        // Without a keytab, the default ticket cache is used, as filled by `kinit`.
         let cache = key_tab.map(|_| format!("MEMORY:{}", principal.unwrap_or_default()));
         let store = [("client_keytab", key_tab), ("ccache", cache.as_deref())];
         Self::acquire(INITIATE, principal, &store)
@@ -321,10 +324,10 @@ impl Credentials {
             .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() })
             .collect();
         let values = KeyValues { count: elements.len() as u32, elements: elements.as_ptr() };
-        let kerberos = Oid::of(KERBEROS);
+        let kerberos = Oid::new(KERBEROS);
         let mechanisms = OidSet { count: 1, elements: &kerberos };
-        let (mut minor, mut made) = (0, null_mut());
-        // SAFETY: all that is pointed to is live until the call is over.
+        let (mut minor, mut handle) = (0, null_mut());
+        // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             (library.gss_acquire_cred_from)(
                 &mut minor,
@@ -333,34 +336,38 @@ impl Credentials {
                 &mechanisms,
                 usage,
                 if elements.is_empty() { null() } else { &values },
-                &mut made,
+                &mut handle,
                 null_mut(),
                 null_mut(),
             )
         };
-        let key_tab = store[0].1.unwrap_or("the system's keytab");
-        library.check(&format!("no Kerberos keys in {key_tab}"), status, minor)?;
-        Ok(Self(made))
+        let key_tab = store[0].1.unwrap_or("the default keytab");
+        library.check(
+            &format!("cannot acquire Kerberos credentials from {key_tab}"),
+            status,
+            minor,
+        )?;
+        Ok(Self(handle))
     }
 }
 
 impl Drop for Credentials {
     fn drop(&mut self) {
         if let Ok(library) = library() {
-            // SAFETY: they are the library's, and nobody else has them.
+            // SAFETY: the library has allocated the handle, and this is its only owner.
             unsafe { (library.gss_release_cred)(&mut 0, &mut self.0) };
         }
     }
 }
 
-/// One connection's state.
+/// The GSS-API security context of one connection.
 #[derive(Debug)]
 pub struct Context {
     context: Handle,
     peer: Option<String>,
 }
 
-// SAFETY: only one thread at a time has it.
+// SAFETY: the context is not `Sync`, so only one thread uses it at a time.
 unsafe impl Send for Context {}
 
 impl Default for Context {
@@ -370,110 +377,120 @@ impl Default for Context {
 }
 
 impl Context {
-    /// Takes the token of who connects: ours for it, which may be empty, and whether that is all.
-    pub fn accept(&mut self, own: &Credentials, token: &[u8]) -> Result<(Vec<u8>, bool), String> {
+    /// Processes the initiator's token. Returns the reply, which may be empty, and whether the
+    /// context is established.
+    pub fn accept(
+        &mut self,
+        credentials: &Credentials,
+        token: &[u8],
+    ) -> Result<(Vec<u8>, bool), String> {
         let library = library()?;
-        let (mut minor, mut answer, mut name) = (0, Buffer::EMPTY, Name(null_mut()));
-        // SAFETY: as above.
+        let (mut minor, mut output, mut name) = (0, Buffer::EMPTY, Name(null_mut()));
+        // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             (library.gss_accept_sec_context)(
                 &mut minor,
                 &mut self.context,
-                own.0,
-                &Buffer::of(token),
+                credentials.0,
+                &Buffer::new(token),
                 null_mut(),
                 &mut name.0,
                 null_mut(),
-                &mut answer,
+                &mut output,
                 null_mut(),
                 null_mut(),
                 null_mut(),
             )
         };
-        let answer = library.take(answer);
-        let status = library.check("no login by Kerberos", status, minor)?;
-        let is_all = status & CONTINUE_NEEDED == 0;
-        if is_all {
+        let output = library.take(output);
+        let status = library.check("Kerberos authentication failed", status, minor)?;
+        let is_established = status & CONTINUE_NEEDED == 0;
+        if is_established {
             let (mut minor, mut text) = (0, Buffer::EMPTY);
-            // SAFETY: as above.
+            // SAFETY: all pointers are valid for the duration of the call.
             let status =
                 unsafe { (library.gss_display_name)(&mut minor, name.0, &mut text, null_mut()) };
             let text = library.take(text);
-            library.check("the client's principal", status, minor)?;
+            library.check("cannot read the client's principal", status, minor)?;
             self.peer = Some(String::from_utf8_lossy(&text).into_owned());
         }
-        Ok((answer, is_all))
+        Ok((output, is_established))
     }
 
-    /// The same for who connects, to a principal.
+    /// The initiator's counterpart of [`Self::accept`]. `to` is the service principal.
     pub fn connect(
         &mut self,
-        own: &Credentials,
+        credentials: &Credentials,
         to: &str,
         token: &[u8],
     ) -> Result<(Vec<u8>, bool), String> {
         let library = library()?;
         let name = library.name(to)?;
-        let (mut minor, mut answer) = (0, Buffer::EMPTY);
-        // SAFETY: as above.
+        let (mut minor, mut output) = (0, Buffer::EMPTY);
+        // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             (library.gss_init_sec_context)(
                 &mut minor,
-                own.0,
+                credentials.0,
                 &mut self.context,
                 name.0,
-                &Oid::of(KERBEROS),
+                &Oid::new(KERBEROS),
                 FLAGS,
                 0,
                 null_mut(),
-                &Buffer::of(token),
+                &Buffer::new(token),
                 null_mut(),
-                &mut answer,
+                &mut output,
                 null_mut(),
                 null_mut(),
             )
         };
-        let answer = library.take(answer);
-        let status = library.check(&format!("no ticket for {to}"), status, minor)?;
-        Ok((answer, status & CONTINUE_NEEDED == 0))
+        let output = library.take(output);
+        let status = library.check(
+            &format!("cannot initiate a Kerberos context with {to}"),
+            status,
+            minor,
+        )?;
+        Ok((output, status & CONTINUE_NEEDED == 0))
     }
 
-    /// Who has connected, once that is known.
+    /// The initiator's principal, once [`Self::accept`] has established the context.
     pub fn peer(&self) -> Option<&str> {
         self.peer.as_deref()
     }
 
-    /// Seals a message, so that it can be nobody else's.
+    /// Adds integrity protection to a message, without encrypting it.
     pub fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, String> {
         let library = library()?;
-        let (mut minor, mut sealed) = (0, Buffer::EMPTY);
-        // SAFETY: as above.
+        let (mut minor, mut wrapped) = (0, Buffer::EMPTY);
+        // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
-            let message = Buffer::of(message);
-            (library.gss_wrap)(&mut minor, self.context, 0, 0, &message, null_mut(), &mut sealed)
+            let message = Buffer::new(message);
+            (library.gss_wrap)(&mut minor, self.context, 0, 0, &message, null_mut(), &mut wrapped)
         };
-        let sealed = library.take(sealed);
-        library.check("a message cannot be sealed", status, minor)?;
-        Ok(sealed)
+        let wrapped = library.take(wrapped);
+        library.check("cannot wrap a GSSAPI message", status, minor)?;
+        Ok(wrapped)
     }
 
-    pub fn unwrap(&self, sealed: &[u8]) -> Result<Vec<u8>, String> {
+    /// Verifies a wrapped message and returns its contents.
+    pub fn unwrap(&self, wrapped: &[u8]) -> Result<Vec<u8>, String> {
         let library = library()?;
         let (mut minor, mut message) = (0, Buffer::EMPTY);
-        // SAFETY: as above.
+        // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
-            let sealed = Buffer::of(sealed);
+            let wrapped = Buffer::new(wrapped);
             (library.gss_unwrap)(
                 &mut minor,
                 self.context,
-                &sealed,
+                &wrapped,
                 &mut message,
                 null_mut(),
                 null_mut(),
             )
         };
         let message = library.take(message);
-        library.check("a message of somebody else", status, minor)?;
+        library.check("cannot unwrap a GSSAPI message", status, minor)?;
         Ok(message)
     }
 }
@@ -483,7 +500,7 @@ impl Drop for Context {
         if let Ok(library) = library()
             && !self.context.is_null()
         {
-            // SAFETY: it is the library's, and nobody else has it.
+            // SAFETY: the library has allocated the handle, and this is its only owner.
             unsafe { (library.gss_delete_sec_context)(&mut 0, &mut self.context, null_mut()) };
         }
     }

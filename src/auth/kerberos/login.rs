@@ -1,5 +1,6 @@
-//! Kerberos for connections, with the keys that a JAAS file names. What it takes of the system is
-//! `gssapi.rs`. Java: `Login`, `ZooKeeperSaslServer`, `SecurityUtils`.
+//! Connects the SASL exchange in [`super::mechanism`] to the system library in [`libgssapi`], with
+//! the keytab and principal of a JAAS section. Java: `Login`, `ZooKeeperSaslServer`,
+//! `SecurityUtils`.
 
 use std::sync::Arc;
 
@@ -9,20 +10,20 @@ use crate::auth::kerberos::mechanism::{Context, Initiator};
 use crate::auth::sasl::Method;
 use crate::config::{Config, KerberosKeys, SaslUsers};
 
-/// One side of a connection.
+/// A security context of the system library, with its credentials.
 #[derive(Debug)]
-struct Side {
+struct GssContext {
     context: libgssapi::Context,
-    own: Arc<Credentials>,
-    /// To which principal this server has connected, if it has.
+    credentials: Arc<Credentials>,
+    /// The service principal for an initiator, `None` for an acceptor.
     to: Option<String>,
 }
 
-impl Context for Side {
+impl Context for GssContext {
     fn step(&mut self, token: &[u8]) -> Result<(Vec<u8>, bool), String> {
         match &self.to {
-            Some(to) => self.context.connect(&self.own, to, token),
-            None => self.context.accept(&self.own, token),
+            Some(to) => self.context.connect(&self.credentials, to, token),
+            None => self.context.accept(&self.credentials, token),
         }
     }
 
@@ -30,8 +31,8 @@ impl Context for Side {
         self.context.wrap(message)
     }
 
-    fn unwrap(&self, sealed: &[u8]) -> Result<Vec<u8>, String> {
-        self.context.unwrap(sealed)
+    fn unwrap(&self, wrapped: &[u8]) -> Result<Vec<u8>, String> {
+        self.context.unwrap(wrapped)
     }
 
     fn peer(&self) -> Option<&str> {
@@ -39,45 +40,54 @@ impl Context for Side {
     }
 }
 
-/// Lets in who has a ticket for these keys. An error says what is wrong with them.
+/// The SASL method that accepts service tickets for this keytab. Fails if the credentials cannot be
+/// acquired.
 pub fn accept(keys: &KerberosKeys) -> Result<Method, String> {
-    let own = Credentials::to_accept(keys.key_tab.as_deref(), keys.principal.as_deref())?;
-    let own = Arc::new(own);
+    let credentials = Credentials::to_accept(keys.key_tab.as_deref(), keys.principal.as_deref())?;
+    let credentials = Arc::new(credentials);
     Ok(Method::Kerberos(Box::new(move || {
-        Box::new(Side { context: libgssapi::Context::default(), own: Arc::clone(&own), to: None })
+        Box::new(GssContext {
+            context: libgssapi::Context::default(),
+            credentials: Arc::clone(&credentials),
+            to: None,
+        })
     })))
 }
 
-/// Logs in to a principal. The ticket is asked for each time, if the last one has ended.
+/// Starts an exchange with the service principal `to`. Credentials are acquired on every call, so a
+/// keytab replaces an expired ticket.
 pub fn connect(keys: &KerberosKeys, to: &str) -> Result<Initiator, String> {
-    let own = Credentials::to_connect(keys.key_tab.as_deref(), keys.principal.as_deref())?;
+    let credentials = Credentials::to_connect(keys.key_tab.as_deref(), keys.principal.as_deref())?;
     let (context, to) = (libgssapi::Context::default(), Some(to.to_owned()));
-    Ok(Initiator::new(Box::new(Side { context, own: Arc::new(own), to })))
+    Ok(Initiator::new(Box::new(GssContext { context, credentials: Arc::new(credentials), to })))
 }
 
-/// The principal `name`, of the realm of one's own if it has none.
+/// Appends the realm of the local principal to `name`, unless it has a realm already.
 pub fn of_own_realm(name: &str, keys: &KerberosKeys) -> String {
-    let own = keys.principal.as_deref().and_then(|own| own.split_once('@'));
-    match own {
+    match keys.principal.as_deref().and_then(|principal| principal.split_once('@')) {
         Some((_, realm)) if !name.contains('@') => format!("{name}@{realm}"),
         _ => name.to_owned(),
     }
 }
 
-/// Has Kerberos configured by the file that flags name. Only while there is no other thread.
-pub fn heed_flags(defines: &[(String, String)]) {
+/// Applies the system property `java.security.krb5.conf`. Call it only before any other thread
+/// starts.
+pub fn apply_system_properties(defines: &[(String, String)]) {
     let file = defines.iter().rfind(|(name, _)| name == "java.security.krb5.conf");
     file.into_iter().for_each(|(_, file)| libgssapi::use_config(file));
 }
 
-/// How principals become users.
-pub fn names(config: &Config, by_kerberos: bool) -> Result<Names, String> {
+#[doc(hidden)]
+pub use apply_system_properties as heed_flags;
+
+/// Builds the mapping from principals to user names.
+pub fn names(config: &Config, uses_kerberos: bool) -> Result<Names, String> {
     let has_realms = matches!(&config.sasl_users, Some(SaslUsers::Passwords(users))
         if users.0.keys().any(|user| user.contains('@')));
-    let named = ["zookeeper.kerberos.realm", "java.security.krb5.realm"];
-    let realm = match named.into_iter().find_map(|name| config.property(name)) {
+    let properties = ["zookeeper.kerberos.realm", "java.security.krb5.realm"];
+    let realm = match properties.into_iter().find_map(|name| config.property(name)) {
         Some(realm) => realm.to_owned(),
-        None if by_kerberos || has_realms => default_realm(),
+        None if uses_kerberos || has_realms => default_realm(),
         None => String::new(),
     };
     let removed = [config.kerberos_remove_host, config.kerberos_remove_realm];

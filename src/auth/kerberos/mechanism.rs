@@ -1,110 +1,115 @@
-//! SASL GSSAPI (RFC 4752), by which Kerberos travels: a security context is made, then both sides
-//! agree on whether later messages are protected. They never are. Pure.
+//! The SASL GSSAPI mechanism (RFC 4752): both sides establish a security context, then negotiate a
+//! security layer. Only "no security layer" is supported. Pure.
 
 use std::fmt;
 
-/// Messages are not protected, and need no buffers.
-const NO_PROTECTION: [u8; 4] = [1, 0, 0, 0];
+/// The bit for "no security layer", and a maximum buffer size of 0.
+const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
 
-/// What the system's library does for one connection.
+/// The GSS-API security context of one connection. [`super::login`] implements it with the system
+/// library.
 pub trait Context: fmt::Debug + Send {
-    /// Takes the other side's token: ours for it, which may be empty, and whether that is all.
+    /// Processes the peer's token. Returns the reply, which may be empty, and whether the context
+    /// is established.
     fn step(&mut self, token: &[u8]) -> Result<(Vec<u8>, bool), String>;
     fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, String>;
-    fn unwrap(&self, sealed: &[u8]) -> Result<Vec<u8>, String>;
-    /// The principal of who has connected, once that is known.
+    fn unwrap(&self, wrapped: &[u8]) -> Result<Vec<u8>, String>;
+    /// The initiator's principal, once the context is established.
     fn peer(&self) -> Option<&str>;
 }
 
-/// The side that is connected to.
+/// The server side of an exchange.
 #[derive(Debug)]
 pub struct Acceptor {
     context: Box<dyn Context>,
-    next: Next,
+    expected: Expected,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Next {
-    Context,
-    /// The other side has nothing to say, but it is its turn.
-    Nothing,
-    Choice,
+enum Expected {
+    ContextToken,
+    /// The empty response to the final context token.
+    EmptyResponse,
+    SecurityLayer,
 }
 
-/// What follows from a token.
+/// The result of processing a token.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     Token(Vec<u8>),
-    /// The other side is this principal.
+    /// The client has authenticated as this principal.
     Done(String),
 }
 
 impl Acceptor {
     pub fn new(context: Box<dyn Context>) -> Self {
-        Self { context, next: Next::Context }
+        Self { context, expected: Expected::ContextToken }
     }
 
     pub fn answer(&mut self, token: &[u8]) -> Result<Step, String> {
-        match self.next {
-            Next::Context => {
-                let (answer, is_all) = self.context.step(token)?;
-                if is_all && answer.is_empty() {
+        match self.expected {
+            Expected::ContextToken => {
+                let (reply, is_established) = self.context.step(token)?;
+                if is_established && reply.is_empty() {
                     return self.offer();
                 }
-                if is_all {
-                    self.next = Next::Nothing;
+                if is_established {
+                    self.expected = Expected::EmptyResponse;
                 }
-                Ok(Step::Token(answer))
+                Ok(Step::Token(reply))
             }
-            Next::Nothing if token.is_empty() => self.offer(),
-            Next::Nothing => Err("a token too many".into()),
-            Next::Choice => {
-                // Behind it may stand as whom the client wants to act: it is nobody but itself.
+            Expected::EmptyResponse if token.is_empty() => self.offer(),
+            Expected::EmptyResponse => Err("expected an empty GSSAPI token".into()),
+            Expected::SecurityLayer => {
+                // An authorization ID may follow. It is ignored, so a client cannot impersonate
+                // another.
                 let choice = self.context.unwrap(token)?;
-                if choice.first() != Some(&NO_PROTECTION[0]) {
-                    return Err("it wants messages to be protected, which was not offered".into());
+                if choice.first() != Some(&NO_SECURITY_LAYER[0]) {
+                    return Err(
+                        "the client chose a SASL security layer that was not offered".into()
+                    );
                 }
-                let peer = self.context.peer().ok_or("it has no name")?;
+                let peer = self.context.peer().ok_or("the client has no principal")?;
                 Ok(Step::Done(peer.to_owned()))
             }
         }
     }
 
     fn offer(&mut self) -> Result<Step, String> {
-        self.next = Next::Choice;
-        self.context.wrap(&NO_PROTECTION).map(Step::Token)
+        self.expected = Expected::SecurityLayer;
+        self.context.wrap(&NO_SECURITY_LAYER).map(Step::Token)
     }
 }
 
-/// The side that connects.
+/// The client side of an exchange.
 #[derive(Debug)]
 pub struct Initiator {
     context: Box<dyn Context>,
-    is_made: bool,
+    has_context: bool,
     is_done: bool,
 }
 
 impl Initiator {
     pub fn new(context: Box<dyn Context>) -> Self {
-        Self { context, is_made: false, is_done: false }
+        Self { context, has_context: false, is_done: false }
     }
 
-    /// The first token is an answer to an empty one.
+    /// Returns the response to a token. Pass an empty token to start the exchange.
     pub fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        if !self.is_made {
-            let (answer, is_all) = self.context.step(token)?;
-            self.is_made = is_all;
-            return Ok(answer);
+        if !self.has_context {
+            let (reply, is_established) = self.context.step(token)?;
+            self.has_context = is_established;
+            return Ok(reply);
         }
         let offer = self.context.unwrap(token)?;
-        if offer.first().is_none_or(|offered| offered & NO_PROTECTION[0] == 0) {
-            return Err("it wants messages to be protected, which no server of ours does".into());
+        if offer.first().is_none_or(|offered| offered & NO_SECURITY_LAYER[0] == 0) {
+            return Err("the server requires a SASL security layer, which is not supported".into());
         }
         self.is_done = true;
-        self.context.wrap(&NO_PROTECTION)
+        self.context.wrap(&NO_SECURITY_LAYER)
     }
 
-    /// Whether its last token was the last of all.
+    /// Whether the last response was the final one.
     pub fn is_done(&self) -> bool {
         self.is_done
     }
@@ -114,26 +119,26 @@ impl Initiator {
 mod tests {
     use super::*;
 
-    /// Seals by turning bytes around, and answers with so many tokens.
+    /// Wraps by reversing the bytes. The number determines which steps produce a token.
     #[derive(Debug)]
-    struct Toy(usize);
+    struct FakeContext(usize);
 
-    impl Context for Toy {
+    impl Context for FakeContext {
         fn step(&mut self, token: &[u8]) -> Result<(Vec<u8>, bool), String> {
             assert!(token.is_empty() || token == b"context");
-            let answer = if self.0 > 0 { b"context".to_vec() } else { Vec::new() };
-            // Who connects is done when there is nothing left to say; the other one always is.
-            let is_all = !token.is_empty() || self.0 == 1;
+            let reply = if self.0 > 0 { b"context".to_vec() } else { Vec::new() };
+            // Established once a token arrives, or at once without mutual authentication.
+            let is_established = !token.is_empty() || self.0 == 1;
             self.0 = self.0.saturating_sub(if token.is_empty() { 2 } else { 1 });
-            Ok((answer, is_all))
+            Ok((reply, is_established))
         }
 
         fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, String> {
             Ok(message.iter().rev().copied().collect())
         }
 
-        fn unwrap(&self, sealed: &[u8]) -> Result<Vec<u8>, String> {
-            self.wrap(sealed)
+        fn unwrap(&self, wrapped: &[u8]) -> Result<Vec<u8>, String> {
+            self.wrap(wrapped)
         }
 
         fn peer(&self) -> Option<&str> {
@@ -142,28 +147,28 @@ mod tests {
     }
 
     #[test]
-    fn both_sides_agree() {
-        // With proof of the server, and without.
-        for (connects, accepts) in [(2, 1), (1, 0)] {
-            let mut one = Initiator::new(Box::new(Toy(connects)));
-            let mut other = Acceptor::new(Box::new(Toy(accepts)));
-            let (mut token, mut turns) = (Vec::new(), 0);
+    fn an_exchange_yields_the_client_principal() {
+        // With and without mutual authentication.
+        for (initiator_steps, acceptor_steps) in [(2, 1), (1, 0)] {
+            let mut initiator = Initiator::new(Box::new(FakeContext(initiator_steps)));
+            let mut acceptor = Acceptor::new(Box::new(FakeContext(acceptor_steps)));
+            let (mut token, mut round_trips) = (Vec::new(), 0);
             let peer = loop {
-                token = one.answer(&token).unwrap();
-                match other.answer(&token).unwrap() {
-                    Step::Token(answer) => token = answer,
+                token = initiator.answer(&token).unwrap();
+                match acceptor.answer(&token).unwrap() {
+                    Step::Token(reply) => token = reply,
                     Step::Done(peer) => break peer,
                 }
-                turns += 1;
-                assert!(turns < 5);
+                round_trips += 1;
+                assert!(round_trips < 5);
             };
             assert_eq!(peer, "bob@REALM");
         }
     }
 
     #[test]
-    fn who_wants_protection_is_told_that_there_is_none() {
-        let mut server = Acceptor::new(Box::new(Toy(0)));
+    fn a_security_layer_is_rejected() {
+        let mut server = Acceptor::new(Box::new(FakeContext(0)));
         assert_eq!(server.answer(b"context"), Ok(Step::Token(vec![0, 0, 0, 1])));
         assert!(server.answer(&[0, 0, 0, 4]).unwrap_err().contains("not offered"));
     }

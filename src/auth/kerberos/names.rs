@@ -1,11 +1,11 @@
-//! From a principal of Kerberos to the user whom ACLs name: `service/host@REALM`, or parts of it.
-//! Pure. Java: `KerberosName`, `SaslServerCallbackHandler`.
+//! Maps a Kerberos principal, `service/host@REALM`, to the user name in ACLs, with the rules of
+//! `security.auth_to_local`. Pure. Java: `KerberosName`, `SaslServerCallbackHandler`.
 
 use std::fmt;
 
 use crate::auth::pattern::{Pattern, PatternError};
 
-/// How principals become users.
+/// The mapping from principals to user names.
 #[derive(Debug, Default)]
 pub struct Names {
     rules: Vec<Rule>,
@@ -16,17 +16,22 @@ pub struct Names {
 
 #[derive(Debug)]
 enum Rule {
-    /// The service, if the realm is the default one.
+    /// Maps a principal of the default realm to its first component.
     Default,
-    /// `RULE:[parts:text](pattern)s/from/to/g`
-    Made { parts: usize, text: String, fits: Option<Pattern>, change: Option<Box<Change>> },
+    /// `RULE:[components:template](filter)s/from/to/g`
+    Custom {
+        components: usize,
+        template: String,
+        filter: Option<Pattern>,
+        substitution: Option<Box<Substitution>>,
+    },
 }
 
 #[derive(Debug)]
-struct Change {
+struct Substitution {
     from: Pattern,
     to: String,
-    everywhere: bool,
+    global: bool,
 }
 
 /// Why a principal has no short name.
@@ -45,8 +50,10 @@ impl fmt::Display for MappingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Malformed => f.write_str("malformed Kerberos name"),
-            Self::NoRule => f.write_str("no rule of security.auth_to_local matches"),
-            Self::NotSimple(name) => write!(f, "security.auth_to_local makes {name:?} of it"),
+            Self::NoRule => f.write_str("no security.auth_to_local rule matches"),
+            Self::NotSimple(name) => {
+                write!(f, "security.auth_to_local produces the non-simple name {name:?}")
+            }
             Self::Format(format) => write!(f, "security.auth_to_local: invalid format {format:?}"),
             Self::Replacement(error) => write!(f, "security.auth_to_local: {error}"),
         }
@@ -62,7 +69,7 @@ struct Principal<'a> {
 }
 
 impl<'a> Principal<'a> {
-    /// Without a realm all of it is the service.
+    /// A name without a realm is not split: all of it is the service.
     fn read(text: &'a str) -> Result<Self, MappingError> {
         let Some((name, realm)) = text.split_once('@') else {
             return Ok(Self { service: text, host: None, realm: None });
@@ -89,7 +96,8 @@ impl<'a> Principal<'a> {
 }
 
 impl Names {
-    /// `rules` are those of `security.auth_to_local`.
+    /// `rules` is the value of `security.auth_to_local`. `removed` holds
+    /// `kerberos.removeHostFromPrincipal` and `kerberos.removeRealmFromPrincipal`.
     pub fn new(rules: &str, default_realm: String, removed: [bool; 2]) -> Result<Self, String> {
         let [host, realm] = removed;
         let rules = rules.trim();
@@ -97,7 +105,7 @@ impl Names {
         Ok(Self { rules: rules?, default_realm, keeps_host: !host, keeps_realm: !realm })
     }
 
-    /// The user, or why there is none.
+    /// The user name of a principal. Fails if no rule maps it.
     pub fn user(&self, principal: &str) -> Result<String, String> {
         self.map(principal).map_err(|error| format!("{principal}: {error}"))
     }
@@ -118,14 +126,14 @@ impl Names {
     }
 
     fn map(&self, principal: &str) -> Result<String, MappingError> {
-        let read = Principal::read(principal)?;
-        let Some(realm) = read.realm else { return Ok(principal.to_owned()) };
-        let mut made = self.rules.iter().filter_map(|rule| self.apply(rule, &read));
-        let mut user = made.next().ok_or(MappingError::NoRule)??;
+        let parsed = Principal::read(principal)?;
+        let Some(realm) = parsed.realm else { return Ok(principal.to_owned()) };
+        let mut results = self.rules.iter().filter_map(|rule| self.apply(rule, &parsed));
+        let mut user = results.next().ok_or(MappingError::NoRule)??;
         if user.contains(['/', '@']) {
             return Err(MappingError::NotSimple(user));
         }
-        if let Some(host) = read.host.filter(|_| self.keeps_host) {
+        if let Some(host) = parsed.host.filter(|_| self.keeps_host) {
             user += &format!("/{host}");
         }
         if self.keeps_realm {
@@ -142,25 +150,25 @@ impl Names {
     ) -> Option<Result<String, MappingError>> {
         match rule {
             Rule::Default => {
-                let is_ours = principal.realm == Some(&self.default_realm);
-                is_ours.then(|| Ok(principal.service.to_owned()))
+                let is_default_realm = principal.realm == Some(&self.default_realm);
+                is_default_realm.then(|| Ok(principal.service.to_owned()))
             }
-            Rule::Made { parts, text, fits, change } => {
-                if *parts != 1 + usize::from(principal.host.is_some()) {
+            Rule::Custom { components, template, filter, substitution } => {
+                if *components != 1 + usize::from(principal.host.is_some()) {
                     return None;
                 }
-                let Some(made) = principal.format(text) else {
-                    return Some(Err(MappingError::Format(text.clone())));
+                let Some(name) = principal.format(template) else {
+                    return Some(Err(MappingError::Format(template.clone())));
                 };
-                if fits.as_ref().is_some_and(|pattern| !pattern.is_all_of(&made)) {
+                if filter.as_ref().is_some_and(|pattern| !pattern.matches(&name)) {
                     return None;
                 }
-                Some(match change {
-                    Some(change) => {
-                        let Change { from, to, everywhere } = &**change;
-                        from.replace(&made, to, *everywhere).map_err(MappingError::Replacement)
+                Some(match substitution {
+                    Some(substitution) => {
+                        let Substitution { from, to, global } = &**substitution;
+                        from.replace(&name, to, *global).map_err(MappingError::Replacement)
                     }
-                    None => Ok(made),
+                    None => Ok(name),
                 })
             }
         }
@@ -168,56 +176,62 @@ impl Names {
 }
 
 fn read_rules(text: &str) -> Result<Vec<Rule>, String> {
-    let wrong = |rule: &str| {
-        format!("{rule:?} is no rule; allowed: DEFAULT, RULE:[n:text](pattern)s/from/to/g")
+    let invalid = |rule: &str| {
+        format!("Invalid rule: {rule:?}; expected DEFAULT or RULE:[n:format](pattern)s/from/to/g")
     };
     let mut rules = Vec::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
-        let (rule, behind) = match rest.strip_prefix("DEFAULT") {
-            Some(behind) => (Rule::Default, behind),
+        let (rule, after) = match rest.strip_prefix("DEFAULT") {
+            Some(after) => (Rule::Default, after),
             None => {
-                let body = rest.strip_prefix("RULE:[").ok_or_else(|| wrong(rest))?;
-                read_rule(body).ok_or_else(|| wrong(rest))??
+                let body = rest.strip_prefix("RULE:[").ok_or_else(|| invalid(rest))?;
+                read_rule(body).ok_or_else(|| invalid(rest))??
             }
         };
         rules.push(rule);
-        rest = behind.trim_start();
+        rest = after.trim_start();
     }
     Ok(rules)
 }
 
-/// What stands behind `RULE:[`, and what follows the rule.
+/// Parses the text after `RULE:[`. Returns the rule and the remaining text, or `None` for a syntax
+/// error.
 fn read_rule(body: &str) -> Option<Result<(Rule, &str), String>> {
-    let (parts, rest) = body.split_once(':')?;
-    let parts = parts.parse().ok()?;
-    let (text, mut rest) = rest.split_once(']')?;
-    let mut fits = None;
+    let (components, rest) = body.split_once(':')?;
+    let components = components.parse().ok()?;
+    let (template, mut rest) = rest.split_once(']')?;
+    let mut filter = None;
     if let Some(inner) = rest.strip_prefix('(') {
-        let (pattern, behind) = inner.split_once(')')?;
-        fits = Some(pattern);
-        rest = behind;
+        let (pattern, after) = inner.split_once(')')?;
+        filter = Some(pattern);
+        rest = after;
     }
-    let mut change = None;
+    let mut substitution = None;
     if let Some(inner) = rest.strip_prefix("s/") {
-        let (from, behind) = inner.split_once('/')?;
-        let (to, behind) = behind.split_once('/')?;
-        rest = behind.strip_prefix('g').unwrap_or(behind);
-        change = Some((from, to, behind.starts_with('g')));
+        let (from, after) = inner.split_once('/')?;
+        let (to, after) = after.split_once('/')?;
+        rest = after.strip_prefix('g').unwrap_or(after);
+        substitution = Some((from, to, after.starts_with('g')));
     }
     let compile = |pattern: &str| {
         Pattern::new(pattern).map_err(|error| {
             format!("Invalid auth_to_local pattern {pattern}: {error}. Rewrite the rule")
         })
     };
-    let made = || {
-        let fits = fits.map(compile).transpose()?;
-        let change = change.map(|(from, to, everywhere)| {
-            Ok::<_, String>(Change { from: compile(from)?, to: to.into(), everywhere })
+    let build = || {
+        let filter = filter.map(compile).transpose()?;
+        let substitution = substitution.map(|(from, to, global)| {
+            Ok::<_, String>(Substitution { from: compile(from)?, to: to.into(), global })
         });
-        Ok(Rule::Made { parts, text: text.into(), fits, change: change.transpose()?.map(Box::new) })
+        Ok(Rule::Custom {
+            components,
+            template: template.into(),
+            filter,
+            substitution: substitution.transpose()?.map(Box::new),
+        })
     };
-    Some(made().map(|rule| (rule, rest)))
+    Some(build().map(|rule| (rule, rest)))
 }
 
 #[cfg(test)]
@@ -229,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_principals() {
+    fn host_and_realm_are_removed_as_configured() {
         let both = [true, true];
         for (principal, removed, expected) in [
             ("bob", [false, false], "bob"),
@@ -241,7 +255,7 @@ mod tests {
         ] {
             assert_eq!(user("DEFAULT", removed, principal).as_deref(), Ok(expected));
         }
-        assert!(user("", both, "bob@ELSEWHERE").unwrap_err().contains("no rule"));
+        assert!(user("", both, "bob@ELSEWHERE").unwrap_err().contains("rule matches"));
         assert!(user("", both, "a/b/c@LAB").is_err() && user("", both, "a@b@LAB").is_err());
     }
 
@@ -280,9 +294,14 @@ mod tests {
                 "{principal}"
             );
         }
-        assert!(user("RULE:[1:$1@$0]", [true, true], "bob@LAB").unwrap_err().contains("makes"));
-        for wrong in ["default", "RULE:[x:$1]", "RULE:[1:$1", "RULE:[1:$1](a", "RULE:[1:$1]s/a/b"] {
-            assert!(user(wrong, [true, true], "bob@LAB").unwrap_err().contains("is no rule"));
+        assert!(
+            user("RULE:[1:$1@$0]", [true, true], "bob@LAB")
+                .unwrap_err()
+                .contains("non-simple name")
+        );
+        for invalid in ["default", "RULE:[x:$1]", "RULE:[1:$1", "RULE:[1:$1](a", "RULE:[1:$1]s/a/b"]
+        {
+            assert!(user(invalid, [true, true], "bob@LAB").unwrap_err().contains("Invalid rule"));
         }
     }
 }
