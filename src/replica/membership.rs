@@ -142,7 +142,7 @@ impl Replica {
     pub(super) fn withdraw_unlogged(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         if self.withdrawal_at().is_some_and(|at| at <= cx.now.mono) {
             let Membership { committed, last_seen, .. } = &mut self.membership;
-            log::warn!("nobody is elected under the configuration proposed last: it is withdrawn");
+            log::warn!("Withdrawing the proposed configuration: no leader was elected under it");
             *last_seen = Arc::clone(committed);
             self.keep(MemberOrder::Withdraw, out);
             self.tell_members(cx, out);
@@ -243,7 +243,7 @@ impl Replica {
     ) {
         let is_pending = |version| version > upto && epoch_of(version) <= epoch_of(upto);
         let active = match self.read_config(text) {
-            Err(e) => return log::error!("the leader leads with {e}"),
+            Err(e) => return log::error!("Invalid configuration in NEWLEADER: {e}"),
             Ok(config) if !is_pending(config.version) => Some(config),
             Ok(_) => synced.and_then(|text| self.read_config(text).ok()),
         };

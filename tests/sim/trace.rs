@@ -77,15 +77,8 @@ pub(crate) use trace;
 
 /// How a server complains of a packet that its peer may not send in that state: no fault of network
 /// or disk explains one among our own, though it costs an election at most.
-const ILLEGAL: [&str; 7] = [
-    ": unexpected ",
-    ": early ",
-    ": expected ",
-    ": Committing ",
-    ": NEWLEADER ",
-    ": UPTODATE ",
-    ": bad ",
-];
+const ILLEGAL: [&str; 5] =
+    [": unexpected ", ": premature ", ": expected ", ": Committing ", ": malformed "];
 
 struct ToTrace;
 
@@ -106,12 +99,14 @@ impl log::Log for ToTrace {
         }
         if record.level() == log::Level::Info && record.target().ends_with("::leading") {
             let text = record.args().to_string();
-            if let Some(peer) = text.strip_suffix(": Snap").and_then(|t| t.split(' ').nth(1)) {
+            if let Some(peer) = text.strip_suffix("plan=Snap").and_then(|t| t.split(' ').nth(4)) {
                 let peer = peer.parse().expect("a server's number");
                 REPLACED.with(|replaced| replaced.borrow_mut().insert(peer));
             }
         }
-        if record.level() == log::Level::Warn && record.target().starts_with("ironkeeper::replica::") {
+        if record.level() == log::Level::Warn
+            && record.target().starts_with("ironkeeper::replica::")
+        {
             let text = record.args().to_string();
             if text.starts_with("No intact quorum") {
                 NO_INTACT_QUORUM.set(true);
