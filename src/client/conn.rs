@@ -70,7 +70,7 @@ pub fn read_frame(stream: &mut impl Read, buf: &mut Vec<u8>) -> io::Result<()> {
 pub fn read_payload(stream: &mut impl Read, len: [u8; 4], buf: &mut Vec<u8>) -> io::Result<()> {
     let len = u32::from_be_bytes(len) as usize;
     if len > MAX_FRAME {
-        return Err(invalid(format!("the server announces a packet of {len} bytes")));
+        return Err(invalid(format!("Packet len {len} is out of range")));
     }
     buf.resize(len, 0);
     stream.read_exact(buf)
@@ -80,7 +80,10 @@ pub fn read_payload(stream: &mut impl Read, len: [u8; 4], buf: &mut Vec<u8>) -> 
 pub fn resolve(server: &str) -> io::Result<Vec<SocketAddr>> {
     let addrs: Vec<_> = server.to_socket_addrs()?.collect();
     if addrs.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::NotFound, format!("{server}: no address")));
+        return Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("no address found for {server}"),
+        ));
     }
     Ok(addrs)
 }
@@ -88,6 +91,23 @@ pub fn resolve(server: &str) -> io::Result<Vec<SocketAddr>> {
 /// An error for bytes that make no sense.
 pub fn invalid(what: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_string())
+}
+
+/// Whether a read ended without data but may be retried.
+pub(super) fn is_timeout(e: &io::Error) -> bool {
+    use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
+    matches!(e.kind(), WouldBlock | TimedOut | Interrupted)
+}
+
+/// Connects and sends the connect request without waiting for the response, so that many sessions
+/// can be opened at once. `timeout` applies to connecting and to every later read. Complete the
+/// handshake with `Connection::welcomed(socket.into())`.
+pub fn greet(addr: SocketAddr, hello: &Hello, timeout: Duration) -> io::Result<TcpStream> {
+    let mut socket = TcpStream::connect_timeout(&addr, timeout)?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(timeout))?;
+    socket.write_all(&hello.frame())?;
+    Ok(socket)
 }
 
 /// An open session over one TCP connection, used by one thread, one request at a time.
@@ -157,7 +177,7 @@ impl Connection {
             }
             if header.xid >= 0 {
                 let (got, want) = (header.xid, self.xid);
-                return Err(invalid(format!("reply to request {got}, expected {want}")));
+                return Err(invalid(format!("Xid out of order: got {got}, expected {want}")));
             }
         }
     }

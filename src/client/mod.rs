@@ -1,8 +1,28 @@
-//! The client's side of the protocol, blocking: for the shell, the load generator and tests.
-//! Java: `ZooKeeper`, `admin.ZooKeeperAdmin`.
+//! A blocking ZooKeeper client, and the library interface of this crate. It works with IronKeeper
+//! and Java servers. Java: `ZooKeeper`, `admin.ZooKeeperAdmin`.
+//!
+//! A [`Client`] is one session, and can be shared between threads. A background thread sends pings,
+//! fails over to another server, and restores watches and credentials there. All watch events and
+//! session state changes go to the callback passed to [`Client::connect`].
+//!
+//! - Requests are not retried. After [`error::CONNECTION_LOSS`], a write may or may not have been
+//!   applied.
+//! - After [`KeeperState::Expired`], every request fails. Connect a new client.
+//! - [`Client::close`] ends the session. Dropping the client only disconnects it, so its ephemeral
+//!   znodes remain until the session expires.
+//! - For TLS or SASL, pass a [`Security`] to [`Client::connect_by`]. TLS needs the `tls` feature.
+//! - For transactions, see [`Client::multi`]. For a single connection without a thread, see
+//!   [`conn`].
+//!
+//! # Example
+//!
+// The integration tests run `example.rs` against a server.
+#![doc = concat!("```no_run\n", include_str!("example.rs"), "```")]
 
 pub mod conn;
+mod diagnosis;
 pub mod error;
+mod event;
 pub mod multi;
 mod ops;
 pub mod paths;
@@ -11,18 +31,17 @@ mod session;
 #[cfg(test)]
 mod tests;
 pub mod watches;
-mod why;
 
-use std::fmt;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 pub use error::{Error, Result};
+pub use event::{KeeperState, WatchedEvent};
 pub use ops::{AddWatchMode, Create};
 pub use session::{Reply, State, Ticket};
 
-use crate::wire::{EventType, code};
+use crate::wire::code;
 use conn::Hello;
 use paths::ConnectString;
 use security::Security;
@@ -30,56 +49,6 @@ use session::Session;
 
 /// How long `close` waits for the server's answer.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
-
-/// Java: `Watcher.Event.KeeperState`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KeeperState {
-    Disconnected,
-    SyncConnected,
-    AuthFailed,
-    ConnectedReadOnly,
-    Closed,
-    Expired,
-}
-
-/// A change of a watched node, or of the session itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WatchedEvent {
-    /// −1 for a change of the session's state, else an [`EventType`].
-    pub kind: i32,
-    pub state: KeeperState,
-    pub path: Option<String>,
-    /// Of the change, −1 when unknown.
-    pub zxid: i64,
-}
-
-impl WatchedEvent {
-    /// A change of the session's state.
-    pub fn of(state: KeeperState) -> Self {
-        Self { kind: -1, state, path: None, zxid: -1 }
-    }
-
-    fn kind_name(&self) -> &'static str {
-        const NAMES: [(EventType, &str); 7] = [
-            (EventType::NodeCreated, "NodeCreated"),
-            (EventType::NodeDeleted, "NodeDeleted"),
-            (EventType::NodeDataChanged, "NodeDataChanged"),
-            (EventType::NodeChildrenChanged, "NodeChildrenChanged"),
-            (EventType::DataWatchRemoved, "DataWatchRemoved"),
-            (EventType::ChildWatchRemoved, "ChildWatchRemoved"),
-            (EventType::PersistentWatchRemoved, "PersistentWatchRemoved"),
-        ];
-        NAMES.iter().find(|(kind, _)| *kind as i32 == self.kind).map_or("None", |(_, name)| name)
-    }
-}
-
-impl fmt::Display for WatchedEvent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (state, kind) = (self.state, self.kind_name());
-        let path = self.path.as_deref().unwrap_or("null");
-        write!(f, "WatchedEvent state:{state:?} type:{kind} path:{path} zxid: {}", self.zxid)
-    }
-}
 
 /// A session with an ensemble. Operations block; [`Client::submit`] does not.
 pub struct Client {
@@ -89,9 +58,11 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts connecting to `host:port,…/chroot`; requests wait until that has succeeded, or fail
-    /// when every server has refused. `on_event` gets every event of watches and session, before
-    /// any reply that the server sent after it; it runs on the session's thread and must not block.
+    /// Starts connecting to `host:port,host:port/chroot` and returns immediately. Requests wait for
+    /// the connection, and fail once every server has been tried. `read_only` allows servers in
+    /// read-only mode. `on_event` receives each watch and session event before any reply that the
+    /// server sent after it. It runs on the session's thread, so it must not block or call an
+    /// operation of this client.
     pub fn connect(
         servers: &str,
         timeout_ms: i32,
@@ -101,7 +72,7 @@ impl Client {
         Self::connect_by(Security::default(), servers, timeout_ms, read_only, on_event)
     }
 
-    /// The same, by TLS and SASL if that is wanted.
+    /// Like [`Client::connect`], with TLS and SASL as configured in `security`.
     pub fn connect_by(
         security: Security,
         servers: &str,
@@ -125,18 +96,18 @@ impl Client {
         self.session.state()
     }
 
-    /// Why there is no connection: a sentence for each server that refuses. They are asked for
-    /// it, which may take some seconds.
+    /// Diagnoses a failure to connect, with one message for each server that failed. It probes
+    /// these servers, which may take several seconds.
     pub fn why_unconnected(&self) -> Vec<String> {
         self.session.explain_refusals()
     }
 
-    /// 0 before the first connection that is not read-only.
+    /// The session ID, or 0 before the first connection that is not read-only.
     pub fn session_id(&self) -> i64 {
         self.session.session_id()
     }
 
-    /// Milliseconds.
+    /// The negotiated session timeout, or the requested one before the first connection.
     pub fn timeout_ms(&self) -> i32 {
         self.session.timeout_ms()
     }

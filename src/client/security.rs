@@ -1,6 +1,5 @@
-//! How a client makes sure of a server, and a server of it: by TLS, by SASL, or both, as the
-//! properties of Java's clients say. Java: `ZKClientConfig`, `ClientX509Util`,
-//! `ZooKeeperSaslClient`.
+//! TLS and SASL for clients, configured with the system properties of Java's client. Java:
+//! `ZKClientConfig`, `ClientX509Util`, `ZooKeeperSaslClient`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -21,29 +20,29 @@ use crate::transport::dns;
 use crate::transport::stream::Stream;
 use crate::wire::{Put, code};
 
-/// Environment variables that hold JVM options; the later counts.
+/// Environment variables that hold JVM options, in ascending order of precedence.
 const FLAG_VARIABLES: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
 
-/// See the module. By default servers are believed, and told nothing.
+/// The TLS and SASL settings of a client. The default is plaintext without authentication.
 #[derive(Debug, Default)]
 pub struct Security {
     tls: Option<tls::Client>,
-    /// A server that is asked for by its address may have a certificate for the name of that.
-    looks_up_names: bool,
+    /// Whether hostname verification may use reverse DNS for a server given by IP address.
+    allows_reverse_dns: bool,
     login: Option<Login>,
 }
 
 struct Login {
     own: OwnLogin,
-    /// Where it is set, for messages.
-    place: String,
+    /// The JAAS section and file, for error messages.
+    source: String,
     server: ServerPrincipal,
 }
 
-/// What Kerberos calls a server. Java: `SaslServerPrincipal`.
+/// The Kerberos principal of a server. Java: `SaslServerPrincipal`.
 enum ServerPrincipal {
     Named(String),
-    /// `service/host`. The canonical host is the name of its address, which an alias leads to.
+    /// `service/host`. With `is_canonical`, the host comes from a reverse lookup of its address.
     ByHost {
         service: String,
         is_canonical: bool,
@@ -51,8 +50,7 @@ enum ServerPrincipal {
 }
 
 impl Security {
-    /// As the environment says, and a file of properties, which counts for more. An error says
-    /// what is wrong with them.
+    /// Reads the system properties in the environment, and a properties file that overrides them.
     pub fn from_environment(file: Option<&str>) -> Result<Self, String> {
         let mut all: BTreeMap<String, String> = environment()?.into_iter().collect();
         if let Some(file) = file {
@@ -64,8 +62,7 @@ impl Security {
         Self::new(all)
     }
 
-    /// For questions by TLS, to which no login belongs. These properties count where the
-    /// environment has no others.
+    /// Settings for four-letter words: TLS without SASL. The environment overrides `properties`.
     pub fn for_questions(mut properties: BTreeMap<String, String>) -> Result<Self, String> {
         properties.extend(environment()?);
         properties.insert("zookeeper.client.secure".into(), "true".into());
@@ -73,7 +70,7 @@ impl Security {
         Self::new(properties)
     }
 
-    /// With these properties, by their full names.
+    /// Uses only these system properties, given by full name, such as `zookeeper.client.secure`.
     pub fn new(properties: BTreeMap<String, String>) -> Result<Self, String> {
         let config_path = "the client's properties".to_owned();
         let config = Config { config_path, properties, ..Config::defaults() };
@@ -86,10 +83,11 @@ impl Security {
                 return Err(error.to_string());
             }
             let settings = config.tls_settings(TlsFamily::Clients).map_err(|e| e.to_string());
-            security.looks_up_names =
+            security.allows_reverse_dns =
                 settings.as_ref().is_ok_and(|s| s.reverse_lookup == Some(true));
             let tls = settings.and_then(|settings| tls::Client::new(&settings));
-            security.tls = Some(tls.map_err(|why| format!("zookeeper.client.secure=true: {why}"))?);
+            security.tls =
+                Some(tls.map_err(|reason| format!("zookeeper.client.secure=true: {reason}"))?);
         }
         let setting = config.property(JAAS_FILE).map(|file| format!("-D{JAAS_FILE}={file}: "));
         let with_setting = |error| format!("{}{error}", setting.unwrap_or_default());
@@ -106,11 +104,11 @@ impl Security {
     }
 
     /// Connects to `host:port`.
-    pub fn connect(&self, server: &str, patience: Duration) -> io::Result<Stream> {
+    pub fn connect(&self, server: &str, timeout: Duration) -> io::Result<Stream> {
         let mut result = Err(io::ErrorKind::NotFound.into());
         for address in resolve(server)? {
-            result = TcpStream::connect_timeout(&address, patience)
-                .and_then(|socket| self.secure(socket, server, patience));
+            result = TcpStream::connect_timeout(&address, timeout)
+                .and_then(|socket| self.secure(socket, server, timeout));
             if result.is_ok() {
                 break;
             }
@@ -118,57 +116,58 @@ impl Security {
         result
     }
 
-    fn secure(&self, socket: TcpStream, server: &str, patience: Duration) -> io::Result<Stream> {
+    fn secure(&self, socket: TcpStream, server: &str, timeout: Duration) -> io::Result<Stream> {
         let address = socket.peer_addr()?.ip();
         let mut stream = Stream::from(socket);
         if let Some(tls) = &self.tls {
             let host = host_of(server);
             stream = stream.by_tls(tls.session(host)?);
-            stream.shake_hands_until(Instant::now() + patience)?;
-            if tls.checks_hosts() && !self.is_for(&stream, host, address) {
+            stream.shake_hands_until(Instant::now() + timeout)?;
+            if tls.checks_hosts() && !self.matches_host(&stream, host, address) {
                 return Err(invalid(format!(
-                    "its certificate is not for {host}; connect by a name that it has, or set \
+                    "hostname verification failed: the certificate does not match {host}. Connect \
+                     with a name in the certificate, or set \
                      zookeeper.ssl.hostnameVerification=false"
                 )));
             }
         }
-        stream.set_read_timeout(patience)?;
-        stream.set_write_timeout(patience)?;
+        stream.set_read_timeout(timeout)?;
+        stream.set_write_timeout(timeout)?;
         Ok(stream)
     }
 
-    /// Whether the certificate is that of `host`, which was found at this address.
-    fn is_for(&self, stream: &Stream, host: &str, address: IpAddr) -> bool {
-        let may_ask = self.looks_up_names && host.parse() == Ok(address);
+    /// Whether the server's certificate matches `host`, which resolved to `address`.
+    fn matches_host(&self, stream: &Stream, host: &str, address: IpAddr) -> bool {
+        let may_look_up = self.allows_reverse_dns && host.parse() == Ok(address);
         stream.is_with(host)
             || stream.is_with(&address.to_string())
-            || (may_ask && name_of(address).is_some_and(|name| stream.is_with(&name)))
+            || (may_look_up && name_of(address).is_some_and(|name| stream.is_with(&name)))
     }
 
-    /// What a server answers to a four-letter word, or to whatever else it is sent.
-    pub fn ask(&self, server: &str, question: &[u8], patience: Duration) -> io::Result<Vec<u8>> {
-        let stream = self.connect(server, patience)?;
-        (&stream).write_all(question)?;
+    /// Sends a four-letter word or another request, and reads the response until the server closes.
+    pub fn ask(&self, server: &str, request: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
+        let stream = self.connect(server, timeout)?;
+        (&stream).write_all(request)?;
         let mut answer = Vec::new();
         match (&stream).read_to_end(&mut answer) {
-            // However the connection ends, the answer is there.
+            // An error after the response, such as a reset, is harmless.
             Err(e) if answer.is_empty() => Err(e),
             _ => Ok(answer),
         }
     }
 
-    /// Logs in on a new connection to `host:port`, if there is somebody to log in as.
+    /// Authenticates a new connection to `host:port` with SASL, if credentials are configured.
     pub fn log_in(&self, connection: &mut Connection, server: &str) -> io::Result<()> {
         let Some(login) = &self.login else { return Ok(()) };
         match &login.own {
-            OwnLogin::Password { user, password } => login.by_password(connection, user, password),
-            OwnLogin::Kerberos(keys) => login.by_kerberos(connection, server, keys),
+            OwnLogin::Password { user, password } => login.digest_md5(connection, user, password),
+            OwnLogin::Kerberos(keys) => login.gssapi(connection, server, keys),
         }
     }
 }
 
-fn is_on(config: &Config, name: &str, by_default: bool) -> bool {
-    config.property(name).map_or(by_default, |value| value.eq_ignore_ascii_case("true"))
+fn is_on(config: &Config, name: &str, default: bool) -> bool {
+    config.property(name).map_or(default, |value| value.eq_ignore_ascii_case("true"))
 }
 
 fn host_of(server: &str) -> &str {
@@ -179,28 +178,28 @@ fn name_of(address: IpAddr) -> Option<String> {
     dns::confirmed_name(address).ok().flatten()
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} of {}", self.own, self.place)
+        write!(f, "{:?} of {}", self.own, self.source)
     }
 }
 
-/// See [`login::heed_flags`].
+/// Applies the Kerberos system properties in the environment. Call it before starting any thread.
 pub fn heed_flags() {
     login::heed_flags(&environment().unwrap_or_default());
 }
 
-/// The properties that the environment sets.
+/// The system properties set in the environment.
 fn environment() -> Result<Vec<(String, String)>, String> {
     let (options, errors) = load::options(&[], &FLAG_VARIABLES);
     errors.first().map_or(Ok(options.defines), |error| Err(error.to_string()))
 }
 
 impl Login {
-    /// `None`: the file is only for servers.
+    /// Returns `None` if the JAAS file has no client section.
     fn read(Jaas { files: file, sections }: Jaas, config: &Config) -> Result<Option<Self>, String> {
-        let at = |why: String| format!("{file}: {why}");
+        let at = |reason: String| format!("{file}: {reason}");
         let named = config.property("zookeeper.sasl.clientconfig");
         let section = named.unwrap_or("Client");
         if named.is_none() && !sections.contains_key(section) {
@@ -208,10 +207,10 @@ impl Login {
         }
         let own = own_login(&sections, section).map_err(at)?;
         let server = ServerPrincipal::new(config);
-        Ok(Some(Self { own, place: format!("section {section} of {file}"), server }))
+        Ok(Some(Self { own, source: format!("section {section} of {file}"), server }))
     }
 
-    fn by_kerberos(
+    fn gssapi(
         &self,
         connection: &mut Connection,
         server: &str,
@@ -219,46 +218,47 @@ impl Login {
     ) -> io::Result<()> {
         let named = self.server.of(host_of(server), connection.stream().peer_address()?);
         let to = login::of_own_realm(&named, keys);
-        let refused = |why: String| {
+        let denied = |reason: String| {
             let text = format!(
-                "no login by Kerberos as {} says: {why}; the server is taken for {to}, and \
-                 -Dzookeeper.server.principal= names another",
-                self.place
+                "Kerberos authentication failed ({}): {reason}. The server principal is assumed to \
+                 be {to}; to override it, set -Dzookeeper.server.principal",
+                self.source
             );
             io::Error::new(io::ErrorKind::PermissionDenied, text)
         };
-        let mut initiator = login::connect(keys, &to).map_err(refused)?;
+        let mut initiator = login::connect(keys, &to).map_err(denied)?;
         let mut token = Vec::new();
         while !initiator.is_done() {
-            let answer = initiator.answer(&token).map_err(refused)?;
-            token = exchange(connection, &answer).map_err(|e| refused(e.to_string()))?;
+            let answer = initiator.answer(&token).map_err(denied)?;
+            token = exchange(connection, &answer).map_err(|e| denied(e.to_string()))?;
         }
         Ok(())
     }
 
-    fn by_password(
+    fn digest_md5(
         &self,
         connection: &mut Connection,
         user: &str,
         password: &str,
     ) -> io::Result<()> {
-        let place = &self.place;
-        let refused = |why| io::Error::new(io::ErrorKind::PermissionDenied, why);
-        let mut own = String::new();
-        base64::encode_into(&sys::random::<30>(), &mut own);
+        let source = &self.source;
+        let denied = |reason| io::Error::new(io::ErrorKind::PermissionDenied, reason);
+        let mut nonce = String::new();
+        base64::encode_into(&sys::random::<30>(), &mut nonce);
         let challenge = exchange(connection, b"")?;
         if challenge.is_empty() {
-            return Err(refused(format!(
-                "the server has no users for SASL, as {place} wants it; \
-                 -Dzookeeper.sasl.client=false connects without"
+            return Err(denied(format!(
+                "SASL is not enabled on the server, but {source} configures it. To connect without \
+                 SASL, set -Dzookeeper.sasl.client=false"
             )));
         }
-        let answer = Answer::new(SERVICE, &challenge, (user, password), &own).map_err(invalid)?;
+        let answer = Answer::new(SERVICE, &challenge, (user, password), &nonce).map_err(invalid)?;
         let proof = exchange(connection, answer.token.as_bytes());
         match proof.is_ok_and(|proof| answer.is_proved_by(&proof)) {
             true => Ok(()),
-            false => Err(refused(format!(
-                "user {user} is refused; check the password in {place}, and the server's users"
+            false => Err(denied(format!(
+                "SASL authentication failed for user {user}. Check the password in {source}, and \
+                 the users configured on the server"
             ))),
         }
     }
@@ -274,7 +274,7 @@ impl ServerPrincipal {
         Self::ByHost { service: service.into(), is_canonical }
     }
 
-    /// Of `host`, which was found at this address.
+    /// The principal of `host`, which resolved to `address`.
     fn of(&self, host: &str, address: IpAddr) -> String {
         match self {
             Self::Named(principal) => principal.clone(),
@@ -287,11 +287,11 @@ impl ServerPrincipal {
     }
 }
 
-/// Sends a token of SASL; gives that of the answer.
+/// Sends a SASL token and returns the server's.
 fn exchange(connection: &mut Connection, token: &[u8]) -> io::Result<Vec<u8>> {
     let (header, mut body) = connection.call(code::SASL, |out| out.put_buffer(Some(token)))?;
     match header.err {
         0 => Ok(body.buffer().map_err(invalid)?.unwrap_or_default().to_vec()),
-        err => Err(invalid(format!("error {err}"))),
+        err => Err(invalid(format!("SASL request failed with error {err}"))),
     }
 }

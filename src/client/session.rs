@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
-use super::conn::{Connection, Hello, invalid, put_request};
+use super::conn::{Connection, Hello, invalid, is_timeout, put_request};
+use super::diagnosis::explain;
 use super::error::CONNECTION_LOSS;
+use super::event::{KeeperState, WatchedEvent};
 use super::paths::ConnectString;
 use super::security::Security;
 use super::watches::{Watches, Wish};
-use super::why::explain;
-use super::{KeeperState, WatchedEvent};
 use crate::base::backoff::Backoff;
 use crate::transport::stream::Stream;
 use crate::wire::op::xid;
@@ -354,7 +354,7 @@ impl Session {
             .attach(connection.into_stream(), granted.timeout)
             .and_then(|stream| self.serve(&stream, granted.timeout, on_event));
         if let Err(e) = served {
-            log::debug!("connection lost: {e}");
+            log::debug!("Connection lost: {e}");
         }
         lock(&self.outgoing).stream = None;
         if self.state() == State::AuthFailed {
@@ -446,7 +446,7 @@ impl Session {
                     bytes.extend_from_slice(&buf[..n]);
                     self.packets(&mut bytes, on_event)?;
                 }
-                Err(e) if is_time_out(&e) => {}
+                Err(e) if is_timeout(&e) => {}
                 Err(e) => return Err(e),
             }
             self.ping_after(third);
@@ -505,11 +505,11 @@ impl Session {
             }
             _ => {
                 let Some(pending) = shared.pending.pop_front() else {
-                    return Err(invalid(format!("reply {} to no request", header.xid)));
+                    return Err(invalid(format!("unexpected reply: xid {}", header.xid)));
                 };
                 if pending.xid != header.xid {
                     shared.pending.push_front(pending);
-                    return Err(invalid(format!("reply {} out of order", header.xid)));
+                    return Err(invalid(format!("Xid out of order: got {}", header.xid)));
                 }
                 if header.zxid > 0 {
                     shared.hello.last_zxid_seen = header.zxid;
@@ -539,11 +539,6 @@ impl Session {
 
 fn failed(err: i32) -> Reply {
     Reply { err, ..Reply::default() }
-}
-
-pub fn is_time_out(e: &io::Error) -> bool {
-    use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
-    matches!(e.kind(), WouldBlock | TimedOut | Interrupted)
 }
 
 fn auth_frame(packet: &AuthPacket) -> Vec<u8> {

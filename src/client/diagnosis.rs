@@ -1,0 +1,137 @@
+//! Explains a failed connection attempt, from its error and from probing the server.
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use super::conn::{is_timeout, resolve};
+use super::security::Security;
+
+/// The timeout for connecting, and for each read of a probe.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+const NOT_SERVING: &[u8] = b"This ZooKeeper instance is not currently serving";
+const NO_QUORUM: &str = "Server has no quorum. Start more members of the ensemble, or check its \
+                         log for unreachable peers";
+/// The first byte of a TLS alert record and of a TLS handshake record.
+const TLS_RECORD_TYPES: [u8; 2] = [0x15, 0x16];
+
+/// Returns the server's address, the probable cause of `error`, and the remedy.
+pub fn explain(server: &str, error: &io::Error, security: &Security) -> String {
+    let unresolved = resolve(server).err().map(|e| e.kind());
+    let cause = match unresolved.unwrap_or(error.kind()) {
+        ErrorKind::InvalidInput => "Invalid port. Use a number up to 65535",
+        _ if unresolved.is_some() => "Unknown host. Check the spelling, DNS and /etc/hosts",
+        ErrorKind::ConnectionRefused => {
+            "Connection refused. Start the server, or check that this is its clientPort"
+        }
+        ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => {
+            "Host unreachable. Check that it is up and that no firewall blocks the port"
+        }
+        // SASL errors already include the remedy.
+        ErrorKind::PermissionDenied => return format!("{server}: {error}"),
+        _ if security.is_by_tls() => {
+            return format!("{server}: {}", examine_tls(server, error, security));
+        }
+        _ => examine(server),
+    };
+    format!("{server}: {cause}")
+}
+
+fn probe(server: &str, request: &[u8]) -> Vec<u8> {
+    Security::default().ask(server, request, TIMEOUT).unwrap_or_default()
+}
+
+/// Diagnoses a failed TLS connection, checking whether the port uses TLS at all.
+fn examine_tls(server: &str, error: &io::Error, security: &Security) -> String {
+    if security
+        .ask(server, b"srvr", TIMEOUT)
+        .is_ok_and(|response| response.starts_with(NOT_SERVING))
+    {
+        return NO_QUORUM.into();
+    }
+    match probe(server, b"srvr").first() {
+        Some(first) if !TLS_RECORD_TYPES.contains(first) => {
+            "Port does not use TLS. Connect to the server's secureClientPort, or remove \
+             zookeeper.client.secure=true"
+                .into()
+        }
+        _ => format!(
+            "TLS connection failed: {error}. Check zookeeper.ssl.keyStore.location and \
+             zookeeper.ssl.trustStore.location"
+        ),
+    }
+}
+
+/// Diagnoses a server that accepts TCP connections but grants no session.
+fn examine(server: &str) -> &'static str {
+    let result = Security::default().ask(server, b"srvr", TIMEOUT);
+    let timed_out = result.as_ref().is_err_and(is_timeout);
+    let response = result.unwrap_or_default();
+    let is_tls =
+        |response: &[u8]| response.first().is_some_and(|first| TLS_RECORD_TYPES.contains(first));
+    // A minimal TLS 1.2 ClientHello: 32 random bytes, no session ID, one cipher suite.
+    let hello =
+        [&b"\x16\x03\x01\0\x2d\x01\0\0\x29\x03\x03"[..], &[0; 32], b"\0\0\x02\xc0\x2f\x01\0"];
+    if response.starts_with(NOT_SERVING) {
+        NO_QUORUM
+    } else if is_tls(&response) || response.is_empty() && is_tls(&probe(server, &hello.concat())) {
+        "Port requires TLS. Set zookeeper.client.secure=true, or connect to the plaintext port"
+    } else if timed_out {
+        "Server not responding. It may be paused or overloaded"
+    } else if response.is_empty() {
+        "Connection closed immediately. Close other connections from this host, or raise \
+         maxClientCnxns. If this is a proxy, start the server behind it"
+    } else {
+        "Connection closed by a running server. Check its log for the reason"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+    use std::thread;
+
+    use super::*;
+
+    /// The diagnosis of a server that sends `response` on every connection.
+    fn diagnose(response: &'static [u8]) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = listener.local_addr().unwrap().to_string();
+        thread::spawn(move || {
+            for stream in listener.incoming() {
+                let mut stream = stream.unwrap();
+                // Consume the probe, so that closing the socket does not reset the connection.
+                let _ = stream.read(&mut [0; 100]);
+                stream.write_all(response).unwrap();
+            }
+        });
+        explain(&server, &ErrorKind::UnexpectedEof.into(), &Security::default())
+    }
+
+    #[test]
+    fn the_response_to_a_probe_determines_the_diagnosis() {
+        for (response, cause) in [
+            (&b"This ZooKeeper instance is not currently serving requests\n"[..], "no quorum"),
+            (b"\x15\x03\x03\0\x02\x02(", "requires TLS"),
+            (b"", "maxClientCnxns"),
+            (b"Zookeeper version: 3.9.5", "Check its log"),
+        ] {
+            let message = diagnose(response);
+            assert!(message.contains(cause), "{message}");
+        }
+    }
+
+    #[test]
+    fn some_errors_need_no_probe() {
+        let explain =
+            |server: &str, kind: ErrorKind| explain(server, &kind.into(), &Security::default());
+        let refused = explain("127.0.0.1:1", ErrorKind::ConnectionRefused);
+        assert!(refused.starts_with("127.0.0.1:1: Connection refused. "), "{refused}");
+        let port = explain("localhost:x", ErrorKind::Other);
+        assert!(port.contains("Invalid port"), "{port}");
+        // The label is too long for DNS, so no query is sent.
+        let unknown = explain(&format!("{}:1", "x".repeat(64)), ErrorKind::Other);
+        assert!(unknown.contains("Unknown host"), "{unknown}");
+    }
+}
