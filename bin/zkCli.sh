@@ -2,7 +2,7 @@
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
 # The client shell: zkCli.sh [-server HOST:PORT] [-timeout MS] [-r] [command [arguments]]
-# -Dname=value words of CLIENT_JVMFLAGS reach it; see zkEnv.sh.
+# System properties (-Dname=value) are read from CLIENT_JVMFLAGS; see zkEnv.sh.
 
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
-# Sets up the environment of the other scripts, which source it. What it heeds:
-#   --config DIR   (as the first two arguments) the same as ZOOCFGDIR=DIR
-#   ZOOCFGDIR      directory of the configuration; else conf beside bin, else etc/zookeeper
-#   ZOOCFG         name of the configuration file in it; else zoo.cfg
-#   ZOO_LOG_DIR    directory of logs; else logs beside bin
-#   IRONKEEPER     the program; else target/release/ironkeeper, bin/ironkeeper, or one in PATH
-# zookeeper-env.sh and java.env in ZOOCFGDIR are sourced and may set all of these, and
-# SERVER_JVMFLAGS, CLIENT_JVMFLAGS and JVMFLAGS, whose -Dname=value words reach the program.
-# No Java is needed; JAVA_HOME, CLASSPATH and the heap sizes have no effect.
+# Sets up the environment for the other scripts, which source this file. Inputs:
+#   --config DIR   as the first two arguments, the same as ZOOCFGDIR=DIR
+#   ZOOCFGDIR      configuration directory (default: ../conf, or else ../etc/zookeeper)
+#   ZOOCFG         name of the configuration file in that directory (default: zoo.cfg)
+#   ZOO_LOG_DIR    log directory (default: ../logs)
+#   IRONKEEPER     the program (default: target/release/ironkeeper, bin/ironkeeper, or from PATH)
+# zookeeper-env.sh and java.env in ZOOCFGDIR are sourced and may set these variables. They may also
+# set SERVER_JVMFLAGS, CLIENT_JVMFLAGS and JVMFLAGS, from which the program reads system properties
+# (-Dname=value). Java is not needed: JAVA_HOME, CLASSPATH and heap sizes have no effect.
 
 ZOOBINDIR="${ZOOBINDIR:-/usr/bin}"
 ZOOKEEPER_PREFIX="${ZOOBINDIR}/.."
@@ -51,7 +51,7 @@ export GLIBC_TUNABLES="${GLIBC_TUNABLES:-glibc.malloc.tcache_count=500}"
 find_ironkeeper() {
   if [ -n "$IRONKEEPER" ]; then
     [ -x "$IRONKEEPER" ] && return
-    echo "Error: IRONKEEPER is $IRONKEEPER, which is no program." >&2
+    echo "Error: IRONKEEPER is not an executable file: $IRONKEEPER" >&2
     exit 1
   fi
   for IRONKEEPER in "$ZOOKEEPER_PREFIX/target/release/ironkeeper" "$ZOOBINDIR/ironkeeper"; do
@@ -63,8 +63,8 @@ find_ironkeeper() {
 # The same, or ends the script.
 require_ironkeeper() {
   find_ironkeeper && return
-  echo "Error: ironkeeper is not built yet. 'zkServer.sh start' or 'cargo build --release' \
-does it." >&2
+  echo "Error: ironkeeper is not built yet. Run 'zkServer.sh start' or \
+'cargo build --release'." >&2
   exit 1
 }
 
@@ -85,13 +85,13 @@ build_ironkeeper() { # [CFG]
     tls=yes
   fi
   if [ -z "$cargo" ] || [ ! -f "$ZOOKEEPER_PREFIX/Cargo.toml" ]; then
-    echo "Error: ironkeeper was found neither in $ZOOBINDIR nor in PATH, and cannot be built: \
-that takes the sources and a Rust toolchain (cargo, see https://rustup.rs)." >&2
+    echo "Error: ironkeeper not found in $ZOOBINDIR or in PATH. Building it requires \
+the sources and a Rust toolchain (cargo, see https://rustup.rs)." >&2
     exit 1
   fi
   echo "ironkeeper $what: building it, which takes a few minutes ..." >&2
   if ! (cd "$ZOOKEEPER_PREFIX" && "$cargo" build --release --quiet ${tls:+--features tls}) >&2; then
-    echo "Error: building ironkeeper failed." >&2
+    echo "Error: failed to build ironkeeper." >&2
     exit 1
   fi
   require_ironkeeper

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
-# Makes the configured directories ready for a new server: empties version-2 in both, writes myid,
-# and leaves the file 'initialize', by which the server knows that to be empty is right.
+# Prepares the configured directories for a new server: empties version-2 in both, writes myid, and
+# creates the file 'initialize', which tells the server that an empty database is expected.
 
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"
@@ -18,7 +18,7 @@ usage() {
 usage: $0 <parameters>
   Optional parameters:
      -h, --help          Display this message
-     --configfile=FILE   ZooKeeper config file; else $ZOOCFG
+     --configfile=FILE   ZooKeeper config file (default: $ZOOCFG)
      --myid=#            Set the myid to be used, if any (1-255)
      --force             Force creation of the data/txnlog dirs
 END

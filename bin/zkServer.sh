@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
-# Starts and stops a server, and says how it is, or whether it would start:
-#   zkServer.sh [--config DIR] WORD [CFG]
-# WORD is start, start-foreground, stop, version, restart, status, print-cmd or check. CFG is a file
-# in the configuration directory, or a path. zkEnv.sh lists the environment that is heeded; beside
-# that, here:
-#   ZOOPIDFILE                      the pid file; else zookeeper_server.pid in dataDir
-#   ZOO_LOG_FILE                    name of the log file; else zookeeper-$USER-server-$HOSTNAME.log
-#   ZOO_LOG4J_PROP                  level, and where to: INFO,CONSOLE or INFO,ROLLINGFILE
-#   ZOO_DATADIR_AUTOCREATE_DISABLE  not empty: fail unless the data directories exist
-#   ZOO_NOEXEC                      not empty: start-foreground stays the server's parent
+# Starts, stops and checks a server:
+#   zkServer.sh [--config DIR] COMMAND [CFG]
+# COMMAND is start, start-foreground, stop, version, restart, status, print-cmd or check. CFG is a
+# file in the configuration directory, or a path. Environment, in addition to that of zkEnv.sh:
+#   ZOOPIDFILE                      PID file (default: zookeeper_server.pid in dataDir)
+#   ZOO_LOG_FILE                    log file name (default: zookeeper-$USER-server-$HOSTNAME.log)
+#   ZOO_LOG4J_PROP                  log level and destination: INFO,CONSOLE or INFO,ROLLINGFILE
+#   ZOO_DATADIR_AUTOCREATE_DISABLE  if not empty, fail unless the data directories exist
+#   ZOO_NOEXEC                      if not empty, start-foreground runs the server as a child
 
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"
@@ -28,7 +27,7 @@ case "$2" in
 esac
 
 if [ -n "$JMXPORT" ]; then
-  echo "JMXPORT is ignored: there is no JVM, and so no JMX" >&2
+  echo "JMXPORT is ignored: IronKeeper does not support JMX" >&2
 fi
 echo "Using config: $ZOOCFG" >&2
 
@@ -47,7 +46,7 @@ set_words() {
 
 require_config() {
   [ -r "$ZOOCFG" ] && return
-  echo "Error: there is no configuration file $ZOOCFG" >&2
+  echo "Error: configuration file not found or not readable: $ZOOCFG" >&2
   exit 1
 }
 
@@ -145,7 +144,7 @@ stop() {
     kill "$pid"
   elif runs "$pid"; then
     echo "STOPPED"
-    echo "It had ended before. Process $pid is another one, and goes on." >&2
+    echo "Stale PID file: process $pid is not a ZooKeeper server and was left running." >&2
     return
   fi
   for ((tries = 0; tries < 200; tries++)); do

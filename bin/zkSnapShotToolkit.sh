@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
-# Shows what a snapshot has: zkSnapShotToolkit.sh [-d|-json] FILE
+# Prints the contents of a snapshot: zkSnapShotToolkit.sh [-d|-json] FILE
 
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
-# What two snapshots do not have in common: zkSnapshotComparer.sh -l FILE -r FILE -b BYTES -n NODES
+# Compares two snapshots: zkSnapshotComparer.sh -l FILE -r FILE -b BYTES -n NODES
 
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
-# Nodes and bytes below a node of a snapshot: zkSnapshotRecursiveSummaryToolkit.sh FILE NODE DEPTH
+# Prints subtree sizes from a snapshot: zkSnapshotRecursiveSummaryToolkit.sh FILE ZNODE DEPTH
 
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Licensed under the Apache License, Version 2.0; see LICENSE.
 #
-# Shows, mends or cuts a transaction log: zkTxnLogToolkit.sh [-dhrvyc] FILE [-z ZXID]
+# Prints, repairs or truncates a transaction log: zkTxnLogToolkit.sh [-dhrvyc] FILE [-z ZXID]
 
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"

@@ -7,7 +7,7 @@ use super::{acls, ensemble, nodes, quota, watches};
 const COMMANDS: [&[Command]; 5] =
     [&nodes::COMMANDS, &acls::COMMANDS, &quota::COMMANDS, &watches::COMMANDS, &ensemble::COMMANDS];
 
-/// Commands of the shell itself, and what the help says about them.
+/// The commands that the shell handles itself, each with its synopsis.
 pub const BUILT_IN: [(&str, &str); 6] = [
     ("close", ""),
     ("connect", "host:port"),
@@ -30,12 +30,12 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     all().map(|(name, _)| name)
 }
 
-/// Whether a command has the path of a node among its operands.
+/// Whether a command takes a znode path.
 pub fn takes_path(name: &str) -> bool {
     find(name).is_some_and(|command| command.synopsis.split(' ').any(|word| word == "path"))
 }
 
-/// What an unknown command is answered with.
+/// The help that is printed after an unknown command.
 pub fn help() -> String {
     let mut all: Vec<_> = all().collect();
     all.sort_unstable();
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_words_show_the_usage() {
+    fn missing_operands_show_the_usage() {
         let parse = |line: &str| {
             let words = words(line);
             find(&words[0]).unwrap().parse(&words, |_| {}).unwrap_err().text
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_way_to_watch_still_works() {
+    fn the_deprecated_watch_operand_still_works() {
         let mut advice = String::new();
         let args = find("get").unwrap().parse(&words("get /a true"), |text| advice = text).unwrap();
         assert!(args.has("w") && args.words == ["get", "/a"]);

@@ -27,7 +27,7 @@ impl Printer {
         };
         match Builder::new().name("events".into()).spawn(print) {
             Ok(_) => Ok(Self(texts)),
-            Err(e) => Err(Failure::new(format!("cannot start a thread: {e}"))),
+            Err(e) => Err(Failure::new(format!("Failed to start a thread: {e}"))),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Printing, also for the tools.
+//! Output for the shell and the tools. Write errors, such as a closed pipe, are ignored.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,19 +8,19 @@ use super::format;
 use crate::base::sys::local_time;
 use crate::wire::Stat;
 
-/// A line on standard output. Who closes the pipe early has read enough.
+/// Prints a line to standard output.
 macro_rules! out {
     ($($arg:tt)*) => {
         $crate::cli::print::to(std::io::stdout(), format_args!("{}\n", format_args!($($arg)*)))
     };
 }
 
-/// Part of a line on standard output.
+/// Prints to standard output without a newline.
 macro_rules! out_part {
     ($($arg:tt)*) => { $crate::cli::print::to(std::io::stdout(), format_args!($($arg)*)) };
 }
 
-/// A line on standard error.
+/// Prints a line to standard error.
 macro_rules! err {
     ($($arg:tt)*) => {
         $crate::cli::print::to(std::io::stderr(), format_args!("{}\n", format_args!($($arg)*)))
@@ -29,7 +29,7 @@ macro_rules! err {
 
 pub(crate) use {err, out, out_part};
 
-/// Writes a text; to a terminal without what could command it, for data and names are anybody's.
+/// Writes `text`. Control characters are escaped on a terminal, since znode data is untrusted.
 pub fn to(mut out: impl Write + IsTerminal, text: fmt::Arguments) {
     let _ = match out.is_terminal() {
         true => out.write_all(escaped(&text.to_string()).as_bytes()),
@@ -37,13 +37,13 @@ pub fn to(mut out: impl Write + IsTerminal, text: fmt::Arguments) {
     };
 }
 
-/// The text with visible escapes in place of control characters, apart from tabs and line ends.
+/// Escapes control characters other than tab and newline.
 pub fn escaped(text: &str) -> Cow<'_, str> {
-    let is_command = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
-    if !text.contains(is_command) {
+    let is_unsafe = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
+    if !text.contains(is_unsafe) {
         return text.into();
     }
-    let escape = |c: char| if is_command(c) { c.escape_default().to_string() } else { c.into() };
+    let escape = |c: char| if is_unsafe(c) { c.escape_default().to_string() } else { c.into() };
     text.chars().map(escape).collect()
 }
 
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_commands_a_terminal_is_escaped() {
+    fn control_characters_are_escaped() {
         assert_eq!(escaped("grüße\t\n"), "grüße\t\n");
         assert_eq!(escaped("a\x1b[2J\r\u{9b}b"), "a\\u{1b}[2J\\r\\u{9b}b");
     }

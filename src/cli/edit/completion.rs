@@ -1,20 +1,19 @@
-//! What the Tab key makes of a line: commands, their options, paths of nodes. Pure.
-//! Java: `JLineZNodeCompleter`.
+//! Tab completion of commands, options and znode paths. Pure. Java: `JLineZNodeCompleter`.
 
 use crate::cli::{commands, words};
 
-/// What may stand in place of the end of a line.
+/// A replacement for the end of a line.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Completion {
-    /// Where in the line that end begins.
+    /// The byte offset at which the replacement starts.
     pub from: usize,
-    /// What it becomes, as far as there is no choice.
+    /// The unambiguous part of the completion.
     pub text: String,
-    /// What there is to choose from, if there is a choice.
+    /// The candidates, if there are several.
     pub choices: Vec<String>,
 }
 
-/// Completes a line that ends at the cursor. `children` gives the names of a node's children.
+/// Completes a line that ends at the cursor. `children` returns the child names of a znode.
 pub fn complete(line: &str, children: impl Fn(&str) -> Vec<String>) -> Completion {
     let begin = words::last(line);
     let quote = line[begin..].chars().next().filter(|c| matches!(c, '"' | '\''));
@@ -46,32 +45,35 @@ fn path(
         choose(children(if parent.is_empty() { "/" } else { parent }).into_iter(), name, "");
     let path = format!("{parent}/{rest}");
     if !choices.is_empty() || rest.is_empty() {
-        return (opened(&path, quote), choices);
+        return (with_opening_quote(&path, quote), choices);
     }
-    // The name is whole, so that only what is below can follow.
+    // The name is complete, so only a child can follow.
     if path == word && !children(word).is_empty() {
         return (format!("{word}/"), choices);
     }
     let closing = quote.or_else(|| quote_for(&path));
-    (opened(&path, quote) + closing.map(String::from).unwrap_or_default().as_str(), choices)
+    (
+        with_opening_quote(&path, quote) + closing.map(String::from).unwrap_or_default().as_str(),
+        choices,
+    )
 }
 
-/// A path as it has to be typed when no quote is before it yet.
-fn opened(path: &str, quote: Option<char>) -> String {
+/// Adds an opening quote if the path needs one and has none yet.
+fn with_opening_quote(path: &str, quote: Option<char>) -> String {
     match quote_for(path).filter(|_| quote.is_none()) {
         Some(quote) => format!("{quote}{path}"),
         None => path.to_owned(),
     }
 }
 
-/// White space would end the word.
+/// The quote for a path that contains whitespace.
 fn quote_for(path: &str) -> Option<char> {
     let quote = if path.contains('"') { '\'' } else { '"' };
     path.contains(char::is_whitespace).then_some(quote)
 }
 
-/// What all names have in common that begin with a word, and these names if there are several;
-/// `end` follows a single one.
+/// Returns the common prefix of the names that start with `word`, and those names if there are
+/// several. A single match is followed by `end`.
 fn choose(names: impl Iterator<Item = String>, word: &str, end: &str) -> (String, Vec<String>) {
     let mut choices: Vec<String> = names.filter(|name| name.starts_with(word)).collect();
     choices.sort_unstable();
@@ -81,7 +83,7 @@ fn choose(names: impl Iterator<Item = String>, word: &str, end: &str) -> (String
     if choices.len() == 1 {
         return (format!("{first}{end}"), Vec::new());
     }
-    // They are in order: what the first and the last have in common, all have.
+    // The names are sorted, so the common prefix of the first and the last is common to all.
     let common = first.chars().zip(last.chars()).take_while(|(a, b)| a == b).map(|(c, _)| c);
     (common.collect(), choices)
 }
@@ -102,8 +104,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_clear_is_completed() {
-        for (line, whole) in [
+    fn unambiguous_input_is_completed() {
+        for (line, expected) in [
             ("cr", "create "),
             ("quit", "quit "),
             ("nonsense", "nonsense"),
@@ -120,12 +122,12 @@ mod tests {
             ("ls /\"", "ls '/\"q\" x'"),
             ("reconfig -f", "reconfig -file "),
         ] {
-            assert_eq!(tab(line).0, whole, "{line}");
+            assert_eq!(tab(line).0, expected, "{line}");
         }
     }
 
     #[test]
-    fn choices_are_offered() {
+    fn ambiguous_input_lists_the_candidates() {
         let list = |line: &str| tab(line).1.join(" ");
         assert_eq!(tab("get").0, "get");
         assert_eq!(list("get"), "get getAcl getAllChildrenNumber getEphemerals");

@@ -1,39 +1,39 @@
-//! A line while it is typed: keys go in, text and cursor come out. Pure.
+//! The editing state of a line: applies keys to the text and the cursor. Pure.
 
 use super::keys::Key;
 
-/// What the caller has to do after a key.
+/// What the caller must do after a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Then {
-    /// Show the line.
+pub enum Action {
+    /// Redraw the line.
     Show,
-    /// Take the line.
+    /// Run the line.
     Run,
     Complete,
     ClearScreen,
     Suspend,
-    /// The line is given up.
+    /// Discard the line.
     Interrupt,
-    /// There will be no more lines.
-    Leave,
+    /// End the input.
+    Exit,
 }
 
-/// The line, the lines before it, and what was cut.
+/// The current line, the history and the cut buffer.
 #[derive(Debug)]
 pub struct Editor {
     text: String,
-    /// Index of a byte in the text.
+    /// A byte offset into `text`.
     cursor: usize,
     history: Vec<String>,
-    /// The line of the history that is shown; its length when none is.
+    /// The index of the history entry that is shown, or the history's length if none is.
     shown: usize,
-    /// What had been typed before a line of the history was shown.
+    /// The text that was typed before a history entry was shown.
     typed: String,
     cut: String,
-    /// The last key has cut: what the next one cuts is added.
+    /// Whether the last key cut text. Consecutive cuts accumulate.
     cutting: bool,
     search: Option<Search>,
-    /// Columns that a character takes in the terminal.
+    /// Returns the display width of a character.
     columns: fn(char) -> usize,
 }
 
@@ -67,49 +67,49 @@ impl Editor {
         self.cursor
     }
 
-    /// What stands in place of the prompt while the history is searched.
+    /// The prompt to show during a history search.
     pub fn prompt(&self) -> Option<String> {
         let Search { pattern, found } = self.search.as_ref()?;
         let failed = if *found { "" } else { "failed " };
         Some(format!("({failed}reverse-i-search)`{pattern}': "))
     }
 
-    /// The line, which joins the history; the next one is empty.
+    /// Returns the line, adds it to the history, and starts an empty one.
     pub fn take(&mut self) -> String {
         let line = std::mem::take(&mut self.text);
         if !line.trim().is_empty() && self.history.last() != Some(&line) {
             self.history.push(line.clone());
         }
-        self.give_up();
+        self.discard();
         line
     }
 
-    /// Begins an empty line.
-    pub fn give_up(&mut self) {
+    /// Starts an empty line.
+    pub fn discard(&mut self) {
         (self.cursor, self.shown, self.cutting) = (0, self.history.len(), false);
         self.text.clear();
         self.typed.clear();
     }
 
-    /// Puts a text in place of what is between an index and the cursor.
+    /// Replaces the text between `from` and the cursor.
     pub fn replace(&mut self, from: usize, by: &str) {
         self.text.replace_range(from..self.cursor, by);
         self.cursor = from + by.len();
     }
 
-    pub fn press(&mut self, key: Key) -> Then {
+    pub fn press(&mut self, key: Key) -> Action {
         let was_cutting = std::mem::take(&mut self.cutting);
-        if self.search.is_some() && self.search_on(&key) {
-            return Then::Show;
+        if self.search.is_some() && self.continue_search(&key) {
+            return Action::Show;
         }
         match key {
             Key::Text(text) => self.replace(self.cursor, &text),
-            Key::Enter => return Then::Run,
-            Key::Complete => return Then::Complete,
-            Key::ClearScreen => return Then::ClearScreen,
-            Key::Suspend => return Then::Suspend,
-            Key::Interrupt => return Then::Interrupt,
-            Key::DeleteOrLeave if self.text.is_empty() => return Then::Leave,
+            Key::Enter => return Action::Run,
+            Key::Complete => return Action::Complete,
+            Key::ClearScreen => return Action::ClearScreen,
+            Key::Suspend => return Action::Suspend,
+            Key::Interrupt => return Action::Interrupt,
+            Key::DeleteOrExit if self.text.is_empty() => return Action::Exit,
             Key::Left => self.cursor = self.left(),
             Key::Right => self.cursor = self.right(),
             Key::WordLeft => self.cursor = self.word_left(char::is_alphanumeric),
@@ -122,7 +122,7 @@ impl Editor {
             Key::Newest => self.show(self.history.len()),
             Key::Search => self.search = Some(Search { pattern: String::new(), found: true }),
             Key::Backspace => self.replace(self.left(), ""),
-            Key::Delete | Key::DeleteOrLeave => {
+            Key::Delete | Key::DeleteOrExit => {
                 self.text.replace_range(self.cursor..self.right(), "");
             }
             Key::CutToEnd => self.cut(self.cursor, self.text.len(), was_cutting),
@@ -141,16 +141,16 @@ impl Editor {
             Key::Transpose => self.transpose(),
             Key::Abort | Key::Unknown => {}
         }
-        Then::Show
+        Action::Show
     }
 
-    /// Where the character before the cursor begins, with what is combined with it.
+    /// The start of the character before the cursor, including its combining characters.
     fn left(&self) -> usize {
         let mut before = self.text[..self.cursor].char_indices().rev();
         before.find(|(_, c)| self.is_base(*c)).map_or(0, |(at, _)| at)
     }
 
-    /// Where the character under the cursor ends.
+    /// The end of the character under the cursor.
     fn right(&self) -> usize {
         let mut after = self.text[self.cursor..].char_indices().skip(1);
         let next = after.find(|(_, c)| self.is_base(*c));
@@ -161,10 +161,10 @@ impl Editor {
         c.is_control() || (self.columns)(c) > 0
     }
 
-    /// Where the word before the cursor begins, made of characters of that kind.
-    fn word_left(&self, is_of_word: fn(char) -> bool) -> usize {
-        let before = self.text[..self.cursor].trim_end_matches(|c| !is_of_word(c));
-        before.trim_end_matches(is_of_word).len()
+    /// The start of the word before the cursor.
+    fn word_left(&self, is_word_char: fn(char) -> bool) -> usize {
+        let before = self.text[..self.cursor].trim_end_matches(|c| !is_word_char(c));
+        before.trim_end_matches(is_word_char).len()
     }
 
     fn word_right(&self) -> usize {
@@ -182,7 +182,7 @@ impl Editor {
         (self.cursor, self.cutting) = (from, true);
     }
 
-    /// Exchanges the characters around the cursor, or the last two.
+    /// Swaps the characters around the cursor, or the last two at the end of the line.
     fn transpose(&mut self) {
         if self.cursor == self.text.len() {
             self.cursor = self.left();
@@ -203,8 +203,8 @@ impl Editor {
         self.cursor = self.text.len();
     }
 
-    /// What a key does to a search. `false`: the search ends, and the key does what it always does.
-    fn search_on(&mut self, key: &Key) -> bool {
+    /// Applies a key to the search. Returns `false` if the key ends it and has its normal effect.
+    fn continue_search(&mut self, key: &Key) -> bool {
         let Some(mut search) = self.search.take() else { return false };
         let newest = match key {
             Key::Text(text) => {
@@ -223,10 +223,10 @@ impl Editor {
             _ => return false,
         };
         let candidates = self.history.iter().enumerate().take(newest).rev();
-        let mut places = candidates.filter_map(|(i, line)| Some((i, line.find(&search.pattern)?)));
-        let place = places.next();
-        search.found = place.is_some();
-        if let Some((line, at)) = place {
+        let mut matches = candidates.filter_map(|(i, line)| Some((i, line.find(&search.pattern)?)));
+        let found_at = matches.next();
+        search.found = found_at.is_some();
+        if let Some((line, at)) = found_at {
             self.show(line);
             self.cursor = at;
         }
@@ -240,10 +240,10 @@ mod tests {
     use super::super::tests::columns;
     use super::*;
 
-    /// What the line is after these keys, with `|` for the cursor.
+    /// The line after these keys, with `|` for the cursor.
     fn typed(editor: &mut Editor, keys: impl IntoIterator<Item = Key>) -> String {
         for key in keys {
-            assert_eq!(editor.press(key), Then::Show);
+            assert_eq!(editor.press(key), Action::Show);
         }
         let (before, after) = editor.text().split_at(editor.cursor());
         format!("{before}|{after}")
@@ -280,12 +280,12 @@ mod tests {
     }
 
     #[test]
-    fn the_history_comes_back_and_what_was_typed_too() {
+    fn browsing_the_history_preserves_the_typed_text() {
         let e = &mut editor();
         assert_eq!(typed(e, [text("x"), Key::Older, Key::Older]), "get /a|");
         assert_eq!(typed(e, [Key::Oldest, Key::Older]), "ls /|");
         assert_eq!(typed(e, [Key::Newest, Key::Newer]), "x|");
-        assert_eq!(e.press(Key::Enter), Then::Run);
+        assert_eq!(e.press(Key::Enter), Action::Run);
         assert_eq!(e.take(), "x");
         assert_eq!(typed(e, [Key::Older, Key::Older, Key::Newer]), "x|");
         assert_eq!((e.take(), e.take()), ("x".into(), "".into()));
@@ -309,8 +309,8 @@ mod tests {
     #[test]
     fn only_an_empty_line_ends_the_input() {
         let e = &mut editor();
-        assert_eq!(typed(e, [text("ab"), Key::Home, Key::DeleteOrLeave]), "|b");
-        assert_eq!(typed(e, [Key::DeleteOrLeave]), "|");
-        assert_eq!(e.press(Key::DeleteOrLeave), Then::Leave);
+        assert_eq!(typed(e, [text("ab"), Key::Home, Key::DeleteOrExit]), "|b");
+        assert_eq!(typed(e, [Key::DeleteOrExit]), "|");
+        assert_eq!(e.press(Key::DeleteOrExit), Action::Exit);
     }
 }

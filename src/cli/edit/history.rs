@@ -1,5 +1,4 @@
-//! The lines that were typed, kept in a file of the user's home from one run to the next.
-//! Java's shell keeps none.
+//! The command history, saved in the user's home directory. Java's shell does not save one.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -9,19 +8,19 @@ use std::path::{Path, PathBuf};
 use crate::cli::{commands, words};
 
 const FILE: &str = ".zkCli_history";
-/// The file is cut down to so many lines when it has twice as many.
-const LINES: usize = 1_000;
-/// Longer lines are data, not commands that one looks for.
-const LONGEST: usize = 4_000;
+/// The file is trimmed to this many lines when it has more than twice as many.
+const MAX_LINES: usize = 1_000;
+/// Longer lines are mostly data, and are not saved.
+const MAX_LINE_LENGTH: usize = 4_000;
 
-/// Where lines are kept; nowhere without a home that can be written to.
+/// The history file. Nothing is saved without a writable home directory.
 #[derive(Debug)]
 pub struct History {
     file: Option<PathBuf>,
 }
 
 impl History {
-    /// With the lines that the file has.
+    /// Opens the history, and returns the saved lines.
     pub fn open(home: Option<&Path>) -> (Self, Vec<String>) {
         let Some(file) = home.map(|home| home.join(FILE)) else {
             return (Self { file: None }, Vec::new());
@@ -29,38 +28,38 @@ impl History {
         let text = fs::read(&file).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-        let surplus = lines.len().saturating_sub(LINES);
+        let surplus = lines.len().saturating_sub(MAX_LINES);
         lines.drain(..surplus);
-        if surplus > LINES {
-            // It only is too long for another run if that fails.
+        if surplus > MAX_LINES {
+            // If this fails, the next run tries again.
             let _ = shorten(&file, &lines);
         }
         (Self { file: Some(file) }, lines)
     }
 
-    /// Keeps a line, unless it may hold a password: one of `addauth`, or of a command that there
-    /// is not, for that may have been meant.
+    /// Saves a line unless it may contain a password: `addauth`, or an unknown command, which may
+    /// be a misspelled `addauth`.
     pub fn add(&self, line: &str) {
         let words = words::split(line);
         let name = words.first().map_or("", String::as_str);
         let is_kept = name != "addauth" && commands::names().any(|known| known == name);
-        if let Some(file) = self.file.as_ref().filter(|_| is_kept && line.len() <= LONGEST) {
-            // One write, so that the lines of two shells do not mix. Who cannot keep a line can
-            // work all the same.
-            let _ = private(file)
+        if let Some(file) = self.file.as_ref().filter(|_| is_kept && line.len() <= MAX_LINE_LENGTH)
+        {
+            // A single write keeps the lines of concurrent shells apart. A failure is not fatal.
+            let _ = open_private(file)
                 .and_then(|mut file| file.write_all(format!("{}\n", line.trim()).as_bytes()));
         }
     }
 }
 
-/// Opens a file that only its owner may read, to add to it.
-fn private(file: &Path) -> io::Result<File> {
+/// Opens a file for appending. A new file is readable only by its owner.
+fn open_private(file: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(file)
 }
 
 fn shorten(file: &Path, lines: &[String]) -> io::Result<()> {
     let new = file.with_extension(format!("{}", std::process::id()));
-    private(&new)?.write_all((lines.join("\n") + "\n").as_bytes())?;
+    open_private(&new)?.write_all((lines.join("\n") + "\n").as_bytes())?;
     fs::rename(new, file)
 }
 
@@ -71,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_kept_but_no_passwords() {
+    fn lines_are_saved_unless_they_may_contain_a_password() {
         let home = std::env::temp_dir().join(format!("ironkeeper-home-{}", std::process::id()));
         fs::create_dir_all(&home).unwrap();
         let (history, lines) = History::open(Some(&home));
@@ -79,15 +78,15 @@ mod tests {
         for line in ["ls /", " addauth digest u:p", "'addauth' digest u:p", "adauth digest u:p"] {
             history.add(line);
         }
-        history.add(&format!("set /a {}", "x".repeat(LONGEST)));
+        history.add(&format!("set /a {}", "x".repeat(MAX_LINE_LENGTH)));
         assert_eq!(History::open(Some(&home)).1, ["ls /"]);
         let file = home.join(FILE);
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
 
-        (0..2 * LINES).for_each(|i| history.add(&format!("get /{i}")));
-        assert_eq!(History::open(Some(&home)).1.len(), LINES);
+        (0..2 * MAX_LINES).for_each(|i| history.add(&format!("get /{i}")));
+        assert_eq!(History::open(Some(&home)).1.len(), MAX_LINES);
         let kept = fs::read_to_string(&file).unwrap();
-        assert_eq!((kept.lines().count(), kept.lines().next()), (LINES, Some("get /1000")));
+        assert_eq!((kept.lines().count(), kept.lines().next()), (MAX_LINES, Some("get /1000")));
         fs::remove_dir_all(&home).unwrap();
         assert_eq!(History::open(None).1.len(), 0);
     }

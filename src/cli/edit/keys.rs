@@ -1,12 +1,12 @@
-//! What a terminal sends when keys are pressed, and what they mean on emacs' keyboard. Pure.
+//! Decodes terminal input into editing keys, with Emacs key bindings. Pure.
 
 const ESCAPE: u8 = 0x1b;
-const PASTE_ENDS: &[u8] = b"\x1b[201~";
+const PASTE_END: &[u8] = b"\x1b[201~";
 
-/// What a key asks for.
+/// An editing command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Key {
-    /// Typed, or pasted: then it may have several lines.
+    /// Typed or pasted text. Pasted text may have several lines.
     Text(String),
     Enter,
     Complete,
@@ -20,30 +20,30 @@ pub enum Key {
     Newer,
     Oldest,
     Newest,
-    /// Through the history, for what is typed next.
+    /// Starts or continues a reverse search of the history.
     Search,
     Abort,
     Backspace,
     Delete,
-    /// Deletes, or ends the input when there is nothing.
-    DeleteOrLeave,
+    /// Deletes a character, or ends the input if the line is empty.
+    DeleteOrExit,
     CutToEnd,
     CutToStart,
-    /// Back to white space.
+    /// Cuts back to the previous whitespace.
     CutWord,
-    /// Back to what is neither letter nor digit.
+    /// Cuts back to the previous character that is not alphanumeric.
     CutWordLeft,
     CutWordRight,
     Paste,
     Transpose,
     ClearScreen,
     Interrupt,
-    /// Stops the program until its shell continues it.
+    /// Suspends the process, as Ctrl-Z does.
     Suspend,
     Unknown,
 }
 
-/// Makes keys of bytes, of which a key may have several that come one after the other.
+/// A decoder that buffers input, since the bytes of one key may arrive in separate reads.
 #[derive(Debug, Default)]
 pub struct Keys {
     bytes: Vec<u8>,
@@ -58,7 +58,7 @@ impl Keys {
 impl Iterator for Keys {
     type Item = Key;
 
-    /// `None`: more bytes are needed.
+    /// Returns `None` if more bytes are needed.
     fn next(&mut self) -> Option<Key> {
         let (key, len) = first(&self.bytes)?;
         self.bytes.drain(..len);
@@ -66,7 +66,7 @@ impl Iterator for Keys {
     }
 }
 
-/// The first key and how many bytes it has.
+/// The first key and its length in bytes.
 fn first(bytes: &[u8]) -> Option<(Key, usize)> {
     match *bytes {
         [] | [ESCAPE] | [ESCAPE, b'O'] => None,
@@ -78,7 +78,7 @@ fn first(bytes: &[u8]) -> Option<(Key, usize)> {
     }
 }
 
-/// ESC [ parameters letter.
+/// Decodes a CSI sequence: `ESC [`, parameters and a final byte.
 fn sequence(bytes: &[u8]) -> Option<(Key, usize)> {
     let end = 2 + bytes[2..].iter().position(|byte| !(0x20..0x40).contains(byte))?;
     let (parameters, len) = (&bytes[2..end], end + 1);
@@ -86,10 +86,10 @@ fn sequence(bytes: &[u8]) -> Option<(Key, usize)> {
         return Some((special(parameters, bytes[end]), len));
     }
     let pasted = &bytes[len..];
-    let pasted_len = pasted.windows(PASTE_ENDS.len()).position(|bytes| bytes == PASTE_ENDS)?;
+    let pasted_len = pasted.windows(PASTE_END.len()).position(|bytes| bytes == PASTE_END)?;
     let text = String::from_utf8_lossy(&pasted[..pasted_len]);
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    Some((Key::Text(text), len + pasted_len + PASTE_ENDS.len()))
+    Some((Key::Text(text), len + pasted_len + PASTE_END.len()))
 }
 
 fn special(parameters: &[u8], letter: u8) -> Key {
@@ -133,7 +133,7 @@ fn with_control(byte: u8) -> Key {
             b'A' => Key::Home,
             b'B' => Key::Left,
             b'C' => Key::Interrupt,
-            b'D' => Key::DeleteOrLeave,
+            b'D' => Key::DeleteOrExit,
             b'E' => Key::End,
             b'F' => Key::Right,
             b'G' => Key::Abort,
@@ -153,7 +153,7 @@ fn with_control(byte: u8) -> Key {
     }
 }
 
-/// A character of UTF-8; what is none is shown as such.
+/// Decodes one UTF-8 character. Invalid bytes become U+FFFD.
 fn character(bytes: &[u8]) -> Option<(Key, usize)> {
     let len = match bytes[0] {
         0xc0..0xe0 => 2,
@@ -161,11 +161,12 @@ fn character(bytes: &[u8]) -> Option<(Key, usize)> {
         0xf0..0xf8 => 4,
         _ => 1,
     };
-    let there = bytes.iter().take(len).skip(1).take_while(|byte| **byte & 0xc0 == 0x80).count() + 1;
-    if there < len && there == bytes.len() {
+    let available =
+        bytes.iter().take(len).skip(1).take_while(|byte| **byte & 0xc0 == 0x80).count() + 1;
+    if available < len && available == bytes.len() {
         return None;
     }
-    Some((Key::Text(String::from_utf8_lossy(&bytes[..there]).into_owned()), there))
+    Some((Key::Text(String::from_utf8_lossy(&bytes[..available]).into_owned()), available))
 }
 
 #[cfg(test)]
@@ -174,7 +175,7 @@ mod tests {
 
     fn keys(bytes: &[u8]) -> Vec<Key> {
         let mut keys = Keys::default();
-        // However the bytes are cut, the keys are the same.
+        // The keys must not depend on how the input is split.
         for byte in bytes {
             keys.push(&[*byte]);
         }
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_all_terminals_are_understood() {
+    fn common_escape_sequences_are_decoded() {
         for (bytes, key) in [
             (&b"\x1b[A"[..], Key::Older),
             (b"\x1bOA", Key::Older),
@@ -215,14 +216,14 @@ mod tests {
     }
 
     #[test]
-    fn text_comes_in_characters() {
+    fn text_is_decoded_by_character() {
         assert_eq!(keys("aü好".as_bytes()), [text("a"), text("ü"), text("好")]);
-        // Latin-1, and a key behind it.
+        // Latin-1 bytes followed by a key.
         assert_eq!(keys(b"\xfc\xe4\r"), [text("\u{fffd}"), text("\u{fffd}"), Key::Enter]);
     }
 
     #[test]
-    fn what_is_pasted_is_one_text() {
+    fn a_paste_is_a_single_key() {
         let pasted = keys(b"\x1b[200~ls\t/\r\n\x03x\rg\x1b[201~\x1b[C");
         assert_eq!(pasted, [text("ls\t/\n\x03x\ng"), Key::Right]);
         assert_eq!(keys(b"\x1b[200~ls"), []);

@@ -1,43 +1,43 @@
-//! How a line lies in a terminal: on several rows when it is longer than one. Pure.
+//! Lays out a line on the terminal, wrapping it over several rows. Pure.
 
-/// What to write so that a line is seen, with the cursor in its place.
+/// The output that draws a line and positions the cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Picture {
+pub struct Frame {
     pub text: String,
-    /// Rows above that of the cursor.
+    /// The number of rows above the cursor.
     pub above: usize,
 }
 
-/// How many columns and rows a terminal has.
+/// The size of a terminal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Size {
     pub columns: usize,
     pub rows: usize,
 }
 
-/// Draws a prompt and a line whose cursor is before the byte with that index. The terminal itself
-/// begins a new row when one is full. Of what has more rows than the terminal, those that end with
-/// the cursor's are drawn.
+/// Draws a prompt and a line, with the cursor at a byte offset. The terminal wraps full rows
+/// itself. If the line is taller than the terminal, only the rows up to the cursor's are drawn, or
+/// the first screenful if that includes the cursor.
 pub fn draw(
     prompt: &str,
     line: &str,
     cursor: usize,
     size: Size,
     columns: fn(char) -> usize,
-) -> Picture {
+) -> Frame {
     let mut rows = Rows { rows: vec![String::new()], column: 0, size, columns };
     let mut at = (0, 0);
     rows.text(prompt);
     for (index, c) in line.char_indices() {
         if index == cursor {
-            at = rows.place(c);
+            at = rows.position(c);
         }
         match c {
             '\n' => rows.end("\r\n"),
             c => rows.text(c.encode_utf8(&mut [0; 4])),
         }
     }
-    // The terminal waits for one more character before it goes to the next row.
+    // A terminal does not wrap until it receives one more character.
     if rows.column >= size.columns {
         rows.end(" \r");
     }
@@ -48,7 +48,7 @@ pub fn draw(
     let first = (row + 1).saturating_sub(size.rows);
     let last = (first + size.rows).min(rows.rows.len()) - 1;
     let mut text = rows.rows[first..=last].concat();
-    // Below that the terminal may have no row.
+    // A trailing newline could scroll the terminal.
     text.truncate(text.trim_end_matches(['\r', '\n']).len());
     text.push('\r');
     if last > row {
@@ -57,12 +57,12 @@ pub fn draw(
     if column > 0 {
         text.push_str(&format!("\x1b[{column}C"));
     }
-    Picture { text, above: row - first }
+    Frame { text, above: row - first }
 }
 
 struct Rows {
     rows: Vec<String>,
-    /// Of the last row, how many columns are taken.
+    /// The number of columns used in the last row.
     column: usize,
     size: Size,
     columns: fn(char) -> usize,
@@ -72,7 +72,7 @@ impl Rows {
     fn text(&mut self, text: &str) {
         for c in text.chars() {
             if c.is_control() {
-                // As terminals show what they do not obey.
+                // Caret notation.
                 self.put('^');
                 self.put(char::from_u32(u32::from(c) ^ 0x40).filter(char::is_ascii).unwrap_or('?'));
             } else {
@@ -101,8 +101,8 @@ impl Rows {
         self.column = 0;
     }
 
-    /// Row and column of a character that comes next.
-    fn place(&self, c: char) -> (usize, usize) {
+    /// The row and column at which `c` would be drawn next.
+    fn position(&self, c: char) -> (usize, usize) {
         let row = self.rows.len() - 1;
         match c {
             '\n' => (row, self.column.min(self.size.columns - 1)),
@@ -112,13 +112,13 @@ impl Rows {
     }
 }
 
-/// Names side by side, in as many columns as there is room for.
+/// Arranges names in as many columns as fit.
 pub fn table(names: &[String], size: Size, columns: fn(char) -> usize) -> String {
     let width = |name: &str| name.chars().map(columns).sum::<usize>();
     let widest = names.iter().map(|name| width(name)).max().unwrap_or_default() + 2;
-    let in_a_row = (size.columns / widest).max(1);
+    let per_row = (size.columns / widest).max(1);
     let mut out = String::new();
-    for row in names.chunks(in_a_row) {
+    for row in names.chunks(per_row) {
         for name in row {
             out.push_str(name);
             out.extend(std::iter::repeat_n(' ', widest - width(name)));
@@ -136,12 +136,12 @@ mod tests {
 
     const SIZE: Size = Size { columns: 10, rows: 3 };
 
-    /// What a terminal of that size shows, and where its cursor is.
+    /// Emulates a terminal of `SIZE`. Returns its rows and the cursor position.
     fn shown(prompt: &str, line: &str, cursor: usize) -> (Vec<String>, (usize, usize)) {
-        let picture = draw(prompt, line, cursor, SIZE, columns);
+        let frame = draw(prompt, line, cursor, SIZE, columns);
         let mut screen = vec![String::new()];
         let (mut row, mut column) = (0, 0);
-        let mut rest = picture.text.chars();
+        let mut rest = frame.text.chars();
         while let Some(c) = rest.next() {
             match c {
                 '\r' => column = 0,
@@ -161,7 +161,7 @@ mod tests {
                 }
             }
         }
-        assert_eq!(picture.above, row);
+        assert_eq!(frame.above, row);
         (screen, (row, column))
     }
 
@@ -187,20 +187,20 @@ mod tests {
     }
 
     #[test]
-    fn what_was_pasted_keeps_its_lines() {
+    fn pasted_newlines_start_new_rows() {
         assert_eq!(shown("> ", "a\nb", 3), (rows(&["> a", "b"]), (1, 1)));
         assert_eq!(shown("> ", "a\nb", 1), (rows(&["> a", "b"]), (0, 3)));
     }
 
     #[test]
-    fn of_too_many_rows_those_around_the_cursor_are_seen() {
+    fn a_tall_line_scrolls_to_the_cursor() {
         let line = "a\nb\nc\nd\ne";
         assert_eq!(shown("> ", line, 9), (rows(&["c", "d", "e"]), (2, 1)));
         assert_eq!(shown("> ", line, 0), (rows(&["> a", "b", "c"]), (0, 2)));
     }
 
     #[test]
-    fn names_are_put_side_by_side() {
+    fn names_are_arranged_in_columns() {
         let names = rows(&["a", "好", "c", "d"]);
         assert_eq!(table(&names, SIZE, columns), "a   好\nc   d\n");
         assert_eq!(table(&rows(&["longer than that", "b"]), SIZE, columns).lines().count(), 2);

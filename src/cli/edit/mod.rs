@@ -1,5 +1,5 @@
-//! Lines typed at a terminal: its modes, its signals, and what is drawn. What keys do to a line is
-//! decided by the modules below, which are pure but for `history`. Java has JLine for it.
+//! The shell's line editor: terminal modes, signals and drawing. The submodules implement the
+//! editing, and are pure except for `history`. Java uses JLine.
 
 mod completion;
 mod editor;
@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::{env, panic, process, thread};
 
 use completion::complete;
-use editor::{Editor, Then};
+use editor::{Action, Editor};
 use history::History;
 use keys::Keys;
 use layout::Size;
@@ -22,24 +22,24 @@ use layout::Size;
 use super::print::{escaped, out_part};
 use crate::base::sys::{self, TerminalMode};
 
-/// When a terminal does not know its size.
-const USUAL_SIZE: (u16, u16) = (80, 24);
-/// Choices that are listed; nobody reads more.
-const LISTED: usize = 100;
-/// A terminal that is told so marks what is pasted.
-const MARK_PASTES: [&str; 2] = ["\x1b[?2004h", "\x1b[?2004l"];
+/// Used if the terminal does not report its size.
+const DEFAULT_SIZE: (u16, u16) = (80, 24);
+/// The maximum number of completions to list.
+const MAX_LISTED: usize = 100;
+/// The sequences that enable and disable bracketed paste.
+const BRACKETED_PASTE: [&str; 2] = ["\x1b[?2004h", "\x1b[?2004l"];
 
-/// How the terminal was when the program started.
-static USUAL_MODE: OnceLock<TerminalMode> = OnceLock::new();
-/// Whether the terminal is in another mode now.
-static TYPING: AtomicBool = AtomicBool::new(false);
+/// The terminal's mode at startup.
+static ORIGINAL_MODE: OnceLock<TerminalMode> = OnceLock::new();
+/// Whether the terminal is in raw mode.
+static IS_RAW: AtomicBool = AtomicBool::new(false);
 static SCREEN: Mutex<Screen> = Mutex::new(Screen { line: None, above: 0 });
 
-/// What of the terminal belongs to the line being typed.
+/// The part of the screen that shows the line being edited.
 struct Screen {
-    /// Prompt, text and cursor; none between two lines.
+    /// The prompt, text and cursor, or `None` between two lines.
     line: Option<(String, String, usize)>,
-    /// Rows above that of the cursor.
+    /// The number of rows above the cursor.
     above: usize,
 }
 
@@ -48,16 +48,16 @@ impl Screen {
         SCREEN.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the line away, writes a text, and draws the line below it.
+    /// Erases the line, writes `text`, and redraws the line below it.
     fn write(&mut self, text: &str) {
         let Some((prompt, line, cursor)) = &self.line else { return out_part!("{text}") };
-        let picture = layout::draw(prompt, line, *cursor, size(), sys::columns);
+        let frame = layout::draw(prompt, line, *cursor, size(), sys::columns);
         let up = if self.above > 0 { format!("\x1b[{}A", self.above) } else { String::new() };
-        draw(&format!("\r{up}\x1b[J{}{}", escaped(text), picture.text));
-        self.above = picture.above;
+        draw(&format!("\r{up}\x1b[J{}{}", escaped(text), frame.text));
+        self.above = frame.above;
     }
 
-    /// The terminal has turned the line's rows into others, as modern ones do.
+    /// Redraws after a resize, assuming that the terminal has reflowed the line.
     fn resized(&mut self) {
         if let Some((prompt, line, cursor)) = &self.line {
             self.above = layout::draw(prompt, line, *cursor, size(), sys::columns).above;
@@ -65,7 +65,7 @@ impl Screen {
         }
     }
 
-    /// Leaves the line as it is and goes below it.
+    /// Keeps the line on the screen and moves below it.
     fn end_line(&mut self) {
         if let Some((_, line, cursor)) = &mut self.line {
             *cursor = line.len();
@@ -77,38 +77,38 @@ impl Screen {
 }
 
 fn size() -> Size {
-    let (columns, rows) = sys::terminal_size().unwrap_or(USUAL_SIZE);
+    let (columns, rows) = sys::terminal_size().unwrap_or(DEFAULT_SIZE);
     Size { columns: columns.into(), rows: rows.into() }
 }
 
-/// Writes what moves the cursor. A terminal that is gone will end the input.
+/// Writes unescaped output. Errors are ignored: a closed terminal also ends the input.
 fn draw(text: &str) {
     let mut out = io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// Prints a text, above the line if one is being typed.
+/// Prints `text`, above the line if one is being edited.
 pub fn print(text: &str) {
     Screen::lock().write(text);
 }
 
-/// Gives the terminal back as it was, whatever other threads do.
+/// Restores the terminal's original mode. Safe to call from any thread.
 fn restore() {
-    if let Some(mode) = USUAL_MODE.get().filter(|_| TYPING.swap(false, Ordering::Relaxed)) {
+    if let Some(mode) = ORIGINAL_MODE.get().filter(|_| IS_RAW.swap(false, Ordering::Relaxed)) {
         let _ = mode.set();
-        let _ = io::stdout().write_all(format!("{}\n", MARK_PASTES[1]).as_bytes());
+        let _ = io::stdout().write_all(format!("{}\n", BRACKETED_PASTE[1]).as_bytes());
     }
 }
 
-/// Whoever ends the program, and even if it fails, the terminal is given back first.
-fn restore_at_the_end() -> io::Result<()> {
+/// Restores the terminal on a panic or a terminating signal.
+fn restore_on_exit() -> io::Result<()> {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         restore();
         report(panic);
     }));
     sys::block_signals(&sys::OF_TERMINAL)?;
-    let heed_signals = || {
+    let handle_signals = || {
         while let Ok(signal) = sys::wait_for_signal(&sys::OF_TERMINAL) {
             if signal == sys::SIGWINCH {
                 Screen::lock().resized();
@@ -118,10 +118,10 @@ fn restore_at_the_end() -> io::Result<()> {
             }
         }
     };
-    thread::Builder::new().name("signals".into()).spawn(heed_signals).map(drop)
+    thread::Builder::new().name("signals".into()).spawn(handle_signals).map(drop)
 }
 
-/// A terminal at which lines are typed.
+/// A terminal with line editing.
 pub struct Terminal {
     editor: Editor,
     keys: Keys,
@@ -129,15 +129,15 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// `None`: there is no terminal, or it cannot do what that takes. To be called before there are
-    /// other threads.
+    /// Returns `None` without a terminal that supports cursor movement. Must be called before any
+    /// other thread starts.
     pub fn open() -> Option<Self> {
         let can_move = env::var("TERM").is_ok_and(|kind| !kind.is_empty() && kind != "dumb");
         if !can_move || !io::stdin().is_terminal() || !io::stdout().is_terminal() {
             return None;
         }
-        USUAL_MODE.set(TerminalMode::now().ok()?).ok()?;
-        restore_at_the_end().ok()?;
+        ORIGINAL_MODE.set(TerminalMode::now().ok()?).ok()?;
+        restore_on_exit().ok()?;
         sys::use_unicode();
         let home = env::var_os("HOME").filter(|home| !home.is_empty());
         let (history, lines) = History::open(home.as_ref().map(Path::new));
@@ -145,42 +145,42 @@ impl Terminal {
         Some(Self { editor, keys: Keys::default(), history })
     }
 
-    /// Reads a line, or what was pasted as several. `None`: there will be no more.
-    /// `children` gives the names of a node's children.
+    /// Reads a line, or several pasted lines. Returns `None` at the end of input. `children`
+    /// returns the child names of a znode.
     pub fn read(&mut self, prompt: &str, children: impl Fn(&str) -> Vec<String>) -> Option<String> {
         self.begin()?;
-        let then = loop {
+        let action = loop {
             match self.keys.next().map(|key| self.editor.press(key)) {
                 None => {
                     self.show(prompt);
                     if !self.receive() {
-                        break Then::Leave;
+                        break Action::Exit;
                     }
                 }
-                Some(Then::Show) => {}
-                Some(Then::Complete) => self.complete(prompt, &children),
-                Some(Then::ClearScreen) => {
+                Some(Action::Show) => {}
+                Some(Action::Complete) => self.complete(prompt, &children),
+                Some(Action::ClearScreen) => {
                     draw("\x1b[H\x1b[2J");
                     Screen::lock().above = 0;
                 }
-                Some(Then::Suspend) => {
+                Some(Action::Suspend) => {
                     self.end(prompt);
                     sys::stop_process();
                     self.begin()?;
                 }
-                Some(then) => break then,
+                Some(action) => break action,
             }
         };
         self.end(prompt);
-        match then {
-            Then::Run => {
+        match action {
+            Action::Run => {
                 let line = self.editor.take();
                 line.lines().for_each(|line| self.history.add(line));
                 Some(line)
             }
-            // A line is given up, then the shell.
-            Then::Interrupt if !self.editor.text().is_empty() => {
-                self.editor.give_up();
+            // Ctrl-C discards the line. On an empty line it exits the shell.
+            Action::Interrupt if !self.editor.text().is_empty() => {
+                self.editor.discard();
                 Some(String::new())
             }
             _ => None,
@@ -188,22 +188,22 @@ impl Terminal {
     }
 
     fn begin(&self) -> Option<()> {
-        TYPING.store(true, Ordering::Relaxed);
-        USUAL_MODE.get()?.by_key().set().ok()?;
-        draw(MARK_PASTES[0]);
+        IS_RAW.store(true, Ordering::Relaxed);
+        ORIGINAL_MODE.get()?.by_key().set().ok()?;
+        draw(BRACKETED_PASTE[0]);
         Some(())
     }
 
-    /// Shows the whole line, and the terminal is as it was.
+    /// Shows the whole line and restores the terminal's mode.
     fn end(&self, prompt: &str) {
         self.show(prompt);
         Screen::lock().end_line();
-        draw(MARK_PASTES[1]);
-        if let Some(mode) = USUAL_MODE.get() {
-            // It is gone if that fails, which the next read will find.
+        draw(BRACKETED_PASTE[1]);
+        if let Some(mode) = ORIGINAL_MODE.get() {
+            // If this fails, the terminal is closed, and the next read detects that.
             let _ = mode.set();
         }
-        TYPING.store(false, Ordering::Relaxed);
+        IS_RAW.store(false, Ordering::Relaxed);
     }
 
     fn show(&self, prompt: &str) {
@@ -213,7 +213,7 @@ impl Terminal {
         screen.write("");
     }
 
-    /// Waits for keys. `false`: none will come.
+    /// Waits for input. Returns `false` at its end.
     fn receive(&mut self) -> bool {
         let mut bytes = [0; 4096];
         loop {
@@ -228,7 +228,7 @@ impl Terminal {
         }
     }
 
-    /// Adds to the line what is clear; lists the choices if nothing is.
+    /// Inserts the unambiguous part of a completion, or lists the candidates if there is none.
     fn complete(&mut self, prompt: &str, children: &impl Fn(&str) -> Vec<String>) {
         let typed = &self.editor.text()[..self.editor.cursor()];
         let completion = complete(typed, children);
@@ -236,9 +236,10 @@ impl Terminal {
             return self.editor.replace(completion.from, &completion.text);
         }
         let (all, size) = (completion.choices.len(), size());
-        let names = completion.choices.iter().take(LISTED).map(|name| escaped(name).into_owned());
+        let names =
+            completion.choices.iter().take(MAX_LISTED).map(|name| escaped(name).into_owned());
         let list = layout::table(&names.collect::<Vec<_>>(), size, sys::columns);
-        let more = match all.saturating_sub(LISTED) {
+        let more = match all.saturating_sub(MAX_LISTED) {
             0 => String::new(),
             more => format!("… and {more} more\n"),
         };
@@ -252,7 +253,7 @@ impl Terminal {
 
 #[cfg(test)]
 mod tests {
-    /// Of a terminal that has two wide characters, and one that is combined.
+    /// Character widths for tests: two wide characters and one combining character.
     pub fn columns(c: char) -> usize {
         match c {
             '好' | '你' => 2,
