@@ -1,4 +1,10 @@
-//! IronKeeper: Apache ZooKeeper's server written anew in Rust. Start reading at `ARCHITECTURE.md`.
+//! IronKeeper is the Apache ZooKeeper server rewritten in Rust.
+//!
+//! The library interface is [`client`], a blocking ZooKeeper client. Its documentation has an
+//! example. It uses the protocol types of [`wire`], such as `Acl`, `Stat` and `ErrorCode`.
+//!
+//! The other modules implement the server and the `ironkeeper` program. `src/ARCHITECTURE.md`
+//! describes them.
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("IronKeeper runs on Linux only: it relies on epoll and /proc.");
@@ -6,6 +12,7 @@ compile_error!("IronKeeper runs on Linux only: it relies on epoll and /proc.");
 pub mod admin;
 pub mod auth;
 pub mod base;
+mod bench;
 pub mod cli;
 pub mod client;
 mod compat;

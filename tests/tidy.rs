@@ -13,9 +13,9 @@ use source::{Source, is_under};
 
 /// Each may use those before it.
 #[rustfmt::skip]
-const LAYERS: [&str; 19] = [
+const LAYERS: [&str; 20] = [
     "base", "wire", "config", "tree", "storage", "session", "auth", "tls", "transport", "quorum",
-    "pipeline", "replica", "net", "peer", "admin", "server", "client", "cli", "tools",
+    "pipeline", "replica", "net", "peer", "admin", "server", "client", "cli", "bench", "tools",
 ];
 /// The files of `src` that belong to no layer.
 const ROOTS: [&str; 4] = ["ARCHITECTURE.md", "compat.rs", "lib.rs", "main.rs"];

@@ -11,7 +11,9 @@ mod events;
 mod format;
 mod nodes;
 pub(crate) mod print;
+pub(crate) mod program;
 mod quota;
+mod startup;
 mod watches;
 mod words;
 
@@ -25,7 +27,8 @@ use command::{Failure, Outcome};
 use crossbeam_channel::{Receiver, Sender, bounded};
 use edit::Terminal;
 use events::Printer;
-use words::Startup;
+use program::{Grammar, Subcommand, UsageError};
+use startup::Startup;
 
 use crate::client::error::CONNECTION_LOSS;
 use crate::client::security::{self, Security};
@@ -41,16 +44,35 @@ const TAB_PATIENCE: Duration = Duration::from_secs(2);
 /// How long the first prompt waits for a connection.
 const SETTLED: Duration = Duration::from_secs(1);
 
-/// Runs the shell with the words that follow `cli`.
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "cli",
+    summary: "run the client shell",
+    forms: &["[-server HOST:PORT] [COMMAND...]"],
+    description: startup::DESCRIPTION,
+    options: startup::OPTIONS,
+    grammar: Grammar::Shell,
+    run: |arguments| Startup::new(arguments).map(run_shell),
+    reject,
+};
+
+/// Runs the command with the arguments that follow `cli`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    security::heed_flags();
-    let startup = match Startup::parse(arguments) {
-        Ok(startup) => startup,
-        Err(text) => {
-            err!("{text}");
-            return ExitCode::FAILURE;
+    SUBCOMMAND.main(arguments)
+}
+
+fn reject(command: &Subcommand, error: &UsageError) -> ExitCode {
+    match error {
+        // Java's message, which spells the option with one dash.
+        UsageError::MissingValue(option) => {
+            err!("Error: no argument found for option -{}", option.trim_start_matches('-'));
         }
-    };
+        _ => _ = command.report(error),
+    }
+    ExitCode::FAILURE
+}
+
+fn run_shell(startup: Startup) -> ExitCode {
+    security::heed_flags();
     let command = startup.command.clone();
     let terminal = if command.is_empty() { Terminal::open() } else { None };
     out!("Connecting to {}", startup.server);

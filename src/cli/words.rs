@@ -1,58 +1,4 @@
-//! Words: the shell's own options, and a typed line taken apart. Pure.
-//! Java: `ZooKeeperMain.MyCommandOptions`.
-
-/// What the command line of the shell asks for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Startup {
-    pub server: String,
-    /// Milliseconds.
-    pub timeout: i32,
-    pub read_only: bool,
-    pub wait_for_connection: bool,
-    /// A file of properties of the client, for TLS and SASL.
-    pub client_configuration: Option<String>,
-    /// One command instead of a prompt.
-    pub command: Vec<String>,
-}
-
-impl Startup {
-    /// Options come first; the first word that is none begins the command. Unknown options are
-    /// passed over, as Java does.
-    pub fn parse(args: &[String]) -> Result<Self, String> {
-        let mut startup = Self {
-            server: "localhost:2181".into(),
-            timeout: 30_000,
-            read_only: false,
-            wait_for_connection: false,
-            client_configuration: None,
-            command: Vec::new(),
-        };
-        let mut rest = args.iter();
-        while let Some(word) = rest.next() {
-            let mut value = || {
-                rest.next().cloned().ok_or(format!("Error: no argument found for option {word}"))
-            };
-            match word.as_str() {
-                "-server" => startup.server = value()?,
-                "-timeout" => {
-                    let text = value()?;
-                    startup.timeout = text
-                        .parse()
-                        .map_err(|_| format!("-timeout {text}: not a number of milliseconds"))?;
-                }
-                "-client-configuration" => startup.client_configuration = Some(value()?),
-                "-r" => startup.read_only = true,
-                "-waitforconnection" => startup.wait_for_connection = true,
-                option if option.starts_with('-') => {}
-                _ => {
-                    startup.command = [word].into_iter().chain(rest).cloned().collect();
-                    break;
-                }
-            }
-        }
-        Ok(startup)
-    }
-}
+//! Splits a typed line into words. Pure. Java: `ZooKeeperMain.MyCommandOptions`.
 
 /// Splits a typed line at white space; quotes hold words together and go away. A quote that is
 /// never closed is dropped.
@@ -91,20 +37,6 @@ pub fn last(line: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn startup(line: &str) -> Result<Startup, String> {
-        Startup::parse(&split(line))
-    }
-
-    #[test]
-    fn options_end_where_the_command_begins() {
-        let s = startup("-server h:1 -timeout 5 -r -x ls -R /").unwrap();
-        assert_eq!((s.server.as_str(), s.timeout, s.read_only), ("h:1", 5, true));
-        assert_eq!(s.command, ["ls", "-R", "/"]);
-        assert_eq!(startup("").unwrap().server, "localhost:2181");
-        assert_eq!(startup("-server").unwrap_err(), "Error: no argument found for option -server");
-        assert!(startup("-timeout x").is_err());
-    }
 
     #[test]
     fn lines_are_split_as_java_does() {

@@ -1,7 +1,6 @@
-//! Says whether a server would start with a configuration, and what will hinder it soon:
-//! `ironkeeper check CONFIG`, which `zkServer.sh check` runs. It goes the way of a start with the
-//! server's own parts, but on a [`Trial`] of a disk, and closes each port again at once. So nothing
-//! changes, and a server that runs there, ours or Java's, is not disturbed.
+//! `ironkeeper check CONFIG`: reports whether a server would start, and warns of likely problems.
+//! It runs the server's own startup code on a [`DryRunDisk`] and closes each port right after
+//! binding it, so it changes nothing and does not disturb a running server.
 
 mod access;
 
@@ -13,12 +12,13 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io, thread};
 
+use super::dry_run_disk::DryRunDisk;
 use super::processes::{self, Process};
 use super::status;
-use super::trial::Trial;
 use crate::auth::EnforceAuth;
 use crate::base::sys;
 use crate::cli::out;
+use crate::cli::program::{Grammar, Subcommand};
 use crate::config::{self, Address, Config, QuorumConfig, Severity, WILDCARD, load};
 use crate::peer::security::PeerSecurity;
 use crate::server::boot::{self, StorageSettings};
@@ -28,17 +28,17 @@ use crate::transport::{dns, listener};
 use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::data_report::Condition;
 
-/// Bytes: a disk on which less is free is nearly full, whatever the data.
-const LITTLE_ROOM: u64 = 512 << 20;
-/// The data of a server that works on them may change while they are read.
-const TRIES: usize = 3;
+/// Less free disk space than this, in bytes, is low regardless of the size of the data.
+const LOW_DISK_SPACE: u64 = 512 << 20;
+/// A running server may change its files while they are read, so a failed read is retried.
+const READ_ATTEMPTS: usize = 3;
 
-/// What there is to say.
+/// The findings of a check.
 #[derive(Default)]
 struct Report {
-    /// The server would not start for them.
+    /// Conditions that prevent startup.
     errors: Vec<String>,
-    /// One of the errors is damage that a member repairs from its leader.
+    /// One of the errors is corruption that a member repairs by resyncing from the leader.
     would_recover: bool,
     warnings: Vec<String>,
     facts: Vec<String>,
@@ -46,8 +46,26 @@ struct Report {
     acls: Option<access::Acls>,
 }
 
-/// Runs the command with the words that follow `check`.
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "check",
+    summary: "check whether a server would start",
+    forms: &["[-Dname=value...] CONFIG"],
+    description: "\
+Checks the configuration, TLS files, permissions, data and ports, and lists who
+can use each port. Changes nothing, and is safe while an IronKeeper or Java server
+is running. Run it as the user that runs the server. The exit code is 0 if the
+server would start and serve, and 1 otherwise.",
+    grammar: Grammar::Jvm,
+    run: |arguments| Ok(check(&arguments.jvm_options_and(&arguments.operands))),
+    ..Subcommand::DEFAULT
+};
+
+/// Runs the command with the arguments that follow `check`.
 pub fn run(arguments: &[String]) -> ExitCode {
+    SUBCOMMAND.main(arguments)
+}
+
+fn check(arguments: &[String]) -> ExitCode {
     let (words, option_errors) = load::server_options(arguments);
     let (config, errors) = load::examine(&words);
     let mut report = Report::default();
@@ -56,16 +74,16 @@ pub fn run(arguments: &[String]) -> ExitCode {
     report.errors.extend(config::unsupported(&config));
     let notes = config.notes.iter().filter(|note| note.severity != Severity::Info);
     report.warnings.extend(notes.map(|note| note.text.clone()));
-    Gatherer::start();
-    report.check_users(&config);
+    LogCollector::start();
+    report.check_authentication(&config);
     report.check_tls(&config);
     if !config.data_dir.as_os_str().is_empty() {
         let storage = boot::storage_settings(&config);
         let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];
         let server = processes::working_on(&dirs[1], &status::pid_file(&config))
             .or_else(|| processes::started_with(Path::new(words.rest.first()?)));
-        report.facts.extend(server.iter().map(|it| format!("a server works on the data: {it}")));
-        report.check_rights(&config, &dirs);
+        report.facts.extend(server.iter().map(|it| format!("Data directory in use by {it}")));
+        report.check_permissions(&config, &dirs);
         report.check_data(&config, storage, &dirs, server.is_some());
         report.check_ports(&config, server.as_ref());
     }
@@ -100,13 +118,13 @@ impl Report {
         }
     }
 
-    /// Takes what a part of the server has logged meanwhile.
-    fn gather(&mut self) {
+    /// Adds the messages logged since the last call to the warnings.
+    fn collect_log(&mut self) {
         self.warnings.append(&mut LOGGED.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Who this server is, and who may log in.
-    fn check_users(&mut self, config: &Config) {
+    /// Checks the server ID and the authentication settings.
+    fn check_authentication(&mut self, config: &Config) {
         self.errors.extend(boot::check_own_id(config).err());
         let enforced = boot::auth_registry(config).and_then(|registry| {
             let schemes = config.enforce_auth_schemes.as_deref();
@@ -114,33 +132,33 @@ impl Report {
             EnforceAuth::new(requires_sasl, config.enforce_auth_enabled, schemes, &registry)
         });
         self.errors.extend(enforced.err());
-        self.gather();
+        self.collect_log();
     }
 
-    /// Also of certificates that end soon the log tells.
+    /// Loading the key stores also logs a warning for each certificate that expires soon.
     fn check_tls(&mut self, config: &Config) {
         let clients = boot::client_tls(config).err();
         let errors = [clients, boot::https(config).err(), PeerSecurity::new(config).err()];
         self.errors.extend(errors.iter().flatten().map(ToString::to_string));
-        self.gather();
+        self.collect_log();
     }
 
-    fn check_rights(&mut self, config: &Config, dirs: &[PathBuf]) {
+    fn check_permissions(&mut self, config: &Config, dirs: &[PathBuf]) {
         if let Some(dir) = &config.log_dir
-            && let Err(e) = Trial::default().check_writable(Path::new(dir))
+            && let Err(e) = DryRunDisk::default().check_writable(Path::new(dir))
         {
-            self.errors.push(format!("no log can be written to {dir}: {e}. Set ZOO_LOG_DIR"));
+            self.errors.push(format!("Cannot write to log directory {dir}: {e}. Set ZOO_LOG_DIR"));
         }
         let owner = |path: &Path| fs::metadata(path).map(|meta| meta.uid());
-        let me = owner(Path::new("/proc/self")).unwrap_or_default();
+        let own_uid = owner(Path::new("/proc/self")).unwrap_or_default();
         if let Some((dir, user)) = dirs.iter().find_map(|dir| Some((dir, owner(dir).ok()?)))
-            && me == 0
-            && user != me
+            && own_uid == 0
+            && user != own_uid
         {
             let dir = dir.display();
             self.warnings.push(format!(
-                "{dir} belongs to the user with the id {user}, and root may do everything: check \
-                 as that user, whether the server may, too, and do not start it as root"
+                "Running as root: {dir} is owned by UID {user}, and root bypasses permission \
+                 checks. Run this check and the server as that user"
             ));
         }
     }
@@ -157,48 +175,48 @@ impl Report {
             let files = storage.disk.list(dir).unwrap_or_default();
             let snapshots = files.iter().filter(|it| layout::snapshot_zxid(&it.name).is_some());
             newest = newest.max(snapshots.map(|file| file.len).max().unwrap_or(0));
-            let there = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
-            if let Ok(free) = sys::free_space(there)
-                && free < LITTLE_ROOM.max(2 * newest)
+            let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
+            if let Ok(free) = sys::free_space(existing)
+                && free < LOW_DISK_SPACE.max(2 * newest)
             {
                 let (dir, free) = (dir.display(), free >> 20);
                 self.warnings.push(format!(
-                    "the disk of {dir} has room for {free} MB: without any the server ends. Make \
-                     room, or set autopurge.purgeInterval=24"
+                    "Low disk space: {free} MB free in {dir}. The server will exit if the disk \
+                     fills up. Free some space, or set autopurge.purgeInterval=24"
                 ));
             }
         }
         if let Some(free) = free_memory().filter(|free| *free < 3 * newest) {
             self.warnings.push(format!(
-                "the data were not read: that may take {} MB of memory, and {} MB are free",
+                "Data not checked: loading it may need {} MB of memory, but only {} MB are \
+                 available",
                 (3 * newest) >> 20,
                 free >> 20
             ));
             return;
         }
-        for tries_left in (0..if is_in_use { TRIES } else { 1 }).rev() {
-            let trial = || StorageSettings { disk: Arc::new(Trial::default()), ..storage.clone() };
-            match boot::open(&trial(), config.distributed) {
+        for attempts_left in (0..if is_in_use { READ_ATTEMPTS } else { 1 }).rev() {
+            let dry_run =
+                || StorageSettings { disk: Arc::new(DryRunDisk::default()), ..storage.clone() };
+            match boot::open(&dry_run(), config.distributed) {
                 // A running server may have changed the files while they were read.
-                Ok((.., state)) if state.is_recovering() && tries_left > 0 => {
+                Ok((.., state)) if state.is_recovering() && attempts_left > 0 => {
                     LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
                 }
                 Ok((.., state)) if state.condition == Condition::Damaged => {
-                    self.gather();
+                    self.collect_log();
                     let finding =
-                        boot::recover(&trial(), true).err().map(|error| error.to_string());
+                        boot::recover(&dry_run(), true).err().map(|error| error.to_string());
                     self.would_recover = true;
-                    return self
-                        .errors
-                        .push(finding.unwrap_or("the data directory is damaged".into()));
+                    return self.errors.push(finding.unwrap_or("Data directory is corrupt".into()));
                 }
                 Ok((tree, ..)) => {
-                    self.gather();
+                    self.collect_log();
                     self.acls = Some(access::Acls::of(config, &tree));
                     return self.check_origin(config, &tree);
                 }
-                Err(error) if tries_left == 0 => {
-                    self.gather();
+                Err(error) if attempts_left == 0 => {
+                    self.collect_log();
                     self.errors.push(error.to_string());
                 }
                 Err(_) => LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear(),
@@ -206,99 +224,104 @@ impl Report {
         }
     }
 
-    /// The data tell who was in the ensemble that they are from.
+    /// Compares the membership stored in the data with the configured one.
     fn check_origin(&mut self, config: &Config, tree: &DataTree) {
         let (zxid, nodes) = (tree.last_zxid(), tree.node_count());
         let dir = config.data_dir.display();
         self.facts.push(match zxid {
-            ..=0 => format!("{dir} has no data yet"),
-            _ => format!("{dir} has data up to zxid 0x{zxid:x}: {nodes} nodes"),
+            ..=0 => format!("Data directory {dir} has no data yet"),
+            _ => format!("Data directory {dir} has data up to zxid 0x{zxid:x}: {nodes} znodes"),
         });
         let text = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data()).unwrap_or_default();
         let old = QuorumConfig::parse(&String::from_utf8_lossy(text), true).unwrap_or_default();
-        let places = |members: &QuorumConfig| -> Vec<String> {
+        let addresses = |members: &QuorumConfig| -> Vec<String> {
             let servers = members.servers.values().flat_map(|server| &server.addresses);
             servers.map(|address| address.election().to_string()).collect()
         };
-        let (old, new) = (places(&old), places(&config.quorum));
-        if !old.is_empty() && !old.iter().any(|place| new.contains(place)) {
+        let (old, new) = (addresses(&old), addresses(&config.quorum));
+        if !old.is_empty() && !old.iter().any(|endpoint| new.contains(endpoint)) {
             self.warnings.push(format!(
-                "the data in {dir} are from an ensemble of {}, and the configuration names none of \
-                 these. Unless they have moved, this is the wrong dataDir",
+                "Membership mismatch: the data in {dir} is from an ensemble of {}, but none of \
+                 these servers is configured. Unless their addresses have changed, correct \
+                 dataDir",
                 old.join(", ")
             ));
         }
     }
 
-    /// `server`: the one that works on the data, and may have the ports.
+    /// `server` is the process that uses the data directory. It may hold the ports.
     fn check_ports(&mut self, config: &Config, server: Option<&Process>) {
-        for (what, address, is_needed) in ports(config) {
+        for (setting, address, is_required) in ports(config) {
             let Err(error) = listener::bind(&address, -1) else { continue };
             let text = match error.kind() {
                 io::ErrorKind::AddrInUse if server.is_some_and(|it| it.has_port(address.port)) => {
                     continue;
                 }
-                // That may come, and is said of each member.
-                io::ErrorKind::NotFound if what.starts_with("server.") => continue,
+                // The hostname may resolve later, and `check_members` reports it.
+                io::ErrorKind::NotFound if setting.starts_with("server.") => continue,
                 io::ErrorKind::AddrInUse => format!(
-                    "{what}: another process has {address}: stop that one ('ss -ltnp' tells \
-                     which), or set another port"
+                    "Address already in use: {address} ({setting}). Stop the process that listens \
+                     there ('ss -ltnp' shows it), or configure another port"
                 ),
-                _ => format!("{what}: nobody can listen on {address}: {error}"),
+                _ => format!("Cannot listen on {address} ({setting}): {error}"),
             };
-            if is_needed { &mut self.errors } else { &mut self.warnings }.push(text);
+            if is_required { &mut self.errors } else { &mut self.warnings }.push(text);
         }
     }
 
-    /// What the names of the members stand for, as seen from here.
+    /// Checks how the members' hostnames resolve on this host.
     fn check_members(&mut self, config: &Config) {
         let members = config.quorum.servers.values();
-        let places = members.flat_map(|server| server.addresses.iter().map(|it| (server.id, it)));
-        let lookups: Vec<_> = places
-            .flat_map(|(id, place)| [(id, place.quorum()), (id, place.election())])
-            .map(|(id, place)| (id, place.clone(), thread::spawn(move || dns::resolve(&place))))
+        let addresses =
+            members.flat_map(|server| server.addresses.iter().map(|it| (server.id, it)));
+        let lookups: Vec<_> = addresses
+            .flat_map(|(id, endpoint)| [(id, endpoint.quorum()), (id, endpoint.election())])
+            .map(|(id, endpoint)| {
+                (id, endpoint.clone(), thread::spawn(move || dns::resolve(&endpoint)))
+            })
             .collect();
         let (mut taken, mut unknown) = (BTreeMap::new(), Vec::new());
-        for (id, place, lookup) in lookups {
+        for (id, endpoint, lookup) in lookups {
             let found = lookup.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()));
             let Some(address) = found.ok().and_then(|found| found.into_iter().next()) else {
-                unknown.push((id, place.host));
+                unknown.push((id, endpoint.host));
                 continue;
             };
-            if let Some((other, at)) = taken.insert(address, (id, place.clone()))
+            if let Some((other, at)) = taken.insert(address, (id, endpoint.clone()))
                 && other != id
             {
                 self.warnings.push(format!(
-                    "server.{other} ({at}) and server.{id} ({place}) are both at {address}: only \
-                     one of them can be reached"
+                    "Duplicate member address: server.{other} ({at}) and server.{id} ({endpoint}) \
+                     both resolve to {address}, so only one of them is reachable. Correct the \
+                     server lines or DNS"
                 ));
             }
         }
         let is_own = |id: i64| Some(id) == config.server_id;
-        let is_here = |address: &SocketAddr| address.ip().is_loopback();
-        let own = taken.iter().find(|(address, (id, _))| is_own(*id) && is_here(address));
-        if let Some((address, (id, place))) = own
+        let is_loopback = |address: &SocketAddr| address.ip().is_loopback();
+        let own = taken.iter().find(|(address, (id, _))| is_own(*id) && is_loopback(address));
+        if let Some((address, (id, endpoint))) = own
             && !config.quorum_listen_on_all_ips
-            && taken.iter().any(|(address, (id, _))| !is_own(*id) && !is_here(address))
+            && taken.iter().any(|(address, (id, _))| !is_own(*id) && !is_loopback(address))
         {
             self.warnings.push(format!(
-                "server.{id}: {} is {} here, where no other host reaches it: correct /etc/hosts, \
-                 or set quorumListenOnAllIPs=true",
-                place.host,
+                "Own hostname resolves to a loopback address: {} (server.{id}) is {}, which other \
+                 hosts cannot reach. Correct /etc/hosts, or set quorumListenOnAllIPs=true",
+                endpoint.host,
                 address.ip()
             ));
         }
         unknown.dedup();
         self.warnings.extend(unknown.into_iter().map(|(id, host)| {
             format!(
-                "server.{id}: nobody here knows the name {host}: correct it, or make it known in \
-                 DNS or /etc/hosts"
+                "Unable to resolve hostname {host} (server.{id}). Correct it, or add it to DNS or \
+                 /etc/hosts"
             )
         }));
     }
 }
 
-/// Where the server listens: for what, and whether it ends if it cannot.
+/// Each listening address, with its setting and whether a failure to bind it is fatal.
 fn ports(config: &Config) -> Vec<(String, Address, bool)> {
     let mut found = Vec::new();
     let clients = [
@@ -310,9 +333,10 @@ fn ports(config: &Config) -> Vec<(String, Address, bool)> {
     }
     let own = config.server_id.and_then(|id| config.quorum.servers.get(&id));
     let own = own.filter(|_| config.distributed);
-    for (id, place) in own.iter().flat_map(|own| own.addresses.iter().map(|place| (own.id, place)))
+    for (id, endpoint) in
+        own.iter().flat_map(|own| own.addresses.iter().map(|endpoint| (own.id, endpoint)))
     {
-        for mut address in [place.election(), place.quorum()] {
+        for mut address in [endpoint.election(), endpoint.quorum()] {
             if config.quorum_listen_on_all_ips {
                 address.host = WILDCARD.to_owned();
             }
@@ -326,27 +350,27 @@ fn ports(config: &Config) -> Vec<(String, Address, bool)> {
     found
 }
 
-/// Bytes that programs can still have.
+/// The available memory in bytes.
 fn free_memory() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? << 10)
 }
 
-/// What the parts of the server say in the log: warnings, here.
+/// Messages logged by the server's startup code. They are reported as warnings.
 static LOGGED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-struct Gatherer;
+struct LogCollector;
 
-impl Gatherer {
+impl LogCollector {
     fn start() {
-        // There is no other in this process.
-        let _ = log::set_logger(&Gatherer);
+        // This process installs no other logger.
+        let _ = log::set_logger(&LogCollector);
         log::set_max_level(log::LevelFilter::Warn);
     }
 }
 
-impl log::Log for Gatherer {
+impl log::Log for LogCollector {
     fn enabled(&self, _: &log::Metadata<'_>) -> bool {
         true
     }

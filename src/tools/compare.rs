@@ -1,5 +1,5 @@
-//! Tells what two snapshots do not have in common: `ironkeeper snapshot-compare -l FILE -r FILE
-//! -b BYTES -n NODES [-d] [-i]`, which `zkSnapshotComparer.sh` runs. Java: `SnapshotComparer`.
+//! `ironkeeper snapshot-compare`, which `zkSnapshotComparer.sh` runs: lists the differences between
+//! two snapshots. Java: `SnapshotComparer`.
 
 use std::collections::HashMap;
 use std::io::{self, BufRead, Write};
@@ -7,37 +7,67 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use super::{INVALID_INVOCATION, print, snapshots};
-use crate::cli::err;
+use super::{print, snapshots};
+use crate::cli::program::{Arguments, Grammar, Opt, Subcommand, UsageError};
 use crate::tree::{DataTree, NodeId};
 
-const USAGE: &str = "\
-usage: snapshot-compare -l FILE -r FILE -b BYTES -n NODES [-d] [-i]
-  -l, --left, -r, --right   the two snapshots
-  -b, --bytes               what differs by no more bytes, and no more nodes, is left out
-  -n, --nodes
-  -d, --debug               tell of what is left out, too
-  -i, --interactive         ask which level, or what below a path, is to be compared";
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "snapshot-compare",
+    summary: "compare two snapshots",
+    forms: &["-l FILE -r FILE OPTIONS"],
+    description: "\
+Compares two snapshots level by level, and lists the subtrees whose data size or
+znode count differs by more than a threshold. -l, -r, -b and -n are required.",
+    options: &[
+        Opt::value("l", "left", "FILE", "the first snapshot"),
+        Opt::value("r", "right", "FILE", "the second snapshot"),
+        Opt::value("b", "bytes", "BYTES", "threshold for the difference in data size"),
+        Opt::value("n", "nodes", "COUNT", "threshold for the difference in znode count"),
+        Opt::flag("d", "debug", "also list the subtrees within both thresholds"),
+        Opt::flag("i", "interactive", "prompt for the depth or path to compare next"),
+    ],
+    grammar: Grammar::Toolkit { optional_dashes: true },
+    run: |arguments| Options::new(arguments).map(|options| compare_files(&options)),
+    ..Subcommand::DEFAULT
+};
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Options {
-    left: Option<String>,
-    right: Option<String>,
-    bytes: Option<i64>,
-    nodes: Option<i64>,
+    left: String,
+    right: String,
+    bytes: i64,
+    nodes: i64,
     debug: bool,
     interactive: bool,
 }
 
-/// Runs the command with the words behind it.
+impl Options {
+    fn new(arguments: &Arguments) -> Result<Self, UsageError> {
+        arguments.exactly([])?;
+        let required = |name: &'static str| {
+            arguments.value(name.trim_start_matches('-')).ok_or(UsageError::Missing(name))
+        };
+        let threshold = |name| {
+            let text = required(name)?;
+            text.parse().map_err(|_| UsageError::invalid(name, &text, "expected an integer"))
+        };
+        Ok(Self {
+            left: required("--left")?,
+            right: required("--right")?,
+            bytes: threshold("--bytes")?,
+            nodes: threshold("--nodes")?,
+            debug: arguments.has("debug"),
+            interactive: arguments.has("interactive"),
+        })
+    }
+}
+
+/// Runs the command with the arguments that follow `snapshot-compare`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let options = match parse(arguments) {
-        Ok(options) => options,
-        Err(why) => {
-            err!("{why}\n{USAGE}");
-            return ExitCode::from(INVALID_INVOCATION);
-        }
-    };
+    SUBCOMMAND.main(arguments)
+}
+
+fn compare_files(options: &Options) -> ExitCode {
     print(|out| {
         writeln!(out, "Successfully parsed options!")?;
         let (Some(left), Some(right)) =
@@ -46,67 +76,41 @@ pub fn run(arguments: &[String]) -> ExitCode {
             return Err(io::ErrorKind::InvalidInput.into());
         };
         writeln!(out, "{}\n{}", left.summary(), right.summary())?;
-        Comparison { left, right, options: &options }.run(out)
+        Comparison { left, right, options }.run(out)
     })
 }
 
-fn parse(arguments: &[String]) -> Result<Options, String> {
-    let mut options = Options::default();
-    let mut words = arguments.iter();
-    while let Some(word) = words.next() {
-        let mut value = || words.next().cloned().ok_or_else(|| format!("{word} wants a value"));
-        let number = |text: String| text.parse().map_err(|_| format!("this is no number: {text}"));
-        match word.trim_start_matches('-') {
-            "l" | "left" => options.left = Some(value()?),
-            "r" | "right" => options.right = Some(value()?),
-            "b" | "bytes" => options.bytes = Some(number(value()?)?),
-            "n" | "nodes" => options.nodes = Some(number(value()?)?),
-            "d" | "debug" => options.debug = true,
-            "i" | "interactive" => options.interactive = true,
-            _ => return Err(format!("there is no option {word}")),
-        }
-    }
-    let Options { left, right, bytes, nodes, .. } = &options;
-    let given = [left.is_some(), right.is_some(), bytes.is_some(), nodes.is_some()];
-    let missing = given.iter().zip(["-l", "-r", "-b", "-n"]).filter(|(given, _)| !**given);
-    match missing.map(|(_, name)| name).collect::<Vec<_>>().join(", ") {
-        missing if missing.is_empty() => Ok(options),
-        missing => Err(format!("missing: {missing}")),
-    }
-}
-
-/// A node with all that is below it.
+/// A znode, with the data size of its subtree and the number of its descendants.
 #[derive(Debug, Clone)]
-struct Branch {
+struct Subtree {
     path: String,
     bytes: i64,
     nodes: i64,
 }
 
-/// One of the two snapshots: its nodes by level, each level in the order of paths.
+/// One snapshot: its znodes by level, each level sorted by path.
 struct Side {
-    levels: Vec<Vec<Branch>>,
-    /// Level and place of each node.
-    places: HashMap<String, (usize, usize)>,
+    levels: Vec<Vec<Subtree>>,
+    /// The level of each path, and its index in that level.
+    positions: HashMap<String, (usize, usize)>,
 }
 
 impl Side {
-    fn load(file: &Option<String>, out: &mut dyn Write) -> io::Result<Option<Self>> {
-        let file = file.as_deref().unwrap_or_default();
-        let begun = Instant::now();
+    fn load(file: &str, out: &mut dyn Write) -> io::Result<Option<Self>> {
+        let start = Instant::now();
         let Some(tree) = snapshots::load(file) else { return Ok(None) };
         let name = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
-        let took = begun.elapsed().as_secs_f64();
-        writeln!(out, "Deserialized snapshot in {name} in {took:.6} seconds")?;
-        let begun = Instant::now();
-        let mut side = Self { levels: Vec::new(), places: HashMap::new() };
+        let seconds = start.elapsed().as_secs_f64();
+        writeln!(out, "Deserialized snapshot in {name} in {seconds:.6} seconds")?;
+        let start = Instant::now();
+        let mut side = Self { levels: Vec::new(), positions: HashMap::new() };
         side.add(&tree, tree.root(), String::new(), 0);
         side.sort();
-        writeln!(out, "Processed data tree in {:.6} seconds", begun.elapsed().as_secs_f64())?;
+        writeln!(out, "Processed data tree in {:.6} seconds", start.elapsed().as_secs_f64())?;
         Ok(Some(side))
     }
 
-    /// Gives bytes and nodes of what it has added.
+    /// Adds a subtree. Returns its data size and the number of descendants.
     fn add(&mut self, tree: &DataTree, id: NodeId, path: String, level: usize) -> (i64, i64) {
         let (mut bytes, mut nodes) = (tree.node(id).data_len() as i64, 0);
         for child in tree.child_ids(id) {
@@ -118,15 +122,15 @@ impl Side {
         if self.levels.len() <= level {
             self.levels.resize(level + 1, Vec::new());
         }
-        self.levels[level].push(Branch { path, bytes, nodes });
+        self.levels[level].push(Subtree { path, bytes, nodes });
         (bytes, nodes)
     }
 
     fn sort(&mut self) {
-        for (level, branches) in self.levels.iter_mut().enumerate() {
-            branches.sort_by(|a, b| a.path.cmp(&b.path));
-            let places = branches.iter().enumerate();
-            self.places.extend(places.map(|(n, branch)| (branch.path.clone(), (level, n))));
+        for (level, subtrees) in self.levels.iter_mut().enumerate() {
+            subtrees.sort_by(|a, b| a.path.cmp(&b.path));
+            let positions = subtrees.iter().enumerate();
+            self.positions.extend(positions.map(|(n, subtree)| (subtree.path.clone(), (level, n))));
         }
     }
 
@@ -138,21 +142,21 @@ impl Side {
             root.bytes,
             self.levels.len()
         );
-        for (level, branches) in self.levels.iter().enumerate() {
-            text += &format!("Count of nodes at depth {level}: {}\n", branches.len());
+        for (level, subtrees) in self.levels.iter().enumerate() {
+            text += &format!("Count of nodes at depth {level}: {}\n", subtrees.len());
         }
         text
     }
 
-    fn level(&self, level: usize) -> Vec<&Branch> {
+    fn level(&self, level: usize) -> Vec<&Subtree> {
         self.levels.get(level).into_iter().flatten().collect()
     }
 
-    /// `None`: there is no such node.
-    fn children(&self, path: &str) -> Option<Vec<&Branch>> {
-        let (level, _) = self.places.get(path)?;
-        let is_child = |branch: &&Branch| {
-            branch.path.rsplit_once('/').is_some_and(|(parent, _)| parent == path)
+    /// Returns `None` if the znode does not exist.
+    fn children(&self, path: &str) -> Option<Vec<&Subtree>> {
+        let (level, _) = self.positions.get(path)?;
+        let is_child = |subtree: &&Subtree| {
+            subtree.path.rsplit_once('/').is_some_and(|(parent, _)| parent == path)
         };
         Some(self.level(level + 1).into_iter().filter(is_child).collect())
     }
@@ -168,26 +172,26 @@ impl Comparison<'_> {
     fn run(&self, out: &mut dyn Write) -> io::Result<()> {
         let depth = self.left.levels.len().max(self.right.levels.len());
         if self.options.interactive {
-            self.ask(depth, out)?;
+            self.prompt(depth, out)?;
         } else {
-            self.tell_limits(out)?;
+            self.print_thresholds(out)?;
             (0..depth).try_for_each(|level| self.compare_level(level, out))?;
         }
         writeln!(out, "All layers compared.")
     }
 
-    fn ask(&self, depth: usize, out: &mut dyn Write) -> io::Result<()> {
+    fn prompt(&self, depth: usize, out: &mut dyn Write) -> io::Result<()> {
         let mut level = 0;
         while level < depth {
             writeln!(out, "Current depth is {level}")?;
-            writeln!(out, "Enter: this level. A number: that level. A path: what is below it.")?;
+            writeln!(out, "Press Enter for this depth, or type a depth or an absolute path.")?;
             out.flush()?;
             let mut input = String::new();
             if io::stdin().lock().read_line(&mut input)? == 0 {
                 return Ok(());
             }
             let input = input.trim_end_matches(['\r', '\n']);
-            self.tell_limits(out)?;
+            self.print_thresholds(out)?;
             if input.starts_with('/') {
                 self.compare_below(input, out)?;
             } else if input.is_empty() {
@@ -197,15 +201,16 @@ impl Comparison<'_> {
                 level = chosen;
                 self.compare_level(level, out)?;
             } else {
-                writeln!(out, "{input} is neither a path nor a level from 0 to {}.", depth - 1)?;
+                let max = depth - 1;
+                writeln!(out, "Input {input} is not valid. Depth must be in range [0, {max}].")?;
             }
             writeln!(out)?;
         }
         Ok(())
     }
 
-    fn tell_limits(&self, out: &mut dyn Write) -> io::Result<()> {
-        let (bytes, nodes) = self.limits();
+    fn print_thresholds(&self, out: &mut dyn Write) -> io::Result<()> {
+        let (bytes, nodes) = self.thresholds();
         writeln!(
             out,
             "Printing analysis for nodes difference larger than {bytes} bytes or node count \
@@ -213,8 +218,8 @@ impl Comparison<'_> {
         )
     }
 
-    fn limits(&self) -> (i64, i64) {
-        (self.options.bytes.unwrap_or_default(), self.options.nodes.unwrap_or_default())
+    fn thresholds(&self) -> (i64, i64) {
+        (self.options.bytes, self.options.nodes)
     }
 
     fn compare_level(&self, level: usize, out: &mut dyn Write) -> io::Result<()> {
@@ -235,63 +240,68 @@ impl Comparison<'_> {
         }
     }
 
-    /// Two lists, each in the order of paths.
+    /// Both lists must be sorted by path.
     fn compare(
         &self,
-        mut left: &[&Branch],
-        mut right: &[&Branch],
+        mut left: &[&Subtree],
+        mut right: &[&Subtree],
         out: &mut dyn Write,
     ) -> io::Result<()> {
         loop {
             match (left.first(), right.first()) {
                 (None, None) => return Ok(()),
                 (Some(a), Some(b)) if a.path == b.path => {
-                    self.tell_both(a, b, out)?;
+                    self.print_delta(a, b, out)?;
                     (left, right) = (&left[1..], &right[1..]);
                 }
                 (Some(a), b) if b.is_none_or(|b| a.path < b.path) => {
-                    self.tell_one("left", a, out)?;
+                    self.print_unmatched("left", a, out)?;
                     left = &left[1..];
                 }
                 (_, Some(b)) => {
-                    self.tell_one("right", b, out)?;
+                    self.print_unmatched("right", b, out)?;
                     right = &right[1..];
                 }
-                (Some(_), None) => unreachable!("the guard above has taken it"),
+                (Some(_), None) => unreachable!("matched by the guard above"),
             }
         }
     }
 
-    fn tells_all(&self) -> bool {
+    fn prints_filtered(&self) -> bool {
         self.options.debug || self.options.interactive
     }
 
-    fn tell_one(&self, side: &str, branch: &Branch, out: &mut dyn Write) -> io::Result<()> {
-        let Branch { path, bytes, nodes } = branch;
-        let (most_bytes, most_nodes) = self.limits();
-        if *bytes > most_bytes || *nodes > most_nodes {
+    fn print_unmatched(
+        &self,
+        side: &str,
+        subtree: &Subtree,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        let Subtree { path, bytes, nodes } = subtree;
+        let (max_bytes, max_nodes) = self.thresholds();
+        if *bytes > max_bytes || *nodes > max_nodes {
             writeln!(
                 out,
                 "Node {path} found only in {side} tree. Descendant size: {bytes}. Descendant \
                  count: {nodes}"
             )
-        } else if self.tells_all() {
+        } else if self.prints_filtered() {
             writeln!(out, "Filtered {side} node {path} of size {bytes}")
         } else {
             Ok(())
         }
     }
 
-    fn tell_both(&self, left: &Branch, right: &Branch, out: &mut dyn Write) -> io::Result<()> {
+    fn print_delta(&self, left: &Subtree, right: &Subtree, out: &mut dyn Write) -> io::Result<()> {
         let (bytes, nodes) = (right.bytes - left.bytes, right.nodes - left.nodes);
-        let (most_bytes, most_nodes) = self.limits();
+        let (max_bytes, max_nodes) = self.thresholds();
         let path = &left.path;
-        if bytes.abs() > most_bytes || nodes.abs() > most_nodes {
+        if bytes.abs() > max_bytes || nodes.abs() > max_nodes {
             writeln!(
                 out,
                 "Node {path} found in both trees. Delta: {bytes} bytes, {nodes} descendants"
             )
-        } else if self.tells_all() {
+        } else if self.prints_filtered() {
             let (left, right) = (left.bytes, right.bytes);
             writeln!(out, "Filtered node {path} of left size {left}, right size {right}")
         } else {

@@ -1,23 +1,47 @@
-//! Makes the hashes by which digest users are known: in ACLs, and of the superuser in
-//! `DigestAuthenticationProvider.superDigest`. `ironkeeper digest USER[:PASSWORD]…` Flags that give
-//! the server another algorithm count here, too.
-//! Java: `DigestAuthenticationProvider.main`.
+//! `ironkeeper digest`: hashes passwords for digest ACLs and for the superuser, with the algorithm
+//! that the server's system properties select. Java: `DigestAuthenticationProvider.main`.
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use super::{INVALID_INVOCATION, print};
+use super::print;
 use crate::auth::digest::Algorithm;
 use crate::base::sys::TerminalMode;
 use crate::cli::err;
+use crate::cli::program::{Arguments, INVALID_INVOCATION, Subcommand, UsageError};
 use crate::config::load;
 
-/// Runs the command with the words behind it.
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "digest",
+    summary: "hash a password for a digest ACL",
+    forms: &["USER[:PASSWORD]..."],
+    description: "\
+Prints USER:HASH for use in a digest ACL or as the value of
+DigestAuthenticationProvider.superDigest. A password that is omitted is read from
+standard input, which keeps it out of the process list. The algorithm is SHA-1
+unless SERVER_JVMFLAGS or JVMFLAGS sets
+-Dzookeeper.DigestAuthenticationProvider.digestAlg.",
+    run: execute,
+    ..Subcommand::DEFAULT
+};
+
+/// Runs the command with the arguments that follow `digest`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    if arguments.is_empty() || arguments.iter().any(|word| word.starts_with(['-', ':'])) {
-        err!("usage: digest USER[:PASSWORD]…\nWithout a password it is read from standard input.");
-        return ExitCode::from(INVALID_INVOCATION);
+    SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let users = &arguments.operands;
+    if users.is_empty() || users.iter().any(|user| user.starts_with(':')) {
+        return Err(UsageError::Missing("USER"));
     }
+    match users.iter().find(|user| user.starts_with('-')) {
+        Some(user) => Err(UsageError::UnexpectedOperand(user.clone())),
+        None => Ok(print_digests(users)),
+    }
+}
+
+fn print_digests(arguments: &[String]) -> ExitCode {
     let (options, errors) = load::server_options(&[]);
     if let Some(error) = errors.first() {
         err!("{error}");
@@ -28,8 +52,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
     let named = defines.iter().rfind(|(name, _)| name == setting);
     let algorithm = match named.map_or(Ok(Algorithm::Sha1), |(_, name)| Algorithm::by_name(name)) {
         Ok(algorithm) => algorithm,
-        Err(why) => {
-            err!("{why}");
+        Err(error) => {
+            err!("{error}");
             return ExitCode::from(INVALID_INVOCATION);
         }
     };
@@ -101,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_of_apaches_manual() {
+    fn the_hash_matches_the_example_in_apaches_manual() {
         assert_eq!(Algorithm::Sha1.digest("super:test"), "super:D/InIHSb7yEEbrWz8b9l71RjZJU=");
     }
 }

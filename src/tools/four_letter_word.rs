@@ -7,6 +7,7 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::cli::{err, out_part};
 use crate::client::security::Security;
 
@@ -16,22 +17,36 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// What the answer of a port for TLS begins with.
 const TLS_ALERT: u8 = 0x15;
 
-const USAGE: &str = "Usage: ironkeeper 4lw HOST PORT WORD [true, for TLS]";
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "4lw",
+    summary: "send a four-letter word to a server",
+    forms: &["HOST PORT WORD [true]"],
+    description: "\
+Sends a four-letter word, such as srvr or mntr, and prints the response. The
+server must allow it in 4lw.commands.whitelist. With 'true', connects over TLS,
+using the zookeeper.ssl.* system properties in CLIENT_JVMFLAGS and JVMFLAGS.",
+    run: execute,
+    ..Subcommand::DEFAULT
+};
 
-/// Runs the command with the words that follow `4lw`.
+/// Runs the command with the arguments that follow `4lw`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let (host, port, word, by_tls) = match arguments {
-        [host, port, word] => (host, port, word, false),
-        [host, port, word, by_tls] => (host, port, word, by_tls.eq_ignore_ascii_case("true")),
-        _ => {
-            err!("{USAGE}");
-            return ExitCode::from(2);
+    SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let ([host, port, word], by_tls) = match arguments.operands.as_slice() {
+        [_, _, _, _, ..] => {
+            let [host, port, word, tls] = arguments.exactly(["HOST", "PORT", "WORD", "true"])?;
+            ([host, port, word], tls.eq_ignore_ascii_case("true"))
         }
+        _ => (arguments.exactly(["HOST", "PORT", "WORD"])?.each_ref(), false),
     };
-    let Ok(port) = port.parse() else {
-        err!("{port} is not a port\n{USAGE}");
-        return ExitCode::from(2);
-    };
+    let invalid = |_| UsageError::invalid("PORT", port, "expected a number up to 65535");
+    Ok(print_response(host, port.parse().map_err(invalid)?, word, by_tls))
+}
+
+fn print_response(host: &str, port: u16, word: &str, by_tls: bool) -> ExitCode {
     let security = match by_tls {
         true => Security::for_questions(BTreeMap::new()).map_err(io::Error::other),
         false => Ok(Security::default()),
@@ -42,7 +57,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            err!("{host}:{port} did not answer {word}: {error}");
+            err!("Failed to send {word} to {host}:{port}: {error}");
             ExitCode::FAILURE
         }
     }
@@ -56,7 +71,7 @@ pub fn ask(host: &str, port: u16, word: &str, security: &Security) -> io::Result
     };
     let answer = security.ask(&server, word.as_bytes(), TIMEOUT)?;
     if answer.first() == Some(&TLS_ALERT) {
-        return Err(io::Error::other("the port wants TLS"));
+        return Err(io::Error::other("the port requires TLS"));
     }
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }

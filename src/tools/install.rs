@@ -1,5 +1,5 @@
-//! Puts everything that belongs to the program into a directory: `ironkeeper install DIRECTORY`. So
-//! `cargo install` brings it all, and `conf/package/build` packs it.
+//! `ironkeeper install DIRECTORY`: writes a complete installation from files embedded in the
+//! program. This makes `cargo install` sufficient, and `conf/package/build` packages the result.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -7,16 +7,26 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::INVALID_INVOCATION;
+use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::cli::{err, out};
 
-const USAGE: &str = "Usage: ironkeeper install DIRECTORY";
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "install",
+    summary: "install the program, scripts and manual",
+    forms: &["DIRECTORY"],
+    description: "\
+Installs the program, launch scripts, sample configuration, systemd unit and
+manual in DIRECTORY, which is created if necessary. An existing conf/zoo.cfg is
+kept. The other files are replaced, which is safe while a server is running.",
+    run: execute,
+    ..Subcommand::DEFAULT
+};
 
 macro_rules! files {
     ($($name:literal)*) => { &[$(($name, include_str!(concat!("../../", $name)))),*] };
 }
 
-/// Replaced when they are there.
+/// Executable files. Existing ones are replaced.
 const SCRIPTS: &[(&str, &str)] = files! {
     "bin/zkCleanup.sh"
     "bin/zkCli.sh"
@@ -45,60 +55,67 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docker/README.md"
     "src/storage/FORMATS.md"
 };
-/// Whoever runs the server writes it.
+/// Belongs to the operator, and is never overwritten.
 const CONFIG: (&str, &str) = ("conf/zoo.cfg", include_str!("../../conf/zoo.cfg"));
 
-/// Runs the command with the words that follow `install`.
+/// Runs the command with the arguments that follow `install`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let [directory] = arguments else {
-        err!("{USAGE}");
-        return ExitCode::from(INVALID_INVOCATION);
-    };
-    match install(Path::new(directory)) {
+    SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let [directory] = arguments.exactly(["DIRECTORY"])?;
+    Ok(match install(Path::new(directory)) {
         Ok(()) => {
             out!("To start a server: {directory}/bin/zkServer.sh start");
-            out!("The manual: {directory}/docs/README.md");
+            out!("Manual: {directory}/docs/README.md");
             ExitCode::SUCCESS
         }
         Err(error) => {
-            err!("nothing can be installed in {directory}: {error}");
+            err!("Failed to install in {directory}: {error}");
             ExitCode::FAILURE
         }
-    }
+    })
 }
 
 fn install(directory: &Path) -> io::Result<()> {
     for (name, text) in SCRIPTS {
-        put(&directory.join(name), 0o755, |path| fs::write(path, text))?;
+        replace_file(&directory.join(name), 0o755, |path| fs::write(path, text))?;
     }
     for (name, text) in TEXTS {
-        put_text(&directory.join(name), text)?;
+        write_text(&directory.join(name), text)?;
     }
     for (name, text) in PAGES {
-        put_text(&directory.join(in_docs(name)), &text.replace("](../src/storage/", "]("))?;
+        write_text(&directory.join(in_docs(name)), &text.replace("](../src/storage/", "]("))?;
     }
     let config = directory.join(CONFIG.0);
     if !config.exists() {
-        put_text(&config, CONFIG.1)?;
+        write_text(&config, CONFIG.1)?;
     }
     let program = std::env::current_exe()?;
-    put(&directory.join("bin/ironkeeper"), 0o755, |path| fs::copy(&program, path).map(drop))
+    replace_file(&directory.join("bin/ironkeeper"), 0o755, |path| {
+        fs::copy(&program, path).map(drop)
+    })
 }
 
 fn in_docs(page: &str) -> String {
     format!("docs/{}", page.trim_start_matches("conf/").trim_start_matches("src/storage/"))
 }
 
-/// What is there already stays: systemd warns of a unit that was written again.
-fn put_text(path: &Path, text: &str) -> io::Result<()> {
-    if fs::read(path).is_ok_and(|there| there == text.as_bytes()) {
+/// Skips a file that is up to date, because systemd warns about a rewritten unit.
+fn write_text(path: &Path, text: &str) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }
-    put(path, 0o644, |path| fs::write(path, text))
+    replace_file(path, 0o644, |path| fs::write(path, text))
 }
 
-/// By a rename: the old file may be running.
-fn put(path: &Path, mode: u32, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+/// Replaces the file by renaming, because the old one may be executing.
+fn replace_file(
+    path: &Path,
+    mode: u32,
+    write: impl FnOnce(&Path) -> io::Result<()>,
+) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)?;
     }

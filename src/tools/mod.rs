@@ -1,8 +1,10 @@
-//! Tools beside the server.
+//! The command table of the `ironkeeper` program, and the operator tools.
 
 pub mod check;
+mod commands;
 pub mod compare;
 pub mod digest;
+mod dry_run_disk;
 pub mod four_letter_word;
 pub mod install;
 mod processes;
@@ -12,7 +14,6 @@ pub mod set_aside;
 pub mod settings;
 pub mod snapshots;
 pub mod status;
-mod trial;
 pub mod txn_log;
 
 use std::io::{self, BufWriter, Write};
@@ -20,16 +21,16 @@ use std::process::ExitCode;
 
 use crate::cli::err;
 
-/// Java's exit code for wrong arguments.
-const INVALID_INVOCATION: u8 = 2;
+#[doc(hidden)]
+pub use commands::main;
 
-/// Whether the arguments are one configuration file and any number of system properties.
-fn names_only_a_config(arguments: &[String]) -> bool {
-    let operands: Vec<_> = arguments.iter().filter(|a| !a.starts_with("-D")).collect();
-    matches!(operands[..], [config] if !config.starts_with('-'))
+/// The released path of the benchmark.
+#[doc(hidden)]
+pub mod bench {
+    pub use crate::bench::main;
 }
 
-/// Lets a tool write to standard output. Who closes the pipe early has read enough.
+/// Runs `write` on buffered standard output. A closed pipe is not an error.
 fn print(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> ExitCode {
     let mut out = BufWriter::new(io::stdout());
     match write(&mut out).and_then(|()| out.flush()) {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use crate::base::sys;
+use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
 use crate::server::disk_space;
 use crate::storage::purge::{OldFile, old_files, remove};
@@ -22,48 +23,63 @@ greater than or equal to 3";
 /// The least number of snapshots to keep.
 const MIN_COUNT: usize = 3;
 
-/// Runs the command with the words that follow `purge`.
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "purge",
+    summary: "delete old snapshots and transaction logs",
+    forms: &["LOGDIR [SNAPDIR] -n COUNT"],
+    description: "\
+Keeps the newest COUNT snapshots and the transaction logs that they need, and
+deletes the older ones. LOGDIR is dataLogDir. SNAPDIR is dataDir, and defaults to
+LOGDIR. Safe while the server is running.",
+    options: &[Opt::value("n", "count", "COUNT", "number of snapshots to keep, at least 3")],
+    reject,
+    run: execute,
+    ..Subcommand::DEFAULT
+};
+
+/// Runs the command with the arguments that follow `purge`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let (layout, count) = match parse(arguments) {
-        Ok(parsed) => parsed,
-        Err(complaint) => {
-            if !complaint.is_empty() {
-                err!("{complaint}");
-            }
-            out!("{USAGE}");
-            return ExitCode::FAILURE;
-        }
-    };
-    match purge(&layout, count) {
+    SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let (layout, count) = parse(arguments)?;
+    Ok(match purge(&layout, count) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             err!("{error}");
             ExitCode::FAILURE
         }
-    }
+    })
 }
 
-/// The directories and the count, or what is wrong with the arguments.
-fn parse(arguments: &[String]) -> Result<(Layout, usize), String> {
-    let (log_dir, snap_dir, option, count) = match arguments {
-        [log, option, count] => (log, log, option, count),
-        [log, snap, option, count] => (log, snap, option, count),
-        _ => return Err(String::new()),
+/// Uses Java's messages, usage text and exit code.
+fn reject(_: &Subcommand, error: &UsageError) -> ExitCode {
+    err!("{error}");
+    out!("{USAGE}");
+    ExitCode::FAILURE
+}
+
+/// Returns the directories and the number of snapshots to keep.
+fn parse(arguments: &Arguments) -> Result<(Layout, usize), UsageError> {
+    let [log_dir, snap_dir] = match arguments.operands.as_slice() {
+        [log_dir] => [log_dir, log_dir],
+        _ => arguments.exactly(["LOGDIR", "SNAPDIR"])?.each_ref(),
     };
+    let count = arguments.value("count").ok_or(UsageError::Missing("-n COUNT"))?;
     for dir in [log_dir, snap_dir] {
         if !RealDisk.is_dir(Path::new(dir)) {
-            return Err(format!("Path '{dir}' does not exist. "));
+            return Err(UsageError::Other(format!("Path '{dir}' does not exist. ")));
         }
     }
     let Ok(number) = count.parse::<i32>() else {
-        return Err(format!("'{count}' can not be parsed to integer."));
+        return Err(UsageError::Other(format!("'{count}' can not be parsed to integer.")));
     };
     let count = usize::try_from(number).unwrap_or(0);
     if count < MIN_COUNT {
-        return Err(format!("count should be greater than or equal to {MIN_COUNT}"));
-    }
-    if option != "-n" {
-        return Err(String::new());
+        return Err(UsageError::Other(format!(
+            "count should be greater than or equal to {MIN_COUNT}"
+        )));
     }
     Ok((Layout::new(snap_dir, Some(log_dir.into())), count))
 }
@@ -121,26 +137,28 @@ pub fn announcement(file: &OldFile) -> String {
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Vec<String> {
-        text.split_whitespace().map(String::from).collect()
+    fn parsed(text: &str) -> Result<(Layout, usize), String> {
+        let words: Vec<_> = text.split_whitespace().map(String::from).collect();
+        SUBCOMMAND.parse(&words).and_then(|it| parse(&it)).map_err(|error| error.to_string())
     }
 
     #[test]
     fn arguments_and_complaints() {
         for (text, complaint) in [
-            ("a", ""),
+            ("a", "missing -n COUNT"),
             ("/nowhere -n 3", "Path '/nowhere' does not exist. "),
             ("/ -n 2", "count should be greater than or equal to 3"),
             ("/ -n -7", "count should be greater than or equal to 3"),
             ("/ -n x", "'x' can not be parsed to integer."),
-            ("/ -x 3", ""),
-            ("/ / / -n 3", ""),
+            ("/ -x 3", "unknown option '-x'"),
+            ("/ -n 9 -n 3", "repeated option '--count'"),
+            ("/ / / -n 3", "unexpected argument '/'"),
         ] {
-            assert_eq!(parse(&words(text)), Err(complaint.to_string()), "{text}");
+            assert_eq!(parsed(text), Err(complaint.to_string()), "{text}");
         }
-        assert_eq!(parse(&words("/ -n +3")), Ok((Layout::new("/", None), 3)));
+        assert_eq!(parsed("/ -n +3"), Ok((Layout::new("/", None), 3)));
         let two = Layout::new("/tmp", Some("/".into()));
-        assert_eq!(parse(&words("/ /tmp -n 4")), Ok((two, 4)));
+        assert_eq!(parsed("/ /tmp -n 4"), Ok((two, 4)));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `ironkeeper recover [--dry-run] CONFIG`: accepts data loss, so that a damaged standalone server,
+//! `ironkeeper recover [--dry-run] CONFIG`: accepts data loss, so that a corrupt standalone server,
 //! or an ensemble without an intact quorum, serves again.
 
 use std::os::unix::fs::{MetadataExt, lchown};
@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::{fmt, fs, io};
 
-use super::trial::Trial;
-use super::{INVALID_INVOCATION, names_only_a_config, processes, status};
+use super::dry_run_disk::DryRunDisk;
+use super::{processes, status};
+use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
 use crate::config::Config;
 use crate::quorum::JointVerifier;
@@ -17,14 +18,19 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::{Layout, RealDisk, StorageError, set_aside};
 use crate::transport::listener;
 
-const USAGE: &str = "\
-usage: ironkeeper recover [--dry-run] [-Dname=value…] CONFIG
-
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "recover",
+    summary: "accept data loss so that a server serves again",
+    forms: &["[--dry-run] CONFIG", "[--dry-run] -Dname=value... CONFIG"],
+    description: "\
 Accepts the loss of every write that this server lacks, so that it serves again.
 Stop the server first. In an ensemble, run this on one server only, and only if
-the data of the other members is gone for good. Damaged files are set aside.
-
-  --dry-run   show what this server holds, and change nothing";
+the data of the other members is permanently lost. Corrupt files are set aside.",
+    options: &[Opt::flag("", "dry-run", "show what this server holds, and change nothing")],
+    grammar: Grammar::Properties,
+    run: execute,
+    ..Subcommand::DEFAULT
+};
 
 enum RecoverError {
     Storage(StorageError),
@@ -60,16 +66,12 @@ impl fmt::Display for RecoverError {
 
 /// Runs the command with the arguments that follow `recover`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
-        out!("{USAGE}");
-        return ExitCode::SUCCESS;
-    }
-    let (flags, rest): (Vec<_>, Vec<_>) = arguments.iter().cloned().partition(|a| a == "--dry-run");
-    if !names_only_a_config(&rest) {
-        err!("{USAGE}");
-        return ExitCode::from(INVALID_INVOCATION);
-    }
-    match boot::read_config(&rest).map(|config| recover(&config, !flags.is_empty())) {
+    SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let config = boot::read_config(&arguments.jvm_options_and(arguments.exactly(["CONFIG"])?));
+    Ok(match config.map(|config| recover(&config, arguments.has("dry-run"))) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(error)) => {
             err!("Cannot recover: {error}");
@@ -79,7 +81,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
             err!("Invalid config: {error}");
             ExitCode::from(INVALID_INVOCATION)
         }
-    }
+    })
 }
 
 fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
@@ -92,8 +94,8 @@ fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
         lock(&storage, config)?;
     }
     let data_dir = storage.data_dir(&|| 0);
-    let salvage = DataDir { disk: &Trial::default(), ..data_dir }.salvage()?;
-    salvage.damage.iter().for_each(|damage| out!("Damage: {}", damage.finding()));
+    let salvage = DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage()?;
+    salvage.damage.iter().for_each(|damage| out!("Corruption: {}", damage.finding()));
     let (zxid, znodes) = (salvage.tree.last_zxid(), salvage.tree.node_count());
     if zxid <= 0 {
         return Err(no_data);
@@ -139,7 +141,7 @@ fn is_java_running(storage: &StorageSettings, config: &Config) -> bool {
         || processes::working_on(&storage.layout.log_dir(), &status::pid_file(config)).is_some()
 }
 
-/// Gives what root has created to the owner of the data, who runs the server.
+/// Transfers the files that root created to the owner of the data, which runs the server.
 fn restore_ownership(layout: &Layout) -> io::Result<()> {
     let owner = fs::metadata(layout.snap_dir())?;
     if owner.uid() == 0 {
@@ -148,7 +150,7 @@ fn restore_ownership(layout: &Layout) -> io::Result<()> {
     let mut paths = vec![layout.snap_dir(), layout.log_dir()];
     paths.extend(set_aside::inventory(&RealDisk, layout).into_keys());
     while let Some(path) = paths.pop() {
-        // Links are neither followed nor changed: they could lead to any file of root's.
+        // Links are neither followed nor changed: they could point to any file that root owns.
         let file = fs::symlink_metadata(&path)?;
         if file.uid() == 0 && (file.is_dir() || file.is_file() && file.nlink() == 1) {
             lchown(&path, Some(owner.uid()), Some(owner.gid()))?;

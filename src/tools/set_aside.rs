@@ -4,25 +4,43 @@
 use std::fs;
 use std::process::ExitCode;
 
-use super::{INVALID_INVOCATION, names_only_a_config};
+use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Subcommand, UsageError};
 use crate::cli::{err, out};
 use crate::config::load;
 use crate::server::boot;
 use crate::storage::{Layout, RealDisk, set_aside};
 
-const USAGE: &str = "Usage: ironkeeper set-aside list|remove CONFIG";
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "set-aside",
+    summary: "list or delete set-aside files",
+    forms: &["list|remove CONFIG", "list|remove -Dname=value... CONFIG"],
+    description: "\
+Lists or deletes the set-aside folders, truncated files and quarantined files in
+dataDir and dataLogDir. 'list' prints the size in bytes and the path of each.
+'remove' deletes them permanently. The server never reads them, so it may be
+running.",
+    grammar: Grammar::Properties,
+    run: execute,
+    ..Subcommand::DEFAULT
+};
 
 /// Runs the command with the arguments that follow `set-aside`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let action = match arguments {
-        [action, rest @ ..] if action == "list" && names_only_a_config(rest) => list,
-        [action, rest @ ..] if action == "remove" && names_only_a_config(rest) => remove,
-        _ => {
-            err!("{USAGE}");
-            return ExitCode::from(INVALID_INVOCATION);
-        }
+    SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let [action, _] = arguments.exactly(["'list' or 'remove'", "CONFIG"])?;
+    let action = match action.as_str() {
+        "list" => list,
+        "remove" => remove,
+        _ => return Err(UsageError::invalid("the action", action, "expected list or remove")),
     };
-    let layout = match load::config(&load::words(&arguments[1..])) {
+    Ok(apply(action, &arguments.jvm_options_and(&arguments.operands[1..])))
+}
+
+fn apply(action: fn(&Layout) -> ExitCode, config_arguments: &[String]) -> ExitCode {
+    let layout = match load::config(&load::words(config_arguments)) {
         Ok(config) => boot::storage_settings(&config).layout,
         Err(error) => {
             err!("{error}");

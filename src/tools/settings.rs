@@ -1,30 +1,42 @@
-//! Tells the launch scripts what the server reads in its configuration, so that there is one
-//! reader: `ironkeeper setting CONFIG KEY…`.
+//! `ironkeeper setting CONFIG KEY...`: prints settings as the server reads them, so that the launch
+//! scripts need no parser of their own.
 
 use std::process::ExitCode;
 
-use super::{INVALID_INVOCATION, print};
-use crate::cli::err;
-use crate::config::load;
-use crate::config::table::{self, Setting};
+use super::print;
+use crate::cli::program::{Arguments, Grammar, Subcommand, UsageError};
+use crate::config::{load, table};
 
-const USAGE: &str = "Usage: ironkeeper setting [-Dname=value…] CONFIG KEY…";
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "setting",
+    summary: "print settings as the server reads them",
+    forms: &["[-Dname=value...] CONFIG KEY..."],
+    description: "\
+Prints the effective value of each KEY on its own line. The line is empty if the
+setting has no value. Errors in the configuration are not reported: use
+'ironkeeper check' for that.",
+    grammar: Grammar::Jvm,
+    run: execute,
+    ..Subcommand::DEFAULT
+};
 
-/// Runs the command with the words that follow `setting`. What is wrong with the configuration is
-/// the server's to say: one that runs is to be stopped all the same.
+/// Runs the command with the arguments that follow `setting`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let mut words = load::words(arguments);
-    let keys = words.rest.split_off(words.rest.len().min(1));
+    SUBCOMMAND.main(arguments)
+}
+
+/// Ignores configuration errors: the scripts must still be able to stop a running server.
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let (file, keys) = match arguments.operands.len() {
+        0 => return Err(UsageError::Missing("CONFIG")),
+        1 => return Err(UsageError::Missing("KEY")),
+        _ => arguments.operands.split_at(1),
+    };
     let row = |key: &String| {
-        table::all().find(|row| row.name == key).ok_or_else(|| format!("there is no setting {key}"))
+        let row = table::all().find(|row| row.name == key);
+        row.ok_or_else(|| UsageError::Other(format!("unknown setting '{key}'")))
     };
-    let rows: Vec<&Setting> = match keys.iter().map(row).collect() {
-        Ok(rows) if !keys.is_empty() => rows,
-        unknown => {
-            err!("{}", unknown.err().as_deref().unwrap_or(USAGE));
-            return ExitCode::from(INVALID_INVOCATION);
-        }
-    };
-    let (config, _) = load::examine(&words);
-    print(|out| rows.iter().try_for_each(|row| writeln!(out, "{}", (row.show)(&config))))
+    let rows = keys.iter().map(row).collect::<Result<Vec<_>, _>>()?;
+    let (config, _) = load::examine(&load::words(&arguments.jvm_options_and(file)));
+    Ok(print(|out| rows.iter().try_for_each(|row| writeln!(out, "{}", (row.show)(&config)))))
 }

@@ -1,73 +1,90 @@
-//! Looks into snapshot files: `ironkeeper snapshot [-d|-json] FILE`, which `zkSnapShotToolkit.sh`
-//! runs, and `ironkeeper snapshot-summary FILE NODE DEPTH` of
-//! `zkSnapshotRecursiveSummaryToolkit.sh`. Knows no server.
-//! Java: `SnapshotFormatter`, `SnapshotRecursiveSummary`; their order of children is any.
+//! `ironkeeper snapshot` and `ironkeeper snapshot-summary`, which `zkSnapShotToolkit.sh` and
+//! `zkSnapshotRecursiveSummaryToolkit.sh` run: offline inspection of a snapshot file. Java:
+//! `SnapshotFormatter` and `SnapshotRecursiveSummary`, which list children in no fixed order.
 
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::{INVALID_INVOCATION, print};
+use super::print;
 use crate::admin::{Json, Value};
 use crate::auth::base64;
 use crate::base::sys;
 use crate::cli::err;
+use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError};
 use crate::storage::retained::original_name;
 use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::{RealDisk, layout};
 use crate::tree::{DataTree, NodeId, TreeOptions, Znode};
 
-const USAGE: &str = "\
-usage: snapshot [-d|-json] FILE
-  -d      with the data of each node, in base64
-  -json   sizes as JSON, for ncdu -f";
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "snapshot",
+    summary: "print the contents of a snapshot",
+    forms: &["[-d|-json] FILE"],
+    description: "\
+Prints the znodes and sessions in a snapshot file, which may be compressed.",
+    options: &[
+        Opt::flag("d", "data", "include the data of each znode, in base64"),
+        Opt::flag("", "json", "print znode sizes as JSON, for 'ncdu -f'"),
+    ],
+    grammar: Grammar::Toolkit { optional_dashes: false },
+    run: execute,
+    ..Subcommand::DEFAULT
+};
 
-const SUMMARY_USAGE: &str = "\
-usage: snapshot-summary FILE NODE DEPTH
-  NODE    where to begin: / is everything
-  DEPTH   how many levels below that are shown; 0: all";
+pub(super) const SUMMARY_SUBCOMMAND: Subcommand = Subcommand {
+    name: "snapshot-summary",
+    summary: "print subtree sizes from a snapshot",
+    forms: &["FILE ZNODE DEPTH"],
+    description: "\
+Prints the number of descendants and the total data size of ZNODE, and of each
+znode below it that has children, down to DEPTH levels. Use / for the whole tree,
+and a DEPTH of 0 for all levels.",
+    grammar: Grammar::Toolkit { optional_dashes: false },
+    run: execute_summary,
+    ..Subcommand::DEFAULT
+};
 
-/// Runs `snapshot` with the words behind it.
+/// Runs the command with the arguments that follow `snapshot`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let (with_data, as_json, file) = match arguments {
-        [file] if !file.starts_with('-') => (false, false, file),
-        [option, file] if option == "-d" => (true, false, file),
-        [option, file] if option == "-json" => (false, true, file),
-        _ => {
-            err!("{USAGE}");
-            return ExitCode::from(INVALID_INVOCATION);
-        }
-    };
-    let Some(tree) = load(file) else { return ExitCode::from(INVALID_INVOCATION) };
-    print(|out| if as_json { json(&tree, out) } else { details(&tree, file, with_data, out) })
+    SUBCOMMAND.main(arguments)
 }
 
-/// Runs `snapshot-summary` with the words behind it.
+/// Runs the command with the arguments that follow `snapshot-summary`.
 pub fn run_summary(arguments: &[String]) -> ExitCode {
-    let [file, top, depth] = arguments else {
-        err!("{SUMMARY_USAGE}");
-        return ExitCode::from(INVALID_INVOCATION);
-    };
-    let Ok(depth) = depth.parse::<i32>() else {
-        err!("{SUMMARY_USAGE}\nThis is no number: {depth}");
-        return ExitCode::from(INVALID_INVOCATION);
-    };
-    let Some(tree) = load(file) else { return ExitCode::from(INVALID_INVOCATION) };
+    SUMMARY_SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let [file] = arguments.exactly(["FILE"])?;
+    let (with_data, as_json) = (arguments.has("data"), arguments.has("json"));
+    if with_data && as_json {
+        return Err(UsageError::Other("-d and -json cannot be combined".into()));
+    }
+    let Some(tree) = load(file) else { return Ok(ExitCode::from(INVALID_INVOCATION)) };
+    Ok(print(|out| if as_json { json(&tree, out) } else { details(&tree, file, with_data, out) }))
+}
+
+fn execute_summary(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let [file, top, depth] = arguments.exactly(["FILE", "ZNODE", "DEPTH"])?;
+    let invalid = |_| UsageError::invalid("DEPTH", depth, "expected an integer");
+    let depth: i32 = depth.parse().map_err(invalid)?;
+    let Some(tree) = load(file) else { return Ok(ExitCode::from(INVALID_INVOCATION)) };
     let Some(id) = tree.lookup(top) else {
-        err!("There is no node {top} in {file}.");
-        return ExitCode::FAILURE;
+        err!("Znode not found: {top} is not in {file}");
+        return Ok(ExitCode::FAILURE);
     };
     let mut text = String::new();
     summarize(&tree, id, top, (0, depth), &mut text);
-    print(|out| writeln!(out, "{text}"))
+    Ok(print(|out| writeln!(out, "{text}")))
 }
 
-/// The tree of a snapshot, whatever its compression; else says why not.
+/// Loads a snapshot with any compression. On failure, prints the error and returns `None`.
 pub(super) fn load(file: &str) -> Option<DataTree> {
     let path = Path::new(file);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // People give copies other names.
+    // A copy may have been renamed.
     let zxid = layout::snapshot_zxid(&name).unwrap_or(0);
     let snapshot = SnapshotFile { zxid, path: path.to_owned(), size: 0 };
     match snap_store::load(&RealDisk, &snapshot, TreeOptions::default()) {
@@ -77,13 +94,13 @@ pub(super) fn load(file: &str) -> Option<DataTree> {
             None
         }
         Err(error) => {
-            err!("{file} cannot be read as a snapshot: {error}");
+            err!("Cannot read snapshot {file}: {error}");
             None
         }
     }
 }
 
-/// All nodes below this one, parents first.
+/// Visits a subtree, parents first.
 fn visit(
     tree: &DataTree,
     id: NodeId,
@@ -92,12 +109,12 @@ fn visit(
 ) -> io::Result<()> {
     each(path, tree.node(id))?;
     for child in tree.child_ids(id) {
-        visit(tree, child, &below(path, tree.node(child).name()), each)?;
+        visit(tree, child, &child_path(path, tree.node(child).name()), each)?;
     }
     Ok(())
 }
 
-fn below(parent: &str, name: &str) -> String {
+fn child_path(parent: &str, name: &str) -> String {
     if parent == "/" { format!("/{name}") } else { format!("{parent}/{name}") }
 }
 
@@ -132,12 +149,12 @@ fn details(tree: &DataTree, file: &str, with_data: bool, out: &mut dyn Write) ->
     writeln!(out, "----\nLast zxid: {last:#x}")
 }
 
-/// In the local time zone, as Java has it.
+/// Formats a timestamp in the local time zone, as Java does.
 pub(super) fn date(ms: i64) -> String {
     sys::local_time(ms.div_euclid(1000)).map_or(format!("{ms} ms"), |time| time.to_string())
 }
 
-/// The format of ncdu: a directory is a list, whose first element is itself.
+/// Writes ncdu's export format: a directory is an array whose first element describes it.
 fn json(tree: &DataTree, out: &mut dyn Write) -> io::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     write!(out, r#"[1,0,{{"progname":"ironkeeper","progver":"0.01","timestamp":{now}}}"#)?;
@@ -163,8 +180,8 @@ fn json_node(tree: &DataTree, id: NodeId, inode: &mut u64, out: &mut dyn Write) 
     if has_children { write!(out, "]") } else { Ok(()) }
 }
 
-/// Adds up nodes and bytes below a node, and tells of those that have children. `(level, depth)`:
-/// how deep it is, and down to where that is told.
+/// Returns the descendant count and data size of a subtree, and describes each znode that has
+/// children in `out`. `level` is the level of this znode, and `depth` the last one to describe.
 fn summarize(
     tree: &DataTree,
     id: NodeId,
@@ -175,7 +192,7 @@ fn summarize(
     let mut bytes = tree.node(id).data().map_or(0, <[u8]>::len) as u64;
     let (mut nodes, mut lines) = (0, String::new());
     for child in tree.child_ids(id) {
-        let path = below(path, tree.node(child).name());
+        let path = child_path(path, tree.node(child).name());
         let (more, size) = summarize(tree, child, &path, (level + 1, depth), &mut lines);
         nodes += more + 1;
         bytes += size;

@@ -1,6 +1,6 @@
-//! Looks into a transaction log: `ironkeeper txnlog [-dhrvyc] FILE [-z ZXID]`, which
-//! `zkTxnLogToolkit.sh` runs. It shows transactions, writes a copy with right checksums, or one
-//! that ends at a transaction. The file itself stays as it is. Java: `TxnLogToolkit`, `LogChopper`.
+//! `ironkeeper txnlog`, which `zkTxnLogToolkit.sh` runs: prints a transaction log, or writes a copy
+//! that has valid checksums or is truncated after a transaction. The log itself is never modified.
+//! Java: `TxnLogToolkit`, `LogChopper`.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -8,100 +8,78 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use super::print;
 use crate::base::sys;
 use crate::cli::err;
+use crate::cli::program::{Arguments, Grammar, Opt, Subcommand, UsageError};
 use crate::storage::adler::adler32;
 use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of};
 
-const USAGE: &str = "\
-usage: txnlog [-d] FILE             show all transactions
-       txnlog -r [-v] [-y] FILE     write FILE.fixed, with right checksums
-       txnlog -c -z ZXID FILE       write FILE.choppedZXID, which ends there
-  -y      mend all checksums without asking
-  -v      show all transactions, not only those with a wrong checksum";
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "txnlog",
+    summary: "print, repair or truncate a transaction log",
+    forms: &["[OPTIONS] FILE", "-r [-v] [-y] FILE", "-c -z ZXID FILE"],
+    description: "\
+Prints the transactions in a transaction log, or writes a repaired or truncated
+copy next to it. FILE itself is never modified.",
+    options: &[
+        Opt::flag("d", "dump", "print all transactions (the default)"),
+        Opt::flag("r", "recover", "write FILE.fixed, with recalculated checksums"),
+        Opt::flag("v", "verbose", "with -r: print all transactions, not only corrupt ones"),
+        Opt::flag("y", "yes", "with -r: fix all checksums without prompting"),
+        Opt::flag("c", "chop", "write FILE.choppedZXID, which ends with that transaction"),
+        Opt::value("z", "zxid", "ZXID", "with -c: the last zxid to keep, as 31 or 0x1f"),
+    ],
+    grammar: Grammar::Toolkit { optional_dashes: false },
+    reject: |command, error| {
+        command.report(error);
+        ExitCode::FAILURE
+    },
+    run: execute,
+};
 
 const HEADER: usize = 16;
-/// No transaction is longer; a length beyond it is damage.
+/// A greater transaction length indicates corruption.
 const MAX_TXN: u32 = 1 << 30;
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug)]
 struct Options {
-    help: bool,
     recover: bool,
     verbose: bool,
     yes: bool,
-    chop: bool,
+    /// The last zxid to keep, with `--chop`.
     zxid: Option<i64>,
-    file: Option<PathBuf>,
 }
 
-/// Runs the command with the words behind it.
+/// Runs the command with the arguments that follow `txnlog`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let options = match parse(arguments) {
-        Ok(options) if options.help => {
-            return print(|out| writeln!(out, "{USAGE}"));
-        }
-        Ok(Options { file: None, .. }) => Err("which file?".to_owned()),
-        other => other,
-    };
-    let done = options.map_err(|why| format!("{why}\n{USAGE}")).and_then(|options| {
-        let file = options.file.clone().unwrap_or_default();
-        carry_out(&options, &file).map_err(|error| format!("{}: {error}", file.display()))
+    SUBCOMMAND.main(arguments)
+}
+
+fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let zxid = arguments.value("zxid").map(|text| {
+        number(&text).ok_or_else(|| UsageError::invalid("--zxid", &text, "expected an integer"))
     });
-    match done {
+    let options = Options {
+        recover: arguments.has("recover"),
+        verbose: arguments.has("verbose"),
+        yes: arguments.has("yes"),
+        zxid: zxid.transpose()?,
+    };
+    if arguments.has("chop") != options.zxid.is_some() {
+        return Err(UsageError::Other("-c and -z must be used together".into()));
+    }
+    // Like Java's tool, this ignores further operands.
+    let file = arguments.operands.first().ok_or(UsageError::Missing("FILE"))?;
+    Ok(match process(&options, Path::new(file)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            err!("{why}");
+        Err(error) => {
+            err!("Failed to process transaction log {file}: {error}");
             ExitCode::FAILURE
         }
-    }
+    })
 }
 
-fn parse(arguments: &[String]) -> Result<Options, String> {
-    let mut options = Options::default();
-    let mut words = arguments.iter();
-    while let Some(word) = words.next() {
-        let letters = match word.as_str() {
-            "--help" => "h",
-            "--recover" => "r",
-            "--verbose" => "v",
-            "--dump" => "d",
-            "--yes" => "y",
-            "--chop" => "c",
-            "--zxid" => "z",
-            _ => match word.strip_prefix('-') {
-                Some(letters) => letters,
-                None => {
-                    options.file.get_or_insert_with(|| word.into());
-                    continue;
-                }
-            },
-        };
-        for letter in letters.chars() {
-            match letter {
-                'h' => options.help = true,
-                'r' => options.recover = true,
-                'v' => options.verbose = true,
-                'd' => {}
-                'y' => options.yes = true,
-                'c' => options.chop = true,
-                'z' => {
-                    let text = words.next().ok_or("-z wants a zxid")?;
-                    let zxid = number(text).ok_or_else(|| format!("this is no zxid: {text}"))?;
-                    options.zxid = Some(zxid);
-                }
-                _ => return Err(format!("there is no option {word}")),
-            }
-        }
-    }
-    if options.chop != options.zxid.is_some() {
-        return Err("-c and -z go together".into());
-    }
-    Ok(options)
-}
-
-/// `0x1f` or `31`.
+/// Parses `0x1f` or `31`.
 fn number(text: &str) -> Option<i64> {
     match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => i64::from_str_radix(digits, 16).ok(),
@@ -129,7 +107,7 @@ impl Entry {
         if length == 0 {
             return Ok(None);
         }
-        let partial = || io::Error::other("the last transaction is not whole");
+        let partial = || io::Error::other("the last transaction is incomplete");
         if length > MAX_TXN {
             return Err(partial());
         }
@@ -153,12 +131,12 @@ impl Entry {
     }
 }
 
-fn carry_out(options: &Options, path: &Path) -> io::Result<()> {
+fn process(options: &Options, path: &Path) -> io::Result<()> {
     let mut log = BufReader::new(File::open(path)?);
     let mut header = [0; HEADER];
     log.read_exact(&mut header)?;
     if !header.starts_with(b"ZKLG") {
-        return Err(io::Error::other("this is no transaction log"));
+        return Err(io::Error::other("invalid magic number: not a transaction log"));
     }
     let mut out = BufWriter::new(io::stdout());
     let (version, database) = (u32::from_be_bytes([header[4], header[5], header[6], header[7]]), {
@@ -175,7 +153,7 @@ fn carry_out(options: &Options, path: &Path) -> io::Result<()> {
         None => dump(&mut log, &mut out),
     };
     match done.and_then(|()| out.flush()) {
-        // Who closes the pipe has read enough.
+        // A closed pipe is not an error.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         done => done,
     }
@@ -193,7 +171,7 @@ fn dump(log: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "EOF reached after {count} txns.")
 }
 
-/// Writes a copy in which the checksums are right that the user wants mended.
+/// Writes a copy in which the checksums that the user confirms are recalculated.
 fn recover(
     log: &mut impl Read,
     header: &[u8],
@@ -201,17 +179,17 @@ fn recover(
     options: &Options,
     out: &mut impl Write,
 ) -> io::Result<()> {
-    let target = beside(path, ".fixed");
+    let target = with_suffix(path, ".fixed");
     let mut copy = BufWriter::new(File::create_new(&target)?);
     copy.write_all(header)?;
-    let (mut count, mut mended) = (0, 0);
+    let (mut count, mut fixed) = (0, 0);
     while let Some(mut entry) = Entry::read(log)? {
         if !entry.is_right() {
             let what = if options.yes { "CRC FIXED" } else { "CRC ERROR" };
             write!(out, "{what} - {}", line(&entry.txn))?;
-            if options.yes || wants_it(out)? {
+            if options.yes || confirm_fix(out)? {
                 entry.checksum = u64::from(adler32(&entry.txn));
-                mended += 1;
+                fixed += 1;
             }
         }
         if options.verbose {
@@ -223,16 +201,16 @@ fn recover(
     copy.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
     writeln!(out, "EOF reached after {count} txns.")?;
     let target = target.display();
-    writeln!(out, "Recovery file {target} has been written with {mended} fixed CRC error(s)")
+    writeln!(out, "Recovery file {target} has been written with {fixed} fixed CRC error(s)")
 }
 
-fn wants_it(out: &mut impl Write) -> io::Result<bool> {
+fn confirm_fix(out: &mut impl Write) -> io::Result<bool> {
     loop {
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
         out.flush()?;
         let mut answer = String::new();
         if io::stdin().lock().read_line(&mut answer)? == 0 {
-            return Err(io::Error::other("no answer: -y mends all without asking"));
+            return Err(io::Error::other("no answer on standard input. Use -y to skip prompts"));
         }
         match answer.trim().chars().next().map(|letter| letter.to_ascii_uppercase()) {
             Some('Y') => return Ok(true),
@@ -243,7 +221,7 @@ fn wants_it(out: &mut impl Write) -> io::Result<bool> {
     }
 }
 
-/// Writes a copy that ends with this transaction.
+/// Writes a copy that ends with the transaction `last`.
 fn chop(
     log: &mut impl Read,
     header: &[u8],
@@ -251,13 +229,13 @@ fn chop(
     last: i64,
     out: &mut impl Write,
 ) -> io::Result<()> {
-    let target = beside(path, &format!(".chopped{last}"));
+    let target = with_suffix(path, &format!(".chopped{last}"));
     let mut copy = Vec::from(header);
     let (mut count, mut before) = (0, None);
     while let Some(entry) = Entry::read(log)? {
         let zxid = TxnRecord::from_bytes(&entry.txn).map_err(io::Error::other)?.header.zxid;
         if !entry.is_right() {
-            return Err(io::Error::other(format!("the checksum of {zxid:#x} is wrong")));
+            return Err(io::Error::other(format!("checksum mismatch at zxid {zxid:#x}")));
         }
         if let Some(before) = before.filter(|before| zxid != before + 1) {
             let is_same = epoch_of(zxid) == epoch_of(before);
@@ -274,7 +252,7 @@ fn chop(
         count += 1;
     }
     if before != Some(last) {
-        return Err(io::Error::other(format!("it does not have {last:#x}")));
+        return Err(io::Error::other(format!("zxid {last:#x} not found")));
     }
     let mut file = File::create(&target)?;
     file.write_all(&copy)?;
@@ -282,22 +260,22 @@ fn chop(
     writeln!(out, "Chopping at {last:x} new log has {count} records")
 }
 
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
 }
 
-/// A transaction as Java's tool prints it.
+/// Formats a transaction as Java's tool does.
 fn line(bytes: &[u8]) -> String {
     let record = match TxnRecord::from_bytes(bytes) {
         Ok(record) => record,
-        Err(error) => return format!("a transaction that cannot be read: {error}\n"),
+        Err(error) => return format!("Unreadable transaction: {error}\n"),
     };
     let header = &record.header;
     format!(
         "{} session {:#x} cxid {:#x} zxid {:#x} {} {}\n",
-        moment(header.time),
+        timestamp(header.time),
         header.client_id,
         header.cxid,
         header.zxid,
@@ -307,7 +285,7 @@ fn line(bytes: &[u8]) -> String {
 }
 
 /// `11/23/26, 1:08:40 AM UTC`
-fn moment(ms: i64) -> String {
+fn timestamp(ms: i64) -> String {
     let Some(time) = sys::local_time(ms.div_euclid(1000)) else { return format!("{ms} ms") };
     let half = if time.hour < 12 { "AM" } else { "PM" };
     let hour = (time.hour + 11) % 12 + 1;
@@ -403,7 +381,7 @@ fn acl_list(acl: &[Acl]) -> String {
     let mut text = String::from("[");
     for (n, entry) in acl.iter().enumerate() {
         let comma = if n == 0 { "" } else { ", " };
-        // Java ends each with a line of its own.
+        // Java ends each entry with a newline.
         let _ = writeln!(text, "{comma}{}", acl_entry(entry));
     }
     text + "]"

@@ -1,5 +1,5 @@
-//! A disk on which a start can be tried: it shows what is on the real one, and keeps to itself what
-//! the start would change there.
+//! A [`Disk`] for dry runs. It reads from the real disk, tracks created, renamed and removed files
+//! in memory, and discards written data.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -11,63 +11,62 @@ use crate::base::sys;
 use crate::storage::disk::{DirEntry, DiskFile, Existing, parent};
 use crate::storage::{Disk, RealDisk};
 
-/// What a new file has: nobody reads again what he has just written.
-const NOTHING: &str = "/dev/null";
+/// Backs every created file. Startup does not read back what it has just written.
+const EMPTY_FILE: &str = "/dev/null";
 
-/// See the module.
+/// An overlay that never modifies the real disk.
 #[derive(Default)]
-pub struct Trial {
-    /// Names that stand for something else than on the real disk: where that is, or `None` for
-    /// nothing.
-    names: Mutex<BTreeMap<PathBuf, Option<PathBuf>>>,
+pub struct DryRunDisk {
+    /// Maps each changed path to the real file behind it, or to `None` if it was removed.
+    overlay: Mutex<BTreeMap<PathBuf, Option<PathBuf>>>,
 }
 
-impl Trial {
-    fn names(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Option<PathBuf>>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+impl DryRunDisk {
+    fn overlay(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Option<PathBuf>>> {
+        self.overlay.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where a file is on the real disk.
-    fn place(&self, path: &Path) -> io::Result<PathBuf> {
-        let place = self.names().get(path).cloned();
-        place.unwrap_or_else(|| Some(path.into())).ok_or_else(|| ErrorKind::NotFound.into())
+    /// The real file behind a path.
+    fn real_path(&self, path: &Path) -> io::Result<PathBuf> {
+        let real_path = self.overlay().get(path).cloned();
+        real_path.unwrap_or_else(|| Some(path.into())).ok_or_else(|| ErrorKind::NotFound.into())
     }
 
-    fn is_made(&self, dir: &Path) -> bool {
-        self.names().get(dir).is_some_and(Option::is_some)
+    fn is_created(&self, dir: &Path) -> bool {
+        self.overlay().get(dir).is_some_and(Option::is_some)
     }
 }
 
-impl Disk for Trial {
+impl Disk for DryRunDisk {
     fn is_dir(&self, dir: &Path) -> bool {
-        RealDisk.is_dir(dir) || self.is_made(dir)
+        RealDisk.is_dir(dir) || self.is_created(dir)
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         if !self.is_dir(dir) {
             self.check_writable(dir)?;
-            self.names().insert(dir.into(), Some(NOTHING.into()));
+            self.overlay().insert(dir.into(), Some(EMPTY_FILE.into()));
         }
         Ok(())
     }
 
-    /// Of a directory that is still to be made, whether it can be.
+    /// For a directory that does not exist yet, checks whether it can be created.
     fn check_writable(&self, dir: &Path) -> io::Result<()> {
-        let there = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
-        sys::check_access(there)
+        let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
+        sys::check_access(existing)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut files = match RealDisk.list(dir) {
-            Err(e) if e.kind() == ErrorKind::NotFound && self.is_made(dir) => Vec::new(),
+            Err(e) if e.kind() == ErrorKind::NotFound && self.is_created(dir) => Vec::new(),
             listed => listed?,
         };
-        let names = self.names();
-        files.retain(|file| !names.contains_key(&dir.join(&file.name)));
-        for (path, place) in names.iter().filter(|(path, _)| parent(path) == dir) {
-            let Some(place) = place else { continue };
-            let mut moved = RealDisk.list(parent(place))?;
-            moved.retain(|file| place.ends_with(&file.name));
+        let overlay = self.overlay();
+        files.retain(|file| !overlay.contains_key(&dir.join(&file.name)));
+        for (path, real_path) in overlay.iter().filter(|(path, _)| parent(path) == dir) {
+            let Some(real_path) = real_path else { continue };
+            let mut moved = RealDisk.list(parent(real_path))?;
+            moved.retain(|file| real_path.ends_with(&file.name));
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             files.extend(moved.into_iter().map(|file| DirEntry { name: name.clone(), ..file }));
         }
@@ -80,12 +79,12 @@ impl Disk for Trial {
     }
 
     fn create(&self, path: &Path, _: Existing) -> io::Result<Box<dyn DiskFile>> {
-        self.names().insert(path.into(), Some(NOTHING.into()));
+        self.overlay().insert(path.into(), Some(EMPTY_FILE.into()));
         self.open(path)
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(Unchanging(RealDisk.open(&self.place(path)?)?)))
+        Ok(Box::new(DryRunFile(RealDisk.open(&self.real_path(path)?)?)))
     }
 
     fn open_write(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -93,15 +92,15 @@ impl Disk for Trial {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let place = self.place(from)?;
-        let mut names = self.names();
-        names.insert(from.into(), None);
-        names.insert(to.into(), Some(place));
+        let real_path = self.real_path(from)?;
+        let mut overlay = self.overlay();
+        overlay.insert(from.into(), None);
+        overlay.insert(to.into(), Some(real_path));
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.names().insert(path.into(), None);
+        self.overlay().insert(path.into(), None);
         Ok(())
     }
 
@@ -114,10 +113,10 @@ impl Disk for Trial {
     }
 }
 
-/// A file that forgets what is written.
-struct Unchanging(Box<dyn DiskFile>);
+/// A file that discards writes.
+struct DryRunFile(Box<dyn DiskFile>);
 
-impl DiskFile for Unchanging {
+impl DiskFile for DryRunFile {
     fn size(&self) -> io::Result<u64> {
         self.0.size()
     }

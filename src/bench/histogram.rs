@@ -1,14 +1,14 @@
-//! A histogram of durations with logarithmic buckets: 64 to each power of two, so that a percentile
-//! is at most 1.6 % too high. Pure.
+//! A histogram of durations with 64 logarithmic buckets per power of two, so a percentile is at
+//! most 1.6% too high. Pure.
 
-/// Buckets to a power of two: 2^6.
+/// There are 2^6 buckets per power of two.
 const SUB_BITS: u32 = 6;
 const SUB: u64 = 1 << SUB_BITS;
 /// Values of 2^40 ns (18 minutes) and more share the last bucket.
 const MAX_BITS: u32 = 40;
 const BUCKETS: usize = ((MAX_BITS - SUB_BITS + 1) as usize) << SUB_BITS;
 
-/// Counts of nanoseconds.
+/// A histogram of durations in nanoseconds.
 #[derive(Debug, Clone)]
 pub struct Histogram {
     counts: Vec<u64>,
@@ -32,8 +32,8 @@ impl Histogram {
     }
 
     pub fn merge(&mut self, other: &Self) {
-        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += theirs;
+        for (own, added) in self.counts.iter_mut().zip(&other.counts) {
+            *own += added;
         }
         self.count += other.count;
         self.sum += other.sum;
@@ -54,8 +54,7 @@ impl Histogram {
         self.sum.checked_div(self.count).unwrap_or(0)
     }
 
-    /// The value that `share` (0 … 1) of all values do not exceed: the top of its bucket, but never
-    /// more than the maximum.
+    /// The quantile `share` (0 to 1): the upper bound of its bucket, capped at the maximum.
     pub fn percentile(&self, share: f64) -> u64 {
         let rank = ((self.count as f64 * share).ceil() as u64).max(1);
         let mut seen = 0;
@@ -92,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_are_contiguous_and_hold_what_they_say() {
+    fn buckets_are_contiguous() {
         for bucket in 0..BUCKETS {
             assert_eq!(bucket_of(top_of(bucket)), bucket, "bucket {bucket}");
             if bucket + 1 < BUCKETS {

@@ -1,4 +1,4 @@
-//! What many sessions cost: held idle, or all watching one node.
+//! Measures the cost of many sessions, either idle or all watching one znode.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -7,31 +7,32 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::bounded;
 
-use super::dial::{AT_ONCE, open_sessions};
+use super::connect::{BATCH_SIZE, open_sessions};
 use super::histogram::Histogram;
 use super::options::Options;
 use super::process;
 use super::report::Report;
 use super::setup;
-use ironkeeper::client::conn::{Connection, invalid, put_request};
-use ironkeeper::transport::stream::Stream;
-use ironkeeper::wire::op::xid;
-use ironkeeper::wire::proto::{ReadRequest, SetDataRequest};
-use ironkeeper::wire::{Record, code};
+use crate::client::Error;
+use crate::client::conn::{Connection, invalid, put_request};
+use crate::transport::stream::Stream;
+use crate::wire::op::xid;
+use crate::wire::proto::{ReadRequest, SetDataRequest};
+use crate::wire::{Record, code};
 
-/// How long an event or a reply may take before the run counts as failed.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The run fails if an event or a reply takes longer.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Opens sessions and holds them with pings; reports what they added to the servers' memory.
+/// Opens sessions, keeps them alive with pings, and reports the servers' memory growth.
 pub fn idle(options: &Options) -> io::Result<Report> {
     let rss_before = process::rss_kb(&options.pids)? as f64;
     let interval = Duration::from_millis(options.session_timeout as u64 / 3);
     let start = Instant::now();
     let (mut streams, mut pinged) = (Vec::with_capacity(options.sessions), start);
     while streams.len() < options.sessions {
-        let some = (options.sessions - streams.len()).min(AT_ONCE);
-        streams.extend(open_sessions(options, some)?.into_iter().map(Connection::into_stream));
-        // The first are not to expire before the last are there.
+        let batch = (options.sessions - streams.len()).min(BATCH_SIZE);
+        streams.extend(open_sessions(options, batch)?.into_iter().map(Connection::into_stream));
+        // The first sessions must not expire while the rest are opened.
         if pinged.elapsed() > interval {
             ping(&streams)?;
             pinged = Instant::now();
@@ -58,7 +59,7 @@ fn ping(streams: &[Stream]) -> io::Result<()> {
     streams.iter().try_for_each(|mut stream| stream.write_all(&ping))
 }
 
-/// Pings every session once each `interval` and throws away what comes back.
+/// Pings every session once per `interval`, and discards the replies.
 fn hold(streams: &[Stream], duration: Duration, interval: Duration) -> io::Result<()> {
     let end = Instant::now() + duration;
     let mut buf = [0; 4096];
@@ -75,14 +76,14 @@ fn hold(streams: &[Stream], duration: Duration, interval: Duration) -> io::Resul
     }
 }
 
-/// Every session watches one node; a write fires them all. From sending it to the last event.
+/// Measures the time from sending a write until every session has received its watch event.
 pub fn watch(options: &Options) -> io::Result<Report> {
     let mut writer = setup::session(options)?;
     let path = format!("{}/watched", options.root);
     setup::create_path_with(&mut writer, &path, b"v")?;
     let mut watchers = open_sessions(options, options.sessions)?;
     for watcher in &watchers {
-        watcher.stream().set_read_timeout(PATIENCE)?;
+        watcher.stream().set_read_timeout(TIMEOUT)?;
     }
     let (mut to_reply, mut to_last) = (Histogram::default(), Histogram::default());
     for round in 0..options.rounds {
@@ -90,7 +91,7 @@ pub fn watch(options: &Options) -> io::Result<Report> {
             let request = ReadRequest { path: path.clone(), watch: true };
             let (header, _) = watcher.call(code::GET_DATA, |b| request.write(b))?;
             if header.err != 0 {
-                return Err(invalid(format!("getData {path}: error {}", header.err)));
+                return Err(invalid(Error::new(header.err, &path)));
             }
         }
         let start = Instant::now();
@@ -109,8 +110,7 @@ pub fn watch(options: &Options) -> io::Result<Report> {
     Ok(report)
 }
 
-/// Waits until a packet has come in on each socket: the only thing under way. One after the other:
-/// who waits for all of them need not be woken by each.
+/// Reads the one expected packet from each socket. Reading them in turn avoids a wake-up for each.
 fn await_packets<'a>(streams: impl IntoIterator<Item = &'a Stream>) -> io::Result<()> {
     let mut buf = [0; 1024];
     for mut stream in streams {
@@ -121,19 +121,19 @@ fn await_packets<'a>(streams: impl IntoIterator<Item = &'a Stream>) -> io::Resul
     Ok(())
 }
 
-/// What the kernel alone takes for it: packets as long as an event, each over a socket of its own,
-/// sent by two threads. From the first to the last.
+/// Measures the kernel's share of the fan-out: two threads send one event-sized packet over each of
+/// `sockets` loopback connections.
 fn bare_packets(sockets: usize, rounds: usize) -> io::Result<Histogram> {
     const SENDERS: usize = 2;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let (mut from, mut to) = (Vec::new(), Vec::new());
     for _ in 0..sockets {
         let stream = Stream::from(TcpStream::connect(listener.local_addr()?)?);
-        stream.set_read_timeout(PATIENCE)?;
+        stream.set_read_timeout(TIMEOUT)?;
         to.push(stream);
         from.push(listener.accept()?.0);
     }
-    let mut taken = Histogram::default();
+    let mut durations = Histogram::default();
     thread::scope(|scope| {
         let mut senders = Vec::new();
         for share in from.chunks(sockets.div_ceil(SENDERS).max(1)) {
@@ -141,7 +141,7 @@ fn bare_packets(sockets: usize, rounds: usize) -> io::Result<Histogram> {
             senders.push(start);
             scope.spawn(move || {
                 for () in started {
-                    // Who misses his packet loses patience.
+                    // If a write fails, the reader times out.
                     share.iter().for_each(|mut socket| drop(socket.write(&[0; 60])));
                 }
             });
@@ -149,12 +149,12 @@ fn bare_packets(sockets: usize, rounds: usize) -> io::Result<Histogram> {
         for _ in 0..rounds {
             let begin = Instant::now();
             for start in &senders {
-                // It ends only with this loop.
+                // The thread outlives this loop, so sending cannot fail.
                 let _ = start.send(());
             }
             await_packets(&to)?;
-            taken.record(begin.elapsed().as_nanos() as u64);
+            durations.record(begin.elapsed().as_nanos() as u64);
         }
-        Ok(taken)
+        Ok(durations)
     })
 }

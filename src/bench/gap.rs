@@ -1,5 +1,5 @@
-//! Fail-over as a client feels it: one client writes without pause, goes to the next server when
-//! its own is lost, and reports the longest time between two acknowledged writes.
+//! Measures failover as a client sees it. One client writes continuously, moves to the next server
+//! when it loses its connection, and reports the longest interval between acknowledged writes.
 
 use std::io;
 use std::thread;
@@ -9,17 +9,17 @@ use super::histogram::Histogram;
 use super::options::Options;
 use super::report::Report;
 use super::setup;
-use ironkeeper::client::conn::{Connection, Hello};
-use ironkeeper::wire::proto::SetDataRequest;
-use ironkeeper::wire::{ErrorCode, Record, code};
+use crate::client::conn::{Connection, Hello};
+use crate::wire::proto::SetDataRequest;
+use crate::wire::{ErrorCode, Record, code};
 
 /// Pause after every server of the list has refused.
 const RETRY: Duration = Duration::from_millis(1);
-/// How long a server may leave a request or a handshake unanswered before it counts as lost.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// A server that does not answer a request or handshake within this time is considered down.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One client that keeps its session alive over whichever server answers.
-struct Wanderer<'a> {
+/// A client that resumes its session on whichever server responds.
+struct FailoverClient<'a> {
     options: &'a Options,
     hello: Hello,
     connection: Option<Connection>,
@@ -29,7 +29,7 @@ struct Wanderer<'a> {
     sessions_lost: u32,
 }
 
-impl Wanderer<'_> {
+impl FailoverClient<'_> {
     /// Writes once; an error means that the connection is lost.
     fn write(&mut self, path: &str) -> io::Result<bool> {
         let Some(connection) = &mut self.connection else {
@@ -49,7 +49,7 @@ impl Wanderer<'_> {
             thread::sleep(RETRY);
         }
         let addr = self.options.servers[self.server % self.options.servers.len()];
-        let Ok(connection) = Connection::open(addr, &self.hello, PATIENCE) else { return };
+        let Ok(connection) = Connection::open(addr, &self.hello, TIMEOUT) else { return };
         let granted = connection.hello();
         if granted.timeout == 0 {
             self.sessions_lost += 1;
@@ -69,7 +69,7 @@ pub fn gap(options: &Options) -> io::Result<Report> {
     let hello = Hello::new(options.session_timeout);
     let (server, reconnects, sessions_lost) = (options.servers.len() - 1, 0, 0);
     let mut client =
-        Wanderer { options, hello, connection: None, server, reconnects, sessions_lost };
+        FailoverClient { options, hello, connection: None, server, reconnects, sessions_lost };
     client.connect();
     let (start, mut last) = (Instant::now(), Instant::now());
     let (mut gaps, mut refused) = (Histogram::default(), 0u32);
@@ -83,7 +83,7 @@ pub fn gap(options: &Options) -> io::Result<Report> {
             Err(_) => client.connect(),
         }
     }
-    // What was still missing at the end counts too.
+    // An outage that lasts until the end counts too.
     gaps.record(last.elapsed().as_nanos() as u64);
     let mut report = Report::default();
     report.figure("acknowledged", (gaps.count() - 1) as f64);

@@ -1,9 +1,9 @@
-//! Requests encoded once and sent millions of times: a template's bytes are copied, then its xid
-//! and the decimal digits in its path are overwritten. And the mix of operations. Pure.
+//! Request templates and the mix of operations. A request is encoded once. Sending it copies the
+//! bytes and overwrites the xid and the digits in the path. Pure.
 
-use ironkeeper::client::conn::put_request;
-use ironkeeper::wire::proto::{CreateRequest, ReadRequest, SetDataRequest, VersionRequest};
-use ironkeeper::wire::{Acl, Record, code};
+use crate::client::conn::put_request;
+use crate::wire::proto::{CreateRequest, ReadRequest, SetDataRequest, VersionRequest};
+use crate::wire::{Acl, Record, code};
 
 /// The operations that a load consists of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,12 +30,12 @@ impl Kind {
     }
 }
 
-/// A request whose path holds runs of `#`: places for numbers of that many digits.
+/// A request in whose path each run of `#` is a placeholder for a number of that many digits.
 #[derive(Debug, Clone)]
 pub struct Template {
     bytes: Vec<u8>,
-    /// Offset just behind the last digit, and number of digits, of each number.
-    holes: Vec<(usize, usize)>,
+    /// The end offset and the width of each placeholder.
+    placeholders: Vec<(usize, usize)>,
 }
 
 impl Template {
@@ -61,18 +61,23 @@ impl Template {
                 VersionRequest { path, version: -1 }.write(b);
             }),
         }
-        let holes = find_holes(&bytes);
-        Self { bytes, holes }
+        let placeholders = find_placeholders(&bytes);
+        Self { bytes, placeholders }
     }
 
     /// Appends the request with its xid and the numbers of its path.
     pub fn put(&self, out: &mut Vec<u8>, xid: i32, numbers: &[u32]) {
-        assert!(numbers.len() == self.holes.len(), "{} numbers for {:?}", numbers.len(), self);
+        assert!(
+            numbers.len() == self.placeholders.len(),
+            "{} numbers for {:?}",
+            numbers.len(),
+            self
+        );
         let start = out.len();
         out.extend_from_slice(&self.bytes);
         let request = &mut out[start..];
         request[4..8].copy_from_slice(&xid.to_be_bytes());
-        for (&(end, width), &number) in self.holes.iter().zip(numbers) {
+        for (&(end, width), &number) in self.placeholders.iter().zip(numbers) {
             let mut rest = number;
             for digit in request[end - width..end].iter_mut().rev() {
                 *digit = b'0' + (rest % 10) as u8;
@@ -82,18 +87,18 @@ impl Template {
     }
 }
 
-fn find_holes(bytes: &[u8]) -> Vec<(usize, usize)> {
-    let mut holes: Vec<(usize, usize)> = Vec::new();
-    // Only the path counts: it follows length, xid, op code and its own length.
+fn find_placeholders(bytes: &[u8]) -> Vec<(usize, usize)> {
+    let mut placeholders: Vec<(usize, usize)> = Vec::new();
+    // Only the path is searched. It follows the frame length, xid, opcode and its own length.
     let len = u32::from_be_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]) as usize;
     for (at, &byte) in bytes.iter().enumerate().skip(16).take(len) {
-        match holes.last_mut() {
+        match placeholders.last_mut() {
             _ if byte != b'#' => {}
             Some((end, width)) if *end == at => (*end, *width) = (at + 1, *width + 1),
-            _ => holes.push((at + 1, 1)),
+            _ => placeholders.push((at + 1, 1)),
         }
     }
-    holes
+    placeholders
 }
 
 /// Shares of the operations, e.g. `read:90,set:10`.
@@ -110,14 +115,14 @@ impl Mix {
         for part in text.split(',') {
             let (name, share) = part.split_once(':').unwrap_or((part, "100"));
             let kind = Kind::ALL.into_iter().find(|k| k.name() == name).ok_or_else(|| {
-                format!("mix '{text}': '{name}' is none of read, set, create, delete, exists")
+                format!("unknown operation '{name}'; expected read, set, create, delete or exists")
             })?;
             let share: usize =
-                share.parse().map_err(|_| format!("mix '{text}': '{share}' is no percentage"))?;
+                share.parse().map_err(|_| format!("'{share}' is not a percentage"))?;
             table.extend(std::iter::repeat_n(kind, share.min(101)));
         }
         if table.len() != 100 {
-            return Err(format!("mix '{text}': the shares add up to {}, not 100", table.len()));
+            return Err(format!("the shares add up to {}, not 100", table.len()));
         }
         Ok(Self { table })
     }
@@ -127,7 +132,7 @@ impl Mix {
     }
 }
 
-/// Marsaglia's xorshift64: a load needs numbers that are spread, not secret.
+/// Marsaglia's xorshift64. The load needs uniform numbers, not unpredictable ones.
 #[derive(Debug)]
 pub struct Random(u64);
 
@@ -162,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn mixes() {
+    fn a_mix_must_add_up_to_100() {
         let mix = Mix::parse("read:90,set:10").unwrap();
         assert_eq!((0..100).filter(|&r| mix.pick(r) == Kind::Set).count(), 10);
         assert_eq!(Mix::parse("exists"), Mix::parse("exists:100"));
@@ -172,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn random_numbers_are_spread() {
+    fn random_numbers_are_uniform() {
         let mut random = Random::new(1);
         let mut counts = [0; 10];
         (0..10_000).for_each(|_| counts[random.next() as usize % 10] += 1);

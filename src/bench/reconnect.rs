@@ -1,11 +1,11 @@
-//! Many clients lose their connections at the same time and come back at once, as they do when a
-//! server fails, while others go on reading.
+//! Measures a reconnection storm, as after a server failure: many clients disconnect and resume
+//! their sessions at once, while other clients keep reading.
 
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::dial::{open_at_once, open_sessions};
+use super::connect::{open_at_once, open_sessions};
 use super::engine::Engine;
 use super::histogram::Histogram;
 use super::load::MixLoad;
@@ -13,19 +13,19 @@ use super::options::Options;
 use super::process;
 use super::report::Report;
 use super::setup;
-use ironkeeper::client::conn::{Connection, Hello};
+use crate::client::conn::{Connection, Hello};
 
-/// Between two reads of one who reads: they are to notice others, not to keep the server busy.
+/// The pause between reads. The readers sample latency and must not load the server.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Asks for the session that a connection had.
+/// The connect request that resumes the session of a closed connection.
 fn resumed(lost: &Connection, timeout_ms: i32) -> Hello {
     let granted = lost.hello();
     let (session_id, passwd) = (granted.session_id, granted.passwd);
     Hello { session_id, passwd, ..Hello::new(timeout_ms) }
 }
 
-/// See the module. Those who read do it in plain text, one request at a time.
+/// Runs the benchmark. The readers use plaintext and send one request at a time.
 pub fn reconnect(options: &Options) -> io::Result<Report> {
     let plain = Options { tls: None, servers: options.beside.clone(), ..options.clone() };
     let run = setup::run_root(&plain)?;
@@ -33,7 +33,7 @@ pub fn reconnect(options: &Options) -> io::Result<Report> {
     let mut load = MixLoad::new(&plain, &run);
     let mut readers = Engine::new(open_sessions(&plain, options.connections)?, 1)?;
     let mut sessions = open_sessions(options, options.sessions)?;
-    let (mut back, mut cpu) = (Histogram::default(), 0);
+    let (mut durations, mut cpu) = (Histogram::default(), 0);
     for _ in 0..options.rounds {
         let hellos: Vec<Hello> =
             sessions.iter().map(|lost| resumed(lost, options.session_timeout)).collect();
@@ -46,20 +46,22 @@ pub fn reconnect(options: &Options) -> io::Result<Report> {
                 readers.run(&mut load, None)?;
                 thread::sleep(PAUSE);
             }
-            storm.join().expect("a panic has been printed")
+            storm.join().expect("the reconnecting thread panicked")
         })?;
-        back.record(start.elapsed().as_nanos() as u64);
+        durations.record(start.elapsed().as_nanos() as u64);
         cpu += process::cpu_us(&options.pids)? - cpu_before;
         let is_lost = |(session, hello): (&Connection, &Hello)| {
             session.hello().session_id != hello.session_id
         };
-        assert!(!sessions.iter().zip(&hellos).any(is_lost), "a session was lost");
+        if sessions.iter().zip(&hellos).any(is_lost) {
+            return Err(io::Error::other("session expired. Increase --session-timeout"));
+        }
     }
     let mut report = Report::default();
     report.figure("sessions", options.sessions as f64);
     let clients = (options.sessions * options.rounds) as f64;
     report.figure("server_us_per_client", cpu as f64 / clients);
-    report.latency("all back", back);
+    report.latency("all back", durations);
     report.latency("reads", readers.totals.all());
     Ok(report)
 }

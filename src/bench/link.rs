@@ -1,30 +1,30 @@
-//! One pipelined connection of the load generator: as many requests as allowed are under way, each
-//! readiness event costs one read and one write, however many replies it brings.
+//! One pipelined connection of the load generator. Each readiness event costs one read and one
+//! write, regardless of the number of replies.
 
 use std::collections::VecDeque;
 use std::io;
 
 use super::request::Kind;
-use ironkeeper::client::conn::invalid;
-use ironkeeper::transport::stream::Stream;
+use crate::client::conn::invalid;
+use crate::transport::stream::Stream;
 
 /// Length prefix and reply header: the part of a reply that the generator looks at.
 const REPLY_HEAD: usize = 20;
 
-/// A reply, as much as is read of it.
+/// The decoded part of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reply {
     pub kind: Kind,
-    /// When its request was handed to the kernel: nanoseconds of the engine's clock.
+    /// When the request was sent, in nanoseconds of the engine's clock.
     pub sent_at: u64,
     pub err: i32,
 }
 
-/// A stream that nobody waits for.
+/// A non-blocking stream.
 pub trait Socket {
-    /// How many bytes, and whether that was all for now.
+    /// Returns the number of bytes read, and whether the socket is drained.
     fn read_now(&mut self, into: &mut [u8]) -> io::Result<(usize, bool)>;
-    /// How many bytes, 0 if there is no room.
+    /// Returns the number of bytes written, which is 0 if the send buffer is full.
     fn write_now(&mut self, bytes: &[u8]) -> io::Result<usize>;
 }
 
@@ -43,7 +43,7 @@ impl Socket for Stream {
 pub struct Link<S> {
     pub stream: S,
     out: Vec<u8>,
-    /// The beginning of a reply whose rest has not come yet.
+    /// The start of an incomplete reply.
     partial: Vec<u8>,
     in_flight: VecDeque<(Kind, u64)>,
     first_xid: i32,
@@ -55,12 +55,12 @@ impl<S: Socket> Link<S> {
         Self { stream, out, partial, in_flight, first_xid: 1 }
     }
 
-    /// Requests without an answer.
+    /// The number of unanswered requests.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// Adds the request that `encode` appends under the xid given to it, unless it has none.
+    /// Queues the request that `encode` appends for the given xid. Returns `false` if it has none.
     pub fn push(
         &mut self,
         now: u64,
@@ -76,7 +76,7 @@ impl<S: Socket> Link<S> {
         }
     }
 
-    /// Writes what the socket takes; the rest waits for the next call.
+    /// Writes as much as the socket accepts, and keeps the rest for the next call.
     pub fn flush(&mut self) -> io::Result<()> {
         let mut done = 0;
         while done < self.out.len() {
@@ -89,17 +89,19 @@ impl<S: Socket> Link<S> {
         Ok(())
     }
 
-    /// Reads once into `scratch` and hands every complete reply to `on_reply`.
-    /// Says whether there may be more to read.
+    /// Reads once into `scratch` and passes each complete reply to `on_reply`. Returns whether
+    /// there may be more to read.
     pub fn read(
         &mut self,
         scratch: &mut [u8],
         mut on_reply: impl FnMut(Reply),
     ) -> io::Result<bool> {
         let kept = self.partial.len();
-        assert!(kept < scratch.len(), "a reply of more than {} bytes", scratch.len());
+        if kept >= scratch.len() {
+            return Err(invalid(format!("reply exceeds {kept} bytes. Reduce --value-size")));
+        }
         scratch[..kept].copy_from_slice(&self.partial);
-        let (got, is_all) = self.stream.read_now(&mut scratch[kept..])?;
+        let (got, is_drained) = self.stream.read_now(&mut scratch[kept..])?;
         let mut rest = &scratch[..kept + got];
         while let Some((frame, tail)) = split_frame(rest) {
             rest = tail;
@@ -109,23 +111,26 @@ impl<S: Socket> Link<S> {
         }
         self.partial.clear();
         self.partial.extend_from_slice(rest);
-        Ok(!is_all)
+        Ok(!is_drained)
     }
 
     /// Matches a frame with the oldest request; notifications and pings match none.
     fn reply(&mut self, frame: &[u8]) -> io::Result<Option<Reply>> {
         let Some(head) = frame.first_chunk::<REPLY_HEAD>() else {
-            return Err(invalid(format!("a reply of {} bytes", frame.len())));
+            return Err(invalid(format!("reply too short: {} bytes", frame.len())));
         };
         let xid = i32::from_be_bytes([head[4], head[5], head[6], head[7]]);
         if xid < 0 {
             return Ok(None);
         }
         let Some((kind, sent_at)) = self.in_flight.pop_front() else {
-            return Err(invalid(format!("reply {xid} to no request")));
+            return Err(invalid(format!("unexpected reply: xid {xid}")));
         };
         if xid != self.first_xid {
-            return Err(invalid(format!("reply {xid} came before reply {}", self.first_xid)));
+            return Err(invalid(format!(
+                "Xid out of order: got {xid}, expected {}",
+                self.first_xid
+            )));
         }
         self.first_xid = self.first_xid.wrapping_add(1) & i32::MAX;
         let err = i32::from_be_bytes([head[16], head[17], head[18], head[19]]);
@@ -143,23 +148,23 @@ fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 mod tests {
     use super::*;
 
-    /// What is read comes from a list of pieces; what is written is kept, a few bytes a call.
-    struct Pieces {
-        pieces: VecDeque<Vec<u8>>,
+    /// A socket that reads from a list of chunks, and accepts `capacity` bytes of writes.
+    struct MockSocket {
+        chunks: VecDeque<Vec<u8>>,
         written: Vec<u8>,
-        takes: usize,
+        capacity: usize,
     }
 
-    impl Socket for Pieces {
+    impl Socket for MockSocket {
         fn read_now(&mut self, into: &mut [u8]) -> io::Result<(usize, bool)> {
-            let piece = self.pieces.pop_front().unwrap_or_default();
-            into[..piece.len()].copy_from_slice(&piece);
-            Ok((piece.len(), true))
+            let chunk = self.chunks.pop_front().unwrap_or_default();
+            into[..chunk.len()].copy_from_slice(&chunk);
+            Ok((chunk.len(), true))
         }
 
         fn write_now(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let n = bytes.len().min(self.takes);
-            self.takes -= n;
+            let n = bytes.len().min(self.capacity);
+            self.capacity -= n;
             self.written.extend_from_slice(&bytes[..n]);
             Ok(n)
         }
@@ -174,19 +179,19 @@ mod tests {
         out
     }
 
-    fn link(pieces: &[&[u8]]) -> Link<Pieces> {
-        let pieces = pieces.iter().map(|p| p.to_vec()).collect();
-        Link::new(Pieces { pieces, written: vec![], takes: 3 })
+    fn link(chunks: &[&[u8]]) -> Link<MockSocket> {
+        let chunks = chunks.iter().map(|p| p.to_vec()).collect();
+        Link::new(MockSocket { chunks, written: vec![], capacity: 3 })
     }
 
     #[test]
-    fn replies_in_pieces_are_put_together() {
+    fn fragmented_replies_are_reassembled() {
         let bytes = [reply_bytes(1, 0, b"abc"), reply_bytes(-1, 0, b""), reply_bytes(2, -101, b"")]
             .concat();
         for cut in 0..bytes.len() {
             let mut link = link(&[&bytes[..cut], &bytes[cut..]]);
             if cut == 0 {
-                link.stream.pieces.pop_front();
+                link.stream.chunks.pop_front();
             }
             link.push(5, |_, _| Some(Kind::Read));
             link.push(6, |_, _| Some(Kind::Set));
@@ -209,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_socket_does_not_take_waits() {
+    fn unsent_bytes_are_kept_for_the_next_flush() {
         let mut link = link(&[]);
         link.push(0, |xid, out| {
             out.extend_from_slice(b"hello");
@@ -219,7 +224,7 @@ mod tests {
         assert!(!link.push(0, |_, _| None));
         link.flush().unwrap();
         assert_eq!(link.stream.written, b"hel");
-        link.stream.takes = 9;
+        link.stream.capacity = 9;
         link.flush().unwrap();
         assert_eq!(link.stream.written, b"hello");
     }

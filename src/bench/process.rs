@@ -1,14 +1,14 @@
-//! What the kernel says about a process: processor time and resident memory.
+//! Reads the CPU time and resident memory of processes from `/proc`.
 
 use std::fs;
 use std::io;
 
-use ironkeeper::client::conn::invalid;
+use crate::client::conn::invalid;
 
 /// Length of a tick of `/proc/PID/stat`: `USER_HZ` is 100 on every Linux that Rust runs on.
 const TICK_US: u64 = 10_000;
 
-/// Microseconds of processor time, user and system, of all threads of these processes.
+/// The user and system CPU time of these processes, in microseconds.
 pub fn cpu_us(pids: &[u32]) -> io::Result<u64> {
     let mut ticks = 0;
     for pid in pids {
@@ -27,7 +27,7 @@ pub fn rss_kb(pids: &[u32]) -> io::Result<u64> {
 }
 
 fn stat_ticks(stat: &str) -> io::Result<u64> {
-    // The command's name may hold anything, so count from the parenthesis that ends it.
+    // The command name may contain any character, so count fields from its closing parenthesis.
     let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
     let mut times = fields.split_whitespace().skip(11).map(str::parse::<u64>);
     match (times.next(), times.next()) {
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processor_time_is_found_behind_any_name() {
+    fn cpu_time_is_parsed_after_any_command_name() {
         let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 99 0 0 0 31 11 0 0 20 0 1 0 5 6 7";
         assert_eq!(stat_ticks(stat).unwrap(), 42);
         assert!(stat_ticks("7 (a) S 1").is_err());

@@ -1,16 +1,17 @@
-//! The nodes that a load needs before it starts.
+//! Creates the znodes that a workload needs before it starts.
 
 use std::io;
 
-use super::dial::open_sessions;
+use super::connect::open_sessions;
 use super::engine::{Engine, Workload};
 use super::options::Options;
 use super::request::{Kind, Template};
-use ironkeeper::client::conn::{Connection, invalid};
-use ironkeeper::wire::proto::CreateRequest;
-use ironkeeper::wire::{Acl, CreateMode, ErrorCode, Record, code};
+use crate::client::conn::{Connection, invalid};
+use crate::client::error::{self, Error};
+use crate::wire::proto::CreateRequest;
+use crate::wire::{Acl, CreateMode, ErrorCode, Record, code};
 
-/// Requests under way while a tree is being prepared.
+/// Requests in flight during setup.
 const OUTSTANDING: usize = 256;
 
 /// Template of the paths of keys below `root`.
@@ -18,7 +19,7 @@ pub fn key_path(root: &str) -> String {
     format!("{root}/k#######")
 }
 
-/// Template of the paths of created nodes: parent and node, whose name has 13 bytes.
+/// The path template of created znodes: a parent, and a child with a 13-byte name.
 pub fn node_path(root: &str) -> String {
     format!("{root}/p####/node-########")
 }
@@ -31,7 +32,7 @@ pub struct Each<F> {
 }
 
 impl<F: FnMut(u32, i32, &mut Vec<u8>) -> Kind> Each<F> {
-    /// `put` appends the request for a number under an xid.
+    /// `put` appends the request for a number, with the given xid.
     pub fn new(limit: u32, put: F) -> Self {
         Self { next: 0, limit, put }
     }
@@ -52,7 +53,7 @@ pub fn session(options: &Options) -> io::Result<Connection> {
     Ok(open_sessions(options, 1)?.remove(0))
 }
 
-/// Creates one node; gives its path, or the error code.
+/// Creates a znode. Returns its path, or the error code.
 fn create(
     session: &mut Connection,
     path: &str,
@@ -72,13 +73,13 @@ fn create(
     Ok(Ok(body.record().map_err(invalid)?))
 }
 
-/// Creates a node with this value, and all nodes above it, unless they are there.
+/// Creates a znode and its ancestors with this value, skipping those that exist.
 pub fn create_path_with(session: &mut Connection, path: &str, value: &[u8]) -> io::Result<()> {
     let ends = path.match_indices('/').map(|(i, _)| i).skip(1).chain([path.len()]);
     for end in ends {
         match create(session, &path[..end], value, CreateMode::Persistent)? {
             Err(err) if err != ErrorCode::NodeExists.code() => {
-                return Err(invalid(format!("create {}: error {err}", &path[..end])));
+                return Err(invalid(Error::new(err, &path[..end])));
             }
             _ => {}
         }
@@ -86,18 +87,18 @@ pub fn create_path_with(session: &mut Connection, path: &str, value: &[u8]) -> i
     Ok(())
 }
 
-/// [`create_path_with`] an empty value, over a session of its own.
+/// Calls [`create_path_with`] with an empty value, in a new session.
 pub fn create_path(options: &Options, path: &str) -> io::Result<()> {
     create_path_with(&mut session(options)?, path, b"")
 }
 
-/// A fresh node below the root, so that no run meets the nodes of another.
+/// Creates a sequential znode under the root, so that runs do not share znodes.
 pub fn run_root(options: &Options) -> io::Result<String> {
     let mut session = session(options)?;
     create_path_with(&mut session, &options.root, b"")?;
     let prefix = format!("{}/run-", options.root);
     create(&mut session, &prefix, b"", CreateMode::PersistentSequential)?
-        .map_err(|err| invalid(format!("create {prefix}: error {err}")))
+        .map_err(|err| invalid(Error::new(err, &prefix)))
 }
 
 /// Creates the keys that are read and set.
@@ -122,6 +123,6 @@ fn each(options: &Options, count: u32, template: &Template) -> io::Result<()> {
     engine.totals.errors.remove(&ErrorCode::NodeExists.code());
     match engine.totals.errors.first_key_value() {
         None => Ok(()),
-        Some((err, n)) => Err(invalid(format!("{n} creates failed with error {err}"))),
+        Some((err, n)) => Err(invalid(format!("{n} creates failed: {}", error::text(*err)))),
     }
 }

@@ -1,5 +1,5 @@
-//! What the machine itself takes: small appends into a preallocated file, one fdatasync each, and
-//! waking a thread that sleeps – the floor under every write's latency.
+//! Measures the host's lower bound for write latency: small appends to a preallocated file with one
+//! fdatasync each, and the time to wake a sleeping thread.
 
 use std::fs::{self, File};
 use std::hint;
@@ -15,13 +15,18 @@ use super::histogram::Histogram;
 use super::options::Options;
 use super::report::Report;
 
-/// After which nobody is awake any more who was.
+/// Long enough for the other thread to fall asleep.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Java's and our transaction logs grow by this much at a time.
 const PREALLOCATED: usize = 64 << 20;
+/// The approximate size of a transaction without its data.
+const RECORD_OVERHEAD: usize = 100;
 
 pub fn disk(options: &Options) -> io::Result<Report> {
+    if options.value_size + RECORD_OVERHEAD >= PREALLOCATED {
+        return Err(io::Error::other("--value-size must be smaller than the 64 MB test file"));
+    }
     let path = options.dir.join(format!("ironkeeper-bench-{}", std::process::id()));
     let result = measure(options, &File::create_new(&path)?);
     fs::remove_file(&path)?;
@@ -34,7 +39,7 @@ pub fn disk(options: &Options) -> io::Result<Report> {
 fn measure(options: &Options, file: &File) -> io::Result<Histogram> {
     file.write_all_at(&vec![0; PREALLOCATED], 0)?;
     file.sync_all()?;
-    let record = vec![b'v'; options.value_size + 100];
+    let record = vec![b'v'; options.value_size + RECORD_OVERHEAD];
     let mut histogram = Histogram::default();
     for i in 0..options.rounds {
         let offset = (i * record.len()) % (PREALLOCATED - record.len());
@@ -46,14 +51,14 @@ fn measure(options: &Options, file: &File) -> io::Result<Histogram> {
     Ok(histogram)
 }
 
-/// From a byte that is sent until the thread that waits for it runs, on another core: this one is
-/// kept busy.
+/// Measures the time from sending a byte until the thread blocked on it runs. This thread spins, so
+/// the other one wakes on another core.
 fn wake_ups(rounds: usize) -> io::Result<Histogram> {
     let (mut caller, mut sleeper) = UnixStream::pair()?;
     let (sender, woken) = bounded(1);
     let mut histogram = Histogram::default();
     thread::scope(|scope| {
-        // Ends when the caller hangs up.
+        // Exits when `caller` is closed.
         scope.spawn(move || {
             while sleeper.read_exact(&mut [0]).is_ok() {
                 let _ = sender.send(Instant::now());

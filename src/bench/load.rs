@@ -1,17 +1,17 @@
-//! Loads that keep connections full: a mix of operations for a time, or a fill with many nodes.
+//! The pipelined workloads: a mix of operations, and a bulk creation of znodes.
 
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::dial::open_sessions;
-use super::engine::{Engine, Silence, Workload};
+use super::connect::open_sessions;
+use super::engine::{Drain, Engine, Workload};
 use super::options::Options;
 use super::process;
 use super::report::Report;
 use super::request::{Kind, Mix, Random, Template};
 use super::setup;
 
-/// Children that a fill gives to each parent.
+/// The number of children per parent in `fill`.
 const PER_PARENT: u32 = 1000;
 
 /// A random mix; each connection creates and deletes below a parent of its own.
@@ -21,14 +21,14 @@ pub struct MixLoad {
     keys: u32,
     /// By [`Kind`].
     templates: Vec<Template>,
-    /// Nodes that each connection has created, and how many of them, oldest first, it deleted.
-    made: Vec<(u32, u32)>,
+    /// For each connection, the number of znodes created and the number deleted, oldest first.
+    counts: Vec<(u32, u32)>,
     /// Requests still to send; `u64::MAX` when time is the limit.
     pub left: u64,
 }
 
 impl MixLoad {
-    /// `run`: the node below which everything happens.
+    /// `run` is the parent of all znodes of this run.
     pub fn new(options: &Options, run: &str) -> Self {
         let value = vec![b'v'; options.value_size];
         let template = |kind| {
@@ -43,7 +43,7 @@ impl MixLoad {
             random: Random::new(std::process::id().into()),
             keys: options.keys,
             templates: Kind::ALL.into_iter().map(template).collect(),
-            made: vec![(0, 0); options.connections],
+            counts: vec![(0, 0); options.connections],
             left: options.ops.unwrap_or(u64::MAX),
         }
     }
@@ -54,7 +54,7 @@ impl Workload for MixLoad {
         self.left = self.left.checked_sub(1)?;
         let random = self.random.next();
         let mut kind = self.mix.pick(random >> 16);
-        let (created, deleted) = &mut self.made[link];
+        let (created, deleted) = &mut self.counts[link];
         if kind == Kind::Delete && created == deleted {
             kind = Kind::Create;
         }
@@ -74,7 +74,7 @@ impl Workload for MixLoad {
     }
 }
 
-/// Runs the mix: warm-up, then the measured window, then what is still under way.
+/// Warms up, measures, and then drains the requests in flight.
 pub fn mix(options: &Options) -> io::Result<Report> {
     let run = setup::run_root(options)?;
     setup::keys(options, &run)?;
@@ -88,11 +88,11 @@ pub fn mix(options: &Options) -> io::Result<Report> {
     }
     let deadline = options.ops.is_none().then(|| Instant::now() + options.duration);
     let report = measure(options, &mut engine, &mut load, deadline)?;
-    engine.run(&mut Silence, Some(Instant::now() + Duration::from_secs(30)))?;
+    engine.run(&mut Drain, Some(Instant::now() + Duration::from_secs(30)))?;
     Ok(report)
 }
 
-/// Creates `--nodes` nodes, a thousand to a parent, names of 13 bytes.
+/// Creates `--nodes` znodes with 13-byte names, 1,000 per parent.
 pub fn fill(options: &Options) -> io::Result<Report> {
     let root = format!("{}/fill", options.root);
     setup::create_path(options, &root)?;
@@ -108,7 +108,7 @@ pub fn fill(options: &Options) -> io::Result<Report> {
     measure(options, &mut engine, &mut load, None)
 }
 
-/// Runs the engine between two looks at the processes.
+/// Runs the engine, and samples the processes' CPU time before and after.
 fn measure(
     options: &Options,
     engine: &mut Engine,

@@ -1,4 +1,4 @@
-//! What a benchmark prints: for people, or with `--json` one object on one line. Pure.
+//! The results of a benchmark, as a table or as one line of JSON. Pure.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use super::histogram::Histogram;
 /// Percentiles that are shown.
 const SHARES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p999", 0.999)];
 
-/// Figures by name, in the order in which they were found, then latencies.
+/// Named figures in insertion order, followed by latencies.
 #[derive(Debug, Default)]
 pub struct Report {
     figures: Vec<(String, f64)>,
@@ -74,7 +74,7 @@ fn columns(h: &Histogram) -> Vec<(&'static str, f64)> {
     columns
 }
 
-/// Three digits after the point are enough for any figure here.
+/// Rounds to three decimal places.
 fn round(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_forms() {
+    fn a_report_is_formatted_as_json_and_as_text() {
         let mut report = Report::default();
         report.figure("ops_per_s", 99_000.123_45);
         let mut h = Histogram::default();

@@ -9,33 +9,33 @@ use mio::{Events, Interest, Poll, Token};
 use super::histogram::Histogram;
 use super::link::{Link, Reply};
 use super::request::Kind;
-use ironkeeper::client::conn::Connection;
-use ironkeeper::transport::stream::Stream;
+use crate::client::conn::Connection;
+use crate::transport::stream::Stream;
 
-/// Bytes taken off a socket at once: the largest reply fits.
+/// The size of the read buffer, which must hold the largest reply.
 const SCRATCH: usize = 2 << 20;
 
-/// Where requests come from.
+/// A source of requests.
 pub trait Workload {
-    /// Appends the next request of connection `link` under `xid`. `None`: that was all of them.
+    /// Appends the next request of connection `link` with this `xid`. Returns `None` when done.
     fn next(&mut self, link: usize, xid: i32, out: &mut Vec<u8>) -> Option<Kind>;
 }
 
-/// Has nothing to ask: lets what is under way come to its end.
-pub struct Silence;
+/// Sends nothing, so that the requests in flight can complete.
+pub struct Drain;
 
-impl Workload for Silence {
+impl Workload for Drain {
     fn next(&mut self, _: usize, _: i32, _: &mut Vec<u8>) -> Option<Kind> {
         None
     }
 }
 
-/// What came back.
+/// Statistics of the replies.
 #[derive(Debug, Default)]
 pub struct Totals {
     /// By [`Kind`], successes and failures alike.
     pub latencies: [Histogram; 5],
-    /// How many replies carried which error code.
+    /// The number of replies with each error code.
     pub errors: BTreeMap<i32, u64>,
 }
 
@@ -81,8 +81,8 @@ impl Engine {
         self.links.len()
     }
 
-    /// Keeps every connection busy until the deadline, or until all requests are answered and the
-    /// workload has no more. Requests under way at the deadline stay so.
+    /// Keeps every connection busy until the deadline, or until the workload is exhausted and all
+    /// requests are answered. Requests that are in flight at the deadline remain so.
     pub fn run(
         &mut self,
         workload: &mut impl Workload,
@@ -112,7 +112,7 @@ impl Engine {
         self.epoch.elapsed().as_nanos() as u64
     }
 
-    /// Takes the replies off one connection and sends as many new requests.
+    /// Reads the replies of one connection and sends as many new requests.
     fn serve(&mut self, i: usize, workload: &mut impl Workload) -> io::Result<()> {
         loop {
             let now = self.epoch.elapsed().as_nanos() as u64;

@@ -1,0 +1,189 @@
+//! Describes a subcommand of the `ironkeeper` program, and derives its option parser, its help and
+//! its usage errors from that description. The commands typed into the shell have their own grammar
+//! in `cli::args`.
+
+mod error;
+mod java;
+
+use std::process::ExitCode;
+
+use getopts::{HasArg, Matches, Occur};
+
+use super::print::{err, out_part};
+
+pub(crate) use error::UsageError;
+
+/// Java's exit code for an invalid command line or configuration.
+pub(crate) const INVALID_INVOCATION: u8 = 2;
+
+const HELP: Opt = Opt::flag("h", "help", "print this help");
+
+/// A subcommand.
+pub(crate) struct Subcommand {
+    pub name: &'static str,
+    /// One line for the list of commands.
+    pub summary: &'static str,
+    /// The arguments of each form of the command. The list of commands shows the first.
+    pub forms: &'static [&'static str],
+    pub description: &'static str,
+    pub options: &'static [Opt],
+    pub grammar: Grammar,
+    /// Must not have any effect before it returns an error.
+    pub run: fn(&Arguments) -> Result<ExitCode, UsageError>,
+    /// Reports a usage error. Replacements for Java's tools use those tools' exit codes.
+    pub reject: fn(&Subcommand, &UsageError) -> ExitCode,
+}
+
+/// The spellings that a command accepts besides those of `getopts`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Grammar {
+    /// None.
+    Getopts,
+    /// `-Dname=value` anywhere.
+    Properties,
+    /// Every unknown option is a JVM option, such as `-Dname=value` or `-Xmx1g`.
+    Jvm,
+    /// Apache's toolkits: long options may have one dash or be abbreviated, and negative numbers
+    /// are operands. With `optional_dashes`, `left` means `--left`.
+    Toolkit { optional_dashes: bool },
+    /// Apache's shell: long options may have one dash, unknown options are ignored, and the first
+    /// operand ends the options.
+    Shell,
+}
+
+/// An option of a subcommand. Either name may be empty.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Opt {
+    short: &'static str,
+    long: &'static str,
+    /// The placeholder for the value in the help. Empty for a flag.
+    value: &'static str,
+    help: &'static str,
+}
+
+impl Opt {
+    pub const fn flag(short: &'static str, long: &'static str, help: &'static str) -> Self {
+        Self { short, long, value: "", help }
+    }
+
+    pub const fn value(
+        short: &'static str,
+        long: &'static str,
+        value: &'static str,
+        help: &'static str,
+    ) -> Self {
+        Self { short, long, value, help }
+    }
+
+    fn takes_value(&self) -> bool {
+        !self.value.is_empty()
+    }
+}
+
+/// A parsed command line.
+#[derive(Debug)]
+pub(crate) struct Arguments {
+    matches: Matches,
+    /// JVM options, and the options that the shell ignores.
+    unknown: Vec<String>,
+    pub operands: Vec<String>,
+}
+
+impl Arguments {
+    pub fn has(&self, option: &str) -> bool {
+        self.matches.opt_present(option)
+    }
+
+    /// The value of an option. If it is repeated, the last one takes precedence.
+    pub fn value(&self, option: &str) -> Option<String> {
+        self.matches.opt_strs(option).pop()
+    }
+
+    /// The operands, which must be as many as there are `names`.
+    pub fn exactly<const N: usize>(
+        &self,
+        names: [&'static str; N],
+    ) -> Result<&[String; N], UsageError> {
+        let count = self.operands.len();
+        self.operands.as_slice().try_into().map_err(|_| match names.get(count) {
+            Some(name) => UsageError::Missing(name),
+            None => UsageError::UnexpectedOperand(self.operands[N].clone()),
+        })
+    }
+
+    /// The JVM options followed by `operands`, as `config::load` expects them.
+    pub fn jvm_options_and(&self, operands: &[String]) -> Vec<String> {
+        [&self.unknown, operands].concat()
+    }
+}
+
+impl Subcommand {
+    /// Defaults for the struct update syntax.
+    pub const DEFAULT: Self = Self {
+        name: "",
+        summary: "",
+        forms: &[""],
+        description: "",
+        options: &[],
+        grammar: Grammar::Getopts,
+        run: |_| Ok(ExitCode::SUCCESS),
+        reject: Self::report,
+    };
+
+    /// Parses the arguments that follow the command's name, then prints the help or runs it.
+    pub fn main(&self, arguments: &[String]) -> ExitCode {
+        let result = self.parse(arguments).and_then(|arguments| {
+            if arguments.has(HELP.long) {
+                out_part!("{}", self.help());
+                return Ok(ExitCode::SUCCESS);
+            }
+            // JVM options have one dash, with few exceptions, so this is probably a typo.
+            for option in arguments.unknown.iter().filter(|it| it.starts_with("--") && *it != "--")
+            {
+                err!("ironkeeper {}: ignoring unknown option '{option}'", self.name);
+            }
+            (self.run)(&arguments)
+        });
+        result.unwrap_or_else(|error| (self.reject)(self, &error))
+    }
+
+    pub fn parse(&self, arguments: &[String]) -> Result<Arguments, UsageError> {
+        let options: Vec<Opt> = self.all_options().collect();
+        let java::Translated { options, mut operands, unknown } =
+            java::translate(self.grammar, &options, arguments)?;
+        let mut matches = self.parser().parse(options)?;
+        operands.append(&mut matches.free);
+        Ok(Arguments { matches, unknown, operands })
+    }
+
+    pub fn help(&self) -> String {
+        self.parser().usage(&format!("{}\n\n{}", self.usage(), self.description))
+    }
+
+    /// Prints a usage error and the command's forms.
+    pub fn report(&self, error: &UsageError) -> ExitCode {
+        let (name, usage) = (self.name, self.usage());
+        err!("ironkeeper {name}: {error}\n{usage}\nRun 'ironkeeper {name} --help' for details.");
+        ExitCode::from(INVALID_INVOCATION)
+    }
+
+    fn usage(&self) -> String {
+        let line = |form| format!("ironkeeper {} {form}", self.name).trim_end().to_owned();
+        format!("usage: {}", self.forms.iter().map(line).collect::<Vec<_>>().join("\n       "))
+    }
+
+    fn all_options(&self) -> impl Iterator<Item = Opt> {
+        self.options.iter().copied().chain([HELP])
+    }
+
+    fn parser(&self) -> getopts::Options {
+        // Java's parsers accept a repeated option.
+        let occur = if self.grammar == Grammar::Getopts { Occur::Optional } else { Occur::Multi };
+        let mut parser = getopts::Options::new();
+        for option in self.all_options() {
+            let has_arg = if option.takes_value() { HasArg::Yes } else { HasArg::No };
+            parser.opt(option.short, option.long, option.help, option.value, has_arg, occur);
+        }
+        parser
+    }
+}

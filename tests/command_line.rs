@@ -1,0 +1,365 @@
+//! The command line of the `ironkeeper` program: help, option spellings, usage errors and the
+//! benchmark. Also runs the example in the documentation of `ironkeeper::client`.
+
+#[path = "../src/client/example.rs"]
+mod example;
+#[path = "process/port.rs"]
+mod port;
+
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use ironkeeper::client::Client;
+use ironkeeper::client::conn::{Connection, Hello, greet};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_ironkeeper");
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A temporary working directory.
+struct Sandbox(PathBuf);
+
+#[derive(Debug, PartialEq)]
+struct Output {
+    code: i32,
+    out: String,
+    err: String,
+}
+
+impl Sandbox {
+    fn new(name: &str) -> Self {
+        let name = format!("ironkeeper-command-line-{name}-{}", std::process::id());
+        let dir = std::env::temp_dir().join(name);
+        fs::create_dir_all(&dir).unwrap();
+        Self(dir)
+    }
+
+    /// Contains a transaction log and two snapshots written by a Java server.
+    fn with_data(name: &str) -> Self {
+        let sandbox = Self::new(name);
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/disk/plain");
+        for file in ["log.1", "snapshot.0", "snapshot.11d"] {
+            fs::copy(golden.join("version-2").join(file), sandbox.0.join(file)).unwrap();
+        }
+        fs::write(sandbox.0.join("zoo.cfg"), "dataDir=.\n").unwrap();
+        sandbox
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let mut command = Command::new(PROGRAM);
+        command.args(line.split_whitespace()).current_dir(&self.0).env_clear();
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let code = output.status.code().expect(line);
+        Output { code, out: text(&output.stdout), err: text(&output.stderr) }
+    }
+
+    #[track_caller]
+    fn succeed(&self, line: &str) -> String {
+        let Output { code, out, err } = self.run(line);
+        assert_eq!((code, err.as_str()), (0, ""), "{line}");
+        out
+    }
+
+    fn file_count(&self) -> usize {
+        fs::read_dir(&self.0).unwrap().count()
+    }
+}
+
+impl Drop for Sandbox {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// A port to which no command may connect.
+struct UnusedPort(TcpListener);
+
+impl UnusedPort {
+    fn new() -> Self {
+        Self(TcpListener::bind("127.0.0.1:0").unwrap())
+    }
+
+    fn address(&self) -> String {
+        self.0.local_addr().unwrap().to_string()
+    }
+
+    fn assert_unused(&self) {
+        self.0.set_nonblocking(true).unwrap();
+        assert_eq!(self.0.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    }
+}
+
+/// A standalone server.
+struct Server {
+    process: Child,
+    address: String,
+    sandbox: Sandbox,
+}
+
+impl Server {
+    fn start(name: &str) -> Self {
+        let (sandbox, port) = (Sandbox::new(name), port::free_port());
+        let config = format!(
+            "dataDir=data\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n"
+        );
+        fs::write(sandbox.0.join("zoo.cfg"), config).unwrap();
+        let log = fs::File::create(sandbox.0.join("log")).unwrap();
+        // The kernel kills the server if the test dies.
+        let process = Command::new("setpriv")
+            .args(["--pdeathsig", "KILL", "--", PROGRAM, "server", "-Xmx1g", "zoo.cfg"])
+            .arg("-Dzookeeper.admin.enableServer=false")
+            .current_dir(&sandbox.0)
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .spawn()
+            .unwrap();
+        let server = Self { process, address: format!("127.0.0.1:{port}"), sandbox };
+        let deadline = Instant::now() + TIMEOUT;
+        while !server.sandbox.run(&format!("4lw 127.0.0.1 {port} srvr")).out.contains("Mode: ") {
+            let log = fs::read_to_string(server.sandbox.0.join("log")).unwrap();
+            assert!(Instant::now() < deadline, "the server did not start:\n{log}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        server
+    }
+
+    fn children(&self, path: &str) -> Vec<String> {
+        let client = Client::connect(&self.address, 30_000, false, |_| {}).unwrap();
+        let (mut children, _) = client.get_children(path, false).unwrap();
+        client.close();
+        children.sort();
+        children
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn every_command_prints_its_help_and_does_nothing_else() {
+    let (sandbox, port) = (Sandbox::new("help"), UnusedPort::new());
+    let address = port.address();
+    let overview = sandbox.succeed("help");
+    assert_eq!([sandbox.succeed("--help"), sandbox.succeed("-h")], [overview.as_str(); 2]);
+    let rows = overview.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let names: Vec<&str> = rows.map_while(|row| row.split_whitespace().next()).collect();
+    assert_eq!(names.len(), 19, "{overview}");
+    for name in names {
+        let help = sandbox.succeed(&format!("help {name}"));
+        assert!(help.starts_with(&format!("usage: ironkeeper {name}")), "{help}");
+        assert!(help.contains("-h, --help"), "{help}");
+        let arguments = match name {
+            "cli" => format!("-server {address}"),
+            "bench" => format!("fill -s {address}"),
+            _ => String::new(),
+        };
+        for option in ["--help", "-h"] {
+            assert_eq!(sandbox.succeed(&format!("{name} {arguments} {option}")), help);
+        }
+    }
+    let four_letter_word = format!("4lw {} srvr -h", address.replace(':', " "));
+    for line in ["install dir --help", "server zoo.cfg -h", "purge . -n 3 -h", &four_letter_word] {
+        assert!(sandbox.succeed(line).starts_with("usage: "), "{line}");
+    }
+    assert_eq!(sandbox.file_count(), 0);
+    port.assert_unused();
+}
+
+#[test]
+fn a_usage_error_names_the_mistake_and_has_no_effect() {
+    let (sandbox, port) = (Sandbox::with_data("errors"), UnusedPort::new());
+    let files = sandbox.file_count();
+    for (line, code, message) in [
+        ("", 2, "usage: ironkeeper COMMAND"),
+        ("dance", 2, "unknown command 'dance'"),
+        ("--dance", 2, "unknown option '--dance'"),
+        ("help dance", 2, "unknown command 'dance'"),
+        ("install", 2, "missing DIRECTORY"),
+        ("install --prefix=dir", 2, "unknown option '--prefix'"),
+        ("install a b", 2, "unexpected argument 'b'"),
+        ("recover --dryrun zoo.cfg", 2, "unknown option '--dryrun'"),
+        ("recover -n zoo.cfg", 2, "unknown option '-n'"),
+        ("recover --dry-run=no zoo.cfg", 2, "unexpected value for option '--dry-run'"),
+        ("recover -Da=b", 2, "missing CONFIG"),
+        ("set-aside remove --dry-run zoo.cfg", 2, "unknown option '--dry-run'"),
+        ("set-aside delete zoo.cfg", 2, "invalid value 'delete'"),
+        ("setting zoo.cfg", 2, "missing KEY"),
+        ("setting zoo.cfg tickTme", 2, "unknown setting 'tickTme'"),
+        ("4lw 127.0.0.1", 2, "missing PORT"),
+        ("4lw 127.0.0.1 65536 srvr", 2, "invalid value '65536' for PORT"),
+        ("digest", 2, "missing USER"),
+        ("digest :password", 2, "missing USER"),
+        ("digest --sha256 a:b", 2, "unknown option '--sha256'"),
+        ("purge . -n", 1, "missing value for option '-n'"),
+        ("purge . -n 2", 1, "count should be greater than or equal to 3"),
+        ("purge . -n 3 --dry-run", 1, "unknown option '--dry-run'"),
+        ("snapshot -jsno snapshot.0", 2, "unknown option '-jsno'"),
+        ("snapshot -d -json snapshot.0", 2, "cannot be combined"),
+        ("snapshot-summary snapshot.0 / x", 2, "invalid value 'x' for DEPTH"),
+        ("snapshot-compare -l a -r b -b 1", 2, "missing --nodes"),
+        ("snapshot-compare -l a -r b -b 1 -n x", 2, "invalid value 'x' for --nodes"),
+        ("snapshot-compare -l a -r b -b 1 -n 1 c", 2, "unexpected argument 'c'"),
+        ("txnlog", 1, "missing FILE"),
+        ("txnlog -rq log.1", 1, "unknown option '-rq'"),
+        ("txnlog -ü log.1", 1, "unknown option '-ü'"),
+        ("txnlog -c log.1", 1, "-c and -z must be used together"),
+        ("txnlog -c log.1 -z", 1, "missing value for option '--zxid'"),
+        ("txnlog -c --zxid=x log.1", 1, "invalid value 'x' for --zxid"),
+        ("cli -server ADDRESS -timeout", 1, "Error: no argument found for option -timeout"),
+        ("cli -server ADDRESS -timeout x", 1, "invalid value 'x' for -timeout"),
+        ("bench -s ADDRESS", 2, "missing MODE"),
+        ("bench dance -s ADDRESS", 2, "invalid value 'dance' for MODE"),
+        ("bench mix -s ADDRESS word", 2, "unexpected argument 'word'"),
+        ("bench mix -s ADDRESS --mix=read:50", 2, "the shares add up to 50"),
+        ("bench mix -s ADDRESS -c 1 -c 2", 2, "repeated option '--connections'"),
+        ("bench disk -v 70000000", 1, "--value-size must be smaller"),
+    ] {
+        let output = sandbox.run(&line.replace("ADDRESS", &port.address()));
+        assert!(output.code == code && output.err.contains(message), "{line}: {output:?}");
+        // Like Java's tool, `purge` prints its usage to standard output.
+        let is_java_usage = line.starts_with("purge") && output.out.starts_with("Usage:\nPurge");
+        assert!(output.out.is_empty() || is_java_usage, "{line}: {output:?}");
+    }
+    assert_eq!(sandbox.file_count(), files);
+    port.assert_unused();
+}
+
+#[test]
+fn txnlog_accepts_all_spellings() {
+    let sandbox = Sandbox::with_data("txnlog");
+    for arguments in [
+        "-c -z 5 log.1",
+        "log.1 --chop --zxid 0x5",
+        "--chop --zxid=5 log.1",
+        "-chop -zxid 5 log.1",
+        "--ch --zx=5 -- log.1",
+        "-cz 5 log.1",
+        "-zc 5 log.1",
+        "-cz5 log.1",
+        "-c -z=5 log.1",
+        "-cc -z 4 -z 5 log.1 ignored",
+    ] {
+        sandbox.succeed(&format!("txnlog {arguments}"));
+        fs::remove_file(sandbox.0.join("log.1.chopped5")).expect(arguments);
+    }
+}
+
+#[test]
+fn the_snapshot_tools_accept_all_spellings() {
+    let sandbox = Sandbox::with_data("snapshots");
+    let compare = |arguments: &str| -> Vec<String> {
+        let out = sandbox.succeed(&format!("snapshot-compare {arguments}"));
+        out.lines().filter(|line| !line.ends_with(" seconds")).map(String::from).collect()
+    };
+    let expected = compare("-l snapshot.0 -r snapshot.11d -b -1 -n 2");
+    assert!(expected.iter().any(|line| line.contains("found only in right tree")));
+    for arguments in [
+        "--left=snapshot.0 --right=snapshot.11d --bytes=-1 --nodes=2",
+        "--left snapshot.0 --right snapshot.11d --bytes -1 --nodes 2",
+        "-left snapshot.0 --r snapshot.11d bytes -1 -n 7 -n2",
+    ] {
+        assert_eq!(compare(arguments), expected, "{arguments}");
+    }
+    for option in ["-json", "--json"] {
+        assert!(sandbox.succeed(&format!("snapshot {option} snapshot.0")).starts_with("[1,0,"));
+    }
+    assert!(sandbox.succeed("snapshot -d snapshot.0").contains("  data = "));
+    assert!(sandbox.succeed("snapshot-summary snapshot.11d / 1").contains("children: "));
+    assert_eq!(sandbox.succeed("snapshot-summary snapshot.11d / -1"), "\n");
+}
+
+#[test]
+fn system_properties_and_jvm_options_are_accepted_anywhere() {
+    let sandbox = Sandbox::with_data("properties");
+    assert_eq!(sandbox.succeed("setting -Xmx1g zoo.cfg snapCount -Dzookeeper.snapCount=7"), "7\n");
+    let output = sandbox.run("setting --enable-preview zoo.cfg dataDir");
+    assert_eq!(output.code, 0);
+    assert_eq!(output.err, "ironkeeper setting: ignoring unknown option '--enable-preview'\n");
+    assert_eq!(sandbox.succeed("set-aside list -Da=b zoo.cfg -Dc"), "");
+    let output = sandbox.run("recover -Da=b --dry-run zoo.cfg --dry-run");
+    assert!(output.code == 1 && output.err.contains("no usable data"), "{output:?}");
+    for line in ["purge . -n 3", "purge . . --count=3"] {
+        sandbox.succeed(line);
+    }
+    assert_eq!(sandbox.succeed("--version"), sandbox.succeed("version ignored"));
+}
+
+#[test]
+fn the_shell_accepts_both_spellings_and_leaves_the_rest_to_its_command() {
+    let server = Server::start("shell");
+    let run = |line: &str| {
+        server.sandbox.run(&format!("cli {}", line.replace("ADDRESS", &server.address)))
+    };
+    for line in ["-server ADDRESS -x -r create -s /a", "-server ADDRESS --timeout=9000 create /b"] {
+        assert_eq!(run(line).code, 0, "{line}");
+    }
+    let output = run("-server ADDRESS create /c -h");
+    assert!(output.code == 1 && output.err.contains("Unrecognized option: -h"), "{output:?}");
+    assert_eq!(server.children("/"), ["a0000000000", "b", "zookeeper"]);
+}
+
+#[test]
+fn every_benchmark_mode_runs_and_creates_only_the_documented_znodes() {
+    let server = Server::start("bench");
+    let (address, pid) = (&server.address, server.process.id());
+    let common = format!("-s {address} --beside={address} -p {pid} -c 2 -k 10 --rounds 2 --json");
+    for (arguments, expected) in [
+        ("mix -m read:40,set:20,create:20,delete:10,exists:10 -n 200", "\"ops\":200,"),
+        ("mix -w 0.05 -t 0.1", "\"errors\":0,"),
+        ("fill --nodes=1001", "\"errors\":0,"),
+        ("watch --sessions 3", "\"last event\":{\"count\":2,"),
+        ("idle --sessions 3 -t 0.1", "{\"sessions\":3,"),
+        ("reconnect --sessions 3", "\"all back\":{\"count\":2,"),
+        ("gap -t 0.2", "\"sessions_lost\":0,"),
+        ("disk", "\"fdatasync\":{\"count\":2,"),
+    ] {
+        let files = server.sandbox.file_count();
+        let json = server.sandbox.succeed(&format!("bench {arguments} {common}"));
+        assert!(json.contains(expected) && json.lines().count() == 1, "{arguments}: {json}");
+        assert_eq!(server.sandbox.file_count(), files, "{arguments}");
+    }
+    assert_eq!(server.children("/"), ["bench", "zookeeper"]);
+    let mut names = server.children("/bench");
+    names.iter_mut().for_each(|name| name.retain(|c| !c.is_ascii_digit()));
+    assert_eq!(names, ["fill", "gap", "run-", "run-", "run-", "watched"]);
+    assert_eq!(server.children("/bench/fill/p0001"), ["node-00001000"]);
+
+    assert_eq!(server.sandbox.run(&format!("cli -server {address} deleteall /bench")).code, 0);
+    assert_eq!(server.children("/"), ["zookeeper"]);
+    let output = server.sandbox.run(&format!("bench mix -s {address} --root relative"));
+    assert!(output.code == 1 && output.err.starts_with("Benchmark failed: "), "{output:?}");
+}
+
+#[test]
+fn the_released_benchmark_function_returns_the_exit_code() {
+    let sandbox = Sandbox::new("function");
+    let disk = |dir: &Path| {
+        let arguments = ["disk", "--rounds", "1", "--dir", dir.to_str().unwrap()];
+        ironkeeper::tools::bench::main(&arguments.map(String::from))
+    };
+    assert_eq!((disk(&sandbox.0), disk(&sandbox.0.join("missing"))), (0, 1));
+    assert_eq!(ironkeeper::tools::bench::main(&[]), 2);
+}
+
+#[test]
+fn the_documented_client_example_runs() {
+    let server = Server::start("example");
+    example::example(&server.address).unwrap();
+    assert_eq!(server.children("/"), ["zookeeper"]);
+}
+
+#[test]
+fn greet_opens_sessions_concurrently() {
+    let server = Server::start("greet");
+    let address = server.address.parse().unwrap();
+    let sockets = [(); 2].map(|()| greet(address, &Hello::new(30_000), TIMEOUT).unwrap());
+    let ids = sockets.map(|socket| Connection::welcomed(socket.into()).unwrap().hello().session_id);
+    assert!(ids[0] != ids[1] && !ids.contains(&0), "{ids:?}");
+}
