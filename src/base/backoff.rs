@@ -4,11 +4,10 @@
 
 use std::time::{Duration, Instant};
 
+use super::log_limiter::LogLimiter;
+
 /// What has lasted for so many of the longest pauses has not failed.
 const LASTS: u32 = 10;
-
-/// Between two lines in the log about the same trouble.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
 
 /// Pauses that double from the first to the last.
 #[derive(Debug)]
@@ -40,17 +39,15 @@ impl Backoff {
     }
 }
 
-/// Lets a line into the log at once, and then once a minute.
+/// The released form of [`LogLimiter::per_minute`]. Its clock starts at the first call.
+#[doc(hidden)]
 #[derive(Debug, Default)]
-pub struct Seldom(Option<Instant>);
+pub struct Seldom(Option<(Instant, LogLimiter)>);
 
 impl Seldom {
     pub fn is_due(&mut self, now: Instant) -> bool {
-        let due = self.0.is_none_or(|told| now.duration_since(told) >= TOLD_EVERY);
-        if due {
-            self.0 = Some(now);
-        }
-        due
+        let (origin, limiter) = self.0.get_or_insert((now, LogLimiter::per_minute()));
+        limiter.allows(now.duration_since(*origin).as_millis() as i64)
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod background;
 pub mod backoff;
 pub mod hash;
+pub(crate) mod log_limiter;
 pub mod mailbox;
 pub mod metrics;
 pub mod sys;

@@ -5,6 +5,8 @@ use std::fmt;
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, BorrowedFd};
+use std::sync::LazyLock;
+use std::time::Instant;
 
 /// Bytes that nobody can foretell.
 pub fn random<const N: usize>() -> [u8; N] {
@@ -473,6 +475,12 @@ pub(crate) fn evict(file: &impl AsRawFd) {
 #[cfg(not(target_os = "linux"))]
 pub fn write_back(_: &impl AsRawFd, _: u64, _: u64) -> io::Result<()> {
     Ok(())
+}
+
+/// Milliseconds on a monotonic clock that starts at the first call.
+pub(crate) fn monotonic_ms() -> i64 {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    ORIGIN.elapsed().as_millis() as i64
 }
 
 /// What the process has used of the processors.

@@ -1,14 +1,17 @@
-//! ClientCounts the clients that come, and deals them out to the I/O threads in turn.
+//! Admits new client connections and distributes them round-robin to the I/O threads, or to the
+//! handshake threads if the port accepts TLS.
 //! Java: `NIOServerCnxnFactory.AcceptThread`.
 
-use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::{AsFd, AsRawFd};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use super::Shared;
+use super::client_counts::Rejection;
 use super::handshakes::Letter;
 use super::mail::Mail;
+use super::rejections;
+use super::shared::Shared;
+use crate::base::log_limiter::LogLimiter;
 use crate::base::mailbox::Sender;
 use crate::base::metrics::ServerMetrics;
 use crate::base::sys;
@@ -18,50 +21,6 @@ use crate::transport::stream::Stream;
 /// Files that the process may open besides its clients, for logs, snapshots and links; a quarter of
 /// all if there are few.
 const RESERVED_FILES: u64 = 256;
-/// At most one line about refused connections in so many ms.
-const LOG_INTERVAL: i64 = 1000;
-
-/// How many connections there are, in all and by address.
-#[derive(Debug, Default)]
-pub struct ClientCounts(Mutex<HashMap<IpAddr, usize>>);
-
-/// Which limit turns a client away, and how that is said.
-type Refusal = (&'static str, String);
-
-impl ClientCounts {
-    /// ClientCounts a connection unless there are too many (0: no limit); then says so.
-    fn enter(&self, ip: IpAddr, max_per_ip: usize, max: usize) -> Result<(), Refusal> {
-        let mut by_ip = self.lock();
-        if max > 0 && by_ip.values().sum::<usize>() >= max {
-            return Err(("maxCnxns", format!("Too many connections max allowed is {max}")));
-        }
-        let here = by_ip.entry(ip).or_default();
-        if max_per_ip > 0 && *here >= max_per_ip {
-            let why = format!("Too many connections from /{ip} - max is {max_per_ip}");
-            return Err(("maxClientCnxns", why));
-        }
-        *here += 1;
-        Ok(())
-    }
-
-    pub fn leave(&self, ip: IpAddr) {
-        let mut by_ip = self.lock();
-        if let Some(here) = by_ip.get_mut(&ip) {
-            *here -= 1;
-            if *here == 0 {
-                by_ip.remove(&ip);
-            }
-        }
-    }
-
-    pub fn total(&self) -> usize {
-        self.lock().values().sum()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
-        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-    }
-}
 
 /// How clients speak that come to a port, and who receives them if they may speak TLS.
 #[derive(Clone)]
@@ -70,28 +29,6 @@ pub enum Port {
     Tls(Vec<Sender<Letter>>),
     /// Plain text or TLS.
     Both(Vec<Sender<Letter>>),
-}
-
-/// What is wrong with many clients earns one line a second.
-#[derive(Debug, Default)]
-pub struct Complaints {
-    /// When the next line may come, ms.
-    next: i64,
-    unlogged: u64,
-}
-
-impl Complaints {
-    pub fn add(&mut self, what: &str, now: i64) {
-        self.unlogged += 1;
-        if now >= self.next {
-            let more = match self.unlogged {
-                1 => String::new(),
-                n => format!(" ({n} since the last such line)"),
-            };
-            log::warn!("{what}{more}");
-            *self = Self { next: now + LOG_INTERVAL, unlogged: 0 };
-        }
-    }
 }
 
 /// See the module.
@@ -103,7 +40,7 @@ pub struct Acceptor {
     /// says with it how many are taken.
     max_files: u64,
     next_thread: usize,
-    complaints: Complaints,
+    log_limiter: LogLimiter,
 }
 
 impl Acceptor {
@@ -118,7 +55,7 @@ impl Acceptor {
             port,
             max_files: max_files - RESERVED_FILES.min(max_files / 4),
             next_thread: 0,
-            complaints: Complaints::default(),
+            log_limiter: rejections::RATE,
         }
     }
 
@@ -129,7 +66,7 @@ impl Acceptor {
         });
         match taken {
             Ok((socket, peer)) => self.deal_out(socket, peer),
-            Err(e) => self.complain(&e.to_string()),
+            Err(e) => self.record_rejection(&e.to_string()),
         }
     }
 
@@ -141,7 +78,7 @@ impl Acceptor {
             if let Err(e) = sys::reset_on_close(socket.as_fd()) {
                 log::warn!("{peer}: cannot set linger to 0: {e}");
             }
-            return self.complain(&why);
+            return self.record_rejection(&why);
         }
         log::debug!("Accepted socket connection from {peer}");
         self.next_thread = self.next_thread.wrapping_add(1);
@@ -160,8 +97,8 @@ impl Acceptor {
         }
     }
 
-    /// ClientCounts a client unless there are too many; then says so.
-    fn admit(&self, socket: &TcpStream, ip: IpAddr) -> Result<(), Refusal> {
+    /// Counts the connection, or returns the limit that rejects it.
+    fn admit(&self, socket: &TcpStream, ip: IpAddr) -> Result<(), Rejection> {
         if socket.as_raw_fd() as u64 >= self.max_files {
             let why = "the process has no file left for it: raise its limit (ulimit -n)";
             return Err(("ulimit", why.into()));
@@ -170,31 +107,9 @@ impl Acceptor {
         self.shared.counts.enter(ip, options.max_client_cnxns, options.max_cnxns)
     }
 
-    fn complain(&mut self, why: &str) {
+    fn record_rejection(&mut self, why: &str) {
         self.metrics.connection_rejected.add(1);
         let what = format!("Error accepting new connection: {why}");
-        self.complaints.add(&what, self.shared.now());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn connections_are_counted_by_address_and_in_all() {
-        let counts = ClientCounts::default();
-        let (a, b) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
-        assert_eq!(counts.enter(a, 2, 3), Ok(()));
-        assert_eq!(counts.enter(a, 2, 3), Ok(()));
-        let refused = counts.enter(a, 2, 3).unwrap_err().1;
-        assert_eq!(refused, "Too many connections from /10.0.0.1 - max is 2");
-        assert_eq!(counts.enter(b, 2, 3), Ok(()));
-        let refused = counts.enter(b, 2, 3).unwrap_err().1;
-        assert_eq!(refused, "Too many connections max allowed is 3");
-        counts.leave(a);
-        assert_eq!(counts.enter(b, 2, 3), Ok(()));
-        assert_eq!(counts.total(), 3);
-        assert_eq!(counts.enter(b, 0, 0), Ok(()));
+        rejections::warn(&mut self.log_limiter, self.shared.now(), &what);
     }
 }

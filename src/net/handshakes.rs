@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Registry, Token};
 
-use super::Shared;
-use super::acceptor::Complaints;
 use super::mail::Mail;
+use super::rejections;
+use super::shared::Shared;
+use crate::base::log_limiter::LogLimiter;
 use crate::base::mailbox::{Receiver, Sender};
 use crate::base::metrics::ServerMetrics;
 use crate::tls;
@@ -90,7 +91,7 @@ pub struct Handshakes {
     due: VecDeque<(i64, usize)>,
     /// How many have come: a number for each.
     count: usize,
-    complaints: Complaints,
+    log_limiter: LogLimiter,
 }
 
 impl Handshakes {
@@ -112,7 +113,7 @@ impl Handshakes {
             ready: VecDeque::new(),
             due: VecDeque::new(),
             count: 0,
-            complaints: Complaints::default(),
+            log_limiter: rejections::RATE,
         }
     }
 
@@ -272,7 +273,7 @@ impl Handshakes {
         self.shared.counts.leave(guest.peer.ip());
         self.metrics.unsuccessful_handshake.add(1);
         let what = format!("{}: no connection by TLS: {why}", guest.peer);
-        self.complaints.add(&what, self.shared.now());
+        rejections::warn(&mut self.log_limiter, self.shared.now(), &what);
         guest.stream.close();
     }
 

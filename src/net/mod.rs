@@ -4,24 +4,26 @@
 //! concerns connections.
 
 mod acceptor;
+mod client_counts;
 mod client_table;
 mod connection;
 mod handshakes;
 mod io_thread;
 mod mail;
 mod options;
+mod rejections;
 mod round;
+mod shared;
 mod stats;
 mod view;
 mod worker;
 
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Sender, unbounded};
 use mio::{Poll, Waker};
@@ -31,27 +33,25 @@ pub use crate::compat::net::*;
 pub use connection::{Connection, Fate};
 pub use options::Options;
 pub use round::{FourLetterWord, Round, Tally};
+pub use shared::Submit;
 pub use stats::{ConnInfo, NetTotals};
 pub use view::{ServerView, Serving};
 
 use crate::auth::{AuthSchemes, EnforceAuth};
 use crate::base::mailbox::{self, UNBOUNDED, mailbox};
 use crate::base::metrics::{self, ServerMetrics};
-use crate::pipeline::throttle::{self, BlueThrottle, SessionKind};
-use crate::pipeline::{ConnId, IoEvent, ToIo};
+use crate::pipeline::{ConnId, ToIo};
 use crate::tls;
+use crate::transport;
 use crate::tree::Db;
-use acceptor::{Acceptor, ClientCounts, Port};
+use acceptor::{Acceptor, Port};
+use client_counts::ClientCounts;
 use handshakes::{Handshakes, Letter};
 use io_thread::SharedWorker;
 use mail::Mail;
+use shared::{Shared, Throttle};
 use stats::NetStats;
 use worker::Worker;
-
-/// Where I/O threads put what the commit thread must order. May block while its queue is full.
-pub trait Submit: Send + Sync {
-    fn submit(&self, batch: Vec<IoEvent>);
-}
 
 /// What the front end needs of the rest of the server.
 pub struct Backend {
@@ -74,85 +74,6 @@ pub struct Tls {
     pub sockets: Vec<TcpListener>,
     /// `client.portUnification`: at the other ports they may, too.
     pub everywhere: bool,
-}
-
-/// What all threads of the front end share.
-struct Shared {
-    options: Options,
-    db: Arc<Db>,
-    auth: Arc<AuthSchemes>,
-    enforce: Option<EnforceAuth>,
-    view: Arc<ServerView>,
-    /// One for each I/O thread.
-    mailboxes: Vec<mailbox::Sender<Mail>>,
-    /// One for each I/O thread.
-    stats: Vec<NetStats>,
-    counts: ClientCounts,
-    /// TLS handshakes that are not over.
-    handshakes: AtomicI64,
-    throttle: Throttle,
-    started: Instant,
-}
-
-impl Shared {
-    /// Milliseconds since the front end started.
-    fn now(&self) -> i64 {
-        self.started.elapsed().as_millis() as i64
-    }
-
-    /// Requests read and not answered yet, as [`throttle::in_process`] counts them.
-    fn in_process(&self) -> i64 {
-        let sum = |of: fn(&NetStats) -> &AtomicI64| -> i64 {
-            self.stats.iter().map(|stats| of(stats).load(Relaxed)).sum()
-        };
-        let (requests, bytes) = (sum(|s| &s.outstanding), sum(|s| &s.unanswered_bytes));
-        throttle::in_process(requests, bytes, self.view.is_behind())
-    }
-
-    fn large_bytes(&self) -> i64 {
-        self.stats.iter().map(|stats| stats.large_bytes.load(Relaxed)).sum()
-    }
-}
-
-/// Milliseconds since 1970.
-fn wall_clock() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64)
-}
-
-/// The connection throttle with its source of chance.
-struct Throttle {
-    enabled: bool,
-    blue: Mutex<(BlueThrottle, RandomState)>,
-}
-
-impl Throttle {
-    fn new(options: &Options) -> Self {
-        let blue = options.connection_throttle.clone();
-        Self {
-            enabled: blue.tokens > 0,
-            blue: Mutex::new((BlueThrottle::new(blue, 0), RandomState::new())),
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (BlueThrottle, RandomState)> {
-        self.blue.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-    }
-
-    fn admit(&self, kind: SessionKind, now: i64, metrics: &ServerMetrics) -> bool {
-        let mut deficit = 0;
-        if self.enabled {
-            let (blue, random) = &mut *self.lock();
-            // 53 random bits make a fraction below 1; the state is not used twice.
-            let chance = (random.hash_one(now) >> 11) as f64 / (1u64 << 53) as f64;
-            *random = RandomState::new();
-            if !blue.admit(kind, now, chance) {
-                return false;
-            }
-            deficit = blue.deficit();
-        }
-        metrics.connection_token_deficit.add(deficit);
-        true
-    }
 }
 
 /// The way to the connections. Cheap to clone; outlives the threads.
@@ -244,18 +165,18 @@ impl Clients {
 pub struct NetHandle {
     clients: Clients,
     addresses: Vec<SocketAddr>,
-    listener: Arc<Listener>,
+    listener: Arc<transport::Listener>,
     tls: Option<TlsHandle>,
     threads: Vec<JoinHandle<()>>,
 }
 
 /// Where clients come by TLS and nobody else, and the threads that receive them.
 struct TlsHandle {
-    listener: Listener,
+    listener: transport::Listener,
     threads: Vec<mailbox::Sender<Letter>>,
 }
 
-/// Starts to serve clients at `sockets` (see [`listener::bind`]).
+/// Starts to serve clients at `sockets` (see [`transport::listener::bind`]).
 pub fn start(
     options: Options,
     sockets: Vec<TcpListener>,
@@ -316,9 +237,10 @@ fn listen(
     metrics: Arc<ServerMetrics>,
     port: Port,
     sockets: Vec<TcpListener>,
-) -> io::Result<Listener> {
+) -> io::Result<transport::Listener> {
     let mut acceptor = Acceptor::new(Arc::clone(shared), metrics, port);
-    Listener::start(whom, shared.options.backlog, sockets, move |peer| acceptor.take(peer))
+    let accept = move |peer| acceptor.take(peer);
+    transport::Listener::start(whom, shared.options.backlog, sockets, accept)
 }
 
 /// Starts the threads that shake hands; there are half as many as I/O threads, which have the
@@ -350,7 +272,7 @@ impl NetHandle {
         &self.clients
     }
 
-    pub fn listener(&self) -> &Arc<Listener> {
+    pub fn listener(&self) -> &Arc<transport::Listener> {
         &self.listener
     }
 

@@ -9,7 +9,7 @@ use super::*;
 use crate::auth::AuthConfig;
 use crate::config::Address;
 use crate::pipeline::throttle::RequestLimits;
-use crate::pipeline::{ClientRequest, CloseReason, ConnId, ReplyEntry, reply};
+use crate::pipeline::{ClientRequest, CloseReason, ConnId, IoEvent, ReplyEntry, reply};
 use crate::transport::stream::{Stream, toy};
 use crate::tree::{DataTree, Seed, TreeOptions, WatcherId, Watches};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReadRequest, ReplyHeader};

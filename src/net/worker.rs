@@ -17,7 +17,7 @@ use super::client_table::ClientTable;
 use super::connection::{Connection, Fate};
 use super::mail::Mail;
 use super::round::{FourLetterWord, Round, Tally};
-use super::{Shared, Submit};
+use super::shared::{Shared, Submit, wall_clock};
 use crate::base::mailbox::Receiver;
 use crate::base::metrics::ServerMetrics;
 use crate::pipeline::read::ReadView;
@@ -300,7 +300,7 @@ impl Worker {
                 Mail::Inspect(reply) => {
                     let options = &self.shared.options;
                     let in_process = self.shared.in_process();
-                    let epoch = super::wall_clock() - self.shared.now();
+                    let epoch = wall_clock() - self.shared.now();
                     let info = |c: &mut super::client_table::Client| {
                         c.conn.info(c.conn.takes_input(options, in_process), epoch + c.bucket)
                     };
@@ -319,7 +319,7 @@ impl Worker {
 
     pub(super) fn welcome(&mut self, stream: Stream, peer: SocketAddr) {
         let options = &self.shared.options;
-        let established = super::wall_clock();
+        let established = wall_clock();
         let kept = if options.tcp_keep_alive { stream.set_keepalive() } else { Ok(()) };
         let added = kept.and_then(|()| {
             let name = stream.peer_name();

@@ -9,63 +9,28 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use mio::Registry;
 
+pub use super::link_settings::{FIRST_LEARNER_LINK, LinkSettings, MAX_WAITING};
 use super::packets::{self, PacketReader, Steady};
+pub use super::progress::TransferProgress;
+#[doc(hidden)]
+pub use super::progress::TransferProgress as Told;
 use crate::base::background;
-use crate::net::ServerView;
 use crate::quorum::leader::LinkId;
 use crate::quorum::sync_plan::OnDisk;
 use crate::replica::{LinkCommand, LinkEvent};
 use crate::storage::log_range::{self, CommonPoint, LogRange, Wanted};
 use crate::storage::log_reader::RawTxn;
-use crate::storage::{Layout, SharedDisk, StorageError, snapshot};
+use crate::storage::{StorageError, snapshot};
 use crate::transport::stream::Stream;
-use crate::tree::TreeOptions;
 use crate::wire::Record;
 use crate::wire::quorum::{QuorumPacket, packet};
 
-/// Links that learners have opened are numbered from here on; those to a leader by the node. The
-/// numbers are tokens of a poll, too, so 32 bits have to do on some machines.
-pub const FIRST_LEARNER_LINK: LinkId = 1 << 30;
-
-/// Bytes that may wait for peers, see [`may_wait`].
-pub const MAX_WAITING: usize = 512 << 20;
-
 /// More at once than this is a long transfer.
 const LONG_BYTES: usize = 1 << 20;
-
-/// Between two lines in the log about a long transfer.
-const TOLD_EVERY: Duration = Duration::from_secs(10);
-
-/// Bounds and whereabouts a link needs.
-#[derive(Clone)]
-pub struct LinkSettings {
-    /// Bytes of the largest packet that a learner may send.
-    pub max_packet: usize,
-    /// [`MAX_WAITING`].
-    pub max_waiting: usize,
-    /// Bytes that wait on all links.
-    pub waiting: Arc<AtomicUsize>,
-    pub write_timeout: Duration,
-    pub disk: SharedDisk,
-    pub layout: Layout,
-    pub tree_options: TreeOptions,
-    /// The commit thread's poll, for the sockets of steady links.
-    pub poll: Arc<Registry>,
-    /// Says when this server is behind.
-    pub view: Arc<ServerView>,
-}
-
-impl LinkSettings {
-    /// Whether a link is to be left unread: what a leader sends has to be logged, and the log is
-    /// behind.
-    pub fn holds_back(&self, id: LinkId) -> bool {
-        id < FIRST_LEARNER_LINK && self.view.is_behind()
-    }
-}
 
 /// How much may wait for a peer while `waiting` bytes do for all of them: as much as is left, so
 /// that one alone has half of it, and many do not take the memory of all; but a little in any case.
@@ -308,9 +273,9 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
             return Err(io::Error::other("it is closed"));
         }
         state.long = true;
-        let told = Told::new(self.id, what);
+        let progress = TransferProgress::new(self.id, what);
         let Self { id, output, outbox, report, .. } = self;
-        Ok(Progressing { id: *id, output, outbox, report, told })
+        Ok(Progressing { id: *id, output, outbox, report, progress })
     }
 
     fn write_long(&mut self, item: LinkCommand) -> io::Result<()> {
@@ -381,36 +346,6 @@ fn put_committed(batch: &mut Vec<u8>, zxid: i64, txn: impl Into<Arc<[u8]>>) {
     QuorumPacket::bare(packet::COMMIT, zxid).write(batch);
 }
 
-/// Tells the log now and then how far a long transfer has come.
-pub struct Told {
-    id: LinkId,
-    what: &'static str,
-    bytes: usize,
-    next: Instant,
-}
-
-impl Told {
-    pub fn new(id: LinkId, what: &'static str) -> Self {
-        Self { id, what, bytes: 0, next: Instant::now() + TOLD_EVERY }
-    }
-
-    pub fn add(&mut self, bytes: usize) {
-        if let Some(line) = self.line(bytes, Instant::now()) {
-            log::info!("{line}");
-        }
-    }
-
-    /// What is to be told after `bytes` more, if it is time.
-    fn line(&mut self, bytes: usize, now: Instant) -> Option<String> {
-        self.bytes += bytes;
-        if now < self.next {
-            return None;
-        }
-        self.next = now + TOLD_EVERY;
-        Some(format!("link {}: {} MB {} so far", self.id, self.bytes >> 20, self.what))
-    }
-}
-
 /// Reports progress whenever the kernel has taken some, at the latest when a write has timed out
 /// with only part of it taken.
 struct Progressing<'a, F> {
@@ -418,14 +353,14 @@ struct Progressing<'a, F> {
     output: &'a Stream,
     outbox: &'a Outbox,
     report: &'a F,
-    told: Told,
+    progress: TransferProgress,
 }
 
 impl<F: Fn(LinkId, LinkEvent)> Write for Progressing<'_, F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let n = self.output.write(bytes)?;
         self.outbox.taken.fetch_add(n, Relaxed);
-        self.told.add(n);
+        self.progress.add(n);
         (self.report)(self.id, LinkEvent::Progress);
         Ok(n)
     }
@@ -439,14 +374,17 @@ impl<F: Fn(LinkId, LinkEvent)> Write for Progressing<'_, F> {
 mod tests {
     use std::io::Read;
     use std::net::TcpStream;
+    use std::time::Duration;
 
     use crossbeam_channel::unbounded;
     use mio::{Events, Poll};
 
     use super::*;
+    use crate::net::ServerView;
+    use crate::storage::Layout;
     use crate::storage::mem_disk::MemDisk;
     use crate::transport::stream::toy;
-    use crate::tree::DataTree;
+    use crate::tree::{DataTree, TreeOptions};
     use crate::wire::txn::CreateTxn;
     use crate::wire::{Acl, Txn, TxnHeader};
 
@@ -618,19 +556,5 @@ mod tests {
         // What the sockets hold counts as taken.
         assert!(link.outbox.lock().bytes < TREE_BYTES);
         drop(far);
-    }
-
-    #[test]
-    fn a_long_transfer_is_told_of_every_ten_seconds() {
-        let start = Instant::now();
-        let mut told = Told { id: 7, what: "are sent", bytes: 0, next: start + TOLD_EVERY };
-        let mut lines = Vec::new();
-        for second in 1..=29 {
-            let line = told.line(1 << 20, start + Duration::from_secs(second));
-            lines.extend(line.map(|line| (second, line)));
-        }
-        let expected =
-            [(10, "link 7: 10 MB are sent so far"), (20, "link 7: 20 MB are sent so far")];
-        assert_eq!(lines, expected.map(|(second, line)| (second, line.to_string())));
     }
 }

@@ -30,7 +30,7 @@ use std::time::Duration;
 use crossbeam_channel::{SendTimeoutError, Sender};
 use log::{info, warn};
 
-use crate::base::backoff::Seldom;
+use crate::base::log_limiter::LogLimiter;
 use crate::config::{Address, PeerAddress, QuorumConfig};
 use crate::peer::security::PeerSecurity;
 use crate::replica::Silence;
@@ -134,8 +134,8 @@ struct Shared {
     closed: AtomicBool,
     /// The id that the next observer without one gets.
     next_anonymous: AtomicI64,
-    /// Tells of callers with our own id.
-    same_id: Mutex<Seldom>,
+    /// Limits the error about a peer that has our own id.
+    same_id: Mutex<LogLimiter>,
 }
 
 /// A panic elsewhere ends the process; until then the state behind a lock is whole, since every
@@ -206,7 +206,7 @@ impl Mesh {
             peers: Mutex::default(),
             closed: AtomicBool::new(false),
             next_anonymous: AtomicI64::new(-1),
-            same_id: Mutex::default(),
+            same_id: Mutex::new(LogLimiter::per_minute()),
         });
         let listener = listener::start(shared.clone())?;
         let mut mesh = Mesh { shared, listener };

@@ -2,6 +2,8 @@
 //! These threads move packets; the replica makes every decision.
 
 pub mod link;
+mod link_settings;
 pub mod mesh;
 pub(crate) mod packets;
+mod progress;
 pub mod security;

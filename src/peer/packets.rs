@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use mio::{Interest, Registry, Token};
 
-use super::link::{LinkSettings, Told};
+use super::link_settings::LinkSettings;
+use super::progress::TransferProgress;
 use crate::base::background;
 use crate::quorum::leader::LinkId;
 use crate::replica::LinkEvent;
@@ -183,8 +184,8 @@ fn read_snapshot(
     settings: &LinkSettings,
     report: &(impl Fn(LinkId, LinkEvent) + Sync),
 ) -> io::Result<Box<DataTree>> {
-    let told = Told::new(id, "of the leader's snapshot are here");
-    let mut input = ProgressReader { id, input, report, unreported: 0, told };
+    let progress = TransferProgress::new(id, "of the leader's snapshot are here");
+    let mut input = ProgressReader { id, input, report, unreported: 0, progress };
     let read = || snapshot::read_stream(&mut input, zxid, settings.tree_options);
     background::run("snapshot-link", read)?.map(Box::new)
 }
@@ -195,7 +196,7 @@ struct ProgressReader<'a, R, F> {
     input: &'a mut R,
     report: &'a F,
     unreported: usize,
-    told: Told,
+    progress: TransferProgress,
 }
 
 impl<R: Read, F: Fn(LinkId, LinkEvent)> Read for ProgressReader<'_, R, F> {
@@ -203,7 +204,7 @@ impl<R: Read, F: Fn(LinkId, LinkEvent)> Read for ProgressReader<'_, R, F> {
         let n = self.input.read(buf)?;
         self.unreported += n;
         if self.unreported >= PROGRESS_BYTES {
-            self.told.add(std::mem::take(&mut self.unreported));
+            self.progress.add(std::mem::take(&mut self.unreported));
             (self.report)(self.id, LinkEvent::Progress);
         }
         Ok(n)

@@ -2,20 +2,22 @@
 //! SASL, or both. What a stranger sends or leaves out costs its own connection and, for a bounded
 //! time, one of a bounded number of threads.
 
+mod hosts;
 mod login;
 mod tls;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::base::backoff::Seldom;
+use crate::base::log_limiter::{KeyedLogLimiter, LogLimiter, Overflow};
+use crate::base::sys;
 use crate::config::{Address, Config, ConfigError, QuorumConfig};
 use crate::transport::dns;
 use crate::transport::stream::Stream;
+pub use hosts::MemberHosts;
 use login::PeerLogin;
 use tls::PeerTls;
 
@@ -32,20 +34,6 @@ pub struct PeerSecurity {
     tls: Option<PeerTls>,
     login: Option<PeerLogin>,
     hosts: MemberHosts,
-}
-
-/// The hosts of all members.
-#[derive(Debug, Default)]
-pub struct MemberHosts(Mutex<BTreeSet<String>>);
-
-impl MemberHosts {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn has(&self, host: &str) -> bool {
-        self.lock().iter().any(|member| member.eq_ignore_ascii_case(host))
-    }
 }
 
 impl PeerSecurity {
@@ -144,12 +132,15 @@ pub struct Reception {
     pub patience: Duration,
     /// Each connection whose other end is not known yet has a part in it.
     strangers: Arc<()>,
-    told: Arc<Mutex<Troubles>>,
+    /// Keyed by message: a rejected peer keeps reconnecting.
+    log_limiter: Arc<Mutex<KeyedLogLimiter<String>>>,
 }
 
 impl Reception {
     pub fn new(what: &'static str, security: Arc<PeerSecurity>, patience: Duration) -> Self {
-        Self { what, security, patience, strangers: Arc::default(), told: Arc::default() }
+        let limiter = KeyedLogLimiter::new(LogLimiter::per_minute(), MAX_TOLD, Overflow::Reset);
+        let log_limiter = Arc::new(Mutex::new(limiter));
+        Self { what, security, patience, strangers: Arc::default(), log_limiter }
     }
 
     /// Lets a connection in, on a thread of its own. `then` gets it, and has time until then.
@@ -158,10 +149,13 @@ impl Reception {
         (socket, from): (TcpStream, SocketAddr),
         then: impl FnOnce(Stream, Instant) -> io::Result<()> + Send + 'static,
     ) {
-        let Self { what, security, patience, strangers, told } = self.clone();
+        let Self { what, security, patience, strangers, log_limiter } = self.clone();
         let refuse = move |why: &str| {
             let line = format!("{what} connection from {} closed: {why}", from.ip());
-            told.lock().unwrap_or_else(PoisonError::into_inner).tell(line);
+            let mut limiter = log_limiter.lock().unwrap_or_else(PoisonError::into_inner);
+            if limiter.allows(line.clone(), sys::monotonic_ms()) {
+                log::warn!("{line}");
+            }
         };
         if Arc::strong_count(&strangers) > MAX_STRANGERS + 1 {
             return refuse(&format!("{MAX_STRANGERS} others have not said yet who they are"));
@@ -211,21 +205,6 @@ fn who_says(first: &[u8], has_tls: bool) -> Option<&'static str> {
             Some("it speaks TLS, which servers do not use here: set sslQuorum alike on all")
         }
         _ => None,
-    }
-}
-
-/// What has been said of connections: who is turned away comes again and again.
-#[derive(Debug, Default)]
-struct Troubles(BTreeMap<String, Seldom>);
-
-impl Troubles {
-    fn tell(&mut self, line: String) {
-        if self.0.len() >= MAX_TOLD {
-            self.0.clear();
-        }
-        if self.0.entry(line.clone()).or_default().is_due(Instant::now()) {
-            log::warn!("{line}");
-        }
     }
 }
 

@@ -12,7 +12,7 @@ use super::log_thread::Orders;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
 use crate::admin::Status;
-use crate::base::backoff::Seldom;
+use crate::base::log_limiter::LogLimiter;
 use crate::net::{Clients, ServerView, Serving};
 use crate::replica::{Command, Cx, Event, Now, Outputs, Replica};
 use crate::transport::Listener;
@@ -67,7 +67,7 @@ impl CommitThread {
             self.node.start(Cx { db: &db, now: now(self.started) }, &mut out);
         }
         self.deliver(&mut out);
-        let mut trouble = Seldom::default();
+        let mut log_limiter = LogLimiter::per_minute();
         loop {
             let now = self.now();
             let sleep = (self.node.next_deadline() - now.mono).clamp(0, SLEEP_MS_MAX);
@@ -80,7 +80,7 @@ impl CommitThread {
             }
             self.deliver(&mut out);
             let behind = self.node.is_behind();
-            if behind && trouble.is_due(Instant::now()) {
+            if behind && log_limiter.allows(self.now().mono) {
                 log::warn!("{BEHIND}");
             }
             self.view.set_behind(behind);

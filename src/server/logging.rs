@@ -18,16 +18,17 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{env, thread};
 
 use env_logger::{Builder, Target};
 use log::{LevelFilter, Log, Metadata, Record};
 
+use crate::base::log_limiter::KeyedLogLimiter;
 use crate::base::sys;
 use crate::config::Config;
 use crate::pipeline::audit;
-use limiter::{CallSite, Limiter};
+use limiter::CallSite;
 use lines::Lines;
 
 /// Lines that are to be written, of so many bytes at most.
@@ -149,15 +150,15 @@ impl Log for Logger {
     }
 }
 
-fn lock_limiter() -> MutexGuard<'static, Limiter> {
-    static LIMITER: Mutex<Limiter> = Mutex::new(Limiter::new());
+fn lock_limiter() -> MutexGuard<'static, KeyedLogLimiter<CallSite>> {
+    static LIMITER: Mutex<KeyedLogLimiter<CallSite>> = Mutex::new(limiter::per_call_site());
     LIMITER.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether the record may be logged. If not, it is counted in the next report.
 fn is_within_rate(record: &Record) -> bool {
-    let allowed =
-        !limiter::applies_to(record) || lock_limiter().allows(CallSite::of(record), Instant::now());
+    let allowed = !limiter::applies_to(record)
+        || lock_limiter().allows(CallSite::of(record), sys::monotonic_ms());
     if !allowed {
         schedule_report();
     }

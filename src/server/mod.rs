@@ -38,7 +38,7 @@ use crate::base::metrics::{self, ServerMetrics};
 use crate::base::sys;
 use crate::config::{Address, Config, ConfigError, load};
 use crate::net::{self, Backend, NetHandle, ServerView, Submit};
-use crate::peer::link::LinkSettings;
+use crate::peer::link::{LinkSettings, MAX_WAITING};
 use crate::peer::security::PeerSecurity;
 use crate::pipeline::IoEvent;
 use crate::replica::{Event, Replica};
@@ -449,7 +449,7 @@ fn start_peers(
     let sync_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit.max(1));
     let settings = LinkSettings {
         max_packet: config.jute_max_record() as usize + crate::peer::packets::MAX_AUTHINFO,
-        max_waiting: link::MAX_WAITING,
+        max_waiting: MAX_WAITING,
         waiting: Arc::default(),
         write_timeout: Duration::from_millis(sync_ms),
         disk: Arc::clone(&storage.disk),

@@ -13,8 +13,10 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::bounded;
 
 use super::exit;
-use crate::base::backoff::{Backoff, Seldom};
+use crate::base::backoff::Backoff;
+use crate::base::log_limiter::LogLimiter;
 use crate::base::mailbox::Sender;
+use crate::base::sys;
 use crate::config::{Address, Config, PeerAddress, QuorumConfig, WILDCARD};
 use crate::peer::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
 use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
@@ -207,7 +209,7 @@ impl Peers {
         let (shared, next_link) = (self.shared.clone(), Arc::clone(&self.next_link));
         let security = Arc::clone(&shared.security);
         let reception = Reception::new("learner", security, shared.settings.write_timeout);
-        let mut trouble = Seldom::default();
+        let mut log_limiter = LogLimiter::per_minute();
         let listener = Listener::start("learners", -1, Vec::new(), move |arrival| match arrival {
             Ok(arrival) => {
                 let (shared, id) = (shared.clone(), next_link.fetch_add(1, Relaxed));
@@ -217,7 +219,7 @@ impl Peers {
                     shared.start_link(id, stream, shared.settings.clone(), up)
                 });
             }
-            Err(e) if trouble.is_due(Instant::now()) => {
+            Err(e) if log_limiter.allows(sys::monotonic_ms()) => {
                 log::warn!("cannot accept a learner, trying again: {e}");
             }
             Err(_) => {}

@@ -13,7 +13,8 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Registry, Token, Waker};
 
 use super::dns;
-use crate::base::backoff::{Backoff, Seldom};
+use crate::base::backoff::Backoff;
+use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::Address;
 
@@ -76,11 +77,11 @@ pub fn wait_for_name<T>(
     mut bind: impl FnMut() -> io::Result<T>,
 ) -> io::Result<T> {
     let (began, mut pauses) = (Instant::now(), Backoff::new(RETRY[0], RETRY[1]));
-    let mut trouble = Seldom::default();
+    let mut log_limiter = LogLimiter::per_minute();
     loop {
         match bind() {
             Err(e) if e.kind() == io::ErrorKind::NotFound && began.elapsed() < limit => {
-                if trouble.is_due(Instant::now()) {
+                if log_limiter.allows(sys::monotonic_ms()) {
                     log::warn!("{name}: waiting up to {limit:?} for this name to be known: {e}");
                 }
                 thread::sleep(pauses.pause());
@@ -235,9 +236,9 @@ impl Shared {
         mut failing: impl FnMut(&io::Error, Duration),
     ) {
         let (began, mut pauses) = (Instant::now(), Backoff::new(RETRY[0], RETRY[1]));
-        let mut trouble = Seldom::default();
+        let mut log_limiter = LogLimiter::per_minute();
         loop {
-            let (mut failure, is_due) = (None, trouble.is_due(Instant::now()));
+            let (mut failure, is_due) = (None, log_limiter.allows(sys::monotonic_ms()));
             missing.retain(|address| {
                 let Err(e) = self.open(turn, address) else { return false };
                 if is_due {

@@ -1,7 +1,6 @@
 //! Replies leave in the order of their requests. Every request that cannot be answered at once
 //! takes a *slot* in a queue; a read behind an unanswered write goes the write's way.
 
-use super::requests::is_ordered;
 use super::{Connection, Fate, QUEUED_BYTES_PAUSE};
 use crate::net::options::Options;
 use crate::net::round::{Round, Tally};
@@ -177,6 +176,12 @@ impl Connection {
             }
         }
     }
+}
+
+/// Whether a request goes to the commit thread. `check` lives in multis only; sessions are created
+/// by connecting.
+pub(super) fn is_ordered(op: i32) -> bool {
+    op == code::SYNC || op::is_write(op) && !matches!(op, code::CHECK | code::CREATE_SESSION)
 }
 
 /// What a request with the commit thread counts for in [`QUEUED_BYTES_PAUSE`]: its body; a read

@@ -7,7 +7,7 @@ use byteorder::{BigEndian, ByteOrder};
 use log::Level;
 
 use super::Connection;
-use super::replies::SlotState;
+use super::replies::{SlotState, is_ordered};
 use crate::net::round::Round;
 use crate::net::view::Serving;
 use crate::pipeline::read::is_read;
@@ -84,12 +84,6 @@ impl Connection {
             caller: Caller { ids: Arc::clone(&self.ids) },
         }));
     }
-}
-
-/// Whether a request goes to the commit thread. `check` lives in multis only; sessions are created
-/// by connecting.
-pub(super) fn is_ordered(op: i32) -> bool {
-    op == code::SYNC || op::is_write(op) && !matches!(op, code::CHECK | code::CREATE_SESSION)
 }
 
 /// What a read-only server refuses. Its sessions end without anybody else.

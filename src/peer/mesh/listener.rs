@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use log::{error, warn};
 
 use super::{MeshEvent, Shared, dial, lock};
-use crate::base::backoff::Seldom;
+use crate::base::log_limiter::LogLimiter;
+use crate::base::sys;
 use crate::config::{Address, WILDCARD};
 use crate::peer::security::Reception;
 use crate::transport::Listener;
@@ -22,7 +23,7 @@ pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
     let config = &shared.config;
     let security = Arc::clone(&config.security);
     let reception = Reception::new("election", security, config.silence_timeout);
-    let mut trouble = Seldom::default();
+    let mut log_limiter = LogLimiter::per_minute();
     Listener::start("elections", -1, Vec::new(), move |arrival| {
         let prepared = arrival.and_then(|(socket, from)| {
             dial::set_options(&shared.config, &socket)?;
@@ -35,7 +36,7 @@ pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
                     receive(&shared, stream, from.ip(), deadline)
                 });
             }
-            Err(error) if trouble.is_due(Instant::now()) => {
+            Err(error) if log_limiter.allows(sys::monotonic_ms()) => {
                 warn!("cannot accept election connections, trying again: {error}");
             }
             Err(_) => {}
@@ -79,7 +80,7 @@ fn receive(
         sid => sid,
     };
     if sid == shared.config.sid {
-        if lock(&shared.same_id).is_due(Instant::now()) {
+        if lock(&shared.same_id).allows(sys::monotonic_ms()) {
             let own: Vec<_> = lock(&shared.own).iter().map(Address::to_string).collect();
             error!(
                 "a server at {from} has our own myid {sid}, which is for {}: correct the file \

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use log::{Level, debug, error, info, warn};
 
 use super::{MeshEvent, Shared, dial, lock, spawn};
-use crate::base::backoff::{Backoff, Seldom};
+use crate::base::backoff::Backoff;
+use crate::base::log_limiter::LogLimiter;
+use crate::base::sys;
 use crate::config::Address;
 use crate::replica::Silence;
 use crate::transport::connect;
@@ -29,7 +31,7 @@ const ANSWER_TIME: Duration = Duration::from_millis(400);
 /// Dials to one peer that may be under way.
 const MAX_DIALS: usize = 4;
 /// Who is here, there, and here again within this time is not one server that has moved.
-const MOVES_WITHIN: Duration = Duration::from_secs(10);
+const MOVES_WITHIN_MS: i64 = 10_000;
 
 pub(super) struct Peer {
     pub(super) sid: i64,
@@ -153,7 +155,7 @@ impl Peer {
     /// Somebody has called by this peer's id, from there, and says that it listens here.
     pub(super) fn called(&self, from: IpAddr, listens: &[Address]) {
         let caller = (from, listens.to_vec());
-        if let Some(other) = lock(&self.state).callers.other(caller.clone(), Instant::now()) {
+        if let Some(other) = lock(&self.state).callers.other(caller.clone(), sys::monotonic_ms()) {
             let id = self.sid;
             let [one, other] = [caller, other].map(|(from, listens)| {
                 let listens: Vec<_> = listens.iter().map(Address::to_string).collect();
@@ -498,26 +500,30 @@ type Caller = (IpAddr, Vec<Address>);
 
 /// Who has called by one id. A server may move, but not to and fro all the time: then there are
 /// two.
-#[derive(Default)]
 struct Callers {
     last: Option<Caller>,
     /// Who called before the last one, and when that one took over.
-    before: Option<(Caller, Instant)>,
-    told: Seldom,
+    before: Option<(Caller, i64)>,
+    log_limiter: LogLimiter,
+}
+
+impl Default for Callers {
+    fn default() -> Self {
+        Self { last: None, before: None, log_limiter: LogLimiter::per_minute() }
+    }
 }
 
 impl Callers {
     /// The other one of two, if it is time to say so.
-    fn other(&mut self, caller: Caller, now: Instant) -> Option<Caller> {
+    fn other(&mut self, caller: Caller, now: i64) -> Option<Caller> {
         if self.last.as_ref() == Some(&caller) {
             return None;
         }
         let last = self.last.replace(caller.clone())?;
         let before = self.before.replace((last.clone(), now));
-        let returns = before.is_some_and(|(before, moved)| {
-            before == caller && now.duration_since(moved) < MOVES_WITHIN
-        });
-        (returns && self.told.is_due(now)).then_some(last)
+        let returns =
+            before.is_some_and(|(before, moved)| before == caller && now - moved < MOVES_WITHIN_MS);
+        (returns && self.log_limiter.allows(now)).then_some(last)
     }
 }
 
@@ -527,16 +533,15 @@ mod tests {
 
     #[test]
     fn who_calls_from_here_and_there_in_turn_are_two() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
         let caller = |last| (IpAddr::from([10, 0, 0, last]), vec![Address::new("zk2", 3888)]);
         // The pause between calls, and which of them show that there are two.
         for (pause, shown) in [(1, vec![2, 62]), (11, vec![])] {
             let mut callers = Callers::default();
-            let call = |n: u32| {
+            let call = |n: i64| {
                 let (here, there) = (caller(n as u8 % 2), caller((n as u8 + 1) % 2));
-                let other = callers.other(here.clone(), start + n * pause * second);
+                let other = callers.other(here.clone(), n * pause * 1_000);
                 assert!(other.as_ref().is_none_or(|other| *other == there));
-                assert_eq!(callers.other(here, start + n * pause * second), None, "once more");
+                assert_eq!(callers.other(here, n * pause * 1_000), None, "once more");
                 other.map(|_| n)
             };
             assert_eq!((0..100).filter_map(call).collect::<Vec<_>>(), shown);

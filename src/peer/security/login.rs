@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use byteorder::{BE, ByteOrder, WriteBytesExt};
 
-use super::MemberHosts;
+use super::hosts::MemberHosts;
 use crate::auth::base64;
 use crate::auth::digest_md5::{self, Answer, Service};
 use crate::auth::kerberos::login;
@@ -167,7 +167,7 @@ fn check_ticket(
             Ok(Step::Done(principal)) => {
                 // Others of the realm have tickets, too.
                 let host = principal.split(['/', '@']).nth(1).unwrap_or_default();
-                let is_member = principal.contains('/') && hosts.has(host);
+                let is_member = principal.contains('/') && hosts.contains(host);
                 let why = || format!("the host of {principal} is in no server.N line");
                 return Ok(is_member.then_some(None).ok_or_else(why));
             }

@@ -5,8 +5,9 @@ use std::net::{IpAddr, TcpStream};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use super::MemberHosts;
-use crate::base::backoff::Seldom;
+use super::hosts::MemberHosts;
+use crate::base::log_limiter::LogLimiter;
+use crate::base::sys;
 use crate::config::{Address, Config, ConfigError, TlsFamily};
 use crate::tls;
 use crate::transport::dns;
@@ -22,7 +23,7 @@ pub struct PeerTls {
     takes_plain: bool,
     /// Whether DNS is asked what addresses are called; `None`: only those of members.
     reverse_lookup: Option<bool>,
-    mismatch_warning: Mutex<Seldom>,
+    mismatch_warning: Mutex<LogLimiter>,
 }
 
 impl PeerTls {
@@ -38,7 +39,7 @@ impl PeerTls {
             client: client.transpose().map_err(ConfigError::other)?,
             takes_plain: config.port_unification,
             reverse_lookup: settings.reverse_lookup,
-            mismatch_warning: Mutex::default(),
+            mismatch_warning: Mutex::new(LogLimiter::per_minute()),
         }))
     }
 
@@ -108,7 +109,7 @@ impl PeerTls {
 
     fn warn_of_mismatch(&self, stream: &Stream, peer: IpAddr, setting: &str) {
         let mut limit = self.mismatch_warning.lock().unwrap_or_else(PoisonError::into_inner);
-        if limit.is_due(Instant::now()) {
+        if limit.allows(sys::monotonic_ms()) {
             log::warn!(
                 "Quorum hostname verification is disabled: accepted certificate '{}' from {peer}, \
                  which names neither that address nor the member's host. Issue a certificate for \

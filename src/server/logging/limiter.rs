@@ -2,17 +2,18 @@
 //! message does not hide the others. Each call site has a token bucket. Call sites are fixed at
 //! compile time, so memory use does not depend on what clients send.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
-
 use log::{Level, Record};
 
+use crate::base::log_limiter::{KeyedLogLimiter, LogLimiter, Overflow};
 use crate::pipeline::audit;
 
-/// Lines that a call site may log at once.
-const BURST: u32 = 1_000;
-/// Time in which a call site regains one line.
-const REFILL: Duration = Duration::from_secs(1);
+/// A call site may log 1,000 lines at once, and regains one line per second.
+const RATE: LogLimiter = LogLimiter::every(1_000).with_burst(1_000);
+
+/// Creates the token buckets of all call sites.
+pub(super) const fn per_call_site() -> KeyedLogLimiter<CallSite> {
+    KeyedLogLimiter::new(RATE, usize::MAX, Overflow::Suppress)
+}
 
 /// A logging statement, at one level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,59 +40,28 @@ impl CallSite {
     }
 }
 
-/// The token buckets of all call sites.
-pub(super) struct Limiter {
-    /// When each bucket will be full again.
-    full_at: BTreeMap<CallSite, Instant>,
-    suppressed: BTreeMap<CallSite, u64>,
-}
-
-impl Limiter {
-    pub const fn new() -> Self {
-        Self { full_at: BTreeMap::new(), suppressed: BTreeMap::new() }
-    }
-
-    /// Takes a token if there is one; otherwise counts the line as suppressed.
-    pub fn allows(&mut self, site: CallSite, now: Instant) -> bool {
-        let full_at = self.full_at.entry(site).or_insert(now);
-        let debt = full_at.saturating_duration_since(now) + REFILL;
-        if debt > REFILL * BURST {
-            *self.suppressed.entry(site).or_default() += 1;
-            return false;
-        }
-        *full_at = now + debt;
-        true
-    }
-
-    /// Returns the number of lines suppressed at each call site since the previous call.
-    pub fn take_suppressed(&mut self) -> BTreeMap<CallSite, u64> {
-        std::mem::take(&mut self.suppressed)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const SITE: CallSite = CallSite { line: Some(1), level: Level::Warn, module: "m", file: None };
 
-    fn flood(limiter: &mut Limiter, now: Instant) -> usize {
+    fn flood(limiter: &mut KeyedLogLimiter<CallSite>, now: i64) -> usize {
         (0..5_000).filter(|_| limiter.allows(SITE, now)).count()
     }
 
     #[test]
     fn a_burst_is_followed_by_one_line_per_second() {
-        let (mut limiter, start) = (Limiter::new(), Instant::now());
-        let allowed = [0, 999, 1_000, 11_000, 86_400_000]
-            .map(|ms| flood(&mut limiter, start + Duration::from_millis(ms)));
+        let mut limiter = per_call_site();
+        let allowed = [0, 999, 1_000, 11_000, 86_400_000].map(|ms| flood(&mut limiter, ms));
         assert_eq!(allowed, [1_000, 0, 1, 10, 1_000]);
-        assert_eq!(limiter.take_suppressed(), [(SITE, 25_000 - 2_011)].into());
+        assert_eq!(limiter.take_suppressed(), [(SITE, 25_000 - 2_011)]);
         assert!(limiter.take_suppressed().is_empty());
     }
 
     #[test]
     fn a_flood_does_not_affect_other_call_sites() {
-        let (mut limiter, now) = (Limiter::new(), Instant::now());
+        let (mut limiter, now) = (per_call_site(), 0);
         flood(&mut limiter, now);
         assert!(limiter.allows(CallSite { line: Some(2), ..SITE }, now));
         assert!(limiter.allows(CallSite { file: Some("other.rs"), ..SITE }, now));
