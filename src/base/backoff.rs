@@ -1,15 +1,14 @@
-//! How often to try again what fails again and again, and how often to say so: soon at first, then
-//! after longer and longer pauses. A connection that breaks as soon as it is up has failed, too:
-//! only one that has lasted begins the pauses anew.
+//! Exponential backoff for retries. A connection that drops right after it is established counts as
+//! a failure: only a stable connection resets the delay.
 
 use std::time::{Duration, Instant};
 
 use super::log_limiter::LogLimiter;
 
-/// What has lasted for so many of the longest pauses has not failed.
-const LASTS: u32 = 10;
+/// A connection is stable once it has outlived this many maximum delays.
+const STABLE_AFTER_DELAYS: u32 = 10;
 
-/// Pauses that double from the first to the last.
+/// A delay that doubles from `first` up to `last`.
 #[derive(Debug)]
 pub struct Backoff {
     first: Duration,
@@ -22,20 +21,20 @@ impl Backoff {
         Self { first, last, next: first }
     }
 
-    /// How long to wait now.
+    /// Returns the delay before the next attempt.
     pub fn pause(&mut self) -> Duration {
         let pause = self.next;
         self.next = (pause * 2).min(self.last);
         pause
     }
 
-    /// A connection that was there for so long is lost. Whether it had lasted.
-    pub fn lost_after(&mut self, life: Duration) -> bool {
-        let lasted = life >= self.last * LASTS;
-        if lasted {
+    /// Records a connection lost after `lifetime`. Returns whether it was stable.
+    pub fn lost_after(&mut self, lifetime: Duration) -> bool {
+        let was_stable = lifetime >= self.last * STABLE_AFTER_DELAYS;
+        if was_stable {
             self.next = self.first;
         }
-        lasted
+        was_stable
     }
 }
 
@@ -58,11 +57,11 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn only_what_has_lasted_begins_the_pauses_anew() {
+    fn only_a_stable_connection_resets_the_delay() {
         let mut backoff = Backoff::new(50 * MS, 300 * MS);
-        let mut pauses = |lives: [u32; 5]| {
-            lives.map(|life| {
-                backoff.lost_after(life * MS);
+        let mut pauses = |lifetimes: [u32; 5]| {
+            lifetimes.map(|lifetime| {
+                backoff.lost_after(lifetime * MS);
                 backoff.pause().as_millis()
             })
         };
@@ -71,9 +70,9 @@ mod tests {
     }
 
     #[test]
-    fn the_same_is_told_once_a_minute() {
+    fn seldom_is_due_once_a_minute() {
         let (mut seldom, start) = (Seldom::default(), Instant::now());
-        let told = (0..150).filter(|s| seldom.is_due(start + Duration::from_secs(*s)));
-        assert_eq!(told.collect::<Vec<_>>(), [0, 60, 120]);
+        let due = (0..150).filter(|s| seldom.is_due(start + Duration::from_secs(*s)));
+        assert_eq!(due.collect::<Vec<_>>(), [0, 60, 120]);
     }
 }

@@ -18,21 +18,24 @@ use mio::Waker;
 pub const UNBOUNDED: usize = usize::MAX;
 
 /// Wakes the receiver.
-pub trait Bell {
+pub trait Notify {
     fn ring(&self);
 }
 
-impl Bell for Condvar {
+#[doc(hidden)]
+pub use Notify as Bell;
+
+impl Notify for Condvar {
     fn ring(&self) {
         self.notify_one();
     }
 }
 
-impl Bell for Waker {
+impl Notify for Waker {
     fn ring(&self) {
         // It needs no memory: only a descriptor that is not open could make it fail.
         if let Err(e) = self.wake() {
-            log::error!("cannot wake a thread: {e}");
+            log::error!("Failed to wake a thread: {e}");
         }
     }
 }
@@ -50,7 +53,7 @@ struct Letters<T> {
 #[derive(Debug)]
 struct Shared<T, B> {
     letters: Mutex<Letters<T>>,
-    bell: B,
+    notifier: B,
     taken: Condvar,
     max: usize,
 }
@@ -72,18 +75,18 @@ impl<T, B> Shared<T, B> {
 
 /// Who may post.
 #[derive(Debug)]
-pub struct Sender<T, B: Bell = Waker>(Arc<Shared<T, B>>);
+pub struct Sender<T, B: Notify = Waker>(Arc<Shared<T, B>>);
 
 /// Who takes.
 #[derive(Debug)]
-pub struct Receiver<T, B: Bell = Waker> {
+pub struct Receiver<T, B: Notify = Waker> {
     shared: Arc<Shared<T, B>>,
     /// Taken all at once, given out one by one.
     taken: VecDeque<T>,
 }
 
 /// A mailbox in which at most `max` letters wait; who posts more waits, too.
-pub fn mailbox<T, B: Bell>(max: usize, bell: B) -> (Sender<T, B>, Receiver<T, B>) {
+pub fn mailbox<T, B: Notify>(max: usize, notifier: B) -> (Sender<T, B>, Receiver<T, B>) {
     let letters = Letters {
         waiting: VecDeque::new(),
         senders: 1,
@@ -91,12 +94,12 @@ pub fn mailbox<T, B: Bell>(max: usize, bell: B) -> (Sender<T, B>, Receiver<T, B>
         receiver_asleep: false,
         receiver_gone: false,
     };
-    let shared = Shared { letters: Mutex::new(letters), bell, taken: Condvar::new(), max };
+    let shared = Shared { letters: Mutex::new(letters), notifier, taken: Condvar::new(), max };
     let shared = Arc::new(shared);
     (Sender(Arc::clone(&shared)), Receiver { shared, taken: VecDeque::new() })
 }
 
-impl<T, B: Bell> Sender<T, B> {
+impl<T, B: Notify> Sender<T, B> {
     /// Fails when the receiver is gone.
     pub fn send(&self, letter: T) -> Result<(), SendError<T>> {
         self.post(letter, None).map_err(|e| SendError(e.into_inner()))
@@ -119,13 +122,13 @@ impl<T, B: Bell> Sender<T, B> {
         letters.receiver_asleep &= !wake;
         drop(letters);
         if wake {
-            self.0.bell.ring();
+            self.0.notifier.ring();
         }
     }
 
     /// Wakes the receiver, whatever there is for it.
     pub fn ring(&self) {
-        self.0.bell.ring();
+        self.0.notifier.ring();
     }
 
     /// Whether the receiver sleeps and there is a single letter for it, which is such a one.
@@ -154,32 +157,32 @@ impl<T, B: Bell> Sender<T, B> {
         let wake = std::mem::take(&mut letters.receiver_asleep);
         drop(letters);
         if wake {
-            self.0.bell.ring();
+            self.0.notifier.ring();
         }
         Ok(())
     }
 }
 
-impl<T, B: Bell> Clone for Sender<T, B> {
+impl<T, B: Notify> Clone for Sender<T, B> {
     fn clone(&self) -> Self {
         self.0.lock().senders += 1;
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<T, B: Bell> Drop for Sender<T, B> {
+impl<T, B: Notify> Drop for Sender<T, B> {
     fn drop(&mut self) {
         let mut letters = self.0.lock();
         letters.senders -= 1;
         let last = letters.senders == 0;
         drop(letters);
         if last {
-            self.0.bell.ring();
+            self.0.notifier.ring();
         }
     }
 }
 
-impl<T, B: Bell> Receiver<T, B> {
+impl<T, B: Notify> Receiver<T, B> {
     /// What waits already.
     pub fn try_recv(&mut self) -> Option<T> {
         if self.taken.is_empty() {
@@ -205,7 +208,7 @@ impl<T> Receiver<T, Condvar> {
                 return Err(RecvError);
             }
             letters.receiver_asleep = true;
-            letters = shared.bell.wait(letters).unwrap_or_else(PoisonError::into_inner);
+            letters = shared.notifier.wait(letters).unwrap_or_else(PoisonError::into_inner);
         }
     }
 }
@@ -232,7 +235,7 @@ impl<T> Receiver<T, Waker> {
     }
 }
 
-impl<T, B: Bell> Drop for Receiver<T, B> {
+impl<T, B: Notify> Drop for Receiver<T, B> {
     /// What nobody will take is dropped with it: someone may wait for an answer.
     fn drop(&mut self) {
         let mut letters = self.shared.lock();

@@ -17,7 +17,7 @@ pub fn random<const N: usize>() -> [u8; N] {
     let is_full = unsafe { libc::syscall(libc::SYS_getrandom, bytes.as_mut_ptr(), N, 0) } == N as _;
     #[cfg(not(target_os = "linux"))]
     let is_full = unsafe { libc::getentropy(bytes.as_mut_ptr().cast(), N) } == 0;
-    assert!(is_full, "the system has no random bytes: {}", io::Error::last_os_error());
+    assert!(is_full, "Failed to get random bytes from the system: {}", io::Error::last_os_error());
     bytes
 }
 
@@ -112,7 +112,7 @@ fn name_of_socket<T>(address: &T) -> io::Result<Option<String>> {
     match result {
         0 => Ok(Some(name.to_string_lossy().into_owned())),
         libc::EAI_NONAME => Ok(None),
-        _ => Err(io::Error::other("name servers fail, or do not answer")),
+        _ => Err(io::Error::other("DNS lookup failed or timed out")),
     }
 }
 

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 
 use super::client_counts::Rejection;
-use super::handshakes::Letter;
+use super::handshakes::Message;
 use super::mail::Mail;
 use super::rejections;
 use super::shared::Shared;
@@ -26,9 +26,9 @@ const RESERVED_FILES: u64 = 256;
 #[derive(Clone)]
 pub enum Port {
     Plain,
-    Tls(Vec<Sender<Letter>>),
+    Tls(Vec<Sender<Message>>),
     /// Plain text or TLS.
-    Both(Vec<Sender<Letter>>),
+    Both(Vec<Sender<Message>>),
 }
 
 /// See the module.
@@ -46,7 +46,7 @@ pub struct Acceptor {
 impl Acceptor {
     pub fn new(shared: Arc<Shared>, metrics: Arc<ServerMetrics>, port: Port) -> Self {
         let max_files = sys::raise_file_limit().unwrap_or_else(|e| {
-            log::warn!("cannot raise the limit of open files: {e}");
+            log::warn!("Failed to raise the file descriptor limit: {e}");
             u64::MAX
         });
         Self {
@@ -76,7 +76,7 @@ impl Acceptor {
             self.metrics.refused_clients.add(&format!("{limit} {}", peer.ip()), 1);
             // Nobody is to wait for what this one may still send.
             if let Err(e) = sys::reset_on_close(socket.as_fd()) {
-                log::warn!("{peer}: cannot set linger to 0: {e}");
+                log::warn!("Unable to set socket linger to 0 for {peer}: {e}");
             }
             return self.record_rejection(&why);
         }
@@ -91,8 +91,8 @@ impl Acceptor {
             }
             Port::Tls(threads) | Port::Both(threads) => {
                 let is_undecided = matches!(self.port, Port::Both(_));
-                let letter = Letter::Accepted(stream, peer, is_undecided);
-                let _ = threads[next % threads.len()].send(letter);
+                let message = Message::Accepted(stream, peer, is_undecided);
+                let _ = threads[next % threads.len()].send(message);
             }
         }
     }
@@ -100,7 +100,7 @@ impl Acceptor {
     /// Counts the connection, or returns the limit that rejects it.
     fn admit(&self, socket: &TcpStream, ip: IpAddr) -> Result<(), Rejection> {
         if socket.as_raw_fd() as u64 >= self.max_files {
-            let why = "the process has no file left for it: raise its limit (ulimit -n)";
+            let why = "Too many open files. Raise the file descriptor limit (ulimit -n)";
             return Err(("ulimit", why.into()));
         }
         let options = &self.shared.options;

@@ -1,5 +1,5 @@
-//! The connections of one I/O thread, found by [`ConnId`] and by poll token, and who of them waits
-//! for what: to be read, to be written, for the request throttler, for their idle time-out.
+//! The connections of one I/O thread, indexed by [`ConnId`] and by poll token, and the queues of
+//! those waiting for a read, a write, the request throttler or their idle timeout.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -11,11 +11,11 @@ use super::options::Options;
 use crate::pipeline::ConnId;
 use crate::transport::stream::Stream;
 
-/// A serial number is a place in the table (low bits) and how often the place was used before.
-const PLACE_BITS: u32 = 20;
-const MAX_PLACES: usize = 1 << PLACE_BITS;
-const MAX_USES: u32 = 1 << (48 - PLACE_BITS);
-/// Output buffers that are kept for the next batch, and the largest one that is.
+/// A serial number consists of a table index (low bits) and the generation of that entry.
+const INDEX_BITS: u32 = 20;
+const MAX_ENTRIES: usize = 1 << INDEX_BITS;
+const MAX_GENERATIONS: u32 = 1 << (48 - INDEX_BITS);
+/// The number and the maximum size of the output buffers kept for reuse.
 const SPARE_BUFFERS: usize = 64;
 const SPARE_BUFFER_MAX: usize = 128 << 10;
 
@@ -26,47 +26,47 @@ pub struct Client {
     pub stream: Stream,
     /// The stream may have something to read.
     pub readable: bool,
-    /// The peer has said that it will send no more: read until the end shows up.
-    pub ending: bool,
+    /// The peer has closed its side: keep reading until end of stream.
+    pub read_closed: bool,
     /// On the list `ready` or `stalled`.
     queued: bool,
     /// On the list `dirty`.
     dirty: bool,
     /// On the list `touched`.
     touched: bool,
-    /// When bytes came last, or were there to be taken, ms.
-    pub heard: i64,
-    /// The bucket of the expiry queue in which it is: when it expires, ms.
+    /// When input last arrived or was pending, in ms.
+    pub last_activity: i64,
+    /// Its bucket in the expiry queue: the expiry time in ms.
     pub bucket: i64,
 }
 
 #[derive(Debug, Default)]
-struct Place {
-    uses: u32,
+struct Entry {
+    generation: u32,
     client: Option<Client>,
 }
 
-/// See the module.
+/// A slab of connections with their work queues.
 #[derive(Debug, Default)]
 pub struct ClientTable {
     io_thread: usize,
-    places: Vec<Place>,
-    /// Longest unused first, so that places wear evenly.
+    entries: Vec<Entry>,
+    /// Reused in FIFO order, so that generations grow evenly.
     free: VecDeque<usize>,
-    /// To be read, or to be looked at because requests were held back.
+    /// Readable, or holding deferred requests.
     pub ready: Vec<ConnId>,
     /// Held back by the request throttler.
     pub stalled: Vec<ConnId>,
-    /// Have output, or have come to their end.
+    /// Have output, or must be closed.
     pub dirty: Vec<ConnId>,
-    /// Have sent something since their sessions were last reported.
+    /// Active since their sessions were last reported.
     pub touched: Vec<ConnId>,
     spare_buffers: Vec<Vec<u8>>,
     buckets: BTreeMap<i64, Vec<ConnId>>,
 }
 
 impl Client {
-    /// Whether something waits for room in the socket.
+    /// Whether output is waiting for the socket to become writable.
     pub fn has_unsent(&self) -> bool {
         !self.conn.unsent().is_empty() || self.stream.wants_write()
     }
@@ -77,28 +77,28 @@ impl ClientTable {
         Self { io_thread, ..Self::default() }
     }
 
-    fn place_of(id: ConnId) -> usize {
-        id.0 as usize & (MAX_PLACES - 1)
+    fn index_of(id: ConnId) -> usize {
+        id.0 as usize & (MAX_ENTRIES - 1)
     }
 
     pub fn get(&mut self, id: ConnId) -> Option<&mut Client> {
-        let client = self.places.get_mut(Self::place_of(id))?.client.as_mut()?;
+        let client = self.entries.get_mut(Self::index_of(id))?.client.as_mut()?;
         (client.conn.id() == id).then_some(client)
     }
 
     pub fn by_token(&mut self, token: Token) -> Option<&mut Client> {
-        self.places.get_mut(token.0)?.client.as_mut()
+        self.entries.get_mut(token.0)?.client.as_mut()
     }
 
     pub fn iter(&mut self) -> impl Iterator<Item = &mut Client> {
-        self.places.iter_mut().filter_map(|place| place.client.as_mut())
+        self.entries.iter_mut().filter_map(|entry| entry.client.as_mut())
     }
 
     pub fn ids(&self) -> Vec<ConnId> {
-        self.places.iter().filter_map(|p| p.client.as_ref().map(|c| c.conn.id())).collect()
+        self.entries.iter().filter_map(|p| p.client.as_ref().map(|c| c.conn.id())).collect()
     }
 
-    /// Takes a connection in. `make` builds its state, given its id.
+    /// Adds a connection. `make` builds its state from its id.
     pub fn add(
         &mut self,
         stream: Stream,
@@ -107,53 +107,53 @@ impl ClientTable {
         options: &Options,
         make: impl FnOnce(ConnId) -> Connection,
     ) -> io::Result<ConnId> {
-        let place = match self.free.pop_front() {
-            Some(place) => place,
-            None if self.places.len() == MAX_PLACES => {
-                return Err(io::Error::other("an I/O thread has no place for more connections"));
+        let index = match self.free.pop_front() {
+            Some(index) => index,
+            None if self.entries.len() == MAX_ENTRIES => {
+                return Err(io::Error::other("the I/O thread's connection table is full"));
             }
             None => {
-                self.places.push(Place::default());
-                self.places.len() - 1
+                self.entries.push(Entry::default());
+                self.entries.len() - 1
             }
         };
         let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(e) = stream.register(registry, Token(place), interest) {
-            self.free.push_front(place);
+        if let Err(e) = stream.register(registry, Token(index), interest) {
+            self.free.push_front(index);
             return Err(e);
         }
-        let uses = self.places[place].uses;
-        let id = ConnId::new(self.io_thread, u64::from(uses) << PLACE_BITS | place as u64);
-        self.places[place].client = Some(Client {
+        let generation = self.entries[index].generation;
+        let id = ConnId::new(self.io_thread, u64::from(generation) << INDEX_BITS | index as u64);
+        self.entries[index].client = Some(Client {
             conn: make(id),
             readable: stream.may_hold_input(),
             stream,
-            ending: false,
+            read_closed: false,
             queued: false,
             dirty: false,
             touched: false,
-            heard: now,
+            last_activity: now,
             bucket: 0,
         });
-        self.file(id, options);
+        self.schedule_expiry(id, options);
         Ok(id)
     }
 
-    /// Takes a connection out. A place that was used too often is never used again, so that ids
-    /// are not, either.
+    /// Removes a connection. An entry whose generations are exhausted is retired, so that ids are
+    /// never reused.
     pub fn remove(&mut self, id: ConnId) -> Option<Client> {
         self.get(id)?;
-        let place = &mut self.places[Self::place_of(id)];
-        place.uses += 1;
-        if place.uses < MAX_USES {
-            self.free.push_back(Self::place_of(id));
+        let entry = &mut self.entries[Self::index_of(id)];
+        entry.generation += 1;
+        if entry.generation < MAX_GENERATIONS {
+            self.free.push_back(Self::index_of(id));
         }
-        place.client.take()
+        entry.client.take()
     }
 
-    /// The client, noted as having output or an end, with a buffer to write to.
+    /// Returns the client, queued for flushing and supplied with a spare output buffer.
     pub fn get_dirty(&mut self, id: ConnId) -> Option<&mut Client> {
-        let client = self.places.get_mut(Self::place_of(id))?.client.as_mut()?;
+        let client = self.entries.get_mut(Self::index_of(id))?.client.as_mut()?;
         if client.conn.id() != id {
             return None;
         }
@@ -169,7 +169,7 @@ impl ClientTable {
         Some(client)
     }
 
-    /// Notes that the client's session was heard of.
+    /// Records activity on the client's session.
     pub fn touch(&mut self, id: ConnId) {
         if let Some(client) = self.get(id)
             && !client.touched
@@ -180,7 +180,7 @@ impl ClientTable {
         }
     }
 
-    /// The sessions heard of since the last time.
+    /// Returns the sessions that were active since the previous call.
     pub fn take_touched(&mut self) -> Vec<i64> {
         let mut sessions = Vec::with_capacity(self.touched.len());
         for id in std::mem::take(&mut self.touched) {
@@ -192,7 +192,7 @@ impl ClientTable {
         sessions
     }
 
-    /// Puts the client on the list where it belongs if there is something to take from it.
+    /// Queues the client as ready or stalled if it has pending input.
     pub fn queue(&mut self, id: ConnId, options: &Options, in_process: i64, now: i64) {
         let Some(client) = self.get(id) else { return };
         if client.queued || !client.readable && !client.conn.holds_requests() {
@@ -206,10 +206,10 @@ impl ClientTable {
             client.conn.stalled_since.get_or_insert(now);
             self.stalled.push(id);
         }
-        // Otherwise a reply will come to it, and with that a call of this function.
+        // Otherwise it is waiting for a reply, whose delivery calls this function again.
     }
 
-    /// Clients that the request throttler held back are ready again.
+    /// Moves the throttled clients to the ready queue.
     pub fn release_stalled(&mut self) {
         self.ready.append(&mut self.stalled);
     }
@@ -228,14 +228,14 @@ impl ClientTable {
         std::mem::take(&mut self.dirty)
     }
 
-    /// Writes what the socket takes.
+    /// Writes as much output as the socket accepts.
     pub fn flush(&mut self, id: ConnId) -> Fate {
         let Some(client) = self.get(id) else { return Fate::Dead };
         client.dirty = false;
         let mut spare = None;
         match client.stream.write_now(client.conn.unsent()) {
             Ok(n) => spare = client.conn.took(n),
-            Err(e) => client.conn.close(log::Level::Info, format_args!("cannot write: {e}")),
+            Err(e) => client.conn.close(log::Level::Info, format_args!("Write failed: {e}")),
         }
         let fate = client.conn.fate();
         if let Some(buffer) = spare
@@ -247,17 +247,17 @@ impl ClientTable {
         fate
     }
 
-    // ---- idle time-outs
+    // ---- idle timeouts
 
-    /// When a connection expires if nothing comes. Java: `ExpiryQueue.roundToNextInterval` with the
-    /// sessionless time-out as interval.
+    /// When an idle connection expires. Java: `ExpiryQueue.roundToNextInterval`, with the
+    /// sessionless timeout as the interval.
     fn due(client: &Client, options: &Options) -> i64 {
         let interval = options.sessionless_timeout_ms.max(1);
-        ((client.heard + client.conn.idle_limit(options)) / interval + 1) * interval
+        ((client.last_activity + client.conn.idle_limit(options)) / interval + 1) * interval
     }
 
     /// Puts the client into the bucket in which it expires.
-    pub fn file(&mut self, id: ConnId, options: &Options) {
+    pub fn schedule_expiry(&mut self, id: ConnId, options: &Options) {
         let Some(client) = self.get(id) else { return };
         let due = Self::due(client, options);
         if client.bucket != due {
@@ -266,12 +266,13 @@ impl ClientTable {
         }
     }
 
-    /// When [`ClientTable::expired`] has something to do next.
+    /// The time of the earliest expiry bucket.
     pub fn next_due(&self) -> Option<i64> {
         self.buckets.first_key_value().map(|(due, _)| *due)
     }
 
-    /// Connections that have been silent too long. Those that were not are put into later buckets.
+    /// Returns the connections whose idle timeout has expired, and reschedules the others that were
+    /// due.
     pub fn expired(&mut self, now: i64, options: &Options) -> Vec<ConnId> {
         let mut expired = Vec::new();
         while let Some(first) = self.buckets.first_entry()
@@ -286,7 +287,7 @@ impl ClientTable {
                 if Self::due(client, options) <= now {
                     expired.push(id);
                 } else {
-                    self.file(id, options);
+                    self.schedule_expiry(id, options);
                 }
             }
         }

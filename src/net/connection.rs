@@ -223,7 +223,12 @@ impl Connection {
             return; // It may well be waiting for its answer still.
         }
         round.tally.dropped += 1;
-        self.close(Level::Info, format_args!("the client closed the connection"));
+        self.close(
+            Level::Info,
+            format_args!(
+                "Unable to read additional data from client, it probably closed the socket"
+            ),
+        );
     }
 
     /// Returns how many bytes were used up.
@@ -322,7 +327,9 @@ impl Connection {
     fn connect(&mut self, frame: &[u8], round: &mut Round<'_>) {
         let mut request: ConnectRequest = match Reader::new(frame).record() {
             Ok(request) => request,
-            Err(e) => return self.close(Level::Warn, format_args!("bad ConnectRequest: {e}")),
+            Err(e) => {
+                return self.close(Level::Warn, format_args!("Malformed ConnectRequest: {e}"));
+            }
         };
         let kind = match request.session_id {
             0 if round.options.local_sessions => SessionKind::Local,
@@ -332,7 +339,7 @@ impl Connection {
         if !(round.admit)(kind) {
             round.tally.rejected += 1;
             round.tally.refused.push(("connection_throttle_tokens", self.peer.ip()));
-            return self.close(Level::Info, format_args!("too many connections at once"));
+            return self.close(Level::Info, format_args!("Connection throttled"));
         }
         round.tally.connects += 1;
         if round.serving == Serving::ReadOnly && request.read_only != Some(true) {
@@ -341,12 +348,13 @@ impl Connection {
         }
         let last_zxid = round.view.state.tree.last_zxid();
         if request.last_zxid_seen > round.server.complete_up_to(last_zxid) {
+            let peer = self.peer;
             return self.close(
                 Level::Info,
                 format_args!(
-                    "Refusing session request of a client that has seen zxid 0x{:x}; our last zxid \
-                     is 0x{last_zxid:x}; the client must try another server",
-                    request.last_zxid_seen
+                    "Refusing session(0x{:x}) request for client {peer} as it has seen zxid 0x{:x} \
+                     our last zxid is 0x{last_zxid:x} client must try another server",
+                    request.session_id, request.last_zxid_seen
                 ),
             );
         }
@@ -379,10 +387,13 @@ impl Connection {
         self.stats.sent += 1;
         round.tally.sent += 1;
         if session == 0 {
-            log::info!("{}: invalid session, probably expired", self.peer);
+            log::info!("Invalid session for client {}, probably expired", self.peer);
             return self.flush_and_close();
         }
-        log::debug!("{}: established session 0x{session:x}, {timeout_ms} ms", self.peer);
+        log::debug!(
+            "Established session 0x{session:x} with negotiated timeout {timeout_ms} for client {}",
+            self.peer
+        );
         self.session = session;
         self.timeout_ms = timeout_ms;
         self.phase = Phase::Open;
@@ -415,7 +426,11 @@ impl Connection {
     }
 
     pub fn close_for(&mut self, reason: CloseReason) {
-        log::debug!("{}: closing session 0x{:x}: {reason:?}", self.peer, self.session);
+        log::debug!(
+            "Closing connection from {} (session 0x{:x}): {reason:?}",
+            self.peer,
+            self.session
+        );
         self.flush_and_close();
     }
 
@@ -433,8 +448,11 @@ impl Connection {
         self.events = self.events.saturating_sub(n);
         if self.sent < self.output.len() {
             if self.events > EVENTS_MAX {
-                let what = "the client does not read what it is sent";
-                self.close(Level::Warn, format_args!("{what}: {} bytes wait", self.unsent().len()));
+                let what = "Client is not reading its watch events";
+                self.close(
+                    Level::Warn,
+                    format_args!("{what}: {} bytes are queued", self.unsent().len()),
+                );
             }
             // Who always has something to read must not keep all that it has read.
             if self.sent >= OUTPUT_PAUSE.max(self.output.len() / 2) {
@@ -473,7 +491,12 @@ impl Connection {
     #[track_caller] // Gives each reason its own log rate limit.
     pub fn close(&mut self, level: Level, why: std::fmt::Arguments<'_>) {
         if self.fate != Fate::Dead {
-            log::log!(level, "Closing {} (session 0x{:x}): {why}", self.peer, self.session);
+            log::log!(
+                level,
+                "{why}. Closing connection from {} (session 0x{:x})",
+                self.peer,
+                self.session
+            );
             self.fate = Fate::Dead;
         }
     }

@@ -1,6 +1,6 @@
-//! Clients that come by TLS, until they are known. A handshake takes about a millisecond of
-//! computing, and a thousand clients may come at once: so threads of their own shake hands, and I/O
-//! threads get who has done with it. Java: the pipeline of `NettyServerCnxnFactory`.
+//! TLS handshakes of client connections. A handshake costs about a millisecond of CPU time and a
+//! thousand clients may connect at once, so handshakes run on dedicated threads, which pass
+//! established connections to the I/O threads. Java: the pipeline of `NettyServerCnxnFactory`.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -24,73 +24,73 @@ use crate::transport::stream::{Stream, TLS_HANDSHAKE};
 
 pub const WAKE: Token = Token(usize::MAX);
 
-/// From accepting a client to the end of its handshake, ms.
-const LIMIT: i64 = 10_000;
-/// Those of whom others are asked at a time.
-const MAX_EXAMINED: usize = 1_000;
+/// The time from accepting a connection to the end of its handshake, including lookups.
+const HANDSHAKE_TIMEOUT_MS: i64 = 10_000;
+/// The limit on concurrent revocation and DNS lookups, per handshake thread.
+const MAX_LOOKUPS: usize = 1_000;
 
-/// The name of a guest's address, if that was asked for and it has one; or why it is refused.
-type Findings = Result<Option<String>, String>;
+/// The client's reverse DNS name, if one was needed and exists, or the reason for rejection.
+type LookupResult = Result<Option<String>, String>;
 
-/// What such a thread may find in its mailbox.
+/// A message to a handshake thread.
 #[derive(Debug)]
-pub enum Letter {
-    /// `true`: at a port where clients may speak plain text, too.
+pub enum Message {
+    /// A new connection. The flag is set if its port also accepts plaintext.
     Accepted(Stream, SocketAddr, bool),
-    /// What was found out about the guest with this number.
-    Examined(usize, Findings),
+    /// The lookups for the connection with this id have finished.
+    LookupDone(usize, LookupResult),
     Shutdown,
 }
 
 #[derive(Debug)]
-struct Guest {
+struct PendingHandshake {
     stream: Stream,
     peer: SocketAddr,
-    /// Came to a port where clients may speak plain text, too.
+    /// The port also accepts plaintext.
     may_be_plain: bool,
-    /// Has a session. Who has said nothing costs no more than its socket.
-    has_begun: bool,
-    /// On the list `ready`, or [examined](Handshakes::examine).
+    /// The TLS session exists. It is created lazily, so an idle connection costs only a socket.
+    has_session: bool,
+    /// In the `ready` queue, or waiting for [lookups](Handshakes::start_lookups).
     queued: bool,
 }
 
-impl Guest {
-    /// What its connection began with, if it may go on.
-    fn first_byte(&self, has_left: bool) -> io::Result<Option<u8>> {
-        if self.has_begun {
+impl PendingHandshake {
+    /// The first byte, which selects TLS or plaintext; `None` if it has not arrived.
+    fn first_byte(&self, read_closed: bool) -> io::Result<Option<u8>> {
+        if self.has_session {
             return Ok(Some(TLS_HANDSHAKE));
         }
         let first = self.stream.peek_now()?;
         if first.is_some() && !self.may_be_plain && first != Some(TLS_HANDSHAKE) {
-            // An alert tells it which language is spoken here.
+            // Run the handshake anyway, so that the client receives a TLS alert.
             return Ok(Some(TLS_HANDSHAKE));
         }
-        if first == Some(TLS_HANDSHAKE) && has_left {
-            // To sign for it would take the time of others.
-            return Err(io::Error::other("the client has left"));
+        if first == Some(TLS_HANDSHAKE) && read_closed {
+            // Do not spend CPU time on a signature that the client will never read.
+            return Err(io::Error::other("the client closed the connection"));
         }
         Ok(first)
     }
 }
 
-/// See the module.
+/// The state of one handshake thread.
 pub struct Handshakes {
     shared: Arc<Shared>,
     tls: Arc<tls::Server>,
     metrics: Arc<ServerMetrics>,
     registry: Registry,
-    letters: Receiver<Letter>,
-    /// To this thread.
-    own: Sender<Letter>,
-    /// Threads that examine somebody.
-    examining: usize,
-    guests: HashMap<usize, Guest>,
-    /// Can go on.
+    mailbox: Receiver<Message>,
+    /// Sends to this thread's own mailbox.
+    sender: Sender<Message>,
+    /// The number of running lookup threads.
+    running_lookups: usize,
+    pending: HashMap<usize, PendingHandshake>,
+    /// Handshakes that can make progress.
     ready: VecDeque<usize>,
-    /// When each is to be done, the first to come first.
-    due: VecDeque<(i64, usize)>,
-    /// How many have come: a number for each.
-    count: usize,
+    /// Deadlines with their connection ids, earliest first.
+    deadlines: VecDeque<(i64, usize)>,
+    /// The id of the most recent connection.
+    last_id: usize,
     log_limiter: LogLimiter,
 }
 
@@ -99,193 +99,207 @@ impl Handshakes {
         shared: Arc<Shared>,
         tls: Arc<tls::Server>,
         metrics: Arc<ServerMetrics>,
-        (own, letters, registry): (Sender<Letter>, Receiver<Letter>, Registry),
+        (sender, mailbox, registry): (Sender<Message>, Receiver<Message>, Registry),
     ) -> Self {
         Self {
             shared,
             tls,
             metrics,
             registry,
-            letters,
-            own,
-            examining: 0,
-            guests: HashMap::new(),
+            mailbox,
+            sender,
+            running_lookups: 0,
+            pending: HashMap::new(),
             ready: VecDeque::new(),
-            due: VecDeque::new(),
-            count: 0,
+            deadlines: VecDeque::new(),
+            last_id: 0,
             log_limiter: rejections::RATE,
         }
     }
 
-    /// Between two looks at who has come it takes one step of one handshake, so that who speaks
-    /// plain text waits for no more than that.
+    /// Runs one handshake step per poll, so that a plaintext client waits for at most one step.
     pub fn run(mut self, mut poll: Poll) {
         let mut events = Events::with_capacity(1024);
         loop {
-            let patience = self.patience();
-            match poll.poll(&mut events, patience) {
-                Err(e) if e.kind() != io::ErrorKind::Interrupted => panic!("epoll fails: {e}"),
+            let poll_timeout = self.poll_timeout();
+            match poll.poll(&mut events, poll_timeout) {
+                Err(e) if e.kind() != io::ErrorKind::Interrupted => panic!("epoll failed: {e}"),
                 _ => {}
             }
-            while let Some(letter) = self.letters.try_recv() {
-                match letter {
-                    Letter::Accepted(stream, peer, may_be_plain) => {
-                        self.welcome(stream, peer, may_be_plain);
+            while let Some(message) = self.mailbox.try_recv() {
+                match message {
+                    Message::Accepted(stream, peer, may_be_plain) => {
+                        self.accept(stream, peer, may_be_plain);
                     }
-                    Letter::Examined(number, found) => self.conclude(number, found),
-                    Letter::Shutdown => return,
+                    Message::LookupDone(id, found) => self.finish_lookups(id, found),
+                    Message::Shutdown => return,
                 }
             }
-            events.iter().for_each(|event| self.note(event.token().0, event.is_read_closed()));
-            if let Some(guest) = self.ready.pop_front() {
-                self.go_on(guest);
+            events.iter().for_each(|event| self.on_ready(event.token().0, event.is_read_closed()));
+            if let Some(id) = self.ready.pop_front() {
+                self.advance(id);
             }
             self.expire();
         }
     }
 
-    fn patience(&mut self) -> Option<Duration> {
-        if !self.ready.is_empty() || !self.letters.may_sleep() {
+    fn poll_timeout(&mut self) -> Option<Duration> {
+        if !self.ready.is_empty() || !self.mailbox.may_sleep() {
             return Some(Duration::ZERO);
         }
-        let (due, _) = self.due.front()?;
+        let (due, _) = self.deadlines.front()?;
         Some(Duration::from_millis((due - self.shared.now()).max(1) as u64))
     }
 
-    fn welcome(&mut self, stream: Stream, peer: SocketAddr, may_be_plain: bool) {
-        self.count += 1;
+    fn accept(&mut self, stream: Stream, peer: SocketAddr, may_be_plain: bool) {
+        self.last_id += 1;
         let others = self.shared.handshakes.fetch_add(1, Relaxed) as usize;
-        let guest = Guest { stream, peer, may_be_plain, has_begun: false, queued: false };
+        let conn =
+            PendingHandshake { stream, peer, may_be_plain, has_session: false, queued: false };
         if others >= self.shared.options.max_handshakes {
             self.metrics.tls_handshake_exceeded.add(1);
-            return self.refuse(guest, "too many handshakes at a time");
+            let why = "too many concurrent handshakes (see \
+                       netty.server.outstandingHandshake.limit)";
+            return self.reject(conn, why);
         }
         let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(e) = guest.stream.register(&self.registry, Token(self.count), interest) {
-            return self.refuse(guest, &e.to_string());
+        if let Err(e) = conn.stream.register(&self.registry, Token(self.last_id), interest) {
+            return self.reject(conn, &e.to_string());
         }
-        self.guests.insert(self.count, guest);
-        self.due.push_back((self.shared.now() + LIMIT, self.count));
+        self.pending.insert(self.last_id, conn);
+        self.deadlines.push_back((self.shared.now() + HANDSHAKE_TIMEOUT_MS, self.last_id));
     }
 
-    /// There is something to read, or room to write, or the client will say no more.
-    fn note(&mut self, number: usize, has_left: bool) {
-        let Some(mut guest) = self.guests.remove(&number) else { return };
-        match guest.first_byte(has_left) {
-            Ok(None) => drop(self.guests.insert(number, guest)),
+    /// Handles a readiness event: the socket is readable, writable or closed by the client.
+    fn on_ready(&mut self, id: usize, read_closed: bool) {
+        let Some(mut conn) = self.pending.remove(&id) else { return };
+        match conn.first_byte(read_closed) {
+            Ok(None) => drop(self.pending.insert(id, conn)),
             Ok(Some(TLS_HANDSHAKE)) => {
-                if !std::mem::replace(&mut guest.queued, true) {
-                    self.ready.push_back(number);
+                if !std::mem::replace(&mut conn.queued, true) {
+                    self.ready.push_back(id);
                 }
-                self.guests.insert(number, guest);
+                self.pending.insert(id, conn);
             }
-            Ok(Some(_)) => self.hand_over(guest, number),
-            Err(e) => self.refuse(guest, &e.to_string()),
+            Ok(Some(_)) => self.hand_over(conn, id),
+            Err(e) => self.reject(conn, &e.to_string()),
         }
     }
 
-    /// One step of a handshake.
-    fn go_on(&mut self, number: usize) {
-        let Some(mut guest) = self.guests.remove(&number) else { return };
-        guest.queued = false;
-        if !guest.has_begun {
-            guest = match self.tls.session() {
-                Ok(session) => {
-                    Guest { stream: guest.stream.by_tls(session), has_begun: true, ..guest }
-                }
-                Err(e) => return self.refuse(guest, &e.to_string()),
+    /// Runs one step of a handshake.
+    fn advance(&mut self, id: usize) {
+        let Some(mut conn) = self.pending.remove(&id) else { return };
+        conn.queued = false;
+        if !conn.has_session {
+            conn = match self.tls.session() {
+                Ok(session) => PendingHandshake {
+                    stream: conn.stream.by_tls(session),
+                    has_session: true,
+                    ..conn
+                },
+                Err(e) => return self.reject(conn, &e.to_string()),
             };
         }
-        match guest.stream.shake_hands_now() {
-            Ok(false) => drop(self.guests.insert(number, guest)),
-            Ok(true) => match self.objection(&guest) {
-                Some(why) => self.refuse(guest, why),
-                None => self.examine(guest, number),
+        match conn.stream.shake_hands_now() {
+            Ok(false) => drop(self.pending.insert(id, conn)),
+            Ok(true) => match self.rejection_reason(&conn) {
+                Some(why) => self.reject(conn, why),
+                None => self.start_lookups(conn, id),
             },
-            Err(e) => self.refuse(guest, &e.to_string()),
+            Err(e) => self.reject(conn, &e.to_string()),
         }
     }
 
-    /// What is wrong with a certificate that TLS has nothing against.
-    fn objection(&self, guest: &Guest) -> Option<&'static str> {
-        log::debug!("{}: TLS client {:?}", guest.peer, guest.stream.peer_name());
-        (self.lacks_its_address(guest) && !self.tls.looks_up_names())
-            .then_some("its certificate is not for this address")
+    /// Why to reject a certificate that has passed chain validation.
+    fn rejection_reason(&self, conn: &PendingHandshake) -> Option<&'static str> {
+        log::debug!(
+            "TLS handshake completed with {}, subject {:?}",
+            conn.peer,
+            conn.stream.peer_name()
+        );
+        (self.has_address_mismatch(conn) && !self.tls.looks_up_names())
+            .then_some("the certificate does not match the client's IP address")
     }
 
-    /// Whether it has a certificate that should be for the address that it comes from, and is not.
-    fn lacks_its_address(&self, guest: &Guest) -> bool {
+    /// Whether hostname verification applies and the certificate lacks the client's IP address.
+    fn has_address_mismatch(&self, conn: &PendingHandshake) -> bool {
         self.tls.checks_hosts()
-            && !guest.stream.certificates().is_empty()
-            && !guest.stream.is_with(&guest.peer.ip().to_string())
+            && !conn.stream.certificates().is_empty()
+            && !conn.stream.is_with(&conn.peer.ip().to_string())
     }
 
-    /// Others may have to be asked whether its certificate is revoked, and what its address is
-    /// called. A thread waits for them.
-    fn examine(&mut self, guest: Guest, number: usize) {
-        let revocation = self.tls.examination(guest.stream.certificates());
-        let unnamed = self.lacks_its_address(&guest).then_some(guest.peer.ip());
-        if revocation.is_none() && unnamed.is_none() {
-            return self.hand_over(guest, number);
+    /// Starts a thread for the revocation check and the reverse DNS lookup, if either is needed.
+    fn start_lookups(&mut self, conn: PendingHandshake, id: usize) {
+        let revocation = self.tls.examination(conn.stream.certificates());
+        let reverse_lookup = self.has_address_mismatch(&conn).then_some(conn.peer.ip());
+        if revocation.is_none() && reverse_lookup.is_none() {
+            return self.hand_over(conn, id);
         }
-        if self.examining >= MAX_EXAMINED {
-            return self.refuse(guest, "too many certificates are looked up at a time");
+        if self.running_lookups >= MAX_LOOKUPS {
+            return self.reject(conn, "too many concurrent revocation and DNS lookups");
         }
-        let find_out = move || {
-            revocation.map_or(Ok(()), |examine| examine())?;
-            let name = unnamed.map_or(Ok(None), dns::confirmed_name);
-            name.map_err(|e| format!("the name of its address cannot be looked up: {e}"))
+        let look_up = move || {
+            revocation.map_or(Ok(()), |check| check())?;
+            let name = reverse_lookup.map_or(Ok(None), dns::confirmed_name);
+            name.map_err(|e| format!("reverse DNS lookup failed: {e}"))
         };
-        let own = self.own.clone();
-        let run = move || drop(own.send(Letter::Examined(number, find_out())));
+        let sender = self.sender.clone();
+        let run = move || drop(sender.send(Message::LookupDone(id, look_up())));
         match thread::Builder::new().name("tls-examine".into()).spawn(run) {
             Ok(_) => {
-                self.examining += 1;
-                self.guests.insert(number, Guest { queued: true, ..guest });
+                self.running_lookups += 1;
+                self.pending.insert(id, PendingHandshake { queued: true, ..conn });
             }
-            Err(e) => self.refuse(guest, &format!("no thread to look up its certificate: {e}")),
+            Err(e) => self.reject(conn, &format!("cannot start a lookup thread: {e}")),
         }
     }
 
-    fn conclude(&mut self, number: usize, found: Findings) {
-        self.examining -= 1;
-        // Who has waited too long is gone.
-        let Some(guest) = self.guests.remove(&number) else { return };
+    fn finish_lookups(&mut self, id: usize, found: LookupResult) {
+        self.running_lookups -= 1;
+        // The connection may have timed out meanwhile.
+        let Some(conn) = self.pending.remove(&id) else { return };
         match found {
-            Ok(_) if !self.lacks_its_address(&guest) => self.hand_over(guest, number),
-            Ok(Some(name)) if guest.stream.is_with(&name) => self.hand_over(guest, number),
-            Ok(_) => self.refuse(guest, "its certificate is not for this address, nor its name"),
-            Err(why) => self.refuse(guest, &why),
+            Ok(_) if !self.has_address_mismatch(&conn) => self.hand_over(conn, id),
+            Ok(Some(name)) if conn.stream.is_with(&name) => self.hand_over(conn, id),
+            Ok(_) => {
+                let why =
+                    "the certificate matches neither the client's IP address nor its hostname";
+                self.reject(conn, why);
+            }
+            Err(why) => self.reject(conn, &why),
         }
     }
 
-    /// To an I/O thread, as the acceptor does with others.
-    fn hand_over(&self, guest: Guest, number: usize) {
-        guest.stream.deregister(&self.registry);
+    /// Passes the connection to an I/O thread.
+    fn hand_over(&self, conn: PendingHandshake, id: usize) {
+        conn.stream.deregister(&self.registry);
         self.shared.handshakes.fetch_sub(1, Relaxed);
         let mailboxes = &self.shared.mailboxes;
-        // A thread that has ended closes the connection.
-        let _ = mailboxes[number % mailboxes.len()].send(Mail::Accepted(guest.stream, guest.peer));
+        // If that thread has exited, dropping the message closes the connection.
+        let _ = mailboxes[id % mailboxes.len()].send(Mail::Accepted(conn.stream, conn.peer));
     }
 
-    fn refuse(&mut self, guest: Guest, why: &str) {
+    fn reject(&mut self, conn: PendingHandshake, why: &str) {
         self.shared.handshakes.fetch_sub(1, Relaxed);
-        self.shared.counts.leave(guest.peer.ip());
+        self.shared.counts.leave(conn.peer.ip());
         self.metrics.unsuccessful_handshake.add(1);
-        let what = format!("{}: no connection by TLS: {why}", guest.peer);
+        let what = format!("Unsuccessful handshake with TLS client {}: {why}", conn.peer);
         rejections::warn(&mut self.log_limiter, self.shared.now(), &what);
-        guest.stream.close();
+        conn.stream.close();
     }
 
     fn expire(&mut self) {
         let now = self.shared.now();
-        while let Some((due, number)) = self.due.front().copied()
+        while let Some((due, id)) = self.deadlines.front().copied()
             && due <= now
         {
-            self.due.pop_front();
-            if let Some(guest) = self.guests.remove(&number) {
-                let why = if guest.queued { "it takes too long" } else { "the client is silent" };
-                self.refuse(guest, why);
+            self.deadlines.pop_front();
+            if let Some(conn) = self.pending.remove(&id) {
+                let why = match conn.queued {
+                    true => "timed out waiting for the server or a certificate lookup",
+                    false => "timed out waiting for the client",
+                };
+                self.reject(conn, why);
             }
         }
     }

@@ -18,17 +18,17 @@ pub type SharedWorker = Arc<Mutex<Option<Worker>>>;
 pub fn run(mut poll: Poll, worker: &SharedWorker) {
     let mut events = Events::with_capacity(1024);
     loop {
-        let patience = {
+        let poll_timeout = {
             let mut place = worker.lock().unwrap_or_else(PoisonError::into_inner);
             let Some(worker) = &mut *place else { return };
             if !worker.serve(&events) {
                 *place = None;
                 return;
             }
-            worker.patience()
+            worker.poll_timeout()
         };
-        match poll.poll(&mut events, patience) {
-            Err(e) if e.kind() != io::ErrorKind::Interrupted => panic!("epoll fails: {e}"),
+        match poll.poll(&mut events, poll_timeout) {
+            Err(e) if e.kind() != io::ErrorKind::Interrupted => panic!("epoll failed: {e}"),
             _ => {}
         }
     }

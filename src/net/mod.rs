@@ -46,7 +46,7 @@ use crate::transport;
 use crate::tree::Db;
 use acceptor::{Acceptor, Port};
 use client_counts::ClientCounts;
-use handshakes::{Handshakes, Letter};
+use handshakes::{Handshakes, Message};
 use io_thread::SharedWorker;
 use mail::Mail;
 use shared::{Shared, Throttle};
@@ -173,7 +173,7 @@ pub struct NetHandle {
 /// Where clients come by TLS and nobody else, and the threads that receive them.
 struct TlsHandle {
     listener: transport::Listener,
-    threads: Vec<mailbox::Sender<Letter>>,
+    threads: Vec<mailbox::Sender<Message>>,
 }
 
 /// Starts to serve clients at `sockets` (see [`transport::listener::bind`]).
@@ -250,7 +250,7 @@ fn receive_by_tls(
     tls: &Arc<tls::Server>,
     metrics: &metrics::Registry,
     threads: &mut Vec<JoinHandle<()>>,
-) -> io::Result<Vec<mailbox::Sender<Letter>>> {
+) -> io::Result<Vec<mailbox::Sender<Message>>> {
     let start = |i| {
         let poll = Poll::new()?;
         let (sender, letters) = mailbox(UNBOUNDED, Waker::new(poll.registry(), handshakes::WAKE)?);
@@ -288,12 +288,12 @@ impl NetHandle {
         if let Some(tls) = self.tls {
             tls.listener.stop();
             // One that has ended needs no telling.
-            tls.threads.iter().for_each(|thread| drop(thread.send(Letter::Shutdown)));
+            tls.threads.iter().for_each(|thread| drop(thread.send(Message::Shutdown)));
         }
         self.clients.post_all(|| Mail::Shutdown);
         for thread in self.threads {
             if thread.join().is_err() {
-                log::error!("a thread of the client front end had panicked");
+                log::error!("A client I/O or TLS handshake thread panicked");
             }
         }
     }

@@ -281,7 +281,7 @@ fn a_session_is_served_over_a_stream_that_is_more_than_a_socket() {
     let mut client = Client(&near);
     {
         let mut worker = server.net().clients().workers[0].lock().unwrap();
-        worker.as_mut().unwrap().welcome(far, "10.1.2.3:4".parse().unwrap());
+        worker.as_mut().unwrap().accept(far, "10.1.2.3:4".parse().unwrap());
     }
     let conn = server.open(&mut client, 0x100, 60_000);
     // More answers than sockets hold: the rest has to go when there is room, and nothing else does.
@@ -569,7 +569,8 @@ fn requests_that_are_held_back_do_not_pile_up() {
     for xid in 1..=total {
         let request = server.request();
         assert_eq!(request.xid, xid);
-        let (held, heard) = server.look(conn, |client| (client.conn.input.len(), client.heard));
+        let (held, heard) =
+            server.look(conn, |client| (client.conn.input.len(), client.last_activity));
         assert!(held < 33_000, "{held} bytes wait behind request {xid}");
         assert!(heard >= answered, "{xid}: it would be taken for silent");
         answered = server.now();

@@ -1,7 +1,7 @@
-//! An I/O thread's connections, and all it takes to read, answer and write. The worker takes the
-//! read lock of the database for a batch, never while it talks to a socket, and empties its mailbox
-//! after taking the lock and before it executes reads: an event that the commit thread posted while
-//! it held the write lock is thereby sent before any read that sees the change.
+//! Reads, answers and writes for the connections of one I/O thread. The worker holds the database's
+//! read lock for a batch, but never during socket I/O. It drains its mailbox after taking the lock
+//! and before executing reads, so a watch event that the commit thread posted under the write lock
+//! is sent before any read that sees the change.
 //! Java: the workers of `NIOServerCnxnFactory`.
 
 use std::io;
@@ -26,42 +26,42 @@ use crate::transport::stream::Stream;
 use crate::tree::WatcherId;
 use crate::wire::perms;
 
-/// Bytes read in one batch, and from one connection in it.
+/// The maximum bytes read per batch, and per connection within a batch.
 const ARENA: usize = 512 << 10;
 const CHUNK: usize = 32 << 10;
-/// Bytes of requests executed under one hold of the lock, so that writers get their turn.
+/// Request bytes executed per acquisition of the read lock, so that writers are not starved.
 const LOCKED_BYTES: usize = 32 << 10;
-/// Sessions are reported as alive at most that often, ms.
+/// The minimum interval between reports of active sessions, in ms.
 const TOUCH_INTERVAL: i64 = 50;
 
-/// Bytes of one connection in the arena.
+/// One connection's range of the arena.
 #[derive(Debug)]
 struct Input {
     conn: ConnId,
     start: usize,
     end: usize,
-    /// The end of the connection's input follows.
+    /// End of stream follows these bytes.
     last: bool,
 }
 
-/// See the module.
+/// The state of one I/O thread.
 pub struct Worker {
     index: usize,
     shared: Arc<Shared>,
     submit: Arc<dyn Submit>,
     words: Sender<FourLetterWord>,
     metrics: Arc<ServerMetrics>,
-    /// Of the thread's poll.
+    /// The registry of the thread's poll.
     registry: Registry,
     mail: Receiver<Mail>,
     pub(super) clients: ClientTable,
     arena: Box<[u8]>,
-    /// Letters that need no lock.
-    errands: Vec<Mail>,
+    /// Messages that are handled after the lock is released.
+    control_messages: Vec<Mail>,
     tally: Tally,
     batch: Vec<IoEvent>,
-    asked: Vec<FourLetterWord>,
-    /// When the current batch was there to be read.
+    pending_words: Vec<FourLetterWord>,
+    /// When the current batch became readable.
     received: i64,
     last_touch: i64,
     stop: bool,
@@ -86,37 +86,37 @@ impl Worker {
             mail,
             clients: ClientTable::new(index),
             arena: vec![0; ARENA].into_boxed_slice(),
-            errands: Vec::new(),
+            control_messages: Vec::new(),
             tally: Tally::default(),
             batch: Vec::new(),
-            asked: Vec::new(),
+            pending_words: Vec::new(),
             received: 0,
             last_touch: 0,
             stop: false,
         }
     }
 
-    /// Does what there is to do now that the poll has brought this; false when that was all.
+    /// Handles one poll result. Returns `false` after shutdown.
     pub fn serve(&mut self, events: &Events) -> bool {
         self.received = self.shared.now();
-        self.note(events);
-        self.turn();
+        self.queue_ready(events);
+        self.run_batch();
         self.release_stalled();
         self.expire();
         if self.stop {
-            self.close_everything();
+            self.close_all();
         }
         !self.stop
     }
 
-    /// Delivers the mail on behalf of the thread, which sleeps; what else there is is left to it.
+    /// Delivers the mailbox on behalf of the sleeping I/O thread, and wakes it if work remains.
     pub fn answer(&mut self) {
         self.received = self.shared.now();
         self.execute(&[]);
         self.write();
         self.tally.settle(&self.shared.stats[self.index], &self.metrics);
         let left = !self.batch.is_empty()
-            || !self.errands.is_empty()
+            || !self.control_messages.is_empty()
             || !self.clients.ready.is_empty()
             || !self.clients.stalled.is_empty();
         if left || !self.mail.may_sleep() {
@@ -124,8 +124,8 @@ impl Worker {
         }
     }
 
-    /// How long there is nothing to do unless something happens.
-    pub fn patience(&mut self) -> Option<Duration> {
+    /// How long the thread may sleep; `None` means until the next event.
+    pub fn poll_timeout(&mut self) -> Option<Duration> {
         if !self.clients.ready.is_empty() || !self.mail.may_sleep() {
             return Some(Duration::ZERO);
         }
@@ -140,15 +140,15 @@ impl Worker {
         Some(Duration::from_millis(wait.max(1) as u64))
     }
 
-    /// Notes who is ready.
-    fn note(&mut self, events: &Events) {
+    /// Queues the connections that have become readable or writable.
+    fn queue_ready(&mut self, events: &Events) {
         let in_process = self.shared.in_process();
         for event in events {
             let Some(client) = self.clients.by_token(event.token()) else { continue };
             let id = client.conn.id();
             if event.is_readable() || event.is_read_closed() || event.is_error() {
                 client.readable = true;
-                client.ending |= event.is_read_closed() || event.is_error();
+                client.read_closed |= event.is_read_closed() || event.is_error();
                 self.clients.queue(id, &self.shared.options, in_process, self.received);
             }
             if event.is_writable() && self.clients.get(id).is_some_and(|c| c.has_unsent()) {
@@ -157,7 +157,7 @@ impl Worker {
         }
     }
 
-    /// Lets go on whom the request throttler held back, if it does not any more.
+    /// Resumes the stalled connections once the request throttler allows it.
     fn release_stalled(&mut self) {
         let limits = &self.shared.options.limits;
         if !self.clients.stalled.is_empty() && !limits.stalls(self.shared.in_process()) {
@@ -166,16 +166,16 @@ impl Worker {
         }
     }
 
-    /// One batch: read, execute, hand over, write.
-    fn turn(&mut self) {
-        let inputs = self.gather();
+    /// Runs one batch: read, execute, submit, write.
+    fn run_batch(&mut self) {
+        let inputs = self.read_sockets();
         let mut done = 0;
         loop {
             done += self.execute(&inputs[done..]);
-            self.hand_over();
-            self.run_errands();
+            self.submit_batch();
+            self.handle_control_messages();
             self.write();
-            self.hand_over();
+            self.submit_batch();
             if done == inputs.len() {
                 break;
             }
@@ -183,21 +183,21 @@ impl Worker {
         self.report_sessions();
     }
 
-    /// Reads from the sockets that are ready, as far as the arena goes.
-    fn gather(&mut self) -> Vec<Input> {
+    /// Reads from the ready sockets until the arena is full.
+    fn read_sockets(&mut self) -> Vec<Input> {
         let (options, in_process) = (&self.shared.options, self.shared.in_process());
         let mut inputs = Vec::new();
         let mut end = 0;
         for conn in self.clients.take_ready() {
             let Some(client) = self.clients.get(conn) else { continue };
             if !client.conn.takes_input(options, in_process) || end + CHUNK > self.arena.len() {
-                // Before those who are read now: they are queued when they have been written to.
+                // Stays ahead of the connections read now, which are requeued after their write.
                 self.clients.queue(conn, options, in_process, self.received);
                 continue;
             }
-            client.heard = self.received;
+            client.last_activity = self.received;
             let (start, mut last) = (end, false);
-            // What was read and is held back comes first, or it would pile up.
+            // Deferred requests go first; otherwise input would accumulate.
             if client.readable && !client.conn.holds_requests() {
                 match client.stream.read_now(&mut self.arena[start..start + CHUNK]) {
                     Ok((0, true)) => {
@@ -207,14 +207,17 @@ impl Worker {
                     }
                     Ok((n, all)) => {
                         end += n;
-                        client.readable = !all || client.ending;
+                        client.readable = !all || client.read_closed;
                     }
                     Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
                         (last, client.readable) = (true, false);
                     }
                     Err(e) => {
                         client.readable = false;
-                        client.conn.close(Level::Info, format_args!("cannot read: {e}"));
+                        client.conn.close(
+                            Level::Info,
+                            format_args!("Unable to read additional data from client: {e}"),
+                        );
                         self.clients.get_dirty(conn);
                         continue;
                     }
@@ -225,7 +228,8 @@ impl Worker {
         inputs
     }
 
-    /// Under the lock: letters first, then requests. Returns how many inputs were used up.
+    /// Delivers messages, then executes requests, under the read lock. Returns the number of inputs
+    /// consumed.
     fn execute(&mut self, inputs: &[Input]) -> usize {
         let shared = Arc::clone(&self.shared);
         let state = shared.db.read();
@@ -244,7 +248,7 @@ impl Worker {
             in_process: shared.in_process(),
             large_bytes: shared.large_bytes(),
             submit: &mut self.batch,
-            words: &mut self.asked,
+            words: &mut self.pending_words,
             tally: &mut self.tally,
             work: 0,
         };
@@ -256,7 +260,7 @@ impl Worker {
                         client.conn.send_text(&text, &mut round);
                     }
                 }
-                errand => self.errands.push(errand),
+                message => self.control_messages.push(message),
             }
         }
         let mut bytes = 0;
@@ -275,28 +279,29 @@ impl Worker {
         inputs.len()
     }
 
-    /// Gives the batch to the commit thread, the words to the admin thread, the counts to all.
-    fn hand_over(&mut self) {
+    /// Publishes the counters, and passes the batch to the commit thread and four-letter words to
+    /// the admin thread.
+    fn submit_batch(&mut self) {
         self.tally.settle(&self.shared.stats[self.index], &self.metrics);
         if !self.batch.is_empty() {
-            // The next batch is probably as long.
-            let room = Vec::with_capacity(self.batch.len());
-            self.submit.submit(std::mem::replace(&mut self.batch, room));
+            // The next batch probably has a similar size.
+            let next_batch = Vec::with_capacity(self.batch.len());
+            self.submit.submit(std::mem::replace(&mut self.batch, next_batch));
         }
-        for word in self.asked.drain(..) {
+        for word in self.pending_words.drain(..) {
             if self.words.try_send(word).is_err()
                 && let Some(client) = self.clients.get_dirty(word.conn)
             {
-                let why = "too many four-letter words wait for an answer";
+                let why = "Too many pending four-letter word commands";
                 client.conn.close(Level::Warn, format_args!("{why}"));
             }
         }
     }
 
-    fn run_errands(&mut self) {
-        for errand in std::mem::take(&mut self.errands) {
-            match errand {
-                Mail::Accepted(stream, peer) => self.welcome(stream, peer),
+    fn handle_control_messages(&mut self) {
+        for message in std::mem::take(&mut self.control_messages) {
+            match message {
+                Mail::Accepted(stream, peer) => self.accept(stream, peer),
                 Mail::Inspect(reply) => {
                     let options = &self.shared.options;
                     let in_process = self.shared.in_process();
@@ -304,7 +309,7 @@ impl Worker {
                     let info = |c: &mut super::client_table::Client| {
                         c.conn.info(c.conn.takes_input(options, in_process), epoch + c.bucket)
                     };
-                    // Whoever asked may have gone.
+                    // The requester may have timed out.
                     let _ = reply.send(self.clients.iter().map(info).collect());
                 }
                 Mail::Probe(answer) => {
@@ -317,11 +322,11 @@ impl Worker {
         }
     }
 
-    pub(super) fn welcome(&mut self, stream: Stream, peer: SocketAddr) {
+    pub(super) fn accept(&mut self, stream: Stream, peer: SocketAddr) {
         let options = &self.shared.options;
         let established = wall_clock();
-        let kept = if options.tcp_keep_alive { stream.set_keepalive() } else { Ok(()) };
-        let added = kept.and_then(|()| {
+        let configured = if options.tcp_keep_alive { stream.set_keepalive() } else { Ok(()) };
+        let added = configured.and_then(|()| {
             let name = stream.peer_name();
             let ids = name.map(|name| self.shared.auth.ids_of_certificate(&name));
             let make = |id| {
@@ -334,26 +339,26 @@ impl Worker {
         match added {
             Ok(id) => self.clients.queue(id, options, self.shared.in_process(), self.received),
             Err(e) => {
-                log::warn!("{peer}: cannot serve this connection: {e}");
+                log::warn!("Error accepting new connection from {peer}: {e}");
                 self.metrics.connection_rejected.add(1);
                 self.shared.counts.leave(peer.ip());
             }
         }
     }
 
-    /// Writes to everybody who has something to get, and buries the dead.
+    /// Flushes pending output and removes closed connections.
     fn write(&mut self) {
         let options = Arc::clone(&self.shared);
         let options = &options.options;
         let in_process = self.shared.in_process();
-        let mut gone = Vec::new();
+        let mut closed = Vec::new();
         for id in self.clients.take_dirty() {
             if self.clients.flush(id) == Fate::Dead {
                 if let Some(mut client) = self.clients.remove(id) {
                     client.conn.abandon(options, &mut self.tally);
                     self.shared.counts.leave(client.conn.peer().ip());
                     if client.conn.is_known() {
-                        gone.push(id);
+                        closed.push(id);
                         let session = client.conn.session();
                         self.batch.push(IoEvent::Disconnected { conn: id, session });
                     }
@@ -361,13 +366,13 @@ impl Worker {
                 }
             } else {
                 self.clients.queue(id, options, in_process, self.received);
-                self.clients.file(id, options);
+                self.clients.schedule_expiry(id, options);
             }
         }
-        if !gone.is_empty() {
+        if !closed.is_empty() {
             let state = self.shared.db.read();
             let mut watches = state.watches();
-            gone.iter().for_each(|id| watches.remove_watcher(WatcherId(id.0)));
+            closed.iter().for_each(|id| watches.remove_watcher(WatcherId(id.0)));
         }
     }
 
@@ -379,7 +384,7 @@ impl Worker {
         }
     }
 
-    /// Closes connections that have been silent for too long.
+    /// Closes connections whose idle timeout has expired.
     fn expire(&mut self) {
         let expired = self.clients.expired(self.received, &self.shared.options);
         if expired.is_empty() {
@@ -387,16 +392,16 @@ impl Worker {
         }
         for id in expired {
             if let Some(client) = self.clients.get_dirty(id) {
-                client.conn.close(Level::Info, format_args!("nothing heard for too long"));
+                client.conn.close(Level::Info, format_args!("Idle timeout expired"));
                 self.metrics.sessionless_connections_expired.add(1);
             }
         }
         self.write();
-        self.hand_over();
+        self.submit_batch();
     }
 
-    /// The server stops: everybody gets what the socket takes at once.
-    fn close_everything(&mut self) {
+    /// Closes all connections at shutdown, after one non-blocking flush.
+    fn close_all(&mut self) {
         for id in self.clients.ids() {
             self.clients.flush(id);
             if let Some(client) = self.clients.remove(id) {
@@ -407,8 +412,7 @@ impl Worker {
     }
 }
 
-/// Hands a message of the commit thread to the connections that it is for; those that are gone
-/// miss it.
+/// Delivers a message from the commit thread to its connections, skipping closed ones.
 fn deliver(message: ToIo, clients: &mut ClientTable, round: &mut Round<'_>) {
     match message {
         ToIo::Replies { bytes, entries } => {
@@ -423,7 +427,7 @@ fn deliver(message: ToIo, clients: &mut ClientTable, round: &mut Round<'_>) {
         }
         ToIo::Event { frame, acl, conns } => {
             let auth = round.view.auth;
-            // Most lists let everybody read: asked once, for somebody without any id.
+            // Most ACLs are world-readable, so check once without any identity.
             let public = auth.check_acl(&acl, perms::READ, &[]);
             for conn in conns {
                 let Some(client) = clients.get_dirty(conn) else { continue };

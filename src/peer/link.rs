@@ -114,7 +114,7 @@ impl Link {
         };
         thread::Builder::new().name(format!("link-{id}-write")).spawn(move || {
             if let Err(e) = writer.run() {
-                log::info!("link {id}: cannot write: {e}");
+                log::info!("Exception while sending packets on link {id}: {e}");
             }
             // The reader notices and reports.
             writer.output.shut_down();
@@ -125,7 +125,7 @@ impl Link {
             let read = packets::read_until_steady(id, &mut input, &settings, &report);
             let handed_over = read.and_then(|()| {
                 let begun = steady.begin(id, input, &settings.poll);
-                begun.map_err(|e| format!("cannot be polled: {e}"))
+                begun.map_err(|e| format!("cannot poll the socket: {e}"))
             });
             if let Err(reason) = handed_over {
                 report(id, LinkEvent::Closed { reason });
@@ -158,7 +158,10 @@ impl Link {
         let waiting = self.waiting.fetch_add(len, Relaxed) + len;
         let taken = self.outbox.taken.load(Relaxed);
         if state.bytes > may_wait(self.max_waiting, waiting) + taken {
-            log::warn!("peer does not keep up: {} bytes wait for it; link closed", state.bytes);
+            log::warn!(
+                "Peer is too slow: {} bytes are queued for it. Closing the link",
+                state.bytes
+            );
             state.closed = true;
             self.stream.shut_down();
         }
@@ -261,7 +264,7 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
     /// What is much may be long on its way.
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match bytes.len() > LONG_BYTES {
-            true => self.begin_long("of transactions are sent")?.write_all(bytes),
+            true => self.begin_long("of transactions sent")?.write_all(bytes),
             false => (&*self.output).write_all(bytes),
         }
     }
@@ -270,7 +273,7 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
     fn begin_long(&self, what: &'static str) -> io::Result<Progressing<'_, F>> {
         let mut state = self.outbox.lock();
         if state.closed {
-            return Err(io::Error::other("it is closed"));
+            return Err(io::Error::other("the link is closed"));
         }
         state.long = true;
         let progress = TransferProgress::new(self.id, what);
@@ -283,7 +286,7 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
             LinkCommand::Bytes(_) | LinkCommand::Transactions(_) | LinkCommand::Close => Ok(()),
             LinkCommand::Snapshot(tree) => {
                 let snap = QuorumPacket::bare(packet::SNAP, tree.last_zxid());
-                let mut out = self.begin_long("of the snapshot are sent")?;
+                let mut out = self.begin_long("of the snapshot sent")?;
                 out.write_all(&snap.to_bytes())?;
                 background::run("snapshot-link", || snapshot::write_stream(&tree, &mut out))?
             }
@@ -310,14 +313,17 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
             Err(StorageError::io("searching", &layout.log_dir())(late))
         };
         let found = log_range::find(&**disk, layout, wanted, &mut progress).unwrap_or_else(|e| {
-            log::warn!("link {}: no transactions from the logs: {e}", self.id);
+            log::warn!(
+                "Failed to read transaction logs for link {}: {e}. Falling back to a snapshot",
+                self.id
+            );
             None
         });
         found.map(|CommonPoint { floor, digest }| OnDisk { floor, upto: wanted.upto, digest })
     }
 
     fn write_range(&mut self, after: i64, upto: i64) -> io::Result<()> {
-        let mut out = self.begin_long("of the logs are sent")?;
+        let mut out = self.begin_long("of transaction logs sent")?;
         let LinkSettings { disk, layout, .. } = &self.settings;
         let mut progress = || {
             (self.report)(self.id, LinkEvent::Progress);
@@ -326,7 +332,7 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
         let range = LogRange::seek(&**disk, layout, (after, upto), &mut progress);
         let range = range.map_err(io::Error::other)?.filter(|range| range.shared().floor == after);
         let Some(mut range) = range else {
-            return Err(io::Error::other(format!("the logs hold {after:#x} no more")));
+            return Err(io::Error::other(format!("zxid {after:#x} is no longer in the logs")));
         };
         let mut batch = Vec::new();
         while range.advance(&**disk).map_err(io::Error::other)? {

@@ -172,8 +172,8 @@ impl Shared {
         }
         if peers.values().filter(|peer| !peer.is_member()).count() >= MAX_STRANGERS {
             return Err(io::Error::other(format!(
-                "server {sid} is not in the configuration, and there are {MAX_STRANGERS} \
-                 connections of such servers already"
+                "server {sid} is not in the configuration, and the limit of {MAX_STRANGERS} \
+                 connections from non-members is reached"
             )));
         }
         if self.is_closed() {
@@ -236,7 +236,10 @@ impl Mesh {
         let mut known = lock(&self.shared.peers);
         for (sid, peer) in known.iter() {
             if !peers.contains_key(sid) && peer.is_member() {
-                info!("server {sid} is no longer in the configuration");
+                info!(
+                    "Closing election connection to server {sid}: it was removed from the \
+                     configuration"
+                );
                 peer.close();
             }
         }
@@ -288,7 +291,7 @@ fn spawn(name: String, body: impl FnOnce() + Send + 'static) -> Option<()> {
     match std::thread::Builder::new().name(name).spawn(body) {
         Ok(_) => Some(()),
         Err(error) => {
-            warn!("cannot start a thread of the election mesh: {error}");
+            warn!("Failed to start an election thread: {error}");
             None
         }
     }

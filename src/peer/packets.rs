@@ -121,7 +121,7 @@ impl Read for PacketReader {
 /// Why nothing more can be read.
 fn reason(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::UnexpectedEof => "the peer closed it".into(),
+        io::ErrorKind::UnexpectedEof => "connection closed by peer".into(),
         _ => error.to_string(),
     }
 }
@@ -184,7 +184,7 @@ fn read_snapshot(
     settings: &LinkSettings,
     report: &(impl Fn(LinkId, LinkEvent) + Sync),
 ) -> io::Result<Box<DataTree>> {
-    let progress = TransferProgress::new(id, "of the leader's snapshot are here");
+    let progress = TransferProgress::new(id, "of the leader's snapshot received");
     let mut input = ProgressReader { id, input, report, unreported: 0, progress };
     let read = || snapshot::read_stream(&mut input, zxid, settings.tree_options);
     background::run("snapshot-link", read)?.map(Box::new)

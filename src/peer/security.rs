@@ -1,6 +1,6 @@
-//! How servers make sure of each other before they talk, if the configuration has it: by TLS, by
-//! SASL, or both. What a stranger sends or leaves out costs its own connection and, for a bounded
-//! time, one of a bounded number of threads.
+//! Peer authentication with TLS, SASL or both, as configured. Whatever an unauthenticated peer
+//! sends or withholds, it can occupy only its own connection and, for a bounded time, one of a
+//! bounded number of threads.
 
 mod hosts;
 mod login;
@@ -21,14 +21,14 @@ pub use hosts::MemberHosts;
 use login::PeerLogin;
 use tls::PeerTls;
 
-/// Connections of a port whose other end is not known yet.
-const MAX_STRANGERS: usize = 64;
-/// A server that connects speaks first, and at once.
-const SPEAKS_WITHIN: Duration = Duration::from_secs(1);
-/// Lines to be remembered.
-const MAX_TOLD: usize = 1_000;
+/// The limit on unauthenticated connections per listener.
+const MAX_UNAUTHENTICATED: usize = 64;
+/// A connecting server sends its first bytes immediately.
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of distinct rejection messages that are rate-limited at a time.
+const MAX_LOG_KEYS: usize = 1_000;
 
-/// See the module. By default servers believe each other.
+/// The TLS and SASL settings for peer connections. By default, peers are not authenticated.
 #[derive(Debug, Default)]
 pub struct PeerSecurity {
     tls: Option<PeerTls>,
@@ -37,7 +37,7 @@ pub struct PeerSecurity {
 }
 
 impl PeerSecurity {
-    /// Reads keys and certificates. An error names the setting that is wrong.
+    /// Loads keys and certificates. An error names the invalid setting.
     pub fn new(config: &Config) -> Result<Self, ConfigError> {
         match config.distributed {
             true => Ok(Self {
@@ -49,36 +49,36 @@ impl PeerSecurity {
         }
     }
 
-    /// Tells who the others are.
+    /// Updates the member hosts from the committed and the last seen configuration.
     pub fn set_members(&self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
         let members = committed.servers.values().chain(last_seen.servers.values());
         let hosts = members.flat_map(|member| &member.addresses).map(|own| own.host.clone());
         *self.hosts.lock() = hosts.collect();
     }
 
-    /// Warns if anybody on the Internet may join. Names are looked up for as long as that takes.
+    /// Warns if an unauthenticated port has a public address. Resolves names in the background.
     pub fn warn_of_open_ports(&self, own: Vec<Address>) {
         if self.tls.is_some() || self.login.is_some() {
             return;
         }
-        let look = move || {
+        let check = move || {
             let is_open = |address: &&Address| {
                 let found = dns::resolve(address).unwrap_or_default();
-                found.iter().any(|place| is_public(place.ip()))
+                found.iter().any(|addr| is_public(addr.ip()))
             };
             if let Some(address) = own.iter().find(is_open) {
                 log::warn!(
-                    "whoever reaches {address} can join the ensemble: that is an address of the \
-                     Internet, and servers do not make sure of each other. Set sslQuorum=true, or \
-                     let only members through the firewall"
+                    "Quorum authentication is disabled on public address {address}: any host that \
+                     can reach it can join the ensemble. Set sslQuorum=true, or restrict the port \
+                     to members with a firewall"
                 );
             }
         };
-        // Without a thread for it there is only no warning.
-        let _ = thread::Builder::new().name("resolve".into()).spawn(look);
+        // If the thread cannot start, only the warning is lost.
+        let _ = thread::Builder::new().name("resolve".into()).spawn(check);
     }
 
-    /// For a connection that this server has made, to another one with these addresses.
+    /// Secures an outgoing connection to the peer at `addresses` with TLS, if enabled.
     pub fn connected(
         &self,
         socket: TcpStream,
@@ -91,7 +91,7 @@ impl PeerSecurity {
         }
     }
 
-    /// Logs in where this server has connected, to one with these addresses.
+    /// Authenticates with SASL, if enabled, to the peer at `addresses`.
     pub fn log_in(
         &self,
         stream: &Stream,
@@ -102,107 +102,114 @@ impl PeerSecurity {
         self.login.as_ref().map_or(Ok(()), |login| login.log_in(stream, host, deadline))
     }
 
-    /// Has another server log in that has connected.
+    /// Authenticates the peer of an incoming connection with SASL, if enabled.
     pub fn check_login(&self, stream: &Stream, deadline: Instant) -> io::Result<()> {
         self.login.as_ref().map_or(Ok(()), |login| login.check(stream, &self.hosts, deadline))
     }
 }
 
-/// Whether it is no address of a network of somebody's own, or for examples.
+/// Whether the address is public: not private, local, carrier-grade NAT or for documentation.
 fn is_public(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => {
             let [a, b, ..] = ip.octets();
-            let is_carriers = a == 100 && b & 0xc0 == 64;
+            let is_carrier_nat = a == 100 && b & 0xc0 == 64;
             let is_local = ip.is_private() || ip.is_loopback() || ip.is_link_local();
-            !(is_local || is_carriers || ip.is_documentation() || ip.is_unspecified())
+            !(is_local || is_carrier_nat || ip.is_documentation() || ip.is_unspecified())
         }
-        // All that is public begins with 001; 2001:db8 is for examples.
+        // Global unicast is 2000::/3; 2001:db8::/32 is reserved for documentation.
         IpAddr::V6(ip) => ip.segments()[0] >> 13 == 1 && ip.segments()[..2] != [0x2001, 0xdb8],
     }
 }
 
-/// Where connections of other servers come in.
+/// Authenticates incoming peer connections, each on its own thread.
 #[derive(Debug, Clone)]
-pub struct Reception {
-    /// What comes in there, for the log.
+pub struct PeerAcceptor {
+    /// The kind of connection, for the log.
     pub what: &'static str,
     pub security: Arc<PeerSecurity>,
-    /// Within which another server has to say who it is.
+    /// The timeout for a peer to identify itself.
     pub patience: Duration,
-    /// Each connection whose other end is not known yet has a part in it.
-    strangers: Arc<()>,
+    /// Each unauthenticated connection holds a clone, so the reference count counts them.
+    unauthenticated: Arc<()>,
     /// Keyed by message: a rejected peer keeps reconnecting.
     log_limiter: Arc<Mutex<KeyedLogLimiter<String>>>,
 }
 
-impl Reception {
-    pub fn new(what: &'static str, security: Arc<PeerSecurity>, patience: Duration) -> Self {
-        let limiter = KeyedLogLimiter::new(LogLimiter::per_minute(), MAX_TOLD, Overflow::Reset);
+#[doc(hidden)]
+pub use PeerAcceptor as Reception;
+
+impl PeerAcceptor {
+    pub fn new(what: &'static str, security: Arc<PeerSecurity>, timeout: Duration) -> Self {
+        let limiter = KeyedLogLimiter::new(LogLimiter::per_minute(), MAX_LOG_KEYS, Overflow::Reset);
         let log_limiter = Arc::new(Mutex::new(limiter));
-        Self { what, security, patience, strangers: Arc::default(), log_limiter }
+        Self { what, security, patience: timeout, unauthenticated: Arc::default(), log_limiter }
     }
 
-    /// Lets a connection in, on a thread of its own. `then` gets it, and has time until then.
+    /// Starts a thread that completes TLS, if enabled, and calls `then` with the stream and the
+    /// deadline for the rest of the authentication.
     pub fn receive(
         &self,
         (socket, from): (TcpStream, SocketAddr),
         then: impl FnOnce(Stream, Instant) -> io::Result<()> + Send + 'static,
     ) {
-        let Self { what, security, patience, strangers, log_limiter } = self.clone();
-        let refuse = move |why: &str| {
-            let line = format!("{what} connection from {} closed: {why}", from.ip());
+        let Self { what, security, patience: timeout, unauthenticated, log_limiter } = self.clone();
+        let reject = move |why: &str| {
+            let line = format!("Rejected {what} connection from {}: {why}", from.ip());
             let mut limiter = log_limiter.lock().unwrap_or_else(PoisonError::into_inner);
             if limiter.allows(line.clone(), sys::monotonic_ms()) {
                 log::warn!("{line}");
             }
         };
-        if Arc::strong_count(&strangers) > MAX_STRANGERS + 1 {
-            return refuse(&format!("{MAX_STRANGERS} others have not said yet who they are"));
+        if Arc::strong_count(&unauthenticated) > MAX_UNAUTHENTICATED + 1 {
+            return reject(&format!(
+                "{MAX_UNAUTHENTICATED} other connections are still unauthenticated"
+            ));
         }
-        let refuse_later = refuse.clone();
+        let reject_later = reject.clone();
         let started = thread::Builder::new().name(format!("{what}-from-{from}")).spawn(move || {
-            if let Some(who) = mistaken(&socket, security.tls.is_some()) {
-                return refuse_later(who);
+            if let Some(advice) = detect_wrong_port(&socket, security.tls.is_some()) {
+                return reject_later(advice);
             }
-            let deadline = Instant::now() + patience;
+            let deadline = Instant::now() + timeout;
             let received = match &security.tls {
                 Some(tls) => tls.accepted(socket, &security.hosts, deadline),
                 None => Ok(socket.into()),
             };
             if let Err(e) = received.and_then(|stream| then(stream, deadline)) {
-                refuse_later(&e.to_string());
+                reject_later(&e.to_string());
             }
-            drop(strangers);
+            drop(unauthenticated);
         });
         if let Err(e) = started {
-            refuse(&format!("there is no thread for it: {e}"));
+            reject(&format!("cannot start a thread: {e}"));
         }
     }
 }
 
-/// Who is no server, by what it says first, and where to send it.
-fn mistaken(socket: &TcpStream, has_tls: bool) -> Option<&'static str> {
+/// Detects a connection to the wrong port from its first bytes, and returns advice.
+fn detect_wrong_port(socket: &TcpStream, has_tls: bool) -> Option<&'static str> {
     let mut first = [0; 8];
-    socket.set_read_timeout(Some(SPEAKS_WITHIN)).ok()?;
+    socket.set_read_timeout(Some(FIRST_BYTES_TIMEOUT)).ok()?;
     let length = socket.peek(&mut first);
     socket.set_read_timeout(None).ok()?;
-    who_says(&first[..length.ok()?], has_tls)
+    wrong_port_advice(&first[..length.ok()?], has_tls)
 }
 
-fn who_says(first: &[u8], has_tls: bool) -> Option<&'static str> {
+fn wrong_port_advice(first: &[u8], has_tls: bool) -> Option<&'static str> {
     match first {
-        // The length of a ConnectRequest, and its version.
-        [0, 0, 0, 28..=255, 0, 0, 0, 0] => Some(
-            "this is a client, and the port is for servers: have it connect to clientPort, mostly \
-             2181",
-        ),
-        [b'G', b'E', b'T', b' ', ..] => Some("HTTP is spoken at admin.serverPort, mostly 8080"),
+        // The length prefix and protocol version of a ConnectRequest.
+        [0, 0, 0, 28..=255, 0, 0, 0, 0] => {
+            Some("a client connected to a peer port. Use clientPort (usually 2181)")
+        }
+        [b'G', b'E', b'T', b' ', ..] => {
+            Some("HTTP request on a peer port. Use admin.serverPort (usually 8080)")
+        }
         word if word.len() == 4 && word.iter().all(u8::is_ascii_lowercase) => {
-            Some("four-letter words are answered at clientPort, mostly 2181")
+            Some("four-letter word on a peer port. Use clientPort (usually 2181)")
         }
         [0x16, 3, ..] if !has_tls => {
-            Some("it speaks TLS, which servers do not use here: set sslQuorum alike on all")
+            Some("TLS handshake on a plaintext port. Use the same sslQuorum on all servers")
         }
         _ => None,
     }
@@ -215,29 +222,30 @@ mod tests {
     use crate::wire::proto::ConnectRequest;
 
     #[test]
-    fn who_takes_a_port_of_servers_for_another() {
+    fn connections_to_the_wrong_port_are_recognized() {
         let mut hello = Vec::new();
         ConnectRequest { timeout: 4_000, ..Default::default() }.write(&mut hello);
         let framed = [&(hello.len() as i32).to_be_bytes()[..], &hello].concat();
         for (first, has_tls, expected) in [
-            (&framed[..8], false, "this is a client"),
-            (b"ruok", true, "four-letter words"),
-            (b"GET /com", true, "HTTP is spoken"),
-            (b"\x16\x03\x01\x02\x00\x01\x00\x01", false, "it speaks TLS"),
+            (&framed[..8], false, "a client connected"),
+            (b"ruok", true, "four-letter word"),
+            (b"GET /com", true, "HTTP request"),
+            (b"\x16\x03\x01\x02\x00\x01\x00\x01", false, "TLS handshake on"),
             (b"\x16\x03\x01\x02\x00\x01\x00\x01", true, ""),
-            // Servers 3 and 45, for elections, and a follower.
+            // Election handshakes (old format for ids 3 and 45, then versioned), and a follower.
             (&3i64.to_be_bytes(), false, ""),
             (&45i64.to_be_bytes(), false, ""),
             (&(-65_536i64).to_be_bytes(), false, ""),
             (&[0, 0, 0, 11, 0, 0, 0, 0], false, ""),
         ] {
-            let said = who_says(first, has_tls).unwrap_or_default();
-            assert!(said.starts_with(expected) && said.is_empty() == expected.is_empty(), "{said}");
+            let advice = wrong_port_advice(first, has_tls).unwrap_or_default();
+            assert!(advice.starts_with(expected), "{advice}");
+            assert_eq!(advice.is_empty(), expected.is_empty(), "{advice}");
         }
     }
 
     #[test]
-    fn addresses_of_the_internet() {
+    fn public_addresses_are_recognized() {
         for (ip, expected) in [
             ("8.8.8.8", true),
             ("127.0.0.1", false),

@@ -143,8 +143,8 @@ pub fn check_own_id(config: &Config) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "My id {id} not in the peer list: give this server a line server.{id}= in {}, as an \
-         observer if it is to join an ensemble",
+        "My id {id} not in the peer list. Add a server.{id}= line to {}; use the observer role if \
+         this server is joining an existing ensemble",
         config.dynamic_config_file.as_ref().unwrap_or(&config.config_path)
     ))
 }
@@ -240,18 +240,21 @@ fn lock(file: &File, dir: &Path, ends: impl Fn(Duration) -> bool) -> Result<bool
         match sys::lock(file) {
             Ok(()) => return Ok(at_once),
             Err(e) if e.kind() != io::ErrorKind::WouldBlock => {
-                log::info!("{dir} cannot be locked, so nothing keeps other servers off it: {e}");
+                log::info!(
+                    "Failed to lock data directory {dir}: {e}. Continuing without protection \
+                     against a second server"
+                );
                 return Ok(true);
             }
             Err(_) if !ends(started.elapsed()) => {
                 return Err(StorageError::Datadir(format!(
-                    "another server works on {dir}: stop that one, or give this one a dataDir and \
-                     dataLogDir of its own"
+                    "Data directory {dir} is locked by another server. Stop that server, or give \
+                     this one its own dataDir and dataLogDir"
                 )));
             }
             Err(_) => {
                 if std::mem::take(&mut at_once) {
-                    log::info!("waiting for the server to end that works on {dir}");
+                    log::info!("Waiting for another server to release data directory {dir}");
                 }
                 thread::sleep(Duration::from_millis(20));
             }
@@ -313,12 +316,13 @@ fn stopwatch() -> impl Fn() -> i64 {
 
 fn boot_from(settings: &StorageSettings, recovered: &Recovered, epochs: epoch::Epochs) -> Boot {
     log::info!(
-        "database at zxid {:#x}: {} nodes, {} sessions, {} txns replayed, in {} ms",
+        "Snapshot loaded in {} ms, highest zxid is {:#x}: {} znodes, {} sessions, {} transactions \
+         replayed",
+        recovered.stats.snapshot_ms + recovered.stats.replay_ms,
         recovered.last_zxid,
         recovered.tree.node_count(),
         recovered.tree.sessions().len(),
-        recovered.stats.txns,
-        recovered.stats.snapshot_ms + recovered.stats.replay_ms
+        recovered.stats.txns
     );
     Boot {
         accepted_epoch: epochs.accepted,
@@ -379,7 +383,7 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
         if name.starts_with("zookeeper.authProvider.")
             && let Err(why) = registry.register_class(class.trim(), &settings)
         {
-            log::warn!("{name}: {why}");
+            log::warn!("Problems loading {name}: {why}");
         }
     }
     Ok(registry)
@@ -502,7 +506,7 @@ mod tests {
         lock_directories(&StorageSettings { layout, ..storage_settings(&config) }, None).unwrap();
         let data = data.join("version-2");
         let refused = lock(&File::open(&data).unwrap(), &data, |_| false).unwrap_err();
-        let expected = format!("another server works on {}: stop that one", data.display());
+        let expected = format!("Data directory {} is locked by another server", data.display());
         assert!(refused.to_string().starts_with(&expected), "{refused}");
         std::fs::remove_dir_all(&dir).unwrap();
     }
@@ -536,7 +540,7 @@ mod tests {
         let first = lockable(open(), &dir);
         assert!(lock(&first, &dir, |_| false).unwrap());
         let refused = lock(&lockable(open(), &dir), &dir, |_| false).unwrap_err();
-        assert!(refused.to_string().starts_with("another server works on"), "{refused}");
+        assert!(refused.to_string().contains("is locked by another server"), "{refused}");
         std::fs::remove_dir_all(&dir).unwrap();
     }
 
@@ -559,7 +563,7 @@ mod tests {
         let with_3 = |version| format!("server.1=a:1:2\nserver.3=c:1:2\nversion={version}");
         assert_eq!(check(&with_3(6)), Ok(()));
         let says_why = |checked: Result<(), String>| {
-            checked.is_err_and(|why| why.starts_with("My id 3 not in the peer list: give this"))
+            checked.is_err_and(|why| why.starts_with("My id 3 not in the peer list. Add a"))
         };
         assert!(says_why(check(&with_3(4))), "what was proposed earlier has been given up");
         assert!(says_why(check("server.1=a:1:2\nserver.2=b:1:2\nversion=6")));

@@ -32,8 +32,8 @@ fn stood_still(last: i64, now: i64) -> Option<i64> {
     (passed > 2 * SLEEP_MS_MAX).then_some(passed - SLEEP_MS_MAX)
 }
 
-const BEHIND: &str = "the disk of dataLogDir is slower than what is written, or hangs: this server \
-                      takes in no more than it has to until its log has caught up";
+const BEHIND: &str = "Transaction log is falling behind: the dataLogDir disk is too slow or has \
+                      stalled. Throttling requests until the log catches up";
 
 /// Everything the commit thread delivers to.
 pub struct CommitThread {
@@ -96,7 +96,10 @@ impl CommitThread {
         let db = db.read();
         let cx = Cx { db: &db, now };
         if let Some(ms) = stood_still(std::mem::replace(&mut self.last_look, now.mono), now.mono) {
-            log::warn!("the server stood still for {ms} ms, which count for no session");
+            log::warn!(
+                "Detected pause in process or host machine of approximately {ms} ms. Session \
+                 deadlines were extended by that amount"
+            );
             self.node.step(Event::StoodStill { ms }, cx, out);
         }
         let mut taken = 0;
@@ -166,7 +169,7 @@ impl CommitThread {
             // The next batch is probably as long.
             let room = Vec::with_capacity(out.log.len());
             if self.log.send(std::mem::replace(&mut out.log, room)).is_err() {
-                super::exit::on_bug("the log thread is gone");
+                super::exit::on_bug("the transaction log thread has exited");
             }
         }
     }
@@ -185,7 +188,7 @@ impl CommitThread {
             Command::Answer(question) => (question.0)(&self.node),
             Command::ListenForClients(address) => {
                 if let Err(e) = self.listener.move_to(vec![address], |_, _| {}) {
-                    exit::on_bug(&format!("no thread to resolve the client address: {e}"));
+                    exit::on_bug(&format!("cannot start a thread to rebind the client port: {e}"));
                 }
             }
             other => {

@@ -62,8 +62,8 @@ pub(crate) fn request_compaction(layout: &Layout) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Carries out a requested compaction if the disk is still full. After a failure the files still
-/// hold all data, and the request stands.
+/// Runs a requested compaction if the disk is still full. After a failure the files still hold all
+/// data, and the request remains.
 pub(super) fn compact_if_requested(settings: &StorageSettings, tree: &DataTree, boot: &mut Boot) {
     let StorageSettings { disk, layout, snapshot, .. } = settings;
     let marker = layout.log_dir().join(MARKER);

@@ -38,7 +38,7 @@ pub fn on_bug(what: &str) -> ! {
 
 /// A thread without which the server is none does nothing any more.
 pub fn on_stuck(name: &str, seconds: u32) -> ! {
-    let what = format!("thread {name} has not answered for {seconds} s");
+    let what = format!("thread {name} has been unresponsive for {seconds} s");
     unrecoverable(what, UNEXPECTED_ERROR)
 }
 
@@ -74,7 +74,7 @@ pub fn heed_panics() {
 pub fn at_the_latest_after(limit: Duration, code: u8) {
     let end = move || {
         thread::sleep(limit);
-        log::error!("still stopping after {} s: exiting", limit.as_secs());
+        log::error!("Shutdown timed out after {} s. Exiting", limit.as_secs());
         with(code)
     };
     // Without a thread for it, it takes a second signal.

@@ -61,13 +61,13 @@ impl FileMonitor {
         Ok(monitor)
     }
 
-    /// Passes news to the node. The commit thread calls this for every batch.
-    pub(crate) fn notify(&self, node: &mut Replica, cx: Cx<'_>, out: &mut Outputs) {
+    /// Passes repair requests and disk space samples to the replica. Called for every batch.
+    pub(crate) fn notify(&self, replica: &mut Replica, cx: Cx<'_>, out: &mut Outputs) {
         if self.manifest.take_repair_request() {
-            node.repair_files(cx, out);
+            replica.repair_files(cx, out);
         }
         if let Some(free) = self.free_space.take_sample() {
-            node.on_free_log_space(free, cx, out);
+            replica.on_free_log_space(free, cx, out);
         }
     }
 

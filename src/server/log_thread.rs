@@ -90,7 +90,8 @@ impl LogThread {
                     // The leader would send the same TRUNC after a restart.
                     let StorageSettings { disk, layout, .. } = &self.settings;
                     let saved = MemberState::damaged().save(&**disk, layout);
-                    saved.unwrap_or_else(|error| log::error!("{error}"));
+                    saved
+                        .unwrap_or_else(|error| log::error!("Failed to save memberState: {error}"));
                 }
                 exit::on_disk_error(&error);
             }
@@ -129,7 +130,7 @@ impl LogThread {
                 LogEvent::Durable(token) => done = Some(token),
                 LogEvent::Committed(committed) => self.measure(&committed),
                 LogEvent::SnapshotInstalled(file) => {
-                    log::info!("{} is durable", file.path.display())
+                    log::info!("Snapshot installed: {}", file.path.display())
                 }
             }
         }
@@ -151,8 +152,9 @@ impl LogThread {
         };
         if commands.iter().any(installs) {
             let install = || self.worker.execute(commands, &mut reports);
-            background::run("snapshot-log", install)
-                .unwrap_or_else(|e| exit::on_bug(&format!("no thread to write a snapshot: {e}")))?;
+            background::run("snapshot-log", install).unwrap_or_else(|e| {
+                exit::on_bug(&format!("cannot start a snapshot thread: {e}"))
+            })?;
         } else {
             self.worker.execute(commands, &mut reports)?;
         }

@@ -102,7 +102,9 @@ pub fn init(config: Option<&Config>) {
 fn write_lines(name: &str, lines: &'static Lines, file: Option<PathBuf>, limits: Limits) {
     let what = name.to_owned();
     let admit = move |lost| {
-        log::error!("{what}: {lost} lines are lost: they could not be written, or not in time");
+        log::error!(
+            "Log messages dropped: {lost} lines ({what} thread). The output failed or was too slow"
+        );
     };
     let write = move || lines.write_to(open(file, limits), admit);
     // Without a thread the server does not start, and says so on standard error.
@@ -199,7 +201,7 @@ fn open(file: Option<PathBuf>, limits: Limits) -> Box<dyn Write> {
         match RollingFile::open(path.clone(), limits) {
             Ok(file) => return Box::new(file),
             Err(error) => log::warn!(
-                "{} cannot be written, logging to standard output: {error}",
+                "Failed to open log file {}: {error}. Logging to standard output",
                 path.display()
             ),
         }

@@ -43,7 +43,7 @@ use crate::peer::security::PeerSecurity;
 use crate::pipeline::IoEvent;
 use crate::replica::{Event, Replica};
 use crate::storage::recovery::RecoveryStats;
-use crate::storage::set_aside;
+use crate::storage::{StorageError, set_aside};
 use crate::tls;
 use crate::transport::{Listener, dns, listener};
 use crate::tree::{Db, Seed, Watches};
@@ -73,6 +73,10 @@ struct Failure {
 impl Failure {
     fn new(code: u8, reason: impl ToString) -> Self {
         Self { code, reason: reason.to_string(), said: None }
+    }
+
+    fn data_dir(phrase: &str, error: StorageError) -> Self {
+        Self::new(exit::UNABLE_TO_ACCESS_DATADIR, format!("{phrase}: {error}"))
     }
 }
 
@@ -129,7 +133,7 @@ fn start(config: Config, arguments: &[String]) -> Result<Server, Failure> {
     // What is wrong with keys is said before the data are read, which may take long.
     let protection = Protection::read(&config)?;
     let server = Server::start(Arc::new(config), protection, started)?;
-    log::info!("started in {} ms", started.elapsed().as_millis());
+    log::info!("Server started in {} ms", started.elapsed().as_millis());
     Ok(server)
 }
 
@@ -153,7 +157,7 @@ impl Protection {
 /// Keeps other servers off the data. If one had them until now, it may have changed the
 /// configuration that was read meanwhile.
 fn take_data(mut config: Config, arguments: &[String]) -> Result<Config, Failure> {
-    let inaccessible = |e| Failure::new(exit::UNABLE_TO_ACCESS_DATADIR, e);
+    let inaccessible = |e| Failure::data_dir("Unable to access datadir, exiting abnormally", e);
     while !boot::lock_directories(&boot::storage_settings(&config), config.client_address.as_ref())
         .map_err(inaccessible)?
     {
@@ -172,11 +176,11 @@ fn heed_signals() -> io::Result<Receiver<()>> {
     let receive = move || loop {
         match sys::wait_for_signal(&sys::ENDING) {
             Ok(signal @ sys::SIGQUIT) => {
-                log::info!("signal {signal}: there is no JVM that could print its threads");
+                log::info!("Ignoring signal {signal} (SIGQUIT): thread dumps are not supported");
             }
             Ok(signal) => {
                 exit::at_the_latest_after(STOP_LIMIT, 0);
-                log::info!("signal {signal}: shutting down");
+                log::info!("Received signal {signal}: shutting down");
                 if end.try_send(()).is_err() {
                     exit::with(0);
                 }
@@ -220,7 +224,7 @@ impl Server {
         boot::check_own_id(&config).map_err(|e| Failure::new(exit::UNEXPECTED_ERROR, e))?;
         let storage = boot::storage_settings(&config);
         let (tree, mut boot, stats, state) = boot::open(&storage, config.distributed)
-            .map_err(|e| Failure::new(exit::UNABLE_TO_ACCESS_DATADIR, e))?;
+            .map_err(|e| Failure::data_dir("Unable to load database on disk", e))?;
         snapshots::catch_up(&storage, &tree, &mut boot, stats.log_files)
             .map_err(|e| Failure::new(exit::TXNLOG_ERROR, e))?;
         for reminder in set_aside::reminders(&*storage.disk, &storage.layout) {
@@ -343,8 +347,9 @@ fn open_front_end(
         tls: tls.map(|server| tls_ports(config, server)).transpose()?,
     };
     let sockets = Vec::from_iter(bind_client_port(config)?);
-    let net = net::start(net::Options::from_config(config), sockets, backend)
-        .map_err(|e| Failure::new(exit::UNEXPECTED_ERROR, format!("client front end: {e}")))?;
+    let net = net::start(net::Options::from_config(config), sockets, backend).map_err(|e| {
+        Failure::new(exit::UNEXPECTED_ERROR, format!("Failed to start serving clients: {e}"))
+    })?;
     for address in net.local_addresses() {
         log::info!("binding to port {address}");
     }
@@ -382,9 +387,8 @@ fn bind_client_port(config: &Config) -> Result<Option<TcpListener>, Failure> {
             return Ok(None);
         }
         log::warn!(
-            "clients cannot connect to this server: neither clientPort nor its line server.N names \
-             a port for them. Set clientPort in {}, or put the port behind that line, after a \
-             semicolon, by a reconfiguration",
+            "clientPort is not set, and this server's server.N line has no client port: clients \
+             cannot connect. Set clientPort in {}, or use reconfig to append ;PORT to that line",
             config.config_path
         );
         return Ok(None);
@@ -401,7 +405,7 @@ fn bind(config: &Config, address: &Address, setting: &str) -> Result<TcpListener
             Failure::new(exit::INVALID_INVOCATION, unknown_client_address(setting, &e))
         }
         _ => {
-            let reason = format!("cannot listen for clients on {address}: {e}");
+            let reason = format!("Couldn't bind to {address} for clients: {e}");
             Failure::new(exit::UNEXPECTED_ERROR, reason)
         }
     })
@@ -423,8 +427,8 @@ fn setting_of_client_address(config: &Config) -> String {
 
 fn unknown_client_address(setting: &str, why: &io::Error) -> String {
     format!(
-        "{setting}: no address is known for this name ({why}): correct it, make it known in DNS or \
-         /etc/hosts, or listen on all addresses: 0.0.0.0"
+        "Failed to resolve address in {setting}: {why}. Correct the hostname, add it to DNS or \
+         /etc/hosts, or listen on all interfaces with 0.0.0.0"
     )
 }
 

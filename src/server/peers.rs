@@ -20,7 +20,7 @@ use crate::base::sys;
 use crate::config::{Address, Config, PeerAddress, QuorumConfig, WILDCARD};
 use crate::peer::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
 use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
-use crate::peer::security::{PeerSecurity, Reception};
+use crate::peer::security::{PeerAcceptor, PeerSecurity};
 use crate::quorum::leader::LinkId;
 use crate::replica::{Command, Event, LearnerPort, LinkCommand};
 use crate::transport::Listener;
@@ -150,7 +150,7 @@ impl Peers {
                 self.set_members(&committed, &last_seen);
             }
             Command::ConnectLeader { link, addresses } => self.connect(link, addresses),
-            other => log::error!("{other:?} is not for peers"),
+            other => log::error!("Unexpected command for the peer layer: {other:?}"),
         }
     }
 
@@ -175,7 +175,7 @@ impl Peers {
         }
         members.own = self.own.iter().map(PeerAddress::election).collect();
         if let Err(e) = self.mesh.set_members(members) {
-            exit::on_bug(&format!("no thread for a new member: {e}"));
+            exit::on_bug(&format!("cannot start a thread for a new member: {e}"));
         }
     }
 
@@ -200,7 +200,7 @@ impl Peers {
         for address in self.learner_addresses() {
             match self.accept_learners(address) {
                 Ok(listener) => self.listeners.push(listener),
-                Err(e) => exit::on_bug(&format!("no thread to accept learners: {e}")),
+                Err(e) => exit::on_bug(&format!("cannot start a thread to accept learners: {e}")),
             }
         }
     }
@@ -208,19 +208,19 @@ impl Peers {
     fn accept_learners(&self, address: Address) -> io::Result<Listener> {
         let (shared, next_link) = (self.shared.clone(), Arc::clone(&self.next_link));
         let security = Arc::clone(&shared.security);
-        let reception = Reception::new("learner", security, shared.settings.write_timeout);
+        let acceptor = PeerAcceptor::new("learner", security, shared.settings.write_timeout);
         let mut log_limiter = LogLimiter::per_minute();
         let listener = Listener::start("learners", -1, Vec::new(), move |arrival| match arrival {
             Ok(arrival) => {
                 let (shared, id) = (shared.clone(), next_link.fetch_add(1, Relaxed));
-                reception.receive(arrival, move |stream, deadline| {
+                acceptor.receive(arrival, move |stream, deadline| {
                     shared.security.check_login(&stream, deadline)?;
                     let up = Event::LearnerConnected { link: id };
                     shared.start_link(id, stream, shared.settings.clone(), up)
                 });
             }
             Err(e) if log_limiter.allows(sys::monotonic_ms()) => {
-                log::warn!("cannot accept a learner, trying again: {e}");
+                log::warn!("Exception while accepting follower or observer: {e}. Retrying");
             }
             Err(_) => {}
         })?;
@@ -239,7 +239,7 @@ impl Peers {
             }
         });
         if let Err(e) = spawned {
-            exit::on_bug(&format!("no thread to connect to the leader: {e}"));
+            exit::on_bug(&format!("cannot start a thread to connect to the leader: {e}"));
         }
     }
 }
@@ -271,7 +271,10 @@ fn forward_mesh_events(events: Sender<Event>) -> io::Result<crossbeam_channel::S
                 MeshEvent::Disconnected { sid } => Event::PeerDisconnected { sid },
                 MeshEvent::Silent { sid, why } => Event::PeerSilent { sid, why },
                 MeshEvent::ListenerFailed { error } => {
-                    log::error!("cannot listen on the election port: {error}");
+                    log::error!(
+                        "Exception while listening to address {error}. Exiting: the election port \
+                         cannot be bound"
+                    );
                     exit::with(exit::UNABLE_TO_BIND_QUORUM_PORT);
                 }
             };

@@ -54,7 +54,7 @@ impl Snapshots {
         // They count among the newest, of which many scripts keep a few.
         let StorageSettings { disk, layout, .. } = &settings;
         purge::remove_unfinished(&**disk, &layout.log_dir(), &layout.snap_dir())
-            .unwrap_or_else(|e| log::warn!("{e}"));
+            .unwrap_or_else(|e| log::warn!("Failed to remove unfinished files: {e}"));
         // The node asks for one snapshot at a time.
         let (jobs, receiver) = bounded(1);
         thread::Builder::new()
@@ -79,14 +79,17 @@ fn run(
     metrics: &ServerMetrics,
 ) {
     if let Err(e) = sys::lower_thread_priority() {
-        log::warn!("snapshots are written at the same priority as all else: {e}");
+        log::warn!("Failed to lower the priority of the snapshot thread: {e}");
     }
     let mut next_purge = Instant::now();
     loop {
         if let Some(plan) = plan.filter(|_| Instant::now() >= next_purge) {
             next_purge = Instant::now() + plan.interval;
             if let Err(error) = purge_old(settings, plan.retain) {
-                log::error!("purging failed, the next try is in {:?}: {error}", plan.interval);
+                log::error!(
+                    "Error occurred while purging: {error}. Retrying in {:?}",
+                    plan.interval
+                );
             }
         }
         let wait = match plan {
@@ -189,7 +192,11 @@ fn save(
     };
     match saved {
         Err(StorageError::Io { source, path, .. }) if is_full(source.kind()) => {
-            log::error!("no snapshot, and no purge of logs, until {} has room", path.display());
+            log::error!(
+                "Snapshot skipped: not enough disk space for {}. Newer transaction logs cannot be \
+                 purged until a snapshot succeeds. Free disk space",
+                path.display()
+            );
             Ok(None)
         }
         saved => saved.map(Some),
@@ -220,7 +227,7 @@ fn purge_old(settings: &StorageSettings, retain: usize) -> Result<(), StorageErr
         log::info!("Removing file: {}", file.path.display());
         // Whoever made it may have made it for himself.
         if let Err(error) = purge::remove(disk, &file) {
-            log::warn!("{error}");
+            log::warn!("Failed to remove an old data file: {error}");
             if file.is_log {
                 break;
             }

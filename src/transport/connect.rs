@@ -63,7 +63,7 @@ fn first_to_answer<P: Send + 'static, T: Send + 'static>(
     if let [only] = &places[..] {
         return attempt(only);
     }
-    let mut error = io::Error::new(io::ErrorKind::NotFound, "no address is known");
+    let mut error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     let (answer, answers) = bounded(places.len());
     for place in places {
         let (answer, attempt) = (answer.clone(), attempt.clone());

@@ -1,6 +1,6 @@
-//! What host names stand for, and what addresses are called. Each is looked up anew every time,
-//! since containers change their addresses. But while name servers fail or are slow, their last
-//! answer counts: an ensemble is not to be without a leader for as long as they are.
+//! Forward and reverse DNS lookups. Every call queries the resolver, because containers change
+//! their addresses. If the lookup fails or is slow, the last known answer is used, so that a DNS
+//! outage does not leave the ensemble without a leader.
 //! Java: `MultipleAddresses.recreateSocketAddress`, `InetAddress.getHostName`.
 
 use std::collections::BTreeMap;
@@ -15,21 +15,21 @@ use crossbeam_channel::bounded;
 use crate::base::sys;
 use crate::config::Address;
 
-/// What a lookup may take before the last one's answer is used. Who connects to the leader has two
-/// seconds for all.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How long to wait before using the cached answer. A learner has at most two seconds in total to
+/// connect to the leader.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// So many names are remembered: peers tell us some, beside those of the configuration.
-const NAMES_MAX: usize = 256;
+/// The cache needs a bound, because peers announce names that are not in the configuration.
+const MAX_CACHED_HOSTS: usize = 256;
 
-/// Which addresses of a name are tried first. Java's servers find one another only if all have the
-/// same order.
+/// The order in which a host's addresses are tried. Java servers find each other only if they all
+/// use the same order.
 #[derive(Debug, Clone, Copy, Default)]
 pub enum Order {
     #[default]
     Ipv4First,
     Ipv6First,
-    /// That of the system, which mostly prefers IPv6.
+    /// The resolver's order, which usually prefers IPv6.
     AsFound,
 }
 
@@ -43,7 +43,7 @@ impl Order {
         }
     }
 
-    /// Holds for the whole process, and is set once.
+    /// Sets the order for the whole process. Only the first call has an effect.
     pub fn set(self) {
         let _ = ORDER.set(self);
     }
@@ -59,27 +59,27 @@ impl Order {
 }
 
 static ORDER: OnceLock<Order> = OnceLock::new();
-/// Without ports.
-static ADDRESSES: Answers<Vec<SocketAddr>> = Answers::new("address");
-static NAMES: Answers<Option<String>> = Answers::new("name");
+/// Cached with port 0.
+static ADDRESSES: Cache<Vec<SocketAddr>> = Cache::new("address");
+static NAMES: Cache<Option<String>> = Cache::new("name");
 
-/// The addresses of a name, in the order in which they are to be tried.
+/// Resolves a host to its addresses, in the order in which to try them.
 pub fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
     let mut found = match address.host.parse() {
         Ok(ip) => vec![SocketAddr::new(ip, 0)],
-        Err(_) => ADDRESSES.within(PATIENCE, &address.host, addresses_of)?,
+        Err(_) => ADDRESSES.resolve(LOOKUP_TIMEOUT, &address.host, addresses_of)?,
     };
     found.iter_mut().for_each(|found| found.set_port(address.port));
     Ok(ORDER.get().copied().unwrap_or_default().apply(found))
 }
 
-/// The [confirmed name](confirmed_name) of another server's address.
+/// The [confirmed name](confirmed_name) of a peer's address, with the cache as a fallback.
 pub fn name_of_server(ip: IpAddr) -> io::Result<Option<String>> {
-    NAMES.within(PATIENCE, &ip.to_string(), move |_| confirmed_name(ip))
+    NAMES.resolve(LOOKUP_TIMEOUT, &ip.to_string(), move |_| confirmed_name(ip))
 }
 
-/// The name of an address, however long that takes. Who owns an address can call it anything, so
-/// the name counts only if it stands for that address in turn.
+/// Forward-confirmed reverse DNS, without a timeout. The owner of an address can give it any name,
+/// so the name is trusted only if it resolves back to that address.
 pub fn confirmed_name(ip: IpAddr) -> io::Result<Option<String>> {
     let Some(name) = sys::name_of(ip)? else { return Ok(None) };
     Ok(addresses_of(&name)?.iter().any(|found| found.ip() == ip).then_some(name))
@@ -90,82 +90,86 @@ fn addresses_of(host: &str) -> io::Result<Vec<SocketAddr>> {
     Ok((host, 0).to_socket_addrs().map_err(unknown)?.collect())
 }
 
-/// What name servers have said last of hosts.
-struct Answers<T> {
-    /// What they were asked for, for the log.
+/// The last successful answer for each host.
+struct Cache<T> {
+    /// The kind of record, for the log.
     what: &'static str,
-    by_host: Mutex<BTreeMap<String, Answer<T>>>,
+    by_host: Mutex<BTreeMap<String, CacheEntry<T>>>,
 }
 
-struct Answer<T> {
+struct CacheEntry<T> {
     last: T,
-    /// When the lookup that is under way began.
-    asked: Option<Instant>,
-    /// The last answer had to do for a later lookup, which the log says once.
-    outdated: bool,
+    /// The start of the lookup in progress, if any.
+    pending_since: Option<Instant>,
+    /// Whether the fallback to this answer has been logged.
+    warned: bool,
 }
 
-impl<T: Clone + Send> Answers<T> {
+impl<T: Clone + Send> Cache<T> {
     const fn new(what: &'static str) -> Self {
         Self { what, by_host: Mutex::new(BTreeMap::new()) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Answer<T>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, CacheEntry<T>>> {
         self.by_host.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A new answer if it comes in time, else the last one. The first one is waited for.
-    fn within(
+    /// Returns a fresh answer if one arrives within `timeout`, otherwise the cached one. The first
+    /// lookup of a host has no timeout.
+    fn resolve(
         &'static self,
-        patience: Duration,
+        timeout: Duration,
         host: &str,
-        ask: impl FnOnce(&str) -> io::Result<T> + Send + 'static,
+        query: impl FnOnce(&str) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let began = Instant::now();
-        let known = self.lock().get(host).map(|known| (known.last.clone(), known.asked));
-        let Some((last, asked)) = known else { return self.look_up(host, began, ask) };
-        if asked.is_some_and(|asked| began >= asked + patience) {
-            // Its answer will be there for the next attempt.
+        let known = self.lock().get(host).map(|known| (known.last.clone(), known.pending_since));
+        let Some((last, pending_since)) = known else { return self.look_up(host, began, query) };
+        if pending_since.is_some_and(|pending_since| began >= pending_since + timeout) {
+            // A slow lookup is still running. It will update the cache for the next attempt.
             return Ok(last);
         }
         let (answer, answers) = bounded(1);
         let name = host.to_owned();
         thread::Builder::new().name("resolve".into()).spawn(move || {
-            // Nobody waits for it any more when it is late.
-            let _ = answer.send(self.look_up(&name, began, ask));
+            // The receiver is gone after the timeout.
+            let _ = answer.send(self.look_up(&name, began, query));
         })?;
-        let failure = match answers.recv_timeout(patience) {
+        let failure = match answers.recv_timeout(timeout) {
             Ok(Ok(found)) => return Ok(found),
             Ok(Err(e)) => e.to_string(),
-            Err(_) => "no name server has answered yet".into(),
+            Err(_) => "DNS lookup timed out".into(),
         };
         if let Some(known) = self.lock().get_mut(host)
-            && !std::mem::replace(&mut known.outdated, true)
+            && !std::mem::replace(&mut known.warned, true)
         {
-            log::warn!("cannot resolve {host}, whose last {} is used: {failure}", self.what);
+            log::warn!(
+                "Failed to resolve address {host}: {failure}. Using the last known {}",
+                self.what
+            );
         }
         Ok(last)
     }
 
-    /// Asks, however long that takes, and remembers the answer.
+    /// Runs the query without a timeout and caches the answer.
     fn look_up(
         &self,
         host: &str,
         began: Instant,
-        ask: impl FnOnce(&str) -> io::Result<T>,
+        query: impl FnOnce(&str) -> io::Result<T>,
     ) -> io::Result<T> {
         if let Some(known) = self.lock().get_mut(host) {
-            known.asked.get_or_insert(began);
+            known.pending_since.get_or_insert(began);
         }
-        let found = ask(host);
+        let found = query(host);
         let mut all = self.lock();
         if let Some(known) = all.get_mut(host) {
-            known.asked = None;
+            known.pending_since = None;
         }
         if let Ok(found) = &found
-            && (all.len() < NAMES_MAX || all.contains_key(host))
+            && (all.len() < MAX_CACHED_HOSTS || all.contains_key(host))
         {
-            let answer = Answer { last: found.clone(), asked: None, outdated: false };
+            let answer = CacheEntry { last: found.clone(), pending_since: None, warned: false };
             all.insert(host.to_owned(), answer);
         }
         found
@@ -184,17 +188,17 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_nobody_knows_is_not_found() {
-        // No name server is asked for one that is too long.
-        let nobody = Address::new(&"x".repeat(64), 1);
-        assert_eq!(resolve(&nobody).unwrap_err().kind(), io::ErrorKind::NotFound);
+    fn an_unknown_host_is_not_found() {
+        // The resolver rejects an overlong label without sending a query.
+        let unknown = Address::new(&"x".repeat(64), 1);
+        assert_eq!(resolve(&unknown).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
     #[test]
-    fn a_name_is_looked_up_anew_and_stands_for_its_last_addresses_when_that_fails() {
+    fn a_failed_lookup_falls_back_to_the_last_answer() {
         let resolve = |answer: Option<u8>| {
             let answer = answer.map(address).ok_or(io::ErrorKind::NotFound.into());
-            ADDRESSES.within(LONG, "fails.example", |_| answer).ok()
+            ADDRESSES.resolve(LONG, "fails.example", |_| answer).ok()
         };
         for (answer, expected) in [
             (None, None),
@@ -208,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_with_addresses_of_both_kinds_stands_for_the_one_that_is_preferred() {
+    fn the_preferred_address_family_comes_first() {
         let found = ["[::1]:1", "10.0.0.2:1", "[fd00::1]:1", "10.0.0.1:1"];
         for (prefer_ipv6, expected) in [
             ("false", ["10.0.0.2:1", "10.0.0.1:1", "[::1]:1", "[fd00::1]:1"]),
@@ -223,26 +227,26 @@ mod tests {
     }
 
     #[test]
-    fn a_name_server_that_is_silent_holds_nobody_up_and_its_late_answer_counts() {
+    fn a_slow_lookup_does_not_block_and_its_late_answer_is_cached() {
         const HOST: &str = "late.example";
         let started = Instant::now();
         let now = |last| move |_: &str| Ok(address(last));
-        assert_eq!(ADDRESSES.within(LONG, HOST, now(1)).unwrap(), address(1));
+        assert_eq!(ADDRESSES.resolve(LONG, HOST, now(1)).unwrap(), address(1));
         let (answer, answers) = bounded(0);
         let late = move |_: &str| answers.recv().map_err(io::Error::other);
-        assert_eq!(ADDRESSES.within(SHORT, HOST, late).unwrap(), address(1));
-        let wait_until = |condition: fn(&Answer<Vec<SocketAddr>>) -> bool| {
+        assert_eq!(ADDRESSES.resolve(SHORT, HOST, late).unwrap(), address(1));
+        let wait_until = |condition: fn(&CacheEntry<Vec<SocketAddr>>) -> bool| {
             while !condition(&ADDRESSES.lock()[HOST]) {
-                assert!(started.elapsed() < LONG, "the lookup is lost");
+                assert!(started.elapsed() < LONG, "the lookup did not finish");
                 thread::sleep(Duration::from_millis(1));
             }
         };
-        wait_until(|name| name.asked.is_some());
-        let meanwhile = ADDRESSES.within(SHORT, HOST, now(3)).unwrap();
-        assert_eq!(meanwhile, address(1), "one such lookup is enough");
+        wait_until(|entry| entry.pending_since.is_some());
+        let meanwhile = ADDRESSES.resolve(SHORT, HOST, now(3)).unwrap();
+        assert_eq!(meanwhile, address(1), "no second lookup should start");
         answer.send(address(2)).unwrap();
-        wait_until(|name| name.last == address(2));
+        wait_until(|entry| entry.last == address(2));
         let fails = |_: &str| Err(io::ErrorKind::NotFound.into());
-        assert_eq!(ADDRESSES.within(LONG, HOST, fails).unwrap(), address(2));
+        assert_eq!(ADDRESSES.resolve(LONG, HOST, fails).unwrap(), address(2));
     }
 }

@@ -1,11 +1,11 @@
-//! A TCP connection, as everybody has it who talks over one: a client's, a link's between servers,
-//! our own client's. The socket is nobody else's, so that TLS can be put in between here without
-//! anybody noticing. Two threads may use a stream, one that reads and one that writes: neither
-//! waits for the other.
+//! A TCP connection with optional TLS, used for client connections, peer links and our own client.
+//! The socket is private, so TLS is transparent to callers. One thread may read while another
+//! writes; neither blocks the other.
 //!
-//! What travels need not be what is read and written. So how much a read has brought does not tell
-//! whether there is more: the stream does. What a write has taken is sent; the rest is to be
-//! offered again, more behind it or not. And a stream may have something to send of its own.
+//! With TLS, the bytes on the wire differ from those read and written. Callers must follow three
+//! rules. A short read does not mean that the input is drained: the stream reports that separately.
+//! Bytes that a write did not accept must be offered again, optionally followed by more. And the
+//! stream may have output of its own to flush.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, TcpStream};
@@ -18,20 +18,20 @@ use mio::{Interest, Registry, Token};
 use crate::base::sys;
 use crate::tls;
 
-/// The first byte of a connection by TLS. A plain one begins with the length of a frame, or that
-/// of a server with its version, or with a letter.
+/// The first byte of a TLS connection. A plaintext connection starts with a frame length, a peer's
+/// protocol version or an ASCII letter.
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
-/// See the module.
+/// A plaintext or TLS connection.
 #[derive(Debug)]
 pub struct Stream {
     socket: TcpStream,
-    coding: Coding,
+    encoding: Encoding,
 }
 
-/// How bytes travel.
+/// How bytes are encoded on the wire.
 #[derive(Debug)]
-enum Coding {
+enum Encoding {
     Plain,
     Tls(Box<tls::Session>),
     #[cfg(test)]
@@ -40,9 +40,9 @@ enum Coding {
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        // What is sent is small and urgent. Who cannot be told so is gone, and will be found to be.
+        // Messages are small and latency-sensitive. If this fails, the next I/O fails too.
         let _ = socket.set_nodelay(true);
-        Self { socket, coding: Coding::Plain }
+        Self { socket, encoding: Encoding::Plain }
     }
 }
 
@@ -52,27 +52,28 @@ impl Stream {
         self.socket
     }
 
-    /// The same connection, by TLS from now on. The handshake comes first.
+    /// Switches the connection to TLS. The handshake must be completed next.
     pub fn by_tls(self, session: tls::Session) -> Self {
-        Self { coding: Coding::Tls(Box::new(session)), ..self }
+        Self { encoding: Encoding::Tls(Box::new(session)), ..self }
     }
 
-    /// The same, while this stream can still end the connection.
+    /// Like [`Self::by_tls`], but on a cloned socket, so that `self` can still close the
+    /// connection.
     pub fn also_by_tls(&self, session: tls::Session) -> io::Result<Self> {
         let socket = self.socket.try_clone()?;
-        Ok(Self { socket, coding: Coding::Tls(Box::new(session)) })
+        Ok(Self { socket, encoding: Encoding::Tls(Box::new(session)) })
     }
 
-    /// Goes on with the handshake without waiting; whether it is over. If not, a poll will tell
-    /// when to go on.
+    /// Advances the TLS handshake without blocking, and returns whether it is complete. If not,
+    /// call again after the next readiness event.
     pub fn shake_hands_now(&self) -> io::Result<bool> {
-        match &self.coding {
-            Coding::Tls(session) => session.shake_hands_now(&self.socket),
+        match &self.encoding {
+            Encoding::Tls(session) => session.shake_hands_now(&self.socket),
             _ => Ok(true),
         }
     }
 
-    /// The same, waiting for the end of the handshake.
+    /// Blocks until the TLS handshake is complete or the deadline passes.
     pub fn shake_hands_until(&self, deadline: Instant) -> io::Result<()> {
         while !self.shake_hands_now()? {
             match self.wants_write() {
@@ -83,35 +84,35 @@ impl Stream {
         Ok(())
     }
 
-    /// One of IPv4 as such, though a port for both kinds shows it as `::ffff:10.0.0.1`.
+    /// The peer's IP address. An IPv4-mapped address such as `::ffff:10.0.0.1` is returned as IPv4.
     pub fn peer_address(&self) -> io::Result<IpAddr> {
         Ok(self.socket.peer_addr()?.ip().to_canonical())
     }
 
-    /// Whom the certificate names that the peer has shown, if it has.
+    /// The subject of the peer's certificate, if it presented one.
     pub fn peer_name(&self) -> Option<String> {
-        match &self.coding {
-            Coding::Tls(session) => session.peer_name(),
+        match &self.encoding {
+            Encoding::Tls(session) => session.peer_name(),
             _ => None,
         }
     }
 
-    /// The certificates that the peer has shown, its own first.
+    /// The peer's certificate chain, leaf first.
     pub fn certificates(&self) -> Vec<Vec<u8>> {
-        match &self.coding {
-            Coding::Tls(session) => session.certificates(),
+        match &self.encoding {
+            Encoding::Tls(session) => session.certificates(),
             _ => Vec::new(),
         }
     }
 
-    /// Whether the peer has shown a certificate for a host: a name, or an address as text.
+    /// Whether the peer's certificate matches `host`, which is a hostname or an IP literal.
     pub fn is_with(&self, host: &str) -> bool {
-        matches!(&self.coding, Coding::Tls(session) if session.is_with(host))
+        matches!(&self.encoding, Encoding::Tls(session) if session.is_with(host))
     }
 
-    /// The first byte that the peer has sent, if it is here; it is yet to be read.
+    /// Returns the next input byte, if one has arrived, without consuming it.
     pub fn peek_now(&self) -> io::Result<Option<u8>> {
-        if let Coding::Tls(session) = &self.coding {
+        if let Encoding::Tls(session) = &self.encoding {
             return session.peek_now(&self.socket);
         }
         let mut first = [0];
@@ -123,7 +124,7 @@ impl Stream {
         }
     }
 
-    /// The same, waiting for it.
+    /// Like [`Self::peek_now`], but blocks until the deadline.
     pub fn peek_until(&self, deadline: Instant) -> io::Result<u8> {
         loop {
             match self.peek_now()? {
@@ -133,12 +134,12 @@ impl Stream {
         }
     }
 
-    /// For reads that must all be over by then.
+    /// Returns a reader whose reads all share one deadline.
     pub fn until(&self, deadline: Instant) -> UntilDeadline<'_> {
         UntilDeadline { stream: self, deadline }
     }
 
-    /// Waits until the socket has something to read, or its end.
+    /// Blocks until the socket is readable or closed.
     fn wait_until(&self, deadline: Instant) -> io::Result<()> {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -148,7 +149,7 @@ impl Stream {
         let waited = self.socket.peek(&mut [0]);
         self.socket.set_read_timeout(None)?;
         match waited {
-            // It may be that the time is up: the next look will tell.
+            // The next call checks whether the deadline has passed.
             Err(e)
                 if [io::ErrorKind::WouldBlock, io::ErrorKind::Interrupted].contains(&e.kind()) =>
             {
@@ -158,46 +159,46 @@ impl Stream {
         }
     }
 
-    /// Whether something may have been received that nobody has read, so that no poll tells of it.
+    /// Whether the stream may have buffered input, which causes no readiness event.
     pub fn may_hold_input(&self) -> bool {
-        !matches!(self.coding, Coding::Plain)
+        !matches!(self.encoding, Encoding::Plain)
     }
 
-    /// How long a read may wait.
-    pub fn set_read_timeout(&self, patience: Duration) -> io::Result<()> {
-        self.socket.set_read_timeout(Some(patience))
+    /// Sets the timeout of blocking reads.
+    pub fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.socket.set_read_timeout(Some(timeout))
     }
 
-    /// How long a write may wait.
-    pub fn set_write_timeout(&self, patience: Duration) -> io::Result<()> {
-        self.socket.set_write_timeout(Some(patience))
+    /// Sets the timeout of blocking writes.
+    pub fn set_write_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.socket.set_write_timeout(Some(timeout))
     }
 
-    /// Has the kernel ask now and then whether the peer is still there.
+    /// Enables TCP keepalive.
     pub fn set_keepalive(&self) -> io::Result<()> {
         sys::set_keepalive(self.socket.as_fd())
     }
 
-    /// Has a poll tell of what can be done, each time that it becomes possible.
+    /// Registers the socket for edge-triggered readiness events.
     pub fn register(&self, poll: &Registry, token: Token, interest: Interest) -> io::Result<()> {
         poll.register(&mut SourceFd(&self.socket.as_raw_fd()), token, interest)
     }
 
     pub fn deregister(&self, poll: &Registry) {
-        // That fails only for what is not registered.
+        // This fails only if the socket is not registered.
         let _ = poll.deregister(&mut SourceFd(&self.socket.as_raw_fd()));
     }
 
-    /// Reads without waiting: how many bytes, and whether that was all, so that a poll will tell of
-    /// more. The stream's end is an error, `UnexpectedEof`.
+    /// Reads without blocking. Returns the byte count and whether the input is drained, in which
+    /// case more input will cause a readiness event. End of stream is an `UnexpectedEof` error.
     pub fn read_now(&self, into: &mut [u8]) -> io::Result<(usize, bool)> {
-        let read = match &self.coding {
-            Coding::Plain => sys::recv_now(&self.socket, into).map(|n| (n, n < into.len())),
-            Coding::Tls(session) => {
+        let read = match &self.encoding {
+            Encoding::Plain => sys::recv_now(&self.socket, into).map(|n| (n, n < into.len())),
+            Encoding::Tls(session) => {
                 session.read(&self.socket, into, |into| sys::recv_now(&self.socket, into))
             }
             #[cfg(test)]
-            Coding::Toy(toy) => {
+            Encoding::Toy(toy) => {
                 toy.read(&self.socket, into, |into| sys::recv_now(&self.socket, into))
             }
         };
@@ -209,15 +210,15 @@ impl Stream {
         }
     }
 
-    /// Writes without waiting: how many bytes. If that was not all, or the stream still
-    /// [`Stream::wants_write`], a poll will tell when to go on.
+    /// Writes without blocking and returns the byte count. After a partial write, or while
+    /// [`Stream::wants_write`] holds, wait for a readiness event.
     pub fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {
-        let written = match &self.coding {
-            Coding::Plain if bytes.is_empty() => return Ok(0),
-            Coding::Plain => sys::send_now(&self.socket, bytes),
-            Coding::Tls(session) => session.write_now(&self.socket, bytes),
+        let written = match &self.encoding {
+            Encoding::Plain if bytes.is_empty() => return Ok(0),
+            Encoding::Plain => sys::send_now(&self.socket, bytes),
+            Encoding::Tls(session) => session.write_now(&self.socket, bytes),
             #[cfg(test)]
-            Coding::Toy(toy) => toy.write_now(&self.socket, bytes),
+            Encoding::Toy(toy) => toy.write_now(&self.socket, bytes),
         };
         match written {
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
@@ -226,26 +227,26 @@ impl Stream {
         }
     }
 
-    /// Whether it has something of its own to send, for which there was no room.
+    /// Whether the stream has buffered output that the socket has not accepted yet.
     pub fn wants_write(&self) -> bool {
-        match &self.coding {
-            Coding::Plain => false,
-            Coding::Tls(session) => session.wants_write(),
+        match &self.encoding {
+            Encoding::Plain => false,
+            Encoding::Tls(session) => session.wants_write(),
             #[cfg(test)]
-            Coding::Toy(toy) => toy.wants_write(),
+            Encoding::Toy(toy) => toy.wants_write(),
         }
     }
 
-    /// Ends the connection, also for a thread that waits in a read or a write.
+    /// Shuts the connection down, which also wakes threads blocked in a read or write.
     pub fn shut_down(&self) {
-        // The peer may have ended it already.
+        // The peer may have closed it already.
         let _ = self.socket.shutdown(Shutdown::Both);
     }
 
-    /// Ends the connection so that the peer gets everything written. Input that nobody read would
-    /// turn the end into a reset, so it is read first, if there is not too much of it.
+    /// Closes the connection gracefully. Unread input would cause a TCP reset and lose written
+    /// data, so up to 64 KiB of it is discarded first.
     pub fn close(self) {
-        if let Coding::Tls(session) = &self.coding {
+        if let Encoding::Tls(session) = &self.encoding {
             session.say_goodbye(&self.socket);
         }
         let mut ignored = [0; 4096];
@@ -276,32 +277,32 @@ impl Read for UntilDeadline<'_> {
     }
 }
 
-/// Waits until there is something.
+/// Blocks until input is available.
 impl Read for &Stream {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let mut socket = &self.socket;
-        match &self.coding {
-            Coding::Plain => socket.read(into),
-            Coding::Tls(session) => {
+        match &self.encoding {
+            Encoding::Plain => socket.read(into),
+            Encoding::Tls(session) => {
                 session.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
             }
             #[cfg(test)]
-            Coding::Toy(toy) => {
+            Encoding::Toy(toy) => {
                 toy.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
             }
         }
     }
 }
 
-/// Waits until something is sent.
+/// Blocks until at least one byte is sent.
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut socket = &self.socket;
-        match &self.coding {
-            Coding::Plain => socket.write(bytes),
-            Coding::Tls(session) => session.write(socket, bytes),
+        match &self.encoding {
+            Encoding::Plain => socket.write(bytes),
+            Encoding::Tls(session) => session.write(socket, bytes),
             #[cfg(test)]
-            Coding::Toy(toy) => toy.write(socket, bytes),
+            Encoding::Toy(toy) => toy.write(socket, bytes),
         }
     }
 
@@ -310,10 +311,9 @@ impl Write for &Stream {
     }
 }
 
-/// Another kind of stream, which does what TLS does to who takes it for a socket: it travels in
-/// records, so that little or nothing read is no sign that all was; a record counts as written
-/// only when the socket has taken all of it; and who reads may find that something is to be
-/// answered.
+/// A fake TLS layer for tests, with the properties that break code written for plain sockets. Data
+/// travels in records, so a short read does not mean that the input is drained. A record counts as
+/// written only when the socket has accepted all of it. A read can produce output.
 #[cfg(test)]
 pub mod toy {
     use std::collections::VecDeque;
@@ -323,12 +323,12 @@ pub mod toy {
 
     use super::*;
 
-    /// Bytes of plaintext in a record at most.
+    /// The maximum plaintext size of a record.
     const RECORD: usize = 16_000;
-    /// What a question is answered with: so much that sockets are soon full of it.
+    /// The reply to a question record, large enough to fill socket buffers quickly.
     static ANSWER: [u8; 60_000] = [0; 60_000];
 
-    /// The ends of a connection, each made a stream of by `make`.
+    /// Returns both ends of a loopback connection, each wrapped by `make`.
     pub fn ends(make: fn(TcpStream) -> Stream) -> [Stream; 2] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -349,34 +349,34 @@ pub mod toy {
 
     #[derive(Debug, Default)]
     struct State {
-        /// Off the socket, in records of which the last may not be whole.
+        /// Received records; the last one may be incomplete.
         sealed: Vec<u8>,
-        /// What the last record held, as far as nobody has read it.
+        /// The unread plaintext of the last record.
         opened: VecDeque<u8>,
         answers: usize,
-        /// For the socket.
+        /// Encoded output.
         out: Vec<u8>,
-        /// The plaintext in `out`, which nobody has been told is written.
+        /// The plaintext in `out` that has not been reported as written.
         offered: Vec<u8>,
-        /// Somebody is writing what was in `out`: the next bytes are his, too.
+        /// A blocking write is in progress, and must also send any new output to keep the order.
         writing: bool,
     }
 
     impl Stream {
         pub fn toy(socket: TcpStream) -> Self {
-            Self { coding: Coding::Toy(Toy::default()), ..Self::from(socket) }
+            Self { encoding: Encoding::Toy(Toy::default()), ..Self::from(socket) }
         }
 
-        /// Sends a question, which reading answers; waits until it is sent.
+        /// Sends a question record, which the peer answers when it reads. Blocks until sent.
         pub fn ask(&self) {
-            let Coding::Toy(toy) = &self.coding else { panic!("it has no questions") };
+            let Encoding::Toy(toy) = &self.encoding else { panic!("not a toy stream") };
             toy.lock().seal(Kind::Question, &[]);
             toy.write(&self.socket, &[]).unwrap();
         }
 
         /// How many answers have been read.
         pub fn answers(&self) -> usize {
-            let Coding::Toy(toy) = &self.coding else { panic!("it has no answers") };
+            let Encoding::Toy(toy) = &self.encoding else { panic!("not a toy stream") };
             toy.lock().answers
         }
     }
@@ -390,14 +390,14 @@ pub mod toy {
             !self.lock().out.is_empty()
         }
 
-        /// `from` gives what the socket has; it is called without the lock, since it may wait.
+        /// `from` reads the socket. It may block, so it is called without the lock.
         pub fn read(
             &self,
             socket: &TcpStream,
             into: &mut [u8],
             mut from: impl FnMut(&mut [u8]) -> io::Result<usize>,
         ) -> io::Result<(usize, bool)> {
-            let mut some = [0; 3 * RECORD];
+            let mut buffer = [0; 3 * RECORD];
             loop {
                 let read = {
                     let mut state = self.lock();
@@ -408,9 +408,9 @@ pub mod toy {
                 if read > 0 {
                     return Ok((read, false));
                 }
-                match from(&mut some)? {
+                match from(&mut buffer)? {
                     0 => return Ok((0, true)),
-                    n => self.lock().sealed.extend_from_slice(&some[..n]),
+                    n => self.lock().sealed.extend_from_slice(&buffer[..n]),
                 }
             }
         }
@@ -449,9 +449,9 @@ pub mod toy {
             self.out.extend_from_slice(plain);
         }
 
-        /// Seals the beginning, unless it is already.
+        /// Encodes the first record of `bytes`, unless it is already pending.
         fn offer(&mut self, bytes: &[u8]) {
-            assert!(bytes.starts_with(&self.offered), "what was not written is not offered again");
+            assert!(bytes.starts_with(&self.offered), "unwritten bytes must be offered again");
             if self.offered.is_empty() && !bytes.is_empty() {
                 self.offered = bytes[..bytes.len().min(RECORD)].to_vec();
                 self.seal(Kind::Data, &self.offered.clone());
@@ -469,7 +469,7 @@ pub mod toy {
             Ok(())
         }
 
-        /// Reads from the next record that holds something, if it is here.
+        /// Reads from the next data record, if it has arrived completely.
         fn read(&mut self, into: &mut [u8]) -> usize {
             while self.opened.is_empty()
                 && let Some((head, rest)) = self.sealed.split_first_chunk::<3>()
@@ -504,10 +504,10 @@ mod tests {
         tls::tests::ends,
     ];
 
-    /// Each end first writes more than sockets hold: if that kept it from reading, both would wait
-    /// for ever.
+    /// Both ends write more than the socket buffers hold. If a blocked write prevented reading,
+    /// they would deadlock.
     #[test]
-    fn one_thread_reads_while_another_waits_in_a_write() {
+    fn one_thread_reads_while_another_blocks_in_a_write() {
         let sent: Vec<u8> = (0..16u32 << 20).map(|i| (i / 7) as u8).collect();
         for ends in KINDS {
             let ends = ends();
@@ -526,21 +526,21 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_without_waiting_is_read_without_waiting() {
+    fn non_blocking_writes_and_reads_transfer_everything() {
         let sent: Vec<u8> = (0..16u32 << 20).map(|i| (i / 7) as u8).collect();
         for ends in KINDS {
             let [near, far] = ends();
-            let (mut written, mut got, mut some) = (0, Vec::new(), [0; 70_000]);
+            let (mut written, mut got, mut buffer) = (0, Vec::new(), [0; 70_000]);
             while got.len() < sent.len() {
                 written += near.write_now(&sent[written..]).unwrap();
-                while let (n, false) | (n @ 1.., true) = far.read_now(&mut some).unwrap() {
-                    got.extend_from_slice(&some[..n]);
+                while let (n, false) | (n @ 1.., true) = far.read_now(&mut buffer).unwrap() {
+                    got.extend_from_slice(&buffer[..n]);
                 }
             }
             assert!(got == sent);
             assert!(written == sent.len() && near.write_now(&[]).unwrap() == 0);
             near.close();
-            let end = far.read_now(&mut some).unwrap_err();
+            let end = far.read_now(&mut buffer).unwrap_err();
             assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
         }
     }

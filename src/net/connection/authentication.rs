@@ -1,4 +1,4 @@
-//! How a client proves who it is, by auth packets and by SASL. What it has proved belongs to the
+//! Client authentication with auth packets and SASL. The resulting identities belong to the
 //! connection. Java: `ZooKeeperServer.processPacket`, `processSasl`.
 
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crate::net::round::Round;
 use crate::wire::proto::{AuthPacket, SaslToken};
 use crate::wire::{ErrorCode, Id, Reader, Record, code};
 
-/// Bytes of identities that a connection may gather, for they are gone through with every request.
+/// The limit on the total size of a connection's identities, since every request scans them.
 const IDS_MAX: usize = 64 << 10;
 
 impl Connection {
     pub(super) fn auth_packet(&mut self, xid: i32, body: &[u8], round: &mut Round<'_>) {
         let packet: AuthPacket = match Reader::new(body).record() {
             Ok(packet) => packet,
-            Err(e) => return self.close(Level::Warn, format_args!("bad auth packet: {e}")),
+            Err(e) => return self.close(Level::Warn, format_args!("Malformed auth packet: {e}")),
         };
         let data = packet.auth.unwrap_or_default();
         let (ip, counts) = (self.peer.ip(), &mut round.tally.auth);
@@ -28,21 +28,21 @@ impl Connection {
                 let (session, peer) = (self.session, self.peer);
                 log::debug!("Session 0x{session:x}: {} auth success for {peer}", packet.scheme);
                 self.ids = ids;
-                self.reply_in_turn(xid, code::AUTH, (0, ErrorCode::Ok, &[]), false, round);
+                self.reply_in_order(xid, code::AUTH, (0, ErrorCode::Ok, &[]), false, round);
             }
             Err(AuthError::Failed) => {
                 round.tally.auth_failed += 1;
                 let scheme = &packet.scheme;
-                log::warn!("{}: Authentication failed for scheme: {scheme}", self.peer);
-                self.reply_in_turn(xid, code::AUTH, (0, ErrorCode::AuthFailed, &[]), true, round);
+                log::warn!("Authentication failed for scheme: {scheme} (client {})", self.peer);
+                self.reply_in_order(xid, code::AUTH, (0, ErrorCode::AuthFailed, &[]), true, round);
             }
             Err(AuthError::Close) => {
-                self.close(Level::Warn, format_args!("the client belongs to another ensemble"));
+                self.close(Level::Warn, format_args!("Unexpected ensemble name"));
             }
         }
     }
 
-    /// Its identities and these; `None` if that is too much.
+    /// The connection's identities plus `more`; `None` if they exceed [`IDS_MAX`].
     fn with_ids(&self, more: Vec<Id>) -> Option<Arc<[Id]>> {
         let new = more.into_iter().filter(|id| !self.ids.contains(id));
         let all: Arc<[Id]> = self.ids.iter().cloned().chain(new).collect();
@@ -53,14 +53,14 @@ impl Connection {
     pub(super) fn sasl_packet(&mut self, xid: i32, body: &[u8], round: &mut Round<'_>) {
         let token = match Reader::new(body).record::<SaslToken>() {
             Ok(packet) => packet.token,
-            Err(e) => return self.close(Level::Warn, format_args!("bad SASL packet: {e}")),
+            Err(e) => return self.close(Level::Warn, format_args!("Malformed SASL packet: {e}")),
         };
         let Some(server) = round.view.auth.sasl() else {
-            // The client goes on as nobody.
+            // SASL is not configured: the client continues unauthenticated.
             return self.sasl_reply(xid, ErrorCode::Ok, None, round);
         };
         let Some(token) = token else {
-            return self.close(Level::Warn, format_args!("a SASL packet without a token"));
+            return self.close(Level::Warn, format_args!("Malformed SASL packet: no token"));
         };
         let answer = server.answer(self.sasl.get_or_insert_default(), &token).and_then(|answer| {
             let ids = self.with_ids(answer.ids).ok_or("too many identities")?;
@@ -72,7 +72,7 @@ impl Connection {
                 self.sasl_reply(xid, ErrorCode::Ok, token.as_deref(), round);
             }
             Err(why) => {
-                log::warn!("{}: Client failed to SASL authenticate: {why}", self.peer);
+                log::warn!("Client failed to SASL authenticate: {why} (client {})", self.peer);
                 let is_required = round.enforce.is_some_and(EnforceAuth::requires_sasl);
                 let err = match is_required {
                     true => ErrorCode::SessionClosedRequireSaslAuth,
@@ -84,7 +84,7 @@ impl Connection {
         }
     }
 
-    /// An error ends the connection. Java's clients look for a token behind one, too.
+    /// An error closes the connection. Java clients expect a token even after an error.
     fn sasl_reply(
         &mut self,
         xid: i32,
@@ -93,6 +93,6 @@ impl Connection {
         round: &mut Round<'_>,
     ) {
         let token = SaslToken { token: token.map(Into::into) }.to_bytes();
-        self.reply_in_turn(xid, code::SASL, (0, err, &token), err != ErrorCode::Ok, round);
+        self.reply_in_order(xid, code::SASL, (0, err, &token), err != ErrorCode::Ok, round);
     }
 }

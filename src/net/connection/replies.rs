@@ -1,5 +1,5 @@
-//! Replies leave in the order of their requests. Every request that cannot be answered at once
-//! takes a *slot* in a queue; a read behind an unanswered write goes the write's way.
+//! Sends replies in request order. A request that cannot be answered immediately takes a *slot* in
+//! a queue. A read that follows an outstanding write also goes through the commit thread.
 
 use super::{Connection, Fate, QUEUED_BYTES_PAUSE};
 use crate::net::options::Options;
@@ -8,10 +8,10 @@ use crate::pipeline::read::{Viewer, is_read, is_walk};
 use crate::pipeline::{ReplyEntry, log_undecodable, reply};
 use crate::wire::{ErrorCode, Id, code, op};
 
-/// What a read behind a write counts for at least, since its answer has to wait, too.
-const WAITING_READ: usize = QUEUED_BYTES_PAUSE / 64;
+/// The minimum weight of a queued read, whose reply has to be buffered too.
+const MIN_READ_WEIGHT: usize = QUEUED_BYTES_PAUSE / 64;
 
-/// A request that waits for its turn or for its answer.
+/// A request whose reply has not been sent yet.
 #[derive(Debug)]
 pub(super) struct Slot {
     xid: i32,
@@ -22,9 +22,9 @@ pub(super) struct Slot {
 
 #[derive(Debug)]
 pub(super) enum SlotState {
-    /// The commit thread has it. Length of its body.
+    /// Submitted to the commit thread, with the length of the request body.
     Ordered(usize),
-    /// Answered, but others come first: the whole frame.
+    /// The reply frame is ready, but earlier requests are outstanding.
     Answered { frame: Box<[u8]>, zxid: i64, then_close: bool },
 }
 
@@ -42,7 +42,7 @@ impl Connection {
         round.tally.outstanding += 1;
     }
 
-    /// Executes a read whose turn it is.
+    /// Executes a read that has no outstanding request before it.
     pub(super) fn answer(
         &mut self,
         xid: i32,
@@ -65,7 +65,7 @@ impl Connection {
     }
 
     /// Sends a reply as soon as all earlier requests are answered.
-    pub(super) fn reply_in_turn(
+    pub(super) fn reply_in_order(
         &mut self,
         xid: i32,
         op: i32,
@@ -83,23 +83,23 @@ impl Connection {
         self.advance(round);
     }
 
-    /// The commit thread's answer to a slot.
+    /// Fills a slot with the commit thread's reply.
     pub fn complete(&mut self, entry: &ReplyEntry, frame: &[u8], round: &mut Round<'_>) {
         if self.fate != Fate::Alive {
             return;
         }
-        let place = entry.slot.wrapping_sub(self.first_slot) as usize;
-        let slot = self.slots.get_mut(place);
+        let index = entry.slot.wrapping_sub(self.first_slot) as usize;
+        let slot = self.slots.get_mut(index);
         let Some((slot, bytes)) = slot.and_then(|slot| slot.work.ordered().map(|n| (slot, n)))
         else {
-            panic!("{entry:?} is for no slot that waits; the first is {}", self.first_slot);
+            panic!("Reply matches no outstanding slot: {entry:?}, first slot {}", self.first_slot);
         };
         self.queued_bytes -= weight(slot.op, bytes);
         round.tally.unanswered_bytes -= bytes as i64;
         if round.options.limits.is_large(bytes) {
             round.tally.large_bytes -= bytes as i64;
         }
-        if place > 0 {
+        if index > 0 {
             let (zxid, then_close) = (entry.zxid, entry.then_close);
             slot.work = SlotState::Answered { frame: frame.into(), zxid, then_close };
             return;
@@ -118,7 +118,7 @@ impl Connection {
         Some(slot)
     }
 
-    /// Answers the slots at the front whose turn has come.
+    /// Sends the completed replies at the front of the queue.
     fn advance(&mut self, round: &mut Round<'_>) {
         while let Some(front) = self.slots.front() {
             if self.fate != Fate::Alive || matches!(front.work, SlotState::Ordered(_)) {
@@ -165,7 +165,7 @@ impl Connection {
         round.tally.reply(is_ordered(op) && op != code::SYNC, latency, frame_len as i64 - 4);
     }
 
-    /// The connection is over: its unanswered requests do not count any more.
+    /// Removes the outstanding requests of a closed connection from the counters.
     pub fn abandon(&mut self, options: &Options, tally: &mut Tally) {
         for slot in self.slots.drain(..) {
             tally.outstanding -= 1;
@@ -178,19 +178,19 @@ impl Connection {
     }
 }
 
-/// Whether a request goes to the commit thread. `check` lives in multis only; sessions are created
-/// by connecting.
+/// Whether the operation always goes to the commit thread. `check` is valid only inside a multi,
+/// and sessions are created only by connecting.
 pub(super) fn is_ordered(op: i32) -> bool {
     op == code::SYNC || op::is_write(op) && !matches!(op, code::CHECK | code::CREATE_SESSION)
 }
 
-/// What a request with the commit thread counts for in [`QUEUED_BYTES_PAUSE`]: its body; a read
-/// also what it may bring, of which a multiRead may bring much, or how long it may take.
+/// The weight of a submitted request against [`QUEUED_BYTES_PAUSE`]. A write weighs its body. A
+/// read weighs more, to account for its reply; a multiRead or a tree walk takes the whole limit.
 fn weight(op: i32, body: usize) -> usize {
     match op {
         code::MULTI_READ => QUEUED_BYTES_PAUSE,
         _ if is_walk(op) => QUEUED_BYTES_PAUSE,
-        _ if is_read(op) => WAITING_READ.max(body),
+        _ if is_read(op) => MIN_READ_WEIGHT.max(body),
         _ => body,
     }
 }

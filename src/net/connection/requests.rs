@@ -1,5 +1,5 @@
-//! What the requests of an open connection are: some are answered here, the others go to the commit
-//! thread. Java: `ZooKeeperServer.processPacket`.
+//! Dispatches the requests of an established connection: each is answered here or submitted to the
+//! commit thread. Java: `ZooKeeperServer.processPacket`.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl Connection {
     pub(super) fn request(&mut self, frame: &[u8], round: &mut Round<'_>) {
         if frame.len() < 8 {
             let len = frame.len();
-            return self.close(Level::Warn, format_args!("a request of {len} bytes has no header"));
+            return self.close(Level::Warn, format_args!("Request too short: {len} bytes"));
         }
         let (xid, op) = (BigEndian::read_i32(frame), BigEndian::read_i32(&frame[4..]));
         let body = &frame[8..];
@@ -28,41 +28,45 @@ impl Connection {
             _ => {}
         }
         if round.enforce.is_some_and(|enforce| !enforce.allows(&self.ids)) {
-            let why = "the client has none of the required authentication schemes, closing session";
-            log::error!("{}: {why}", self.peer);
+            log::error!(
+                "Client authentication scheme(s) of {} do not match any required authentication \
+                 scheme, closing session",
+                self.peer
+            );
             let err = ErrorCode::SessionClosedRequireSaslAuth;
-            return self.reply_in_turn(xid, op, (0, err, &[]), true, round);
+            return self.reply_in_order(xid, op, (0, err, &[]), true, round);
         }
         let waited = self.stalled_since.map_or(0, |since| round.now - since);
         if round.options.limits.is_stale(waited, self.timeout_ms) {
             round.tally.stale += 1;
-            return self.close(Level::Warn, format_args!("a request waited for {waited} ms"));
+            return self
+                .close(Level::Warn, format_args!("Stale request: throttled for {waited} ms"));
         }
         if round.options.limits.fails_as_throttled(op, waited) {
             round.tally.throttled += 1;
             let zxid = round.view.state.tree.last_zxid();
-            return self.reply_in_turn(xid, op, (zxid, ErrorCode::ThrottledOp, &[]), false, round);
+            return self.reply_in_order(xid, op, (zxid, ErrorCode::ThrottledOp, &[]), false, round);
         }
         if is_read(op) {
             self.read(xid, op, body, round);
         } else if round.serving == Serving::ReadOnly && needs_leader(op) {
             let zxid = round.view.state.tree.last_zxid();
-            self.reply_in_turn(xid, op, (zxid, ErrorCode::NotReadOnly, &[]), false, round);
+            self.reply_in_order(xid, op, (zxid, ErrorCode::NotReadOnly, &[]), false, round);
         } else if is_ordered(op) {
             self.order(xid, op, body, round);
         } else {
-            log::warn!("{}: Received packet at server of unknown type {op}", self.peer);
-            self.reply_in_turn(xid, op, (-1, ErrorCode::Unimplemented, &[]), true, round);
+            log::warn!("Received packet at server of unknown type {op} from {}", self.peer);
+            self.reply_in_order(xid, op, (-1, ErrorCode::Unimplemented, &[]), true, round);
         }
     }
 
     fn read(&mut self, xid: i32, op: i32, body: &[u8], round: &mut Round<'_>) {
         if self.slots.is_empty() {
-            // The ids are borrowed from the connection while it is changed.
+            // Cloned because `answer` borrows the connection mutably.
             let ids = Arc::clone(&self.ids);
             return self.answer(xid, op, body, &ids, round.received, round);
         }
-        // It must see the write before it and not the one behind it: it goes the same way.
+        // The read must see earlier writes but not later ones, so it takes the same path.
         self.order(xid, op, body, round);
     }
 
@@ -86,7 +90,7 @@ impl Connection {
     }
 }
 
-/// What a read-only server refuses. Its sessions end without anybody else.
+/// Whether a read-only server rejects the operation. It can close its sessions locally.
 fn needs_leader(op: i32) -> bool {
     op == code::SYNC
         || op::is_write(op)

@@ -1,4 +1,4 @@
-//! What `cons` shows of a connection: what it has done, and how long that took.
+//! Per-connection counters and latencies, as `cons` reports them.
 
 use super::{Connection, Phase};
 use crate::net::stats::ConnInfo;
@@ -58,15 +58,15 @@ impl Stats {
 }
 
 impl Connection {
-    /// `crst`.
+    /// Implements `crst`.
     pub fn reset_stats(&mut self) {
         self.stats = Stats::default();
     }
 
-    /// `expires`: when it is given up unless something comes, ms since 1970.
+    /// `expires` is the time at which the connection closes if it stays idle, in ms since 1970.
     pub fn info(&self, takes_input: bool, expires: i64) -> ConnInfo {
         let s = &self.stats;
-        // Java has taken a connection that asked a word off its selector.
+        // Java removes a connection from its selector after a four-letter word.
         let reads = u8::from(takes_input && self.phase != Phase::Word);
         let writes = u8::from(!self.unsent().is_empty());
         ConnInfo {

@@ -37,7 +37,7 @@ pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
                 });
             }
             Err(error) if log_limiter.allows(sys::monotonic_ms()) => {
-                warn!("cannot accept election connections, trying again: {error}");
+                warn!("Exception while listening for election connections: {error}. Retrying");
             }
             Err(_) => {}
         }
@@ -83,8 +83,9 @@ fn receive(
         if lock(&shared.same_id).allows(sys::monotonic_ms()) {
             let own: Vec<_> = lock(&shared.own).iter().map(Address::to_string).collect();
             error!(
-                "a server at {from} has our own myid {sid}, which is for {}: correct the file \
-                 `myid` of one of us, or the address of another server, if that is ours",
+                "We got a connection request from a server with our own ID: {from} uses myid \
+                 {sid}, which belongs to {}. Correct the myid file on one of the two servers, or \
+                 any other server.N line that points to this server",
                 own.join("|")
             );
         }

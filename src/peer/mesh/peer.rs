@@ -159,11 +159,11 @@ impl Peer {
             let id = self.sid;
             let [one, other] = [caller, other].map(|(from, listens)| {
                 let listens: Vec<_> = listens.iter().map(Address::to_string).collect();
-                format!("the one at {from} (election address {})", listens.join("|"))
+                format!("{from} (election address {})", listens.join("|"))
             });
             error!(
-                "two servers have the myid {id} and take the election link to it from each other: \
-                 {one}, and {other}. Stop the wrong one and correct its file `myid`"
+                "Duplicate myid {id}: {one} and {other} keep replacing each other's election \
+                 connection. Stop the misconfigured server and correct its myid file"
             );
         }
     }
@@ -228,11 +228,11 @@ impl Peer {
                     if lock(&self.state).flaps {
                         self.explain(Silence::HangsUp);
                     }
-                    log::log!(self.worth(), "the election link to server {} is lost", self.sid);
+                    log::log!(self.worth(), "Connection broken for id {} (election)", self.sid);
                 }
                 Action::Write(stream, frame) => {
                     if let Err(error) = (&*stream).write_all(&frame) {
-                        debug!("cannot write to server {}: {error}", self.sid);
+                        debug!("Exception when using channel: for id {}: {error}", self.sid);
                         self.update(|state| state.broken = state.generation);
                     }
                 }
@@ -292,11 +292,11 @@ impl Peer {
         let builder = std::thread::Builder::new().name(format!("election-reader-{}", self.sid));
         match builder.spawn(move || peer.read(&stream, generation)) {
             Ok(thread) => {
-                log::log!(self.worth(), "election link to server {} is up", self.sid);
+                log::log!(self.worth(), "Election connection established with server {}", self.sid);
                 *reader = Some(thread);
             }
             Err(error) => {
-                warn!("cannot start a thread to read from server {}: {error}", self.sid);
+                warn!("Failed to start the election reader for server {}: {error}", self.sid);
                 self.replace_link(None, reader);
             }
         }
@@ -397,7 +397,11 @@ impl Peer {
             Ok(_) => {}
             Err(error) => {
                 if !state.lost {
-                    info!("cannot reach server {} for elections: {error}", self.sid);
+                    let addresses: Vec<_> =
+                        state.addresses.iter().map(Address::to_string).collect();
+                    let (sid, at) = (self.sid, addresses.join("|"));
+                    let at = if at.is_empty() { "(not configured)" } else { &at };
+                    info!("Cannot open channel to {sid} at election address {at}: {error}");
                 }
                 state.lost = state.link.is_none();
             }
@@ -419,7 +423,11 @@ impl Peer {
                 }
                 Err(error) => {
                     if error.kind() == io::ErrorKind::InvalidData {
-                        warn!("server {} sends what is no vote: {error}; hanging up", self.sid);
+                        warn!(
+                            "Invalid election message from server {}: {error}. Closing the \
+                             connection",
+                            self.sid
+                        );
                     }
                     break;
                 }

@@ -1,5 +1,5 @@
-//! How servers log in to each other by SASL: before anything else is said on a link, and on one for
-//! elections behind the name of who connects. By a password (DIGEST-MD5) or by Kerberos (GSSAPI).
+//! SASL authentication between servers, with a password (DIGEST-MD5) or Kerberos (GSSAPI). It comes
+//! first on a learner link, and follows the handshake on an election connection.
 //! Java: `SaslQuorumAuthServer`, `SaslQuorumAuthLearner`, `QuorumAuth`.
 
 use std::io::{self, Read, Write};
@@ -19,61 +19,59 @@ use crate::transport::stream::Stream;
 
 const SERVICE: Service = Service { protocol: "zookeeper-quorum", realm: "zk-quorum-sasl-md5" };
 
-/// What each packet of an exchange begins with. Nothing else between servers begins with its first
-/// byte.
+/// The prefix of every SASL packet. No other peer message starts with its first byte.
 const MAGIC: u64 = 0x5f24_3501_3501_edcc;
-/// A ticket may tell in which groups its owner is.
+/// Large enough for a Kerberos ticket that lists its owner's groups.
 const TOKEN_MAX: usize = 64 << 10;
-/// Packets that another server may need to log in.
-const TRIES: usize = 5;
+/// The maximum number of packets that a peer may send to authenticate with Kerberos.
+const MAX_ROUND_TRIPS: usize = 5;
 
-/// How an exchange stands.
-const GOING_ON: i32 = 0;
-const DONE: i32 = 1;
+/// The status codes of a SASL packet.
+const IN_PROGRESS: i32 = 0;
+const SUCCESS: i32 = 1;
 const FAILED: i32 = -1;
 
-/// See the module.
+/// The credentials and policy for SASL authentication between servers.
 #[derive(Debug)]
 pub struct PeerLogin {
-    known: Method,
+    method: Method,
     own: Option<OwnLogin>,
-    /// Who does not log in is refused.
+    /// Whether to reject peers that do not authenticate.
     is_required: bool,
-    /// The Kerberos principal of other servers; `_HOST` stands for theirs.
+    /// The Kerberos principal of other servers; `_HOST` is replaced with the peer's hostname.
     principal: String,
 }
 
 impl PeerLogin {
     pub fn new(config: &Config) -> Result<Option<Self>, ConfigError> {
         let Some(users) = &config.server_users else { return Ok(None) };
-        let known = match &users.known {
+        let method = match &users.known {
             SaslUsers::Passwords(users) => Ok(Method::Passwords(users.clone(), sys::random)),
             SaslUsers::Kerberos(keys) => login::accept(keys),
         };
         Ok(Some(Self {
-            known: known.map_err(ConfigError::other)?,
+            method: method.map_err(ConfigError::other)?,
             own: users.own.clone(),
             is_required: config.quorum_server_require_sasl,
             principal: config.quorum_service_principal.clone(),
         }))
     }
 
-    /// On a connection that this server has made to a host. It does not log in if it has no user of
-    /// its own.
+    /// Authenticates an outgoing connection to `host`. Does nothing without own credentials.
     pub fn log_in(&self, stream: &Stream, host: &str, deadline: Instant) -> io::Result<()> {
         match &self.own {
             None => Ok(()),
             Some(OwnLogin::Password { user, password }) => {
-                log_in_by_password(stream, (user, password), deadline)
+                log_in_with_password(stream, (user, password), deadline)
             }
             Some(OwnLogin::Kerberos(keys)) => {
                 let principal = self.principal_of(host, keys);
-                log_in_by_kerberos(stream, keys, &principal, deadline)
+                log_in_with_kerberos(stream, keys, &principal, deadline)
             }
         }
     }
 
-    /// As Java makes it: of the realm of this server's own principal.
+    /// Builds the peer's principal as Java does, in the realm of this server's own principal.
     fn principal_of(&self, host: &str, keys: &KerberosKeys) -> String {
         let host = host.to_lowercase();
         let service = self.principal.split_once("/_HOST").map(|(service, _)| service);
@@ -81,49 +79,49 @@ impl PeerLogin {
         login::of_own_realm(&name, keys)
     }
 
-    /// On a connection that another server has made.
+    /// Authenticates the peer of an incoming connection.
     pub fn check(&self, stream: &Stream, hosts: &MemberHosts, deadline: Instant) -> io::Result<()> {
         if stream.peek_until(deadline)? != MAGIC.to_be_bytes()[0] {
             return match self.is_required {
                 false => Ok(()),
                 true => Err(io::Error::other(
-                    "it does not log in by SASL, as quorum.auth.serverRequireSasl=true wants it",
+                    "the peer did not use SASL, which quorum.auth.serverRequireSasl=true requires",
                 )),
             };
         }
-        let proved = match &self.known {
+        let proved = match &self.method {
             Method::Passwords(users, _) => check_password(stream, users, deadline),
             Method::Kerberos(begin) => {
                 check_ticket(stream, Acceptor::new(begin()), hosts, deadline)
             }
         };
         match proved? {
-            Ok(answer) => send(stream, DONE, answer.as_deref()),
+            Ok(answer) => send(stream, SUCCESS, answer.as_deref()),
             Err(why) => {
                 send(stream, FAILED, None)?;
-                Err(io::Error::other(format!("it cannot log in by SASL: {why}")))
+                Err(io::Error::other(format!("Failed to authenticate using SASL: {why}")))
             }
         }
     }
 }
 
-fn log_in_by_password(
+fn log_in_with_password(
     stream: &Stream,
     own: (&String, &String),
     deadline: Instant,
 ) -> io::Result<()> {
-    send(stream, GOING_ON, Some(b""))?;
-    let challenge = receive(stream, GOING_ON, deadline)?;
-    let answer = Answer::new(SERVICE, &challenge, (own.0, own.1), &random_text());
+    send(stream, IN_PROGRESS, Some(b""))?;
+    let challenge = receive(stream, IN_PROGRESS, deadline)?;
+    let answer = Answer::new(SERVICE, &challenge, (own.0, own.1), &nonce_text());
     let answer = answer.map_err(io::Error::other)?;
-    send(stream, GOING_ON, Some(answer.token.as_bytes()))?;
-    match answer.is_proved_by(&receive(stream, DONE, deadline)?) {
+    send(stream, IN_PROGRESS, Some(answer.token.as_bytes()))?;
+    match answer.is_proved_by(&receive(stream, SUCCESS, deadline)?) {
         true => Ok(()),
-        false => Err(io::Error::other("it does not know the password of its own user")),
+        false => Err(io::Error::other("the peer failed mutual SASL authentication")),
     }
 }
 
-fn log_in_by_kerberos(
+fn log_in_with_kerberos(
     stream: &Stream,
     keys: &KerberosKeys,
     to: &str,
@@ -133,8 +131,8 @@ fn log_in_by_kerberos(
     let mut token = Vec::new();
     loop {
         token = initiator.answer(&token).map_err(io::Error::other)?;
-        send(stream, GOING_ON, Some(&token))?;
-        let expected = if initiator.is_done() { DONE } else { GOING_ON };
+        send(stream, IN_PROGRESS, Some(&token))?;
+        let expected = if initiator.is_done() { SUCCESS } else { IN_PROGRESS };
         token = receive(stream, expected, deadline)?;
         if initiator.is_done() {
             return Ok(());
@@ -142,14 +140,15 @@ fn log_in_by_kerberos(
     }
 }
 
-/// What proves that this server knows the password, too, or why the other one is not believed.
-type Judgement = Result<Option<Vec<u8>>, String>;
+/// The final token, which authenticates this server in return, or the reason for rejecting the
+/// peer.
+type AuthResult = Result<Option<Vec<u8>>, String>;
 
-fn check_password(stream: &Stream, users: &Users, deadline: Instant) -> io::Result<Judgement> {
-    receive(stream, GOING_ON, deadline)?;
-    let nonce = random_text();
-    send(stream, GOING_ON, Some(digest_md5::challenge(SERVICE, &nonce).as_bytes()))?;
-    let answer = receive(stream, GOING_ON, deadline)?;
+fn check_password(stream: &Stream, users: &Users, deadline: Instant) -> io::Result<AuthResult> {
+    receive(stream, IN_PROGRESS, deadline)?;
+    let nonce = nonce_text();
+    send(stream, IN_PROGRESS, Some(digest_md5::challenge(SERVICE, &nonce).as_bytes()))?;
+    let answer = receive(stream, IN_PROGRESS, deadline)?;
     let proved = digest_md5::prove(SERVICE, &nonce, &answer, |user| users.0.get(user).cloned());
     Ok(proved.map(|proved| Some(proved.answer.into())))
 }
@@ -159,25 +158,25 @@ fn check_ticket(
     mut acceptor: Acceptor,
     hosts: &MemberHosts,
     deadline: Instant,
-) -> io::Result<Judgement> {
-    for _ in 0..TRIES {
-        let token = receive(stream, GOING_ON, deadline)?;
+) -> io::Result<AuthResult> {
+    for _ in 0..MAX_ROUND_TRIPS {
+        let token = receive(stream, IN_PROGRESS, deadline)?;
         match acceptor.answer(&token) {
-            Ok(Step::Token(answer)) => send(stream, GOING_ON, Some(&answer))?,
+            Ok(Step::Token(answer)) => send(stream, IN_PROGRESS, Some(&answer))?,
             Ok(Step::Done(principal)) => {
-                // Others of the realm have tickets, too.
+                // Any principal of the realm can obtain a ticket, so check its host.
                 let host = principal.split(['/', '@']).nth(1).unwrap_or_default();
                 let is_member = principal.contains('/') && hosts.contains(host);
-                let why = || format!("the host of {principal} is in no server.N line");
+                let why = || format!("the host of {principal} is not in any server.N line");
                 return Ok(is_member.then_some(None).ok_or_else(why));
             }
             Err(why) => return Ok(Err(why)),
         }
     }
-    Ok(Err("it takes too many packets".into()))
+    Ok(Err("too many SASL round trips".into()))
 }
 
-fn random_text() -> String {
+fn nonce_text() -> String {
     let mut text = String::new();
     base64::encode_into(&sys::random::<30>(), &mut text);
     text
@@ -192,7 +191,7 @@ fn send(mut stream: &Stream, status: i32, token: Option<&[u8]>) -> io::Result<()
     stream.write_all(&packet)
 }
 
-/// The token of a packet, if the exchange stands as it should.
+/// Reads a packet and returns its token, provided that it has the `expected` status.
 fn receive(stream: &Stream, expected: i32, deadline: Instant) -> io::Result<Vec<u8>> {
     let mut stream = stream.until(deadline);
     let mut head = [0; 16];
@@ -201,13 +200,13 @@ fn receive(stream: &Stream, expected: i32, deadline: Instant) -> io::Result<Vec<
         (BE::read_u64(&head), BE::read_i32(&head[8..]), BE::read_i32(&head[12..]));
     let length = usize::try_from(length.max(0)).unwrap_or_default();
     if magic != MAGIC || length > TOKEN_MAX {
-        return Err(io::Error::other("its answer is no SASL"));
+        return Err(io::Error::other("the peer sent an invalid SASL packet"));
     }
     let mut token = vec![0; length];
     stream.read_exact(&mut token)?;
     match status {
-        FAILED => Err(io::Error::other("it refuses the login of this server")),
+        FAILED => Err(io::Error::other("the peer rejected this server's SASL credentials")),
         status if status == expected => Ok(token),
-        _ => Err(io::Error::other("it ends the login too early, or too late")),
+        _ => Err(io::Error::other("the peer sent an unexpected SASL status")),
     }
 }

@@ -13,21 +13,21 @@ use crate::tls;
 use crate::transport::dns;
 use crate::transport::stream::{Stream, TLS_HANDSHAKE};
 
-/// See the module.
+/// The TLS endpoints and hostname verification for peer connections.
 #[derive(Debug)]
 pub struct PeerTls {
     server: tls::Server,
-    /// For connections to others, if they are made by TLS: `sslQuorum`.
+    /// Present if outgoing connections use TLS (`sslQuorum`).
     client: Option<tls::Client>,
-    /// `portUnification`: others may do without.
-    takes_plain: bool,
-    /// Whether DNS is asked what addresses are called; `None`: only those of members.
+    /// `portUnification`: plaintext connections are accepted too.
+    accepts_plaintext: bool,
+    /// Whether to use reverse DNS; `None`: only for members that are configured by IP address.
     reverse_lookup: Option<bool>,
     mismatch_warning: Mutex<LogLimiter>,
 }
 
 impl PeerTls {
-    /// Reads keys and certificates. An error names the setting that is wrong.
+    /// Loads keys and certificates. An error names the invalid setting.
     pub fn new(config: &Config) -> Result<Option<Self>, ConfigError> {
         if !config.ssl_quorum && !config.port_unification {
             return Ok(None);
@@ -37,13 +37,13 @@ impl PeerTls {
         Ok(Some(Self {
             server: tls::Server::new(&settings).map_err(ConfigError::other)?,
             client: client.transpose().map_err(ConfigError::other)?,
-            takes_plain: config.port_unification,
+            accepts_plaintext: config.port_unification,
             reverse_lookup: settings.reverse_lookup,
             mismatch_warning: Mutex::new(LogLimiter::per_minute()),
         }))
     }
 
-    /// For a connection that this server has made, to another one with these addresses.
+    /// Secures an outgoing connection to the peer at `addresses`.
     pub fn connected(
         &self,
         socket: TcpStream,
@@ -55,25 +55,25 @@ impl PeerTls {
         let Some(tls) = &self.client else { return Ok(stream) };
         let host = addresses.first().map_or("", |address| &address.host);
         let stream = stream.by_tls(tls.session(host)?);
-        stream.shake_hands_until(deadline).map_err(failed)?;
+        stream.shake_hands_until(deadline).map_err(handshake_error)?;
         let hosts: Vec<_> = addresses.iter().map(|address| address.host.clone()).collect();
-        if is_for(&stream, peer, &hosts) {
+        if certificate_matches(&stream, peer, &hosts) {
             return Ok(stream);
         }
         if !tls.checks_hosts() {
             self.warn_of_mismatch(&stream, peer, "hostnameVerification");
         } else {
-            const WANTED: &str = "the host that was looked for";
-            // A name in the configuration is not for DNS to replace.
+            const WANTED: &str = "the configured host";
+            // Reverse DNS must not override a configured hostname.
             if !is_listed(peer, &hosts) {
-                return Err(refused(WANTED));
+                return Err(mismatch_error(WANTED));
             }
             self.check_name(&stream, peer, &hosts, WANTED)?;
         }
         Ok(stream)
     }
 
-    /// For a connection that another server has made.
+    /// Secures an incoming connection.
     pub fn accepted(
         &self,
         socket: TcpStream,
@@ -83,25 +83,25 @@ impl PeerTls {
         let stream = Stream::from(socket);
         let peer = stream.peer_address()?;
         if stream.peek_until(deadline)? != TLS_HANDSHAKE {
-            return match self.takes_plain {
+            return match self.accepts_plaintext {
                 true => Ok(stream),
                 false => Err(io::Error::other(
-                    "it does not speak TLS, as sslQuorum=true wants it; with portUnification=true \
-                     this server takes both, while others change over",
+                    "the peer did not use TLS, which sslQuorum=true requires. Set \
+                     portUnification=true to accept both TLS and plaintext during a migration",
                 )),
             };
         }
         let stream = stream.by_tls(self.server.session()?);
-        stream.shake_hands_until(deadline).map_err(failed)?;
+        stream.shake_hands_until(deadline).map_err(handshake_error)?;
         let hosts: Vec<_> = hosts.lock().iter().cloned().collect();
         // Only `ssl.quorum.clientAuth` decides whether a certificate is required.
-        if stream.certificates().is_empty() || is_for(&stream, peer, &hosts) {
+        if stream.certificates().is_empty() || certificate_matches(&stream, peer, &hosts) {
             return Ok(stream);
         }
         if !self.server.checks_hosts() {
             self.warn_of_mismatch(&stream, peer, "clientHostnameVerification");
         } else {
-            const WANTED: &str = "the address that it comes from, or the host of a member";
+            const WANTED: &str = "its IP address or any member's host";
             self.check_name(&stream, peer, &hosts, WANTED)?;
         }
         Ok(stream)
@@ -119,7 +119,8 @@ impl PeerTls {
         }
     }
 
-    /// A certificate that is not for what was `wanted` may be for the name of the peer's address.
+    /// Accepts a certificate that does not match what was `wanted` if it matches the peer's reverse
+    /// DNS name.
     fn check_name(
         &self,
         stream: &Stream,
@@ -127,31 +128,38 @@ impl PeerTls {
         hosts: &[String],
         wanted: &str,
     ) -> io::Result<()> {
-        let may_ask = self.reverse_lookup.unwrap_or_else(|| is_listed(peer, hosts));
-        let why = match may_ask.then(|| dns::name_of_server(peer)) {
+        let may_look_up = self.reverse_lookup.unwrap_or_else(|| is_listed(peer, hosts));
+        let why = match may_look_up.then(|| dns::name_of_server(peer)) {
             Some(Ok(Some(name))) if stream.is_with(&name) => return Ok(()),
-            Some(Ok(Some(name))) => format!("nor for {name}, as DNS calls {peer}"),
-            Some(Ok(None)) => format!("DNS has no name for {peer} that leads back to it"),
-            Some(Err(e)) => format!("the name of {peer} cannot be looked up: {e}"),
-            None => format!("ssl.quorum.allowReverseDnsLookup=true takes the name of {peer}, too"),
+            Some(Ok(Some(name))) => {
+                format!("it also does not match {name}, the reverse DNS name of {peer}")
+            }
+            Some(Ok(None)) => format!("{peer} has no forward-confirmed reverse DNS name"),
+            Some(Err(e)) => format!("reverse DNS lookup of {peer} failed: {e}"),
+            None => {
+                format!(
+                    "set ssl.quorum.allowReverseDnsLookup=true to also accept the DNS name of \
+                     {peer}"
+                )
+            }
         };
-        Err(refused(&format!("{wanted}; {why}")))
+        Err(mismatch_error(&format!("{wanted}; {why}")))
     }
 }
 
-fn is_for(stream: &Stream, peer: IpAddr, hosts: &[String]) -> bool {
+fn certificate_matches(stream: &Stream, peer: IpAddr, hosts: &[String]) -> bool {
     stream.is_with(&peer.to_string()) || hosts.iter().any(|host| stream.is_with(host))
 }
 
-/// By its address, not by a name.
+/// Whether `hosts` contains the peer as an IP literal.
 fn is_listed(peer: IpAddr, hosts: &[String]) -> bool {
     hosts.iter().any(|host| host.parse() == Ok(peer))
 }
 
-fn failed(error: io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("no TLS: {error}"))
+fn handshake_error(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("TLS handshake failed: {error}"))
 }
 
-fn refused(what: &str) -> io::Error {
-    io::Error::other(format!("the certificate that it shows is not for {what}"))
+fn mismatch_error(what: &str) -> io::Error {
+    io::Error::other(format!("Failed to verify host: the peer's certificate does not match {what}"))
 }

@@ -1,92 +1,92 @@
-//! Lines of the log on their way out. Whoever has one leaves it here and goes on; one thread writes
-//! them, and it alone waits for a disk, or for who reads a pipe. Lines for which there is no room
-//! are lost, and so are those that cannot be written; how many is said when others are.
+//! A bounded buffer of log lines. Callers append and never block; a single writer thread waits for
+//! the disk or pipe. Lines are dropped if the buffer is full or the write fails, and their number
+//! is logged after the next successful write.
 
 use std::io::{self, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// See the module.
+/// The buffer between the logging threads and the writer.
 pub struct Lines {
-    /// Bytes that may wait; the last line may go beyond.
-    room: usize,
-    waiting: Mutex<Waiting>,
-    /// There is something to write, or all is written.
+    /// The limit in bytes, which the last line may exceed.
+    capacity: usize,
+    state: Mutex<State>,
+    /// Signalled when lines arrive and when the writer becomes idle.
     changed: Condvar,
 }
 
-struct Waiting {
+struct State {
     text: Vec<u8>,
-    /// Lines that came later than all of `text`, and found no room.
-    lost: u64,
-    /// The writer is at what it took last.
+    /// Lines dropped since the buffer filled up.
+    dropped: u64,
+    /// The writer is still writing its last batch.
     writing: bool,
 }
 
-impl Waiting {
-    fn is_over(&self) -> bool {
+impl State {
+    fn is_idle(&self) -> bool {
         !self.writing && self.text.is_empty()
     }
 }
 
 impl Lines {
-    pub const fn new(room: usize) -> Self {
-        let waiting = Waiting { text: Vec::new(), lost: 0, writing: false };
-        Self { room, waiting: Mutex::new(waiting), changed: Condvar::new() }
+    pub const fn new(capacity: usize) -> Self {
+        let state = State { text: Vec::new(), dropped: 0, writing: false };
+        Self { capacity, state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until all is written that was put here, but no longer than that.
-    pub fn flush(&self, patience: Duration) {
-        let waits = |waiting: &mut Waiting| !waiting.is_over();
-        drop(self.changed.wait_timeout_while(self.lock(), patience, waits));
+    /// Waits up to `timeout` for all buffered lines to be written.
+    pub fn flush(&self, timeout: Duration) {
+        let is_busy = |state: &mut State| !state.is_idle();
+        drop(self.changed.wait_timeout_while(self.lock(), timeout, is_busy));
     }
 
-    /// Writes what comes, without end. `admit` is to log that so many lines are lost.
-    pub fn write_to(&self, mut to: impl Write, admit: impl Fn(u64)) {
-        let (mut text, mut lost) = (Vec::new(), 0);
+    /// Runs the writer forever. `report_dropped` must log the number of dropped lines.
+    pub fn write_to(&self, mut to: impl Write, report_dropped: impl Fn(u64)) {
+        let (mut text, mut dropped) = (Vec::new(), 0);
         loop {
-            lost += self.take(&mut text);
+            dropped += self.take(&mut text);
             let unwritten = write(&mut to, &text);
-            lost += unwritten;
-            if lost > 0 && unwritten == 0 {
-                admit(std::mem::take(&mut lost));
+            dropped += unwritten;
+            if dropped > 0 && unwritten == 0 {
+                report_dropped(std::mem::take(&mut dropped));
             }
         }
     }
 
-    /// Waits for lines, and gives the number of those lost behind them.
+    /// Waits for lines and moves them into `text`. Returns the number dropped after them.
     fn take(&self, text: &mut Vec<u8>) -> u64 {
         text.clear();
-        let mut waiting = self.lock();
-        waiting.writing = false;
-        if waiting.text.is_empty() {
+        let mut state = self.lock();
+        state.writing = false;
+        if state.text.is_empty() {
             self.changed.notify_all();
         }
-        let nothing = |waiting: &mut Waiting| waiting.text.is_empty();
-        let waited = self.changed.wait_while(waiting, nothing);
-        waiting = waited.unwrap_or_else(PoisonError::into_inner);
-        waiting.writing = true;
-        std::mem::swap(&mut waiting.text, text);
-        std::mem::take(&mut waiting.lost)
+        let is_empty = |state: &mut State| state.text.is_empty();
+        let waited = self.changed.wait_while(state, is_empty);
+        state = waited.unwrap_or_else(PoisonError::into_inner);
+        state.writing = true;
+        std::mem::swap(&mut state.text, text);
+        std::mem::take(&mut state.dropped)
     }
 }
 
 impl Write for &Lines {
-    /// Takes one line.
+    /// Appends one line.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut waiting = self.lock();
-        if waiting.text.len() >= self.room {
-            waiting.lost += 1;
+        let mut state = self.lock();
+        if state.text.len() >= self.capacity {
+            state.dropped += 1;
             return Ok(line.len());
         }
-        let sleeps = waiting.is_over();
-        waiting.text.extend_from_slice(line);
-        drop(waiting);
-        if sleeps {
+        let was_idle = state.is_idle();
+        state.text.extend_from_slice(line);
+        drop(state);
+        if was_idle {
             self.changed.notify_all();
         }
         Ok(line.len())
@@ -97,7 +97,7 @@ impl Write for &Lines {
     }
 }
 
-/// Writes lines as far as they can be written, and gives the number of the rest.
+/// Writes as much as possible and returns the number of unwritten lines.
 fn write(to: &mut impl Write, mut lines: &[u8]) -> u64 {
     while !lines.is_empty() {
         match to.write(lines) {
@@ -120,15 +120,15 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(60);
 
-    /// Asks, for each write, how many bytes it may take.
-    struct Medium {
-        room: Receiver<usize>,
+    /// An output that waits for a byte allowance before each write.
+    struct GatedOutput {
+        capacity: Receiver<usize>,
         text: Arc<Mutex<String>>,
     }
 
-    impl Write for Medium {
+    impl Write for GatedOutput {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let taken = self.room.recv().map_err(io::Error::other)?.min(bytes.len());
+            let taken = self.capacity.recv().map_err(io::Error::other)?.min(bytes.len());
             self.text.lock().unwrap().push_str(str::from_utf8(&bytes[..taken]).unwrap());
             if taken > 0 { Ok(taken) } else { Err(io::ErrorKind::StorageFull.into()) }
         }
@@ -138,15 +138,15 @@ mod tests {
         }
     }
 
-    /// Lines with room for six bytes, the way to allow a write, and what is written.
+    /// Returns a six-byte buffer, the sender of write allowances, and the written text.
     fn lines() -> (&'static Lines, Sender<usize>, Arc<Mutex<String>>) {
         let lines: &Lines = Box::leak(Box::new(Lines::new(6)));
-        let (allow, room) = unbounded();
+        let (allow, capacity) = unbounded();
         let text = Arc::default();
-        let medium = Medium { room, text: Arc::clone(&text) };
-        let admit = |lost| log(lines, &format!("{lost} lost"));
-        // It ends with the process.
-        thread::spawn(move || lines.write_to(medium, admit));
+        let output = GatedOutput { capacity, text: Arc::clone(&text) };
+        let report_dropped = |dropped| log(lines, &format!("{dropped} dropped"));
+        // The thread runs until the process exits.
+        thread::spawn(move || lines.write_to(output, report_dropped));
         (lines, allow, text)
     }
 
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_without_room_are_lost_which_is_said_once_there_is_room() {
+    fn overflowing_lines_are_dropped_and_reported() {
         let (lines, allow, text) = lines();
         log(lines, "one");
         wait_until_taken(lines);
@@ -172,22 +172,22 @@ mod tests {
             allow.send(100).unwrap();
         }
         lines.flush(LONG);
-        assert_eq!(*text.lock().unwrap(), "one\ntwo\nthree\n2 lost\n");
+        assert_eq!(*text.lock().unwrap(), "one\ntwo\nthree\n2 dropped\n");
     }
 
     #[test]
-    fn lines_that_a_full_disk_refuses_are_lost_which_is_said_once_it_has_room() {
+    fn lines_dropped_on_a_full_disk_are_reported_after_it_recovers() {
         let (lines, allow, text) = lines();
-        for rooms in [&[0][..], &[0], &[100, 100], &[100]] {
+        for allowances in [&[0][..], &[0], &[100, 100], &[100]] {
             log(lines, "line");
-            rooms.iter().for_each(|room| allow.send(*room).unwrap());
+            allowances.iter().for_each(|capacity| allow.send(*capacity).unwrap());
             lines.flush(LONG);
         }
-        assert_eq!(*text.lock().unwrap(), "line\n2 lost\nline\n");
+        assert_eq!(*text.lock().unwrap(), "line\n2 dropped\nline\n");
     }
 
     #[test]
-    fn a_flush_waits_for_the_last_line_but_not_for_ever() {
+    fn flush_waits_for_the_last_line_until_the_timeout() {
         let (lines, allow, text) = lines();
         lines.flush(LONG);
         log(lines, "last");
