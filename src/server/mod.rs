@@ -4,6 +4,7 @@
 
 mod arrivals;
 pub mod boot;
+mod bound_address;
 mod commit_thread;
 pub(crate) mod disk_space;
 mod exit;
@@ -350,9 +351,7 @@ fn open_front_end(
     let net = net::start(net::Options::from_config(config), sockets, backend).map_err(|e| {
         Failure::new(exit::UNEXPECTED_ERROR, format!("Failed to start serving clients: {e}"))
     })?;
-    for address in net.local_addresses() {
-        log::info!("binding to port {address}");
-    }
+    bound_address::log(config, net.local_addresses());
     let insight = Arc::new(Insight {
         config: Arc::clone(config),
         db: Arc::clone(db),
