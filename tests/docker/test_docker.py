@@ -14,9 +14,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, NodeExistsError
 from kazoo.handlers.threading import KazooTimeoutError
 
-import pages
-import zk
-from zk import wait_for
+from harness import pages, zk
+from harness.zk import wait_for
 
 HERE = Path(__file__).resolve().parent
 REPO = HERE.parent.parent

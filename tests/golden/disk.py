@@ -3,10 +3,8 @@ every compression, with and without digests, and one of an ensemble of one with 
 
 import shutil
 
-import javatools
-import tree
 import wire
-import zk
+from harness import javatools, tree, zk
 from wire import buffer, create, i32, i64, string
 
 

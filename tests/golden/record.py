@@ -16,7 +16,7 @@ sys.path.insert(0, str(HERE))
 
 import scenarios
 import wire
-import zk
+from harness import zk
 
 # super:test
 SUPER = "-Dzookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="

@@ -2,15 +2,11 @@
 
 import os
 import subprocess
-import sys
 
 import pytest
 
-import certificates
-import zk
-from network import NameServer, Network
-
-sys.path.insert(0, str(zk.HERE.parent / "golden"))
+from harness import certificates, zk
+from harness.network import NameServer, Network
 
 # These spend most of their time waiting for time-outs. tests/run runs them beside the others.
 WAITING = {

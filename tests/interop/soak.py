@@ -23,12 +23,11 @@ from pathlib import Path
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 
-import tree
-import zk
-from ensembles import assert_one_tree
-from histories import soon
-from network import Network
-from test_network import TICK, begin, settle, writes
+from harness import tree, zk
+from harness.ensembles import assert_one_tree
+from harness.histories import soon
+from harness.network import Network
+from replication.test_network import TICK, begin, settle, writes
 
 DISK = "size=256m"
 FLAGS = [*tree.FLAGS, "-Dzookeeper.preAllocSize=4096", "-Dzookeeper.snapCount=20000"]

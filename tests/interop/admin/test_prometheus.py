@@ -1,0 +1,199 @@
+"""A real Prometheus scrapes three servers through an election, and every expression of the public
+dashboards for Grafana gives data."""
+
+import json
+import math
+import re
+import subprocess
+import time
+import urllib.parse
+
+import pytest
+
+import wire
+from admin.test_metrics import java_s, scrape, with_metrics
+from harness import tree, zk
+from harness.ensembles import CONFIG, Loads, wait_leader_among
+from wire import flag, string
+
+PROGRAMS = zk.cache() / "prometheus/usr/bin"
+
+# "ZooKeeper by Prometheus" (10465): names that panels show as they are …
+SHOWN = """
+    add_dead_watcher_stall_time approximate_data_size avg_latency bytes_received_count commit_count
+    connection_drop_count connection_drop_probability connection_rejected connection_request_count
+    dbinittime dbinittime_count dbinittime_sum dead_watchers_cleared dead_watchers_queued diff_count
+    digest_mismatches_count election_time election_time_count election_time_sum ensemble_auth_fail
+    ensemble_auth_skip ensemble_auth_success ephemerals_count fsynctime fsynctime_count
+    fsynctime_sum global_sessions last_client_response_size last_proposal_size leader_uptime
+    learner_commit_received_count learner_handler_qp_size_sum local_sessions looking_count
+    max_client_response_size max_latency max_proposal_size min_client_response_size min_latency
+    min_proposal_size node_changed_watch_count_sum node_children_watch_count_sum
+    node_created_watch_count_sum node_deleted_watch_count_sum num_alive_connections
+    open_file_descriptor_count outstanding_changes_queued outstanding_changes_removed
+    outstanding_requests outstanding_tls_handshake packets_received packets_sent
+    prep_processor_request_queued proposal_ack_creation_latency proposal_count
+    quit_leading_due_to_disloyal_voter read_per_namespace_sum request_commit_queued
+    response_packet_cache_hits response_packet_cache_misses response_packet_get_children_cache_hits
+    response_packet_get_children_cache_misses revalidate_count sessionless_connections_expired
+    snap_count snapshottime_count stale_sessions_expired startup_snap_load_time
+    startup_snap_load_time_count startup_snap_load_time_sum startup_txns_loaded
+    startup_txns_loaded_count startup_txns_loaded_sum sync_processor_request_queued
+    tls_handshake_exceeded unrecoverable_error_count uptime watch_count write_per_namespace_sum
+    znode_count
+"""
+# … names of summaries that they show by the second …
+RATES = """
+    ack_latency close_session_prep_time commit_commit_proc_req_queued commit_process_time
+    commit_propagation_latency concurrent_request_processing_in_commit_processor
+    connection_token_deficit dead_watchers_cleaner_latency jvm_pause_time_ms
+    local_write_committed_time_ms om_commit_process_time_ms om_proposal_process_time_ms
+    pending_session_queue_size prep_process_time prep_processor_queue_size
+    prep_processor_queue_time_ms propagation_latency proposal_latency quorum_ack_latency
+    read_commit_proc_issued read_commit_proc_req_queued read_commitproc_time_ms
+    read_final_proc_time_ms readlatency reads_after_write_in_session_queue
+    reads_issued_from_session_queue requests_in_session_queue server_write_committed_time_ms
+    session_queues_drained snapshottime sync_process_time sync_processor_batch_size
+    sync_processor_queue_flush_time_ms sync_processor_queue_size
+    time_waiting_empty_pool_in_commit_processor_read_ms updatelatency
+    write_batch_time_in_commit_processor write_commit_proc_issued write_commit_proc_req_queued
+    write_commitproc_time_ms write_final_proc_time_ms
+"""
+# … what they compute; and the left sides of the alerts in Apache's manual.
+COMPUTED = [
+    "rate(znode_count[5m])",
+    "rate(ephemerals_count[5m])",
+    "max(quorum_size)",
+    "max(learners)",
+    "max(synced_non_voting_followers)",
+    "max(synced_observers)",
+    "rate(follower_sync_time_sum[1m])",
+    "election_time_sum/election_time_count",
+    "fsynctime_sum * 1000 /fsynctime_count",
+    "irate(fsynctime_sum[1m])",
+    "snapshottime_sum / snapshottime_count",
+    "increase(election_time_count[5m])",
+    "rate(fsynctime_sum[1m])",
+    "rate(snapshottime_sum[5m])",
+]
+# Of a JVM: there is none.
+JVM = [
+    "max(jvm_classes_loaded)",
+    "max(jvm_threads_current)",
+    "max(jvm_threads_deadlocked)",
+    "rate(jvm_gc_collection_seconds_sum[5m])",
+    "jvm_threads_state",
+    "jvm_memory_pool_bytes_used",
+]
+
+
+class Prometheus:
+    """Scrapes servers every second; in a directory of its own."""
+
+    def __init__(self, directory, servers):
+        self.port, self.server = zk.free_port(), servers[0]
+        targets = [f"127.0.0.1:{server.config['metricsProvider.httpPort']}" for server in servers]
+        job = {"job_name": "zookeeper", "static_configs": [{"targets": targets}]}
+        config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [job]}
+        # JSON is YAML, too.
+        (directory / "prometheus.yml").write_text(json.dumps(config))
+        options = {
+            "config.file": directory / "prometheus.yml",
+            "storage.tsdb.path": directory / "prometheus",
+            "web.listen-address": f"127.0.0.1:{self.port}",
+            "log.level": "error",
+        }
+        command = [PROGRAMS / "prometheus", *(f"--{key}={value}" for key, value in options.items())]
+        self.process = subprocess.Popen(command, preexec_fn=zk.die_with_parent)
+
+    def ask(self, expression):
+        """The values that an expression has now, without those that are no numbers."""
+        path = f"/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
+        answer = self.server.http(path, port=self.port)
+        if not answer or answer[0] == 503:  # It starts.
+            return []
+        found = json.loads(answer[2])
+        assert found["status"] == "success", found
+        values = [float(series["value"][1]) for series in found["data"]["result"]]
+        return [value for value in values if not math.isnan(value)]
+
+    def wait_for_scrapes(self):
+        """Waits until every server has been scraped successfully after this call."""
+        scraped = f"count(up == 1 and timestamp(up) > {time.time():f})"
+        zk.wait_for("a scrape of each server", lambda: self.ask(scraped) == [3])
+
+    def end(self):
+        self.process.kill()
+        self.process.wait()
+
+
+@pytest.fixture(scope="module")
+def prometheus(kind):
+    """Has seen writes, reads, watches, snapshots, and how another server came to lead."""
+    if kind != zk.OURS:
+        pytest.skip("Java's provider needs a library that is not in its packages here")
+    if not PROGRAMS.exists():
+        pytest.skip("there is no Prometheus: tests/interop/peers could not get it")
+    with zk.Lab() as lab:
+        ensemble = lab.ensemble([kind] * 3, CONFIG | {"snapCount": 100}, tree.FLAGS)
+        for server in ensemble:
+            with_metrics(server)
+        ensemble.start_led_by_last()
+        prometheus = Prometheus(lab.directory, ensemble.servers)
+        try:
+            with Loads(ensemble) as load:
+                zk.wait_for("a scrape of each", lambda: prometheus.ask("sum(up)") == [3])
+                load.advance(100)
+                ensemble[3].kill()
+                wait_leader_among([ensemble[1], ensemble[2]])
+                ensemble[3].start()
+                reader = tree.client(ensemble[3])
+                tree.must(reader, wire.GET_DATA, string("/load0-0") + flag(True))
+                load.advance(100)
+                # A rate needs two samples, and the new leader's series have only just appeared.
+                for _ in range(2):
+                    prometheus.wait_for_scrapes()
+            yield prometheus, ensemble
+        finally:
+            prometheus.end()
+
+
+def test_every_panel_has_data(prometheus):
+    prometheus, _ = prometheus
+    expressions = [f'{name}{{instance=~".*"}}' for name in SHOWN.split()]
+    expressions += [f'rate({name}_sum{{instance=~".*"}}[5m])' for name in RATES.split()]
+    empty = [e for e in expressions + COMPUTED + JVM if not prometheus.ask(e)]
+    assert empty == JVM
+
+
+def test_alerts_of_the_manual_have_data(prometheus):
+    prometheus, _ = prometheus
+    manual = (zk.REPO / "conf/README.md").read_text().split("| alert when |")[1].split("\n\n")[0]
+    alerts = [
+        alert for row in manual.splitlines() for alert in row.split(" | ")[0].split("`")[1::2]
+    ]
+    assert len(alerts) > 10
+    sides = [re.split(" [<>] ", alert) for alert in alerts]
+    empty = [left for left, _ in sides if not prometheus.ask(left)]
+    # These servers have none.
+    assert empty == ["certificate_end_timestamp_seconds"]
+
+
+def test_what_they_show_is_true(prometheus):
+    """Of values that the test knows."""
+    prometheus, _ = prometheus
+    expected = {"max(quorum_size)": 3, "max(learners)": 2, "count(leader_uptime)": 1}
+    assert {e: prometheus.ask(e) for e in expected} == {e: [v] for e, v in expected.items()}
+    assert prometheus.ask("sum(increase(election_time_count[5m])) > 0")
+
+
+def test_promtool_finds_nothing_wrong(prometheus):
+    """But names that are Java's: its counters have no _total."""
+    _, ensemble = prometheus
+    text = scrape(ensemble.leader())[2]
+    command = [PROGRAMS / "promtool", "check", "metrics"]
+    said = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+    assert said.returncode in (0, 3), said.stderr
+    complaints = (said.stdout + said.stderr).splitlines()
+    java = java_s("leader")
+    assert [line for line in complaints if line.split()[0] not in java] == []

@@ -1,0 +1,34 @@
+"""kazoo 2.11.0's own test suite (see kazoo_suite): no failure that Java does not have."""
+
+import subprocess
+
+import pytest
+
+from harness import zk
+
+# It has tests of TLS and SASL.
+pytestmark = pytest.mark.usefixtures("program_with_tls")
+
+
+SUITES = {
+    "one server": ("--size", "1"),
+    "three": ("--size", "3"),
+    "two and an observer": ("--size", "3", "--observers", "3"),
+}
+
+
+@pytest.mark.timeout(1800)
+def test_kazoo_suites(kind, tmp_path):
+    """Side by side: they wait most of the time."""
+    runs, failed = {}, []
+    for number, words in enumerate(SUITES.values()):
+        with open(tmp_path / str(number), "wb") as output:
+            command = [zk.INTEROP / "kazoo_suite", "--server", kind, *words]
+            runs[number] = subprocess.Popen(command, stdout=output, stderr=output)
+    for (number, run), name in zip(runs.items(), SUITES):
+        status = run.wait()
+        lines = (tmp_path / str(number)).read_text().splitlines()
+        print(f"--- {name}", *lines[-60:], sep="\n")
+        if status != 0:
+            failed.append(f"{name}: {lines[-1:]}")
+    assert not failed

@@ -1,0 +1,63 @@
+"""A Kerberos realm on loopback, with principals and their keys."""
+
+import os
+import subprocess
+
+from harness import zk
+
+REALM = "LAB.TEST"
+
+
+class Realm:
+    def __init__(self, directory):
+        self.directory = directory
+        port = zk.free_port()
+        self.config = directory / "krb5.conf"
+        self.config.write_text(
+            f"[libdefaults]\n default_realm = {REALM}\n dns_lookup_kdc = false\n rdns = false\n"
+            " dns_canonicalize_hostname = false\n udp_preference_limit = 1\n"
+            f"[realms]\n {REALM} = {{\n  kdc = 127.0.0.1:{port}\n }}\n"
+        )
+        profile = directory / "kdc.conf"
+        profile.write_text(
+            f"[realms]\n {REALM} = {{\n  database_name = {directory}/principal\n"
+            f"  key_stash_file = {directory}/stash\n  kdc_listen = 127.0.0.1:{port}\n"
+            f"  kdc_tcp_listen = 127.0.0.1:{port}\n }}\n"
+            f"[logging]\n kdc = FILE:{directory}/kdc.log\n"
+        )
+        files = {"KRB5_CONFIG": str(self.config), "KRB5_KDC_PROFILE": str(profile)}
+        self.environment = os.environ | files
+        self._run("kdb5_util", "create", "-s", "-P", "master", "-r", REALM)
+        self.kdc = subprocess.Popen(
+            ["/usr/sbin/krb5kdc", "-n"], env=self.environment, preexec_fn=zk.die_with_parent
+        )
+        zk.wait_for("the KDC to listen", lambda: not zk.is_free(port))
+
+    def _run(self, *command):
+        command = (f"/usr/sbin/{command[0]}", *map(str, command[1:]))
+        subprocess.run(command, env=self.environment, check=True, capture_output=True, timeout=60)
+
+    def keys(self, *principals, life="1d"):
+        """A file with the keys of new principals, whose tickets last so long."""
+        path = self.directory / (principals[0].replace("/", "-") + ".keytab")
+        for principal in principals:
+            self._run("kadmin.local", "-q", f"addprinc -randkey -maxlife {life} {principal}")
+            self._run("kadmin.local", "-q", f"ktadd -k {path} {principal}")
+        return path
+
+    def logins(self, principal):
+        """How often it has got a first ticket."""
+        lines = (self.directory / "kdc.log").read_text().splitlines()
+        return sum("ISSUE" in line and f"{principal} for krbtgt/" in line for line in lines)
+
+    def close(self):
+        self.kdc.kill()
+        self.kdc.wait()
+
+
+def section(name, key_tab, principal):
+    """One of a JAAS file."""
+    return (
+        f"{name} {{ com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true\n"
+        f'  keyTab="{key_tab}" storeKey=true useTicketCache=false principal="{principal}"; }};\n'
+    )

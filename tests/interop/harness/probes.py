@@ -1,0 +1,76 @@
+"""Requests without credentials in each protocol that a server speaks, for the test's own servers."""
+
+import socket
+import ssl
+
+import wire
+from wire import buffer, create, flag, i32, i64, string
+
+CREATED = "/created-by-a-probe"
+# Higher than any member's id, so that a server keeps an election connection from it.
+SERVER_ID = 99
+OBSERVERINFO, ELECTION_PROTOCOL, LEARNER_PROTOCOL = 16, -65536, 0x10000
+TLS_ALERT = b"\x15\x03"
+TIMEOUT = 20
+
+
+def client(writes):
+    connect = i32(0) + i64(0) + i32(10_000) + i64(0) + buffer(bytes(16)) + flag(False)
+    requests = [(wire.GET_DATA, string("/hello") + flag(False))]
+    requests += [(wire.CREATE, create(CREATED))] if writes else []
+    requests += [(wire.CLOSE_SESSION, b"")]
+    packets = [i32(xid) + i32(kind) + body for xid, (kind, body) in enumerate(requests, 1)]
+    return b"".join(buffer(packet) for packet in [connect, *packets])
+
+
+def http(writes):
+    targets = ["GET /node?path=/hello", "GET /commands/snapshot", "GET /metrics"]
+    targets += ["GET /commands/stat_reset", "POST /commands/restore"] if writes else []
+    head = "{} HTTP/1.1\r\nHost: probe\r\nAuthorization: digest super:wrong\r\n\r\n"
+    return "".join(map(head.format, targets)).encode() + b"GET /overview HTTP/1.0\r\n\r\n"
+
+
+def election():
+    """A greeting and a vote of a server that looks for a leader; a member answers with its own."""
+    greeting = i64(ELECTION_PROTOCOL) + i64(SERVER_ID) + string("127.0.0.1:1")
+    return greeting + buffer(i32(0) + i64(SERVER_ID) + i64(0) + i64(1) + i64(0) + i32(1))
+
+
+def learner():
+    info = i64(SERVER_ID) + i32(LEARNER_PROTOCOL) + i64(0)
+    return i32(OBSERVERINFO) + i64(0) + buffer(info) + i32(-1)
+
+
+def tls(certificate=None):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if certificate:
+        context.load_cert_chain(certificate)
+    return context
+
+
+def answers(place, context=None, only=None, writes=True):
+    """What the port answers to each protocol, or `only` one. Those without an answer are left out."""
+    requests = {"client": client(writes), "http": http(writes), "word": b"srvr\r\n\r\n"}
+    requests |= {"election": election(), "learner": learner()}
+    kinds = [only] if only else requests
+    found = {kind: exchange(place, context, kind, requests[kind]) for kind in kinds}
+    return {kind: answer for kind, answer in found.items() if answer}
+
+
+def exchange(place, context, kind, request):
+    """Everything up to the end of the connection; from a peer port, which keeps it, the start."""
+    answer = b""
+    stream = socket.create_connection(place, TIMEOUT)
+    try:
+        stream = context.wrap_socket(stream) if context else stream
+        stream.sendall(request)
+        while chunk := stream.recv(65536):
+            answer += chunk
+            if kind in ("election", "learner"):
+                break
+    except (ssl.SSLError, ConnectionError):
+        pass
+    finally:
+        stream.close()
+    return b"" if answer.startswith(TLS_ALERT) else answer

@@ -1,0 +1,156 @@
+"""What waits for a disk that hangs has a bound, whoever answers in its place: no server dies of
+memory, and the others go on."""
+
+import subprocess
+import threading
+
+import pytest
+
+import wire
+from harness import tree, zk
+from harness.ensembles import assert_one_tree, put, wait_leader_among
+from wire import buffer, create, i32, multi, string
+
+MB = 1 << 20
+# Beside what may wait: the process itself, what is under way, the last transactions.
+MOST = 500 * MB
+
+HANGS = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdlib.h>
+#include <unistd.h>
+int fdatasync(int fd) {
+    int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
+    while (access(getenv("HANGS"), F_OK) == 0) usleep(10000);
+    return real(fd);
+}
+"""
+
+
+class Disk:
+    """The disk of a server that is not started yet: it hangs when told to."""
+
+    def __init__(self, server, library):
+        self.sign = server.directory / "hangs"
+        server.launcher = ["env", f"LD_PRELOAD={library}", f"HANGS={self.sign}"]
+
+    def hang(self):
+        self.sign.touch()
+
+    def go_on(self):
+        self.sign.unlink()
+
+
+@pytest.fixture
+def ensemble(lab, quorum_kind):
+    """Three servers, each with a `disk`. What may wait is full long before `syncLimit` is over."""
+    if quorum_kind != zk.OURS:
+        pytest.skip("it keeps in memory whatever waits")
+    library = lab.directory / "hangs.so"
+    source = library.with_suffix(".c")
+    source.write_text(HANGS)
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    ensemble = lab.ensemble([quorum_kind] * 3, {"tickTime": 1000, "syncLimit": 25})
+    for server in ensemble:
+        server.disk = Disk(server, library)
+    return ensemble.start_led_by_last()
+
+
+def resident(server):
+    with open(f"/proc/{server.process.pid}/status") as status:
+        return next(int(line.split()[1]) << 10 for line in status if line.startswith("VmRSS"))
+
+
+class Writers:
+    """Four clients of one server that write 100 KB again and again, as long as it lets them."""
+
+    def __init__(self, server):
+        self.stopped = threading.Event()
+        put(tree.client(server), *(f"/{n}" for n in range(4)))
+        self.threads = [threading.Thread(target=self.run, args=(server, n)) for n in range(4)]
+        for thread in self.threads:
+            thread.start()
+
+    def run(self, server, n):
+        body = string(f"/{n}") + buffer(bytes(100_000)) + i32(-1)
+        while not self.stopped.wait(0.1):
+            try:
+                connection = tree.client(server)
+                while not self.stopped.is_set() and self.write(connection, body):
+                    connection.log.clear()
+            except (OSError, AssertionError):
+                pass
+
+    @staticmethod
+    def write(connection, body):
+        for _ in range(16):
+            connection.send(wire.SET_DATA, body)
+        return all(connection.read() is not None for _ in range(16))
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.stopped.set()
+        for thread in self.threads:
+            thread.join()
+
+
+def write_until(gone, writes_to, ensemble):
+    """Writes until a server whose disk hangs is out of it, and nobody has taken much memory."""
+    with Writers(writes_to):
+
+        def is_gone():
+            taken = [resident(server) >> 20 for server in ensemble]
+            assert max(taken) < MOST >> 20, f"MB in memory: {taken}"
+            return gone.mode() is None
+
+        zk.wait_for("it to leave", is_gone, 300)
+
+
+def test_a_leader_whose_disk_hangs(ensemble):
+    """Its followers acknowledge everything: it hands over to one of them."""
+    leader, follower = ensemble[3], ensemble[1]
+    leader.disk.hang()
+    write_until(leader, follower, ensemble)
+    wait_leader_among([ensemble[1], ensemble[2]])
+    follower.wait_serving()
+    put(tree.client(follower), "/without")
+    leader.disk.go_on()
+    leader.wait_serving()
+    assert_one_tree(ensemble, ["/without"])
+
+
+def test_a_follower_whose_disk_hangs(ensemble):
+    leader, follower = ensemble[3], ensemble[1]
+    follower.disk.hang()
+    write_until(follower, leader, ensemble)
+    put(tree.client(leader), "/without")
+    follower.disk.go_on()
+    # It has a gigabyte to catch up with.
+    follower.wait_serving(120)
+    assert_one_tree(ensemble, ["/without"])
+
+
+def test_memory_comes_back_when_nodes_are_deleted(lab):
+    """Also that of small ones, which lie between others."""
+    server = lab.server(zk.OURS).start()
+    client = tree.client(server)
+    small = [f"/{n}" for n in range(40_000)]
+    for first in range(0, len(small), 500):
+        some = [(wire.CREATE, create(path, bytes(1000))) for path in small[first : first + 500]]
+        tree.must(client, wire.MULTI, multi(*some))
+    for n in range(60):
+        tree.must(client, wire.CREATE, create(f"/large-{n}", bytes(1_000_000)))
+    full = resident(server)
+    for n in range(60):
+        tree.must(client, wire.DELETE, string(f"/large-{n}") + i32(-1))
+    for first in range(0, len(small), 500):
+        some = [(wire.DELETE, string(path) + i32(-1)) for path in small[first : first + 500]]
+        tree.must(client, wire.MULTI, multi(*some))
+    # The last transactions are kept for followers.
+    tree.must(client, wire.CREATE, create("/last", b""))
+    for _ in range(600):
+        tree.must(client, wire.SET_DATA, string("/last") + buffer(b"") + i32(-1))
+    zk.wait_for("memory to come back", lambda: resident(server) < full / 2, 20)

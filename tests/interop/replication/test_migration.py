@@ -1,0 +1,81 @@
+"""A live Java ensemble becomes one of our servers and a Java one again: server by server, on the
+same directories and configuration files, clients writing all the while."""
+
+import pytest
+from kazoo.client import KazooClient
+from kazoo.exceptions import NewConfigNoQuorumError
+
+import wire
+from harness import tree, zk
+from harness.ensembles import CONFIG, Loads, assert_one_tree, begin, synced
+from wire import flag, string
+
+
+@pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader-last", "leader-first"])
+def test_migration_under_load(lab, quorum_kind, long, order):
+    if order[0] == 3 and not long:
+        pytest.skip("only in the long form")
+    ensemble = begin(lab, [zk.JAVA] * 3)
+    for connection in tree.write(ensemble[1]):
+        connection.end()  # Their sessions would expire while the trees are compared.
+    with Loads(ensemble) as loads:
+        for target in [quorum_kind, zk.JAVA] * (3 if long else 1):
+            for number in order:
+                server = ensemble[number]
+                configured = server.config_file().read_bytes()
+                server.stop()
+                server.become(target).start()
+                assert server.config_file().read_bytes() == configured
+                loads.advance()
+                assert len({s.mode() for s in ensemble} & {"leader", "follower"}) == 2
+            loads.assert_nobody_lost()
+    assert_one_tree(ensemble, ["/v", *loads.acknowledged()])
+
+
+def test_migration_of_a_dynamic_ensemble(lab, quorum_kind):
+    """With reconfigEnabled each server has written the membership into files of its own, which the
+    other kind finds; and it changes while there are both."""
+    ensemble = lab.ensemble([zk.JAVA] * 3, CONFIG | {"reconfigEnabled": "true"}, tree.FLAGS)
+    lines = {}
+    for number, server in enumerate(ensemble, 1):
+        server.keeps_config = True
+        lines[number] = f"server.{number}={server.config[f'server.{number}']}"
+    ensemble.start_led_by_last()
+    with Loads(ensemble) as loads:
+        for target in (quorum_kind, zk.JAVA):
+            for number, server in enumerate(ensemble, 1):
+                server.stop()
+                server.become(target).start()
+                loads.advance()
+                follower = next(n for n in lines if ensemble[n].mode() == "follower")
+                for joining, leaving in [(None, str(follower)), (lines[follower], None)]:
+                    reconfigure(ensemble, joining, leaving)
+                loads.advance()
+            loads.assert_nobody_lost()
+    memberships = {membership(server) for server in ensemble}
+    assert len(memberships) == 1 and all(line in min(memberships) for line in lines.values())
+    assert_one_tree(ensemble, loads.acknowledged())
+
+
+def reconfigure(ensemble, joining, leaving):
+    """Who asks is connected to the leader: others may be let go before the answer."""
+    admin = KazooClient(ensemble.leader().address, timeout=20)
+    admin.start(30)
+    admin.add_auth("digest", "super:test")
+
+    def done():
+        try:
+            return admin.reconfig(joining, leaving, None)
+        except NewConfigNoQuorumError:
+            return None  # Somebody is only just coming back.
+
+    zk.wait_for("the reconfiguration", done)
+    admin.stop()
+    admin.close()
+
+
+def membership(server):
+    reader = synced(server)
+    data = tree.answer(reader, wire.GET_DATA, string("/zookeeper/config") + flag(False)).text()
+    reader.end()
+    return data.decode()

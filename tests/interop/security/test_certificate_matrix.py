@@ -1,0 +1,181 @@
+"""Java and IronKeeper judge the same certificate chains, on the client port and the quorum ports.
+IronKeeper accepts no chain that Java rejects; where it is stricter, its log names the cause."""
+
+import contextlib
+import socket
+import ssl
+import threading
+
+import pytest
+
+import wire
+from harness import zk
+from harness.certificate_matrix import Matrix
+from harness.certificates import PASSWORD
+
+pytestmark = pytest.mark.usefixtures("program_with_tls")
+
+AS_CLIENT, AS_SERVER = 0, 1
+TLS12, TLS13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
+
+
+@pytest.fixture(scope="module")
+def matrix(tmp_path_factory, request):
+    matrix = Matrix(tmp_path_factory.mktemp("matrix"), request.config.getoption("--long"))
+    assert len({case.name for case in matrix.cases}) == len(matrix.cases) >= 100
+    return matrix
+
+
+def context(side, file, version):
+    """Presents the chain in `file`, however weak, and verifies nothing."""
+    context = ssl.SSLContext(side)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_ciphers("DEFAULT@SECLEVEL=0")
+    context.maximum_version = version
+    if file:
+        context.load_cert_chain(file)
+    return context
+
+
+def tls_settings(keystore, truststore, password=PASSWORD):
+    lines = {
+        "keyStore.location": keystore,
+        "trustStore.location": truststore,
+        "trustStore.password": password,
+        "enabledProtocols": "TLSv1.2,TLSv1.3",
+    }
+    return {
+        "serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory",
+        "secureClientPort": zk.free_port(),
+        "secureClientPortAddress": "127.0.0.1",
+        **{prefix + key: lines[key] for key in lines for prefix in ("ssl.", "ssl.quorum.")},
+    }
+
+
+def matrix_settings(matrix):
+    keystore = matrix.bundle(matrix.server.key, matrix.server.pem)
+    return tls_settings(keystore, matrix.truststore(matrix.anchors))
+
+
+def member(lab, kind, settings, peer_ports=()):
+    """A voter with the highest id, so it connects to the election ports of its peers."""
+    ports = [*peer_ports, zk.free_port()]
+    # The peers are never elected, so they need no quorum ports of their own.
+    quorum_port = zk.free_port()
+    lines = {f"server.{n}": f"127.0.0.1:{quorum_port}:{p}" for n, p in enumerate(ports, 1)}
+    lines |= {"initLimit": 10, "syncLimit": 5, "standaloneEnabled": "false", "sslQuorum": "true"}
+    server = lab.server(
+        kind, lines | settings, ["-Dzookeeper.fastleader.maxNotificationInterval=500"]
+    )
+    (server.data / "myid").write_text(str(len(ports)))
+    server.election_port = ports[-1]
+    return server
+
+
+def identities(server, file, version=TLS13):
+    """The reply to whoAmI on the secure client port; None if the client is rejected."""
+    client = wire.Connection(f"127.0.0.1:{server.config['secureClientPort']}", "client", [])
+    try:
+        client.socket = context(ssl.PROTOCOL_TLS_CLIENT, file, version).wrap_socket(client.socket)
+        if not client.connect() or client.call(wire.WHO_AM_I, b"") is None:
+            return None
+    except (ssl.SSLError, ConnectionError):
+        return None
+    finally:
+        client.socket.close()
+    words, rest = [], client.log[-1][2].bytes[24:]
+    while rest:
+        end = 4 + int.from_bytes(rest[:4], "big")
+        words.append(rest[4:end].decode())
+        rest = rest[end:]
+    return dict(zip(words[::2], words[1::2]))
+
+
+def election_port_accepts(server, file):
+    """In TLS 1.2 the handshake ends only after the server has judged the client."""
+    with socket.create_connection(("127.0.0.1", server.election_port), 20) as plain:
+        try:
+            context(ssl.PROTOCOL_TLS_CLIENT, file, TLS12).wrap_socket(plain).close()
+        except (ssl.SSLError, ConnectionError):
+            return False
+    return True
+
+
+def assert_verdicts(server, cases, verdicts, side, version):
+    def expected(case):
+        if server.kind != zk.OURS:
+            return case.java[side] if case.java else verdicts[case.name]
+        # rustls has no signature schemes for these keys in TLS 1.2.
+        return (
+            not (case.stricter or (case.name, version) == ("RSA-PSS key", TLS12))
+            and case.java[side]
+        )
+
+    wrong = {c.name: verdicts[c.name] for c in cases if verdicts[c.name] != expected(c)}
+    assert not wrong, f"{server.kind}: {wrong}"
+
+
+def both(kind):
+    return dict.fromkeys((zk.JAVA, kind))
+
+
+def test_client_port(lab, kind, matrix):
+    names = {}
+    for one in both(kind):
+        server = lab.server(one, matrix_settings(matrix)).start()
+        ids = {case.name: identities(server, case.file) for case in matrix.cases}
+        verdicts = {name: bool(found) for name, found in ids.items()}
+        assert_verdicts(server, matrix.cases, verdicts, AS_CLIENT, TLS13)
+        names[one] = {name: found["x509"] for name, found in ids.items() if found}
+    # Java gives distinct names the same identity if they are not valid UTF-8.
+    lossy = {name for name, identity in names[zk.JAVA].items() if "\ufffd" in identity}
+    exact = names[kind].keys() - lossy
+    assert {n: names[kind][n] for n in exact} == {n: names[zk.JAVA][n] for n in exact}
+    assert kind != zk.OURS or len({names[kind][name] for name in lossy}) == len(lossy) == 4
+
+
+def test_a_stricter_verdict_names_its_cause(lab, kind, matrix):
+    if kind != zk.OURS:
+        pytest.skip("Java accepts these")
+    for case in (case for case in matrix.cases if case.stricter):
+        server = lab.server(kind, matrix_settings(matrix)).start()
+        assert identities(server, case.file) is None
+        zk.wait_for(f"the cause for {case.name}", lambda s=server, c=case: c.stricter in s.tail())
+        server.stop()
+
+
+def test_incoming_quorum_connections(lab, kind, matrix):
+    for one in both(kind):
+        server = member(lab, one, matrix_settings(matrix)).start()
+        verdicts = {case.name: election_port_accepts(server, case.file) for case in matrix.cases}
+        assert_verdicts(server, matrix.cases, verdicts, AS_CLIENT, TLS12)
+
+
+def present(listener, case, verdicts):
+    """Plays a peer's election port for one connection."""
+    with listener, contextlib.suppress(TimeoutError):
+        plain = listener.accept()[0]
+        plain.settimeout(60)
+        try:
+            tls = context(ssl.PROTOCOL_TLS_SERVER, case.file, TLS13)
+            with tls.wrap_socket(plain, server_side=True) as stream:
+                verdicts[case.name] = stream.recv(1) != b""
+        except (ssl.SSLError, ConnectionError):
+            verdicts[case.name] = False
+
+
+def test_outgoing_quorum_connections(lab, kind, matrix):
+    for one in both(kind):
+        verdicts, ports, peers = {}, [], []
+        for case in matrix.cases:
+            listener = socket.create_server(("127.0.0.1", 0))
+            ports.append(listener.getsockname()[1])
+            listener.settimeout(120)
+            peers.append(threading.Thread(target=present, args=(listener, case, verdicts)))
+            peers[-1].start()
+        patient = {"tickTime": 10_000, "cnxTimeout": 60_000, "quorum.cnxn.threads.size": len(ports)}
+        server = member(lab, one, matrix_settings(matrix) | patient, ports).start(wait=False)
+        for peer in peers:
+            peer.join()
+        server.kill()
+        assert_verdicts(server, matrix.cases, verdicts, AS_SERVER, TLS13)

@@ -1,0 +1,225 @@
+"""`ironkeeper recover` accepts a loss of data, so that a server without an intact quorum serves."""
+
+import subprocess
+import time
+
+import pytest
+
+import wire
+from harness import damage, tree, zk
+from harness.damage import assert_all_serve, fill, last_zxid, paths_on, running
+from harness.histories import kill, live, missing, start, wake, write
+from replication.test_migration import membership, reconfigure
+
+pytestmark = damage.ours_only
+
+DYNAMIC = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
+
+
+def configuration(server):
+    return damage.contents(server.directory.glob("zoo.cfg*"))
+
+
+def all_files(server):
+    return {path: path.is_file() and path.read_bytes() for path in server.data.rglob("*")}
+
+
+def recover(server, *options, succeeds=True):
+    before = configuration(server)
+    command = [zk.binary(), "recover", *options, server.directory / "zoo.cfg"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
+    assert configuration(server) == before
+    return done.stdout + done.stderr
+
+
+def damage_log(server, fault, paths):
+    """Applies gap or corrupt_log. Returns the paths that were logged before the damage."""
+    *older, previous, newest = [log.read_bytes() for log in damage.files(server, "log")]
+    if fault is damage.corrupt_log:
+        older += [previous, newest[: damage.middle_of_newest_log(server)[1]]]
+    older.append(damage.files(server, "snapshot")[-1].read_bytes())
+    fault(server)
+    return [path for path in paths if any(path.encode() in data for data in older)]
+
+
+def assert_serves_exactly(server, paths, seen):
+    """Also to a client that has seen the zxid `seen`, before any new write."""
+    client = wire.Connection(server.address, "returning", [])
+    assert client.connect(seen=seen), f"a client that has seen {seen:#x} is refused"
+    assert last_zxid(server) > seen, "the new session has reused a zxid"
+    client.end()
+    assert paths_on(server) == set(paths)
+
+
+@pytest.mark.parametrize("fault", (damage.gap, damage.corrupt_log))
+def test_a_standalone_server_keeps_the_longest_consistent_prefix(lab, fault):
+    server = lab.server(zk.OURS, flags=tree.FLAGS + damage.SMALL_LOGS)
+    paths = live([server], "early") + fill(server.start(), "main")
+    seen = last_zxid(server)
+    server.kill()
+    prefix = damage_log(server, fault, paths)
+    before, destroyed = all_files(server), missing(server.data, paths)
+    assert recover(server, "--dry-run")
+    assert all_files(server) == before
+    recover(server)
+    assert missing(server.data, paths) == destroyed, "the discarded transactions must be kept"
+    assert_serves_exactly(server.start(), prefix, seen)
+    prefix += write([server], "after")
+    server.kill()
+    assert_serves_exactly(server.start(), prefix, seen)
+
+
+def test_corruption_that_a_snapshot_covers_costs_nothing(lab):
+    ensemble = damage.begin(lab)
+    server, paths = ensemble[1], live(ensemble, "early")
+    start(*ensemble)
+    old_log = damage.files(server, "log")[0]
+    end = damage.last_logged(server)
+    zk.wait_for("a snapshot", lambda: damage.zxid_of(damage.files(server, "snapshot")[-1]) >= end)
+    paths += write([server], "late")
+    kill(*ensemble)
+    damage.flip_bit(old_log, damage.records(old_log)[3][0] + 36)
+    assert "Damage" in recover(server)
+    assert paths_on(server.start()) == set(paths)
+
+
+def test_the_last_copy_is_repaired_without_a_leader(lab):
+    ensemble, paths = running(lab)
+    survivor, *others = ensemble
+    paths += write([survivor], "last")
+    kill(*others)
+    zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
+    damage.remove(damage.files(survivor, "log"))
+    damage.wait_logged(survivor, "Data files repaired")
+    survivor.kill()
+    recover(survivor)
+    assert paths_on(survivor.start()) == set(paths)
+
+
+def test_it_refuses_while_the_server_runs(lab):
+    server = lab.server(zk.OURS, flags=tree.FLAGS).start()
+    paths = write([server], "before")
+    names = set(all_files(server))
+    assert "Cannot recover" in recover(server, succeeds=False)
+    assert set(all_files(server)) == names
+    assert paths_on(server) == set(paths)
+
+
+def test_all_members_are_damaged(lab):
+    """The operator's choice leads, although it has the lowest id."""
+    ensemble, paths = running(lab)
+    chosen, *others = ensemble
+    paths += fill(chosen, "main")
+    seen = last_zxid(chosen)
+    kill(*ensemble)
+    prefix = damage_log(chosen, damage.gap, paths)
+    for server in others:
+        damage.corrupt_snapshots(server)
+    wake(*ensemble)
+    damage.assert_no_intact_quorum(*ensemble)
+    chosen.stop()
+    recover(chosen)
+    assert_serves_exactly(chosen.start(), prefix, seen)
+    assert_all_serve(ensemble, prefix)
+    stop_and_fail_over(ensemble, chosen, prefix)
+
+
+def stop_and_fail_over(ensemble, server, paths):
+    server.kill()
+    ensemble.leader()
+    assert_all_serve((other for other in ensemble if other.alive), paths)
+
+
+def last_survivor(lab, config=None):
+    """Server 1 serves alone after the others lost their disks. Returns ensemble and paths."""
+    ensemble = damage.begin(lab, config=config)
+    for server in ensemble:
+        server.keeps_config = True
+    survivor, *others = ensemble.start()
+    paths = write(ensemble, "before")
+    seen = last_zxid(survivor)
+    zk.wait_for("the log to catch up", lambda: damage.last_logged(survivor) >= seen)
+    kill(*ensemble)
+    for server in others:
+        damage.wiped(server)
+    recover(survivor)
+    assert_serves_exactly(survivor.start(), paths, seen)
+    return ensemble, paths + write([survivor], "alone")
+
+
+def test_the_last_survivor_serves_alone_until_a_quorum_returns(lab):
+    ensemble, paths = last_survivor(lab)
+    survivor, *others = ensemble
+    survivor.kill()
+    began = time.monotonic()
+    start(survivor)
+    delay = time.monotonic() - began
+    paths += write([survivor], "restarted")
+    wake(*others)
+    assert_all_serve(ensemble, paths)
+    kill(*others)
+    zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
+    survivor.kill()
+    wake(survivor)
+    damage.assert_idle_for([survivor], delay + 1)
+    wake(others[0])
+    assert_all_serve([survivor, others[0]], paths)
+
+
+def test_an_empty_java_member_joins_the_last_survivor(lab):
+    ensemble, paths = last_survivor(lab, DYNAMIC)
+    survivor, java, _ = ensemble
+    wake(java.become(zk.JAVA))
+    assert_all_serve([survivor, java], paths)
+    assert membership(java).count("server.") == 3
+    java.kill()
+    zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
+
+
+def test_the_last_survivor_removes_the_dead_members(lab):
+    ensemble, paths = last_survivor(lab, DYNAMIC)
+    survivor = ensemble[1]
+    assert membership(survivor).count("server.") == 3
+    reconfigure(ensemble, None, "2,3")
+    assert_all_serve([survivor], paths)
+    survivor.stop()
+    assert_all_serve([survivor.start()], paths)
+    assert membership(survivor).count("server.") == 1
+
+
+def test_a_quorum_that_was_not_lost_revokes_the_order(lab):
+    ensemble, paths = running(lab)
+    survivor, *others = ensemble
+    kill(*ensemble)
+    recover(survivor)
+    start(survivor)
+    alone = write([survivor], "alone")
+    survivor.kill()
+    start(*others)
+    paths += write(others, "majority")
+    wake(survivor)
+    damage.wait_logged(survivor, "Recovery order revoked")
+    assert_all_serve(ensemble, paths)
+    kill(*ensemble)
+    start(*ensemble)
+    assert_all_serve(ensemble, paths)
+    assert not missing(survivor.data, alone)
+
+
+def test_it_refuses_under_a_java_server(lab):
+    server = lab.server(zk.JAVA, flags=tree.FLAGS).start()
+    write([server], "java")
+    assert "is running" in recover(server, succeeds=False)
+    assert not (server.version_2 / "memberState").exists()
+
+
+def test_an_unknown_option_removes_nothing(lab):
+    server = lab.server(zk.OURS, flags=tree.FLAGS).start()
+    kept = server.version_2 / "truncated.20260101T000000.log.1"
+    kept.write_bytes(b"the last copy")
+    command = [zk.binary(), "set-aside", "remove", server.directory / "zoo.cfg"]
+    assert subprocess.run([*command, "--dry-run"], check=False).returncode == 2
+    assert kept.exists()
+    subprocess.run(command, check=True)
+    assert not kept.exists()

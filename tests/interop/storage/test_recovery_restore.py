@@ -1,0 +1,175 @@
+"""Restoring a backup never moves zxids backwards."""
+
+import shutil
+import zlib
+
+import pytest
+
+import wire
+from admin.test_http import SUPER, ask, from_the_manual, listening, refused
+from harness import damage, tree, zk
+from harness.damage import assert_all_serve, last_zxid, paths_on
+from harness.histories import errors, live, soon, start, write
+from replication.test_migration import membership, reconfigure
+from storage.test_recovery_command import recover
+from wire import i64, string
+
+pytestmark = damage.ours_only
+
+
+def download(server):
+    """The file name and content of a backup."""
+    listening(server)
+    status, headers, snapshot = server.http("/commands/snapshot", headers=SUPER)
+    assert status == 200
+    return f"snapshot.{int(headers['last_zxid'], 16):x}", snapshot
+
+
+def upload(server, snapshot):
+    listening(server)
+    return zk.wait_for("the rate limit", lambda: refused(server, snapshot))
+
+
+def reconnect(server, client, seen):
+    """The session id in the server's answer: 0 if the session has expired."""
+    again = wire.Connection(server.address, "again", [])
+    answer = again.connect(tree.LONG_LIVED, client.session, client.password, seen)
+    assert answer, f"a client that has seen {seen:#x} is refused"
+    return again.session
+
+
+@pytest.fixture
+def standalone(lab):
+    config = zk.with_http({"admin.rateLimiterIntervalInMS": 0})
+    return lab.server(zk.OURS, config, tree.FLAGS).start()
+
+
+@pytest.mark.parametrize("restart_as", (None, zk.OURS, zk.JAVA))
+def test_clients_return_to_a_restored_standalone_server(standalone, restart_as):
+    server = standalone
+    paths, old_client = write([server], "kept"), tree.client(server)
+    _, snapshot = download(server)
+    for _ in range(2):
+        write([server], "undone", 30)
+        new_client, seen = tree.client(server), last_zxid(server)
+        assert upload(server, snapshot) == 200
+    if restart_as:
+        server.kill()
+        server.become(restart_as).start()
+    assert last_zxid(server) > seen
+    assert reconnect(server, old_client, seen) == old_client.session
+    assert reconnect(server, new_client, seen) == 0
+    paths += write([server], "after")
+    # The other implementation replays the log that follows the restored snapshot.
+    server.kill()
+    server.become(zk.OURS if restart_as else zk.JAVA).start()
+    assert paths_on(server) == set(paths)
+    assert server.mntr()["digest_mismatches_count"] == "0"
+    assert not errors(server, ever=True)
+
+
+def put_back(server, name, snapshot):
+    shutil.rmtree(server.version_2)
+    server.version_2.mkdir()
+    (server.version_2 / name).write_bytes(snapshot)
+
+
+def test_clients_return_to_a_standalone_server_restored_from_a_file(standalone):
+    paths, backup = write([standalone], "kept"), download(standalone)
+    for _ in range(2):
+        write([standalone], "undone")
+        client, seen = tree.client(standalone), last_zxid(standalone)
+        standalone.kill()
+        put_back(standalone, *backup)
+        recover(standalone)
+        assert reconnect(standalone.start(), client, seen) == 0
+        assert paths_on(standalone) == set(paths)
+
+
+def test_clients_return_to_an_ensemble_restored_from_a_standalone_server(lab, standalone):
+    paths, backup = write([standalone], "kept"), download(standalone)
+    ensemble = damage.begin(lab)
+    live(ensemble, "undone-1", "undone-2")
+    start(*ensemble)
+    client, seen = tree.client(ensemble[1]), last_zxid(ensemble[1])
+    ensemble.stop()
+    for server in ensemble:
+        put_back(server, *backup)
+    start(*ensemble)
+    assert reconnect(ensemble[1], client, seen) == 0
+    assert paths_on(ensemble[1]) == set(paths)
+
+
+def with_last_zxid(snapshot, zxid):
+    content = snapshot[:-21] + i64(zxid)
+    return content + i64(zlib.adler32(content)) + string("/")
+
+
+def test_a_standalone_server_rejects_a_zxid_out_of_range(standalone):
+    _, snapshot = download(standalone)
+    paths, highest = write([standalone], "kept"), 2**63 - 1 - 2**48
+    for zxid in (-(2**63), -1, highest + 1, 2**63 - 1):
+        assert upload(standalone, with_last_zxid(snapshot, zxid)) == 500
+        assert paths_on(standalone) == set(paths)
+    damage.wait_logged(standalone, "Snapshot zxid out of range")
+    assert upload(standalone, with_last_zxid(snapshot, highest)) == 200
+    assert last_zxid(standalone) == highest
+    write([standalone], "after")
+
+
+def backed_up(lab, config=None):
+    """A serving ensemble whose backup is several epochs old, and the paths in that backup."""
+    ensemble = damage.begin(lab, config=config)
+    for server in ensemble:
+        server.config |= zk.with_http()
+        server.keeps_config = True
+    paths = write(ensemble.start(), "kept")
+    name, snapshot = download(ensemble[1])
+    (lab.directory / name).write_bytes(snapshot)
+    ensemble.stop()
+    live(ensemble, "undone-1", "undone-2")
+    return ensemble.start(), paths
+
+
+def restore(lab, ensemble):
+    ensemble.stop()
+    for server in ensemble:
+        shutil.rmtree(server.data / "version-2.before", ignore_errors=True)
+        from_the_manual("Restore", lab.directory, {"/var/lib/zookeeper": server.data})
+    start(*ensemble)
+
+
+def test_clients_return_to_a_restored_ensemble(lab):
+    ensemble, paths = backed_up(lab)
+    for _ in range(2):
+        write(ensemble, "undone")
+        client, seen = tree.client(ensemble[1]), last_zxid(ensemble[1])
+        restore(lab, ensemble)
+        for server in ensemble:
+            assert reconnect(server, client, seen) == 0
+        for server in ensemble:
+            assert paths_on(server) == set(paths)
+        zk.wait_for("the first new transaction", lambda: damage.files(ensemble[1], "log"))
+        assert damage.zxid_of(damage.files(ensemble[1], "log")[0]) > seen
+    assert_all_serve(ensemble, paths)
+
+
+def test_reconfig_takes_effect_in_a_restored_ensemble(lab):
+    ensemble, paths = backed_up(lab, {"reconfigEnabled": "true"})
+    absent = f"server.4=127.0.0.1:{zk.free_port()}:{zk.free_port()};127.0.0.1:{zk.free_port()}"
+
+    def assert_voters(count):
+        for server in ensemble:
+            listening(server)
+            assert membership(server).count("server.") == count
+            assert len(ask(server, "voting_view")[1]["current_config"]) == count
+
+    for _ in range(2):
+        reconfigure(ensemble, absent, None)
+        soon(lambda: assert_voters(4))
+        restore(lab, ensemble)
+        reconfigure(ensemble, None, "4")
+        soon(lambda: assert_voters(3))
+    ensemble.stop()
+    assert_all_serve(ensemble.start(), paths)
+    assert_voters(3)
