@@ -5,6 +5,9 @@ import subprocess
 
 import pytest
 
+# Failed assertions in the harness then show their operands, as those in tests do.
+pytest.register_assert_rewrite("harness")
+
 from harness import certificates, zk
 from harness.network import NameServer, Network
 

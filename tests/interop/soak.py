@@ -27,7 +27,7 @@ from harness import tree, zk
 from harness.ensembles import assert_one_tree
 from harness.histories import soon
 from harness.network import Network
-from replication.test_network import TICK, begin, settle, writes
+from harness.register import TICK, begin, settle, writes
 
 DISK = "size=256m"
 FLAGS = [*tree.FLAGS, "-Dzookeeper.preAllocSize=4096", "-Dzookeeper.snapCount=20000"]

@@ -9,10 +9,10 @@ import pytest
 from kazoo.security import make_acl, make_digest_acl
 
 import wire
-from admin.test_http import SUPER, ask, digest, listening, refused
 from harness import tree, zk
+from harness.admin_server import SUPER, ask, digest, listening, refused
 from harness.certificates import Authority
-from security.test_tls import context, kazoo, settings
+from harness.client_tls import context, kazoo, settings
 from wire import acls, create, i32, i64, string
 
 WRONG = {"Authorization": "digest super:mistyped"}

@@ -1,18 +1,24 @@
 """Commands by HTTP: the same status, keys, types and texts as on Java 3.9.5; numbers may differ."""
 
 import itertools
-import json
-import os
 import re
-import subprocess
 import threading
 
 import pytest
 
 import wire
-from admin.test_words import JAVA_S_OWN, client_with_state
 from harness import tree, zk
+from harness.admin_server import (
+    JAVA_S_OWN,
+    SUPER,
+    ask,
+    client_with_state,
+    digest,
+    listening,
+    refused,
+)
 from harness.ensembles import CONFIG, put, synced
+from harness.pages import from_the_manual
 from wire import acls, buffer, create, i32, string
 
 GETS = [
@@ -26,18 +32,6 @@ GETS = [
 ]  # fmt: skip
 # Java's objects of which reflection decides the order.
 BEANS = ("server_stats", "quorum_address", "election_address")
-SUPER = {"Authorization": "digest super:test"}
-
-
-def jackson(value, indent=""):
-    """JSON as Java prints it; objects are lists of pairs."""
-    if isinstance(value, dict):
-        deeper = indent + "  "
-        fields = [f"\n{deeper}{json.dumps(k)} : {jackson(v, deeper)}" for k, v in value.items()]
-        return f"{{{','.join(fields)}\n{indent}}}" if fields else "{ }"
-    if isinstance(value, list):
-        return f"[ {', '.join(jackson(v, indent) for v in value)} ]" if value else "[ ]"
-    return json.dumps(value, ensure_ascii=False)
 
 
 def shape(value, key=""):
@@ -51,16 +45,6 @@ def shape(value, key=""):
         varies = key in ("version", "data_dir", "data_log_dir", "initial_configuration")
         return "TEXT" if varies else re.sub(r"\d+", "N", value)
     return type(value).__name__
-
-
-def ask(server, path, method="GET", headers=None, body=None):
-    """Status, and the answer if it is JSON."""
-    status, headers, text = server.http(f"/commands/{path}", method, headers, body)
-    if headers["Content-Type"] != "application/json":
-        return status, None
-    answer = json.loads(text)
-    assert text.decode() == jackson(answer)
-    return status, answer
 
 
 def layout(server, path):
@@ -84,10 +68,6 @@ def layout(server, path):
 def compare(servers, path):
     java, other = (layout(server, path) for server in servers)
     assert other == java
-
-
-def listening(server):
-    return zk.wait_for("it to answer by HTTP", lambda: server.http("/commands/ruok"))
 
 
 @pytest.fixture(scope="module")
@@ -208,13 +188,6 @@ def test_who_may_take_the_data(lab, kind):
     assert answers[1] == answers[0]
 
 
-def digest(user):
-    import base64
-    import hashlib
-
-    return f"{user.split(':')[0]}:{base64.b64encode(hashlib.sha1(user.encode()).digest()).decode()}"
-
-
 def refusal(server, proof):
     """The answer to who asks for the data; the rate limit is waited for."""
 
@@ -274,11 +247,6 @@ def test_what_is_no_snapshot_changes_nothing(lab, kind):
     tree.must(client, wire.CREATE, create("/still", b""))
 
 
-def refused(server, body):
-    status, _ = ask(server, "restore", "POST", SUPER, body)
-    return status != 429 and status
-
-
 class Journal(threading.Thread):
     """Writes all the while, and notes what each transaction makes of which node."""
 
@@ -302,17 +270,6 @@ class Journal(threading.Thread):
         tree.must(self.connection, kind, body)
         zxid = int.from_bytes(self.connection.log[-1][2].bytes[8:16], "big")
         self.changes[zxid] = (path, data)
-
-
-def from_the_manual(section, directory, replaced):
-    """Does what that of a section's code blocks says that has all this, in a home directory."""
-    text = (zk.REPO / "conf/OPERATING.md").read_text().split(f"\n## {section}\n")[1]
-    blocks = re.findall(r"^```sh.*\n((?:.*\n)*?)```$", text, re.MULTILINE)
-    commands = next(block for block in blocks if all(example in block for example in replaced))
-    for example, real in replaced.items():
-        commands = commands.replace(example, str(real))
-    environment = os.environ | {"HOME": str(directory)}
-    subprocess.run(["bash", "-ec", commands], cwd=directory, env=environment, check=True)
 
 
 def test_an_ensemble_goes_back_to_one_transaction(lab, quorum_kind):

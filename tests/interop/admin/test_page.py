@@ -8,8 +8,8 @@ import urllib.parse
 import pytest
 
 import wire
-from admin.test_http import digest
 from harness import browser, tree, zk
+from harness.admin_server import digest
 from harness.ensembles import CONFIG
 from wire import ALL, WORLD, create, multi
 

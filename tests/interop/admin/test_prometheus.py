@@ -11,9 +11,9 @@ import urllib.parse
 import pytest
 
 import wire
-from admin.test_metrics import java_s, scrape, with_metrics
 from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, wait_leader_among
+from harness.metrics import java_s, scrape, with_metrics
 from wire import flag, string
 
 PROGRAMS = zk.cache() / "prometheus/usr/bin"

@@ -7,9 +7,10 @@ import pytest
 
 import wire
 from harness import tree, zk
+from harness.admin_server import JAVA_S_OWN, client_with_state
 from harness.ensembles import CONFIG, begin
-from replication.test_roles import LOCAL, connect
-from wire import create, flag, string
+from harness.sessions import LOCAL, connect
+from wire import create
 
 WORDS = [
     "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "lsnp", "mntr",
@@ -24,22 +25,6 @@ VARYING = [
     (re.compile(r"(dataDir|dataLogDir)=.*"), r"\1=DIRECTORY"),
     (re.compile(r"-?\d+(\.\d+)?(E-?\d+)?"), "N"),
 ]
-# Java's own: the machine under it, its threads and memory, what has a thread for each learner
-# there, the configuration node that each server writes for itself; and one that is ours.
-JAVA_S_OWN = re.compile(
-    r"zk_(jvm|open_file|max_file|approximate_data|cnxn_closed|learner|.*netty|.*jmx)"
-    r"|zk_\w*(_learner_handler_qp_|_zookeeper_write_per_namespace)|zk_zxids_left"
-    r"|java\.|os\.|user\.|host\.|jvm"
-)
-
-
-def client_with_state(server):
-    client = tree.client(server)
-    tree.must(client, wire.CREATE, create("/a", b"x"))
-    tree.must(client, wire.CREATE, create("/a/e", b"x", flags=1))
-    tree.must(client, wire.GET_DATA, string("/a") + flag(True))
-    tree.must(client, wire.GET_CHILDREN, string("/a") + flag(True))
-    return client
 
 
 def layout(server, word):

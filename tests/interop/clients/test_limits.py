@@ -1,27 +1,14 @@
 """Limits and access that the configuration sets: whom the server turns away, and how, as on Java."""
 
-import contextlib
-
 import pytest
 
 import wire
 from harness import tree, zk
+from harness.sessions import accepted, dial
 from wire import buffer, create, flag, i32, string
 
 PROVIDERS = "org.apache.zookeeper.server.auth"
 GET_ROOT = (wire.GET_DATA, string("/") + flag(False))
-
-
-def dial(server):
-    connection = wire.Connection(server.address, "c", [])
-    connection.socket.settimeout(20)
-    return connection
-
-
-def accepted(server):
-    """A connection with a session; None if there is none to be had."""
-    with contextlib.suppress(OSError):
-        return dial(server).connect()
 
 
 def auth(connection, scheme, data):

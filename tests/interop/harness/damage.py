@@ -3,6 +3,7 @@
 import itertools
 import shutil
 import struct
+import subprocess
 import time
 
 import pytest
@@ -277,3 +278,16 @@ def assert_recovered(server, damage, old_files):
         return
     lost = [name for name, data in old_files.items() if all(k.get(name) != data for k in kept)]
     assert not lost, f"not set aside unchanged: {lost}"
+
+
+def configuration(server):
+    return contents(server.directory.glob("zoo.cfg*"))
+
+
+def recover(server, *options, succeeds=True):
+    before = configuration(server)
+    command = [zk.binary(), "recover", *options, server.directory / "zoo.cfg"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
+    assert configuration(server) == before
+    return done.stdout + done.stderr

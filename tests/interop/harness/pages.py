@@ -3,7 +3,9 @@
 then the command is given again."""
 
 import itertools
+import os
 import re
+import subprocess
 
 from harness import zk
 
@@ -58,3 +60,14 @@ def shows(said, text):
     """Whether all lines of the page are there at each place, in which … stands for anything."""
     lines = [re.escape(line).replace("…", ".+") for line in text.splitlines()]
     return all(re.search(f"^{line}$", one, re.MULTILINE) for line in lines for one in said)
+
+
+def from_the_manual(section, directory, replaced):
+    """Does what that of a section's code blocks says that has all this, in a home directory."""
+    text = (zk.REPO / "conf/OPERATING.md").read_text().split(f"\n## {section}\n")[1]
+    blocks = re.findall(r"^```sh.*\n((?:.*\n)*?)```$", text, re.MULTILINE)
+    commands = next(block for block in blocks if all(example in block for example in replaced))
+    for example, real in replaced.items():
+        commands = commands.replace(example, str(real))
+    environment = os.environ | {"HOME": str(directory)}
+    subprocess.run(["bash", "-ec", commands], cwd=directory, env=environment, check=True)

@@ -4,10 +4,10 @@ import subprocess
 
 import pytest
 
-from clients.test_limits import accepted
-from harness import zk
+from harness import client_tls, sasl, zk
+from harness.client_tls import properties
+from harness.sessions import accepted
 from harness.shells import our_shell, run
-from security import test_sasl, test_tls
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 
@@ -24,7 +24,7 @@ def too_many(lab, kind, _):
 
 
 def wants_tls(lab, kind, authority):
-    port = test_tls.serve(lab, kind, authority).secure_port
+    port = client_tls.serve(lab, kind, authority).secure_port
     zk.wait_for("the port", lambda: not zk.is_free(port))
     return f"127.0.0.1:{port}", None
 
@@ -42,20 +42,16 @@ def test_trouble_is_explained(lab, whose, authority, trouble, why):
     assert failure == "KeeperErrorCode = ConnectionLoss for /"
 
 
-def properties(lines):
-    return " ".join(f"-Dzookeeper.{name}={value}" for name, value in lines.items())
-
-
 @pytest.fixture
 def by_tls(authority, monkeypatch):
     """The shell has a certificate, and believes the server's."""
-    lines = {"client.secure": "true"} | test_tls.settings(authority)
+    lines = {"client.secure": "true"} | client_tls.settings(authority)
     monkeypatch.setenv("CLIENT_JVMFLAGS", properties(lines))
 
 
 @pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
 def test_the_shell_speaks_tls(lab, whose, authority, by_tls, tmp_path):
-    server = test_tls.serve(lab, whose, authority)
+    server = client_tls.serve(lab, whose, authority)
     zk.wait_for("the port", lambda: not zk.is_free(server.secure_port))
     said = run(our_shell(), f"localhost:{server.secure_port}", "whoami")
     assert "x509: CN=" in said.stdout, said
@@ -72,7 +68,7 @@ def test_the_shell_speaks_tls(lab, whose, authority, by_tls, tmp_path):
 def test_a_server_without_a_quorum_says_so_by_tls(lab, whose, authority):
     port = zk.free_port()
     lines = {"secureClientPort": port, "secureClientPortAddress": "127.0.0.1"}
-    server = lab.ensemble([whose] * 3, lines | test_tls.settings(authority))[1]
+    server = lab.ensemble([whose] * 3, lines | client_tls.settings(authority))[1]
     server.start(wait=False)
     zk.wait_for("an answer", lambda: server.word("srvr"))
     said = run(our_shell(), f"localhost:{port}", "-timeout", "6000", "ls", "/")
@@ -81,7 +77,7 @@ def test_a_server_without_a_quorum_says_so_by_tls(lab, whose, authority):
 
 @pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
 def test_the_shell_logs_in_by_sasl(lab, whose, monkeypatch, tmp_path):
-    server, jaas = test_sasl.serve(lab, whose), tmp_path / "client.conf"
+    server, jaas = sasl.serve(lab, whose), tmp_path / "client.conf"
     monkeypatch.setenv("CLIENT_JVMFLAGS", f"-Djava.security.auth.login.config={jaas}")
 
     def who_am_i(password):
@@ -102,14 +98,14 @@ def ask(*words):
 
 @pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
 def test_words_are_asked_by_tls(lab, whose, authority, by_tls):
-    port = test_tls.serve(lab, whose, authority).secure_port
+    port = client_tls.serve(lab, whose, authority).secure_port
     zk.wait_for("the port", lambda: not zk.is_free(port))
     assert "Mode: standalone" in ask("4lw", "localhost", port, "srvr", "true").stdout
     assert ask("4lw", "localhost", port, "srvr").returncode == 1
 
 
 def test_the_status_of_a_server_without_plain_text(lab, authority):
-    server = test_tls.serve(lab, zk.OURS, authority)
+    server = client_tls.serve(lab, zk.OURS, authority)
     # The file that the script reads; the server has its other port only for this test's helpers.
     server.config |= {"clientPort": None, "clientPortAddress": None}
     said = ask("status", server.config_file())

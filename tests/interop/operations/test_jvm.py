@@ -10,7 +10,7 @@ import pytest
 
 import wire
 from harness import javatools, zk
-from security.test_sasl import PROVIDER, USERS, Login, serve
+from harness.sasl import MODULE, PROVIDER, USERS, Login, serve
 from wire import create
 
 NAME = "zookeeper.superUser"
@@ -40,7 +40,6 @@ OPTIONS = [
     {"JAVA_TOOL_OPTIONS": "@file", "FILE": f"{D}=a"},
 ]
 
-MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule"
 BOB = f"{MODULE} required user_bob"
 JAAS = [
     f'Server {{ {BOB}="to the end of the line\n; }};',

@@ -2,13 +2,10 @@
 same directories and configuration files, clients writing all the while."""
 
 import pytest
-from kazoo.client import KazooClient
-from kazoo.exceptions import NewConfigNoQuorumError
 
-import wire
 from harness import tree, zk
-from harness.ensembles import CONFIG, Loads, assert_one_tree, begin, synced
-from wire import flag, string
+from harness.ensembles import CONFIG, Loads, assert_one_tree, begin
+from harness.reconfig import membership, reconfigure
 
 
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader-last", "leader-first"])
@@ -55,27 +52,3 @@ def test_migration_of_a_dynamic_ensemble(lab, quorum_kind):
     memberships = {membership(server) for server in ensemble}
     assert len(memberships) == 1 and all(line in min(memberships) for line in lines.values())
     assert_one_tree(ensemble, loads.acknowledged())
-
-
-def reconfigure(ensemble, joining, leaving):
-    """Who asks is connected to the leader: others may be let go before the answer."""
-    admin = KazooClient(ensemble.leader().address, timeout=20)
-    admin.start(30)
-    admin.add_auth("digest", "super:test")
-
-    def done():
-        try:
-            return admin.reconfig(joining, leaving, None)
-        except NewConfigNoQuorumError:
-            return None  # Somebody is only just coming back.
-
-    zk.wait_for("the reconfiguration", done)
-    admin.stop()
-    admin.close()
-
-
-def membership(server):
-    reader = synced(server)
-    data = tree.answer(reader, wire.GET_DATA, string("/zookeeper/config") + flag(False)).text()
-    reader.end()
-    return data.decode()

@@ -9,7 +9,7 @@ from kazoo.client import KazooClient
 import wire
 from harness import tree, zk
 from harness.ensembles import Loads, assert_one_tree
-from replication.test_roles import connect, exists, sees, session_moves, write_through
+from harness.sessions import connect, exists, sees, session_moves, write_through
 from wire import create, flag, i32, string
 
 VOTERS, OBSERVER = 3, 4

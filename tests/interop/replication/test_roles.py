@@ -7,29 +7,19 @@ import pytest
 
 import wire
 from harness import tree, zk
+from harness.sessions import (
+    EPHEMERAL,
+    LOCAL,
+    closed,
+    connect,
+    exists,
+    sees,
+    session_moves,
+    write_through,
+)
 from wire import create, flag, i32, multi, string
 
-LOCAL = {"localSessionsEnabled": "true", "tickTime": 500}
 UPGRADING = LOCAL | {"localSessionsUpgradingEnabled": "true"}
-EPHEMERAL = 1
-
-
-def connect(server, timeout=10000, like=None, read_only=False):
-    """A connection with a session: a new one, or that of the connection `like`. None if the server
-    refuses or does not answer; its `session` is 0 if the server says that it is no more."""
-    connection = wire.Connection(server.address, "c", [])
-    connection.socket.settimeout(20)
-    session, password = (like.session, like.password) if like else (0, bytes(16))
-    answer = connection.connect(timeout, session, password, read_only=read_only)
-    return None if answer is None else connection
-
-
-def closed(connection, deadline=20):
-    """Waits until the server has closed the connection; what it still says is ignored."""
-    connection.socket.settimeout(deadline)
-    while connection.socket.recv(4096):
-        pass
-    return True
 
 
 def ensemble(lab, kind, config, **options):
@@ -44,10 +34,6 @@ def roles(servers):
 def zxid(server):
     line = next(w for w in server.word("srvr").splitlines() if w.startswith("Zxid: "))
     return int(line.removeprefix("Zxid: "), 16)
-
-
-def exists(connection, path):
-    return connection.call(wire.EXISTS, string(path) + flag(False))
 
 
 def test_local_sessions_cost_no_transaction(lab, quorum_kind):
@@ -132,27 +118,6 @@ def test_sessions_move(lab, quorum_kind):
         session_moves(server, other)
 
 
-def session_moves(server, other):
-    """The server that had the session closes at its next request; nothing is written twice."""
-    connection = connect(server)
-    path = f"/{server.port}-{other.port}"
-    tree.must(connection, wire.CREATE, create(path, flags=EPHEMERAL))
-    moved = connect(other, like=connection)
-    assert moved.session == connection.session
-    tree.must(moved, wire.CREATE, create(path + "-moved", flags=EPHEMERAL))
-    connection.send(wire.CREATE, create(path + "-late"))
-    assert closed(connection)
-    assert exists(moved, path) == 0
-    tree.must(moved, wire.SYNC, string("/"))
-    assert exists(moved, path + "-late") == -101
-    # And back again.
-    back = connect(server, like=connection)
-    assert back.session == connection.session
-    tree.must(back, wire.SET_DATA, string(path) + i32(0) + i32(-1))
-    back.end()
-    tree.wait_gone(other, path)
-
-
 def read_only_server(lab, kind):
     """Three servers with some data; one is left, read-only. With it, connections made before."""
     servers = lab.ensemble([kind] * 3, LOCAL, ["-Dreadonlymode.enabled=true", *tree.FLAGS]).start()
@@ -234,20 +199,6 @@ def with_observer(lab, kinds, config=None):
     servers = lab.ensemble(kinds, voters, tree.FLAGS, observers=[len(kinds)]).start()
     assert servers[len(kinds)].mode() == "observer"
     return servers, servers[len(kinds)]
-
-
-def write_through(server, path):
-    connection = connect(server)
-    tree.must(connection, wire.CREATE, create(path, flags=EPHEMERAL))
-    return connection
-
-
-def sees(server, path):
-    connection = connect(server)
-    tree.must(connection, wire.SYNC, string("/"))
-    found = exists(connection, path) == 0
-    connection.end()
-    return found
 
 
 @pytest.mark.parametrize("members", [zk.JAVA, "ours"])

@@ -6,6 +6,7 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, synced
+from harness.reconfig import alone
 from wire import create, flag, string
 
 STATIC = CONFIG | {"reconfigEnabled": "false"}
@@ -15,23 +16,6 @@ def data(server):
     """What the tree holds, but for the node that names the members."""
     synced(server).end()
     return [line for line in tree.dump(server) if not line.startswith("/zookeeper/config ")]
-
-
-def alone(server):
-    """The next start is without an ensemble. Returns what brings it back."""
-    members = server.config
-    lines = {k: v for k, v in members.items() if not k.startswith("server.")}
-    own = {"clientPort": server.port, "clientPortAddress": "127.0.0.1"}
-    server.config = lines | own
-    myid = server.data / "myid"
-    number = myid.read_text()
-    myid.unlink()
-
-    def back():
-        server.config = members
-        myid.write_text(number)
-
-    return back
 
 
 @pytest.mark.parametrize("before", (zk.JAVA, "under test"))

@@ -7,8 +7,17 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import assert_one_tree, begin, put, put_many, synced, wait_leader_among
-from wire import create, flag, string
+from harness.ensembles import (
+    assert_one_tree,
+    begin,
+    is_logged,
+    lead_without_followers,
+    put,
+    put_many,
+    synced,
+    wait_leader_among,
+)
+from wire import flag, string
 
 TRUNCATES = "Truncating log to get in sync with the leader"
 KEPT = 1500  # transactions that a leader keeps in memory
@@ -64,39 +73,6 @@ class Writer(threading.Thread):
     def __exit__(self, kind, value, trace):
         self.done.set()
         self.join(20)
-
-
-def is_logged(server, text):
-    return any(text in file.read_bytes() for file in server.version_2.glob("log.*"))
-
-
-def lead_without_followers(ensemble, session=None, count=5, name="lost"):
-    """The leader logs what no other server hears of. Then it is dead, and another one leads."""
-    leader = ensemble.leader()
-    others = [server for server in ensemble if server is not leader]
-    writer = tree.client(leader) if session is None else reopened(leader, session)
-    for server in others:
-        server.pause()
-    for n in range(count):
-        writer.send(wire.CREATE, create(f"/{name}-{n}"))
-    last = f"/{name}-{count - 1}".encode()
-    zk.wait_for("the leader's log", lambda: is_logged(leader, last), 20)
-    leader.kill()
-    for server in others:
-        server.kill()
-        server.start(wait=False)
-    for server in others:
-        server.wait_serving()
-    return wait_leader_among(others)
-
-
-def reopened(server, old):
-    """A connection with the session of another one."""
-    connection = wire.Connection(server.address, "again", [])
-    connection.socket.settimeout(20)
-    connection.connect(tree.LONG_LIVED, old.session, old.password)
-    assert connection.session == old.session
-    return connection
 
 
 def test_every_way(lab, pair):

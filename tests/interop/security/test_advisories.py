@@ -8,12 +8,11 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.certificates import PASSWORD
+from harness.client_tls import serve as serve_tls
 from harness.ensembles import CONFIG, said
+from harness.quorum_tls import ONLY_TLS, stores
+from harness.sasl import MODULE, Login, serve
 from harness.shells import our_shell, run
-from operations.test_jvm import MODULE
-from security.test_quorum_tls import ONLY_TLS, stores
-from security.test_sasl import Login, serve
-from security.test_tls import serve as serve_tls
 from wire import acls, buffer, create, flag, i32, i64, string, strings
 
 BAD_ARGUMENTS, NO_AUTH = -8, -102

@@ -10,7 +10,7 @@ import pytest
 
 import wire
 from harness import tree, zk
-from security.test_tls import ask, context, serve
+from harness.client_tls import ask, context, serve
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 

@@ -6,13 +6,12 @@ import socket
 
 import pytest
 
-from harness import zk
+from harness import client_tls, zk
+from harness.client_tls import properties
 from harness.ensembles import CONFIG, assert_equal_trees, put, said, synced, wait_leader_among
 from harness.histories import start
+from harness.quorum_tls import ONLY_TLS, election_port, stores
 from harness.shells import our_shell, run
-from operations.test_connections import properties
-from security import test_tls
-from security.test_quorum_tls import ONLY_TLS, election_port, stores
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 
@@ -125,7 +124,7 @@ def test_who_is_no_member(ensemble, quorum_kind, authority, network, names, sett
     server.config[SETTING] = setting
     ensemble.start()
     plain = socket.create_connection((server.host, election_port(server)), 20)
-    with test_tls.context(authority, name).wrap_socket(plain, server_hostname="zk1.test"):
+    with client_tls.context(authority, name).wrap_socket(plain, server_hostname="zk1.test"):
         pass
     said([server], f"connection from {network.client.ip} closed")
     assert ("the certificate that it shows is not for" in server.log.read_text()) == (not setting)
@@ -137,10 +136,10 @@ def test_clients(lab, kind, authority, setting):
     if kind != zk.OURS:
         pytest.skip("Java takes every client for localhost")
     lines = {"ssl.clientHostnameVerification": "true", "ssl.allowReverseDnsLookup": setting}
-    port = test_tls.serve(lab, kind, authority, **lines).secure_port
+    port = client_tls.serve(lab, kind, authority, **lines).secure_port
     zk.wait_for("the port", lambda: not zk.is_free(port))
     clients = ["bob", only_for(authority, "localhost"), only_for(authority, "other.test")]
-    answers = [test_tls.ask(port, test_tls.context(authority, name)) for name in clients]
+    answers = [client_tls.ask(port, client_tls.context(authority, name)) for name in clients]
     assert answers == [b"imok", b"imok" if setting else None, None]
 
 
@@ -150,11 +149,11 @@ def test_the_shell(lab, kind, authority, monkeypatch):
     key = stores(authority, only_for(authority, "localhost"))["ssl.quorum.keyStore.location"]
     own = {"location": key, "type": "PEM", "password": None}
     own = {f"ssl.keyStore.{name}": value for name, value in own.items()}
-    port = test_tls.serve(lab, kind, authority, **own).secure_port
+    port = client_tls.serve(lab, kind, authority, **own).secure_port
     zk.wait_for("the port", lambda: not zk.is_free(port))
 
     def ls(more):
-        lines = {"client.secure": "true"} | test_tls.settings(authority) | more
+        lines = {"client.secure": "true"} | client_tls.settings(authority) | more
         monkeypatch.setenv("CLIENT_JVMFLAGS", properties(lines))
         return run(our_shell(), f"127.0.0.1:{port}", "-timeout", "6000", "ls", "/")
 

@@ -4,30 +4,14 @@ import pytest
 
 from harness import zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, said, synced
+from harness.quorum_sasl import ALL, STEPS, users
 
-STEPS = [
-    {"quorum.auth.enableSasl": "true"},
-    {"quorum.auth.learnerRequireSasl": "true"},
-    {"quorum.auth.serverRequireSasl": "true"},
-]
 # Who is turned away, in the words of both.
 SILENT = (
     "it does not log in by SASL, as quorum.auth.serverRequireSasl=true",
     "not trying to authenticate",
 )
 WRONG = ('user "zk" is unknown, or has another password', "digest response format violation")
-ALL = {key: value for step in STEPS for key, value in step.items()}
-
-
-def users(directory, password="kept-secret", more=""):
-    """Java's servers log in to others only without fips-mode. more: other sections."""
-    file = directory / f"jaas-{len(password)}.conf"
-    module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
-    file.write_text(
-        f'QuorumServer {{ {module} user_zk="kept-secret"; }};\n'
-        f'QuorumLearner {{ {module} username="zk" password="{password}"; }};\n{more}'
-    )
-    return [f"-Djava.security.auth.login.config={file}", "-Dzookeeper.fips-mode=false"]
 
 
 @pytest.mark.parametrize("java", [(), (1, 3)], ids=["ours", "with-java"])

@@ -8,24 +8,9 @@ import pytest
 from harness import zk
 from harness.certificates import Authority, run
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, said, synced, wait_leader_among
+from harness.quorum_tls import BOTH, BY_TLS, ONLY_TLS, PLAIN, election_port, stores
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
-
-PLAIN, BOTH, BY_TLS, ONLY_TLS = (
-    {"sslQuorum": tls, "portUnification": both}
-    for tls, both in [("false", "false"), ("false", "true"), ("true", "true"), ("true", "false")]
-)
-
-
-def stores(authority, name="server", **more):
-    """One file has the key and the certificate, another the authority's certificate."""
-    key = authority / f"{name}-both.pem"
-    key.write_text("".join(file.read_text() for file in authority.issue(name)))
-    lines = {
-        "ssl.quorum.keyStore.location": key,
-        "ssl.quorum.trustStore.location": authority.pem,
-    }
-    return lines | {f"ssl.quorum.{name.replace('__', '.')}": value for name, value in more.items()}
 
 
 @pytest.mark.parametrize("java", [(), (1, 2), (3,)], ids=["ours", "java-follows", "java-leads"])
@@ -71,11 +56,6 @@ def test_change_over(lab, quorum_kind, authority, long, last):
         loads.assert_nobody_lost()
     assert_one_tree(ensemble, loads.acknowledged())
     assert speaks_plain(election_port(ensemble[1])) == bool(long), "somebody still takes plain text"
-
-
-def election_port(server):
-    number = (server.data / "myid").read_text().strip()
-    return int(server.config[f"server.{number}"].split(":")[2])
 
 
 def speaks_plain(port):

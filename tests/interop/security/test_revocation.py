@@ -9,11 +9,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from harness import zk
 from harness.certificates import Authority
+from harness.client_tls import ask, context, http, serve, settings
 from harness.ensembles import CONFIG, assert_one_tree, put, said, synced
 from harness.offices import HOUR, Office, answer, load, revoked_list
+from harness.quorum_tls import ONLY_TLS, stores
 from harness.shells import java_shell, our_shell, run
-from security.test_quorum_tls import ONLY_TLS, stores
-from security.test_tls import ask, context, http, serve, settings
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 

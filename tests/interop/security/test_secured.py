@@ -8,11 +8,10 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl, make_digest_acl
 
-from harness import tree, zk
+from harness import client_tls, quorum_sasl, sasl, tree, zk
 from harness.certificates import PASSWORD
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, synced, wait_leader_among
-from security import test_quorum_sasl, test_sasl, test_tls
-from security.test_quorum_tls import BOTH, BY_TLS, ONLY_TLS, PLAIN
+from harness.quorum_tls import BOTH, BY_TLS, ONLY_TLS, PLAIN
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 
@@ -25,12 +24,12 @@ ACLS = {
 
 def secured(lab, kinds, authority, between):
     """Not started. Its key stores are keytool's."""
-    lines = CONFIG | between | test_tls.settings(authority)
+    lines = CONFIG | between | client_tls.settings(authority)
     for store in ("key", "trust"):
         own = {"location": authority.made(f"{store}-jks"), "password": PASSWORD, "type": "JKS"}
         lines |= {f"ssl.quorum.{store}Store.{name}": value for name, value in own.items()}
-    logins = test_quorum_sasl.users(lab.directory, more=test_sasl.USERS)
-    ensemble = lab.ensemble(kinds, lines, [*tree.FLAGS, *logins, test_sasl.PROVIDER])
+    logins = quorum_sasl.users(lab.directory, more=sasl.USERS)
+    ensemble = lab.ensemble(kinds, lines, [*tree.FLAGS, *logins, sasl.PROVIDER])
     for server in ensemble:
         server.config["secureClientPort"] = zk.free_port()
         server.config["secureClientPortAddress"] = server.host
@@ -83,7 +82,7 @@ def assert_protected(server, authority):
 
 def test_migration(lab, quorum_kind, authority):
     """Server by server and back, with the same files, while clients write."""
-    ensemble = secured(lab, [zk.JAVA] * 3, authority, ONLY_TLS | test_quorum_sasl.ALL)
+    ensemble = secured(lab, [zk.JAVA] * 3, authority, ONLY_TLS | quorum_sasl.ALL)
     protect(ensemble.start_led_by_last()[1], authority)
     with Loads(ensemble, 1, addresses(*ensemble), **known_as(authority, "eve")) as loads:
         for target in (quorum_kind, zk.JAVA):
@@ -96,7 +95,7 @@ def test_migration(lab, quorum_kind, authority):
     assert_one_tree(ensemble, [*ACLS, *loads.acknowledged()])
 
 
-@pytest.mark.parametrize("sasl", [{}, test_quorum_sasl.ALL], ids=["no-sasl", "sasl"])
+@pytest.mark.parametrize("sasl", [{}, quorum_sasl.ALL], ids=["no-sasl", "sasl"])
 @pytest.mark.parametrize(
     "tls", [PLAIN, BOTH, BY_TLS, ONLY_TLS], ids=["plain", "both", "by-tls", "only-tls"]
 )
@@ -114,7 +113,7 @@ def test_each_kind_leads(lab, quorum_kind, authority, long, tls, sasl):
 
 def test_no_port_for_plain_text(lab, quorum_kind, authority):
     """ZOOKEEPER-4276."""
-    ensemble = secured(lab, [quorum_kind] * 3, authority, ONLY_TLS | test_quorum_sasl.ALL)
+    ensemble = secured(lab, [quorum_kind] * 3, authority, ONLY_TLS | quorum_sasl.ALL)
     for server in ensemble:
         for key in ("server.1", "server.2", "server.3"):
             server.config[key] = server.config[key].split(";")[0]

@@ -9,7 +9,8 @@ import pytest
 from harness import zk
 from harness.certificate_matrix import P384, P521, PSS_KEY, Pki
 from harness.certificates import PASSWORD, keytool, run
-from security.test_certificate_matrix import (
+from harness.client_tls import ask
+from harness.tls_probes import (
     TLS13,
     context,
     election_port_accepts,
@@ -17,7 +18,6 @@ from security.test_certificate_matrix import (
     member,
     tls_settings,
 )
-from security.test_tls import ask
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 

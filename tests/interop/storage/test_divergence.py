@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness import tree, zk
-from harness.ensembles import Loads, wait_leader_among
+from harness.ensembles import Loads, lead_without_followers, wait_leader_among
 from harness.histories import (
     SameLeader,
     assert_no_alarm,
@@ -28,8 +28,7 @@ from harness.histories import (
     wake,
     write,
 )  # fmt: skip
-from replication.test_migration import reconfigure
-from replication.test_sync import lead_without_followers
+from harness.reconfig import reconfigure
 
 ORDERS = list(itertools.permutations((1, 2, 3)))
 

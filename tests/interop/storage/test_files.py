@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 import wire
-from admin.test_metrics import read, scrape, with_metrics
 from harness import tree, zk
+from harness.metrics import read, scrape, with_metrics
 from wire import create, flag, string
 
 ALARM, REPAIRED = "Data file lost or corrupt", "Data files repaired"

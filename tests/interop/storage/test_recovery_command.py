@@ -7,30 +7,24 @@ import pytest
 
 import wire
 from harness import damage, tree, zk
-from harness.damage import assert_all_serve, fill, last_zxid, paths_on, running
+from harness.damage import (
+    assert_all_serve,
+    fill,
+    last_zxid,
+    paths_on,
+    recover,
+    running,
+)
 from harness.histories import kill, live, missing, start, wake, write
-from replication.test_migration import membership, reconfigure
+from harness.reconfig import membership, reconfigure
 
 pytestmark = damage.ours_only
 
 DYNAMIC = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
 
 
-def configuration(server):
-    return damage.contents(server.directory.glob("zoo.cfg*"))
-
-
 def all_files(server):
     return {path: path.is_file() and path.read_bytes() for path in server.data.rglob("*")}
-
-
-def recover(server, *options, succeeds=True):
-    before = configuration(server)
-    command = [zk.binary(), "recover", *options, server.directory / "zoo.cfg"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
-    assert configuration(server) == before
-    return done.stdout + done.stderr
 
 
 def damage_log(server, fault, paths):

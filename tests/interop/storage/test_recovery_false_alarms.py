@@ -12,8 +12,7 @@ from harness import damage, histories, tree, zk
 from harness.damage import assert_all_serve
 from harness.ensembles import put, put_many, synced
 from harness.histories import assert_no_alarm, errors, start, write
-from replication.test_migration import reconfigure
-from replication.test_static import alone
+from harness.reconfig import alone, reconfigure
 from wire import buffer, create, i32, string
 
 pytestmark = damage.ours_only

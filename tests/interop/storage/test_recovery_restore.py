@@ -6,12 +6,12 @@ import zlib
 import pytest
 
 import wire
-from admin.test_http import SUPER, ask, from_the_manual, listening, refused
 from harness import damage, tree, zk
-from harness.damage import assert_all_serve, last_zxid, paths_on
+from harness.admin_server import SUPER, ask, listening, refused
+from harness.damage import assert_all_serve, last_zxid, paths_on, recover
 from harness.histories import errors, live, soon, start, write
-from replication.test_migration import membership, reconfigure
-from storage.test_recovery_command import recover
+from harness.pages import from_the_manual
+from harness.reconfig import membership, reconfigure
 from wire import i64, string
 
 pytestmark = damage.ours_only
