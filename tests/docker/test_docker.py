@@ -14,7 +14,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, NodeExistsError
 from kazoo.handlers.threading import KazooTimeoutError
 
-from harness import pages, zk
+from harness import manual, zk
 from harness.zk import wait_for
 
 HERE = Path(__file__).resolve().parent
@@ -316,7 +316,7 @@ def test_the_manual():
         return [run("bash", "-ec", f"cd {REPO}\n{text}", env=env, check=check)]
 
     try:
-        pages.follow("conf/docker/README.md", type_in)
+        manual.run_page("conf/docker/README.md", type_in)
     finally:
         Compose(project, REPO / "conf/docker/docker-compose.yml", env=env).down()
         docker("image", "rm", image, check=False)

@@ -78,7 +78,7 @@ def lab(request):
 
 @pytest.fixture(scope="session")
 def authority(tmp_path_factory):
-    return certificates.Authority(tmp_path_factory.mktemp("certificates"))
+    return certificates.CertificateAuthority(tmp_path_factory.mktemp("certificates"))
 
 
 @pytest.fixture

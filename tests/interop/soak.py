@@ -1,11 +1,11 @@
-"""A long run: three servers under mixed load while everything goes wrong in turn.
+"""Soak test: three servers under mixed load, with one fault injected after another.
 
 soak.py HOURS [SEED]
 
-They are killed, stopped, paused, cut off from one another, run out of disk, and their clocks jump.
-Every few faults all is healed and looked at: writes were linearizable, watches came in order, the
-trees and digests are equal. Server 1 is never restarted: at the end it must not hold more memory or
-files than at the beginning. Takes root, for a network and disks of its own. Exit code 0: all well.
+Servers are killed, stopped, paused and partitioned, their disks fill up, and their clocks jump.
+After each cycle of faults it checks that writes were linearizable, watches fired in order, and
+trees and digests are equal. Server 1 is never restarted, and must not leak memory or file
+descriptors. Needs root for network namespaces and mounts. Exits with 0 if every check passes.
 """
 
 import itertools
@@ -25,19 +25,19 @@ from kazoo.exceptions import KazooException
 
 from harness import tree, zk
 from harness.ensembles import assert_one_tree
-from harness.histories import soon
+from harness.histories import eventually
 from harness.network import Network
 from harness.register import TICK, begin, settle, writes
 
 DISK = "size=256m"
 FLAGS = [*tree.FLAGS, "-Dzookeeper.preAllocSize=4096", "-Dzookeeper.snapCount=20000"]
-CLOCK = Path("/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1")
-FAULTS_A_CYCLE = 6
+LIBFAKETIME = Path("/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1")
+FAULTS_PER_CYCLE = 6
 DAY = 86400
 
 
 class Churn(threading.Thread):
-    """Sessions that come and go, each with nodes of every kind; it leaves none behind."""
+    """Opens and closes sessions that create, update and delete znodes."""
 
     def __init__(self, addresses, number):
         super().__init__(daemon=True)
@@ -76,36 +76,36 @@ class Churn(threading.Thread):
     def end(self):
         self.stopping = True
         self.join(120)
-        assert not self.is_alive(), f"{self.top} is still written to"
+        assert not self.is_alive(), f"the writer of {self.top} did not stop"
 
 
 class Faults:
-    """Each does its harm, waits until it has shown, and undoes it."""
+    """Each method injects a fault and lets it take effect. All but clock jumps are then undone."""
 
-    def __init__(self, ensemble, network, clients, chance):
+    def __init__(self, ensemble, network, clients, rng):
         self.ensemble, self.network, self.clients = ensemble, network, clients
-        self.random = chance
+        self.random = rng
         self.all = [self.kill, self.stop, self.kill_two, self.pause, self.isolate, self.one_way,
                     self.fill_disk]  # fmt: skip
-        if CLOCK.exists():
-            self.all.append(self.clock_jumps)
+        if LIBFAKETIME.exists():
+            self.all.append(self.jump_clock)
 
-    def last(self, seconds):
+    def hold(self, seconds):
         end = time.monotonic() + self.random.uniform(0.1, seconds)
-        zk.wait_for("the fault to last", lambda: time.monotonic() > end, seconds + 5)
+        zk.wait_for("the end of the fault", lambda: time.monotonic() > end, seconds + 5)
 
-    def other(self):
-        """Any server but the first, which is never ended."""
+    def restartable(self):
+        """A random server other than server 1, which is never restarted."""
         return self.ensemble[self.random.choice((2, 3))]
 
     def kill(self):
-        server = self.other()
+        server = self.restartable()
         server.kill()
         writes(self.clients, 20)
         server.start(wait=False)
 
     def stop(self):
-        server = self.other()
+        server = self.restartable()
         server.stop()
         writes(self.clients, 20)
         server.start(wait=False)
@@ -113,32 +113,32 @@ class Faults:
     def kill_two(self):
         for number in (2, 3):
             self.ensemble[number].kill()
-        self.last(5)
+        self.hold(5)
         for number in (2, 3):
             self.ensemble[number].start(wait=False)
 
     def pause(self):
         server = self.ensemble[self.random.choice((1, 2, 3))]
         server.pause()
-        self.last(10)
+        self.hold(10)
         server.resume()
 
     def isolate(self):
         number = self.random.choice((1, 2, 3))
-        for other in {1, 2, 3} - {number}:
-            self.network.cut(number, other)
-        self.last(10)
+        for restartable in {1, 2, 3} - {number}:
+            self.network.cut(number, restartable)
+        self.hold(10)
         self.network.heal()
 
     def one_way(self):
         at, source = self.random.sample((1, 2, 3), 2)
         self.network.drop(at, source, at)
-        self.last(10)
+        self.hold(10)
         self.network.heal()
 
     def fill_disk(self):
-        """A server that cannot log ends."""
-        server = self.other()
+        """A server that cannot write its transaction log exits."""
+        server = self.restartable()
         filler = server.data / "filler"
         with open(filler, "wb") as file:
             try:
@@ -147,33 +147,33 @@ class Faults:
                     file.flush()
             except OSError:
                 pass
-        zk.wait_for("a server to end that cannot write", lambda: not server.alive, 60)
+        zk.wait_for("the server with the full disk to exit", lambda: not server.alive, 60)
         writes(self.clients, 20)
         filler.unlink()
         server.start(wait=False)
 
-    def clock_jumps(self):
-        """The wall clock of one server, by up to a day."""
+    def jump_clock(self):
+        """Moves the wall clock of one server by up to a day."""
         server = self.ensemble[self.random.choice((1, 2, 3))]
         set_clock(server, self.random.randrange(-DAY, DAY))
-        self.last(5)
+        self.hold(5)
 
 
 def set_clock(server, offset):
     (server.directory / "clock").write_text(f"{offset:+}\n")
 
 
-def give_clock(server):
-    if CLOCK.exists():
+def use_fake_clock(server):
+    if LIBFAKETIME.exists():
         set_clock(server, 0)
         server.launcher = [
-            "env", f"LD_PRELOAD={CLOCK}", f"FAKETIME_TIMESTAMP_FILE={server.directory / 'clock'}",
+            "env", f"LD_PRELOAD={LIBFAKETIME}", f"FAKETIME_TIMESTAMP_FILE={server.directory / 'clock'}",
             "FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1",
         ]  # fmt: skip
 
 
-def give_disk(server):
-    """A small one of its own, in memory."""
+def mount_small_disk(server):
+    """Mounts a small tmpfs on the server's data directory."""
     number = (server.data / "myid").read_text()
     subprocess.run(["mount", "-t", "tmpfs", "-o", DISK, "tmpfs", server.data], check=True)
     (server.data / "myid").write_text(number)
@@ -186,32 +186,32 @@ def purge(ensemble):
             subprocess.run(command, check=True, capture_output=True)
 
 
-def held(server):
-    """Its memory in MB, and how many files it has open."""
+def resource_usage(server):
+    """The server's resident memory in MB and its number of open file descriptors."""
     process = Path(f"/proc/{server.process.pid}")
     status = (process / "status").read_text().split("VmRSS:")[1]
     return int(status.split()[0]) / 1024, len(list((process / "fd").iterdir()))
 
 
 def check_growth(samples):
-    """Later it holds no more than early on, when everything had happened once."""
+    """Compares the last quarter of the run with the second, which follows the warm-up."""
     if len(samples) < 40:
         return
     quarter = len(samples) // 4
     early, late = samples[quarter : 2 * quarter], samples[-quarter:]
     for what, slack, a, b in zip(("MB", "files"), (20, 20), zip(*early), zip(*late)):
         before, after = statistics.median(a), statistics.median(b)
-        assert after < 1.25 * before + slack, f"server 1 held {before} {what}, now {after}"
+        assert after < 1.25 * before + slack, f"server 1 grew from {before} to {after} {what}"
 
 
-def cycle(ensemble, network, chance, samples, until):
-    """Some faults under load, and then all must be well."""
+def cycle(ensemble, network, rng, samples, until):
+    """Injects several faults under load, then checks the ensemble."""
     clients, watching = begin(ensemble)
     churns = [Churn(ensemble.addresses, number) for number in range(3)]
     for churn in churns:
         churn.start()
-    faults = Faults(ensemble, network, clients, chance)
-    for fault in chance.sample(faults.all, FAULTS_A_CYCLE):
+    faults = Faults(ensemble, network, clients, rng)
+    for fault in rng.sample(faults.all, FAULTS_PER_CYCLE):
         if time.monotonic() > until:
             break
         fault()
@@ -219,7 +219,7 @@ def cycle(ensemble, network, chance, samples, until):
             server.wait_serving(60)
         writes(clients, 50)
         purge(ensemble)
-        samples.append(held(ensemble[1]))
+        samples.append(resource_usage(ensemble[1]))
         memory, files = samples[-1]
         leader = ensemble.servers.index(ensemble.leader()) + 1
         print(f"{time.strftime('%H:%M:%S')} {fault.__name__:12} leader {leader}, "
@@ -228,7 +228,7 @@ def cycle(ensemble, network, chance, samples, until):
         thread.end()
     settle(ensemble, clients)
     assert not watching.faults, watching.faults[:5]
-    soon(lambda: assert_one_tree(ensemble))
+    eventually(lambda: assert_one_tree(ensemble))
     cleaner = KazooClient(ensemble.addresses)
     cleaner.start(30)
     cleaner.delete("/register")
@@ -247,24 +247,24 @@ def keep_logs(ensemble):
 
 
 def main(hours, seed):
-    logging.disable()  # kazoo's words on each broken connection
-    zk.cover({})  # mounts are seen by nobody else
+    logging.disable()  # kazoo logs every lost connection
+    zk.cover({})  # a private mount namespace
     print(
         f"{hours} hours, seed {seed}"
-        + ("" if CLOCK.exists() else "; no libfaketime: no clock jumps")
+        + ("" if LIBFAKETIME.exists() else "; no libfaketime: no clock jumps")
     )
     network, lab = Network(3), zk.Lab()
     ensemble = lab.ensemble([zk.OURS] * 3, {"tickTime": TICK}, FLAGS, network=network)
-    chance, samples, written = random.Random(seed), [], 0
+    rng, samples, written = random.Random(seed), [], 0
     until = time.monotonic() + 3600 * hours
     try:
         for server in ensemble:
-            give_disk(server)
-            give_clock(server)
+            mount_small_disk(server)
+            use_fake_clock(server)
         ensemble.start()
         for number in itertools.count(1):
-            written += cycle(ensemble, network, chance, samples, until)
-            print(f"all well after {number} cycles, {written} writes", flush=True)
+            written += cycle(ensemble, network, rng, samples, until)
+            print(f"checks passed after {number} cycles, {written} writes", flush=True)
             if time.monotonic() > until:
                 break
         check_growth(samples)

@@ -1,4 +1,4 @@
-"""Who may take and restore snapshots and browse znodes, and what the AdminServer keeps to itself."""
+"""Access control of the AdminServer: snapshots, restores, the znode browser, and secrets."""
 
 import http.client
 import json
@@ -10,8 +10,8 @@ from kazoo.security import make_acl, make_digest_acl
 
 import wire
 from harness import tree, zk
-from harness.admin_server import SUPER, ask, digest, listening, refused
-from harness.certificates import Authority
+from harness.admin_server import SUPER, admin_command, digest, try_restore, wait_for_http
+from harness.certificates import CertificateAuthority
 from harness.client_tls import context, kazoo, settings
 from wire import acls, create, i32, i64, string
 
@@ -32,15 +32,15 @@ def ours(kind):
 
 def serve(lab, kind, config=None, flags=()):
     server = lab.server(kind, zk.with_http(NO_LIMIT | (config or {})), flags).start()
-    listening(server)
+    wait_for_http(server)
     return server
 
 
 def statuses(server, headers):
-    """Of a snapshot, and of a restore that fails with 500 once it is allowed."""
+    """The HTTP statuses of a snapshot and of an invalid restore, which is 500 if authorized."""
     restore = zk.wait_for(
         "the rate limit",
-        lambda: {ask(server, "rest", "POST", headers, b"nonsense")[0]} - {429},
+        lambda: {admin_command(server, "rest", "POST", headers, b"nonsense")[0]} - {429},
     )
     return [server.http(SNAPSHOT, headers=headers)[0], *restore]
 
@@ -66,10 +66,10 @@ def test_a_protected_server_needs_a_proven_identity(lab, ours, config, cause):
     server = serve(lab, ours, config)
     for headers in (WRONG, {"Authorization": "ip"}):
         assert statuses(server, headers) == [403, 403]
-    error = ask(server, "snap", headers=WRONG)[1]["error"]
+    error = admin_command(server, "snap", headers=WRONG)[1]["error"]
     assert cause in error
     assert f"{SETTING}=false" in error
-    assert ask(server, "ruok")[0] == 200
+    assert admin_command(server, "ruok")[0] == 200
     assert statuses(serve(lab, ours, config | {SETTING: "false"}), WRONG) == [200, 500]
 
 
@@ -80,7 +80,7 @@ def test_a_restrictive_acl_anywhere_protects_the_server(lab, ours):
     tree.must(client, wire.CREATE, create("/a"))
     tree.must(client, wire.CREATE, create("/a/closed", b"hidden", BOB))
     assert statuses(server, WRONG) == [403, 403]
-    assert ask(server, "restore", "POST", WRONG, empty)[0] == 403
+    assert admin_command(server, "restore", "POST", WRONG, empty)[0] == 403
     assert client.call(wire.GET_DATA, string("/a/closed") + b"\0") == -102
     check = subprocess.check_output([zk.binary(), "check", server.config_file()], text=True)
     assert "snapshot and restore need a proven identity" in check
@@ -101,7 +101,7 @@ def test_a_restrictive_acl_anywhere_protects_the_server(lab, ours):
 
 
 def serve_https(lab, kind, authority, more=None):
-    """Certificates on the client port and the AdminServer, which also takes plain HTTP."""
+    """Enables TLS on the client port and on the AdminServer, which also accepts plain HTTP."""
     port, stores = zk.free_port(), settings(authority, "key-p12", "trust-java-p12")
     lines = {name.replace("ssl.", "ssl.quorum."): value for name, value in stores.items()}
     lines |= stores | {"secureClientPort": port, "secureClientPortAddress": "127.0.0.1"}
@@ -110,7 +110,7 @@ def serve_https(lab, kind, authority, more=None):
     server.secure_port = port
     server.start(wait=False)
     zk.wait_for("the server", lambda: server.http("/commands/ruok"))
-    zk.wait_for("it to serve", lambda: ask(server, "ruok")[1]["error"] is None)
+    zk.wait_for("the server to serve", lambda: admin_command(server, "ruok")[1]["error"] is None)
     return server
 
 
@@ -119,8 +119,8 @@ def https(server, tls, path, headers=None):
     connection = http.client.HTTPSConnection("localhost", port, context=tls, timeout=30)
     try:
         connection.request("GET", path, headers=headers or {})
-        answer = connection.getresponse()
-        return answer.status, answer.headers, answer.read()
+        response = connection.getresponse()
+        return response.status, response.headers, response.read()
     finally:
         connection.close()
 
@@ -130,7 +130,7 @@ def snapshot_status(server, tls, headers=X509):
 
 
 @pytest.mark.usefixtures("program_with_tls")
-def test_x509_and_hsts_are_as_on_java(lab, kind, authority):
+def test_x509_and_hsts_match_java(lab, kind, authority):
     for each in {zk.JAVA, kind}:
         superuser = {"X509AuthenticationProvider.superUser": "CN=root"}
         server = serve_https(lab, each, authority, superuser)
@@ -146,9 +146,9 @@ def test_x509_and_hsts_are_as_on_java(lab, kind, authority):
 
 
 @pytest.mark.usefixtures("program_with_tls")
-def test_only_the_client_truststore_vouches_for_an_identity(lab, kind, authority):
-    """The CA of the servers issues the superuser's name."""
-    other = Authority(lab.directory)
+def test_only_the_client_truststore_establishes_an_identity(lab, kind, authority):
+    """The quorum CA issues a certificate with the superuser's name."""
+    other = CertificateAuthority(lab.directory)
     more = {"X509AuthenticationProvider.superUser": "CN=root"}
     tls = context(other, "root")
     tls.load_verify_locations(authority.pem)
@@ -162,7 +162,7 @@ def test_only_the_client_truststore_vouches_for_an_identity(lab, kind, authority
 
 
 @pytest.mark.usefixtures("program_with_tls")
-def test_the_adminserver_is_no_way_around_client_certificates(lab, ours, authority):
+def test_the_adminserver_does_not_bypass_client_certificates(lab, ours, authority):
     only_tls = {"clientPort": None, "clientPortAddress": None, "admin.tree.enabled": "true"}
     server = serve_https(lab, ours, authority, only_tls)
     bob, eve = context(authority), context(authority, "eve")
@@ -179,12 +179,12 @@ def test_the_adminserver_is_no_way_around_client_certificates(lab, ours, authori
         for headers in ({}, WRONG):
             assert server.http(f"/node?path={path}", headers=headers)[0] == 403
     assert server.http("/node?path=/bobs", headers=password)[0] == 200
-    asked = [(eve, "/open"), (eve, "/bobs"), (bob, "/bobs"), (bob, "/missing")]
-    assert [https(server, tls, f"/node?path={p}")[0] for tls, p in asked] == [200, 403, 200, 404]
+    requests = [(eve, "/open"), (eve, "/bobs"), (bob, "/bobs"), (bob, "/missing")]
+    assert [https(server, tls, f"/node?path={p}")[0] for tls, p in requests] == [200, 403, 200, 404]
 
 
 @pytest.mark.usefixtures("program_with_tls")
-def test_plain_http_does_not_avoid_need_client_auth(lab, ours, authority):
+def test_plain_http_does_not_bypass_need_client_auth(lab, ours, authority):
     no_client_tls = {"secureClientPort": None, "secureClientPortAddress": None}
     server = serve_https(lab, ours, authority, no_client_tls)
     assert statuses(server, WRONG) == [403, 403]
@@ -207,7 +207,7 @@ def test_restore_bounds_fields_and_survives_extreme_values(lab, ours):
     server = serve(lab, ours, flags=[tree.SUPER, *limits])
 
     def upload(**fields):
-        return zk.wait_for("the rate limit", lambda: refused(server, crafted(**fields)))
+        return zk.wait_for("the rate limit", lambda: try_restore(server, crafted(**fields)))
 
     assert upload(data=bytes(5120)) == 200
     assert [upload(data=bytes(5121)), upload(path="/" + "a" * 5120)] == [500, 500]
@@ -218,12 +218,12 @@ def test_restore_bounds_fields_and_survives_extreme_values(lab, ours):
         client = tree.client(server)
         tree.must(client, wire.SET_DATA, string("/a") + wire.buffer(b"x") + i32(-1))
         tree.must(client, wire.CREATE, create("/a/b", flags=2))
-        assert [ask(server, command)[0] for command in ("dump", "mntr")] == [200, 200]
+        assert [admin_command(server, command)[0] for command in ("dump", "mntr")] == [200, 200]
         assert server.http(SNAPSHOT, headers=SUPER)[0] == 200
 
 
 def test_a_query_does_not_select_the_command(lab, kind):
-    assert ask(serve(lab, kind), "ruok?x=http://a/commands/srvr")[1]["command"] == "ruok"
+    assert admin_command(serve(lab, kind), "ruok?x=http://a/commands/srvr")[1]["command"] == "ruok"
 
 
 def test_passwords_are_neither_shown_nor_logged(lab, ours):
@@ -232,8 +232,10 @@ def test_passwords_are_neither_shown_nor_logged(lab, ours):
     file = server.config_file()
     file.write_text(file.read_text() + lines + "# ssl.quorum.keyStore.password hunter4\n")
     server.keeps_config = True
-    listening(server.start())
-    shown = json.dumps([ask(server, command) for command in ("icfg", "sysp", "conf", "envi")])
+    wait_for_http(server.start())
+    shown = json.dumps(
+        [admin_command(server, command) for command in ("icfg", "sysp", "conf", "envi")]
+    )
     assert "ssl.keyStore.password ********" in shown
     check = subprocess.check_output([zk.binary(), "check", file], text=True)
     assert "hunter" not in shown + server.word("conf") + check + server.log.read_text()

@@ -1,4 +1,4 @@
-"""The audit log: who changed what, in Java's words, in a file of its own."""
+"""The audit log has Java's format and is written to its own file."""
 
 import re
 
@@ -9,14 +9,14 @@ from wire import create
 FLAGS = [*tree.FLAGS, "-Dzookeeper.audit.enable=true", "-Dzookeeper.log.level=info"]
 
 
-def audited(file):
-    """(level, fields) of each line; sessions by the order in which they come."""
+def parse_audit_log(file):
+    """The (level, fields) of each line. Sessions are numbered in order of appearance."""
     sessions, lines = {}, []
     for line in file.read_text().splitlines():
         found = re.search(r" (INFO|ERROR) .*Slf4jAuditLogger:? (.*)", line)
         if found:
             fields = dict(field.split("=", 1) for field in found[2].split("\t"))
-            # Java has the ids of a client in any order.
+            # Java lists a client's identities in arbitrary order.
             fields["user"] = sorted(fields["user"].split(","))
             if "session" in fields:
                 number = len(sessions)
@@ -25,8 +25,8 @@ def audited(file):
     return lines
 
 
-def in_order(lines):
-    """Java deletes what goes with a session in any order."""
+def normalize_order(lines):
+    """Java deletes the ephemeral znodes of a session in arbitrary order."""
     kept = [line for line in lines if not is_ephemeral(line)]
     return kept + sorted(filter(is_ephemeral, lines), key=str)
 
@@ -35,16 +35,16 @@ def is_ephemeral(line):
     return dict(line[1])["operation"].startswith("ephemeral")
 
 
-def as_known(line, to):
-    """Java does not know the type of each node that a multi has created."""
+def comparable(line, java_line):
+    """Drops znode_type where Java's line lacks it, as for some znodes created by a multi."""
     level, fields = line
-    names = dict(to[1])
+    names = dict(java_line[1])
     return level, [field for field in fields if field[0] in names or field[0] != "znode_type"]
 
 
-def test_java_s_lines(lab):
-    """Creates of every kind, multis, refusals, ACLs, nodes that go with their session."""
-    told = {}
+def test_lines_match_java(lab):
+    """Covers every create mode, multis, failures, ACLs, and the deletion of ephemeral znodes."""
+    entries = {}
     for kind in (zk.OURS, zk.JAVA):
         server = lab.server(kind, flags=FLAGS)
         logs = server.directory / "logs"
@@ -54,13 +54,13 @@ def test_java_s_lines(lab):
             connection.end()
         server.stop()
         file = logs / "zookeeper_audit.log" if kind == zk.OURS else server.log
-        told[kind] = in_order(audited(file))
-    ours, java = told[zk.OURS], told[zk.JAVA]
+        entries[kind] = normalize_order(parse_audit_log(file))
+    ours, java = entries[zk.OURS], entries[zk.JAVA]
     assert len(java) > 50
-    assert [as_known(*pair) for pair in zip(ours, java, strict=True)] == java
+    assert [comparable(*pair) for pair in zip(ours, java, strict=True)] == java
 
 
-def test_clients_write_no_fields(lab):
+def test_clients_cannot_inject_fields(lab):
     server = lab.server(zk.OURS, flags=FLAGS)
     server.flags.append(f"-Dzookeeper.log.dir={server.directory}")
     server.start()

@@ -1,4 +1,5 @@
-"""Commands by HTTP: the same status, keys, types and texts as on Java 3.9.5; numbers may differ."""
+"""AdminServer commands return the statuses, keys, types and texts of Java 3.9.5. Numbers may
+differ."""
 
 import itertools
 import re
@@ -9,16 +10,16 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.admin_server import (
-    JAVA_S_OWN,
+    JAVA_SPECIFIC,
     SUPER,
-    ask,
+    admin_command,
     client_with_state,
     digest,
-    listening,
-    refused,
+    try_restore,
+    wait_for_http,
 )
 from harness.ensembles import CONFIG, put, synced
-from harness.pages import from_the_manual
+from harness.manual import run_block
 from wire import acls, buffer, create, i32, string
 
 GETS = [
@@ -30,12 +31,12 @@ GETS = [
     "stmk?traceMask=x%3C", "stat_reset", "srst", "stats", "stat", "voting_view", "watches", "wchc",
     "watches_by_path", "wchp", "watch_summary", "wchs", "zabstate", "nope", "ruok/", "Ruok",
 ]  # fmt: skip
-# Java's objects of which reflection decides the order.
+# Java serializes these by reflection, so their key order is arbitrary.
 BEANS = ("server_stats", "quorum_address", "election_address")
 
 
 def shape(value, key=""):
-    """What has to be alike: keys in their order, types, texts without what varies."""
+    """What must match: the keys in order, the types, and the texts without variable parts."""
     if isinstance(value, dict):
         pairs = [(re.sub(r"\d+", "N", k), shape(v, k)) for k, v in value.items()]
         return ("object", sorted(pairs) if key in BEANS else pairs)
@@ -48,21 +49,21 @@ def shape(value, key=""):
 
 
 def layout(server, path):
-    status, answer = ask(server, path)
+    status, response = admin_command(server, path)
     if path in ("environment", "env", "envi"):
-        answer = {
+        response = {
             k: v
-            for k, v in answer.items()
+            for k, v in response.items()
             if not k.startswith(("java.", "os.", "user.", "host.", "zookeeper."))
         }
-    if path in ("monitor", "mntr") and answer:
-        own = [key for key in answer if JAVA_S_OWN.match(f"zk_{key}")]
-        answer = {key: value for key, value in answer.items() if key not in own}
+    if path in ("monitor", "mntr") and response:
+        java_specific = [key for key in response if JAVA_SPECIFIC.match(f"zk_{key}")]
+        response = {key: value for key, value in response.items() if key not in java_specific}
     ticks = "expiry_time_to_session_ids"
-    if answer and ticks in answer:
-        # Which sessions expire in one tick depends on the clock; Java keeps ticks without any.
-        answer[ticks] = sorted(session for tick in answer[ticks].values() for session in tick)
-    return status, answer and shape(answer)
+    if response and ticks in response:
+        # The expiry bucket of a session depends on the clock, and Java keeps empty buckets.
+        response[ticks] = sorted(session for tick in response[ticks].values() for session in tick)
+    return status, response and shape(response)
 
 
 def compare(servers, path):
@@ -76,7 +77,7 @@ def both(kind):
         servers = [lab.server(k, zk.with_http(), tree.FLAGS).start() for k in (zk.JAVA, kind)]
         clients = [client_with_state(s) for s in servers]
         for server in servers:
-            listening(server)
+            wait_for_http(server)
         yield servers
         del clients
 
@@ -87,7 +88,7 @@ def test_command(both, path):
 
 
 @pytest.mark.parametrize(
-    "asked",
+    "request_line",
     [
         "POST ruok",
         "POST nope",
@@ -99,8 +100,8 @@ def test_command(both, path):
         "HEAD ruok",
     ],
 )
-def test_other_methods(both, asked):
-    method, path = asked.split()
+def test_other_methods(both, request_line):
+    method, path = request_line.split()
     java, other = (server.http(f"/commands/{path}", method)[0] for server in both)
     assert other == java
 
@@ -112,7 +113,7 @@ def test_list_of_commands(both):
 
 
 def test_other_paths(both):
-    """Java has nothing beside its commands, ours a page that may load nothing but its own files."""
+    """Java serves only commands. IronKeeper also serves a page, restricted to its own files."""
     java, other = both
     assert [server.http("/nope")[0] for server in both] == [404, 404]
     assert java.http("/")[0] == 404
@@ -129,8 +130,8 @@ IN_ROLES = ["conf", "cons", "dump", "isro", "lead", "mntr", "srvr", "stat", "vot
 
 @pytest.fixture(scope="module")
 def ensembles(quorum_kind):
-    """Java's and ours, each of three voters and an observer; and what the last server of each
-    answered while it was alone."""
+    """A Java ensemble and the one under test, each with three voters and an observer. `alone` holds
+    the responses of server 4 before it had a quorum."""
     with zk.Lab() as lab:
         both = []
         for kind in (zk.JAVA, quorum_kind):
@@ -140,7 +141,7 @@ def ensembles(quorum_kind):
             ensemble[4].start(wait=False)
             both.append(ensemble)
         for ensemble in both:
-            listening(ensemble[4])
+            wait_for_http(ensemble[4])
             ensemble.alone = {path: layout(ensemble[4], path) for path in GETS}
             ensemble[3].start(wait=False)
         for ensemble in both:
@@ -157,7 +158,7 @@ def ensembles(quorum_kind):
 def test_commands_without_a_leader(ensembles):
     java, other = (ensemble.alone for ensemble in ensembles)
     assert {path: other[path][0] for path in GETS} == {path: java[path][0] for path in GETS}
-    # Java shows where in its code it fails.
+    # Where Java fails, it returns a stack trace instead of JSON.
     known = [path for path in GETS if java[path][1]]
     assert {path: other[path] for path in known} == {path: java[path] for path in known}
 
@@ -170,59 +171,59 @@ def test_command_in_each_role(ensembles, path, role):
     compare(servers, path)
 
 
-def test_who_may_take_the_data(lab, kind):
-    """Who has every right on the root; the rights of several users do not add up."""
-    answers = []
+def test_snapshot_authorization(lab, kind):
+    """It needs all permissions on the root znode. Those of several users do not add up."""
+    responses = []
     for each in (zk.JAVA, kind):
         server = lab.server(each, zk.with_http(), tree.FLAGS).start()
-        listening(server)
+        wait_for_http(server)
         owner = tree.client(server)
         tree.authenticate(owner, "owner:secret")
         tree.authenticate(owner, "reader:secret")
-        rights = [(31, "digest", digest("owner:secret")), (1, "digest", digest("reader:secret"))]
-        tree.must(owner, wire.SET_ACL, string("/") + acls(rights) + i32(-1))
-        proofs = ["digest owner:secret", "digest owner:guess", "digest reader:secret", "digest",
+        acl = [(31, "digest", digest("owner:secret")), (1, "digest", digest("reader:secret"))]
+        tree.must(owner, wire.SET_ACL, string("/") + acls(acl) + i32(-1))
+        credentials = ["digest owner:secret", "digest owner:guess", "digest reader:secret", "digest",
                   "ip", "ip 127.0.0.1", "world anyone", "digest owner:secret x", "sasl x", "x", ""]  # fmt: skip
-        proofs = [{"Authorization": proof} for proof in proofs] + [{}, SUPER]
-        answers.append([refusal(server, proof) for proof in proofs])
-    assert answers[1] == answers[0]
+        credentials = [{"Authorization": credential} for credential in credentials] + [{}, SUPER]
+        responses.append([request_snapshot(server, credential) for credential in credentials])
+    assert responses[1] == responses[0]
 
 
-def refusal(server, proof):
-    """The answer to who asks for the data; the rate limit is waited for."""
+def request_snapshot(server, credential):
+    """The response to a snapshot request, retried while it is rate-limited."""
 
-    def answer():
-        status, answer = ask(server, "snapshot?streaming=false", headers=proof)
-        return status != 429 and (status, answer)
+    def response():
+        status, response = admin_command(server, "snapshot?streaming=false", headers=credential)
+        return status != 429 and (status, response)
 
-    return zk.wait_for("the rate limit", answer)
+    return zk.wait_for("the rate limit", response)
 
 
 @pytest.mark.parametrize("writer", [zk.JAVA, "ours"])
 def test_restore(lab, kind, writer):
-    """A snapshot of one implementation, put back into the other while it works."""
+    """A snapshot from one implementation is restored into a running server of the other."""
     kinds = (zk.JAVA, kind) if writer == zk.JAVA else (kind, zk.JAVA)
     first, second = (lab.server(k, zk.with_http(), tree.FLAGS).start() for k in kinds)
     clients = tree.write(first)
-    listening(first)
+    wait_for_http(first)
     status, headers, snapshot = first.http("/commands/snapshot", headers=SUPER)
     assert (status, headers["Content-Type"]) == (200, "application/octet-stream")
     assert int(headers["snapshot_size"]) == len(snapshot)
     zxid, expected = int(headers["last_zxid"], 16), tree.dump(first)
     assert (first.version_2 / f"snapshot.{zxid:x}").read_bytes() == snapshot
     before = tree.write(second, "/before")
-    listening(second)
-    status, answer = ask(second, "restore", "POST", SUPER, snapshot)
-    assert (status, answer["error"], answer["last_zxid"]) == (200, None, zxid)
+    wait_for_http(second)
+    status, response = admin_command(second, "restore", "POST", SUPER, snapshot)
+    assert (status, response["error"], response["last_zxid"]) == (200, None, zxid)
     assert tree.dump(second) == expected
     if second.kind == zk.JAVA:
         return
-    # The second one is too soon.
-    assert ask(second, "restore", "POST", SUPER, snapshot)[0] == 429
+    # A second restore is rate-limited.
+    assert admin_command(second, "restore", "POST", SUPER, snapshot)[0] == 429
     second.kill()
     second.start()
     assert tree.dump(second) == expected
-    # Clients find their sessions, and what they write lasts.
+    # The server accepts clients, and their writes survive a restart.
     again = tree.client(second)
     tree.must(again, wire.CREATE, create("/after", b""))
     second.kill()
@@ -231,16 +232,16 @@ def test_restore(lab, kind, writer):
     del before, clients
 
 
-def test_what_is_no_snapshot_changes_nothing(lab, kind):
+def test_restoring_an_invalid_snapshot_changes_nothing(lab, kind):
     server = lab.server(
         kind, zk.with_http({"admin.rateLimiterIntervalInMS": 0}), tree.FLAGS
     ).start()
-    listening(server)
+    wait_for_http(server)
     client = client_with_state(server)
     expected = tree.dump(server)
     snapshot = server.http("/commands/snapshot", headers=SUPER)[2]
     for body in (b"", b"nonsense", snapshot[:-9], snapshot[:100] + b"x" + snapshot[101:]):
-        status = zk.wait_for("the rate limit", lambda b=body: refused(server, b))
+        status = zk.wait_for("the rate limit", lambda b=body: try_restore(server, b))
         assert status == 500
     assert server.mntr()["restore_error_count"] == "4"
     assert tree.dump(server) == expected
@@ -248,17 +249,17 @@ def test_what_is_no_snapshot_changes_nothing(lab, kind):
 
 
 class Journal(threading.Thread):
-    """Writes all the while, and notes what each transaction makes of which node."""
+    """Writes continuously and records the path and data of each transaction by zxid."""
 
     def __init__(self, server, top):
         super().__init__(daemon=True)
-        self.connection, self.top, self.ending = tree.client(server), top, False
+        self.connection, self.top, self.stopping = tree.client(server), top, False
         self.changes = {}
 
     def run(self):
         self.change(wire.CREATE, self.top, b"", create(self.top))
         for n in itertools.count():
-            if self.ending:
+            if self.stopping:
                 return
             child, count = f"{self.top}/{n}", b"%d" % n
             self.change(wire.CREATE, child, count, create(child, count))
@@ -272,10 +273,10 @@ class Journal(threading.Thread):
         self.changes[zxid] = (path, data)
 
 
-def test_an_ensemble_goes_back_to_one_transaction(lab, quorum_kind):
-    """Its data are taken along while everybody writes, and put back as the manual says."""
+def test_backup_and_restore_to_an_exact_zxid(lab, quorum_kind):
+    """Takes a backup under load and restores it with the manual's commands."""
     if quorum_kind != zk.OURS:
-        pytest.skip("Java's snapshots have some of what is written meanwhile")
+        pytest.skip("Java's snapshots are fuzzy")
     ensemble = lab.ensemble([quorum_kind] * 3, CONFIG, tree.FLAGS)
     for server in ensemble:
         server.config |= zk.with_http()
@@ -290,20 +291,20 @@ def test_an_ensemble_goes_back_to_one_transaction(lab, quorum_kind):
         def reached():
             return all(len(journal.changes) >= goal for journal, goal in goals)
 
-        zk.wait_for("writes to go on", reached, 60)
+        zk.wait_for("more writes", reached, 60)
 
     advance()
     address = f"127.0.0.1:{ensemble[1].config['admin.serverPort']}"
     real = {"localhost:8080": address, "PASSWORD": "test"}
-    from_the_manual("Back up", lab.directory, real)
+    run_block("Back up", lab.directory, real)
     advance()
     for journal in journals:
-        journal.ending = True
+        journal.stopping = True
         journal.join()
     (snapshot,) = lab.directory.glob("snapshot.*")
     ensemble.stop()
     for server in ensemble:
-        from_the_manual("Restore", lab.directory, {"/var/lib/zookeeper": server.data})
+        run_block("Restore", lab.directory, {"/var/lib/zookeeper": server.data})
     ensemble.start()
 
     last, expected = int(snapshot.suffix[1:], 16), {}
@@ -318,14 +319,14 @@ def test_an_ensemble_goes_back_to_one_transaction(lab, quorum_kind):
         assert found == expected
 
 
-def test_backups_that_come_back_without_their_name(lab, quorum_kind):
-    """Canonical's operator calls all of them snapshot.0."""
+def test_a_backup_restored_under_another_name(lab, quorum_kind):
+    """Canonical's operator names every backup snapshot.0."""
     ensemble = lab.ensemble([quorum_kind] * 3, CONFIG, tree.FLAGS)
     for server in ensemble:
         server.config |= zk.with_http()
     ensemble.start()
     put(tree.client(ensemble[1]), "/kept")
-    listening(ensemble[1])
+    wait_for_http(ensemble[1])
     snapshot = ensemble[1].http("/commands/snapshot?streaming=true", headers=SUPER)[2]
     put(tree.client(ensemble[1]), "/later")
     ensemble.stop()
@@ -343,26 +344,27 @@ def test_backups_that_come_back_without_their_name(lab, quorum_kind):
         assert {"/kept", "/later", "/new"} & paths == {"/kept", "/new"}
 
 
-def test_snapshots_are_limited_and_can_be_switched_off(lab, kind, long):
-    often = {"admin.rateLimiterIntervalInMS": 2147483647}
-    off = {"admin.snapshot.enabled": "false"}
-    bare = {"serializeLastProcessedZxid.enabled": "false"}
+def test_snapshots_are_rate_limited_and_can_be_disabled(lab, kind, long):
+    limited = {"admin.rateLimiterIntervalInMS": 2147483647}
+    disabled = {"admin.snapshot.enabled": "false"}
+    without_zxid = {"serializeLastProcessedZxid.enabled": "false"}
     for each in (zk.JAVA, kind) if long else (kind,):
         servers = [
-            lab.server(each, zk.with_http(c), tree.FLAGS).start() for c in (often, off, bare)
+            lab.server(each, zk.with_http(c), tree.FLAGS).start()
+            for c in (limited, disabled, without_zxid)
         ]
         for server in servers:
-            listening(server)
-        asked = [servers[0], *servers]
-        statuses = [ask(s, "snap?streaming=no", headers=SUPER)[0] for s in asked]
+            wait_for_http(server)
+        targets = [servers[0], *servers]
+        statuses = [admin_command(s, "snap?streaming=no", headers=SUPER)[0] for s in targets]
         assert statuses == [200, 429, 503, 500]
         assert servers[0].mntr()["snapshot_rate_limited_count"] == "1"
 
 
-def test_a_port_that_is_taken(lab, quorum_kind):
-    """Java's server ends. Ours serves its clients, and answers by HTTP when it can."""
+def test_the_admin_port_is_in_use(lab, quorum_kind):
+    """Java exits. IronKeeper serves clients, and binds the port once it is free."""
     first = lab.server(quorum_kind, zk.with_http()).start()
-    listening(first)
+    wait_for_http(first)
     config = {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1"}
     config["admin.serverPort"] = first.config["admin.serverPort"]
     java = lab.server(zk.JAVA, config).start(wait=False)
@@ -373,4 +375,4 @@ def test_a_port_that_is_taken(lab, quorum_kind):
     assert "cannot listen for HTTP commands" in second.log.read_text()
     tree.must(tree.client(second), wire.CREATE, create("/served", b""))
     first.stop()
-    listening(second)
+    wait_for_http(second)

@@ -1,5 +1,5 @@
-"""Metrics as Prometheus scrapes them: each that Java 3.9.5 has, in the same roles, of the same type
-and with the same labels. `tests/golden/metrics.txt` has Java's."""
+"""The Prometheus endpoint exports every metric of Java 3.9.5, in the same roles, with the same
+types and labels. Java's are recorded in tests/golden/metrics.txt."""
 
 import json
 import os
@@ -14,17 +14,17 @@ from harness import tree, zk
 from harness.admin_server import SUPER
 from harness.client_tls import settings
 from harness.ensembles import CONFIG
-from harness.metrics import GOLDEN, java_s, read, scrape, with_metrics
+from harness.metrics import GOLDEN, java_metrics, parse_metrics, scrape, with_metrics
 from wire import create, flag, string
 
 
 @pytest.fixture(scope="module")
-def texts(kind):
-    """What a server answers in each role."""
+def scrapes(kind):
+    """The scrape of a server in each role."""
     if kind != zk.OURS:
         pytest.skip("Java's provider needs a library that is not in its packages here")
     with zk.Lab() as lab:
-        alone = with_metrics(lab.server(kind, flags=tree.FLAGS)).start()
+        standalone = with_metrics(lab.server(kind, flags=tree.FLAGS)).start()
         ensemble = lab.ensemble([kind] * 3, CONFIG, tree.FLAGS, observers=[1])
         for server in ensemble:
             with_metrics(server)
@@ -34,41 +34,41 @@ def texts(kind):
             ensemble[number].start(wait=False)
         ensemble.wait_serving()
         clients = []
-        for server in (alone, ensemble[3]):
+        for server in (standalone, ensemble[3]):
             client = tree.client(server)
             tree.must(client, wire.CREATE, create('/a"b\\c', b"x"))
             tree.must(client, wire.GET_DATA, string('/a"b\\c') + flag(False))
             clients.append(client)
-        for server in (alone, *ensemble):
+        for server in (standalone, *ensemble):
             found[server.mode()] = scrape(server)
         yield found
         del clients
 
 
 @pytest.mark.parametrize("role", ["looking", "standalone", "follower", "leader", "observer"])
-def test_metrics_of_each_role(texts, role):
-    status, content_type, text = texts[role]
+def test_metrics_of_each_role(scrapes, role):
+    status, content_type, text = scrapes[role]
     assert (status, content_type) == (200, "text/plain; version=0.0.4; charset=utf-8")
-    kinds, samples = read(text)
-    java = java_s(role)
+    kinds, samples = parse_metrics(text)
+    java = java_metrics(role)
     assert {name: kinds.get(name) for name in java} == {
         name: kind for name, (kind, _) in java.items()
     }
     for name, (kind, expected) in java.items():
-        # A summary by key has nothing before the first key; so had Java's when it was recorded.
+        # A keyed summary has no samples before its first key, as in the recording from Java.
         if samples[name] and (kind, expected) != ("summary", "-"):
             found = dict.fromkeys(labels.get("quantile") for _, labels, _ in samples[name])
             assert (",".join(filter(None, found)) or "-") == expected, name
-    # Gauges that Java does not have in this role would be counted by whoever adds them up.
+    # A gauge that Java lacks in this role would distort sums over the ensemble.
     known = {line.split()[0] for line in GOLDEN.read_text().splitlines()}
     assert (kinds.keys() & known) - java.keys() == set()
 
 
-def test_values(texts):
-    _, samples = read(texts["standalone"][2])
+def test_values(scrapes):
+    _, samples = parse_metrics(scrapes["standalone"][2])
     (_, _, nodes), *_ = samples["znode_count"]
     assert nodes == 6
-    # Text of clients stays text.
+    # Client-supplied label values are escaped.
     reads = [
         (labels["key"], labels.get("quantile")) for _, labels, _ in samples["read_per_namespace"]
     ]
@@ -76,7 +76,7 @@ def test_values(texts):
     assert samples["process_resident_memory_bytes"][0][2] > 1 << 20
 
 
-def test_who_is_turned_away(lab, kind):
+def test_rejected_connections_are_counted(lab, kind):
     if kind != zk.OURS:
         pytest.skip("Java does not count them by limit")
     server = with_metrics(lab.server(kind, {"maxClientCnxns": 1})).start()
@@ -84,7 +84,7 @@ def test_who_is_turned_away(lab, kind):
 
     def refused():
         connections.append(socket.create_connection((server.host, server.port)))
-        found = read(scrape(server)[2])[1]["refused_clients_total"]
+        found = parse_metrics(scrape(server)[2])[1]["refused_clients_total"]
         return {labels["key"] for _, labels, count in found if count} == {"maxClientCnxns"}
 
     zk.wait_for("a refusal to be counted", refused)
@@ -102,42 +102,42 @@ def test_other_requests(lab, kind):
         404
     ] * 3
     assert scrape(server, "TRACE")[0] == 403
-    # Four-letter words do not change with it: tools read them line by line.
+    # Enabling the provider does not change mntr, which tools parse line by line.
     assert server.mntr()["znode_count"] == "5"
 
 
-def test_a_certificate_that_ends_soon(lab, kind, authority, program_with_tls):
-    """Is told in metrics, on the page and in the log."""
+def test_a_certificate_that_expires_soon(lab, kind, authority, program_with_tls):
+    """It is reported in the metrics, on the status page and in the log."""
     if kind != zk.OURS:
-        pytest.skip("Java does not look")
-    file = authority / "ends-soon.pem"
+        pytest.skip("Java does not check this")
+    file = authority / "expires-soon.pem"
     file.write_text("".join(part.read_text() for part in authority.issue("ending", days=12)))
     files = {"ssl.keyStore.location": file, "ssl.trustStore.location": authority.pem}
     lines = {"secureClientPort": zk.free_port(), "secureClientPortAddress": "127.0.0.1"} | files
     server = with_metrics(lab.server(kind, zk.with_http(lines))).start()
     name = "certificate_end_timestamp_seconds"
 
-    def ends():
-        answer = scrape(server)
-        return answer and read(answer[2])[1][name]
+    def expiry():
+        response = scrape(server)
+        return response and parse_metrics(response[2])[1][name]
 
-    ((_, labels, when),) = zk.wait_for("it to look at the certificate", ends)
-    days = (when - time.time()) / 86400
+    ((_, labels, timestamp),) = zk.wait_for("the certificate expiry metric", expiry)
+    days = (timestamp - time.time()) / 86400
     assert (labels, 11 < days <= 12) == ({"key": "ssl.keyStore.location"}, True)
-    said = re.compile("ends in 1[12] days")
-    assert said.search(troubles(server)) and "CN=ending" in troubles(server)
-    assert said.search(server.log.read_text())
+    warning = re.compile("ends in 1[12] days")
+    assert warning.search(alerts(server)) and "CN=ending" in alerts(server)
+    assert warning.search(server.log.read_text())
 
 
-def troubles(server):
-    """What stands on the server's page."""
+def alerts(server):
+    """The alerts on the server's status page."""
     return "\n".join(json.loads(server.http("/overview")[2])["troubles"])
 
 
 def test_slow_and_full_disks(lab, kind):
-    """Each is told in metrics, on the page and in the log. On a small disk of the server's own."""
+    """Both are reported in the metrics, on the status page and in the log."""
     if kind != zk.OURS:
-        pytest.skip("Java does not look")
+        pytest.skip("Java does not check this")
     if os.geteuid() != 0:
         pytest.skip("only root makes a disk")
     lines = zk.with_http({"fsync.warningthresholdms": 0})
@@ -151,18 +151,18 @@ def test_slow_and_full_disks(lab, kind):
     snapshot = "/commands/snapshot?streaming=false"
     status = zk.wait_for("HTTP", lambda: server.http(snapshot, headers=SUPER))[0]
     assert status == 500
-    _, samples = read(scrape(server)[2])
+    _, samples = parse_metrics(scrape(server)[2])
     assert [samples[name][0][2] > 0 for name in ("failed_snapshots", "slow_fsyncs_total")] == [
         True, True]  # fmt: skip
-    assert "no snapshot could be written to" in troubles(server)
-    zk.wait_for("slow syncs on the page", lambda: "was slow of late" in troubles(server))
+    assert "no snapshot could be written to" in alerts(server)
+    zk.wait_for("slow syncs on the page", lambda: "was slow of late" in alerts(server))
     log = server.log.read_text()
     assert all(
         text in log for text in ("no snapshot", "fsync-ing the write ahead log", "has room for")
     )
 
 
-def test_who_asks_for_commands_without_tls_is_counted(lab, kind, authority, program_with_tls):
+def test_plaintext_admin_connections_are_counted(lab, kind, authority, program_with_tls):
     lines = {name.replace("ssl.", "ssl.quorum."): v for name, v in settings(authority).items()}
     lines |= {"admin.portUnification": "true"}
     for each in (zk.JAVA, kind):

@@ -1,5 +1,5 @@
-"""What monitoring tools look for in four-letter words and HTTP commands: their own patterns and
-paths. With `--server java-3.9.5` they are held against Java's answers."""
+"""The patterns and JSON paths with which monitoring tools parse four-letter words and AdminServer
+commands. `--server java-3.9.5` validates them against Java."""
 
 import json
 import re
@@ -10,7 +10,7 @@ from kazoo.client import KazooClient
 from harness import tree, zk
 from harness.ensembles import CONFIG
 
-# In `mntr`, of all its readers.
+# The keys of `mntr` that all the tools read.
 CLASSIC = """
     version server_state avg_latency max_latency min_latency packets_received packets_sent
     num_alive_connections outstanding_requests znode_count watch_count ephemerals_count
@@ -21,7 +21,7 @@ NETDATA = """
     connection_rejected global_sessions uptime throttled_ops
 """
 LEADER = "synced_followers pending_syncs"
-# In `/commands/monitor`, of the template "Zookeeper by HTTP".
+# The keys of `/commands/monitor` that the template "Zookeeper by HTTP" reads.
 ZABBIX = """
     server_state uptime version approximate_data_size open_file_descriptor_count
     max_file_descriptor_count outstanding_requests commit_count diff_count snap_count looking_count
@@ -38,7 +38,7 @@ ZABBIX_CLIENTS = """
     remote_socket_address max_latency min_latency avg_latency packets_received packets_sent
     outstanding_requests
 """
-# In `cons`.
+# The fields of `cons` that the Go client reads.
 GO_CLIENT = "queued recved sent sid lop est to lcxid lzxid lresp llat minlat avglat maxlat"
 NUMBER = re.compile(r"-?\d+(\.\d+)?(E-?\d+)?")
 
@@ -65,22 +65,22 @@ def server(request, servers):
 
 def test_readers_of_mntr(server):
     lines = server.word("mntr\n").splitlines()
-    # Telegraf drops everything for one line that it does not know; others want two fields.
+    # Telegraf discards the whole response if one line does not match; others need two fields.
     telegraf = re.compile(r"^zk_(\w[\w\.\-]*)\s+([\w\.\-]+)")
     assert [line for line in lines if not telegraf.match(line)] == []
     values = dict(line.removeprefix("zk_").split("\t") for line in lines)
     leads = values["server_state"] == "leader"
-    wanted = (CLASSIC + NETDATA + (LEADER if leads else "")).split()
-    numbers = [name for name in wanted if name not in ("version", "server_state")]
+    expected = (CLASSIC + NETDATA + (LEADER if leads else "")).split()
+    numbers = [name for name in expected if name not in ("version", "server_state")]
     assert [name for name in numbers if not NUMBER.fullmatch(values.get(name, ""))] == []
     assert re.match(r"^\d+\.\d+\.\d+", values["version"])
-    # collectd takes no more than this.
+    # collectd reads only the first 4096 bytes.
     first = server.word("mntr\r\n")[:4096]
     assert [name for name in CLASSIC.split() if f"zk_{name}\t" not in first] == []
 
 
 def test_readers_of_stat(server):
-    """Datadog's goes from line to line."""
+    """Datadog depends on the order of the lines."""
     version, clients, rest = re.split(r"\nClients:\n|\n\n", server.word("stat"), maxsplit=2)
     assert re.match(r".*: (\d+\.\d+\.\d+)-.*", version)
     metricbeat = re.compile(r"^ /\S+:\d+\[\d+\]\(queued=\d+,recved=\d+,sent=\d+\)$")
@@ -109,24 +109,24 @@ def test_readers_of_other_words(server):
 
 
 def test_readers_of_commands(server):
-    """Zabbix, and Canonical's operator."""
+    """Zabbix and Canonical's operator read AdminServer commands."""
 
-    def ask(name):
+    def command(name):
         return json.loads(server.http(f"/commands/{name}")[2])
 
-    monitor = ask("monitor")
+    monitor = command("monitor")
     leads = monitor["server_state"] == "leader"
-    wanted = (ZABBIX + (ZABBIX_LEADER if leads else "")).split()
-    assert [name for name in wanted if name not in monitor] == []
-    (first, *_) = ask("connections")["connections"]
+    expected = (ZABBIX + (ZABBIX_LEADER if leads else "")).split()
+    assert [name for name in expected if name not in monitor] == []
+    (first, *_) = command("connections")["connections"]
     assert [name for name in ZABBIX_CLIENTS.split() if name not in first] == []
-    assert ask("ruok")["error"] is None
-    assert ask("srvr")["version"].startswith("3.9.5")
+    assert command("ruok")["error"] is None
+    assert command("srvr")["version"].startswith("3.9.5")
 
 
-def test_probes_that_are_refused(lab, kind):
-    """Exporters and Solr look for these sentences."""
+def test_error_responses_that_tools_match(lab, kind):
+    """Exporters and Solr match these sentences."""
     alone = lab.ensemble([kind] * 3, {"4lw.commands.whitelist": "mntr"})[1].start(wait=False)
-    answer = zk.wait_for("an answer", lambda: alone.word("mntr"))
-    assert "This ZooKeeper instance is not currently serving requests" in answer
+    response = zk.wait_for("a response", lambda: alone.word("mntr"))
+    assert "This ZooKeeper instance is not currently serving requests" in response
     assert alone.word("ruok").endswith("ruok is not executed because it is not in the whitelist.\n")

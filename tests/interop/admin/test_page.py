@@ -1,5 +1,5 @@
-"""The pages of the HTTP port in a real Chromium: what they show is true while servers are killed and
-come back, and nodes are read by who may."""
+"""The web pages in Chromium: the status page stays accurate while servers fail and restart, and the
+znode browser enforces ACLs."""
 
 import json
 import re
@@ -35,45 +35,47 @@ def open_page(page, server):
     page.open(f"http://127.0.0.1:{server.config['admin.serverPort']}/")
 
 
-def shows(page, headline, *states):
-    """Waits until the page has such a headline and, if they are given, says this of each member."""
+def wait_for_status(page, headline, *states):
+    """Waits until the headline matches and, if given, the members have these states."""
 
     def seen():
-        found = page.value(HEADLINE) or ""
-        return re.search(headline, found) and states in ((), tuple(page.value(STATES)))
+        found = page.evaluate(HEADLINE) or ""
+        return re.search(headline, found) and states in ((), tuple(page.evaluate(STATES)))
 
     zk.wait_for(f"the page to show {headline!r} and {states}", seen, 20, every=0.1)
 
 
-def test_it_is_true_while_servers_come_and_go(lab, page):
+def test_the_status_page_tracks_failures_and_restarts(lab, page):
     ensemble = lab.ensemble([zk.OURS] * 3, CONFIG)
     for server in ensemble:
         server.config |= zk.with_http()
     ensemble.start_led_by_last()
     open_page(page, ensemble[3])
-    shows(page, "^3 of 3 servers; this one leads$", "follows", "follows", "leads")
+    wait_for_status(page, "^3 of 3 servers; this one leads$", "follows", "follows", "leads")
     for width in (1100, 360):
         page.resize(width)
-        assert not page.value(TOO_WIDE), width
+        assert not page.evaluate(TOO_WIDE), width
     ensemble[1].kill()
-    shows(page, "^2 of 3 .* None of them may fail now$", "unreachable", "follows", "leads")
-    trouble = page.value("document.querySelector('#troubles').textContent")
-    assert re.match(r"cannot be reached from here: server 1 \(.*, where nobody listens", trouble)
+    wait_for_status(
+        page, "^2 of 3 .* None of them may fail now$", "unreachable", "follows", "leads"
+    )
+    alert = page.evaluate("document.querySelector('#troubles').textContent")
+    assert re.match(r"cannot be reached from here: server 1 \(.*, where nobody listens", alert)
     ensemble[2].kill()
-    silent = ["unreachable"] * 2
-    shows(page, "^No leader: 1 of 3 servers in reach$", *silent, "looking")
+    unreachable = ["unreachable"] * 2
+    wait_for_status(page, "^No leader: 1 of 3 servers in reach$", *unreachable, "looking")
     ensemble[1].start(wait=False)
     ensemble[2].start(wait=False)
-    shows(page, "^3 of 3 servers.* leads$")
+    wait_for_status(page, "^3 of 3 servers.* leads$")
     ensemble[3].kill()
-    shows(page, "^This server has not answered since ")
+    wait_for_status(page, "^This server has not answered since ")
     open_page(page, ensemble[1])
-    shows(page, "^2 of 3 servers.* leads")
-    check_quiet(page)
+    wait_for_status(page, "^2 of 3 servers.* leads")
+    assert_no_browser_errors(page)
 
 
 def with_tree(lab, flags=()):
-    """A server that shows its nodes, and a client that has made some."""
+    """A server with the znode browser enabled, and a client that has created some znodes."""
     config = zk.with_http({"admin.tree.enabled": "true"})
     server = lab.server(zk.OURS, config, [*tree.FLAGS, *flags]).start()
     client = tree.client(server)
@@ -91,14 +93,14 @@ def put(client, path, data=b"", acl=WORLD):
 
 
 def read(server, path, user=None, **more):
-    """Status and answer to who wants to see a node."""
+    """The status and JSON body of a request for a znode."""
     headers = {"Authorization": f"digest {user}".encode()} if user else {}
     query = urllib.parse.urlencode({"path": path, **more})
     status, _, text = server.http(f"/node?{query}", headers=headers)
     return status, json.loads(text)
 
 
-def test_nodes_are_read_by_who_may(lab, kind):
+def test_reading_znodes_enforces_acls(lab, kind):
     if kind != zk.OURS:
         pytest.skip("Java's server has no page")
     server, client = with_tree(lab)
@@ -107,15 +109,15 @@ def test_nodes_are_read_by_who_may(lab, kind):
     assert {user: read(server, "/bob", user)[0] for user in users} == users
     assert read(server, "/bob", "bob:sécret")[1]["data"] == {"text": "for Bob"}
     assert read(server, "/bob/below")[1]["data"] == {"text": "for all"}
-    assert read(server, "/nobody")[0] == 404
-    # Who may not change an ACL does not see the hashes in it.
+    assert read(server, "/missing")[0] == 404
+    # Password hashes are hidden from users without the ADMIN permission.
     both = [*WORLD, (ALL, "digest", digest("bob:sécret"))]
-    put(client, "/both", b"", [(1, *who[1:]) for who in both])
+    put(client, "/both", b"", [(1, *entry[1:]) for entry in both])
     acl = read(server, "/both")[1]["acl"]
     assert [entry["who"] for entry in acl] == ["world:anyone", "digest:bob:x"]
 
 
-def test_nobody_sees_nodes_unless_the_configuration_says_so(lab, kind):
+def test_the_znode_browser_is_disabled_by_default(lab, kind):
     if kind != zk.OURS:
         pytest.skip("Java's server has no page")
     closed = lab.server(kind, zk.with_http()).start()
@@ -128,7 +130,7 @@ def test_nobody_sees_nodes_unless_the_configuration_says_so(lab, kind):
     assert [read(strict, "/", user)[0] for user in (None, "a:b")] == [401, 200]
 
 
-def test_many_children_come_in_pages(lab, kind):
+def test_children_are_paginated(lab, kind):
     if kind != zk.OURS:
         pytest.skip("Java's server has no page")
     server, client = with_tree(lab)
@@ -146,74 +148,78 @@ def test_many_children_come_in_pages(lab, kind):
     assert (node["children"], node["next"]) == (names[99_990:], None)
 
 
-def test_nodes_in_the_browser(lab, page):
-    """By keyboard; what clients have written stays text."""
+def test_the_znode_browser(lab, page):
+    """It works by keyboard, and renders znode names and data as text, not as HTML."""
     server, client = with_tree(lab)
     for n in range(250):
         put(client, f"/bob/below/{n:03}")
     zk.wait_for("HTTP", lambda: server.http("/"))
     open_page(page, server)
 
-    def see(what, script):
-        return zk.wait_for(f"the page to show {what}", lambda: page.value(script), 20, every=0.1)
+    def wait_until(what, script):
+        return zk.wait_for(f"the page to show {what}", lambda: page.evaluate(script), 20, every=0.1)
 
-    def arrive(name):
-        """Its heading has the focus, so that it is read out."""
-        see(name, f"document.activeElement === {NAME} && {NAME}.textContent === {name!r}")
+    def wait_for_znode(name):
+        """Waits until the znode's heading has the focus, so that screen readers announce it."""
+        wait_until(name, f"document.activeElement === {NAME} && {NAME}.textContent === {name!r}")
 
     def follow(text):
-        """Goes from link to link until there is one with this text."""
+        """Tabs to the link with this text and activates it."""
         for _ in range(400):
             page.press("Tab")
-            if page.value("document.activeElement.textContent.trim()") == text:
+            if page.evaluate("document.activeElement.textContent.trim()") == text:
                 return page.press("Enter")
-        raise AssertionError(f"no key leads to {text}")
+        raise AssertionError(f"{text} is not reachable by keyboard")
 
-    see("the way to the nodes", "document.getElementById('browse')?.hidden === false")
+    wait_until(
+        "the link to the znode browser", "document.getElementById('browse')?.hidden === false"
+    )
     follow("Look into the nodes")
-    see("the root", "document.title === '/'")
+    wait_until("the root", "document.title === '/'")
     follow("<i>node")
-    arrive("<i>node")
-    assert "<script>" in page.value(DATA)
-    assert page.value("document.title") == "/<i>node"
+    wait_for_znode("<i>node")
+    assert "<script>" in page.evaluate(DATA)
+    assert page.evaluate("document.title") == "/<i>node"
     follow("Root")
-    arrive("/")
+    wait_for_znode("/")
     follow("binary")
-    arrive("binary")
-    assert page.value(DATA).split() == ["0000", "00", "01", "41", "..A"]
+    wait_for_znode("binary")
+    assert page.evaluate(DATA).split() == ["0000", "00", "01", "41", "..A"]
     follow("Root")
-    arrive("/")
+    wait_for_znode("/")
     follow("bob")
-    arrive("bob")
-    see("a refusal", "document.getElementById('problem').textContent.includes('may not read')")
+    wait_for_znode("bob")
+    wait_until(
+        "a refusal", "document.getElementById('problem').textContent.includes('may not read')"
+    )
     follow("Log in")
     for text in ("bob", "sécret"):
         page.press("Tab")
         page.type(text)
     page.press("Enter")
-    see("Bob's data", f"{DATA} === 'for Bob'")
+    wait_until("Bob's data", f"{DATA} === 'for Bob'")
     follow("below")
-    arrive("below")
+    wait_for_znode("below")
     count = "document.querySelectorAll('#children a').length"
-    assert page.value(count) == 200
+    assert page.evaluate(count) == 200
     follow("Show more")
-    see("all children", f"{count} === 250 && document.activeElement.textContent === '200'")
+    wait_until("all children", f"{count} === 250 && document.activeElement.textContent === '200'")
     for width in (1100, 360):
         page.resize(width)
-        assert not page.value(TOO_WIDE), width
-    check_quiet(page)
+        assert not page.evaluate(TOO_WIDE), width
+    assert_no_browser_errors(page)
 
 
-def check_quiet(page):
-    """Nothing was forbidden or went wrong in the browser, and it asked nobody but our servers."""
-    asked, complaints = set(), []
+def assert_no_browser_errors(page):
+    """The browser reported no error or policy violation, and contacted only 127.0.0.1."""
+    hosts, errors = set(), []
     for event in page.events:
         if event["method"] == "Network.requestWillBeSent":
             scheme, rest = event["params"]["request"]["url"].split(":", 1)
-            asked |= {rest.split(":")[0]} if scheme != "data" else set()
+            hosts |= {rest.split(":")[0]} if scheme != "data" else set()
         elif event["method"] == "Log.entryAdded":
-            # That a server does not answer is expected.
-            complaints += [e for e in event["params"].values() if e["source"] != "network"]
+            # Network errors are expected while a server is down.
+            errors += [e for e in event["params"].values() if e["source"] != "network"]
         elif event["method"] == "Runtime.exceptionThrown":
-            complaints.append(event["params"])
-    assert (asked, complaints) == ({"//127.0.0.1"}, [])
+            errors.append(event["params"])
+    assert (hosts, errors) == ({"//127.0.0.1"}, [])

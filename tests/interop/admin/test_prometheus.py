@@ -1,5 +1,5 @@
-"""A real Prometheus scrapes three servers through an election, and every expression of the public
-dashboards for Grafana gives data."""
+"""A real Prometheus scrapes three servers through a leader election, and every query of the public
+Grafana dashboards returns data."""
 
 import json
 import math
@@ -13,13 +13,13 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, wait_leader_among
-from harness.metrics import java_s, scrape, with_metrics
+from harness.metrics import java_metrics, scrape, with_metrics
 from wire import flag, string
 
 PROGRAMS = zk.cache() / "prometheus/usr/bin"
 
-# "ZooKeeper by Prometheus" (10465): names that panels show as they are …
-SHOWN = """
+# The dashboard "ZooKeeper by Prometheus" (10465): metrics that its panels plot directly.
+PLOTTED = """
     add_dead_watcher_stall_time approximate_data_size avg_latency bytes_received_count commit_count
     connection_drop_count connection_drop_probability connection_rejected connection_request_count
     dbinittime dbinittime_count dbinittime_sum dead_watchers_cleared dead_watchers_queued diff_count
@@ -42,7 +42,7 @@ SHOWN = """
     tls_handshake_exceeded unrecoverable_error_count uptime watch_count write_per_namespace_sum
     znode_count
 """
-# … names of summaries that they show by the second …
+# Summaries that its panels plot as rates.
 RATES = """
     ack_latency close_session_prep_time commit_commit_proc_req_queued commit_process_time
     commit_propagation_latency concurrent_request_processing_in_commit_processor
@@ -59,7 +59,7 @@ RATES = """
     write_batch_time_in_commit_processor write_commit_proc_issued write_commit_proc_req_queued
     write_commitproc_time_ms write_final_proc_time_ms
 """
-# … what they compute; and the left sides of the alerts in Apache's manual.
+# Its computed expressions, and the left sides of the alerts in Apache's manual.
 COMPUTED = [
     "rate(znode_count[5m])",
     "rate(ephemerals_count[5m])",
@@ -76,7 +76,7 @@ COMPUTED = [
     "rate(fsynctime_sum[1m])",
     "rate(snapshottime_sum[5m])",
 ]
-# Of a JVM: there is none.
+# JVM metrics, which IronKeeper does not have.
 JVM = [
     "max(jvm_classes_loaded)",
     "max(jvm_threads_current)",
@@ -88,14 +88,14 @@ JVM = [
 
 
 class Prometheus:
-    """Scrapes servers every second; in a directory of its own."""
+    """A Prometheus process that scrapes the servers every second."""
 
     def __init__(self, directory, servers):
         self.port, self.server = zk.free_port(), servers[0]
         targets = [f"127.0.0.1:{server.config['metricsProvider.httpPort']}" for server in servers]
         job = {"job_name": "zookeeper", "static_configs": [{"targets": targets}]}
         config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [job]}
-        # JSON is YAML, too.
+        # JSON is valid YAML.
         (directory / "prometheus.yml").write_text(json.dumps(config))
         options = {
             "config.file": directory / "prometheus.yml",
@@ -106,13 +106,13 @@ class Prometheus:
         command = [PROGRAMS / "prometheus", *(f"--{key}={value}" for key, value in options.items())]
         self.process = subprocess.Popen(command, preexec_fn=zk.die_with_parent)
 
-    def ask(self, expression):
-        """The values that an expression has now, without those that are no numbers."""
+    def query(self, expression):
+        """The current values of an expression, without NaNs."""
         path = f"/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
-        answer = self.server.http(path, port=self.port)
-        if not answer or answer[0] == 503:  # It starts.
+        response = self.server.http(path, port=self.port)
+        if not response or response[0] == 503:  # Still starting.
             return []
-        found = json.loads(answer[2])
+        found = json.loads(response[2])
         assert found["status"] == "success", found
         values = [float(series["value"][1]) for series in found["data"]["result"]]
         return [value for value in values if not math.isnan(value)]
@@ -120,16 +120,16 @@ class Prometheus:
     def wait_for_scrapes(self):
         """Waits until every server has been scraped successfully after this call."""
         scraped = f"count(up == 1 and timestamp(up) > {time.time():f})"
-        zk.wait_for("a scrape of each server", lambda: self.ask(scraped) == [3])
+        zk.wait_for("a scrape of each server", lambda: self.query(scraped) == [3])
 
-    def end(self):
+    def close(self):
         self.process.kill()
         self.process.wait()
 
 
 @pytest.fixture(scope="module")
 def prometheus(kind):
-    """Has seen writes, reads, watches, snapshots, and how another server came to lead."""
+    """A Prometheus that has scraped writes, reads, watches, snapshots and a leader change."""
     if kind != zk.OURS:
         pytest.skip("Java's provider needs a library that is not in its packages here")
     if not PROGRAMS.exists():
@@ -142,7 +142,7 @@ def prometheus(kind):
         prometheus = Prometheus(lab.directory, ensemble.servers)
         try:
             with Loads(ensemble) as load:
-                zk.wait_for("a scrape of each", lambda: prometheus.ask("sum(up)") == [3])
+                zk.wait_for("a scrape of each", lambda: prometheus.query("sum(up)") == [3])
                 load.advance(100)
                 ensemble[3].kill()
                 wait_leader_among([ensemble[1], ensemble[2]])
@@ -155,14 +155,14 @@ def prometheus(kind):
                     prometheus.wait_for_scrapes()
             yield prometheus, ensemble
         finally:
-            prometheus.end()
+            prometheus.close()
 
 
 def test_every_panel_has_data(prometheus):
     prometheus, _ = prometheus
-    expressions = [f'{name}{{instance=~".*"}}' for name in SHOWN.split()]
+    expressions = [f'{name}{{instance=~".*"}}' for name in PLOTTED.split()]
     expressions += [f'rate({name}_sum{{instance=~".*"}}[5m])' for name in RATES.split()]
-    empty = [e for e in expressions + COMPUTED + JVM if not prometheus.ask(e)]
+    empty = [e for e in expressions + COMPUTED + JVM if not prometheus.query(e)]
     assert empty == JVM
 
 
@@ -174,26 +174,26 @@ def test_alerts_of_the_manual_have_data(prometheus):
     ]
     assert len(alerts) > 10
     sides = [re.split(" [<>] ", alert) for alert in alerts]
-    empty = [left for left, _ in sides if not prometheus.ask(left)]
-    # These servers have none.
+    empty = [left for left, _ in sides if not prometheus.query(left)]
+    # These servers have no certificates.
     assert empty == ["certificate_end_timestamp_seconds"]
 
 
-def test_what_they_show_is_true(prometheus):
-    """Of values that the test knows."""
+def test_known_values_are_correct(prometheus):
+    """Checks the values that follow from the test's setup."""
     prometheus, _ = prometheus
     expected = {"max(quorum_size)": 3, "max(learners)": 2, "count(leader_uptime)": 1}
-    assert {e: prometheus.ask(e) for e in expected} == {e: [v] for e, v in expected.items()}
-    assert prometheus.ask("sum(increase(election_time_count[5m])) > 0")
+    assert {e: prometheus.query(e) for e in expected} == {e: [v] for e, v in expected.items()}
+    assert prometheus.query("sum(increase(election_time_count[5m])) > 0")
 
 
-def test_promtool_finds_nothing_wrong(prometheus):
-    """But names that are Java's: its counters have no _total."""
+def test_promtool_accepts_the_metrics(prometheus):
+    """Except for names taken from Java, whose counters lack the _total suffix."""
     _, ensemble = prometheus
     text = scrape(ensemble.leader())[2]
     command = [PROGRAMS / "promtool", "check", "metrics"]
-    said = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    assert said.returncode in (0, 3), said.stderr
-    complaints = (said.stdout + said.stderr).splitlines()
-    java = java_s("leader")
-    assert [line for line in complaints if line.split()[0] not in java] == []
+    result = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+    assert result.returncode in (0, 3), result.stderr
+    warnings = (result.stdout + result.stderr).splitlines()
+    java = java_metrics("leader")
+    assert [line for line in warnings if line.split()[0] not in java] == []

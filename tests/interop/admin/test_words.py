@@ -7,7 +7,7 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.admin_server import JAVA_S_OWN, client_with_state
+from harness.admin_server import JAVA_SPECIFIC, client_with_state
 from harness.ensembles import CONFIG, begin
 from harness.sessions import LOCAL, connect
 from wire import create
@@ -29,7 +29,7 @@ VARYING = [
 
 def layout(server, word):
     lines = server.word(word).splitlines()
-    lines = [line for line in lines if not JAVA_S_OWN.match(line)]
+    lines = [line for line in lines if not JAVA_SPECIFIC.match(line)]
     for pattern, name in VARYING:
         lines = [pattern.sub(name, line) for line in lines]
     # Which sessions expire together is chance.

@@ -1,5 +1,7 @@
 """Helpers for the tests of AdminServer commands and four-letter words."""
 
+import base64
+import hashlib
 import json
 import re
 
@@ -9,7 +11,7 @@ from wire import create, flag, string
 
 # Java's own: the machine under it, its threads and memory, what has a thread for each learner
 # there, the configuration node that each server writes for itself; and one that is ours.
-JAVA_S_OWN = re.compile(
+JAVA_SPECIFIC = re.compile(
     r"zk_(jvm|open_file|max_file|approximate_data|cnxn_closed|learner|.*netty|.*jmx)"
     r"|zk_\w*(_learner_handler_qp_|_zookeeper_write_per_namespace)|zk_zxids_left"
     r"|java\.|os\.|user\.|host\.|jvm"
@@ -27,7 +29,7 @@ def client_with_state(server):
 
 
 def jackson(value, indent=""):
-    """JSON as Java prints it; objects are lists of pairs."""
+    """Formats JSON as Java's Jackson library does."""
     if isinstance(value, dict):
         deeper = indent + "  "
         fields = [f"\n{deeper}{json.dumps(k)} : {jackson(v, deeper)}" for k, v in value.items()]
@@ -37,27 +39,25 @@ def jackson(value, indent=""):
     return json.dumps(value, ensure_ascii=False)
 
 
-def ask(server, path, method="GET", headers=None, body=None):
-    """Status, and the answer if it is JSON."""
+def admin_command(server, path, method="GET", headers=None, body=None):
+    """Runs an AdminServer command. Returns the status, and the body if it is JSON."""
     status, headers, text = server.http(f"/commands/{path}", method, headers, body)
     if headers["Content-Type"] != "application/json":
         return status, None
-    answer = json.loads(text)
-    assert text.decode() == jackson(answer)
-    return status, answer
+    response = json.loads(text)
+    assert text.decode() == jackson(response)
+    return status, response
 
 
-def listening(server):
-    return zk.wait_for("it to answer by HTTP", lambda: server.http("/commands/ruok"))
+def wait_for_http(server):
+    return zk.wait_for("the AdminServer to respond", lambda: server.http("/commands/ruok"))
 
 
 def digest(user):
-    import base64
-    import hashlib
-
     return f"{user.split(':')[0]}:{base64.b64encode(hashlib.sha1(user.encode()).digest()).decode()}"
 
 
-def refused(server, body):
-    status, _ = ask(server, "restore", "POST", SUPER, body)
+def try_restore(server, body):
+    """The HTTP status of a restore; False while it is rate-limited."""
+    status, _ = admin_command(server, "restore", "POST", SUPER, body)
     return status != 429 and status

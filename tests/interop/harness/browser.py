@@ -1,5 +1,5 @@
-"""A page in a real Chromium, which is told what to do through a pair of pipes. It reaches nobody
-but 127.0.0.1."""
+"""Drives a headless Chromium over the DevTools protocol on a pair of pipes. It can only reach
+127.0.0.1."""
 
 import base64
 import json
@@ -11,7 +11,7 @@ import tempfile
 from harness import zk
 
 PROGRAM = shutil.which("chromium")
-# Root has no sandbox, and a machine for tests no graphics.
+# The sandbox does not work as root, and test machines have no GPU.
 OPTIONS = [
     "--headless",
     "--no-sandbox",
@@ -27,86 +27,87 @@ OPTIONS = [
 class Browser:
     def __init__(self):
         self.directory = tempfile.mkdtemp(prefix="ironkeeper-browser-")
-        self.heard, self.number, self.session, self.events = b"", 0, None, []
-        (commands, self.commands), (self.answers, answers) = os.pipe(), os.pipe()
-        # The shell puts the pipes where Chromium looks for them: 3 is read, 4 written.
+        self.received, self.last_id, self.session, self.events = b"", 0, None, []
+        (commands, self.commands), (self.replies, replies) = os.pipe(), os.pipe()
+        # Chromium reads commands from file descriptor 3 and writes replies to 4.
         script = 'exec "$@" 3<&"$IN" 4>&"$OUT"'
         self.process = subprocess.Popen(
             ["bash", "-c", script, "-", PROGRAM, *OPTIONS, f"--user-data-dir={self.directory}"],
-            env=os.environ | {"IN": str(commands), "OUT": str(answers)},
-            pass_fds=(commands, answers),
+            env=os.environ | {"IN": str(commands), "OUT": str(replies)},
+            pass_fds=(commands, replies),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             preexec_fn=zk.die_with_parent,
         )
         os.close(commands)
-        os.close(answers)
+        os.close(replies)
         self.session = self.new_page()
         for events in ("Log", "Runtime", "Network"):
-            self.ask(f"{events}.enable")
+            self.call(f"{events}.enable")
 
     def new_page(self):
-        page = self.ask("Target.createTarget", url="about:blank")["targetId"]
-        return self.ask("Target.attachToTarget", targetId=page, flatten=True)["sessionId"]
+        page = self.call("Target.createTarget", url="about:blank")["targetId"]
+        return self.call("Target.attachToTarget", targetId=page, flatten=True)["sessionId"]
 
-    def ask(self, method, **parameters):
-        """What the browser answers; events that come before that are kept."""
-        self.number += 1
-        message = {"id": self.number, "method": method, "params": parameters}
+    def call(self, method, **parameters):
+        """Returns the result of a DevTools method. Events that arrive first are added to
+        `events`."""
+        self.last_id += 1
+        message = {"id": self.last_id, "method": method, "params": parameters}
         if self.session:
             message["sessionId"] = self.session
         os.write(self.commands, json.dumps(message).encode() + b"\0")
         while True:
             message = self.read()
-            if message.get("id") != self.number:
+            if message.get("id") != self.last_id:
                 self.events.append(message)
                 continue
             assert "error" not in message, message
             return message["result"]
 
     def read(self):
-        while b"\0" not in self.heard:
-            more = os.read(self.answers, 1 << 16)
-            assert more, "the browser has ended"
-            self.heard += more
-        message, self.heard = self.heard.split(b"\0", 1)
+        while b"\0" not in self.received:
+            chunk = os.read(self.replies, 1 << 16)
+            assert chunk, "the browser exited"
+            self.received += chunk
+        message, self.received = self.received.split(b"\0", 1)
         return json.loads(message)
 
     def open(self, url):
-        self.ask("Page.navigate", url=url)
+        self.call("Page.navigate", url=url)
 
-    def value(self, script):
-        """What a piece of JavaScript comes to."""
-        answer = self.ask("Runtime.evaluate", expression=script, returnByValue=True)
-        return answer["result"].get("value")
+    def evaluate(self, script):
+        """Evaluates a JavaScript expression."""
+        reply = self.call("Runtime.evaluate", expression=script, returnByValue=True)
+        return reply["result"].get("value")
 
     def resize(self, width):
         size = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": width < 600}
-        self.ask("Emulation.setDeviceMetricsOverride", **size)
+        self.call("Emulation.setDeviceMetricsOverride", **size)
 
-    def prefer(self, scheme):
-        """light or dark."""
+    def set_color_scheme(self, scheme):
+        """Sets the colour scheme: "light" or "dark"."""
         feature = {"name": "prefers-color-scheme", "value": scheme}
-        self.ask("Emulation.setEmulatedMedia", features=[feature])
+        self.call("Emulation.setEmulatedMedia", features=[feature])
 
     def type(self, text):
-        self.ask("Input.insertText", text=text)
+        self.call("Input.insertText", text=text)
 
     def press(self, key):
-        """Tab or Enter."""
+        """Presses "Tab" or "Enter"."""
         code, text = {"Tab": (9, ""), "Enter": (13, "\r")}[key]
         event = {"key": key, "code": key, "windowsVirtualKeyCode": code}
-        self.ask("Input.dispatchKeyEvent", type="keyDown", text=text, **event)
-        self.ask("Input.dispatchKeyEvent", type="keyUp", **event)
+        self.call("Input.dispatchKeyEvent", type="keyDown", text=text, **event)
+        self.call("Input.dispatchKeyEvent", type="keyUp", **event)
 
-    def picture(self):
-        """The whole page, as PNG."""
-        answer = self.ask("Page.captureScreenshot", captureBeyondViewport=True)
-        return base64.b64decode(answer["data"])
+    def screenshot(self):
+        """Returns the whole page as a PNG image."""
+        reply = self.call("Page.captureScreenshot", captureBeyondViewport=True)
+        return base64.b64decode(reply["data"])
 
     def close(self):
         self.process.kill()
         self.process.wait()
         os.close(self.commands)
-        os.close(self.answers)
+        os.close(self.replies)
         shutil.rmtree(self.directory, ignore_errors=True)

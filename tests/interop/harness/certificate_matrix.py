@@ -42,7 +42,7 @@ class Case:
     file: Path
     # None if Java's verdict depends on the TLS version.
     java: tuple | None
-    # What the log says if IronKeeper rejects the chain although Java accepts it.
+    # The logged reason, if IronKeeper rejects a chain that Java accepts.
     stricter: str | None
 
 
@@ -94,7 +94,7 @@ class Pki:
 
 
 class Matrix(Pki):
-    """`cases` are judged against `anchors`."""
+    """The test `cases`, and the trust `anchors` to validate them against."""
 
     def __init__(self, directory, long):
         super().__init__(directory)
@@ -227,7 +227,9 @@ class Matrix(Pki):
         leaf = self.issue(lower)
         self.add("chain with its root", BOTH, leaf, chain=[leaf, lower, upper, self.root])
         self.add("chain out of order", BOTH, leaf, chain=[leaf, upper, lower])
-        self.add("chain with a stranger", BOTH, leaf, chain=[leaf, self.ca(None), lower, upper])
+        self.add(
+            "chain with an unrelated CA", BOTH, leaf, chain=[leaf, self.ca(None), lower, upper]
+        )
         self.add("incomplete chain", NEITHER, leaf, chain=[leaf, lower])
         foreign = self.issue(self.ca(None))
         self.add("chain with a foreign root", NEITHER, foreign, chain=[foreign, foreign.issuer])
@@ -239,7 +241,7 @@ class Matrix(Pki):
         self.add("chain of 11", NEITHER, self.issue(self.ca(lower)))
 
     def renewals(self):
-        """A CA gets another certificate for its name and key."""
+        """A CA certificate is reissued with the same name and key."""
         by_serial = f"{LEAF}\nauthorityKeyIdentifier=keyid,issuer:always"
         old = self.ca(self.root, subject="/CN=renewed")
         again = functools.partial(self.ca, subject="/CN=renewed", key=old.key)

@@ -1,4 +1,4 @@
-"""Keys and certificates for a test, made by openssl and keytool when somebody asks for them."""
+"""Test keys, certificates and stores, generated on demand with openssl and keytool."""
 
 import functools
 import subprocess
@@ -8,22 +8,22 @@ PASSWORD = "secret-of-the-store"
 
 
 def run(*command):
-    done = subprocess.run([str(word) for word in command], capture_output=True, check=False)
+    done = subprocess.run([str(arg) for arg in command], capture_output=True, check=False)
     assert done.returncode == 0, f"{command}: {done.stdout.decode()}{done.stderr.decode()}"
 
 
-def keytool(*words):
+def keytool(*args):
     passwords = ("-storepass", PASSWORD, "-noprompt")
-    run("keytool", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", *words, *passwords)
+    run("keytool", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", *args, *passwords)
 
 
-class Authority:
-    """Signs certificates. Files are made once: their names say what is in them. `issued`: the files
-    of its own key and certificate, if another authority has signed that one."""
+class CertificateAuthority:
+    """A CA that keeps its files in one directory and generates each only once. For an intermediate
+    CA, `issued` is the pair of its key file and certificate file."""
 
     def __init__(self, directory, issued=None):
         self.directory = Path(directory)
-        self.made = functools.cache(self._make)
+        self.store = functools.cache(self._make)
         if issued:
             self.directory.mkdir()
             for file, name in zip(issued, ("ca.key", "ca.pem")):
@@ -41,25 +41,26 @@ class Authority:
         return self / "ca.pem"
 
     def issue(self, name, subject=None, key="rsa:2048", days=3650, extensions=None):
-        """The files of a key and a certificate, both PEM. Without extensions it is of version 1."""
+        """Returns the PEM files of a key and its certificate. Empty `extensions` give an X.509 v1
+        certificate."""
         pem, private = self / f"{name}.pem", self / f"{name}.key"
         if pem.exists():
             return private, pem
         request, extension = self / f"{name}.csr", self / f"{name}.ext"
         curve = ("-pkeyopt", "ec_paramgen_curve:P-256") if key == "ec" else ()
         names = ("-subj", subject or f"/CN={name}", "-utf8", "-multivalue-rdn")
-        made = ("-newkey", key, *curve, "-nodes", "-keyout", private, "-out", request)
-        run("openssl", "req", *made, *names)
+        new_key = ("-newkey", key, *curve, "-nodes", "-keyout", private, "-out", request)
+        run("openssl", "req", *new_key, *names)
         if extensions is None:
             extensions = "subjectAltName=DNS:localhost,IP:127.0.0.1"
         extension.write_text(extensions)
-        also = ("-extfile", extension) if extensions else ()
-        signed = ("-CA", self.pem, "-CAkey", self / "ca.key", "-CAcreateserial", "-days", days)
-        run("openssl", "x509", "-req", "-in", request, "-out", pem, *signed, *also)
+        extension_options = ("-extfile", extension) if extensions else ()
+        signing = ("-CA", self.pem, "-CAkey", self / "ca.key", "-CAcreateserial", "-days", days)
+        run("openssl", "x509", "-req", "-in", request, "-out", pem, *signing, *extension_options)
         return private, pem
 
     def _make(self, kind):
-        """A key store of the server, or a trust store with the authority."""
+        """Generates a server keystore ("key-*") or a truststore with this CA ("trust-*")."""
         return getattr(self, "_" + kind.replace("-", "_"))(self / kind)
 
     def _key_pem(self, path):
@@ -68,8 +69,8 @@ class Authority:
 
     def _key_encrypted_pem(self, path):
         private, pem = self.issue("server")
-        secret = ("-passout", f"pass:{PASSWORD}")
-        run("openssl", "pkcs8", "-topk8", "-in", private, "-out", path, *secret)
+        password = ("-passout", f"pass:{PASSWORD}")
+        run("openssl", "pkcs8", "-topk8", "-in", private, "-out", path, *password)
         path.write_text(pem.read_text() + path.read_text())
         return path
 
@@ -85,7 +86,7 @@ class Authority:
         )
 
     def _imported(self, path, kind):
-        store = ("-srckeystore", self.made("key-p12"), "-srcstorepass", PASSWORD)
+        store = ("-srckeystore", self.store("key-p12"), "-srcstorepass", PASSWORD)
         keytool("-importkeystore", *store, "-destkeystore", path, "-deststoretype", kind)
         return path
 
@@ -96,14 +97,16 @@ class Authority:
         return self._imported(path, "JKS")
 
     def _key_java_ec(self, path):
-        """Signed by itself, with a key that lacks its public half."""
-        who = ("-alias", "own", "-dname", "CN=localhost", "-validity", 3650)
-        keytool("-genkeypair", "-keyalg", "EC", "-groupname", "secp256r1", *who, "-keystore", path)
+        """A self-signed certificate whose private key omits the public key."""
+        identity = ("-alias", "own", "-dname", "CN=localhost", "-validity", 3650)
+        keytool(
+            "-genkeypair", "-keyalg", "EC", "-groupname", "secp256r1", *identity, "-keystore", path
+        )
         return path
 
     def _trust_pem(self, path):
         path.write_text(
-            "the authorities\n" + self.issue("stranger")[1].read_text() + self.pem.read_text()
+            "trusted certificates\n" + self.issue("pinned")[1].read_text() + self.pem.read_text()
         )
         return path
 
@@ -116,7 +119,7 @@ class Authority:
         return path
 
     def _trust_p12(self, path):
-        """Nothing in it says that the certificate is trusted."""
+        """Lacks the attribute with which Java marks a certificate as trusted."""
         files = ("-nokeys", "-in", self.pem, "-out", path)
         run("openssl", "pkcs12", "-export", *files, "-passout", f"pass:{PASSWORD}")
         return path

@@ -15,13 +15,13 @@ NETTY = "org.apache.zookeeper.server.NettyServerCnxnFactory"
 def settings(authority, key="key-java-p12", trust="trust-java-p12", **more):
     lines = {
         "serverCnxnFactory": NETTY,
-        "ssl.keyStore.location": authority.made(key),
+        "ssl.keyStore.location": authority.store(key),
         "ssl.keyStore.password": PASSWORD,
-        "ssl.trustStore.location": authority.made(trust),
+        "ssl.trustStore.location": authority.store(trust),
         "ssl.trustStore.password": PASSWORD,
         "ssl.enabledProtocols": "TLSv1.2,TLSv1.3",
     }
-    # The files' names say nothing.
+    # The file names have no extension from which to infer the type.
     if "p12" in key:
         lines["ssl.keyStore.type"] = "PKCS12"
     if "p12" in trust:
@@ -30,7 +30,7 @@ def settings(authority, key="key-java-p12", trust="trust-java-p12", **more):
 
 
 def serve(lab, kind, authority, **more):
-    """A server with one port for plain text and one for TLS."""
+    """Starts a server with a plaintext port and a TLS port."""
     port = zk.free_port()
     lines = {"secureClientPort": port, "secureClientPortAddress": "127.0.0.1"}
     server = lab.server(kind, lines | settings(authority, **more))
@@ -39,7 +39,7 @@ def serve(lab, kind, authority, **more):
 
 
 def context(authority, name="bob"):
-    """What a client needs; without a name it has no certificate."""
+    """A client's TLS context. Without a name it has no certificate."""
     context = ssl.create_default_context(cafile=authority.pem)
     if name:
         private, pem = authority.issue(name)
@@ -47,16 +47,16 @@ def context(authority, name="bob"):
     return context
 
 
-def ask(port, context, word=b"ruok"):
-    """The answer to a four-letter word; None for somebody who is turned away."""
+def four_letter_word(port, context, word=b"ruok"):
+    """The response to a four-letter word; None if the client is rejected."""
     try:
         with socket.create_connection(("127.0.0.1", port), 20) as plain:
             stream = context.wrap_socket(plain, server_hostname="localhost") if context else plain
             stream.sendall(word)
-            answer = b""
+            response = b""
             while chunk := stream.recv(65536):
-                answer += chunk
-            return answer or None
+                response += chunk
+            return response or None
     except (ssl.SSLError, ConnectionError):
         return None
 
@@ -71,8 +71,8 @@ def kazoo(authority, port, name="bob"):
     client.stop()
 
 
-def http(port, context):
-    """The status of a command; None for somebody who is turned away."""
+def http_status(port, context):
+    """The HTTP status of the ruok command; None if the client is rejected."""
     try:
         plain = socket.create_connection(("127.0.0.1", port), 20)
         stream = context.wrap_socket(plain, server_hostname="localhost") if context else plain
@@ -83,5 +83,5 @@ def http(port, context):
         return None
 
 
-def properties(lines):
+def system_properties(lines):
     return " ".join(f"-Dzookeeper.{name}={value}" for name, value in lines.items())

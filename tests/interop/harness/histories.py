@@ -1,4 +1,4 @@
-"""Servers whose disks tell different stories: how tests make such disks, what must come of it."""
+"""Builds servers with diverged transaction histories, and checks how an ensemble handles them."""
 
 import shutil
 import time
@@ -6,20 +6,20 @@ import time
 from harness import tree, zk
 from harness.ensembles import assert_equal_trees, put, synced
 
-# Who stays out may wait for syncLimit before it says so.
+# A server that refuses to join may take syncLimit to log the reason.
 CONFIG = {"tickTime": 400, "syncLimit": 6, "initLimit": 25, "maxSessionTimeout": 40000}
-PATIENCE = 20
+TIMEOUT = 20
 
 
-def begin(lab, kinds, flags=(), config=None, **options):
+def new_ensemble(lab, kinds, flags=(), config=None, **options):
     return lab.ensemble(kinds, CONFIG | (config or {}), [*tree.FLAGS, *flags], **options)
 
 
-# ---- making histories ------------------------------------------------------------------------
+# ---- building histories -----------------------------------------------------------------------
 
 
 def write(servers, name, count=10):
-    """Nodes of this name, written through one server that serves and known to all that do."""
+    """Creates `count` znodes and waits until every serving server has them. Returns the paths."""
     serving = [server for server in servers if server.alive and server.mode()]
     paths = [f"/{name}-{n:04}" for n in range(count)]
     writer = tree.client(serving[0])
@@ -30,9 +30,9 @@ def write(servers, name, count=10):
     return paths
 
 
-def live(servers, *names, count=10):
-    """They go through an epoch for each name, and are killed then. Returns what was written. Ours
-    write it for Java's, too, which would take long to start."""
+def run_epochs(servers, *names, count=10):
+    """Runs one epoch per name, killing the servers after each. Returns the paths written. Java
+    servers start slowly, so IronKeeper writes their files too."""
     paths, kinds = [], [server.kind for server in servers]
     for server in servers:
         server.become(zk.OURS)
@@ -46,20 +46,20 @@ def live(servers, *names, count=10):
 
 
 def start(*servers):
-    """At once; returns when all of them serve."""
+    """Starts the servers together and waits until all of them serve."""
     for server in servers:
         server.start(wait=False)
     for server in servers:
         server.wait_serving(90)
 
 
-def wake(*servers):
-    """Starts them at once; whether they serve is to be seen."""
+def launch(*servers):
+    """Starts the servers together and waits until each responds or exits. They may not serve."""
     for server in servers:
         server.start(wait=False)
     for server in servers:
-        awake = lambda s=server: s.word("ruok") == "imok" or not s.alive
-        zk.wait_for("a server to answer, or to end", awake, 90)
+        responds = lambda s=server: s.word("ruok") == "imok" or not s.alive
+        zk.wait_for("a server to respond or exit", responds, 90)
 
 
 def kill(*servers):
@@ -67,19 +67,19 @@ def kill(*servers):
         server.kill()
 
 
-def lose_disk(*servers):
+def wipe_disk(*servers):
     for server in servers:
         shutil.rmtree(server.version_2)
 
 
 def backup(server):
-    """A copy of its volume."""
+    """Returns a copy of the server's version-2 directory."""
     name = f"backup-{time.monotonic_ns()}"
     return shutil.copytree(server.version_2, server.directory / name)
 
 
 def backup_with(server, paths):
-    """Of its logs and snapshots, wherever they are that have these nodes: set aside, perhaps."""
+    """Copies the logs and snapshots that contain `paths`, even if they were set aside."""
     directories = [path for path in server.data.rglob("*") if path.is_dir()]
     found = next(path for path in directories if not missing(path, paths))
     volume = server.directory / f"backup-{time.monotonic_ns()}"
@@ -90,89 +90,92 @@ def backup_with(server, paths):
 
 
 def restore(volume, *servers):
-    """They have this volume now instead of their own."""
+    """Replaces the data of the servers with `volume`."""
     for server in servers:
         shutil.rmtree(server.version_2, ignore_errors=True)
         shutil.copytree(volume, server.version_2)
 
 
-# ---- judging ---------------------------------------------------------------------------------
+# ---- checks -----------------------------------------------------------------------------------
 
 
-def soon(check):
-    """Calls check() until it finds nothing wrong."""
-    end = time.monotonic() + PATIENCE
+def eventually(check):
+    """Retries check() until it passes, for at most TIMEOUT seconds."""
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             return check()
         except (AssertionError, OSError):
-            if time.monotonic() > end:
+            if time.monotonic() > deadline:
                 raise
         time.sleep(0.05)
 
 
 def errors(server, ever=False, level="ERROR"):
-    """What it has said at this level since its last start."""
-    said = server.log.read_text(errors="replace")
+    """The log lines of this level since the last start, or since the first with `ever`."""
+    log = server.log.read_text(errors="replace")
     if not ever:
-        said = said.rpartition("--- ")[2]
-    return [line for line in said.splitlines() if f" {level} " in line]
+        log = log.rpartition("--- ")[2]
+    return [line for line in log.splitlines() if f" {level} " in line]
 
 
-def says_why(server, ever=False, level="ERROR"):
-    """One that names its files: those to move away, or where they have been set aside."""
+def logged_data_dir(server, ever=False, level="ERROR"):
+    """Whether a log line names the data directory: the files to move, or those set aside."""
     return any(str(server.data) in line for line in errors(server, ever, level))
 
 
-def has_said_enough(server):
-    """Why it does not serve. Java's does not know; it has tried at least."""
+def logged_reason(server):
+    """Whether the server logged why it does not serve. Java only logs its failed attempt."""
     if server.kind == zk.OURS:
-        return says_why(server)
+        return logged_data_dir(server)
     return any("Exception when following the leader" in x for x in errors(server, level="WARN"))
 
 
 def missing(directory, paths):
-    """Those of the nodes that no file in there, or below, has anything of."""
+    """The paths that occur in no file under the directory."""
     files = [file.read_bytes() for file in directory.rglob("*") if file.is_file()]
     return [path for path in paths if not any(path.encode() in file for file in files)]
 
 
 def assert_safe(ensemble, kept, owned, level="ERROR"):
-    """Those who serve are a majority and agree, with everything in `kept`; who does not serve says
-    why. owned: {number: nodes} that were on that server's disk, and must still be; if they are not
-    served it has said so, at this level."""
+    """A majority serves identical trees that contain `kept`; every other server logged why not.
+
+    `owned` maps server ids to paths that must still be on that server's disk. If the ensemble does
+    not serve them, that server must have logged it at `level`.
+    """
     serving = [server for server in ensemble if server.alive and server.mode()]
     for number, server in enumerate(ensemble, 1):
-        known = server in serving or has_said_enough(server)
-        assert known, f"server {number} neither serves nor says why: {errors(server)}"
+        explained = server in serving or logged_reason(server)
+        assert explained, f"server {number} is not serving and logged no reason: {errors(server)}"
     assert 2 * len(serving) > len(ensemble.servers), "no majority serves"
     assert_equal_trees(serving, kept, with_config=False)
-    shown = {line.split(" ")[0] for line in tree.dump(serving[0])}
+    served = {line.split(" ")[0] for line in tree.dump(serving[0])}
     for number, paths in owned.items():
         server = ensemble[number]
         lost = missing(server.data, paths)
-        assert not lost, f"{len(lost)} are gone from the disk of server {number}: {lost[:5]}"
-        if server.kind == zk.OURS and not shown.issuperset(paths):
-            told = says_why(server, True, level) or says_why(server, True)
-            assert told, f"server {number} gave its nodes up silently"
+        assert not lost, (
+            f"{len(lost)} znodes are missing from the disk of server {number}: {lost[:5]}"
+        )
+        if server.kind == zk.OURS and not served.issuperset(paths):
+            logged = logged_data_dir(server, True, level) or logged_data_dir(server, True)
+            assert logged, f"server {number} discarded its znodes without logging it"
 
 
 def assert_stays_safe(ensemble, kept, owned, level="ERROR"):
-    """Soon, and so it remains: with new writes, and when those with a history of their own are
-    started again."""
-    soon(lambda: assert_safe(ensemble, kept, owned, level))
+    """assert_safe() eventually holds, also after new writes and a restart of diverged servers."""
+    eventually(lambda: assert_safe(ensemble, kept, owned, level))
     kept = [*kept, *write(ensemble, "later")]
-    soon(lambda: assert_safe(ensemble, kept, owned, level))
+    eventually(lambda: assert_safe(ensemble, kept, owned, level))
     for number in owned:
         ensemble[number].kill()
-        wake(ensemble[number])
-    soon(lambda: assert_safe(ensemble, kept, owned, level))
+        launch(ensemble[number])
+    eventually(lambda: assert_safe(ensemble, kept, owned, level))
     kept += write(ensemble, "latest")
-    soon(lambda: assert_safe(ensemble, kept, owned, level))
+    eventually(lambda: assert_safe(ensemble, kept, owned, level))
 
 
 class SameLeader:
-    """Whoever leads at the beginning does so at the end, in the same epoch."""
+    """Asserts that neither the leader nor its epoch changes during the `with` block."""
 
     def __init__(self, ensemble):
         self.ensemble = ensemble
@@ -186,19 +189,19 @@ class SameLeader:
 
     def __exit__(self, kind, value, trace):
         if kind is None:
-            assert self.now() == self.before, "the leader had to go"
+            assert self.now() == self.before, "the leader changed"
 
 
-def assert_well(ensemble, kept, ever=False):
-    """All serve one tree, and have nothing to complain of since they were last started."""
-    soon(lambda: assert_equal_trees(ensemble.servers, kept, with_config=False))
+def assert_healthy(ensemble, kept, ever=False):
+    """All servers have identical trees and logged no error since their last start."""
+    eventually(lambda: assert_equal_trees(ensemble.servers, kept, with_config=False))
     for number, server in enumerate(ensemble, 1):
         if server.kind == zk.OURS:
             assert not errors(server, ever), f"server {number}"
 
 
 def assert_no_alarm(ensemble, kept):
-    """All serve one tree, and nobody has ever complained or set anything aside."""
-    assert_well(ensemble, kept, ever=True)
+    """All servers have identical trees and never logged an error or set files aside."""
+    assert_healthy(ensemble, kept, ever=True)
     for number, server in enumerate(ensemble, 1):
         assert not list(server.data.rglob("set-aside*")), f"server {number}"

@@ -1,4 +1,4 @@
-"""A Kerberos realm on loopback, with principals and their keys."""
+"""A Kerberos KDC on the loopback interface, with principals and keytabs."""
 
 import os
 import subprocess
@@ -37,8 +37,8 @@ class Realm:
         command = (f"/usr/sbin/{command[0]}", *map(str, command[1:]))
         subprocess.run(command, env=self.environment, check=True, capture_output=True, timeout=60)
 
-    def keys(self, *principals, life="1d"):
-        """A file with the keys of new principals, whose tickets last so long."""
+    def keytab(self, *principals, life="1d"):
+        """Creates the principals with the ticket lifetime `life`. Returns their keytab."""
         path = self.directory / (principals[0].replace("/", "-") + ".keytab")
         for principal in principals:
             self._run("kadmin.local", "-q", f"addprinc -randkey -maxlife {life} {principal}")
@@ -46,7 +46,7 @@ class Realm:
         return path
 
     def logins(self, principal):
-        """How often it has got a first ticket."""
+        """How many ticket-granting tickets the principal has been issued."""
         lines = (self.directory / "kdc.log").read_text().splitlines()
         return sum("ISSUE" in line and f"{principal} for krbtgt/" in line for line in lines)
 
@@ -55,9 +55,9 @@ class Realm:
         self.kdc.wait()
 
 
-def section(name, key_tab, principal):
-    """One of a JAAS file."""
+def section(name, keytab, principal):
+    """A section of a JAAS file that logs in with a keytab."""
     return (
         f"{name} {{ com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true\n"
-        f'  keyTab="{key_tab}" storeKey=true useTicketCache=false principal="{principal}"; }};\n'
+        f'  keyTab="{keytab}" storeKey=true useTicketCache=false principal="{principal}"; }};\n'
     )

@@ -1,23 +1,23 @@
-"""Machines of the test's own, on which a manual can be followed to the letter: each has the files of
-this one, to change as it likes, and its own network, processes, name and systemd."""
+"""Containers in which the manual's commands run verbatim. Each has a writable overlay of the host's
+root file system, and its own network, processes, hostname and systemd."""
 
 import subprocess
 from pathlib import Path
 
 from harness import zk
 
-# Hands files over to the others, since nobody here listens to a real one.
+# Replaces scp with a shared directory, because the containers run no SSH server.
 SCP = """#!/bin/bash -e
 to=/mnt/${!#/://}
 mkdir -p "${to%/*}"
 cp "${@:1:$#-1}" "$to"
 """
-# What changes is kept in the directory $1.
-FILES = """
+# The overlay keeps its changes in the directory $1.
+MOUNT_OVERLAY = """
 mkdir -p "$1"/{changed,work,root}
 mount -t overlay overlay -o "lowerdir=/,upperdir=$1/changed,workdir=$1/work" "$1/root"
 """
-# The name is $2. Nothing here can reach the kernel's settings.
+# $2 is the hostname. Kernel settings are mounted read-only.
 BOOT = """
 cd "$1/root"
 mount -t proc proc proc
@@ -35,8 +35,8 @@ mount -t devpts devpts dev/pts -o newinstance,ptmxmode=0666
 ln -s pts/ptmx dev/ptmx
 mount -t tmpfs tmpfs run
 mount -t tmpfs tmpfs tmp
-mkdir -p "$1/../post"
-mount --bind "$1/../post" mnt
+mkdir -p "$1/../shared"
+mount --bind "$1/../shared" mnt
 hostname "$2"
 echo "$2" > etc/hostname
 : > etc/machine-id
@@ -50,13 +50,21 @@ ENVIRONMENT = ["env", "-i", "HOME=/root", "USER=root", "LANG=C.UTF-8", "TERM=dum
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def missing(directory):
-    """What this machine lacks to have others in it."""
+def missing_support(directory):
+    """Why containers cannot run on this host; empty if they can."""
     if not Path("/lib/systemd/systemd").exists():
         return "no systemd"
     if " cgroup2 " not in Path("/proc/mounts").read_text():
-        return "no control groups of version 2"
-    layers = ["unshare", "--mount", "bash", "-ec", FILES, "probe", Path(directory) / "probe"]
+        return "no cgroup v2 mount"
+    layers = [
+        "unshare",
+        "--mount",
+        "bash",
+        "-ec",
+        MOUNT_OVERLAY,
+        "probe",
+        Path(directory) / "probe",
+    ]
     done = subprocess.run(layers, capture_output=True, text=True, check=False)
     return done.stderr
 
@@ -65,12 +73,12 @@ class Machine:
     def __init__(self, name, host, directory, names):
         """host: a network.Host. names: lines of /etc/hosts."""
         self.name = name
-        self.group = control_groups() / f"{Path(directory).name}-{name}"
-        self.group.mkdir()
+        self.cgroup = cgroup_root() / f"{Path(directory).name}-{name}"
+        self.cgroup.mkdir()
         boot = ["unshare", "--mount", "--pid", "--uts", "--ipc", "--cgroup", "--fork"]
         self.process = subprocess.Popen(
             ["nsenter", f"--net={host.namespace}", *boot, "--kill-child"]
-            + ["bash", "-ec", FILES + BOOT, "boot", Path(directory) / name, name],
+            + ["bash", "-ec", MOUNT_OVERLAY + BOOT, "boot", Path(directory) / name, name],
             preexec_fn=self._join,
         )
         self.enter = []
@@ -81,27 +89,27 @@ class Machine:
 
     def _join(self):
         zk.die_with_parent()
-        (self.group / "cgroup.procs").write_text("0")
+        (self.cgroup / "cgroup.procs").write_text("0")
 
     def _is_up(self):
-        assert self.process.poll() is None, f"{self.name} has ended"
-        number = self.process.pid
-        child = Path(f"/proc/{number}/task/{number}/children").read_text().strip()
-        spaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root"]
-        self.enter = ["nsenter", "--target", child, *spaces, "--wdns=/root"]
+        assert self.process.poll() is None, f"{self.name} exited"
+        pid = self.process.pid
+        child = Path(f"/proc/{pid}/task/{pid}/children").read_text().strip()
+        namespaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root"]
+        self.enter = ["nsenter", "--target", child, *namespaces, "--wdns=/root"]
         return child and "running" in self.run("systemctl is-system-running", check=False)
 
-    def type_in(self, text, check=True):
-        """As run, in the directory that was entered last."""
+    def run_in_session(self, text, check=True):
+        """Like run(), but keeps the working directory from one call to the next."""
         here = 'cd "$(cat /run/here 2> /dev/null || echo ~)"'
         return self.run(f"{here}\n{text}\npwd > /run/here", check)
 
-    def run(self, text, check=True, text_in=None):
-        """What the lines print that root types here; fails when one of them does."""
+    def run(self, text, check=True, stdin_text=None):
+        """Runs shell commands as root and returns their output. With `check`, each must succeed."""
         done = subprocess.run(
             [*self.enter, *ENVIRONMENT, PATH, "bash", "-ec", text],
-            input=text_in,
-            stdin=None if text_in else subprocess.DEVNULL,
+            input=stdin_text,
+            stdin=None if stdin_text else subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -112,28 +120,32 @@ class Machine:
         return done.stdout
 
     def write(self, path, text):
-        self.run(f"cat > {path}", text_in=text)
+        self.run(f"cat > {path}", stdin_text=text)
 
     def receive(self):
-        """What others have sent by scp is here."""
+        """Moves the files that other machines sent with scp into place."""
         self.run(
             "if [ -d /mnt/$HOSTNAME ]; then cp -r /mnt/$HOSTNAME/. /; rm -r /mnt/$HOSTNAME; fi"
         )
 
-    def end(self):
+    def close(self):
         self.process.kill()
         self.process.wait()
-        zk.wait_for("its processes to end", lambda: "populated 0" in events(self.group), 30)
-        for folder in sorted(self.group.rglob("*/"), reverse=True):
+        zk.wait_for(
+            "the container's processes to exit",
+            lambda: "populated 0" in cgroup_events(self.cgroup),
+            30,
+        )
+        for folder in sorted(self.cgroup.rglob("*/"), reverse=True):
             folder.rmdir()
-        self.group.rmdir()
+        self.cgroup.rmdir()
 
 
-def events(group):
-    return (group / "cgroup.events").read_text()
+def cgroup_events(cgroup):
+    return (cgroup / "cgroup.events").read_text()
 
 
-def control_groups():
-    """Where the control groups of version 2 are."""
+def cgroup_root():
+    """The cgroup v2 mount point."""
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
-    return Path(next(place for _, place, kind, *_ in mounts if kind == "cgroup2"))
+    return Path(next(mount_point for _, mount_point, kind, *_ in mounts if kind == "cgroup2"))

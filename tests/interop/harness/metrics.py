@@ -6,13 +6,13 @@ from harness import zk
 
 PROVIDER = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 GOLDEN = zk.REPO / "tests/golden/metrics.txt"
-# No thread has a queue for one learner.
+# IronKeeper has no per-learner queue thread.
 MISSING = {"learner_handler_qp_time_ms"}
 SAMPLE = re.compile(r'(\w+)(?:\{((?:\w+="(?:[^"\\]|\\.)*",)+)\})? (\S+)')
 
 
-def java_s(role):
-    """{name: (type, quantiles)} that Java has in a role."""
+def java_metrics(role):
+    """The metrics that Java exports in a role, as {name: (type, quantiles)}."""
     families = {}
     for line in GOLDEN.read_text().splitlines():
         name, kind, _, quantiles, roles = line.split()
@@ -22,17 +22,17 @@ def java_s(role):
 
 
 def scrape(server, method="GET"):
-    answer = server.http("/metrics", method, port=server.config["metricsProvider.httpPort"])
-    return answer and (answer[0], answer[1]["Content-Type"], answer[2].decode())
+    response = server.http("/metrics", method, port=server.config["metricsProvider.httpPort"])
+    return response and (response[0], response[1]["Content-Type"], response[2].decode())
 
 
-def read(text):
-    """Types and samples by family; fails on a line that is neither."""
+def parse_metrics(text):
+    """Returns the types and the samples by metric family. Fails on a malformed line."""
     kinds, samples = {}, {}
     for line in text.splitlines():
         if line.startswith("# TYPE "):
             name, kind = line.split()[2:]
-            assert name not in kinds, f"{name} is there twice"
+            assert name not in kinds, f"{name} is declared twice"
             kinds[name], samples[name] = kind, []
         elif not line.startswith("# HELP "):
             full, labels, value = SAMPLE.fullmatch(line).groups()

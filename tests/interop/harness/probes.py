@@ -1,4 +1,4 @@
-"""Requests without credentials in each protocol that a server speaks, for the test's own servers."""
+"""Unauthenticated requests in each protocol that a server speaks, for the tests' own servers."""
 
 import socket
 import ssl
@@ -31,7 +31,7 @@ def http(writes):
 
 
 def election():
-    """A greeting and a vote of a server that looks for a leader; a member answers with its own."""
+    """The initial message and vote of a LOOKING server. A member replies with its own vote."""
     greeting = i64(ELECTION_PROTOCOL) + i64(SERVER_ID) + string("127.0.0.1:1")
     return greeting + buffer(i32(0) + i64(SERVER_ID) + i64(0) + i64(1) + i64(0) + i32(1))
 
@@ -49,28 +49,28 @@ def tls(certificate=None):
     return context
 
 
-def answers(place, context=None, only=None, writes=True):
-    """What the port answers to each protocol, or `only` one. Those without an answer are left out."""
+def responses(address, context=None, only=None, writes=True):
+    """The port's non-empty response to each protocol, or to the protocol `only`."""
     requests = {"client": client(writes), "http": http(writes), "word": b"srvr\r\n\r\n"}
     requests |= {"election": election(), "learner": learner()}
     kinds = [only] if only else requests
-    found = {kind: exchange(place, context, kind, requests[kind]) for kind in kinds}
-    return {kind: answer for kind, answer in found.items() if answer}
+    found = {kind: exchange(address, context, kind, requests[kind]) for kind in kinds}
+    return {kind: response for kind, response in found.items() if response}
 
 
-def exchange(place, context, kind, request):
-    """Everything up to the end of the connection; from a peer port, which keeps it, the start."""
-    answer = b""
-    stream = socket.create_connection(place, TIMEOUT)
+def exchange(address, context, kind, request):
+    """Reads until the connection closes. Peer ports keep it open, so they are read only once."""
+    response = b""
+    stream = socket.create_connection(address, TIMEOUT)
     try:
         stream = context.wrap_socket(stream) if context else stream
         stream.sendall(request)
         while chunk := stream.recv(65536):
-            answer += chunk
+            response += chunk
             if kind in ("election", "learner"):
                 break
     except (ssl.SSLError, ConnectionError):
         pass
     finally:
         stream.close()
-    return b"" if answer.startswith(TLS_ALERT) else answer
+    return b"" if response.startswith(TLS_ALERT) else response

@@ -8,8 +8,9 @@ STEPS = [
 ALL = {key: value for step in STEPS for key, value in step.items()}
 
 
-def users(directory, password="kept-secret", more=""):
-    """Java's servers log in to others only without fips-mode. more: other sections."""
+def jaas_flags(directory, password="kept-secret", more=""):
+    """JVM flags for a JAAS file with the extra sections `more`. Java servers authenticate to each
+    other with DIGEST-MD5 only when fips-mode is off."""
     file = directory / f"jaas-{len(password)}.conf"
     module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
     file.write_text(

@@ -1,13 +1,14 @@
 """Settings for TLS between servers."""
 
-PLAIN, BOTH, BY_TLS, ONLY_TLS = (
-    {"sslQuorum": tls, "portUnification": both}
-    for tls, both in [("false", "false"), ("false", "true"), ("true", "true"), ("true", "false")]
+# The steps of a rolling upgrade to TLS. With port unification, a server accepts both protocols.
+PLAIN, UNIFIED, TLS_UNIFIED, TLS_ONLY = (
+    {"sslQuorum": tls, "portUnification": unified}
+    for tls, unified in [("false", "false"), ("false", "true"), ("true", "true"), ("true", "false")]
 )
 
 
 def stores(authority, name="server", **more):
-    """One file has the key and the certificate, another the authority's certificate."""
+    """Settings for a PEM keystore with the certificate `name` and a truststore with the CA."""
     key = authority / f"{name}-both.pem"
     key.write_text("".join(file.read_text() for file in authority.issue(name)))
     lines = {

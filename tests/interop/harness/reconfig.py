@@ -10,7 +10,7 @@ from wire import flag, string
 
 
 def reconfigure(ensemble, joining, leaving):
-    """Who asks is connected to the leader: others may be let go before the answer."""
+    """Connects to the leader, because other servers may close the connection before replying."""
     admin = KazooClient(ensemble.leader().address, timeout=20)
     admin.start(30)
     admin.add_auth("digest", "super:test")
@@ -19,7 +19,7 @@ def reconfigure(ensemble, joining, leaving):
         try:
             return admin.reconfig(joining, leaving, None)
         except NewConfigNoQuorumError:
-            return None  # Somebody is only just coming back.
+            return None  # A server is still rejoining.
 
     zk.wait_for("the reconfiguration", done)
     admin.stop()
@@ -33,8 +33,8 @@ def membership(server):
     return data.decode()
 
 
-def alone(server):
-    """The next start is without an ensemble. Returns what brings it back."""
+def make_standalone(server):
+    """Makes the next start standalone. Returns a function that restores the membership."""
     members = server.config
     lines = {k: v for k, v in members.items() if not k.startswith("server.")}
     own = {"clientPort": server.port, "clientPortAddress": "127.0.0.1"}

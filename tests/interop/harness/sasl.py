@@ -29,47 +29,47 @@ def md5(text):
     return hashlib.md5(text if isinstance(text, bytes) else text.encode()).hexdigest()
 
 
-def answer(challenge, user, password, **changes):
-    """What a client says to a challenge."""
+def digest_response(challenge, user, password, **changes):
+    """The client's response to a DIGEST-MD5 challenge. `changes` overrides its fields."""
     nonce = re.search(r'nonce="([^"]*)"', challenge)[1]
-    said = {
+    fields = {
         "charset": "utf-8", "username": user, "realm": "zk-sasl-md5", "nonce": nonce,
         "nc": "00000001", "cnonce": "c", "digest-uri": "zookeeper/zk-sasl-md5", "qop": "auth",
         "authzid": user,
     } | changes  # fmt: skip
-    secret = hashlib.md5(f"{user}:{said['realm']}:{password}".encode("latin-1")).digest()
-    session = md5(secret + f":{nonce}:{said['cnonce']}:{said['authzid']}".encode())
-    action = md5(f"AUTHENTICATE:{said['digest-uri']}")
-    said["response"] = md5(f"{session}:{nonce}:{said['nc']}:{said['cnonce']}:auth:{action}")
+    secret = hashlib.md5(f"{user}:{fields['realm']}:{password}".encode("latin-1")).digest()
+    session = md5(secret + f":{nonce}:{fields['cnonce']}:{fields['authzid']}".encode())
+    action = md5(f"AUTHENTICATE:{fields['digest-uri']}")
+    fields["response"] = md5(f"{session}:{nonce}:{fields['nc']}:{fields['cnonce']}:auth:{action}")
     bare = ("charset", "nc", "qop", "response")
-    return ",".join(f"{k}={v}" if k in bare else f'{k}="{v}"' for k, v in said.items()).encode()
+    return ",".join(f"{k}={v}" if k in bare else f'{k}="{v}"' for k, v in fields.items()).encode()
 
 
 class Login(wire.Connection):
-    """A client, and all that it is told, without what no two exchanges have in common."""
+    """A client that records every reply in `replies`, without the random parts."""
 
     def __init__(self, server):
         super().__init__(server.address, "c", [])
         self.connect()
-        self.told = []
+        self.replies = []
 
     def token(self, token):
         reply = None
         with contextlib.suppress(ConnectionError):
             self.send(wire.SASL, buffer(token))
             reply = self.read()
-        self.told.append(reply and re.sub(rb'nonce="[^"]{40}"|rspauth=\w{32}', b"", reply))
+        self.replies.append(reply and re.sub(rb'nonce="[^"]{40}"|rspauth=\w{32}', b"", reply))
         return "" if reply is None else reply[20:].decode()
 
     def log_in(self, user, password, **changes):
-        return self.token(answer(self.token(b""), user, password, **changes))
+        return self.token(digest_response(self.token(b""), user, password, **changes))
 
-    def ask(self, kind, body, xid=None):
-        """Nothing more comes from a server that has ended the connection, or means to."""
-        if None not in self.told:
+    def request(self, kind, body, xid=None):
+        """Records the result of a request, unless the server has closed the connection."""
+        if None not in self.replies:
             with contextlib.suppress(ConnectionError):
-                self.told.append(self.call(kind, body, xid))
+                self.replies.append(self.call(kind, body, xid))
 
-    def look(self):
-        self.ask(wire.GET_DATA, string("/") + flag(False))
-        self.ask(wire.PING, b"", wire.PING_XID)
+    def read_and_ping(self):
+        self.request(wire.GET_DATA, string("/") + flag(False))
+        self.request(wire.PING, b"", wire.PING_XID)

@@ -62,16 +62,16 @@ def identities(server, file, version=TLS13):
         return None
     finally:
         client.socket.close()
-    words, rest = [], client.log[-1][2].bytes[24:]
+    fields, rest = [], client.log[-1][2].bytes[24:]
     while rest:
         end = 4 + int.from_bytes(rest[:4], "big")
-        words.append(rest[4:end].decode())
+        fields.append(rest[4:end].decode())
         rest = rest[end:]
-    return dict(zip(words[::2], words[1::2]))
+    return dict(zip(fields[::2], fields[1::2]))
 
 
 def election_port_accepts(server, file):
-    """In TLS 1.2 the handshake ends only after the server has judged the client."""
+    """Uses TLS 1.2, whose handshake completes only after the server has verified the client."""
     with socket.create_connection(("127.0.0.1", server.election_port), 20) as plain:
         try:
             context(ssl.PROTOCOL_TLS_CLIENT, file, TLS12).wrap_socket(plain).close()

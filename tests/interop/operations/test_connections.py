@@ -1,11 +1,11 @@
-"""How the shell connects, to Java's servers and ours, and what it says when it cannot."""
+"""How the shell connects to Java and IronKeeper servers, and how it explains failures."""
 
 import subprocess
 
 import pytest
 
 from harness import client_tls, sasl, zk
-from harness.client_tls import properties
+from harness.client_tls import system_properties
 from harness.sessions import accepted
 from harness.shells import our_shell, run
 
@@ -14,70 +14,74 @@ pytestmark = pytest.mark.usefixtures("program_with_tls")
 
 def no_quorum(lab, kind, _):
     server = lab.ensemble([kind] * 3)[1].start(wait=False)
-    zk.wait_for("an answer", lambda: server.word("srvr"))
+    zk.wait_for("a response", lambda: server.word("srvr"))
     return server.address, None
 
 
-def too_many(lab, kind, _):
+def too_many_connections(lab, kind, _):
     server = lab.server(kind, {"maxClientCnxns": 1}).start()
-    return server.address, zk.wait_for("the only place", lambda: accepted(server))
+    return server.address, zk.wait_for("the only connection slot", lambda: accepted(server))
 
 
-def wants_tls(lab, kind, authority):
+def requires_tls(lab, kind, authority):
     port = client_tls.serve(lab, kind, authority).secure_port
     zk.wait_for("the port", lambda: not zk.is_free(port))
     return f"127.0.0.1:{port}", None
 
 
-@pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
+@pytest.mark.parametrize("server_kind", [zk.JAVA, zk.OURS])
 @pytest.mark.parametrize(
-    ("trouble", "why"),
-    [(no_quorum, "has no quorum"), (too_many, "maxClientCnxns"), (wants_tls, "wants TLS")],
+    ("failure_mode", "reason"),
+    [
+        (no_quorum, "has no quorum"),
+        (too_many_connections, "maxClientCnxns"),
+        (requires_tls, "wants TLS"),
+    ],
 )
-def test_trouble_is_explained(lab, whose, authority, trouble, why):
-    address, _held = trouble(lab, whose, authority)
+def test_connection_failures_are_explained(lab, server_kind, authority, failure_mode, reason):
+    address, _held = failure_mode(lab, server_kind, authority)
     result = run(our_shell(), address, "-timeout", "6000", "ls", "/")
     explained, failure = result.stderr.splitlines()
-    assert explained.startswith(f"{address}: ") and why in explained
+    assert explained.startswith(f"{address}: ") and reason in explained
     assert failure == "KeeperErrorCode = ConnectionLoss for /"
 
 
 @pytest.fixture
-def by_tls(authority, monkeypatch):
-    """The shell has a certificate, and believes the server's."""
+def shell_tls(authority, monkeypatch):
+    """Configures the shell with a client certificate and a truststore."""
     lines = {"client.secure": "true"} | client_tls.settings(authority)
-    monkeypatch.setenv("CLIENT_JVMFLAGS", properties(lines))
+    monkeypatch.setenv("CLIENT_JVMFLAGS", system_properties(lines))
 
 
-@pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
-def test_the_shell_speaks_tls(lab, whose, authority, by_tls, tmp_path):
-    server = client_tls.serve(lab, whose, authority)
+@pytest.mark.parametrize("server_kind", [zk.JAVA, zk.OURS])
+def test_the_shell_connects_over_tls(lab, server_kind, authority, shell_tls, tmp_path):
+    server = client_tls.serve(lab, server_kind, authority)
     zk.wait_for("the port", lambda: not zk.is_free(server.secure_port))
-    said = run(our_shell(), f"localhost:{server.secure_port}", "whoami")
-    assert "x509: CN=" in said.stdout, said
+    result = run(our_shell(), f"localhost:{server.secure_port}", "whoami")
+    assert "x509: CN=" in result.stdout, result
     plain = run(our_shell(), f"localhost:{server.port}", "ls", "/")
     assert "the port takes plain text" in plain.stderr
-    # What stands in a file counts for more.
+    # The configuration file takes precedence over system properties.
     (tmp_path / "client.cfg").write_text("zookeeper.client.secure=false\n")
-    words = ("-client-configuration", str(tmp_path / "client.cfg"), "ls", "/")
-    assert "[zookeeper]" in run(our_shell(), server.address, *words).stdout
+    args = ("-client-configuration", str(tmp_path / "client.cfg"), "ls", "/")
+    assert "[zookeeper]" in run(our_shell(), server.address, *args).stdout
 
 
-@pytest.mark.usefixtures("by_tls")
-@pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
-def test_a_server_without_a_quorum_says_so_by_tls(lab, whose, authority):
+@pytest.mark.usefixtures("shell_tls")
+@pytest.mark.parametrize("server_kind", [zk.JAVA, zk.OURS])
+def test_a_missing_quorum_is_explained_over_tls(lab, server_kind, authority):
     port = zk.free_port()
     lines = {"secureClientPort": port, "secureClientPortAddress": "127.0.0.1"}
-    server = lab.ensemble([whose] * 3, lines | client_tls.settings(authority))[1]
+    server = lab.ensemble([server_kind] * 3, lines | client_tls.settings(authority))[1]
     server.start(wait=False)
-    zk.wait_for("an answer", lambda: server.word("srvr"))
-    said = run(our_shell(), f"localhost:{port}", "-timeout", "6000", "ls", "/")
-    assert "has no quorum" in said.stderr, said
+    zk.wait_for("a response", lambda: server.word("srvr"))
+    result = run(our_shell(), f"localhost:{port}", "-timeout", "6000", "ls", "/")
+    assert "has no quorum" in result.stderr, result
 
 
-@pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
-def test_the_shell_logs_in_by_sasl(lab, whose, monkeypatch, tmp_path):
-    server, jaas = sasl.serve(lab, whose), tmp_path / "client.conf"
+@pytest.mark.parametrize("server_kind", [zk.JAVA, zk.OURS])
+def test_the_shell_authenticates_with_sasl(lab, server_kind, monkeypatch, tmp_path):
+    server, jaas = sasl.serve(lab, server_kind), tmp_path / "client.conf"
     monkeypatch.setenv("CLIENT_JVMFLAGS", f"-Djava.security.auth.login.config={jaas}")
 
     def who_am_i(password):
@@ -91,22 +95,22 @@ def test_the_shell_logs_in_by_sasl(lab, whose, monkeypatch, tmp_path):
     assert refused.returncode == 1 and "guess" not in refused.stderr
 
 
-def ask(*words):
-    command = [zk.binary(), *map(str, words)]
+def ironkeeper(*args):
+    command = [zk.binary(), *map(str, args)]
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
-@pytest.mark.parametrize("whose", [zk.JAVA, zk.OURS])
-def test_words_are_asked_by_tls(lab, whose, authority, by_tls):
-    port = client_tls.serve(lab, whose, authority).secure_port
+@pytest.mark.parametrize("server_kind", [zk.JAVA, zk.OURS])
+def test_four_letter_words_over_tls(lab, server_kind, authority, shell_tls):
+    port = client_tls.serve(lab, server_kind, authority).secure_port
     zk.wait_for("the port", lambda: not zk.is_free(port))
-    assert "Mode: standalone" in ask("4lw", "localhost", port, "srvr", "true").stdout
-    assert ask("4lw", "localhost", port, "srvr").returncode == 1
+    assert "Mode: standalone" in ironkeeper("4lw", "localhost", port, "srvr", "true").stdout
+    assert ironkeeper("4lw", "localhost", port, "srvr").returncode == 1
 
 
-def test_the_status_of_a_server_without_plain_text(lab, authority):
+def test_status_of_a_tls_only_server(lab, authority):
     server = client_tls.serve(lab, zk.OURS, authority)
-    # The file that the script reads; the server has its other port only for this test's helpers.
+    # Changes only the file that `status` reads. The harness still needs the plaintext port.
     server.config |= {"clientPort": None, "clientPortAddress": None}
-    said = ask("status", server.config_file())
-    assert said.stdout.endswith("Client SSL: true.\nMode: standalone\n"), said
+    result = ironkeeper("status", server.config_file())
+    assert result.stdout.endswith("Client SSL: true.\nMode: standalone\n"), result

@@ -1,4 +1,4 @@
-"""What a JVM reads besides zoo.cfg, compared with a real one: options, JAAS syntax, name rules."""
+"""JVM options, JAAS syntax and auth_to_local rules are parsed as a real JVM parses them."""
 
 import os
 import pty
@@ -78,17 +78,17 @@ RULES = [
 ]
 
 
-def oracle(*words, flags=(), **options):
+def oracle(*args, flags=(), **options):
     """Java's results; None where it fails."""
-    command = javatools.command("JvmOracle", *words, classpath=javatools.compiled())
+    command = javatools.command("JvmOracle", *args, classpath=javatools.compiled())
     command[1:1] = flags
     done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
     lines = [line for line in done.stdout.splitlines() if line[:1] in ("=", "!")]
     return [None if line == "!" else bytes.fromhex(line[1:]).decode() for line in lines]
 
 
-def ironkeeper(*words, **options):
-    command = [zk.binary(), *words]
+def ironkeeper(*args, **options):
+    command = [zk.binary(), *args]
     return subprocess.run(command, capture_output=True, text=True, check=False, **options)
 
 
@@ -97,19 +97,19 @@ def test_options(tmp_path, case):
     (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}\nadmin.enableServer=false\n")
     for name in ("FILE", "INNER"):
         (tmp_path / name.lower()).write_text(case.get(name, ""))
-    place = {"env": os.environ | case, "cwd": tmp_path, "timeout": 60}
+    options = {"env": os.environ | case, "cwd": tmp_path, "timeout": 60}
     flags = f"{case.get('SERVER_JVMFLAGS', '')} {case.get('JVMFLAGS', '')}".split()
-    if java := oracle("property", NAME, flags=flags, **place):
-        assert ironkeeper("setting", "zoo.cfg", "superUser", **place).stdout == java[0] + "\n"
+    if java := oracle("property", NAME, flags=flags, **options):
+        assert ironkeeper("setting", "zoo.cfg", "superUser", **options).stdout == java[0] + "\n"
         return
     for command, code in (("check", 1), ("server", 2)):
-        done = ironkeeper(command, "zoo.cfg", **place)
+        done = ironkeeper(command, "zoo.cfg", **options)
         assert done.returncode == code and "Invalid JVM options" in done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("variable", ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"])
 def test_sasl_is_required_by_a_variable(lab, kind, monkeypatch, variable):
-    """The shell takes its login from the same variable."""
+    """The shell reads its JAAS configuration from the same variable."""
     jaas = lab.directory / "jaas.conf"
     jaas.write_text(f'{USERS} Client {{ {MODULE} required username=bob password="bobsecret"; }};')
     required = "-Dzookeeper.sessionRequireClientSASLAuth=true"
@@ -154,7 +154,7 @@ def test_name_rules(lab, kind):
     short = [f"-Dzookeeper.kerberos.remove{part}FromPrincipal=true" for part in ("Host", "Realm")]
     users = " ".join(f'"user_{principal}"=secret' for principal in PRINCIPALS)
     pairs = [(rules, principal) for rules in RULES for principal in PRINCIPALS]
-    java = oracle("names", *(word for pair in pairs for word in pair), flags=realm)
+    java = oracle("names", *(arg for pair in pairs for arg in pair), flags=realm)
     found = []
     for rules in RULES:
         flags = [*realm, *short, f"-Dzookeeper.security.auth_to_local={rules}"]
@@ -178,8 +178,8 @@ def test_check_names_settings_without_effect(lab):
 
 
 def test_digest_rejects_an_empty_password():
-    for words, typed in ((["super"], ""), (["super"], "\n"), (["a:b", "super:"], "")):
-        done = ironkeeper("digest", *words, input=typed)
+    for args, stdin in ((["super"], ""), (["super"], "\n"), (["a:b", "super:"], "")):
+        done = ironkeeper("digest", *args, input=stdin)
         assert (done.returncode, done.stdout) == (2, "") and "Empty password" in done.stderr
     piped = ironkeeper("digest", "super", input="test\r\n")
     assert piped.stdout == "super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n"

@@ -1,4 +1,4 @@
-"""The shell in a terminal: what keys do, what it remembers, and how it leaves the terminal."""
+"""The shell in a terminal: line editing, completion, history, and restoring the terminal mode."""
 
 import fcntl
 import os
@@ -13,27 +13,27 @@ from harness import zk
 from harness.shells import our_shell
 
 PROMPT = "(CONNECTED) "
-UP, LEFT, HOME, RUBOUT = "\x1b[A", "\x1b[D", "\x1b[H", "\x7f"
+UP, LEFT, HOME, BACKSPACE = "\x1b[A", "\x1b[D", "\x1b[H", "\x7f"
 
 
 class Terminal:
-    """Our shell as the program that a terminal runs."""
+    """Runs IronKeeper's shell on a pseudo-terminal."""
 
     def __init__(self, server, home, term="xterm"):
-        # A terminal that stays ours when the shell has ended, to see how it was left.
+        # The slave side stays open after the shell exits, so that its mode can be checked.
         self.master, self.slave = pty.openpty()
         self.resize(24, 80)
         self.mode = termios.tcgetattr(self.slave)
         self.pid = os.fork()
         if self.pid == 0:
             zk.die_with_parent()
-            self._take()
+            self._attach()
             os.environ.update(TERM=term, HOME=str(home))
             os.execv(our_shell()[0], [*our_shell(), "-server", server.address])
         os.set_blocking(self.master, False)
-        self.seen = ""
+        self.pending = ""
 
-    def _take(self):
+    def _attach(self):
         os.setsid()
         fcntl.ioctl(self.slave, termios.TIOCSCTTY, 0)
         for stream in range(3):
@@ -44,41 +44,41 @@ class Terminal:
         fcntl.ioctl(self.master, termios.TIOCSWINSZ, size)
 
     def until(self, text):
-        """What the terminal gets up to a text; the next call begins behind it."""
+        """Returns the output up to `text`. The next call continues after it."""
 
         def found():
             try:
-                self.seen += os.read(self.master, 1 << 16).decode(errors="replace")
+                self.pending += os.read(self.master, 1 << 16).decode(errors="replace")
             except BlockingIOError:
                 pass
-            return text in self.seen
+            return text in self.pending
 
         try:
             zk.wait_for(repr(text), found, deadline=15.0)
         except AssertionError as e:
-            raise AssertionError(f"{e}; there is {self.seen!r}") from None
-        before, _, self.seen = self.seen.partition(text)
+            raise AssertionError(f"{e}; the output is {self.pending!r}") from None
+        before, _, self.pending = self.pending.partition(text)
         return before
 
     def type(self, keys):
         os.write(self.master, keys.encode())
 
     def run(self, line):
-        """Types a line once there is a prompt; gives what is printed up to the next one."""
+        """Enters a line at the current prompt. Returns the output up to the next prompt."""
         self.type(f"{line}\r")
         self.until("\n")
         return self.until(PROMPT)
 
     def exit_code(self):
-        """Waits for the end."""
-        _, status = zk.wait_for("the shell's end", lambda: self._ended())
+        """Waits until the shell exits."""
+        _, status = zk.wait_for("the shell to exit", lambda: self._reap())
         return os.waitstatus_to_exitcode(status)
 
-    def _ended(self):
-        ended = os.waitpid(self.pid, os.WNOHANG)
-        return ended if ended[0] else None
+    def _reap(self):
+        result = os.waitpid(self.pid, os.WNOHANG)
+        return result if result[0] else None
 
-    def is_as_before(self):
+    def has_original_mode(self):
         return termios.tcgetattr(self.slave) == self.mode
 
 
@@ -99,12 +99,12 @@ def shell(server, tmp_path):
 
 def test_a_line_is_edited(shell):
     terminal = shell()
-    assert "[zookeeper]" in terminal.run(f"s /x{RUBOUT}{HOME}l")
-    assert "[zookeeper]" in terminal.run(f"lx /{LEFT}{LEFT}{RUBOUT}s")
+    assert "[zookeeper]" in terminal.run(f"s /x{BACKSPACE}{HOME}l")
+    assert "[zookeeper]" in terminal.run(f"lx /{LEFT}{LEFT}{BACKSPACE}s")
     assert "Created /grüße" in terminal.run("create /grüßen\x7f '好 b'")
     assert "好 b" in terminal.run("get /grüße")
     assert "[grüße, zookeeper]" in terminal.run("\x12/x\x07\x12ls /\x05")
-    # A line that is given up is not run.
+    # A cancelled line is not run.
     terminal.type("create /no\x03")
     terminal.until("\n")
     terminal.until(PROMPT)
@@ -122,16 +122,16 @@ def test_tab_completes(shell):
     assert "[]" in terminal.run("q\t")
 
 
-def test_what_is_pasted_runs_when_enter_is_pressed(shell):
+def test_pasted_text_runs_only_after_enter(shell):
     terminal = shell()
     terminal.type("\x1b[200~create /a\ncreate /b\t\n\x1b[201~")
     terminal.until("/b^I")
-    said = terminal.run("")
-    assert "Created /a" in said + terminal.until(PROMPT)
+    output = terminal.run("")
+    assert "Created /a" in output + terminal.until(PROMPT)
     assert "[a, b, zookeeper]" in terminal.run("ls /")
 
 
-def test_an_event_leaves_the_line_whole(server, shell):
+def test_a_watch_event_preserves_the_input_line(server, shell):
     terminal, other = shell(), shell()
     terminal.run("addWatch /")
     terminal.type("ls /zoo")
@@ -142,7 +142,7 @@ def test_an_event_leaves_the_line_whole(server, shell):
     assert "[config, quota]" in terminal.run("keeper")
 
 
-def test_data_command_no_terminal(shell):
+def test_escape_sequences_in_data_are_escaped(shell):
     terminal = shell()
     terminal.run("\x1b[200~create /a x\x1b[31my\x1b[201~")
     assert r"x\u{1b}[31my" in terminal.run("get /a")
@@ -164,19 +164,19 @@ def test_the_history_outlives_the_shell_but_has_no_passwords(shell, tmp_path):
     [("quit\r", 0), ("\x04", 0), ("\x03", 0), (signal.SIGTERM, 143), (signal.SIGINT, 130)],
     ids=["quit", "ctrl-d", "ctrl-c", "SIGTERM", "SIGINT"],
 )
-def test_the_terminal_is_left_as_it_was(shell, end, code):
+def test_the_terminal_mode_is_restored(shell, end, code):
     terminal = shell()
-    zk.wait_for("a terminal without echo", lambda: not terminal.is_as_before())
+    zk.wait_for("a terminal without echo", lambda: not terminal.has_original_mode())
     if isinstance(end, str):
         terminal.type(end)
     else:
         os.kill(terminal.pid, end)
     assert terminal.exit_code() == code
-    assert terminal.is_as_before()
+    assert terminal.has_original_mode()
     terminal.until("\x1b[?2004l")
 
 
 def test_a_dumb_terminal_gets_plain_text(shell):
     terminal = shell(term="dumb")
-    assert terminal.is_as_before()
+    assert terminal.has_original_mode()
     assert "\x1b" not in terminal.run("ls /")

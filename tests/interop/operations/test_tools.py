@@ -1,4 +1,4 @@
-"""Tools for files: what Apache's print, ours print, of the same snapshots and logs."""
+"""The snapshot and transaction log tools print what Apache's tools print for the same files."""
 
 import os
 import re
@@ -19,33 +19,33 @@ JAVA = {
 }
 
 
-def ours(tool, *words, said=""):
-    return run([zk.binary(), tool, *words], said)
+def ours(tool, *args, stdin=""):
+    return run([zk.binary(), tool, *args], stdin)
 
 
-def java(tool, *words, said=""):
-    return run([*zk.java(), JAVA[tool], *words], said)
+def java(tool, *args, stdin=""):
+    return run([*zk.java(), JAVA[tool], *args], stdin)
 
 
-def run(command, said):
-    """Its exit code, and what it prints."""
+def run(command, stdin):
+    """Returns the exit code and the standard output."""
     done = subprocess.run(
-        command, check=False, input=said.encode(), capture_output=True, timeout=60
+        command, check=False, input=stdin.encode(), capture_output=True, timeout=60
     )
     return done.returncode, done.stdout.decode(errors="replace")
 
 
-def both(tool, *words, said=""):
+def both(tool, *args, stdin=""):
     (code, text), (java_code, java_text) = (
-        ours(tool, *words, said=said),
-        java(tool, *words, said=said),
+        ours(tool, *args, stdin=stdin),
+        java(tool, *args, stdin=stdin),
     )
     assert code == java_code == 0
     return text, java_text
 
 
 def blocks(text):
-    """Java has children, and sessions, in any order."""
+    """Java lists children and sessions in arbitrary order."""
     return sorted(sorted(block.splitlines()) for block in text.split("----\n"))
 
 
@@ -85,21 +85,21 @@ def test_comparison(limits):
     files = ("-l", PLAIN / "snapshot.0", "-r", PLAIN / "snapshot.11d")
     text, expected = both("snapshot-compare", *files, *limits)
     if "-d" in limits:
-        # How it went through the lists is nobody's business.
-        chatter = r"(?m)^(Comparing .* to .*|left is less|right is less|same)\n"
-        expected = re.sub(chatter, "", expected)
+        # IronKeeper omits the trace of the comparison algorithm.
+        trace = r"(?m)^(Comparing .* to .*|left is less|right is less|same)\n"
+        expected = re.sub(trace, "", expected)
     assert without_time(text) == without_time(expected)
 
 
-def lines_of(text):
-    """Without the parts of a multi: Java prints their bytes as they are."""
+def without_multi_bodies(text):
+    """Removes the operations of a multi, which Java prints as raw bytes."""
     return re.sub(r"(?s) multi .*?(\n(?=\d+/\d+/\d+, |EOF))", r" multi\1", text)
 
 
 @pytest.mark.parametrize("log", ["plain/version-2/log.1", "reconfig/version-2/log.1"])
 def test_log(log):
     file = GOLDEN / log if (GOLDEN / log).exists() else next((GOLDEN / log).parent.glob("log.*"))
-    text, expected = map(lines_of, both("txnlog", file))
+    text, expected = map(without_multi_bodies, both("txnlog", file))
     assert len(text) > 500
     assert text == expected
 
@@ -109,20 +109,20 @@ def test_log_with_wrong_checksums(tmp_path):
     content = bytearray((PLAIN / "log.1").read_bytes())
     content[20] ^= 1
     log.write_bytes(content)
-    text, expected = map(lines_of, both("txnlog", log))
+    text, expected = map(without_multi_bodies, both("txnlog", log))
     assert "CRC ERROR - " in text and text == expected
     results = []
-    for tool, words, said in ((ours, "-ry", ""), (java, "-ry", ""), (ours, "-r", "what\ny\n")):
-        code, text = tool("txnlog", words, log, said=said)
+    for tool, args, stdin in ((ours, "-ry", ""), (java, "-ry", ""), (ours, "-r", "what\ny\n")):
+        code, text = tool("txnlog", args, log, stdin=stdin)
         assert code == 0 and "with 1 fixed CRC error(s)" in text
         fixed = tmp_path / "log.1.fixed"
         results.append(fixed.read_bytes().rstrip(b"\0"))
         fixed.unlink()
     assert results[0] == results[1] == results[2]
-    assert ours("txnlog", "-r", log, said="a")[0] == 1
+    assert ours("txnlog", "-r", log, stdin="a")[0] == 1
 
 
-def test_log_cut_at_a_transaction(tmp_path):
+def test_log_chopped_at_a_transaction(tmp_path):
     log = tmp_path / "log.1"
     shutil.copy(PLAIN / "log.1", log)
     text, expected = both("txnlog", "-c", "-z", "0x20", log)
@@ -134,14 +134,14 @@ def test_log_cut_at_a_transaction(tmp_path):
     assert ours("txnlog", "-c", "-z", "0xffff", log)[0] == 1
 
 
-def test_wrong_words():
-    for words in (
+def test_invalid_arguments():
+    for args in (
         ["snapshot"],
         ["snapshot", "-x", "f"],
         ["snapshot-summary", "f"],
         ["snapshot-compare"],
     ):
-        assert ours(*words)[0] == 2
+        assert ours(*args)[0] == 2
     assert ours("snapshot", "nowhere")[0] == 2
     assert ours("txnlog")[0] == ours("txnlog", "nowhere")[0] == 1
 
@@ -156,7 +156,7 @@ def test_wrong_words():
     ],
 )
 def test_scripts(script, code):
-    """Without words each says what it wants."""
+    """Without arguments, each prints its usage."""
     command = [zk.REPO / "bin" / script]
     environment = {**os.environ, "IRONKEEPER": str(zk.binary())}
     done = subprocess.run(command, check=False, capture_output=True, env=environment, timeout=60)

@@ -1,5 +1,4 @@
-"""What waits for a disk that hangs has a bound, whoever answers in its place: no server dies of
-memory, and the others go on."""
+"""Memory stays bounded while one server's disk hangs, and the other servers keep serving."""
 
 import subprocess
 import threading
@@ -12,10 +11,10 @@ from harness.ensembles import assert_one_tree, put, wait_leader_among
 from wire import buffer, create, i32, multi, string
 
 MB = 1 << 20
-# Beside what may wait: the process itself, what is under way, the last transactions.
-MOST = 500 * MB
+# The queue limit, plus the process itself, requests in flight and recent transactions.
+MEMORY_LIMIT = 500 * MB
 
-HANGS = r"""
+HANGING_FDATASYNC = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdlib.h>
@@ -29,27 +28,27 @@ int fdatasync(int fd) {
 
 
 class Disk:
-    """The disk of a server that is not started yet: it hangs when told to."""
+    """Makes fdatasync block on demand. Create it before the server starts."""
 
     def __init__(self, server, library):
-        self.sign = server.directory / "hangs"
-        server.launcher = ["env", f"LD_PRELOAD={library}", f"HANGS={self.sign}"]
+        self.marker = server.directory / "hangs"
+        server.launcher = ["env", f"LD_PRELOAD={library}", f"HANGS={self.marker}"]
 
     def hang(self):
-        self.sign.touch()
+        self.marker.touch()
 
-    def go_on(self):
-        self.sign.unlink()
+    def resume(self):
+        self.marker.unlink()
 
 
 @pytest.fixture
 def ensemble(lab, quorum_kind):
-    """Three servers, each with a `disk`. What may wait is full long before `syncLimit` is over."""
+    """Three servers, each with a `disk`. Their queues fill up long before `syncLimit` expires."""
     if quorum_kind != zk.OURS:
-        pytest.skip("it keeps in memory whatever waits")
+        pytest.skip("Java's queues are unbounded")
     library = lab.directory / "hangs.so"
     source = library.with_suffix(".c")
-    source.write_text(HANGS)
+    source.write_text(HANGING_FDATASYNC)
     subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
     ensemble = lab.ensemble([quorum_kind] * 3, {"tickTime": 1000, "syncLimit": 25})
     for server in ensemble:
@@ -63,7 +62,7 @@ def resident(server):
 
 
 class Writers:
-    """Four clients of one server that write 100 KB again and again, as long as it lets them."""
+    """Four clients that keep writing 100 KB values to one server, reconnecting when necessary."""
 
     def __init__(self, server):
         self.stopped = threading.Event()
@@ -97,27 +96,27 @@ class Writers:
             thread.join()
 
 
-def write_until(gone, writes_to, ensemble):
-    """Writes until a server whose disk hangs is out of it, and nobody has taken much memory."""
-    with Writers(writes_to):
+def write_until_it_leaves(hung, target, ensemble):
+    """Writes until the server with the hung disk stops serving, checking memory throughout."""
+    with Writers(target):
 
-        def is_gone():
-            taken = [resident(server) >> 20 for server in ensemble]
-            assert max(taken) < MOST >> 20, f"MB in memory: {taken}"
-            return gone.mode() is None
+        def has_left():
+            usage = [resident(server) >> 20 for server in ensemble]
+            assert max(usage) < MEMORY_LIMIT >> 20, f"resident memory in MB: {usage}"
+            return hung.mode() is None
 
-        zk.wait_for("it to leave", is_gone, 300)
+        zk.wait_for("the server with the hung disk to stop serving", has_left, 300)
 
 
 def test_a_leader_whose_disk_hangs(ensemble):
-    """Its followers acknowledge everything: it hands over to one of them."""
+    """Its followers still acknowledge every write. It steps down, and one of them takes over."""
     leader, follower = ensemble[3], ensemble[1]
     leader.disk.hang()
-    write_until(leader, follower, ensemble)
+    write_until_it_leaves(leader, follower, ensemble)
     wait_leader_among([ensemble[1], ensemble[2]])
     follower.wait_serving()
     put(tree.client(follower), "/without")
-    leader.disk.go_on()
+    leader.disk.resume()
     leader.wait_serving()
     assert_one_tree(ensemble, ["/without"])
 
@@ -125,32 +124,32 @@ def test_a_leader_whose_disk_hangs(ensemble):
 def test_a_follower_whose_disk_hangs(ensemble):
     leader, follower = ensemble[3], ensemble[1]
     follower.disk.hang()
-    write_until(follower, leader, ensemble)
+    write_until_it_leaves(follower, leader, ensemble)
     put(tree.client(leader), "/without")
-    follower.disk.go_on()
+    follower.disk.resume()
     # It has a gigabyte to catch up with.
     follower.wait_serving(120)
     assert_one_tree(ensemble, ["/without"])
 
 
-def test_memory_comes_back_when_nodes_are_deleted(lab):
-    """Also that of small ones, which lie between others."""
+def test_memory_is_released_when_znodes_are_deleted(lab):
+    """This includes small znodes, whose allocations are interleaved with others."""
     server = lab.server(zk.OURS).start()
     client = tree.client(server)
     small = [f"/{n}" for n in range(40_000)]
     for first in range(0, len(small), 500):
-        some = [(wire.CREATE, create(path, bytes(1000))) for path in small[first : first + 500]]
-        tree.must(client, wire.MULTI, multi(*some))
+        batch = [(wire.CREATE, create(path, bytes(1000))) for path in small[first : first + 500]]
+        tree.must(client, wire.MULTI, multi(*batch))
     for n in range(60):
         tree.must(client, wire.CREATE, create(f"/large-{n}", bytes(1_000_000)))
     full = resident(server)
     for n in range(60):
         tree.must(client, wire.DELETE, string(f"/large-{n}") + i32(-1))
     for first in range(0, len(small), 500):
-        some = [(wire.DELETE, string(path) + i32(-1)) for path in small[first : first + 500]]
-        tree.must(client, wire.MULTI, multi(*some))
-    # The last transactions are kept for followers.
+        batch = [(wire.DELETE, string(path) + i32(-1)) for path in small[first : first + 500]]
+        tree.must(client, wire.MULTI, multi(*batch))
+    # Evicts the large transactions from the cache that is kept for followers.
     tree.must(client, wire.CREATE, create("/last", b""))
     for _ in range(600):
         tree.must(client, wire.SET_DATA, string("/last") + buffer(b"") + i32(-1))
-    zk.wait_for("memory to come back", lambda: resident(server) < full / 2, 20)
+    zk.wait_for("memory to be released", lambda: resident(server) < full / 2, 20)

@@ -44,7 +44,7 @@ def mix(request, quorum_kind):
 def main_mix(mix, request, long):
     """In the short form only some of them: each kind leads, and each follows each."""
     if not long and request.node.callspec.params["mix"] not in (0, 3, 6, 7, 8):
-        pytest.skip("only in the long form")
+        pytest.skip("only with --long")
     return mix
 
 

@@ -403,7 +403,7 @@ def test_as_java(lab, quorum_kind, scenario):
 def test_mixed(lab, quorum_kind, scenario, leads, long):
     """The highest id leads at first. In the short form the scenario with most steps alone."""
     if not long and scenario is not grows_and_shrinks:
-        pytest.skip("only in the long form")
+        pytest.skip("only with --long")
     one, other = (quorum_kind, zk.JAVA) if leads == zk.JAVA else (zk.JAVA, quorum_kind)
     assert play(lab, scenario, [one, one, other, one, other])
 

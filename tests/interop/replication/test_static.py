@@ -6,7 +6,7 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, synced
-from harness.reconfig import alone
+from harness.reconfig import make_standalone
 from wire import create, flag, string
 
 STATIC = CONFIG | {"reconfigEnabled": "false"}
@@ -23,7 +23,7 @@ def test_standalone_becomes_three_and_back(lab, quorum_kind, before):
     """What it had is on each of the three, its sessions live; any of the three has it all alone."""
     ensemble = lab.ensemble([quorum_kind] * 3, STATIC, tree.FLAGS)
     first, last = ensemble[1], ensemble[3]
-    members = alone(first)
+    members = make_standalone(first)
     first.become(zk.JAVA if before == zk.JAVA else quorum_kind).start()
     assert first.mode() == "standalone"
     for connection in tree.write(first):
@@ -51,7 +51,7 @@ def test_standalone_becomes_three_and_back(lab, quorum_kind, before):
     for server in ensemble:
         assert data(server) == had
     ensemble.stop()
-    alone(last)
+    make_standalone(last)
     last.start()
     assert last.mode() == "standalone"
     assert data(last) == had

@@ -124,7 +124,7 @@ MANY = [f"/many-{n}" for n in range(700)]
 def test_transactions_from_the_leaders_disk(lab, pair, factor, way, long):
     """The leader sends from its log what it has no longer in memory, unless it is told not to."""
     if zk.OLD_JAVA in pair and not long:
-        pytest.skip("only in the long form")
+        pytest.skip("only with --long")
     leading, learning = pair
     flags = [FEW_KEPT, f"-Dzookeeper.snapshotSizeFactor={factor}"]
     ensemble = begin(lab, [learning, leading, leading], flags)

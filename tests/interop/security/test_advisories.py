@@ -10,7 +10,7 @@ from harness import tree, zk
 from harness.certificates import PASSWORD
 from harness.client_tls import serve as serve_tls
 from harness.ensembles import CONFIG, said
-from harness.quorum_tls import ONLY_TLS, stores
+from harness.quorum_tls import TLS_ONLY, stores
 from harness.sasl import MODULE, Login, serve
 from harness.shells import our_shell, run
 from wire import acls, buffer, create, flag, i32, i64, string, strings
@@ -72,7 +72,7 @@ def test_multi_read_limits(lab, limits):
         ([children] * 2, over),
     ]:
         tree.must(client, wire.MULTI_READ, wire.multi(*reads), error)
-        # Behind a pending write, another thread answers the read.
+        # After a pending write, a different thread answers the read.
         client.send(wire.SET_DATA, string("/empty") + buffer(b"") + i32(-1))
         tree.must(client, wire.MULTI_READ, wire.multi(*reads), error)
 
@@ -104,8 +104,8 @@ def test_malformed_quota_nodes(lab):
                 )
         tree.must(client, wire.CREATE, create(f"/{number}/child", b"data"))
     # The first restart replays the log; the second reads the snapshot that the first wrote.
-    for end in (server.kill, server.stop):
-        end()
+    for terminate in (server.kill, server.stop):
+        terminate()
         client = tree.client(server.start())
         for number in range(len(texts)):
             tree.must(client, wire.SET_DATA, string(f"/{number}/child") + buffer(b"") + i32(-1))
@@ -142,8 +142,8 @@ def test_forwarded_address_is_ignored_by_default(lab, trusted):
     acl = acls([(31, "ip", "192.0.2.1")])
     tree.must(tree.client(server), wire.SET_ACL, string("/") + acl + i32(-1))
     headers = {"Authorization": "ip", "X-Forwarded-For": "192.0.2.1"}
-    answer = zk.wait_for("an answer", lambda: server.http("/commands/snapshot", headers=headers))
-    assert answer[0] == (200 if trusted else 403)
+    response = zk.wait_for("a response", lambda: server.http("/commands/snapshot", headers=headers))
+    assert response[0] == (200 if trusted else 403)
 
 
 def test_watch_listings_are_disabled_by_default(lab):
@@ -168,7 +168,7 @@ def test_passwords_are_not_logged(lab, authority, monkeypatch):
 def test_hostnames_are_verified_in_fips_mode(lab, authority):
     checks = {"hostnameVerification": "true", "clientHostnameVerification": "true"}
     authority.issue("elsewhere", extensions="subjectAltName=DNS:elsewhere.example")
-    config = CONFIG | ONLY_TLS | {"fips-mode": "true"} | stores(authority, **checks)
+    config = CONFIG | TLS_ONLY | {"fips-mode": "true"} | stores(authority, **checks)
     ensemble = lab.ensemble([zk.OURS] * 3, config)
     ensemble[3].config |= stores(authority, "elsewhere", **checks)
     ensemble.start(wait=False)

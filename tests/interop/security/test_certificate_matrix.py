@@ -1,5 +1,5 @@
-"""Java and IronKeeper judge the same certificate chains, on the client port and the quorum ports.
-IronKeeper accepts no chain that Java rejects; where it is stricter, its log names the cause."""
+"""Java and IronKeeper validate the same certificate chains, on the client and quorum ports.
+IronKeeper accepts no chain that Java rejects; where it is stricter, it logs the cause."""
 
 import contextlib
 import socket
@@ -57,12 +57,12 @@ def both(kind):
 
 def test_client_port(lab, kind, matrix):
     names = {}
-    for one in both(kind):
-        server = lab.server(one, matrix_settings(matrix)).start()
+    for each in both(kind):
+        server = lab.server(each, matrix_settings(matrix)).start()
         ids = {case.name: identities(server, case.file) for case in matrix.cases}
         verdicts = {name: bool(found) for name, found in ids.items()}
         assert_verdicts(server, matrix.cases, verdicts, AS_CLIENT, TLS13)
-        names[one] = {name: found["x509"] for name, found in ids.items() if found}
+        names[each] = {name: found["x509"] for name, found in ids.items() if found}
     # Java gives distinct names the same identity if they are not valid UTF-8.
     lossy = {name for name, identity in names[zk.JAVA].items() if "\ufffd" in identity}
     exact = names[kind].keys() - lossy
@@ -81,14 +81,14 @@ def test_a_stricter_verdict_names_its_cause(lab, kind, matrix):
 
 
 def test_incoming_quorum_connections(lab, kind, matrix):
-    for one in both(kind):
-        server = member(lab, one, matrix_settings(matrix)).start()
+    for each in both(kind):
+        server = member(lab, each, matrix_settings(matrix)).start()
         verdicts = {case.name: election_port_accepts(server, case.file) for case in matrix.cases}
         assert_verdicts(server, matrix.cases, verdicts, AS_CLIENT, TLS12)
 
 
 def present(listener, case, verdicts):
-    """Plays a peer's election port for one connection."""
+    """Acts as a peer's election port for one connection."""
     with listener, contextlib.suppress(TimeoutError):
         plain = listener.accept()[0]
         plain.settimeout(60)
@@ -101,7 +101,7 @@ def present(listener, case, verdicts):
 
 
 def test_outgoing_quorum_connections(lab, kind, matrix):
-    for one in both(kind):
+    for each in both(kind):
         verdicts, ports, peers = {}, [], []
         for case in matrix.cases:
             listener = socket.create_server(("127.0.0.1", 0))
@@ -109,8 +109,12 @@ def test_outgoing_quorum_connections(lab, kind, matrix):
             listener.settimeout(120)
             peers.append(threading.Thread(target=present, args=(listener, case, verdicts)))
             peers[-1].start()
-        patient = {"tickTime": 10_000, "cnxTimeout": 60_000, "quorum.cnxn.threads.size": len(ports)}
-        server = member(lab, one, matrix_settings(matrix) | patient, ports).start(wait=False)
+        long_timeouts = {
+            "tickTime": 10_000,
+            "cnxTimeout": 60_000,
+            "quorum.cnxn.threads.size": len(ports),
+        }
+        server = member(lab, each, matrix_settings(matrix) | long_timeouts, ports).start(wait=False)
         for peer in peers:
             peer.join()
         server.kill()

@@ -1,4 +1,4 @@
-"""Clients that log in by SASL DIGEST-MD5, with users of a JAAS file: byte for byte as on Java."""
+"""SASL DIGEST-MD5 authentication of clients against a JAAS file matches Java byte for byte."""
 
 import os
 import subprocess
@@ -9,93 +9,93 @@ from kazoo.security import make_acl
 
 import wire
 from harness import javatools, tree, zk
-from harness.sasl import USERS, Login, answer, serve
+from harness.sasl import USERS, Login, digest_response, serve
 from wire import buffer, create, flag, i32, string
 
 
-def who_comes(server):
-    """Those who prove who they are, and others."""
+def logins(server):
+    """Logins with valid and invalid credentials and fields."""
     for user, password in (("bob", "bobsecret"), ("jürg", "päss"), ("bob", "x"), ("eve", "")):
         client = Login(server)
         client.log_in(user, password)
-        client.look()
-        client.ask(wire.WHO_AM_I, b"")
-        yield client.told
+        client.read_and_ping()
+        client.request(wire.WHO_AM_I, b"")
+        yield client.replies
     for changes in (
         {"realm": "other"}, {"digest-uri": "zookeeper/other"}, {"qop": "auth-int"},
         {"digest-uri": "ZOOKEEPER/zk-sasl-md5"}, {"nonce": "other"}, {"more": "a, b"},
         {"charset": "latin-1"}, {"authzid": "eve"},
     ):  # fmt: skip
         client = Login(server)
-        client.token(answer(client.token(b""), "bob", "bobsecret", **changes))
-        client.look()
-        yield changes, client.told
+        client.token(digest_response(client.token(b""), "bob", "bobsecret", **changes))
+        client.read_and_ping()
+        yield changes, client.replies
 
 
-def what_is_sent(server):
-    """Tokens that are none, or too many."""
+def invalid_tokens(server):
+    """Malformed and surplus tokens."""
     for tokens in ([b"x", b"x"], [b"", b""], [b"", b"x" * 5000], [b"", b'username="b']):
         client = Login(server)
         for token in tokens:
             client.token(token)
-        client.look()
-        yield tokens, client.told
+        client.read_and_ping()
+        yield tokens, client.replies
     client = Login(server)
     client.log_in("bob", "bobsecret")
     client.token(b"")
-    client.look()
-    yield client.told
+    client.read_and_ping()
+    yield client.replies
     client = Login(server)
-    client.ask(wire.AUTH, i32(0) + string("sasl") + buffer(b"bob"))
-    yield client.told
+    client.request(wire.AUTH, i32(0) + string("sasl") + buffer(b"bob"))
+    yield client.replies
 
 
-def what_users_may(server):
-    """ACLs of the scheme, and who passes them."""
-    bob, nobody, root = Login(server), Login(server), Login(server)
+def sasl_acls(server):
+    """ACLs with the sasl scheme, for the owner, an anonymous client and the superuser."""
+    bob, anonymous, root = Login(server), Login(server), Login(server)
     bob.log_in("bob", "bobsecret")
     root.log_in("super", "adminsecret")
     for name in ("bob", "eve", "bob@R", "b/h@R", "b@R@S", "anyone", "b/h/i@R"):
         path = "/" + name.replace("/", "-")
-        bob.ask(wire.CREATE, create(path, acl=[(31, "sasl", name)]))
-        for client in (bob, nobody, root):
-            client.ask(wire.GET_DATA, string(path) + flag(False))
-    bob.ask(wire.CREATE, create("/mine", acl=[(31, "auth", "")]))
-    bob.ask(wire.GET_ACL, string("/mine"))
-    nobody.ask(wire.DELETE, string("/mine") + i32(-1))
-    yield bob.told, nobody.told, root.told
+        bob.request(wire.CREATE, create(path, acl=[(31, "sasl", name)]))
+        for client in (bob, anonymous, root):
+            client.request(wire.GET_DATA, string(path) + flag(False))
+    bob.request(wire.CREATE, create("/mine", acl=[(31, "auth", "")]))
+    bob.request(wire.GET_ACL, string("/mine"))
+    anonymous.request(wire.DELETE, string("/mine") + i32(-1))
+    yield bob.replies, anonymous.replies, root.replies
 
 
 @pytest.mark.parametrize(
-    ("play", "flags"),
+    ("scenario", "flags"),
     [
-        (who_comes, []),
-        (who_comes, ["zookeeper.sessionRequireClientSASLAuth=true"]),
-        (who_comes, ["zookeeper.allowSaslFailedClients=true"]),
-        (what_is_sent, []),
-        (what_is_sent, ["zookeeper.enforce.auth.enabled=true",
+        (logins, []),
+        (logins, ["zookeeper.sessionRequireClientSASLAuth=true"]),
+        (logins, ["zookeeper.allowSaslFailedClients=true"]),
+        (invalid_tokens, []),
+        (invalid_tokens, ["zookeeper.enforce.auth.enabled=true",
                         "zookeeper.enforce.auth.schemes=sasl"]),
-        (what_users_may, ["zookeeper.letAnySaslUserDoX=anyone"]),
-        (what_users_may, ["zookeeper.superUser=bob"]),
+        (sasl_acls, ["zookeeper.letAnySaslUserDoX=anyone"]),
+        (sasl_acls, ["zookeeper.superUser=bob"]),
     ],
 )  # fmt: skip
-def test_sasl(lab, kind, play, flags):
+def test_sasl(lab, kind, scenario, flags):
     flags = [f"-D{flag}" for flag in flags]
-    java, other = (list(play(serve(lab, k, *flags))) for k in (zk.JAVA, kind))
+    java, other = (list(scenario(serve(lab, k, *flags))) for k in (zk.JAVA, kind))
     assert other == java
 
 
 def test_without_users_for_clients(lab, kind):
-    """Java goes on without SASL."""
+    """Java starts without SASL if the JAAS file has no Server section."""
     users = USERS.replace("Server", "Client")
-    told = []
+    replies = []
     for each in (zk.JAVA, kind):
         client = Login(serve(lab, each, users=users))
         client.token(b"")
         client.token(b"x")
-        client.look()
-        told.append(client.told)
-    assert told[0] == told[1]
+        client.read_and_ping()
+        replies.append(client.replies)
+    assert replies[0] == replies[1]
 
 
 @pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
@@ -113,7 +113,7 @@ def test_a_java_client_logs_in(lab, kind, version):
         "org.apache.zookeeper.ZooKeeperMain", "-server", server.address, "create", "/j", "x",
         "auth::r", classpath=zk.classpath(version),
     )  # fmt: skip
-    # Who has not logged in cannot give rights to `auth`.
+    # An ACL with the scheme `auth` is rejected unless the client has authenticated.
     subprocess.run(command, env=options, check=True, capture_output=True, timeout=60)
     reader = tree.client(server)
     assert reader.call(wire.GET_DATA, string("/j") + flag(False)) == -102

@@ -1,5 +1,5 @@
-"""Everything at once, as ensembles in production have it: TLS and SASL for clients and between
-servers, and ACLs that name who comes by them."""
+"""Fully secured ensembles, as in production: TLS and SASL for clients and between servers, and ACLs
+for the resulting identities."""
 
 import contextlib
 
@@ -11,7 +11,7 @@ from kazoo.security import make_acl, make_digest_acl
 from harness import client_tls, quorum_sasl, sasl, tree, zk
 from harness.certificates import PASSWORD
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, synced, wait_leader_among
-from harness.quorum_tls import BOTH, BY_TLS, ONLY_TLS, PLAIN
+from harness.quorum_tls import PLAIN, TLS_ONLY, TLS_UNIFIED, UNIFIED
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 
@@ -22,13 +22,19 @@ ACLS = {
 }
 
 
-def secured(lab, kinds, authority, between):
-    """Not started. Its key stores are keytool's."""
-    lines = CONFIG | between | client_tls.settings(authority)
+def secured(lab, kinds, authority, quorum_settings):
+    """A stopped ensemble with JKS stores from keytool."""
+    lines = CONFIG | quorum_settings | client_tls.settings(authority)
     for store in ("key", "trust"):
-        own = {"location": authority.made(f"{store}-jks"), "password": PASSWORD, "type": "JKS"}
-        lines |= {f"ssl.quorum.{store}Store.{name}": value for name, value in own.items()}
-    logins = quorum_sasl.users(lab.directory, more=sasl.USERS)
+        store_settings = {
+            "location": authority.store(f"{store}-jks"),
+            "password": PASSWORD,
+            "type": "JKS",
+        }
+        lines |= {
+            f"ssl.quorum.{store}Store.{name}": value for name, value in store_settings.items()
+        }
+    logins = quorum_sasl.jaas_flags(lab.directory, more=sasl.USERS)
     ensemble = lab.ensemble(kinds, lines, [*tree.FLAGS, *logins, sasl.PROVIDER])
     for server in ensemble:
         server.config["secureClientPort"] = zk.free_port()
@@ -40,8 +46,8 @@ def addresses(*servers):
     return ",".join(f"localhost:{server.config['secureClientPort']}" for server in servers)
 
 
-def known_as(authority, name):
-    """kazoo's options. Only bob logs in, too."""
+def credentials(authority, name):
+    """kazoo options for the certificate `name`. Only bob also authenticates with SASL."""
     private, pem = authority.issue(name)
     files = {"certfile": str(pem), "keyfile": str(private), "ca": str(authority.pem)}
     return files | {"use_ssl": True, "sasl_options": LOGIN if name == "bob" else None}
@@ -60,31 +66,31 @@ def connected(address, **options):
 
 
 def protect(server, authority):
-    with connected(addresses(server), **known_as(authority, "bob")) as bob:
+    with connected(addresses(server), **credentials(authority, "bob")) as bob:
         for path, acl in ACLS.items():
             bob.create(path, b"for bob", [acl])
 
 
 def assert_protected(server, authority):
     with (
-        connected(addresses(server), **known_as(authority, "bob")) as bob,
-        connected(addresses(server), **known_as(authority, "eve")) as eve,
+        connected(addresses(server), **credentials(authority, "bob")) as bob,
+        connected(addresses(server), **credentials(authority, "eve")) as eve,
     ):
         for path in ACLS:
             assert bob.get(path)[0] == b"for bob"
             with pytest.raises(NoAuthError):
                 eve.get(path)
-            # About these the leader decides, by what this server tells it of the client.
+            # The leader authorizes writes, using the identities that this server forwards.
             bob.set(path, b"for bob")
             with pytest.raises(NoAuthError):
                 eve.set(path, b"for eve")
 
 
 def test_migration(lab, quorum_kind, authority):
-    """Server by server and back, with the same files, while clients write."""
-    ensemble = secured(lab, [zk.JAVA] * 3, authority, ONLY_TLS | quorum_sasl.ALL)
+    """A rolling migration from Java and back, on the same files and under load."""
+    ensemble = secured(lab, [zk.JAVA] * 3, authority, TLS_ONLY | quorum_sasl.ALL)
     protect(ensemble.start_led_by_last()[1], authority)
-    with Loads(ensemble, 1, addresses(*ensemble), **known_as(authority, "eve")) as loads:
+    with Loads(ensemble, 1, addresses(*ensemble), **credentials(authority, "eve")) as loads:
         for target in (quorum_kind, zk.JAVA):
             for server in ensemble:
                 server.stop()
@@ -97,11 +103,13 @@ def test_migration(lab, quorum_kind, authority):
 
 @pytest.mark.parametrize("sasl", [{}, quorum_sasl.ALL], ids=["no-sasl", "sasl"])
 @pytest.mark.parametrize(
-    "tls", [PLAIN, BOTH, BY_TLS, ONLY_TLS], ids=["plain", "both", "by-tls", "only-tls"]
+    "tls",
+    [PLAIN, UNIFIED, TLS_UNIFIED, TLS_ONLY],
+    ids=["plain", "unified", "tls-unified", "tls-only"],
 )
 def test_each_kind_leads(lab, quorum_kind, authority, long, tls, sasl):
-    if not long and not (sasl and tls == BOTH):
-        pytest.skip("only in the long form")
+    if not long and not (sasl and tls == UNIFIED):
+        pytest.skip("only with --long")
     ensemble = secured(lab, [quorum_kind, quorum_kind, zk.JAVA], authority, tls | sasl)
     protect(ensemble.start_led_by_last()[1], authority)
     assert_protected(ensemble[2], authority)
@@ -111,9 +119,9 @@ def test_each_kind_leads(lab, quorum_kind, authority, long, tls, sasl):
     assert_one_tree(ensemble, [*ACLS, "/without"])
 
 
-def test_no_port_for_plain_text(lab, quorum_kind, authority):
+def test_no_plaintext_client_port(lab, quorum_kind, authority):
     """ZOOKEEPER-4276."""
-    ensemble = secured(lab, [quorum_kind] * 3, authority, ONLY_TLS | quorum_sasl.ALL)
+    ensemble = secured(lab, [quorum_kind] * 3, authority, TLS_ONLY | quorum_sasl.ALL)
     for server in ensemble:
         for key in ("server.1", "server.2", "server.3"):
             server.config[key] = server.config[key].split(";")[0]
@@ -123,8 +131,8 @@ def test_no_port_for_plain_text(lab, quorum_kind, authority):
 
 
 @pytest.mark.parametrize("algorithm", ["SHA-256", "SHA3-256"])
-def test_digests_by_another_algorithm(lab, kind, algorithm):
-    """What Java's server has protected opens to the same password here."""
+def test_another_digest_algorithm(lab, kind, algorithm):
+    """A digest ACL written by Java accepts the same password after migration."""
     flags = [f"-Dzookeeper.DigestAuthenticationProvider.digestAlg={algorithm}"]
     server, bob = lab.server(zk.JAVA, flags=flags).start(), [("digest", "bob:secret")]
     with connected(server.address, auth_data=bob) as client:

@@ -1,5 +1,5 @@
-"""Keystores and truststores as tools write them and people save them, on the client port and the
-election port. Java accepts each one; `--long` checks that too."""
+"""Keystores and truststores in the variants that tools and editors produce, on the client port and
+the election port. Java accepts each one; `--long` checks that too."""
 
 import ssl
 
@@ -9,7 +9,7 @@ import pytest
 from harness import zk
 from harness.certificate_matrix import P384, P521, PSS_KEY, Pki
 from harness.certificates import PASSWORD, keytool, run
-from harness.client_tls import ask
+from harness.client_tls import four_letter_word
 from harness.tls_probes import (
     TLS13,
     context,
@@ -39,7 +39,7 @@ def unwrapped(block):
 
 
 def values(der):
-    """The (tag, contents) pairs in a row."""
+    """Yields the (tag, contents) of consecutive DER values."""
     while der:
         digits = der[1] & 0x7F if der[1] & 0x80 else 0
         length = int.from_bytes(der[2 : 2 + digits], "big") if digits else der[1]
@@ -72,8 +72,8 @@ class Stores(Pki):
         self.server, client = self.issue(self.root), self.issue(self.root)
         self.client = self.bundle(client.key, client.pem)
         self.foreign_root = self.ca(None)
-        stranger = self.issue(self.foreign_root)
-        self.stranger = self.bundle(stranger.key, stranger.pem)
+        untrusted = self.issue(self.foreign_root)
+        self.untrusted = self.bundle(untrusted.key, untrusted.pem)
         self.keystore = self.bundle(self.server.key, self.server.pem)
 
     def write(self, suffix, data):
@@ -161,7 +161,7 @@ def presents_a_valid_certificate(server, stores):
     client = context(ssl.PROTOCOL_TLS_CLIENT, stores.client, TLS13)
     client.verify_mode = ssl.CERT_REQUIRED
     client.load_verify_locations(stores.root.pem)
-    return ask(server.config["secureClientPort"], client) == b"imok"
+    return four_letter_word(server.config["secureClientPort"], client) == b"imok"
 
 
 def test_keystores(lab, kinds, stores):
@@ -179,7 +179,7 @@ def test_truststores(lab, kinds, stores):
     for name, truststore, password in stores.truststores():
         for kind in kinds:
             server = member(lab, kind, tls_settings(stores.keystore, truststore, password)).start()
-            for file, is_trusted in [(stores.client, True), (stores.stranger, False)]:
+            for file, is_trusted in [(stores.client, True), (stores.untrusted, False)]:
                 assert bool(identities(server, file)) == is_trusted, (kind, name)
                 # With that many CAs, Java fails this TLS 1.2 handshake for every peer.
                 if kind == zk.OURS or "500 CAs" not in name:
@@ -192,4 +192,4 @@ def test_a_client_that_offers_one_group(lab, kind, stores, curve):
     server = lab.server(kind, tls_settings(stores.keystore, stores.root.pem, "")).start()
     client = context(ssl.PROTOCOL_TLS_CLIENT, stores.client, TLS13)
     client.set_ecdh_curve(curve)
-    assert ask(server.config["secureClientPort"], client) == b"imok"
+    assert four_letter_word(server.config["secureClientPort"], client) == b"imok"

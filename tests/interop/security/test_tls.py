@@ -1,4 +1,4 @@
-"""Clients that come by TLS: kazoo, Apache's Java client, openssl; and who is turned away."""
+"""TLS on the client port: kazoo, the Java and C clients, openssl, and rejected clients."""
 
 import re
 import ssl
@@ -9,8 +9,8 @@ from kazoo.client import KazooClient
 
 import wire
 from harness import javatools, zk
-from harness.certificates import PASSWORD, Authority
-from harness.client_tls import ask, context, http, kazoo, serve, settings
+from harness.certificates import PASSWORD, CertificateAuthority
+from harness.client_tls import context, four_letter_word, http_status, kazoo, serve, settings
 
 pytestmark = pytest.mark.usefixtures("program_with_tls")
 
@@ -32,10 +32,10 @@ def test_kazoo(lab, kind, authority):
 
 @pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
 def test_java_client(lab, kind, authority, version):
-    """Apache's shell: it says what it does, and answers come."""
+    """Apache's shell creates a znode that kazoo can read."""
     server = serve(lab, kind, authority)
-    store, secret = authority.made("key-java-p12"), PASSWORD
-    trust = authority.made("trust-java-p12")
+    store, secret = authority.store("key-java-p12"), PASSWORD
+    trust = authority.store("trust-java-p12")
     flags = {
         "client.secure": "true",
         "clientCnxnSocket": "org.apache.zookeeper.ClientCnxnSocketNetty",
@@ -43,9 +43,9 @@ def test_java_client(lab, kind, authority, version):
         "ssl.keyStore.type": "PKCS12", "ssl.trustStore.type": "PKCS12",
         "ssl.trustStore.location": trust, "ssl.trustStore.password": secret,
     }  # fmt: skip
-    words = ("-server", f"localhost:{server.secure_port}", "create", "/java", "was here")
+    args = ("-server", f"localhost:{server.secure_port}", "create", "/java", "was here")
     shell = "org.apache.zookeeper.ZooKeeperMain"
-    command = javatools.command(shell, *words, classpath=zk.classpath(version))
+    command = javatools.command(shell, *args, classpath=zk.classpath(version))
     command[1:1] = [f"-Dzookeeper.{name}={value}" for name, value in flags.items()]
     done = subprocess.run(command, capture_output=True, timeout=60, check=False)
     assert b"Created /java" in done.stdout + done.stderr, done
@@ -61,8 +61,8 @@ def test_c_client(lab, kind, authority):
     private, pem = authority.issue("bob")
     files = f"{authority.pem},{pem},{private},"
     command = [program, "-h", f"localhost:{server.secure_port}", "-s", files, "-c"]
-    for words in ("create /c", "set /c written", "get /c"):
-        done = subprocess.run([*command, words], capture_output=True, timeout=60, check=False)
+    for args in ("create /c", "set /c written", "get /c"):
+        done = subprocess.run([*command, args], capture_output=True, timeout=60, check=False)
     assert b"written" in done.stdout + done.stderr, done
     with kazoo(authority, server.secure_port) as client:
         assert client.get("/c")[0] == b"written"
@@ -79,32 +79,34 @@ def s_client(authority, port, *options, name="bob"):
 def test_versions(lab, kind, authority):
     server = serve(lab, kind, authority)
     old = ("-tls1_1", "-cipher", "DEFAULT@SECLEVEL=0")
-    spoken = [s_client(authority, server.secure_port, *v) for v in (["-tls1_2"], ["-tls1_3"], old)]
-    assert spoken == [True, True, False]
+    negotiated = [
+        s_client(authority, server.secure_port, *v) for v in (["-tls1_2"], ["-tls1_3"], old)
+    ]
+    assert negotiated == [True, True, False]
     server = serve(lab, kind, authority, ssl__enabledProtocols="TLSv1.2", ssl__ciphersuites=(
         "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"))  # fmt: skip
     suites = ("ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES256-GCM-SHA384")
-    spoken = [s_client(authority, server.secure_port, "-cipher", suite) for suite in suites]
-    assert spoken == [True, False]
+    negotiated = [s_client(authority, server.secure_port, "-cipher", suite) for suite in suites]
+    assert negotiated == [True, False]
     assert not s_client(authority, server.secure_port, "-tls1_3")
 
 
-@pytest.mark.parametrize("wanted", ["need", "want", "none"])
-def test_who_needs_a_certificate(lab, kind, authority, wanted):
-    """One that nobody knows is worse than none."""
-    server = serve(lab, kind, authority, ssl__clientAuth=wanted)
-    own = Authority(lab.directory)
-    stranger = context(authority, None)
-    private, pem = own.issue("stranger")
-    stranger.load_cert_chain(pem, private)
-    clients = (context(authority), context(authority, None), stranger)
-    answers = [ask(server.secure_port, client) == b"imok" for client in clients]
-    assert answers == [True, wanted != "need", wanted == "none"]
-    assert ask(server.secure_port, None) != b"imok", "plain text at a port for TLS"
+@pytest.mark.parametrize("mode", ["need", "want", "none"])
+def test_client_auth_modes(lab, kind, authority, mode):
+    """With `want`, a missing certificate is accepted but an untrusted one is not."""
+    server = serve(lab, kind, authority, ssl__clientAuth=mode)
+    other_ca = CertificateAuthority(lab.directory)
+    untrusted = context(authority, None)
+    private, pem = other_ca.issue("untrusted")
+    untrusted.load_cert_chain(pem, private)
+    clients = (context(authority), context(authority, None), untrusted)
+    accepted = [four_letter_word(server.secure_port, client) == b"imok" for client in clients]
+    assert accepted == [True, mode != "need", mode == "none"]
+    assert four_letter_word(server.secure_port, None) != b"imok", "the TLS port accepted plaintext"
 
 
 def test_certificates(lab, kind, authority):
-    """What Java takes, and what it refuses."""
+    """The same certificates are accepted and rejected as on Java."""
     server = serve(lab, kind, authority)
     issued = {
         "of version 1": {"extensions": ""},
@@ -114,14 +116,16 @@ def test_certificates(lab, kind, authority):
     }
     for name, options in issued.items():
         authority.issue(name, **options)
-    taken = [name for name in issued if ask(server.secure_port, context(authority, name))]
-    assert taken == ["of version 1", "on a curve"]
+    accepted = [
+        name for name in issued if four_letter_word(server.secure_port, context(authority, name))
+    ]
+    assert accepted == ["of version 1", "on a curve"]
 
 
-def test_ends_of_certificates(lab, kind, authority):
-    """Nobody likes to hear of them from clients."""
+def test_certificate_expiry_is_logged(lab, kind, authority):
+    """Operators should learn of it before clients fail."""
     if kind != zk.OURS:
-        pytest.skip("Java says nothing")
+        pytest.skip("Java does not warn")
     old = authority.issue("old-one", days=-1)[1].read_text()
     trust = lab.directory / "trust.pem"
     trust.write_text(old + authority.pem.read_text())
@@ -129,16 +133,20 @@ def test_ends_of_certificates(lab, kind, authority):
     key = lab.directory / "key.pem"
     key.write_text(private.read_text() + pem.read_text())
     lines = {"ssl__keyStore__location": key, "ssl__trustStore__location": trust}
-    said = serve(lab, kind, authority, key="key-pem", trust="trust-pem", **lines).log.read_text()
-    assert re.search("the certificate of CN=short-lived ends in [45] days", said)
-    assert "the certificate of CN=old-one has ended. It is believed" in said
+    log = serve(lab, kind, authority, key="key-pem", trust="trust-pem", **lines).log.read_text()
+    assert re.search("the certificate of CN=short-lived ends in [45] days", log)
+    assert "the certificate of CN=old-one has ended. It is believed" in log
 
 
-def test_one_port_for_both(lab, kind, authority):
+def test_port_unification(lab, kind, authority):
     provider = "org.apache.zookeeper.server.auth.X509AuthenticationProvider"
     lines = settings(authority, client__portUnification="true", authProvider__x509=provider)
     server = lab.server(kind, lines).start()
-    assert ask(server.port, context(authority)) == ask(server.port, None) == b"imok"
+    assert (
+        four_letter_word(server.port, context(authority))
+        == four_letter_word(server.port, None)
+        == b"imok"
+    )
     with kazoo(authority, server.port) as client:
         client.create("/a", b"secured")
     client = KazooClient(server.address)
@@ -148,37 +156,40 @@ def test_one_port_for_both(lab, kind, authority):
 
 
 @pytest.mark.parametrize("setting", ["portUnification", "forceHttps", "needClientAuth"])
-def test_commands_by_https(lab, kind, authority, setting):
-    """With the files of the ports between servers."""
+def test_admin_commands_over_https(lab, kind, authority, setting):
+    """The AdminServer uses the quorum keystore and truststore."""
     lines = {name.replace("ssl.", "ssl.quorum."): v for name, v in settings(authority).items()}
     lines |= {f"admin.{name}": "true" for name in {setting, "portUnification"}}
     server = lab.server(kind, zk.with_http(lines)).start()
     port = server.config["admin.serverPort"]
-    zk.wait_for("HTTP", lambda: http(port, context(authority)))
-    answers = [http(port, context(authority, None)) == b"200", http(port, None) == b"200"]
-    assert answers == [setting != "needClientAuth", setting != "forceHttps"]
+    zk.wait_for("HTTP", lambda: http_status(port, context(authority)))
+    accepted = [
+        http_status(port, context(authority, None)) == b"200",
+        http_status(port, None) == b"200",
+    ]
+    assert accepted == [setting != "needClientAuth", setting != "forceHttps"]
 
 
 def test_formats(lab, kind, authority):
-    """Whatever a file is called, and whoever has written it."""
+    """The format of a store is detected from its contents, whichever tool wrote it."""
     if kind != zk.OURS:
-        pytest.skip("Java reads fewer")
+        pytest.skip("Java supports fewer formats")
     keys = ["pem", "encrypted-pem", "p12", "old-p12", "java-p12", "jks"]
     trust = ["pem", "p12", "java-p12", "jks", "pem", "pem"]
     for key, trusted in zip(keys, trust):
         server = serve(lab, kind, authority, key=f"key-{key}", trust=f"trust-{trusted}")
-        assert ask(server.secure_port, context(authority)) == b"imok", (key, trusted)
+        assert four_letter_word(server.secure_port, context(authority)) == b"imok", (key, trusted)
         server.stop()
     server = serve(lab, kind, authority, key="key-java-ec")
-    careless = context(authority)
-    careless.check_hostname, careless.verify_mode = False, ssl.CERT_NONE
-    assert ask(server.secure_port, careless) == b"imok"
+    unverified = context(authority)
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    assert four_letter_word(server.secure_port, unverified) == b"imok"
 
 
 def test_refused_settings(lab, kind, authority):
-    """Who starts has the protection that is asked for; else the message says what to do."""
+    """A server that cannot provide the configured TLS exits and names the setting."""
     if kind != zk.OURS:
-        pytest.skip("Java starts, and turns every client away")
+        pytest.skip("Java starts and then rejects every client")
     private, pem = authority.issue("server")
     (lab.directory / "other").write_bytes(b"no key store")
     wrong = {
@@ -194,23 +205,23 @@ def test_refused_settings(lab, kind, authority):
         "none of them is known; allowed: TLS_AES_256": {"ssl.ciphersuites": "TLS_RSA_WITH_NULL"},
         "allowed: 'need'": {"ssl.clientAuth": "perhaps"},
     }
-    for why, lines in wrong.items():
+    for reason, lines in wrong.items():
         config = {"secureClientPort": zk.free_port()} | settings(authority) | lines
         server = lab.server(kind, config)
-        assert server.start(wait=False).process.wait(30) == 2, why
-        said = server.log.read_text()
-        assert why in said and "ssl." in said, f"{why}: {said}"
-        assert PASSWORD not in said and "another-secret" not in said
+        assert server.start(wait=False).process.wait(30) == 2, reason
+        log = server.log.read_text()
+        assert reason in log and "ssl." in log, f"{reason}: {log}"
+        assert PASSWORD not in log and "another-secret" not in log
 
 
 def test_passwords_in_files(lab, kind, authority):
-    """They count for more than those in the configuration, without the end of their line."""
+    """A password file takes precedence over the setting. Its trailing newline is ignored."""
     file = lab.directory / "password"
     file.write_text(PASSWORD + "\n")
     paths = {"ssl__keyStore__passwordPath": file, "ssl__trustStore__passwordPath": file}
     wrong = {"ssl__keyStore__password": "x", "ssl__trustStore__password": "x"}
     server = serve(lab, kind, authority, **paths, **wrong)
-    assert ask(server.secure_port, context(authority)) == b"imok"
+    assert four_letter_word(server.secure_port, context(authority)) == b"imok"
     for word in ("conf", "envi", "mntr"):
         assert PASSWORD not in server.word(word)
 
@@ -225,8 +236,8 @@ def test_a_build_without_tls_says_how_to_get_one(lab, kind, authority, monkeypat
     assert "cargo build --release --features tls" in server.log.read_text()
 
 
-class Certified(wire.Connection):
-    """A client with a certificate, and what it is told."""
+class TlsConnection(wire.Connection):
+    """A raw connection with a client certificate."""
 
     def __init__(self, authority, server, name):
         super().__init__(f"127.0.0.1:{server.secure_port}", name, [])
@@ -234,14 +245,14 @@ class Certified(wire.Connection):
         self.connect()
 
     def ids(self):
-        """Whom the server takes it for; Java tells in the order of a hash table."""
+        """The client's identities, sorted because Java returns them in hash order."""
         self.call(wire.WHO_AM_I, b"")
-        words, rest = [], self.log[-1][2].bytes[24:]
+        fields, rest = [], self.log[-1][2].bytes[24:]
         while rest:
             end = 4 + int.from_bytes(rest[:4], "big")
-            words.append(rest[4:end])
+            fields.append(rest[4:end])
             rest = rest[end:]
-        return sorted(zip(words[::2], words[1::2]))
+        return sorted(zip(fields[::2], fields[1::2]))
 
 
 SUBJECTS = {
@@ -254,17 +265,17 @@ SUBJECTS = {
 }
 
 
-def test_names(lab, kind, authority):
-    """They stand in ACLs: each character is Java's."""
-    told = []
+def test_distinguished_names_match_java(lab, kind, authority):
+    """ACLs contain them, so every character must match."""
+    results = []
     for name, subject in SUBJECTS.items():
         authority.issue(name, subject, key="ec")
-    for one in dict.fromkeys((zk.JAVA, kind)):
-        server = serve(lab, one, authority)
-        clients = [Certified(authority, server, name) for name in SUBJECTS]
-        told.append([client.ids() for client in clients])
-    assert told[0][0][1] == (b"x509", b"CN=bob,OU=a,O=Example,C=CH")
-    assert told[0] == told[-1]
+    for each in dict.fromkeys((zk.JAVA, kind)):
+        server = serve(lab, each, authority)
+        clients = [TlsConnection(authority, server, name) for name in SUBJECTS]
+        results.append([client.ids() for client in clients])
+    assert results[0][0][1] == (b"x509", b"CN=bob,OU=a,O=Example,C=CH")
+    assert results[0] == results[-1]
 
 
 NAMES = (
@@ -276,17 +287,17 @@ NAMES = (
 
 
 def test_acls(lab, kind, authority):
-    """What may stand in an ACL; who is let in by it, and who may do everything."""
-    told = []
-    for one in dict.fromkeys((zk.JAVA, kind)):
-        server = serve(lab, one, authority, X509AuthenticationProvider__superUser="CN=root")
-        bob, eve, root = (Certified(authority, server, name) for name in ("bob", "eve", "root"))
+    """Which names are valid in x509 ACLs, whom they authorize, and the superuser."""
+    results = []
+    for each in dict.fromkeys((zk.JAVA, kind)):
+        server = serve(lab, each, authority, X509AuthenticationProvider__superUser="CN=root")
+        bob, eve, root = (TlsConnection(authority, server, name) for name in ("bob", "eve", "root"))
         acls = [[(wire.ALL, "x509", name)] for name in NAMES] + [[(wire.ALL, "auth", "")]]
         codes = [bob.call(wire.CREATE, wire.create(f"/{i}", b"", a)) for i, a in enumerate(acls)]
         seen = []
         for client in (bob, eve, root):
             for node in (NAMES.index("CN=bob"), len(NAMES)):
                 seen.append(client.call(wire.GET_DATA, wire.string(f"/{node}") + wire.flag(False)))
-        told.append([codes, seen, root.ids()])
-    assert told[0] == told[-1]
-    assert told[0][1] == [0, 0, -102, -102, 0, 0]
+        results.append([codes, seen, root.ids()])
+    assert results[0] == results[-1]
+    assert results[0][1] == [0, 0, -102, -102, 0, 0]

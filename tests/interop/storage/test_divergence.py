@@ -1,6 +1,6 @@
-"""Servers whose disks tell different stories: a volume of another ensemble, an older backup, lost
-disks, a lost log file. Whoever serves has what its leader has; what the majority was told is done
-stays done; and nobody gives up the only copy of anything, or stays out, without a word."""
+"""Servers with diverged histories: a volume from another ensemble, an old backup, lost disks, a
+lost log file. Every serving server matches its leader, and writes acknowledged by the majority
+survive. No server discards the only copy of any data, or refuses to join, without logging it."""
 
 import itertools
 import time
@@ -11,21 +11,21 @@ from harness import tree, zk
 from harness.ensembles import Loads, lead_without_followers, wait_leader_among
 from harness.histories import (
     SameLeader,
+    assert_healthy,
     assert_no_alarm,
     assert_safe,
     assert_stays_safe,
-    assert_well,
     backup,
     backup_with,
-    begin,
     errors,
+    eventually,
     kill,
-    live,
-    lose_disk,
+    launch,
+    new_ensemble,
     restore,
-    soon,
+    run_epochs,
     start,
-    wake,
+    wipe_disk,
     write,
 )  # fmt: skip
 from harness.reconfig import reconfigure
@@ -35,9 +35,9 @@ ORDERS = list(itertools.permutations((1, 2, 3)))
 
 @pytest.fixture(params=ORDERS, ids=str)
 def order(request, long):
-    """In which they start: in the short form upwards and downwards."""
+    """The start order. Without --long, only ascending and descending."""
     if not long and request.param not in (ORDERS[0], ORDERS[-1]):
-        pytest.skip("only in the long form")
+        pytest.skip("only with --long")
     return request.param
 
 
@@ -49,7 +49,7 @@ def ours_only(quorum_kind):
 
 @pytest.fixture
 def kinds(request):
-    return [{"ours": zk.OURS, "java": zk.JAVA}[word] for word in request.param.split("-")]
+    return [{"ours": zk.OURS, "java": zk.JAVA}[name] for name in request.param.split("-")]
 
 
 def kinds_of(*names):
@@ -59,128 +59,129 @@ def kinds_of(*names):
 # ---- a volume of another ensemble ------------------------------------------------------------
 
 
-@pytest.mark.parametrize("stranger", (1, 3))
+@pytest.mark.parametrize("diverged", (1, 3))
 @pytest.mark.parametrize("epochs", (1, 2, 4), ids=("younger", "same-age", "older"))
 @pytest.mark.parametrize("count", (3, 30), ids=("ahead", "behind"))
-def test_a_strangers_volume(lab, epochs, stranger, count):
-    """It has gone through so many epochs, the ensemble that it joins through two; it has more or
-    less of the second one than they have."""
-    elsewhere = begin(lab, [zk.OURS] * 3)
-    foreign = live(elsewhere, *(f"foreign-{n}" for n in range(epochs)))
-    ensemble = begin(lab, [zk.OURS] * 3)
-    joins(ensemble, stranger, backup(elsewhere[3]), foreign, count)
+def test_a_foreign_volume(lab, epochs, diverged, count):
+    """The volume has `epochs` epochs and the ensemble has two. `count` decides whether the volume
+    is ahead of the ensemble or behind it in the second epoch."""
+    other_ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    foreign = run_epochs(other_ensemble, *(f"foreign-{n}" for n in range(epochs)))
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    join_with_volume(ensemble, diverged, backup(other_ensemble[3]), foreign, count)
 
 
 @kinds_of("java-java-ours", "ours-ours-java")
 @pytest.mark.parametrize("epochs", (2, 4), ids=("same-age", "older"))
-def test_a_strangers_volume_in_a_mixed_ensemble(lab, kinds, epochs):
+def test_a_foreign_volume_in_a_mixed_ensemble(lab, kinds, epochs):
     if kinds[2] == zk.JAVA and epochs == 2:
-        pytest.skip("it takes the leader's transactions for its own, and does not tell")
-    elsewhere = begin(lab, [zk.OURS] * 3)
-    foreign = live(elsewhere, *(f"foreign-{n}" for n in range(epochs)))
-    joins(begin(lab, kinds), 3, backup(elsewhere[3]), foreign, 30)
+        pytest.skip("a Java follower does not detect that its history has diverged")
+    other_ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    foreign = run_epochs(other_ensemble, *(f"foreign-{n}" for n in range(epochs)))
+    join_with_volume(new_ensemble(lab, kinds), 3, backup(other_ensemble[3]), foreign, 30)
 
 
-def joins(ensemble, stranger, volume, foreign, count):
-    kept = live(ensemble, "home")
+def join_with_volume(ensemble, diverged, volume, foreign, count):
+    kept = run_epochs(ensemble, "home")
     start(*ensemble)
-    ensemble[stranger].kill()
+    ensemble[diverged].kill()
     ensemble.leader()
     kept += write(ensemble, "home-again", count)
-    restore(volume, ensemble[stranger])
+    restore(volume, ensemble[diverged])
     with SameLeader(ensemble):
-        wake(ensemble[stranger])
-        assert_stays_safe(ensemble, kept, {stranger: foreign})
+        launch(ensemble[diverged])
+        assert_stays_safe(ensemble, kept, {diverged: foreign})
 
 
-# ---- most disks are lost ---------------------------------------------------------------------
+# ---- a majority of disks is lost --------------------------------------------------------------
 
 
-def begun_anew(ensemble, epochs=1):
-    """All but the last have lost their disks, and gone on without it. Everybody is down."""
-    old = live(ensemble, "old-1", "old-2", "old-3")
+def wipe_majority(ensemble, epochs=1):
+    """All servers but the last lose their disks and continue without it. All end up stopped."""
+    old = run_epochs(ensemble, "old-1", "old-2", "old-3")
     others = ensemble.servers[:-1]
-    lose_disk(*others)
-    return old, live(others, *(f"new-{n}" for n in range(epochs)))
+    wipe_disk(*others)
+    return old, run_epochs(others, *(f"new-{n}" for n in range(epochs)))
 
 
 @kinds_of("ours-ours-ours", "java-java-ours", "ours-ours-java")
 @pytest.mark.parametrize("epochs", (1, 5), ids=("younger", "older"))
-def test_two_lost_their_disks_and_the_third_comes_back(lab, kinds, epochs):
-    """Until then they have gone through fewer epochs than it, or more."""
+def test_two_lost_their_disks_and_the_third_rejoins(lab, kinds, epochs):
+    """By then the two have run fewer epochs than the third, or more."""
     if kinds[2] == zk.JAVA and epochs == 5:
-        pytest.skip("it takes the leader's transactions for its own, and does not tell")
-    ensemble = begin(lab, kinds)
-    old, new = begun_anew(ensemble, epochs)
+        pytest.skip("a Java follower does not detect that its history has diverged")
+    ensemble = new_ensemble(lab, kinds)
+    old, new = wipe_majority(ensemble, epochs)
     start(ensemble[1], ensemble[2])
     with SameLeader(ensemble):
-        wake(ensemble[3])
+        launch(ensemble[3])
         assert_stays_safe(ensemble, new, {3: old})
 
 
 def test_two_lost_their_disks_and_all_start_at_once(lab, order):
-    ensemble = begin(lab, [zk.OURS] * 3)
-    old, new = begun_anew(ensemble)
-    wake(*(ensemble[number] for number in order))
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    old, new = wipe_majority(ensemble)
+    launch(*(ensemble[number] for number in order))
     assert_stays_safe(ensemble, new, {3: old})
 
 
-def test_two_lost_their_disks_and_a_mixture_starts_at_once(lab):
-    """The old one is Java's: it leads, and nobody else can know better. It is enough that the others
-    keep what they had. (Where two are Java's they follow ours, which they tell nothing of that.)"""
-    ensemble = begin(lab, [zk.OURS, zk.OURS, zk.JAVA])
-    _, new = begun_anew(ensemble)
-    wake(*ensemble)
+def test_two_lost_their_disks_and_a_mixed_ensemble_starts_at_once(lab):
+    """The Java server has the old history and wins the election, which the others cannot prevent;
+    they only have to keep their data. (Two Java servers would follow IronKeeper without reporting
+    their divergence.)"""
+    ensemble = new_ensemble(lab, [zk.OURS, zk.OURS, zk.JAVA])
+    _, new = wipe_majority(ensemble)
+    launch(*ensemble)
     assert_stays_safe(ensemble, [], {1: new, 2: new})
 
 
 @pytest.mark.parametrize("late", (True, False), ids=("late", "at-once"))
 def test_three_of_five_lost_their_disks(lab, late):
-    ensemble = begin(lab, [zk.OURS] * 5)
-    old = live(ensemble, "old-1", "old-2", "old-3")
+    ensemble = new_ensemble(lab, [zk.OURS] * 5)
+    old = run_epochs(ensemble, "old-1", "old-2", "old-3")
     majority = ensemble.servers[:3]
-    lose_disk(*majority)
+    wipe_disk(*majority)
     start(*majority)
     new = write(majority, "new")
     if not late:
         kill(*majority)
-    wake(*(server for server in ensemble if not server.alive))
+    launch(*(server for server in ensemble if not server.alive))
     assert_stays_safe(ensemble, new, {4: old, 5: old})
 
 
 # ---- an older backup -------------------------------------------------------------------------
 
 
-def restored(ensemble, count):
-    """Servers 1 and 2 got a backup back and have written on; server 3 has another history of the
-    same epoch. Everybody is down."""
-    both = live(ensemble, "both")
+def restore_majority(ensemble, count):
+    """Servers 1 and 2 were restored from a backup and took more writes, so server 3 has a different
+    history for the same epoch. All end up stopped."""
+    both = run_epochs(ensemble, "both")
     volumes = [backup(ensemble[n]) for n in (1, 2)]
-    old = live(ensemble, "old")
+    old = run_epochs(ensemble, "old")
     for number, volume in enumerate(volumes, 1):
         restore(volume, ensemble[number])
-    return old, both + live(ensemble.servers[:2], "new", count=count)
+    return old, both + run_epochs(ensemble.servers[:2], "new", count=count)
 
 
 @kinds_of("ours-ours-ours", "java-java-ours")
 @pytest.mark.parametrize("count", (3, 30), ids=("ahead", "behind"))
-def test_two_got_a_backup_back_and_the_third_comes_back(lab, kinds, count):
-    """It has more of that epoch than they have, or less."""
+def test_two_were_restored_and_the_third_rejoins(lab, kinds, count):
+    """The third has more transactions in that epoch than the others, or fewer."""
     if kinds[0] == zk.JAVA and count == 3:
-        pytest.skip("a Java leader's TRUNC does not tell whether it leads with another history")
-    ensemble = begin(lab, kinds)
-    old, kept = restored(ensemble, count)
+        pytest.skip("a Java leader's TRUNC does not reveal that its history differs")
+    ensemble = new_ensemble(lab, kinds)
+    old, kept = restore_majority(ensemble, count)
     start(ensemble[1], ensemble[2])
     with SameLeader(ensemble):
-        wake(ensemble[3])
+        launch(ensemble[3])
         assert_stays_safe(ensemble, kept, {3: old})
 
 
 @pytest.mark.parametrize("count", (3, 30), ids=("ahead", "behind"))
-def test_two_got_a_backup_back_and_all_start_at_once(lab, order, count):
-    ensemble = begin(lab, [zk.OURS] * 3)
-    old, kept = restored(ensemble, count)
-    wake(*(ensemble[number] for number in order))
+def test_two_were_restored_and_all_start_at_once(lab, order, count):
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    old, kept = restore_majority(ensemble, count)
+    launch(*(ensemble[number] for number in order))
     assert_stays_safe(ensemble, kept, {3: old})
 
 
@@ -188,7 +189,7 @@ def test_two_got_a_backup_back_and_all_start_at_once(lab, order, count):
 
 
 def standalone(lab):
-    """A volume with 20 nodes, and their names."""
+    """Returns the volume of a standalone server with 20 znodes, and their paths."""
     server = lab.server(zk.OURS, flags=tree.FLAGS).start()
     paths = write([server], "alone", 20)
     server.kill()
@@ -196,95 +197,95 @@ def standalone(lab):
 
 
 def test_a_standalone_server_becomes_three(lab, order):
-    """Its data are on server 1, whichever starts first: either all have them in the end, or it
-    stays out and says how to go on."""
-    ensemble = begin(lab, [zk.OURS] * 3)
+    """The data is on server 1. In any start order, either all servers end up with it, or server 1
+    refuses to join and logs the remedy."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
     volume, paths = standalone(lab)
     restore(volume, ensemble[1])
     start(ensemble[order[0]], ensemble[order[1]])
     kept = paths if 1 in order[:2] else write(ensemble, "new", 3)
-    wake(ensemble[order[2]])
+    launch(ensemble[order[2]])
     assert_stays_safe(ensemble, kept, {1: paths})
 
 
 @kinds_of("ours-ours-ours", "java-java-ours")
 def test_a_former_standalone_server_joins(lab, kinds):
-    """The ensemble has more than it; it gets that, which is what was asked for."""
-    ensemble = begin(lab, kinds)
-    kept = live(ensemble, "home-1", "home-2", "home-3")
+    """The ensemble is ahead, so the server resyncs from it, as the operator intended."""
+    ensemble = new_ensemble(lab, kinds)
+    kept = run_epochs(ensemble, "home-1", "home-2", "home-3")
     volume, paths = standalone(lab)
     restore(volume, ensemble[3])
     start(ensemble[1], ensemble[2])
     with SameLeader(ensemble):
-        wake(ensemble[3])
+        launch(ensemble[3])
         assert_stays_safe(ensemble, kept, {3: paths}, level="WARN")
 
 
-# ---- a hole ----------------------------------------------------------------------------------
+# ---- a gap in the log -------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("digests", (True, False), ids=("digests", "no-digests"))
-@pytest.mark.parametrize("damaged", ((3,), (2, 3)), ids=("one", "two"))
-def test_a_log_between_two_epochs_is_lost(lab, damaged, digests):
-    """Somebody has everything, and nobody serves without it, though the highest id has the hole."""
+@pytest.mark.parametrize("corrupt", ((3,), (2, 3)), ids=("one", "two"))
+def test_a_log_between_two_epochs_is_lost(lab, corrupt, digests):
+    """The complete history wins, although the server with the highest id has the gap."""
     flags = [] if digests else ["-Dzookeeper.digest.enabled=false"]
-    ensemble = begin(lab, [zk.OURS] * 3, flags)
-    kept = live(ensemble, "one", "two", "three")
-    for number in damaged:
+    ensemble = new_ensemble(lab, [zk.OURS] * 3, flags)
+    kept = run_epochs(ensemble, "one", "two", "three")
+    for number in corrupt:
         for log in ensemble[number].version_2.glob("log.2*"):
             log.unlink()
-    wake(*ensemble)
+    launch(*ensemble)
     assert_stays_safe(ensemble, kept, {})
 
 
-# ---- who stays out can come back -------------------------------------------------------------
+# ---- resolving a divergence -------------------------------------------------------------------
 
 
-def test_the_others_data_are_chosen(lab):
-    """The old ones are moved away, and the server joins like a new one."""
-    ensemble = begin(lab, [zk.OURS] * 3)
-    old, new = begun_anew(ensemble)
-    wake(*ensemble)
+def test_the_operator_keeps_the_majoritys_data(lab):
+    """The diverged files are moved away, and the server joins as a new member."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    old, new = wipe_majority(ensemble)
+    launch(*ensemble)
     assert_stays_safe(ensemble, new, {3: old})
     ensemble[3].kill()
     ensemble[3].version_2.rename(ensemble[3].directory / "moved-away")
     start(ensemble[3])
-    assert_well(ensemble, new)
+    assert_healthy(ensemble, new)
 
 
-def test_the_old_data_are_chosen(lab):
-    """The server that has them starts first, the others with empty disks after it."""
-    ensemble = begin(lab, [zk.OURS] * 3)
-    old, new = begun_anew(ensemble)
-    wake(*ensemble)
+def test_the_operator_keeps_the_old_data(lab):
+    """The server with the old data starts first, then the others with empty disks."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    old, new = wipe_majority(ensemble)
+    launch(*ensemble)
     assert_stays_safe(ensemble, new, {3: old})
     kill(*ensemble)
     restore(backup_with(ensemble[3], old), ensemble[3])
-    lose_disk(ensemble[1], ensemble[2])
+    wipe_disk(ensemble[1], ensemble[2])
     start(ensemble[3], ensemble[1])
     start(ensemble[2])
-    assert_well(ensemble, old)
+    assert_healthy(ensemble, old)
 
 
-def test_who_stays_out_does_not_go_on_about_it(lab):
-    """Nor does it fetch the others' tree again and again."""
-    ensemble = begin(lab, [zk.OURS] * 3)
-    old, new = begun_anew(ensemble)
+def test_a_diverged_server_does_not_flood_its_log(lab):
+    """It does not fetch the leader's snapshot repeatedly either."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    old, new = wipe_majority(ensemble)
     start(ensemble[1], ensemble[2])
-    wake(ensemble[3])
-    soon(lambda: assert_safe(ensemble, new, {3: old}))
+    launch(ensemble[3])
+    eventually(lambda: assert_safe(ensemble, new, {3: old}))
     end = time.monotonic() + 5
-    zk.wait_for("some time to pass", lambda: time.monotonic() > end)
+    zk.wait_for("the observation to end", lambda: time.monotonic() > end)
     assert len(errors(ensemble[3])) <= 2
     assert int(ensemble.leader().mntr()["snap_count"]) <= 1
 
 
-# ---- no alarm --------------------------------------------------------------------------------
+# ---- no false alarms --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("count", (1, 450))
-def test_leaders_come_back_with_what_they_could_not_commit(lab, count):
-    ensemble = begin(lab, [zk.OURS] * 3).start_led_by_last()
+def test_former_leaders_rejoin_with_uncommitted_proposals(lab, count):
+    ensemble = new_ensemble(lab, [zk.OURS] * 3).start_led_by_last()
     kept = write(ensemble, "before")
     for round_ in range(2):
         old = ensemble.leader()
@@ -295,24 +296,24 @@ def test_leaders_come_back_with_what_they_could_not_commit(lab, count):
 
 
 def test_epochs_without_a_transaction(lab):
-    """Leaders come and go; a server that was away has heard of fewer, or of more."""
-    ensemble = begin(lab, [zk.OURS] * 3).start_led_by_last()
+    """Leaders change without any write, so a restarted server has missed empty epochs."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3).start_led_by_last()
     kept = write(ensemble, "before")
     for _ in range(4):
-        gone = ensemble.leader()
-        gone.kill()
+        killed = ensemble.leader()
+        killed.kill()
         wait_leader_among([server for server in ensemble if server.alive])
-        start(gone)
+        start(killed)
     assert_no_alarm(ensemble, kept)
 
 
 def test_an_empty_server_joins(lab):
-    ensemble = begin(lab, [zk.OURS] * 3)
-    kept = live(ensemble, "one", "two")
+    ensemble = new_ensemble(lab, [zk.OURS] * 3)
+    kept = run_epochs(ensemble, "one", "two")
     ensemble.start()
     for server in ensemble:
         server.kill()
-        lose_disk(server)
+        wipe_disk(server)
         start(server)
         kept += write(ensemble, f"after-{server.port}")
     assert_no_alarm(ensemble, kept)
@@ -320,11 +321,11 @@ def test_an_empty_server_joins(lab):
 
 @pytest.mark.parametrize("epochs", (1, 3))
 def test_a_server_joins_after_a_purge(lab, epochs):
-    """What it has last the others have no more of but its result."""
+    """The others have purged the log that holds its last transaction."""
     flags = ["-Dzookeeper.snapCount=20", "-Dzookeeper.commitLogCount=10"]
     purge = {"autopurge.purgeInterval": 1, "autopurge.snapRetainCount": 3}
-    ensemble = begin(lab, [zk.OURS] * 3, flags, purge)
-    kept = live(ensemble, "before")
+    ensemble = new_ensemble(lab, [zk.OURS] * 3, flags, purge)
+    kept = run_epochs(ensemble, "before")
     others = [ensemble[1], ensemble[2]]
     for n in range(epochs):
         start(*others)
@@ -341,9 +342,9 @@ def test_a_server_joins_after_a_purge(lab, epochs):
     assert_no_alarm(ensemble, kept)
 
 
-def test_an_observer_votes_and_observes_again(lab):
+def test_an_observer_is_promoted_and_demoted(lab):
     config = {"reconfigEnabled": "true"}
-    ensemble = begin(lab, [zk.OURS] * 4, config=config, observers=[4]).start()
+    ensemble = new_ensemble(lab, [zk.OURS] * 4, config=config, observers=[4]).start()
     line = ensemble[4].config["server.4"]
     kept = []
     for role in ("participant", "observer", "participant"):
@@ -355,10 +356,10 @@ def test_an_observer_votes_and_observes_again(lab):
     assert_no_alarm(ensemble, kept)
 
 
-def test_one_of_two_goes_on_by_an_oracle(lab):
+def test_one_of_two_servers_continues_with_an_oracle(lab):
     oracle = lab.directory / "oracle"
     oracle.write_text("1")
-    ensemble = begin(lab, [zk.OURS] * 2, config={"oraclePath": oracle}).start()
+    ensemble = new_ensemble(lab, [zk.OURS] * 2, config={"oraclePath": oracle}).start()
     kept = write(ensemble, "both")
     for server in ensemble:
         server.kill()
@@ -369,11 +370,11 @@ def test_one_of_two_goes_on_by_an_oracle(lab):
 
 
 @pytest.mark.parametrize("before", (zk.OLD_JAVA, zk.JAVA))
-def test_an_upgrade_and_back(lab, before, long):
-    """Server by server, under load; one of Java's computes no digests."""
+def test_rolling_upgrade_and_rollback(lab, before, long):
+    """Under load, with digests disabled on one server."""
     if before == zk.JAVA and not long:
-        pytest.skip("test_migration.py does much the same")
-    ensemble = begin(lab, [before] * 3)
+        pytest.skip("only with --long: test_migration.py covers nearly the same")
+    ensemble = new_ensemble(lab, [before] * 3)
     ensemble[2].flags.append("-Dzookeeper.digest.enabled=false")
     ensemble.start_led_by_last()
     with Loads(ensemble) as loads:
@@ -385,10 +386,10 @@ def test_an_upgrade_and_back(lab, before, long):
     assert_no_alarm(ensemble, loads.acknowledged())
 
 
-def test_a_java_leader_that_cannot_spell(lab):
-    """Without a locale it takes each character beyond ASCII for a question mark when it computes
-    digests (ZOOKEEPER-3915). That is worth a warning, and no more."""
-    ensemble = begin(lab, [zk.OURS, zk.OURS, zk.JAVA])
+def test_a_java_leader_with_an_ascii_locale(lab):
+    """Java then hashes each non-ASCII character as a question mark in digests (ZOOKEEPER-3915).
+    This causes one warning and no resync."""
+    ensemble = new_ensemble(lab, [zk.OURS, zk.OURS, zk.JAVA])
     ensemble[3].flags.append("-Dfile.encoding=US-ASCII")
     ensemble.start_led_by_last()
     snapshots = ensemble[3].mntr()["snap_count"]
@@ -396,5 +397,5 @@ def test_a_java_leader_that_cannot_spell(lab):
     assert_no_alarm(ensemble, kept)
     assert ensemble[3].mntr()["snap_count"] == snapshots
     for server in (ensemble[1], ensemble[2]):
-        said = server.log.read_text()
-        assert said.count("LC_ALL") == 1, "it does not say how to mend that, or too often"
+        log = server.log.read_text()
+        assert log.count("LC_ALL") == 1, "the remedy must be logged exactly once"

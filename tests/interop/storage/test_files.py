@@ -9,11 +9,11 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.metrics import read, scrape, with_metrics
+from harness.metrics import parse_metrics, scrape, with_metrics
 from wire import create, flag, string
 
 ALARM, REPAIRED = "Data file lost or corrupt", "Data files repaired"
-DAMAGE = [
+FAULTS = [
     "rm log.*",
     "rm snapshot.*",
     ": > log.1",
@@ -53,15 +53,15 @@ def script(server, name, *arguments):
 
 
 def test_an_idle_server_repairs_its_files(lab, kind):
-    servers = {damage: lab.server(kind).start() for damage in DAMAGE}
-    for damage, server in servers.items():
+    servers = {fault: lab.server(kind).start() for fault in FAULTS}
+    for fault, server in servers.items():
         put(server, "/kept")
-        shell(server, damage)
-    for damage, server in servers.items():
+        shell(server, fault)
+    for fault, server in servers.items():
         wait_for_log(server, REPAIRED)
         assert ALARM in server.log.read_text()
         server.kill()
-        assert has(server.start(), "/kept"), damage
+        assert has(server.start(), "/kept"), fault
 
 
 @pytest.mark.parametrize("later", [[], ["/later"]], ids=["idle", "writing"])
@@ -85,9 +85,9 @@ def test_all_members_lose_their_directories(lab, kind):
         return [{f.name: f.read_text() for f in s.version_2.glob("*Epoch")} for s in ensemble]
 
     before = epochs()
-    for damage in ("mv ../version-2 ../gone", "echo 0 > acceptedEpoch"):
+    for fault in ("mv ../version-2 ../gone", "echo 0 > acceptedEpoch"):
         for server in ensemble:
-            shell(server, damage)
+            shell(server, fault)
         zk.wait_for("the epoch files", lambda: epochs() == before)
     for server in ensemble:
         wait_for_log(server, REPAIRED)
@@ -135,7 +135,9 @@ def test_set_aside_files_are_measured_listed_and_removed(lab, kind):
         return subprocess.check_output(command, text=True).splitlines()
 
     def gauge():
-        return read(zk.wait_for("metrics", lambda: scrape(server))[2])[1]["set_aside_bytes"][0][2]
+        return parse_metrics(zk.wait_for("metrics", lambda: scrape(server))[2])[1][
+            "set_aside_bytes"
+        ][0][2]
 
     assert ([line.split()[0] for line in run("list")], gauge()) == (["100"] * 4, 400)
     run("remove")
@@ -163,7 +165,8 @@ def churn(server, count):
 
 @pytest.mark.parametrize("gradually", [True, False], ids=["by-the-log", "without-warning"])
 def test_a_full_disk_is_freed_by_cleanup_and_restart(lab, kind, gradually):
-    """Without warning there is one log and no early snapshot, as an earlier release leaves it."""
+    """If the disk fills up suddenly, there is one log and no early snapshot, as an earlier release
+    leaves it."""
     server = lab.server(kind)
     with small_disk(server, "8m"):
         put(server.start(), "/kept")

@@ -1,4 +1,4 @@
-"""A member with damaged files never wins an election, and resyncs without an operator."""
+"""A member with corrupt files never wins an election, and resyncs without an operator."""
 
 import itertools
 import os
@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from harness import damage, tree, zk
-from harness.damage import (
-    DAMAGED,
+from harness import corruption, tree, zk
+from harness.corruption import (
+    CORRUPT,
     NO_QUORUM,
     RECOVERED,
     assert_all_serve,
@@ -19,39 +19,39 @@ from harness.damage import (
     current_log,
     data_files,
     fill,
-    running,
+    running_ensemble,
     wait_logged,
 )
 from harness.ensembles import Loads
-from harness.histories import SameLeader, errors, kill, live, soon, start, wake, write
+from harness.histories import SameLeader, errors, eventually, kill, launch, run_epochs, start, write
 
-pytestmark = damage.ours_only
+pytestmark = corruption.ours_only
 
-# Of the damaged server, relative to the intact one that starts with it.
+# How far the corrupt server's log reaches, relative to the intact one that starts with it.
 POSITIONS = ("an-epoch-ahead", "ahead", "level", "behind")
-ORDERS = ("damaged-first", "intact-first", "all-at-once")
+ORDERS = ("corrupt-first", "intact-first", "all-at-once")
 SAMPLE = [
-    (damage.gap, "ahead", "damaged-first"),
-    (damage.epochs_without_data, "an-epoch-ahead", "intact-first"),
-    (damage.wiped, "ahead", "intact-first"),
-    (damage.shortened_log, "ahead", "intact-first"),
-    (damage.zero_tailed_log, "level", "all-at-once"),
-    (damage.only_a_snapshot, "ahead", "damaged-first"),
-    (damage.corrupt_snapshots, "behind", "damaged-first"),
+    (corruption.gap, "ahead", "corrupt-first"),
+    (corruption.epochs_without_data, "an-epoch-ahead", "intact-first"),
+    (corruption.wiped, "ahead", "intact-first"),
+    (corruption.shortened_log, "ahead", "intact-first"),
+    (corruption.zero_tailed_log, "level", "all-at-once"),
+    (corruption.only_a_snapshot, "ahead", "corrupt-first"),
+    (corruption.corrupt_snapshots, "behind", "corrupt-first"),
 ]
 
 
 def pytest_generate_tests(metafunc):
     if metafunc.function is test_no_acknowledged_write_is_lost:
-        matrix = list(itertools.product(damage.KINDS, POSITIONS, ORDERS))
+        matrix = list(itertools.product(corruption.FAULTS, POSITIONS, ORDERS))
         cases = matrix if metafunc.config.getoption("--long") else SAMPLE
         metafunc.parametrize("fault,position,order", cases)
 
 
 def stopped_at(lab, position, **options):
-    """A stopped ensemble, and its acknowledged paths. Server 1 holds all of them. Server 3, which
-    wins ties in elections, is ready to be damaged and at `position` relative to server 2."""
-    ensemble, paths = running(lab, **options)
+    """A stopped ensemble and its acknowledged paths. Server 1 holds all of them. Server 3, which
+    wins ties in elections, is ready to be corrupted and at `position` relative to server 2."""
+    ensemble, paths = running_ensemble(lab, **options)
     complete, partner, victim = ensemble
     if position == "an-epoch-ahead":
         kill(*ensemble)
@@ -63,7 +63,7 @@ def stopped_at(lab, position, **options):
         stop_member(ensemble, victim)
         paths += write(ensemble, "late")
     alive = [server for server in ensemble if server.alive]
-    zk.wait_for("equal logs", lambda: len({damage.last_logged(s) for s in alive}) == 1)
+    zk.wait_for("equal logs", lambda: len({corruption.last_logged(s) for s in alive}) == 1)
     kill(*sorted(alive, key=lambda server: server.mode() == "leader"))
     return ensemble, paths
 
@@ -81,28 +81,28 @@ def test_no_acknowledged_write_is_lost(lab, fault, position, order):
     fault(victim)
     old_files = data_files(victim)
     if order == "all-at-once":
-        wake(victim, partner, complete)
+        launch(victim, partner, complete)
     else:
-        for server in (victim, partner) if order == "damaged-first" else (partner, victim):
-            wake(server)
+        for server in (victim, partner) if order == "corrupt-first" else (partner, victim):
+            launch(server)
         wait_logged(partner, "election link to server 3 is up")
         assert_idle_for([victim, partner], 1)  # An election is final after 200 ms.
-        wake(complete)
+        launch(complete)
     assert_all_serve(ensemble, paths)
     assert_recovered(victim, fault, old_files)
     for server in (complete, partner):
-        assert DAMAGED not in current_log(server)
+        assert CORRUPT not in current_log(server)
         assert not list(server.data.rglob("set-aside.*"))
 
 
-def test_each_kind_of_damage_under_load(lab, long):
-    ensemble, paths = running(lab)
-    rotating = zip(damage.KINDS, itertools.cycle(ensemble))
+def test_each_fault_under_load(lab, long):
+    ensemble, paths = running_ensemble(lab)
+    rotating = zip(corruption.FAULTS, itertools.cycle(ensemble))
     retry = {"max_tries": -1, "delay": 0.05, "max_delay": 0.2}
     with Loads(ensemble, count=2, connection_retry=retry) as loads:
-        for fault, victim in itertools.product(damage.KINDS, ensemble) if long else rotating:
+        for fault, victim in itertools.product(corruption.FAULTS, ensemble) if long else rotating:
             print(f"{fault.__name__} on {victim.address}")
-            zk.wait_for("files to damage", lambda victim=victim: stop_for_damage(victim), 120)
+            zk.wait_for("files to corrupt", lambda victim=victim: stop_if_corruptible(victim), 120)
             fault(victim)
             old_files = data_files(victim)
             start(victim)
@@ -112,37 +112,37 @@ def test_each_kind_of_damage_under_load(lab, long):
     assert_all_serve(ensemble, paths + loads.acknowledged())
 
 
-def stop_for_damage(server):
-    """Stops the server if its files are ready to be damaged. It shuts down cleanly, because after
+def stop_if_corruptible(server):
+    """Stops the server if its files are ready to be corrupted. It shuts down cleanly, because after
     a crash under load the loss of an unacknowledged tail would rightly go unreported."""
-    if not damage.can_be_damaged(server):
+    if not corruption.is_corruptible(server):
         return False
     server.stop()
-    if damage.can_be_damaged(server):
+    if corruption.is_corruptible(server):
         return True
     start(server)  # It rolled its log in the meantime.
     return False
 
 
-@pytest.mark.parametrize("fault", (damage.gap, damage.wiped))
+@pytest.mark.parametrize("fault", (corruption.gap, corruption.wiped))
 def test_the_recovering_state_survives_restarts(lab, fault):
     ensemble, paths = stopped_at(lab, "ahead")
     complete, partner, victim = ensemble
     fault(victim)
-    wake(victim, partner)
+    launch(victim, partner)
     assert_no_intact_quorum(victim, partner)
     kill(victim, partner)
     assert (victim.version_2 / "memberState").exists()
     old_files = data_files(victim)
     victim.flags.append("-Dreadonlymode.enabled=true")
-    wake(victim)
+    launch(victim)
     assert_idle_for([victim], 3)  # Read-only mode would start after 2 s.
     assert data_files(victim) == old_files
     victim.kill()
     victim.flags.pop()
-    wake(victim, partner)
+    launch(victim, partner)
     assert_no_intact_quorum(victim, partner)
-    wake(complete)
+    launch(complete)
     assert_all_serve(ensemble, paths)
     wait_logged(victim, RECOVERED)
     # It counts towards a quorum again.
@@ -166,14 +166,14 @@ def status_errors(server):
     return done.stderr
 
 
-@pytest.mark.parametrize("with_page", (2, 3), ids=("page-on-intact", "page-on-damaged"))
+@pytest.mark.parametrize("with_page", (2, 3), ids=("page-on-intact", "page-on-corrupt"))
 def test_the_lack_of_an_intact_quorum_is_explained(lab, with_page):
     ensemble, _ = stopped_at(lab, "level")
     _, partner, victim = ensemble
-    damage.gap(victim)
+    corruption.gap(victim)
     ensemble[with_page].config |= zk.with_http()
-    held = f"{damage.last_logged(partner):#x}"
-    wake(partner, victim)
+    held = f"{corruption.last_logged(partner):#x}"
+    launch(partner, victim)
     assert_no_intact_quorum(partner, victim)
 
     def check():
@@ -188,13 +188,15 @@ def test_the_lack_of_an_intact_quorum_is_explained(lab, with_page):
             for part in ("server 1", "server 2", "server 3", held, "ironkeeper recover"):
                 assert part in text.lower()
 
-    soon(check)
+    eventually(check)
 
 
-@pytest.mark.parametrize("fault", (damage.gap, damage.corrupt_log, damage.corrupt_snapshots))
-def test_a_damaged_standalone_server_refuses_to_start(lab, fault):
-    server = lab.server(zk.OURS, flags=tree.FLAGS + damage.SMALL_LOGS)
-    live([server], "early")
+@pytest.mark.parametrize(
+    "fault", (corruption.gap, corruption.corrupt_log, corruption.corrupt_snapshots)
+)
+def test_a_corrupt_standalone_server_refuses_to_start(lab, fault):
+    server = lab.server(zk.OURS, flags=tree.FLAGS + corruption.SMALL_LOGS)
+    run_epochs([server], "early")
     fill(server.start(), "main")
     server.kill()
     fault(server)
@@ -205,31 +207,31 @@ def test_a_damaged_standalone_server_refuses_to_start(lab, fault):
         assert data_files(server) == old_files
 
 
-@pytest.mark.parametrize("fault,number", ((damage.gap, 2), (damage.wiped, 1)))
+@pytest.mark.parametrize("fault,number", ((corruption.gap, 2), (corruption.wiped, 1)))
 def test_one_of_two_voters_repairs_the_other(lab, fault, number):
-    ensemble, paths = running(lab, [zk.OURS] * 2)
+    ensemble, paths = running_ensemble(lab, [zk.OURS] * 2)
     victim = ensemble[number]
     paths += fill(victim, "main")
     victim.kill()
     fault(victim)
     old_files = data_files(victim)
-    wake(victim)
+    launch(victim)
     assert_all_serve(ensemble, paths)
     assert_recovered(victim, fault, old_files)
 
 
-def test_a_damaged_member_resyncs_from_a_java_leader(lab):
-    ensemble = damage.begin(lab, [zk.OURS, zk.OURS, zk.JAVA]).start_led_by_last()
+def test_a_corrupt_member_resyncs_from_a_java_leader(lab):
+    ensemble = corruption.new_ensemble(lab, [zk.OURS, zk.OURS, zk.JAVA]).start_led_by_last()
     victim, paths = ensemble[1], write(ensemble, "early")
     victim.stop()
     start(victim)
     with SameLeader(ensemble):
-        for fault in (damage.gap, damage.corrupt_log, damage.epochs_without_data):
+        for fault in (corruption.gap, corruption.corrupt_log, corruption.epochs_without_data):
             paths += fill(victim, fault.__name__)
             victim.kill()
             fault(victim)
             old_files = data_files(victim)
-            wake(victim)
+            launch(victim)
             assert_all_serve(ensemble, paths)
             assert_recovered(victim, fault, old_files)
 
@@ -237,10 +239,10 @@ def test_a_damaged_member_resyncs_from_a_java_leader(lab):
 def test_a_wiped_java_member_cannot_establish_a_lagging_leader(lab):
     ensemble, paths = stopped_at(lab, "ahead")
     complete, lagging, java = ensemble
-    damage.wiped(java.become(zk.JAVA))
-    wake(lagging, java)
+    corruption.wiped(java.become(zk.JAVA))
+    launch(lagging, java)
     noticed = "server 3 has an empty disk"
     assert_idle_until([lagging, java], "Java's vote", lambda: noticed in current_log(lagging))
     assert_idle_for([lagging, java], 2)
-    wake(complete)
+    launch(complete)
     assert_all_serve(ensemble, paths)

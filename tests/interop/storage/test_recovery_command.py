@@ -6,19 +6,19 @@ import time
 import pytest
 
 import wire
-from harness import damage, tree, zk
-from harness.damage import (
+from harness import corruption, tree, zk
+from harness.corruption import (
     assert_all_serve,
     fill,
     last_zxid,
     paths_on,
     recover,
-    running,
+    running_ensemble,
 )
-from harness.histories import kill, live, missing, start, wake, write
+from harness.histories import kill, launch, missing, run_epochs, start, write
 from harness.reconfig import membership, reconfigure
 
-pytestmark = damage.ours_only
+pytestmark = corruption.ours_only
 
 DYNAMIC = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
 
@@ -27,18 +27,18 @@ def all_files(server):
     return {path: path.is_file() and path.read_bytes() for path in server.data.rglob("*")}
 
 
-def damage_log(server, fault, paths):
-    """Applies gap or corrupt_log. Returns the paths that were logged before the damage."""
-    *older, previous, newest = [log.read_bytes() for log in damage.files(server, "log")]
-    if fault is damage.corrupt_log:
-        older += [previous, newest[: damage.middle_of_newest_log(server)[1]]]
-    older.append(damage.files(server, "snapshot")[-1].read_bytes())
+def apply_log_fault(server, fault, paths):
+    """Applies gap or corrupt_log. Returns the paths that were logged before the corruption."""
+    *older, previous, newest = [log.read_bytes() for log in corruption.files(server, "log")]
+    if fault is corruption.corrupt_log:
+        older += [previous, newest[: corruption.middle_of_newest_log(server)[1]]]
+    older.append(corruption.files(server, "snapshot")[-1].read_bytes())
     fault(server)
     return [path for path in paths if any(path.encode() in data for data in older)]
 
 
 def assert_serves_exactly(server, paths, seen):
-    """Also to a client that has seen the zxid `seen`, before any new write."""
+    """The server has exactly these paths, and accepts a client that has seen the zxid `seen`."""
     client = wire.Connection(server.address, "returning", [])
     assert client.connect(seen=seen), f"a client that has seen {seen:#x} is refused"
     assert last_zxid(server) > seen, "the new session has reused a zxid"
@@ -46,13 +46,13 @@ def assert_serves_exactly(server, paths, seen):
     assert paths_on(server) == set(paths)
 
 
-@pytest.mark.parametrize("fault", (damage.gap, damage.corrupt_log))
+@pytest.mark.parametrize("fault", (corruption.gap, corruption.corrupt_log))
 def test_a_standalone_server_keeps_the_longest_consistent_prefix(lab, fault):
-    server = lab.server(zk.OURS, flags=tree.FLAGS + damage.SMALL_LOGS)
-    paths = live([server], "early") + fill(server.start(), "main")
+    server = lab.server(zk.OURS, flags=tree.FLAGS + corruption.SMALL_LOGS)
+    paths = run_epochs([server], "early") + fill(server.start(), "main")
     seen = last_zxid(server)
     server.kill()
-    prefix = damage_log(server, fault, paths)
+    prefix = apply_log_fault(server, fault, paths)
     before, destroyed = all_files(server), missing(server.data, paths)
     assert recover(server, "--dry-run")
     assert all_files(server) == before
@@ -64,28 +64,30 @@ def test_a_standalone_server_keeps_the_longest_consistent_prefix(lab, fault):
     assert_serves_exactly(server.start(), prefix, seen)
 
 
-def test_corruption_that_a_snapshot_covers_costs_nothing(lab):
-    ensemble = damage.begin(lab)
-    server, paths = ensemble[1], live(ensemble, "early")
+def test_corruption_that_a_snapshot_covers_loses_no_data(lab):
+    ensemble = corruption.new_ensemble(lab)
+    server, paths = ensemble[1], run_epochs(ensemble, "early")
     start(*ensemble)
-    old_log = damage.files(server, "log")[0]
-    end = damage.last_logged(server)
-    zk.wait_for("a snapshot", lambda: damage.zxid_of(damage.files(server, "snapshot")[-1]) >= end)
+    old_log = corruption.files(server, "log")[0]
+    end = corruption.last_logged(server)
+    zk.wait_for(
+        "a snapshot", lambda: corruption.zxid_of(corruption.files(server, "snapshot")[-1]) >= end
+    )
     paths += write([server], "late")
     kill(*ensemble)
-    damage.flip_bit(old_log, damage.records(old_log)[3][0] + 36)
+    corruption.flip_bit(old_log, corruption.records(old_log)[3][0] + 36)
     assert "Damage" in recover(server)
     assert paths_on(server.start()) == set(paths)
 
 
 def test_the_last_copy_is_repaired_without_a_leader(lab):
-    ensemble, paths = running(lab)
+    ensemble, paths = running_ensemble(lab)
     survivor, *others = ensemble
     paths += write([survivor], "last")
     kill(*others)
     zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
-    damage.remove(damage.files(survivor, "log"))
-    damage.wait_logged(survivor, "Data files repaired")
+    corruption.remove(corruption.files(survivor, "log"))
+    corruption.wait_logged(survivor, "Data files repaired")
     survivor.kill()
     recover(survivor)
     assert paths_on(survivor.start()) == set(paths)
@@ -100,18 +102,18 @@ def test_it_refuses_while_the_server_runs(lab):
     assert paths_on(server) == set(paths)
 
 
-def test_all_members_are_damaged(lab):
+def test_all_members_are_corrupt(lab):
     """The operator's choice leads, although it has the lowest id."""
-    ensemble, paths = running(lab)
+    ensemble, paths = running_ensemble(lab)
     chosen, *others = ensemble
     paths += fill(chosen, "main")
     seen = last_zxid(chosen)
     kill(*ensemble)
-    prefix = damage_log(chosen, damage.gap, paths)
+    prefix = apply_log_fault(chosen, corruption.gap, paths)
     for server in others:
-        damage.corrupt_snapshots(server)
-    wake(*ensemble)
-    damage.assert_no_intact_quorum(*ensemble)
+        corruption.corrupt_snapshots(server)
+    launch(*ensemble)
+    corruption.assert_no_intact_quorum(*ensemble)
     chosen.stop()
     recover(chosen)
     assert_serves_exactly(chosen.start(), prefix, seen)
@@ -127,16 +129,16 @@ def stop_and_fail_over(ensemble, server, paths):
 
 def last_survivor(lab, config=None):
     """Server 1 serves alone after the others lost their disks. Returns ensemble and paths."""
-    ensemble = damage.begin(lab, config=config)
+    ensemble = corruption.new_ensemble(lab, config=config)
     for server in ensemble:
         server.keeps_config = True
     survivor, *others = ensemble.start()
     paths = write(ensemble, "before")
     seen = last_zxid(survivor)
-    zk.wait_for("the log to catch up", lambda: damage.last_logged(survivor) >= seen)
+    zk.wait_for("the log to catch up", lambda: corruption.last_logged(survivor) >= seen)
     kill(*ensemble)
     for server in others:
-        damage.wiped(server)
+        corruption.wiped(server)
     recover(survivor)
     assert_serves_exactly(survivor.start(), paths, seen)
     return ensemble, paths + write([survivor], "alone")
@@ -150,21 +152,21 @@ def test_the_last_survivor_serves_alone_until_a_quorum_returns(lab):
     start(survivor)
     delay = time.monotonic() - began
     paths += write([survivor], "restarted")
-    wake(*others)
+    launch(*others)
     assert_all_serve(ensemble, paths)
     kill(*others)
     zk.wait_for("the loss of the quorum", lambda: survivor.mode() is None)
     survivor.kill()
-    wake(survivor)
-    damage.assert_idle_for([survivor], delay + 1)
-    wake(others[0])
+    launch(survivor)
+    corruption.assert_idle_for([survivor], delay + 1)
+    launch(others[0])
     assert_all_serve([survivor, others[0]], paths)
 
 
 def test_an_empty_java_member_joins_the_last_survivor(lab):
     ensemble, paths = last_survivor(lab, DYNAMIC)
     survivor, java, _ = ensemble
-    wake(java.become(zk.JAVA))
+    launch(java.become(zk.JAVA))
     assert_all_serve([survivor, java], paths)
     assert membership(java).count("server.") == 3
     java.kill()
@@ -183,7 +185,7 @@ def test_the_last_survivor_removes_the_dead_members(lab):
 
 
 def test_a_quorum_that_was_not_lost_revokes_the_order(lab):
-    ensemble, paths = running(lab)
+    ensemble, paths = running_ensemble(lab)
     survivor, *others = ensemble
     kill(*ensemble)
     recover(survivor)
@@ -192,8 +194,8 @@ def test_a_quorum_that_was_not_lost_revokes_the_order(lab):
     survivor.kill()
     start(*others)
     paths += write(others, "majority")
-    wake(survivor)
-    damage.wait_logged(survivor, "Recovery order revoked")
+    launch(survivor)
+    corruption.wait_logged(survivor, "Recovery order revoked")
     assert_all_serve(ensemble, paths)
     kill(*ensemble)
     start(*ensemble)

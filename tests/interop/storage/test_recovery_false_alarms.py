@@ -8,14 +8,14 @@ import pytest
 from kazoo.client import KazooClient
 
 import wire
-from harness import damage, histories, tree, zk
-from harness.damage import assert_all_serve
+from harness import corruption, histories, tree, zk
+from harness.corruption import assert_all_serve
 from harness.ensembles import put, put_many, synced
 from harness.histories import assert_no_alarm, errors, start, write
-from harness.reconfig import alone, reconfigure
+from harness.reconfig import make_standalone, reconfigure
 from wire import buffer, create, i32, string
 
-pytestmark = damage.ours_only
+pytestmark = corruption.ours_only
 
 # A follower that missed more than a few transactions gets a SNAP.
 SNAP = ["-Dzookeeper.commitLogCount=5", "-Dzookeeper.snapshotSizeFactor=-1"]
@@ -23,7 +23,7 @@ JAVA_LEADS = [zk.OURS, zk.OURS, zk.JAVA]
 
 
 def begin(lab, kinds=(zk.OURS,) * 3, flags=(), config=None):
-    return histories.begin(lab, kinds, flags, damage.CONFIG | (config or {}))
+    return histories.new_ensemble(lab, kinds, flags, corruption.CONFIG | (config or {}))
 
 
 def restart_without_server_3(ensemble):
@@ -40,7 +40,7 @@ def restart_without_server_3(ensemble):
         server.stop()
         start(server)
         for each in pair:
-            histories.soon(lambda each=each: synced(each).end())
+            histories.eventually(lambda each=each: synced(each).end())
     return paths
 
 
@@ -95,8 +95,8 @@ def test_a_fuzzy_snapshot_from_a_java_leader(lab, recreates):
     snapshots, done = int(leader.mntr()["snap_count"]), threading.Event()
 
     def advance(server):
-        goal = damage.last_zxid(leader) + 200
-        zk.wait_for("more writes", lambda: server.mode() and damage.last_zxid(server) > goal)
+        goal = corruption.last_zxid(leader) + 200
+        zk.wait_for("more writes", lambda: server.mode() and corruption.last_zxid(server) > goal)
 
     with ThreadPoolExecutor() as pool:
         writer = pool.submit(churn, leader, paths, recreates, done)
@@ -110,7 +110,7 @@ def test_a_fuzzy_snapshot_from_a_java_leader(lab, recreates):
     assert int(leader.mntr()["snap_count"]) == snapshots + 1
     paths += restart_without_server_3(ensemble)
     for server in (joining, follower):
-        assert damage.paths_on(server) == set(paths)
+        assert corruption.paths_on(server) == set(paths)
     assert_quiet([joining, follower])
 
 
@@ -154,7 +154,7 @@ def test_a_java_leader_computes_digests_in_another_encoding(lab, encoding):
     assert not list(ensemble[3].data.rglob("set-aside*"))
 
 
-def test_a_non_ascii_znode_comes_and_goes_within_one_batch(lab):
+def test_a_non_ascii_znode_is_created_and_deleted_within_one_batch(lab):
     ensemble = begin(lab, JAVA_LEADS)
     ensemble[3].flags.append("-Dfile.encoding=ISO-8859-1")
     paused, other, leader = ensemble.start_led_by_last()
@@ -165,8 +165,8 @@ def test_a_non_ascii_znode_comes_and_goes_within_one_batch(lab):
     client, path, paths = tree.client(leader), "/lock-\u00e9", []
     for attempt in range(3):
         paused.pause()
-        tree.must(client, tree.wire.CREATE, tree.wire.create(path, b""))
-        tree.must(client, tree.wire.DELETE, tree.wire.string(path) + tree.wire.i32(-1))
+        tree.must(client, wire.CREATE, wire.create(path, b""))
+        tree.must(client, wire.DELETE, wire.string(path) + wire.i32(-1))
         paused.resume()
         paths += write([leader], f"after-{attempt}", 2)
         assert_all_serve(ensemble, paths)
@@ -178,7 +178,7 @@ def test_one_server_grows_to_three_by_restart(lab, origin):
     ensemble = begin(lab)
     first, members = ensemble[1], dict(ensemble[1].config)
     if origin == "standalone":
-        alone(first)
+        make_standalone(first)
     else:
         first.config |= {"standaloneEnabled": "false", "server.2": None, "server.3": None}
     paths = write([first.start()], "alone")

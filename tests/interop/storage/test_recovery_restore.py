@@ -6,35 +6,35 @@ import zlib
 import pytest
 
 import wire
-from harness import damage, tree, zk
-from harness.admin_server import SUPER, ask, listening, refused
-from harness.damage import assert_all_serve, last_zxid, paths_on, recover
-from harness.histories import errors, live, soon, start, write
-from harness.pages import from_the_manual
+from harness import corruption, tree, zk
+from harness.admin_server import SUPER, admin_command, try_restore, wait_for_http
+from harness.corruption import assert_all_serve, last_zxid, paths_on, recover
+from harness.histories import errors, eventually, run_epochs, start, write
+from harness.manual import run_block
 from harness.reconfig import membership, reconfigure
 from wire import i64, string
 
-pytestmark = damage.ours_only
+pytestmark = corruption.ours_only
 
 
 def download(server):
     """The file name and content of a backup."""
-    listening(server)
+    wait_for_http(server)
     status, headers, snapshot = server.http("/commands/snapshot", headers=SUPER)
     assert status == 200
     return f"snapshot.{int(headers['last_zxid'], 16):x}", snapshot
 
 
 def upload(server, snapshot):
-    listening(server)
-    return zk.wait_for("the rate limit", lambda: refused(server, snapshot))
+    wait_for_http(server)
+    return zk.wait_for("the rate limit", lambda: try_restore(server, snapshot))
 
 
 def reconnect(server, client, seen):
-    """The session id in the server's answer: 0 if the session has expired."""
+    """The session id in the server's response: 0 if the session has expired."""
     again = wire.Connection(server.address, "again", [])
-    answer = again.connect(tree.LONG_LIVED, client.session, client.password, seen)
-    assert answer, f"a client that has seen {seen:#x} is refused"
+    response = again.connect(tree.LONG_LIVED, client.session, client.password, seen)
+    assert response, f"a client that has seen {seen:#x} is refused"
     return again.session
 
 
@@ -68,7 +68,7 @@ def test_clients_return_to_a_restored_standalone_server(standalone, restart_as):
     assert not errors(server, ever=True)
 
 
-def put_back(server, name, snapshot):
+def restore_file(server, name, snapshot):
     shutil.rmtree(server.version_2)
     server.version_2.mkdir()
     (server.version_2 / name).write_bytes(snapshot)
@@ -80,7 +80,7 @@ def test_clients_return_to_a_standalone_server_restored_from_a_file(standalone):
         write([standalone], "undone")
         client, seen = tree.client(standalone), last_zxid(standalone)
         standalone.kill()
-        put_back(standalone, *backup)
+        restore_file(standalone, *backup)
         recover(standalone)
         assert reconnect(standalone.start(), client, seen) == 0
         assert paths_on(standalone) == set(paths)
@@ -88,13 +88,13 @@ def test_clients_return_to_a_standalone_server_restored_from_a_file(standalone):
 
 def test_clients_return_to_an_ensemble_restored_from_a_standalone_server(lab, standalone):
     paths, backup = write([standalone], "kept"), download(standalone)
-    ensemble = damage.begin(lab)
-    live(ensemble, "undone-1", "undone-2")
+    ensemble = corruption.new_ensemble(lab)
+    run_epochs(ensemble, "undone-1", "undone-2")
     start(*ensemble)
     client, seen = tree.client(ensemble[1]), last_zxid(ensemble[1])
     ensemble.stop()
     for server in ensemble:
-        put_back(server, *backup)
+        restore_file(server, *backup)
     start(*ensemble)
     assert reconnect(ensemble[1], client, seen) == 0
     assert paths_on(ensemble[1]) == set(paths)
@@ -111,7 +111,7 @@ def test_a_standalone_server_rejects_a_zxid_out_of_range(standalone):
     for zxid in (-(2**63), -1, highest + 1, 2**63 - 1):
         assert upload(standalone, with_last_zxid(snapshot, zxid)) == 500
         assert paths_on(standalone) == set(paths)
-    damage.wait_logged(standalone, "Snapshot zxid out of range")
+    corruption.wait_logged(standalone, "Snapshot zxid out of range")
     assert upload(standalone, with_last_zxid(snapshot, highest)) == 200
     assert last_zxid(standalone) == highest
     write([standalone], "after")
@@ -119,7 +119,7 @@ def test_a_standalone_server_rejects_a_zxid_out_of_range(standalone):
 
 def backed_up(lab, config=None):
     """A serving ensemble whose backup is several epochs old, and the paths in that backup."""
-    ensemble = damage.begin(lab, config=config)
+    ensemble = corruption.new_ensemble(lab, config=config)
     for server in ensemble:
         server.config |= zk.with_http()
         server.keeps_config = True
@@ -127,7 +127,7 @@ def backed_up(lab, config=None):
     name, snapshot = download(ensemble[1])
     (lab.directory / name).write_bytes(snapshot)
     ensemble.stop()
-    live(ensemble, "undone-1", "undone-2")
+    run_epochs(ensemble, "undone-1", "undone-2")
     return ensemble.start(), paths
 
 
@@ -135,7 +135,7 @@ def restore(lab, ensemble):
     ensemble.stop()
     for server in ensemble:
         shutil.rmtree(server.data / "version-2.before", ignore_errors=True)
-        from_the_manual("Restore", lab.directory, {"/var/lib/zookeeper": server.data})
+        run_block("Restore", lab.directory, {"/var/lib/zookeeper": server.data})
     start(*ensemble)
 
 
@@ -149,8 +149,8 @@ def test_clients_return_to_a_restored_ensemble(lab):
             assert reconnect(server, client, seen) == 0
         for server in ensemble:
             assert paths_on(server) == set(paths)
-        zk.wait_for("the first new transaction", lambda: damage.files(ensemble[1], "log"))
-        assert damage.zxid_of(damage.files(ensemble[1], "log")[0]) > seen
+        zk.wait_for("the first new transaction", lambda: corruption.files(ensemble[1], "log"))
+        assert corruption.zxid_of(corruption.files(ensemble[1], "log")[0]) > seen
     assert_all_serve(ensemble, paths)
 
 
@@ -160,16 +160,16 @@ def test_reconfig_takes_effect_in_a_restored_ensemble(lab):
 
     def assert_voters(count):
         for server in ensemble:
-            listening(server)
+            wait_for_http(server)
             assert membership(server).count("server.") == count
-            assert len(ask(server, "voting_view")[1]["current_config"]) == count
+            assert len(admin_command(server, "voting_view")[1]["current_config"]) == count
 
     for _ in range(2):
         reconfigure(ensemble, absent, None)
-        soon(lambda: assert_voters(4))
+        eventually(lambda: assert_voters(4))
         restore(lab, ensemble)
         reconfigure(ensemble, None, "4")
-        soon(lambda: assert_voters(3))
+        eventually(lambda: assert_voters(3))
     ensemble.stop()
     assert_all_serve(ensemble.start(), paths)
     assert_voters(3)

@@ -1,4 +1,4 @@
-"""File damage for the recovery tests, and checks of how a server responds to it."""
+"""Fault injection into data files for the recovery tests, and checks of the server's response."""
 
 import itertools
 import shutil
@@ -11,10 +11,10 @@ import pytest
 import wire
 from harness import histories, tree, zk
 from harness.ensembles import assert_equal_trees
-from harness.histories import errors, live, soon, start, write
+from harness.histories import errors, eventually, run_epochs, start, write
 from wire import flag, string
 
-DAMAGED = "Data directory is damaged"
+CORRUPT = "Data directory is damaged"
 RECOVERED = "Recovery complete"
 NO_QUORUM = "No intact quorum"
 
@@ -27,14 +27,14 @@ ours_only = pytest.mark.skipif(
 )
 
 
-def begin(lab, kinds=(zk.OURS,) * 3, flags=(), config=None):
-    return histories.begin(lab, kinds, [*SMALL_LOGS, *flags], CONFIG | (config or {}))
+def new_ensemble(lab, kinds=(zk.OURS,) * 3, flags=(), config=None):
+    return histories.new_ensemble(lab, kinds, [*SMALL_LOGS, *flags], CONFIG | (config or {}))
 
 
-def running(lab, *arguments, **options):
+def running_ensemble(lab, *arguments, **options):
     """A serving ensemble in its second epoch, and the paths written in the first."""
-    ensemble = begin(lab, *arguments, **options)
-    paths = live(ensemble, "early")
+    ensemble = new_ensemble(lab, *arguments, **options)
+    paths = run_epochs(ensemble, "early")
     start(*ensemble)
     return ensemble, paths
 
@@ -78,27 +78,27 @@ def data_files(server):
     return contents(files(server, "log") + files(server, "snapshot"))
 
 
-def can_be_damaged(server):
-    """Whether each kind of damage would destroy data that the server needs."""
+def is_corruptible(server):
+    """Whether every fault would destroy data that the server needs."""
     snapshot = zxid_of(files(server, "snapshot")[-1])
     logs = [log for log in files(server, "log") if zxid_of(log) > snapshot]
     return snapshot > 0 and len(logs) >= 3 and len(records(logs[-1])) >= 6
 
 
 def fill(server, name):
-    """Writes through the server until can_be_damaged() holds. Returns the paths."""
+    """Writes through the server until is_corruptible() holds. Returns the paths."""
     paths, rounds = [], itertools.count()
 
     def filled():
         paths.extend(write([server], f"{name}-{next(rounds)}-{'x' * 60}"))
         zk.wait_for("the log to catch up", lambda: last_logged(server) >= last_zxid(server))
-        return can_be_damaged(server)
+        return is_corruptible(server)
 
     zk.wait_for("several log files", filled, 60, every=0)
     return paths
 
 
-# ---- damaging a stopped server ---------------------------------------------------------------
+# ---- faults, applied to a stopped server ------------------------------------------------------
 
 
 def flip_bit(file, offset):
@@ -204,7 +204,7 @@ DETECTED_LOCALLY = [
 ]  # fmt: skip
 # These resemble a new or restored server until a peer reports the ensemble's history.
 DETECTED_BY_PEERS = [wiped, only_a_snapshot]
-KINDS = DETECTED_LOCALLY + DETECTED_BY_PEERS
+FAULTS = DETECTED_LOCALLY + DETECTED_BY_PEERS
 
 
 # ---- checks ----------------------------------------------------------------------------------
@@ -259,18 +259,18 @@ def assert_all_serve(servers, paths):
     servers = list(servers)
     for server in servers:
         server.wait_serving()
-    soon(lambda: assert_equal_trees(servers, paths, with_config=False))
+    eventually(lambda: assert_equal_trees(servers, paths, with_config=False))
 
 
-def assert_recovered(server, damage, old_files):
-    """The server has reported the damage, resynced, and kept `old_files` (see data_files)."""
+def assert_recovered(server, fault, old_files):
+    """The server has reported the fault, resynced, and kept `old_files` (see data_files)."""
     wait_logged(server, RECOVERED)
-    if damage in DETECTED_LOCALLY:
-        assert any(DAMAGED in line for line in errors(server))
+    if fault in DETECTED_LOCALLY:
+        assert any(CORRUPT in line for line in errors(server))
     else:
         assert not [line for line in errors(server) if NO_QUORUM not in line]
     kept = [contents(folder.rglob("*")) for folder in server.data.rglob("set-aside.*")]
-    if damage in DETECTED_BY_PEERS:
+    if fault in DETECTED_BY_PEERS:
         # Its files are a valid earlier state, so they stay in place, as on any lagging member.
         # Only an uncommitted tail moves, to a truncated.* file.
         names = [file.name for file in server.version_2.iterdir()]
