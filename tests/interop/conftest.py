@@ -10,8 +10,9 @@ pytest.register_assert_rewrite("harness")
 
 from harness import certificates, zk
 from harness.network import NameServer, Network
+from harness.prerequisites import unavailable
 
-# These spend most of their time waiting for time-outs. tests/run runs them beside the others.
+# These spend most of their time waiting for timeouts. tests/run runs them beside the others.
 WAITING = {
     "test_bounds",
     "test_divergence",
@@ -46,8 +47,10 @@ def pytest_collection_modifyitems(items):
 @pytest.fixture(scope="session")
 def kind(request):
     kind = request.config.getoption("--server")
-    binary = zk.binary()
-    assert kind != zk.OURS or binary.exists(), f"{binary}: build it, or set IRONKEEPER_BIN"
+    if kind == zk.OURS:
+        binary = zk.binary()
+        remedy = "run `cargo build --release --features tls`, or set IRONKEEPER_BIN"
+        assert binary.exists() and zk.has_tls(binary), f"No TLS build at {binary}: {remedy}"
     return kind
 
 
@@ -82,15 +85,6 @@ def authority(tmp_path_factory):
 
 
 @pytest.fixture
-def program_with_tls(kind, monkeypatch):
-    """Rust's tests build a program that has TLS; the release that others test may have none."""
-    if kind == zk.OURS and not zk.has_tls(zk.binary()):
-        program = zk.REPO / "target/debug/ironkeeper"
-        assert program.exists() and zk.has_tls(program), "no TLS: cargo build --features tls"
-        monkeypatch.setenv("IRONKEEPER_BIN", str(program))
-
-
-@pytest.fixture
 def size(request):
     """How many servers there are on the network: three, or as the test's mark says."""
     return getattr(request, "param", 3)
@@ -100,12 +94,10 @@ def size(request):
 def network(quorum_kind, size):
     try:
         if os.geteuid() != 0:
-            raise PermissionError("only root makes a network")
+            raise PermissionError("root is required")
         network = Network(size)
     except (OSError, subprocess.CalledProcessError) as error:
-        if "CI" in os.environ:
-            raise
-        pytest.skip(f"no network namespaces here: {error}")
+        unavailable(f"cannot create network namespaces: {error}")
     yield network
     network.close()
 

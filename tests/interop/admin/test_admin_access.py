@@ -129,7 +129,6 @@ def snapshot_status(server, tls, headers=X509):
     return zk.wait_for("the rate limit", lambda: {https(server, tls, SNAPSHOT, headers)[0]} - {429})
 
 
-@pytest.mark.usefixtures("program_with_tls")
 def test_x509_and_hsts_match_java(lab, kind, authority):
     for each in {zk.JAVA, kind}:
         superuser = {"X509AuthenticationProvider.superUser": "CN=root"}
@@ -145,7 +144,6 @@ def test_x509_and_hsts_match_java(lab, kind, authority):
         assert "Strict-Transport-Security" not in server.http("/commands/ruok")[1]
 
 
-@pytest.mark.usefixtures("program_with_tls")
 def test_only_the_client_truststore_establishes_an_identity(lab, kind, authority):
     """The quorum CA issues a certificate with the superuser's name."""
     other = CertificateAuthority(lab.directory)
@@ -161,7 +159,6 @@ def test_only_the_client_truststore_establishes_an_identity(lab, kind, authority
         assert snapshot_status(server, context(authority, "root")) == {200}
 
 
-@pytest.mark.usefixtures("program_with_tls")
 def test_the_adminserver_does_not_bypass_client_certificates(lab, ours, authority):
     only_tls = {"clientPort": None, "clientPortAddress": None, "admin.tree.enabled": "true"}
     server = serve_https(lab, ours, authority, only_tls)
@@ -183,7 +180,6 @@ def test_the_adminserver_does_not_bypass_client_certificates(lab, ours, authorit
     assert [https(server, tls, f"/node?path={p}")[0] for tls, p in requests] == [200, 403, 200, 404]
 
 
-@pytest.mark.usefixtures("program_with_tls")
 def test_plain_http_does_not_bypass_need_client_auth(lab, ours, authority):
     no_client_tls = {"secureClientPort": None, "secureClientPortAddress": None}
     server = serve_https(lab, ours, authority, no_client_tls)

@@ -15,6 +15,7 @@ from harness.admin_server import SUPER
 from harness.client_tls import settings
 from harness.ensembles import CONFIG
 from harness.metrics import GOLDEN, java_metrics, parse_metrics, scrape, with_metrics
+from harness.prerequisites import unavailable
 from wire import create, flag, string
 
 
@@ -106,7 +107,7 @@ def test_other_requests(lab, kind):
     assert server.mntr()["znode_count"] == "5"
 
 
-def test_a_certificate_that_expires_soon(lab, kind, authority, program_with_tls):
+def test_a_certificate_that_expires_soon(lab, kind, authority):
     """It is reported in the metrics, on the status page and in the log."""
     if kind != zk.OURS:
         pytest.skip("Java does not check this")
@@ -139,7 +140,7 @@ def test_slow_and_full_disks(lab, kind):
     if kind != zk.OURS:
         pytest.skip("Java does not check this")
     if os.geteuid() != 0:
-        pytest.skip("only root makes a disk")
+        unavailable("mounting a tmpfs requires root")
     lines = zk.with_http({"fsync.warningthresholdms": 0})
     server = with_metrics(lab.server(kind, lines, tree.FLAGS))
     mount = f'mount -t tmpfs -o size=8m none {server.data} && exec "$0" "$@"'
@@ -162,7 +163,7 @@ def test_slow_and_full_disks(lab, kind):
     )
 
 
-def test_plaintext_admin_connections_are_counted(lab, kind, authority, program_with_tls):
+def test_plaintext_admin_connections_are_counted(lab, kind, authority):
     lines = {name.replace("ssl.", "ssl.quorum."): v for name, v in settings(authority).items()}
     lines |= {"admin.portUnification": "true"}
     for each in (zk.JAVA, kind):

@@ -11,6 +11,7 @@ import wire
 from harness import browser, tree, zk
 from harness.admin_server import digest
 from harness.ensembles import CONFIG
+from harness.prerequisites import unavailable
 from wire import ALL, WORLD, create, multi
 
 HEADLINE = "document.querySelector('h1')?.textContent"
@@ -25,7 +26,7 @@ def page(kind):
     if kind != zk.OURS:
         pytest.skip("Java's server has no page")
     if not browser.PROGRAM:
-        pytest.skip("there is no Chromium: tests/interop/peers could not install it")
+        unavailable("tests/interop/peers could not install Chromium")
     page = browser.Browser()
     yield page
     page.close()

@@ -14,6 +14,7 @@ import wire
 from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, wait_leader_among
 from harness.metrics import java_metrics, scrape, with_metrics
+from harness.prerequisites import unavailable
 from wire import flag, string
 
 PROGRAMS = zk.cache() / "prometheus/usr/bin"
@@ -133,7 +134,7 @@ def prometheus(kind):
     if kind != zk.OURS:
         pytest.skip("Java's provider needs a library that is not in its packages here")
     if not PROGRAMS.exists():
-        pytest.skip("there is no Prometheus: tests/interop/peers could not get it")
+        unavailable("tests/interop/peers could not install Prometheus")
     with zk.Lab() as lab:
         ensemble = lab.ensemble([kind] * 3, CONFIG | {"snapCount": 100}, tree.FLAGS)
         for server in ensemble:

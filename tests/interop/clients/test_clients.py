@@ -9,6 +9,7 @@ import time
 import pytest
 
 from harness import ensembles, javatools, tree, zk
+from harness.prerequisites import unavailable
 
 FLAGS = [*tree.FLAGS, "-Dzookeeper.enforceQuota=true"]
 SHELL = "org.apache.zookeeper.ZooKeeperMain"
@@ -170,7 +171,7 @@ WATCHER = re.compile(r"\n(?:WATCHER::|WatchedEvent .*)\n")
 def test_our_shell_prints_what_java_s_does(lab):
     """Both shells, each on a fresh Java server."""
     if not zk.binary().exists():
-        pytest.skip(f"no {zk.binary()}")
+        unavailable(f"{zk.binary()} does not exist")
     servers = [lab.server(zk.JAVA, flags=FLAGS).start() for _ in range(2)]
     typed = SHELL_LINES.replace("version\n", "")
     java = javatools.java(

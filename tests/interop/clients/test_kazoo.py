@@ -6,10 +6,6 @@ import pytest
 
 from harness import zk
 
-# It has tests of TLS and SASL.
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
-
 SUITES = {
     "one server": ("--size", "1"),
     "three": ("--size", "3"),

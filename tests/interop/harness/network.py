@@ -9,9 +9,8 @@ import struct
 import subprocess
 import threading
 
-import pytest
-
 from harness import zk
+from harness.prerequisites import unavailable
 
 SUBNET = "10.213.77."
 SECOND = "10.213.78."  # every host is in both, over the same wire
@@ -95,7 +94,7 @@ class Network:
         try:
             self.hub.run(f"tc qdisc add dev {link} root tbf rate {rate} burst 16kb limit 64kb")
         except (OSError, subprocess.CalledProcessError) as error:
-            pytest.skip(f"this kernel cannot slow a link down: {error}")
+            unavailable(f"cannot limit a link's bandwidth with tc: {error}")
 
     def heal(self):
         for host in self.servers:

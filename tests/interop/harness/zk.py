@@ -29,6 +29,7 @@ OURS = "ours"
 _PR_SET_PDEATHSIG = 1
 _CLONE_NEWNET, _CLONE_NEWNS = 0x40000000, 0x00020000
 _MS_BIND, _MS_PRIVATE_TREE = 0x1000, 0x44000
+_TCP_LISTEN = "0A"
 _LIBC = ctypes.CDLL(None)
 _taken_ports = set()
 
@@ -129,6 +130,13 @@ def is_free(port):
         except OSError:
             return False
         return True
+
+
+def is_listening(port):
+    """Unlike is_free(), does not bind the port, which could make the server's own bind fail."""
+    tables = Path("/proc/thread-self/net").glob("tcp*")
+    rows = (line.split() for table in tables for line in table.read_text().splitlines())
+    return any(row[1].endswith(f":{port:04X}") and row[3] == _TCP_LISTEN for row in rows)
 
 
 def die_with_parent():

@@ -9,8 +9,6 @@ from harness.client_tls import system_properties
 from harness.sessions import accepted
 from harness.shells import our_shell, run
 
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
 
 def no_quorum(lab, kind, _):
     server = lab.ensemble([kind] * 3)[1].start(wait=False)

@@ -9,6 +9,7 @@ from kazoo.client import KazooClient
 
 from harness import manual, probes, zk
 from harness.machines import Machine, missing_support
+from harness.prerequisites import unavailable
 
 ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
 PLAIN = (
@@ -97,7 +98,7 @@ BEFORE = {
 
 
 @pytest.fixture
-def release(lab, program_with_tls):
+def release(lab):
     """The release tarball and the Debian package, built from the binary under test."""
     build = [zk.REPO / "conf/package/build", zk.binary(), lab.directory]
     return subprocess.check_output(build, text=True).split()
@@ -106,7 +107,7 @@ def release(lab, program_with_tls):
 @pytest.fixture
 def machines(request, lab, network, release):
     if lacks := missing_support(lab.directory):
-        pytest.skip(f"there can be no machines here: {lacks}")
+        unavailable(f"cannot run systemd containers: {lacks}")
     names = "\n".join(f"{host.ip} zoo{n}" for n, host in enumerate(network.servers, 1))
     found = {}
     for n in range(1, len(network.servers) + 1):

@@ -174,7 +174,6 @@ def test_check_of_a_java_server_before_it_moves(lab):
     assert "Error: No snapshot found, but there are log entries." in script(java, "check")
 
 
-@pytest.mark.usefixtures("program_with_tls")
 def test_check_says_which_certificates_end(lab, authority, tmp_path):
     files = {}
     for days in (3, 300):

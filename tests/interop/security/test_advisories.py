@@ -152,7 +152,6 @@ def test_watch_listings_are_disabled_by_default(lab):
         assert "not in the whitelist" in server.word(word)
 
 
-@pytest.mark.usefixtures("program_with_tls")
 def test_passwords_are_not_logged(lab, authority, monkeypatch):
     monkeypatch.setenv("RUST_LOG", "trace")
     server = serve_tls(lab, zk.OURS, authority)
@@ -164,7 +163,6 @@ def test_passwords_are_not_logged(lab, authority, monkeypatch):
     assert PASSWORD not in shell.stdout + shell.stderr + server.log.read_text()
 
 
-@pytest.mark.usefixtures("program_with_tls")
 def test_hostnames_are_verified_in_fips_mode(lab, authority):
     checks = {"hostnameVerification": "true", "clientHostnameVerification": "true"}
     authority.issue("elsewhere", extensions="subjectAltName=DNS:elsewhere.example")

@@ -20,8 +20,6 @@ from harness.tls_probes import (
     tls_settings,
 )
 
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
 AS_CLIENT, AS_SERVER = 0, 1
 
 

@@ -5,13 +5,9 @@ import os
 import socket
 import ssl
 
-import pytest
-
 import wire
 from harness import tree, zk
 from harness.client_tls import context, four_letter_word, serve
-
-pytestmark = pytest.mark.usefixtures("program_with_tls")
 
 
 class Client:

@@ -13,8 +13,6 @@ from harness.histories import start
 from harness.quorum_tls import TLS_ONLY, election_port, stores
 from harness.shells import our_shell, run
 
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
 SETTING = "ssl.quorum.allowReverseDnsLookup"
 REJECTED_BY_JAVA = "Failed to verify"
 

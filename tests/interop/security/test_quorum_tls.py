@@ -10,8 +10,6 @@ from harness.certificates import CertificateAuthority, run
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, said, synced, wait_leader_among
 from harness.quorum_tls import PLAIN, TLS_ONLY, TLS_UNIFIED, UNIFIED, election_port, stores
 
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
 
 @pytest.mark.parametrize("java", [(), (1, 2), (3,)], ids=["ours", "java-follows", "java-leads"])
 def test_ensembles(lab, quorum_kind, authority, java):

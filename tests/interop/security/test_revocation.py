@@ -15,8 +15,6 @@ from harness.quorum_tls import TLS_ONLY, stores
 from harness.revocation_servers import HOUR, RevocationServer, build_crl, load, ocsp_response
 from harness.shells import java_shell, our_shell, run
 
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
 
 @pytest.fixture
 def ca(lab):

@@ -13,8 +13,6 @@ from harness.certificates import PASSWORD
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, synced, wait_leader_among
 from harness.quorum_tls import PLAIN, TLS_ONLY, TLS_UNIFIED, UNIFIED
 
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
 LOGIN = {"mechanism": "DIGEST-MD5", "username": "bob", "password": "bobsecret"}
 ACLS = {
     "/x509": make_acl("x509", "CN=bob", all=True),

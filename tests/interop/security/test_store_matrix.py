@@ -19,8 +19,6 @@ from harness.tls_probes import (
     tls_settings,
 )
 
-pytestmark = pytest.mark.usefixtures("program_with_tls")
-
 BOM = "\ufeff"
 TEXT_VARIANTS = {
     "CRLF": lambda a, b: (a + b).replace("\n", "\r\n"),

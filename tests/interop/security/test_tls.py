@@ -11,8 +11,7 @@ import wire
 from harness import javatools, zk
 from harness.certificates import PASSWORD, CertificateAuthority
 from harness.client_tls import context, four_letter_word, http_status, kazoo, serve, settings
-
-pytestmark = pytest.mark.usefixtures("program_with_tls")
+from harness.prerequisites import unavailable
 
 
 def test_kazoo(lab, kind, authority):
@@ -56,7 +55,7 @@ def test_java_client(lab, kind, authority, version):
 def test_c_client(lab, kind, authority):
     program = zk.cache() / "cli_tls"
     if not program.exists():
-        pytest.skip("the C client could not be built with TLS")
+        unavailable("tests/interop/peers could not build the C client with TLS")
     server = serve(lab, kind, authority)
     private, pem = authority.issue("bob")
     files = f"{authority.pem},{pem},{private},"
@@ -227,10 +226,13 @@ def test_passwords_in_files(lab, kind, authority):
 
 
 def test_a_build_without_tls_says_how_to_get_one(lab, kind, authority, monkeypatch):
-    release = zk.REPO / "target/release/ironkeeper"
-    if kind != zk.OURS or not release.exists() or zk.has_tls(release):
-        pytest.skip("there is none")
-    monkeypatch.setenv("IRONKEEPER_BIN", str(release))
+    if kind != zk.OURS:
+        pytest.skip("Java always has TLS")
+    binary = zk.REPO / "target/no-tls/debug/ironkeeper"
+    if not binary.exists():
+        unavailable(f"{binary} does not exist: run `cargo build --target-dir target/no-tls`")
+    assert not zk.has_tls(binary)
+    monkeypatch.setenv("IRONKEEPER_BIN", str(binary))
     server = lab.server(kind, {"secureClientPort": zk.free_port()} | settings(authority))
     assert server.start(wait=False).process.wait(30) == 2
     assert "cargo build --release --features tls" in server.log.read_text()

@@ -10,6 +10,7 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.metrics import parse_metrics, scrape, with_metrics
+from harness.prerequisites import unavailable
 from wire import create, flag, string
 
 ALARM, REPAIRED = "Data file lost or corrupt", "Data files repaired"
@@ -148,7 +149,7 @@ def test_set_aside_files_are_measured_listed_and_removed(lab, kind):
 def small_disk(server, size):
     mount = ["mount", "-t", "tmpfs", "-o", f"size={size}", "small", server.data]
     if subprocess.run(mount, check=False).returncode:
-        pytest.skip("no permission to mount")
+        unavailable("cannot mount a tmpfs")
     try:
         yield
     finally:
