@@ -267,9 +267,8 @@ def test_a_server_on_its_own(user, mounted, tmp_path):
         assert "libgssapi_krb5.so.2" in docker("exec", container, "/sbin/ldconfig", "-p")
         cli = docker("exec", container, "zkCli.sh", "ls", "/")
         assert "[zookeeper]" in cli
-        started = time.monotonic()
         docker("stop", container)
-        assert time.monotonic() - started < 8, "ends on SIGTERM"
+        # A server that ignored SIGTERM would be killed, with exit code 137.
         assert docker("inspect", "-f", "{{.State.ExitCode}}", container).strip() == "0"
         assert (config.read_text(), config.stat().st_uid) == before
     finally:

@@ -166,8 +166,9 @@ def set_clock(server, offset):
 def use_fake_clock(server):
     if LIBFAKETIME.exists():
         set_clock(server, 0)
+        clock = server.directory / "clock"
         server.launcher = [
-            "env", f"LD_PRELOAD={LIBFAKETIME}", f"FAKETIME_TIMESTAMP_FILE={server.directory / 'clock'}",
+            "env", f"LD_PRELOAD={LIBFAKETIME}", f"FAKETIME_TIMESTAMP_FILE={clock}",
             "FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1",
         ]  # fmt: skip
 

@@ -182,8 +182,9 @@ def test_snapshot_authorization(lab, kind):
         tree.authenticate(owner, "reader:secret")
         acl = [(31, "digest", digest("owner:secret")), (1, "digest", digest("reader:secret"))]
         tree.must(owner, wire.SET_ACL, string("/") + acls(acl) + i32(-1))
-        credentials = ["digest owner:secret", "digest owner:guess", "digest reader:secret", "digest",
-                  "ip", "ip 127.0.0.1", "world anyone", "digest owner:secret x", "sasl x", "x", ""]  # fmt: skip
+        credentials = ["digest owner:secret", "digest owner:guess", "digest reader:secret",
+                       "digest", "ip", "ip 127.0.0.1", "world anyone", "digest owner:secret x",
+                       "sasl x", "x", ""]  # fmt: skip
         credentials = [{"Authorization": credential} for credential in credentials] + [{}, SUPER]
         responses.append([request_snapshot(server, credential) for credential in credentials])
     assert responses[1] == responses[0]
@@ -294,6 +295,7 @@ def test_backup_and_restore_to_an_exact_zxid(lab, quorum_kind):
         zk.wait_for("more writes", reached, 60)
 
     advance()
+    wait_for_http(ensemble[1])
     address = f"127.0.0.1:{ensemble[1].config['admin.serverPort']}"
     real = {"localhost:8080": address, "PASSWORD": "test"}
     run_block("Back up", lab.directory, real)
@@ -372,7 +374,7 @@ def test_the_admin_port_is_in_use(lab, quorum_kind):
     if quorum_kind == zk.JAVA:
         return
     second = lab.server(quorum_kind, config).start()
-    assert "cannot listen for HTTP commands" in second.log.read_text()
+    second.wait_logged("cannot listen for HTTP commands")
     tree.must(tree.client(second), wire.CREATE, create("/served", b""))
     first.stop()
     wait_for_http(second)

@@ -11,7 +11,7 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.admin_server import SUPER
+from harness.admin_server import SUPER, wait_for_http
 from harness.client_tls import settings
 from harness.ensembles import CONFIG
 from harness.metrics import GOLDEN, java_metrics, parse_metrics, scrape, with_metrics
@@ -41,7 +41,7 @@ def scrapes(kind):
             tree.must(client, wire.GET_DATA, string('/a"b\\c') + flag(False))
             clients.append(client)
         for server in (standalone, *ensemble):
-            found[server.mode()] = scrape(server)
+            found[server.mode()] = zk.wait_for("metrics", lambda s=server: scrape(s))
         yield found
         del clients
 
@@ -81,6 +81,7 @@ def test_rejected_connections_are_counted(lab, kind):
     if kind != zk.OURS:
         pytest.skip("Java does not count them by limit")
     server = with_metrics(lab.server(kind, {"maxClientCnxns": 1})).start()
+    zk.wait_for("metrics", lambda: scrape(server))
     connections = []
 
     def refused():
@@ -126,8 +127,10 @@ def test_a_certificate_that_expires_soon(lab, kind, authority):
     days = (timestamp - time.time()) / 86400
     assert (labels, 11 < days <= 12) == ({"key": "ssl.keyStore.location"}, True)
     warning = re.compile("ends in 1[12] days")
-    assert warning.search(alerts(server)) and "CN=ending" in alerts(server)
-    assert warning.search(server.log.read_text())
+    wait_for_http(server)
+    zk.wait_for("the alert", lambda: warning.search(alerts(server)))
+    assert "CN=ending" in alerts(server)
+    zk.wait_for("the warning in the log", lambda: warning.search(server.log.read_text()))
 
 
 def alerts(server):
@@ -152,15 +155,17 @@ def test_slow_and_full_disks(lab, kind):
     snapshot = "/commands/snapshot?streaming=false"
     status = zk.wait_for("HTTP", lambda: server.http(snapshot, headers=SUPER))[0]
     assert status == 500
-    _, samples = parse_metrics(scrape(server)[2])
-    assert [samples[name][0][2] > 0 for name in ("failed_snapshots", "slow_fsyncs_total")] == [
-        True, True]  # fmt: skip
-    assert "no snapshot could be written to" in alerts(server)
+
+    def counted(name):
+        response = scrape(server)
+        return response and parse_metrics(response[2])[1][name][0][2] > 0
+
+    for name in ("failed_snapshots", "slow_fsyncs_total"):
+        zk.wait_for(f"{name} to increase", lambda name=name: counted(name))
+    zk.wait_for("the snapshot alert", lambda: "no snapshot could be written to" in alerts(server))
     zk.wait_for("slow syncs on the page", lambda: "was slow of late" in alerts(server))
-    log = server.log.read_text()
-    assert all(
-        text in log for text in ("no snapshot", "fsync-ing the write ahead log", "has room for")
-    )
+    for text in ("no snapshot", "fsync-ing the write ahead log", "has room for"):
+        server.wait_logged(text)
 
 
 def test_plaintext_admin_connections_are_counted(lab, kind, authority):

@@ -35,7 +35,10 @@ def serve(lab, kind, authority, **more):
     lines = {"secureClientPort": port, "secureClientPortAddress": "127.0.0.1"}
     server = lab.server(kind, lines | settings(authority, **more))
     server.secure_port = port
-    return server.start()
+    server.start()
+    # Java opens the TLS port after it has begun to serve on the other one.
+    zk.wait_for("the TLS port", lambda: zk.is_listening(port))
+    return server
 
 
 def context(authority, name="bob"):

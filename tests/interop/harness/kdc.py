@@ -31,7 +31,7 @@ class Realm:
         self.kdc = subprocess.Popen(
             ["/usr/sbin/krb5kdc", "-n"], env=self.environment, preexec_fn=zk.die_with_parent
         )
-        zk.wait_for("the KDC to listen", lambda: not zk.is_free(port))
+        zk.wait_for("the KDC to listen", lambda: zk.is_listening(port))
 
     def _run(self, *command):
         command = (f"/usr/sbin/{command[0]}", *map(str, command[1:]))

@@ -72,7 +72,7 @@ def wait_for(what, condition, deadline=30.0, every=0.02):
         if value:
             return value
         if time.monotonic() > end:
-            raise AssertionError(f"waited {deadline} s in vain for {what}")
+            raise AssertionError(f"Timed out after {deadline} s waiting for {what}")
         time.sleep(every)
 
 
@@ -317,6 +317,9 @@ class Server:
         """The next start is another implementation on the same directory and configuration."""
         self.kind = kind
         return self
+
+    def wait_logged(self, text):
+        wait_for(f"{text!r} in the log", lambda: text in self.log.read_text(errors="replace"))
 
     def tail(self, lines=30):
         if not self.log.exists():

@@ -23,7 +23,6 @@ def too_many_connections(lab, kind, _):
 
 def requires_tls(lab, kind, authority):
     port = client_tls.serve(lab, kind, authority).secure_port
-    zk.wait_for("the port", lambda: not zk.is_free(port))
     return f"127.0.0.1:{port}", None
 
 
@@ -54,7 +53,6 @@ def shell_tls(authority, monkeypatch):
 @pytest.mark.parametrize("server_kind", [zk.JAVA, zk.OURS])
 def test_the_shell_connects_over_tls(lab, server_kind, authority, shell_tls, tmp_path):
     server = client_tls.serve(lab, server_kind, authority)
-    zk.wait_for("the port", lambda: not zk.is_free(server.secure_port))
     result = run(our_shell(), f"localhost:{server.secure_port}", "whoami")
     assert "x509: CN=" in result.stdout, result
     plain = run(our_shell(), f"localhost:{server.port}", "ls", "/")
@@ -101,7 +99,6 @@ def ironkeeper(*args):
 @pytest.mark.parametrize("server_kind", [zk.JAVA, zk.OURS])
 def test_four_letter_words_over_tls(lab, server_kind, authority, shell_tls):
     port = client_tls.serve(lab, server_kind, authority).secure_port
-    zk.wait_for("the port", lambda: not zk.is_free(port))
     assert "Mode: standalone" in ironkeeper("4lw", "localhost", port, "srvr", "true").stdout
     assert ironkeeper("4lw", "localhost", port, "srvr").returncode == 1
 

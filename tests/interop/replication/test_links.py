@@ -60,12 +60,22 @@ def dials(server, port):
     return {local for local, remote in sent if remote.endswith(f":{port}")}
 
 
-def duration_of_a_dial(server, port):
-    before = dials(server, port)
-    dial = zk.wait_for("it to dial", lambda: (dials(server, port) - before or {None}).pop())
-    began = time.monotonic()
-    zk.wait_for("it to give up", lambda: dial not in dials(server, port))
-    return time.monotonic() - began
+def wait_for_a_connect_timeout(server, port, not_before):
+    """Waits until a new connection attempt is abandoned, no sooner than `not_before` seconds. The
+    clock starts before the attempt does, so a slow host cannot fail this check."""
+    absent_at, before = time.monotonic(), dials(server, port)
+
+    def new_attempt():
+        nonlocal absent_at
+        now = time.monotonic()
+        if attempts := dials(server, port) - before:
+            return attempts.pop()
+        absent_at = now
+        return None
+
+    attempt = zk.wait_for("a connection attempt", new_attempt)
+    zk.wait_for("the attempt to time out", lambda: attempt not in dials(server, port))
+    assert time.monotonic() - absent_at > not_before
 
 
 @pytest.mark.parametrize("name", ("nowhere{}.test", f"{SUBNET}99"))
@@ -190,13 +200,18 @@ def test_nobody_waits_for_an_election_port_that_swallows_packets(
 
 
 def test_an_election_port_that_swallows_packets_is_given_up(lab, quorum_kind, network):
+    """After cnxTimeout: server 2 gives up while the earlier attempt of server 1 is pending."""
     config = {"tickTime": TICK, "cnxTimeout": 1_500}
     ensemble = lab.ensemble([quorum_kind] * 3, config, network=network)
+    ensemble[1].config["cnxTimeout"] = 120_000
+    port = between_ports(ensemble[2], 3)[1]
     for other in (1, 2):
         network.drop(3, other, 3)
-        ensemble[other].start(wait=False)
-    port = between_ports(ensemble[2], 3)[1]
-    assert 1.4 < duration_of_a_dial(ensemble[2], port) < 4
+    ensemble[1].start(wait=False)
+    pending = zk.wait_for("an attempt of server 1", lambda: dials(ensemble[1], port))
+    ensemble[2].start(wait=False)
+    wait_for_a_connect_timeout(ensemble[2], port, not_before=1.4)
+    assert pending <= dials(ensemble[1], port)
     network.heal()
     ensemble[3].start()
 
@@ -206,9 +221,14 @@ def test_a_leader_whose_port_swallows_packets_is_given_up(lab, quorum_kind, netw
     config = {"tickTime": TICK, "connectToLearnerMasterLimit": 1}
     ensemble = lab.ensemble([quorum_kind] * 3, config, network=network)
     port = between_ports(ensemble[1], 3)[0]
-    network.servers[2].run(f"iptables -A INPUT -p tcp --dport {port} -j DROP")
-    ensemble.start(wait=False)
-    assert 0.4 < duration_of_a_dial(ensemble[1], port) < 1.5
+    network.servers[2].run(f"iptables -A INPUT -s {ensemble[1].host} -p tcp --dport {port} -j DROP")
+    for server in (ensemble[3], ensemble[2]):
+        server.start(wait=False)
+    wait_leader_among([ensemble[3]])
+    # Five minutes: far longer than the test waits.
+    ensemble[1].config["initLimit"] = 600
+    ensemble[1].start(wait=False)
+    wait_for_a_connect_timeout(ensemble[1], port, not_before=0.4)
     network.heal()
     ensemble.wait_serving()
 

@@ -31,6 +31,15 @@ def number_of(ensemble, server):
     return ensemble.servers.index(server) + 1
 
 
+def epoch(server):
+    return int((server.version_2 / "currentEpoch").read_text())
+
+
+def session_ids(clients):
+    """Waits until each client is connected."""
+    return [zk.wait_for("a session", lambda c=c: c.client.client_id)[0] for c in clients]
+
+
 def refuses(server):
     return "not currently serving" in server.word("srvr")
 
@@ -40,20 +49,20 @@ NOTICED = 2 * 5 * TICK / 1000 + 2
 
 
 def test_leader_isolated(cluster, network):
-    """The other two elect; the old leader, though its clients reach it, serves nobody any more. Who
-    writes waits for syncLimit ticks, and a little."""
+    """The old leader stops serving although its clients can reach it. The other two replace it in
+    one election, before any session expires."""
     ensemble, clients = cluster
     leader = ensemble.leader()
     number = number_of(ensemble, leader)
     others = [n for n in (1, 2, 3) if n != number]
+    old_epoch, sessions = epoch(leader), session_ids(clients)
     for other in others:
         network.cut(number, other)
-    cut = time.monotonic()
     zk.wait_for("the isolated leader to step down", lambda: refuses(leader), NOTICED)
     zk.wait_for("a new leader", lambda: any(ensemble[n].mode() == "leader" for n in others), 40)
-    writes(clients, 1)
-    assert time.monotonic() - cut < NOTICED + 5 * TICK / 1000
     writes(clients, 20)
+    assert epoch(ensemble.leader()) == old_epoch + 1
+    assert session_ids(clients) == sessions
     network.heal()
     settle(ensemble, clients)
 

@@ -555,6 +555,21 @@ def test_only_leader_moves(lab, quorum_kind):
     assert not connects(int(before))
 
 
+def test_leader_gets_another_hostname(lab, quorum_kind):
+    """The name resolves to the same address. Java's leader continues; IronKeeper's hands over,
+    because the name may resolve differently later."""
+    cluster = Cluster(lab, [quorum_kind] * 3, 3)
+    old = cluster.leader()
+    spec = cluster.specs[old].replace("127.0.0.1", "localhost", 1)
+    cluster.replace_leader(joining=f"server.{old}={spec}")
+    if quorum_kind == zk.OURS:
+        cluster.mode(old, "follower")
+    cluster.ensemble.wait_serving()
+    assert f"server.{old}=localhost:" in cluster.config().decode()
+    cluster.write("/renamed")
+    cluster.show(1, 2, 3)
+
+
 def propose(cluster, at, asleep, **change):
     """A reconfiguration that the leader logs, and that too few acknowledge: some are asleep."""
     client = cluster.client(at)

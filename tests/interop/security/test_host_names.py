@@ -135,7 +135,6 @@ def test_clients(lab, kind, authority, setting):
         pytest.skip("Java verifies every client against localhost")
     lines = {"ssl.clientHostnameVerification": "true", "ssl.allowReverseDnsLookup": setting}
     port = client_tls.serve(lab, kind, authority, **lines).secure_port
-    zk.wait_for("the port", lambda: not zk.is_free(port))
     clients = [
         "bob",
         issue_for_host(authority, "localhost"),
@@ -154,7 +153,6 @@ def test_the_shell(lab, kind, authority, monkeypatch):
     keystore = {"location": key, "type": "PEM", "password": None}
     keystore = {f"ssl.keyStore.{name}": value for name, value in keystore.items()}
     port = client_tls.serve(lab, kind, authority, **keystore).secure_port
-    zk.wait_for("the port", lambda: not zk.is_free(port))
 
     def ls(more):
         lines = {"client.secure": "true"} | client_tls.settings(authority) | more

@@ -53,7 +53,8 @@ def test_rolling_upgrade_to_tls(lab, quorum_kind, authority, long, last):
                 loads.advance()
         loads.assert_nobody_lost()
     assert_one_tree(ensemble, loads.acknowledged())
-    # A rejection ends the wait early, so a long timeout costs nothing when one is expected.
+    # A rejection ends the wait early. The limit stays below cnxTimeout (5 s), which would close an
+    # accepted connection too.
     accepted = accepts_plaintext(election_port(ensemble[1]), 1 if long else 4)
     assert accepted == bool(long), "the election port must accept plaintext only after the rollback"
 

@@ -132,9 +132,21 @@ def test_certificate_expiry_is_logged(lab, kind, authority):
     key = lab.directory / "key.pem"
     key.write_text(private.read_text() + pem.read_text())
     lines = {"ssl__keyStore__location": key, "ssl__trustStore__location": trust}
-    log = serve(lab, kind, authority, key="key-pem", trust="trust-pem", **lines).log.read_text()
-    assert re.search("the certificate of CN=short-lived ends in [45] days", log)
-    assert "the certificate of CN=old-one has ended. It is believed" in log
+    server = serve(lab, kind, authority, key="key-pem", trust="trust-pem", **lines)
+    warning = re.compile("the certificate of CN=short-lived ends in [45] days")
+    zk.wait_for("the expiry warning", lambda: warning.search(server.log.read_text()))
+    server.wait_logged("the certificate of CN=old-one has ended. It is believed")
+
+
+def test_an_expired_server_certificate_is_logged_without_negative_days(lab, kind, authority):
+    if kind != zk.OURS:
+        pytest.skip("Java does not warn")
+    key = lab.directory / "key.pem"
+    key.write_text("".join(file.read_text() for file in authority.issue("outdated", days=-1)))
+    lines = {"ssl__keyStore__location": key}
+    server = serve(lab, kind, authority, key="key-pem", trust="trust-pem", **lines)
+    server.wait_logged("CN=outdated")
+    assert not re.search(r"-\d+ days", server.log.read_text())
 
 
 def test_port_unification(lab, kind, authority):

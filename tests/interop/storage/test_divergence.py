@@ -397,5 +397,6 @@ def test_a_java_leader_with_an_ascii_locale(lab):
     assert_no_alarm(ensemble, kept)
     assert ensemble[3].mntr()["snap_count"] == snapshots
     for server in (ensemble[1], ensemble[2]):
+        server.wait_logged("LC_ALL")
         log = server.log.read_text()
         assert log.count("LC_ALL") == 1, "the remedy must be logged exactly once"

@@ -43,10 +43,6 @@ def shell(server, command):
     subprocess.run(["sh", "-ec", command], cwd=server.version_2, check=True)
 
 
-def wait_for_log(server, text):
-    zk.wait_for(text, lambda: text in server.log.read_text())
-
-
 def script(server, name, *arguments):
     env = os.environ | {"ZOOCFGDIR": str(server.directory), "IRONKEEPER": str(zk.binary())}
     command = [zk.REPO / "bin" / name, *arguments]
@@ -59,7 +55,7 @@ def test_an_idle_server_repairs_its_files(lab, kind):
         put(server, "/kept")
         shell(server, fault)
     for fault, server in servers.items():
-        wait_for_log(server, REPAIRED)
+        server.wait_logged(REPAIRED)
         assert ALARM in server.log.read_text()
         server.kill()
         assert has(server.start(), "/kept"), fault
@@ -91,7 +87,7 @@ def test_all_members_lose_their_directories(lab, kind):
             shell(server, fault)
         zk.wait_for("the epoch files", lambda: epochs() == before)
     for server in ensemble:
-        wait_for_log(server, REPAIRED)
+        server.wait_logged(REPAIRED)
     ensemble.kill()
     ensemble.start()
     assert all(has(server, "/kept") for server in ensemble)
@@ -111,7 +107,7 @@ def test_initialize_refuses_under_a_running_server(lab, kind):
     """The lock is also taken on a directory that the server has had to recreate."""
     server = lab.server(kind).start()
     shell(server, "mv ../version-2 ../gone")
-    wait_for_log(server, REPAIRED)
+    server.wait_logged(REPAIRED)
     refused = script(server, "zkServer-initialize.sh", "--force")
     assert refused.returncode == 1 and "Stop the server first" in refused.stderr
     assert (server.version_2 / "snapshot.0").exists()
