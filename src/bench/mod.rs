@@ -60,8 +60,7 @@ Znodes created, where ROOT is --root:
              parent for each connection, and a znode for each create operation
   fill       ROOT/fill, with --nodes znodes under parents of 1,000 children each
   watch      ROOT/watched, whose data is overwritten
-  reconnect  as for mix, but on the --beside servers, which default to
-             127.0.0.1:2181 regardless of --servers
+  reconnect  as for mix, but on the --beside servers
   gap        ROOT/gap, whose data is overwritten
   idle       none
   disk       none; it writes a 64 MB file in --dir and deletes it

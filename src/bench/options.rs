@@ -53,7 +53,7 @@ pub const OPTIONS: &[Opt] = &[
         "connect over TLS, without hostname verification; PEM files with the client's key and \
          certificate, and with the trusted CAs"),
     Opt::value("", "beside", "HOST:PORT,...",
-        "reconnect: plaintext addresses for the reading clients (default: 127.0.0.1:2181)"),
+        "reconnect: plaintext addresses for the reading clients (default: --servers)"),
     Opt::value("c", "connections", "N", "connections, spread over the servers (default: 16)"),
     Opt::value("o", "outstanding", "N", "requests in flight per connection (default: 16)"),
     Opt::value("m", "mix", "OP:PERCENT,...",
@@ -76,10 +76,11 @@ pub const OPTIONS: &[Opt] = &[
 impl Options {
     pub fn new(arguments: &Arguments) -> Result<Self, UsageError> {
         let get = Values(arguments);
+        let targets = get.or("servers", "127.0.0.1:2181", servers)?;
         Ok(Self {
-            servers: get.or("servers", "127.0.0.1:2181", servers)?,
+            servers: targets.clone(),
             tls: get.optional("tls", tls_client)?,
-            beside: get.or("beside", "127.0.0.1:2181", servers)?,
+            beside: get.optional("beside", servers)?.unwrap_or(targets),
             connections: get.or("connections", "16", positive)? as usize,
             outstanding: get.or("outstanding", "16", positive)? as usize,
             mix: get.or("mix", "read:100", Mix::parse)?,
