@@ -9,28 +9,15 @@ use std::path::Path;
 
 use super::address::{Address, WILDCARD};
 use super::error::{ConfigError, Location, Note};
+use super::files::{CompanionFiles, Read};
 use super::jaas::{self, SaslUsers, ServerUsers};
 use super::jvm::{Jaas, Jvm, Properties};
-use super::load::Read;
 use super::membership::{self, PeerRole, QuorumConfig, is_membership_key};
 use super::multi_read;
 use super::properties::{self, Entry, Malformed};
 use super::rule::Place;
 use super::table::{self, Config, IGNORED, Setting};
 use super::tls::{TLS_KEYS, TlsFamily};
-
-/// What lies around the configuration file, as far as it exists.
-#[derive(Debug, Default, Clone)]
-pub struct Surroundings {
-    /// Content of the file that `dynamicConfigFile` names.
-    pub dynamic: Option<Vec<u8>>,
-    /// Content of `<config file>.dynamic.next`.
-    pub next_dynamic: Option<Vec<u8>>,
-    /// Content of `dataDir/myid`.
-    pub my_id: Option<String>,
-    /// Content of the JAAS file.
-    pub jaas: Option<String>,
-}
 
 /// A configuration file that was read, and checked line by line.
 #[derive(Debug)]
@@ -271,27 +258,27 @@ impl Draft {
         ConfigError::at(&self.origin_of(key), reason)
     }
 
-    /// Adds what lies around the file, and checks the whole.
-    pub fn finish(self, around: &Surroundings) -> Result<Config, ConfigError> {
-        let (config, errors) = self.settle(around);
+    /// Adds the companion files, and checks the whole.
+    pub fn finish(self, companions: &CompanionFiles) -> Result<Config, ConfigError> {
+        let (config, errors) = self.settle(companions);
         errors.into_iter().next().map_or(Ok(config), Err)
     }
 
     /// As [`finish`](Self::finish), with all that is wrong.
-    pub fn settle(mut self, around: &Surroundings) -> (Config, Vec<ConfigError>) {
+    pub fn settle(mut self, companions: &CompanionFiles) -> (Config, Vec<ConfigError>) {
         let steps = [
             self.check_quorum_sasl(),
             self.settle_directories(),
             self.settle_numbers(),
             self.settle_client_addresses(),
-            self.read_my_id(around),
-            self.read_membership(around).and_then(|()| self.check_membership()),
+            self.read_my_id(companions),
+            self.read_membership(companions).and_then(|()| self.check_membership()),
             self.settle_own_server(),
-            self.read_jaas(around),
+            self.read_jaas(companions),
         ];
         self.settle_deferred();
         self.errors.extend(steps.into_iter().filter_map(Result::err));
-        self.errors.extend(self.check_ensemble(around).err());
+        self.errors.extend(self.check_ensemble(companions).err());
         self.check_jvm_security();
         self.note_ignored();
         (self.config, self.errors)
@@ -437,8 +424,8 @@ impl Draft {
     }
 
     /// Who may log in by SASL.
-    fn read_jaas(&mut self, around: &Surroundings) -> Result<(), ConfigError> {
-        if let (Some(file), Some(text)) = (self.jaas_file(), &around.jaas) {
+    fn read_jaas(&mut self, companions: &CompanionFiles) -> Result<(), ConfigError> {
+        if let (Some(file), Some(text)) = (self.jaas_file(), &companions.jaas) {
             let mut jaas = Jaas::default();
             self.jvm.add_jaas(&mut jaas, file.to_owned(), text).map_err(ConfigError::other)?;
             self.jaas = Some(jaas);
@@ -497,8 +484,8 @@ impl Draft {
         Ok(())
     }
 
-    fn read_my_id(&mut self, around: &Surroundings) -> Result<(), ConfigError> {
-        let Some(text) = &around.my_id else {
+    fn read_my_id(&mut self, companions: &CompanionFiles) -> Result<(), ConfigError> {
+        let Some(text) = &companions.my_id else {
             return Ok(());
         };
         let line = text.lines().next().unwrap_or_default();
@@ -513,9 +500,9 @@ impl Draft {
         Ok(())
     }
 
-    fn read_membership(&mut self, around: &Surroundings) -> Result<(), ConfigError> {
+    fn read_membership(&mut self, companions: &CompanionFiles) -> Result<(), ConfigError> {
         let dynamic_path = self.config.dynamic_config_file.clone();
-        let (file, entries) = match (&dynamic_path, &around.dynamic) {
+        let (file, entries) = match (&dynamic_path, &companions.dynamic) {
             (Some(path), Some(bytes)) => (path.clone(), self.parse_properties(path, bytes)),
             (Some(path), None) => {
                 return Err(self.error("dynamicConfigFile", format!("{path} cannot be read")));
@@ -537,7 +524,7 @@ impl Draft {
         self.config.quorum = quorum;
         // Without reconfiguration nobody would complete or withdraw what was proposed.
         if let (true, Some(_), Some(bytes)) =
-            (self.config.reconfig_enabled, &dynamic_path, &around.next_dynamic)
+            (self.config.reconfig_enabled, &dynamic_path, &companions.next_dynamic)
         {
             let file = self.config.next_dynamic_file();
             let entries = self.parse_properties(&file, bytes);
@@ -613,7 +600,7 @@ impl Draft {
         Ok(())
     }
 
-    fn check_ensemble(&self, around: &Surroundings) -> Result<(), ConfigError> {
+    fn check_ensemble(&self, companions: &CompanionFiles) -> Result<(), ConfigError> {
         let config = &self.config;
         if !config.distributed {
             return Ok(());
@@ -624,7 +611,7 @@ impl Draft {
         if config.sync_limit == 0 {
             return Err(self.error("syncLimit", "syncLimit is not set"));
         }
-        if around.my_id.is_none() {
+        if companions.my_id.is_none() {
             let path = config.data_dir.join("myid");
             return Err(self.error(
                 "dataDir",

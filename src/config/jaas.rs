@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::jvm;
+use super::expand::expand;
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
@@ -271,7 +271,7 @@ impl Tokens<'_> {
     }
 
     fn expand(&self, value: &str) -> Result<String, String> {
-        let text = jvm::expand(value, self.property).map_err(|e| self.error(&e.to_string()))?;
+        let text = expand(value, self.property).map_err(|e| self.error(&e.to_string()))?;
         match text.is_empty() && !value.is_empty() {
             true => Err(self.error("a system property expands to an empty value")),
             false => Ok(text),
@@ -395,7 +395,7 @@ mod tests {
             ("Server { D required; };\nServer { D required; };", "line 2: there are two sections"),
             ("Server { D required; ", "line 1: '}' is missing"),
             ("Server { /* };", "line 1: '}' is missing"),
-            ("Server { D required a=\"${nobody}\"; };", "line 1: there is no system property"),
+            ("Server { D required a=\"${nobody}\"; };", "line 1: Undefined system property"),
             ("# users", "line 1: '#' may stand in quotes only"),
         ] {
             let refused = read(text).unwrap_err();

@@ -1,13 +1,14 @@
-//! What a JVM derives from its system properties: `${name}` expansion, the security properties of
+//! What a JVM derives from its system properties: the security properties of
 //! `java.security.properties`, and the JAAS configuration. Pure: the caller reads the files.
-//! Java: `PropertyExpander`, `java.security.Security`, `ConfigFile`.
+//! Java: `java.security.Security`, `ConfigFile`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fmt, io};
 
+use super::expand::{UndefinedProperty, expand};
+use super::files::Read;
 use super::jaas::{self, Sections};
-use super::load::Read;
 use super::properties;
 
 pub(crate) const JAAS_FILE: &str = "java.security.auth.login.config";
@@ -19,7 +20,7 @@ pub(crate) type Properties = BTreeMap<String, String>;
 /// A file that a property names cannot be used.
 #[derive(Debug)]
 pub(crate) enum JvmError {
-    Undefined { property: String },
+    Undefined(UndefinedProperty),
     RemoteUrl { url: String },
     Unreadable { path: String, error: io::Error },
     Malformed { path: String, reason: String },
@@ -28,9 +29,7 @@ pub(crate) enum JvmError {
 impl fmt::Display for JvmError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Undefined { property } => {
-                write!(f, "there is no system property {property}. Set it with -D{property}=")
-            }
+            Self::Undefined(error) => error.fmt(f),
             Self::RemoteUrl { url } => write!(f, "Unsupported URL {url}. Use a local file"),
             Self::Unreadable { path, error } => {
                 write!(f, "Error processing {path}: it cannot be read: {error}")
@@ -141,7 +140,8 @@ impl Jvm {
 
     /// Reads a path or a `file:` URL, after expanding properties in it.
     fn read_location(&self, location: &str, read: Read<'_>) -> Result<(String, Vec<u8>), JvmError> {
-        let location = expand(location, &|name| self.system.get(name).cloned())?;
+        let location = expand(location, &|name| self.system.get(name).cloned())
+            .map_err(JvmError::Undefined)?;
         let (scheme, rest) = location.split_once(':').unwrap_or_default();
         let path = match scheme.to_ascii_lowercase().as_str() {
             "http" | "https" | "ftp" | "jar" => return Err(JvmError::RemoteUrl { url: location }),
@@ -163,28 +163,6 @@ impl Jvm {
             Err(error) => Err(JvmError::Unreadable { path, error }),
         }
     }
-}
-
-/// Replaces `${name}` with the property and `${/}` with `/`. `${{…}}` and an unclosed `${` stay.
-pub(super) fn expand(
-    value: &str,
-    property: &dyn Fn(&str) -> Option<String>,
-) -> Result<String, JvmError> {
-    let (mut text, mut rest) = (String::new(), value);
-    while let Some((before, after)) = rest.split_once("${") {
-        let is_literal = after.starts_with('{');
-        let Some((name, tail)) = after.split_once(if is_literal { "}}" } else { "}" }) else {
-            break;
-        };
-        text += before;
-        text += &match name {
-            _ if is_literal => format!("${{{name}}}}}"),
-            "/" => "/".to_owned(),
-            _ => property(name).ok_or_else(|| JvmError::Undefined { property: name.into() })?,
-        };
-        rest = tail;
-    }
-    Ok(text + rest)
 }
 
 fn percent_decode(text: &str) -> String {

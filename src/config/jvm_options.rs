@@ -5,8 +5,8 @@
 use std::path::Path;
 use std::{fmt, io, mem};
 
+use super::files::Read;
 use super::launch::CommandLine;
-use super::load::Read;
 
 const OPTIONS_FILE: &str = "-XX:VMOptionsFile=";
 

@@ -140,7 +140,10 @@ fn jaas_files_are_found_where_java_looks() {
         assert_eq!(load("", &flags, &files).unwrap().sasl_users.is_some(), has_users, "{flags}");
     }
     assert_refused(load("", &(named("/jaas") + SECURITY), &files), "Server is also in /jaas");
-    assert_refused(load("", &named("${nowhere}/jaas"), &files), "no system property nowhere");
+    assert_refused(
+        load("", &named("${nowhere}/jaas"), &files),
+        "Undefined system property nowhere",
+    );
     assert_refused(load("", &named("/nowhere"), &files), "Error processing /nowhere");
 }
 

@@ -5,8 +5,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::{env, fs, io};
 
-use super::draft::{Draft, Surroundings};
+use super::draft::Draft;
 use super::error::ConfigError;
+use super::files::{CompanionFiles, Read};
 use super::jvm::{Jvm, JvmError, Properties};
 use super::jvm_options::{self, OptionsError};
 use super::launch::CommandLine;
@@ -65,29 +66,26 @@ pub(crate) fn client_jvm(properties: &Properties) -> Result<Jvm, JvmError> {
     Ok(jvm)
 }
 
-/// Reads a file whole.
-pub(crate) type Read<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
-
 /// The configuration for a server started with these words: one names a configuration file,
 /// two to four are port, data directory, `tickTime` and `maxClientCnxns`.
 pub fn config(words: &CommandLine) -> Result<Config, ConfigError> {
-    let (draft, around) = draft(words, predefined_properties(), &|path| fs::read(path));
-    draft.finish(&around)
+    let (draft, companions) = draft(words, predefined_properties(), &|path| fs::read(path));
+    draft.finish(&companions)
 }
 
 /// As [`config`], off whatever `read` reads.
 pub fn config_read_by(words: &CommandLine, read: Read<'_>) -> Result<Config, ConfigError> {
-    let (draft, around) = draft(words, Properties::new(), read);
-    draft.finish(&around)
+    let (draft, companions) = draft(words, Properties::new(), read);
+    draft.finish(&companions)
 }
 
 /// As [`config`], as far as the configuration can be read, with all that is wrong with it.
 pub fn examine(words: &CommandLine) -> (Config, Vec<ConfigError>) {
-    let (draft, around) = draft(words, predefined_properties(), &|path| fs::read(path));
-    draft.settle(&around)
+    let (draft, companions) = draft(words, predefined_properties(), &|path| fs::read(path));
+    draft.settle(&companions)
 }
 
-fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft, Surroundings) {
+fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft, CompanionFiles) {
     let mut errors = Vec::new();
     let mut draft = match words.rest.as_slice() {
         [path] => {
@@ -99,19 +97,19 @@ fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft,
     draft.note_jvm_options(&words.jvm_options);
     draft.read_jvm_files(predefined, read);
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    let mut around = Surroundings {
+    let mut companions = CompanionFiles {
         dynamic: draft
             .dynamic_config_file()
             .map(|path| kept(&mut errors, read_config(path, read)).unwrap_or_default()),
-        ..Surroundings::default()
+        ..CompanionFiles::default()
     };
     if let [path] = words.rest.as_slice() {
         let mut optional = |path: &Path| kept(&mut errors, read_if_present(path, read)).flatten();
-        around.next_dynamic = optional(Path::new(&next_dynamic_file(path)));
-        around.my_id = optional(&draft.data_dir().join("myid")).map(text);
+        companions.next_dynamic = optional(Path::new(&next_dynamic_file(path)));
+        companions.my_id = optional(&draft.data_dir().join("myid")).map(text);
     }
     draft.errors.extend(errors);
-    (draft, around)
+    (draft, companions)
 }
 
 /// What was read; or else the error is one of those.

@@ -9,6 +9,8 @@
 mod address;
 mod draft;
 mod error;
+mod expand;
+mod files;
 mod jaas;
 pub(crate) mod jvm;
 mod jvm_options;
@@ -26,8 +28,9 @@ pub mod table;
 mod tls;
 
 pub use address::{Address, WILDCARD};
-pub use draft::{Draft, Surroundings};
+pub use draft::Draft;
 pub use error::{ConfigError, Note, Severity};
+pub use files::CompanionFiles;
 pub use jaas::{
     KerberosKeys, OwnLogin, SaslUsers, ServerUsers, Users, own_login, parse as parse_jaas,
 };
@@ -38,7 +41,12 @@ pub use reference::reference;
 pub use rule::Place;
 pub use static_file::{has_membership, point_to_dynamic_file};
 pub use table::Config;
-pub use tls::{ClientAuth, Password, RevokedBy, StoreSettings, TlsFamily, TlsSettings};
+pub use tls::{ClientAuth, Password, RevocationMode, StoreSettings, TlsFamily, TlsSettings};
+
+#[doc(hidden)]
+pub use CompanionFiles as Surroundings;
+#[doc(hidden)]
+pub use RevocationMode as RevokedBy;
 
 /// The release of Apache ZooKeeper whose behaviour this is. Tools read the number out of
 /// `zkServer.sh version`, `srvr` and the like.

@@ -153,7 +153,7 @@ fn read_with(text: &str, defines: &[(&str, &str)]) -> Result<Config, ConfigError
         defines.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let my_id = Some("1\n".to_owned());
     Draft::from_file("/c/zoo.cfg", text.as_bytes(), &defines)
-        .finish(&Surroundings { my_id, ..Surroundings::default() })
+        .finish(&CompanionFiles { my_id, ..CompanionFiles::default() })
 }
 
 fn read(text: &str) -> Result<Config, ConfigError> {
@@ -476,7 +476,7 @@ fn who_is_standalone_and_what_is_no_ensemble() {
     assert!(config.distributed);
     assert!(has_note(&config, "No server failure will be tolerated."));
     let draft = Draft::from_file("/c/zoo.cfg", ensemble.as_bytes(), &[]);
-    let error = draft.finish(&Surroundings::default()).unwrap_err().to_string();
+    let error = draft.finish(&CompanionFiles::default()).unwrap_err().to_string();
     assert!(error.contains("myid file is missing"), "{error}");
 }
 
@@ -509,11 +509,11 @@ fn a_membership_line_and_the_client_port_must_agree() {
 
 /// The configuration of a static and a dynamic file.
 fn read_dynamic(fixed: &str, dynamic: &str, next: Option<&str>) -> Result<Config, ConfigError> {
-    Draft::from_file("/c/zoo.cfg", fixed.as_bytes(), &[]).finish(&Surroundings {
+    Draft::from_file("/c/zoo.cfg", fixed.as_bytes(), &[]).finish(&CompanionFiles {
         dynamic: Some(dynamic.as_bytes().to_vec()),
         next_dynamic: next.map(|text| text.as_bytes().to_vec()),
         my_id: Some("2".to_owned()),
-        ..Surroundings::default()
+        ..CompanionFiles::default()
     })
 }
 
@@ -564,25 +564,25 @@ fn files_beside_the_configuration() {
 
 #[test]
 fn a_broken_myid_is_refused() {
-    let around = Surroundings { my_id: Some("one".to_owned()), ..Surroundings::default() };
+    let companions = CompanionFiles { my_id: Some("one".to_owned()), ..CompanionFiles::default() };
     let draft = Draft::from_file("/c/zoo.cfg", b"dataDir=/d", &[]);
-    let error = draft.finish(&around).unwrap_err().to_string();
+    let error = draft.finish(&companions).unwrap_err().to_string();
     assert_eq!(error, "/d/myid:1: serverid one is not a number");
 }
 
 #[test]
 fn started_by_port_and_directory() {
     let words = ["2181", "/d", "500", "9"].map(str::to_owned);
-    let around = Surroundings::default();
-    let config = Draft::from_words(&words, &[]).finish(&around).unwrap();
+    let companions = CompanionFiles::default();
+    let config = Draft::from_words(&words, &[]).finish(&companions).unwrap();
     assert_eq!(
         (config.client_port(), config.tick_time_ms, config.max_client_cnxns),
         (Some(2181), 500, 9)
     );
-    let config = Draft::from_words(&words[..2], &[]).finish(&around).unwrap();
+    let config = Draft::from_words(&words[..2], &[]).finish(&companions).unwrap();
     assert_eq!((config.tick_time_ms, config.max_client_cnxns), (3000, 0));
     for wrong in [&words[..1], &["x".to_owned(), "/d".to_owned()]] {
-        let error = Draft::from_words(wrong, &[]).finish(&around).unwrap_err().to_string();
+        let error = Draft::from_words(wrong, &[]).finish(&companions).unwrap_err().to_string();
         assert!(error.contains("allowed:"), "{error}");
     }
 }
@@ -601,7 +601,7 @@ fn sasl_users_come_from_the_jaas_file() {
         all.extend(defines.iter().map(|(name, value)| ((*name).into(), (*value).into())));
         let draft = Draft::from_file("/c/zoo.cfg", text.as_bytes(), &all);
         assert_eq!(draft.jaas_file(), Some("/j"));
-        draft.finish(&Surroundings { jaas: Some(jaas.into()), ..Surroundings::default() })
+        draft.finish(&CompanionFiles { jaas: Some(jaas.into()), ..CompanionFiles::default() })
     };
     let file = "Server { Digest required user_super=a user_bob=b; };";
     let users = |config: Config| config.sasl_users.map(passwords);
@@ -632,7 +632,7 @@ fn servers_log_in_by_the_jaas_file() {
         let text = format!("dataDir=/d\nquorum.auth.enableSasl=true\n{text}\n{members}");
         let draft = Draft::from_file("/c/zoo.cfg", text.as_bytes(), &defines[..jaas.iter().len()]);
         let jaas = jaas.map(str::to_owned);
-        draft.finish(&Surroundings { jaas, my_id: Some("1".into()), ..Surroundings::default() })
+        draft.finish(&CompanionFiles { jaas, my_id: Some("1".into()), ..CompanionFiles::default() })
     };
     let jaas = "QuorumServer { D required user_zk=\"pw\"; };\n\
                 QuorumLearner { D required username=\"zk\" password=\"pw\"; };";

@@ -79,7 +79,7 @@ pub enum ClientAuth {
 
 /// Who tells whether a certificate has been revoked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RevokedBy {
+pub enum RevocationMode {
     Lists,
     /// Of who is asked; lists only when there is none.
     Answers,
@@ -94,7 +94,7 @@ pub struct TlsSettings {
     pub trust_store: Option<StoreSettings>,
     pub client_auth: ClientAuth,
     /// Whether certificates may have been revoked; `None` if nobody is to look.
-    pub revocation: Option<RevokedBy>,
+    pub revocation: Option<RevocationMode>,
     /// Whether the certificate of who connects must be for the host that it comes from.
     pub checks_client_hosts: bool,
     /// Whether the certificate of who answers must be for the host that was looked for.
@@ -265,8 +265,8 @@ impl Config {
             trust_store: reader.store("trustStore")?,
             client_auth,
             revocation: match (reader.flag("crl"), reader.flag("ocsp")) {
-                (_, Some(true)) => Some(RevokedBy::Answers),
-                (Some(true), _) => Some(RevokedBy::Lists),
+                (_, Some(true)) => Some(RevocationMode::Answers),
+                (Some(true), _) => Some(RevocationMode::Lists),
                 _ => None,
             },
             checks_client_hosts: any_hosts

@@ -13,21 +13,8 @@ pub use expiry::ExpiryQueue;
 pub use learner::LearnerSessionTracker;
 pub use password::{check_password, generate_password};
 use table::SessionTable;
+pub use table::{ExpiryDump, Owner};
 pub use tracker::{SessionTracker, TrackerKind};
-
-/// Through which server a session's requests come. A request through another is answered
-/// SessionMoved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Owner {
-    /// A client connection of this server (Java: `ServerCnxn.me`).
-    ThisServer,
-    /// A learner's link, by a number that is never used again (Java: its `LearnerHandler`).
-    Learner {
-        link: u64,
-        /// Which of the observers behind it, if it is an observer master; −1: the learner itself.
-        observer: i64,
-    },
-}
 
 /// What each role does with its sessions, whoever decides about the global ones.
 /// Java: `SessionTracker`.
@@ -92,14 +79,6 @@ pub fn first_session_id(now: i64, server_id: i64) -> i64 {
 /// The id of the server that created a session.
 pub fn server_of(session: i64) -> i64 {
     (session as u64 >> 56) as i64
-}
-
-/// Sessions by the moment they expire at, for the four-letter word `dump`.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ExpiryDump {
-    /// Moment (monotonic ms) and the sessions that expire then.
-    pub sets: Vec<(i64, Vec<i64>)>,
-    pub tracked: usize,
 }
 
 /// What a tracker knows, for `dump`.

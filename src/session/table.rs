@@ -3,8 +3,30 @@
 
 use crate::base::hash::IdMap;
 
-use super::{ExpiryDump, ExpiryQueue, Owner};
+use super::expiry::ExpiryQueue;
 use crate::wire::ErrorCode;
+
+/// Through which server a session's requests come. A request through another is answered
+/// SessionMoved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Owner {
+    /// A client connection of this server (Java: `ServerCnxn.me`).
+    ThisServer,
+    /// A learner's link, by a number that is never used again (Java: its `LearnerHandler`).
+    Learner {
+        link: u64,
+        /// Which of the observers behind it, if it is an observer master; −1: the learner itself.
+        observer: i64,
+    },
+}
+
+/// Sessions by the moment they expire at, for the four-letter word `dump`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ExpiryDump {
+    /// Moment (monotonic ms) and the sessions that expire then.
+    pub sets: Vec<(i64, Vec<i64>)>,
+    pub tracked: usize,
+}
 
 #[derive(Debug)]
 struct Session {

@@ -11,7 +11,6 @@ use crate::wire::{Acl, StatPersisted, path as paths, perms};
 
 use super::acl::{AclId, AclTable};
 use super::digest::{DIGEST_VERSION, DigestHistory, ZxidDigest, node_digest};
-use super::frozen::FrozenTree;
 use super::index::{Index, hash_path};
 use super::node::{EphemeralKind, NodeId, OwnerRules, Znode, ttl_of};
 use super::quota::{self, QuotaBreach, QuotaPaths, StatsTrack};
@@ -276,28 +275,9 @@ impl DataTree {
         self.options.digest_enabled && zxid >= self.history.verified_from
     }
 
-    /// Whether a digest mismatch proves that two trees differ. It does not if this one is fuzzy, or
-    /// has a non-ASCII path, which Java hashes in the charset of its locale. Walks the whole tree.
-    pub(crate) fn digest_is_conclusive(&self) -> bool {
-        let frozen = self.freeze();
-        let mut walk = frozen.walk();
-        while let Some(node) = walk.next_node() {
-            let is_ahead = node.stat.mzxid.max(node.stat.pzxid) > self.last_zxid;
-            if (is_ahead || !node.path.is_ascii()) && !node.path.starts_with(b"/zookeeper/") {
-                return false;
-            }
-        }
-        !self.is_fuzzy()
-    }
-
     /// The logs behind the snapshot are replayed; see [`DigestHistory::replayed`].
     pub fn end_replay(&mut self) {
         self.history.replayed();
-    }
-
-    /// A view of the tree as it is now, which later changes do not touch.
-    pub fn freeze(&self) -> FrozenTree {
-        FrozenTree::new(self)
     }
 
     /// Nodes that the container manager should try to delete: childless containers which

@@ -1,7 +1,7 @@
 //! Whether one tree can have grown out of another: a server that is sent another's tree finds out
 //! so that its own history is not the sender's.
 
-use super::DataTree;
+use super::data_tree::DataTree;
 use crate::base::hash::{IdMap, Seed};
 use crate::wire::{counter_of, epoch_of, epoch_start};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::wire::{Acl, StatPersisted};
 
-use super::DataTree;
+use super::data_tree::DataTree;
 use super::digest::{ZxidDigest, node_digest, path_without_locale};
 use super::node::{NodeId, Znode};
 use super::slab::Slab;
@@ -33,8 +33,29 @@ pub struct FrozenNode<'a> {
     pub stat: StatPersisted,
 }
 
+impl DataTree {
+    /// A view of the tree as it is now, which later changes do not affect.
+    pub fn freeze(&self) -> FrozenTree {
+        FrozenTree::new(self)
+    }
+
+    /// Whether a digest mismatch proves that two trees differ. It does not if this one is fuzzy, or
+    /// has a non-ASCII path, which Java hashes in the charset of its locale. Walks the whole tree.
+    pub(crate) fn digest_is_conclusive(&self) -> bool {
+        let frozen = self.freeze();
+        let mut walk = frozen.walk();
+        while let Some(node) = walk.next_node() {
+            let is_ahead = node.stat.mzxid.max(node.stat.pzxid) > self.last_zxid;
+            if (is_ahead || !node.path.is_ascii()) && !node.path.starts_with(b"/zookeeper/") {
+                return false;
+            }
+        }
+        !self.is_fuzzy()
+    }
+}
+
 impl FrozenTree {
-    pub(super) fn new(tree: &DataTree) -> Self {
+    fn new(tree: &DataTree) -> Self {
         Self {
             slab: tree.slab.clone(),
             root: tree.root,
