@@ -7,8 +7,11 @@ use super::table::Config;
 
 /// The settings and their descriptions in the reference.
 pub(super) const SETTINGS: [(&str, &str); 2] = [
-    ("multiRead.maxOps", "operations in one multiRead"),
-    ("multiRead.maxResponseBytes", "bytes of data and child names that one multiRead returns"),
+    ("multiRead.maxOps", "Maximum number of operations in one multiRead request"),
+    (
+        "multiRead.maxResponseBytes",
+        "Maximum total size, in bytes, of the data and child names that one multiRead returns",
+    ),
 ];
 
 /// A multiRead that exceeds one of these fails with BadArguments.

@@ -6,35 +6,61 @@ use super::rule::Place;
 use super::table::{Config, FAMILIES, IGNORED, Setting, TABLE};
 use super::tls::TLS_KEYS;
 
+const INTRODUCTION: &str = "\
+# Settings
+
+Set a value in `zoo.cfg` as `name=value`, or as a system property (`-Dname=value`) in
+`SERVER_JVMFLAGS`. Each entry says which forms it accepts. If both are present, `zoo.cfg` takes
+precedence. Changes take effect when the server restarts.
+
+`ironkeeper config-reference` prints this page.
+";
+
+const MULTI_READ: &str = "
+## multiRead limits
+
+A request that exceeds a limit fails with BadArguments. The default, 0, means no limit. Set these in
+`zoo.cfg`, or as system properties with the prefix `zookeeper.`.
+
+";
+
+const TLS: &str = "
+## TLS keystores, truststores and protocols
+
+Prefix each name with `ssl.` for client connections, or with `ssl.quorum.` for connections between
+servers. Set them in `zoo.cfg`, or as system properties with the additional prefix `zookeeper.`.
+
+";
+
+const IGNORED_SETTINGS: &str = "
+## Ignored settings
+
+These settings tune internals of the Java server. They are accepted, listed in the log at startup,
+and ignored.
+
+";
+
 /// What `ironkeeper config-reference` prints, in Markdown.
 pub fn reference() -> String {
     let defaults = Config::defaults();
-    let mut out = String::from("# Settings\n");
+    let mut out = String::from(INTRODUCTION);
     for section in TABLE {
         out.push_str(&format!("\n## {}\n\n", section.title));
         for setting in section.settings {
             describe(&mut out, setting, &defaults);
         }
     }
-    out.push_str(
-        "\n## Limits of multiRead\n\nA request that exceeds one fails with BadArguments. Default: \
-         0, no limit. In: zoo.cfg or after -Dzookeeper.\n\n",
-    );
-    for (name, meaning) in super::multi_read::SETTINGS {
-        out.push_str(&format!("- **{name}** – {meaning}.\n"));
+    for (heading, settings) in [
+        (MULTI_READ, &super::multi_read::SETTINGS[..]),
+        (TLS, TLS_KEYS),
+        ("\n## Membership and other settings\n\n", FAMILIES),
+    ] {
+        out.push_str(heading);
+        for (name, meaning) in settings {
+            out.push_str(&format!("- **{name}** – {meaning}.\n"));
+        }
     }
-    out.push_str(
-        "\n## Keys, certificates and versions of TLS\n\nBehind `ssl.` for clients, behind \
-         `ssl.quorum.` between servers. In: zoo.cfg or behind -Dzookeeper.\n\n",
-    );
-    for (name, meaning) in TLS_KEYS {
-        out.push_str(&format!("- **{name}** – {meaning}.\n"));
-    }
-    out.push_str("\n## Families of keys\n\n");
-    for (name, meaning) in FAMILIES {
-        out.push_str(&format!("- **{name}** – {meaning}.\n"));
-    }
-    out.push_str("\n## Accepted and ignored (they mean nothing here)\n\n");
+    out.push_str(IGNORED_SETTINGS);
     for name in IGNORED {
         out.push_str(&format!("- {name}\n"));
     }
@@ -47,7 +73,7 @@ fn describe(out: &mut String, setting: &Setting, defaults: &Config) {
         Place::File => "zoo.cfg".to_owned(),
         Place::FileOrProperty | Place::Property => format!("zoo.cfg or -Dzookeeper.{name}"),
         Place::PropertyOrBare => format!("zoo.cfg, -Dzookeeper.{name} or -D{name}"),
-        Place::Bare => format!("only -D{name}"),
+        Place::Bare => format!("-D{name} only"),
     };
     let (meaning, allowed, default) =
         (setting.meaning, (setting.allowed)(), (setting.show)(defaults));
@@ -55,6 +81,6 @@ fn describe(out: &mut String, setting: &Setting, defaults: &Config) {
     // Writing to a String cannot fail.
     let _ = writeln!(
         out,
-        "- **{name}** – {meaning}.\n  Default: {default}. Allowed: {allowed}. In: {place}."
+        "- **{name}** – {meaning}.\n  Default: {default}. Allowed: {allowed}. Set in: {place}."
     );
 }

@@ -144,281 +144,366 @@ fn text(word: &str) -> String {
 }
 
 settings! {
-"Files" {
+"Storage" {
     data_dir: PathBuf = PathBuf::new(), File "dataDir", FilePath,
-        "directory of snapshots and of myid; required";
+        "Directory for snapshots and the myid file. Required";
     data_log_dir: PathBuf = PathBuf::new(), File "dataLogDir", FilePath,
-        "directory of transaction logs, best on a disk of its own; dataDir when not set";
+        "Directory for transaction logs; dataDir if not set. A dedicated disk gives the lowest \
+         write latency";
     snap_count: u32 = 100_000, Property "snapCount", Whole(0..=UINT),
-        "transactions between two snapshots, less a random part of up to half; at least 2; more \
-         while their log is short of a quarter of a snapshot's size";
+        "Number of transactions between snapshots. The actual threshold is random, between half of \
+         this value and all of it. The snapshot is postponed until the log written since the last \
+         one reaches a quarter of a snapshot's size. The minimum is 2";
     snap_size_limit_kb: i64 = 4_194_304, Property "snapSizeLimitInKb", Whole(-LONG..=LONG),
-        "KiB of log between two snapshots; 0 or less for no such limit";
+        "Size of the transaction log, in KiB, that triggers a snapshot. The actual threshold is \
+         random, between half of this value and all of it. 0 or less disables this trigger";
     txn_log_size_limit_kb: i64 = -1, Property "txnLogSizeLimitInKb", Whole(-LONG..=LONG),
-        "KiB after which a new log file is begun; 0 or less for no limit";
+        "Size, in KiB, at which the transaction log is rolled to a new file. 0 or less means no \
+         limit";
     pre_alloc_size_kb: i64 = 65_536, Property "preAllocSize", Whole(0..=LONG / 1024),
-        "KiB by which a log file grows in advance";
+        "Size, in KiB, of the blocks in which transaction log files are preallocated. 0 disables \
+         preallocation";
     commit_log_count: u32 = 500, Property "commitLogCount", Whole(0..=UINT),
-        "committed proposals kept in memory for learners that lag";
+        "Number of committed transactions kept in memory to synchronize lagging learners";
     snapshot_size_factor: f64 = 0.33, Property "snapshotSizeFactor", Real(-1e9..=1e9),
-        "log bytes sent to a learner rather than a snapshot, in snapshots; negative for never";
+        "Maximum amount of transaction log read from disk to synchronize a learner, as a fraction \
+         of the snapshot size. A learner that is further behind receives a snapshot. A negative \
+         value disables synchronization from log files";
     snapshot_compression: String = text(""), Property "snapshot.compression.method",
-        OneOf(&["", "gz", "snappy"]), "how snapshots are compressed; empty for not at all";
+        OneOf(&["", "gz", "snappy"]),
+        "Compression method for new snapshots. An empty value disables compression";
     snapshot_trust_empty: bool = false, Property "snapshot.trust.empty", FLAG,
-        "start although there are logs and no snapshot (needed once after 3.4)";
+        "Allows the server to start with transaction logs but no snapshot. Needed once, when \
+         upgrading from ZooKeeper 3.4";
     datadir_autocreate: bool = true, Property "datadir.autocreate", FLAG,
-        "create version-2 directories that are missing";
+        "Creates missing data directories at startup";
     db_autocreate: bool = true, Property "db.autocreate", FLAG,
-        "take an empty directory for an empty database even without the file 'initialize'";
+        "Treats an empty data directory as a new, empty database. If disabled, that requires a \
+         file named 'initialize' in dataLogDir";
     force_sync: bool = true, Property "forceSync", NOT_NO,
-        "force the log to disk before acknowledging; 'no' can lose acknowledged writes";
+        "Syncs the transaction log to disk before a write is acknowledged. With 'no', a power \
+         failure can lose acknowledged writes";
     fsync_warning_threshold_ms: i64 = 1_000, PropertyOrBare "fsync.warningthresholdms",
-        Whole(0..=LONG), "ms after which a sync of the log earns a warning";
+        Whole(0..=LONG),
+        "Logs a warning when an fsync of the transaction log takes longer than this many \
+         milliseconds";
     serialize_last_zxid: bool = true, Property "serializeLastProcessedZxid.enabled", FLAG,
-        "write the last processed zxid into snapshots";
+        "Stores the last processed zxid in snapshots. The AdminServer's snapshot and restore \
+         commands depend on it";
     digest_enabled: bool = true, Property "digest.enabled", FLAG,
-        "keep the digest of the tree, and write it into logs and snapshots";
+        "Maintains a digest of the data tree and stores it in transaction logs and snapshots, to \
+         detect divergence";
     snap_retain_count: i32 = 3, File "autopurge.snapRetainCount", Whole(-INT..=INT),
-        "snapshots that autopurge keeps; less than 3 means 3";
+        "Number of snapshots that autopurge keeps, along with their transaction logs. Values below \
+         3 are raised to 3";
     purge_interval_ms: u64 = 0, File "autopurge.purgeInterval", Hours,
-        "time between two purges of old files; 0 or less for never";
+        "Interval between purges of old snapshots and transaction logs, in hours unless a unit is \
+         given. 0 or less disables autopurge";
 }
-"Clients" {
+"Client connections" {
     client_port: Option<u16> = None, File "clientPort", PORT,
-        "port on which clients connect in plain text";
+        "Port for plaintext client connections";
     client_port_address: Option<String> = None, File "clientPortAddress", Maybe,
-        "host of that port; all interfaces when not set";
+        "Hostname or IP address to which clientPort is bound; all interfaces if not set";
     secure_client_port: Option<u16> = None, File "secureClientPort", PORT,
-        "port on which clients connect by TLS";
+        "Port for TLS client connections. 0 selects a free port if a keystore is configured, and \
+         otherwise disables the port";
     secure_client_port_address: Option<String> = None, File "secureClientPortAddress", Maybe,
-        "host of that port; all interfaces when not set";
+        "Hostname or IP address to which secureClientPort is bound; all interfaces if not set";
     client_port_listen_backlog: i32 = -1, File "clientPortListenBacklog", Whole(-INT..=INT),
-        "connections that may wait to be accepted; 0 or less for the system's default";
+        "Length of the accept queue of the client ports. 0 or less means 4096. The kernel may \
+         impose a lower limit";
     max_client_cnxns: i32 = 60, File "maxClientCnxns", Whole(-INT..=INT),
-        "connections of one IP address; 0 or less for no limit";
+        "Maximum number of concurrent connections from one IP address. 0 or less means no limit";
     max_cnxns: i32 = 0, Property "maxCnxns", Whole(-INT..=INT),
-        "connections in all; 0 or less for no limit";
+        "Maximum total number of concurrent client connections. 0 or less means no limit";
     sessionless_cnxn_timeout_ms: u32 = 10_000, Property "nio.sessionlessCnxnTimeout",
-        Whole(0..=UINT), "ms that a connection may stay without a session";
+        Whole(0..=UINT),
+        "Time, in milliseconds, after which a connection that has not established a session is \
+         closed";
     max_handshakes: i32 = 0, Property "netty.server.outstandingHandshake.limit",
         Whole(-INT..=INT),
-        "TLS handshakes of clients at a time, more are closed; 0 or less for no limit";
+        "Maximum number of concurrent client TLS handshakes. Further connections are closed. 0 or \
+         less means 10,000";
     client_tcp_keep_alive: bool = false, Property "clientTcpKeepAlive", FLAG,
-        "SO_KEEPALIVE on client connections";
+        "Enables TCP keepalive (SO_KEEPALIVE) on client connections";
     jute_max_buffer: u32 = 1_048_575, Bare "jute.maxbuffer", Whole(0..=UINT),
-        "bytes of the largest request or response; the same on every server and client";
+        "Maximum size of a request, in bytes, and therefore of a znode's data. Clients apply their \
+         own value to responses. Use the same value on all servers and clients";
     jute_max_buffer_extra: Option<u32> = None, Property "jute.maxbuffer.extrasize",
         Optional(Whole(0..=UINT)),
-        "bytes over jute.maxbuffer that records between servers may have; as much again";
+        "Number of bytes by which a record exchanged between servers may exceed jute.maxbuffer; \
+         the value of jute.maxbuffer if not set. Values below 1024 are raised to 1024";
     four_letter_whitelist: String = text("srvr"), Property "4lw.commands.whitelist", Text,
-        "four-letter words that are answered, by commas; '*' for all";
+        "Comma-separated list of the enabled four-letter words, or '*' for all. srvr is always \
+         enabled, and so is isro if readonlymode.enabled is set";
     read_only_mode_enabled: bool = false, Bare "readonlymode.enabled", FLAG,
-        "serve reads to read-only clients while there is no quorum";
+        "Serves reads to clients that allow read-only mode while the server has no quorum";
 }
-"Sessions and time" {
+"Sessions and timeouts" {
     tick_time_ms: u32 = 3_000, File "tickTime", Whole(1..=UINT),
-        "length of a tick, the unit of time-outs, in ms";
+        "Length of a tick, in milliseconds. Heartbeats and most timeouts are measured in ticks";
     min_session_timeout_ms: i32 = -1, File "minSessionTimeout", Whole(-1..=INT),
-        "shortest session time-out in ms; -1 for 2 ticks";
+        "Minimum session timeout that a client can negotiate, in milliseconds. -1 means 2 ticks";
     max_session_timeout_ms: i32 = -1, File "maxSessionTimeout", Whole(-1..=INT),
-        "longest session time-out in ms; -1 for 20 ticks";
+        "Maximum session timeout that a client can negotiate, in milliseconds. -1 means 20 ticks";
     local_sessions_enabled: bool = false, File "localSessionsEnabled", FLAG,
-        "sessions that live on one server only";
+        "Creates new sessions as local sessions, which exist on one server only and are not \
+         replicated";
     local_sessions_upgrading_enabled: bool = false, File "localSessionsUpgradingEnabled", FLAG,
-        "a local session that needs it becomes a global one";
+        "Upgrades a local session to a global session when it creates an ephemeral znode";
     close_session_txn_enabled: bool = true, Property "closeSessionTxn.enabled", FLAG,
-        "log with a closed session the ephemeral nodes that go with it";
+        "Lists a session's ephemeral znodes in the transaction that closes the session";
 }
-"Load" {
+"Throttling" {
     global_outstanding_limit: i32 = 1_000, Property "globalOutstandingLimit", Whole(0..=INT),
-        "requests in work before the server stops reading from clients";
+        "Maximum number of outstanding requests before the server stops reading from clients that \
+         await a response. In an ensemble of N > 2 voters, each voter uses this value divided by N \
+         - 1";
     request_throttle_max_requests: i32 = 0, Property "request_throttle_max_requests",
-        Whole(-INT..=INT), "requests in work before new ones are held back; 0 for no limit";
+        Whole(-INT..=INT),
+        "Maximum number of requests in progress before the request throttler stalls new ones. 0 or \
+         less disables the throttler";
     request_throttle_stall_time_ms: u32 = 100, Property "request_throttle_stall_time",
-        Whole(0..=UINT), "ms for which a request is held back";
+        Whole(0..=UINT),
+        "Maximum time, in milliseconds, between checks of whether a stalled request can proceed";
     request_throttle_drop_stale: bool = true, Property "request_throttle_drop_stale", FLAG,
-        "drop held-back requests that became stale";
+        "Drops stalled requests that have become stale. Applies only if \
+         request_stale_latency_check is enabled";
     request_stale_latency_check: bool = false, Property "request_stale_latency_check", FLAG,
-        "a request is stale when it waited longer than its session's time-out";
+        "Considers a request stale once it has waited longer than its session timeout";
     throttled_op_wait_time_ms: i32 = 0, Property "throttled_op_wait_time", Whole(-INT..=INT),
-        "ms of waiting after which a request fails as throttled; 0 for never";
+        "Time, in milliseconds, that a request may wait before it fails with THROTTLEDOP. 0 or \
+         less means no limit";
     large_request_max_bytes: i32 = 104_857_600, Property "largeRequestMaxBytes", Whole(0..=INT),
-        "bytes of all large requests in work together";
+        "Maximum total size, in bytes, of the large requests in progress";
     large_request_threshold: i32 = -1, Property "largeRequestThreshold", Whole(-INT..=INT),
-        "bytes from which a request is large; negative for never";
+        "Size, in bytes, above which a request counts towards largeRequestMaxBytes. A negative \
+         value disables that limit";
     connection_throttle_tokens: u32 = 0, Property "connection_throttle_tokens", Whole(0..=UINT),
-        "tokens in the bucket of new connections; 0 for no throttling";
+        "Capacity of the token bucket that limits the rate of new client connections. 0 disables \
+         connection throttling";
     connection_throttle_fill_time_ms: u32 = 1, Property "connection_throttle_fill_time",
-        Whole(1..=UINT), "ms between two fillings of the bucket";
+        Whole(1..=UINT),
+        "Interval, in milliseconds, between refills of the token bucket";
     connection_throttle_fill_count: u32 = 1, Property "connection_throttle_fill_count",
-        Whole(0..=UINT), "tokens of a filling";
+        Whole(0..=UINT),
+        "Number of tokens added by each refill";
     connection_throttle_freeze_time_ms: i32 = -1, Property "connection_throttle_freeze_time",
-        Whole(-INT..=INT), "ms between two changes of the drop probability; negative for never";
+        Whole(-INT..=INT),
+        "Minimum interval, in milliseconds, between adjustments of the probability of dropping a \
+         connection. A negative value disables probabilistic dropping";
     connection_throttle_drop_increase: f64 = 0.02, Property "connection_throttle_drop_increase",
-        Real(0.0..=1.0), "by which the drop probability grows";
+        Real(0.0..=1.0),
+        "Amount added to the drop probability at each adjustment while the token bucket is empty";
     connection_throttle_drop_decrease: f64 = 0.002, Property "connection_throttle_drop_decrease",
-        Real(0.0..=1.0), "by which the drop probability falls";
+        Real(0.0..=1.0),
+        "Amount subtracted from the drop probability at each adjustment while the token bucket is \
+         full enough; see connection_throttle_decrease_ratio";
     connection_throttle_decrease_ratio: f64 = 0.0, Property "connection_throttle_decrease_ratio",
-        Real(0.0..=1.0), "fullness of the bucket above which it falls";
+        Real(0.0..=1.0),
+        "The drop probability decreases while no more than this fraction of the bucket's tokens is \
+         used. 0 requires a full bucket";
     connection_throttle_weight_enabled: bool = false,
         Property "connection_throttle_weight_enabled", FLAG,
-        "sessions cost tokens by their kind";
+        "Charges each connection the weight of its session type instead of one token";
     connection_throttle_global_weight: u32 = 3,
         Property "connection_throttle_global_session_weight", Whole(1..=UINT),
-        "tokens of a global session";
+        "Number of tokens charged for a new global session; at least the weight of a local session";
     connection_throttle_local_weight: u32 = 1,
         Property "connection_throttle_local_session_weight", Whole(1..=UINT),
-        "tokens of a local session";
+        "Number of tokens charged for a new local session";
     connection_throttle_renew_weight: u32 = 2,
         Property "connection_throttle_renew_session_weight", Whole(1..=UINT),
-        "tokens of a session that comes back";
+        "Number of tokens charged for reconnecting to an existing session; at least the weight of \
+         a local session";
 }
-"Nodes" {
+"Znodes" {
     enforce_quota: bool = false, Property "enforceQuota", FLAG,
-        "refuse writes over a hard quota";
+        "Rejects writes that would exceed a hard quota";
     extended_types_enabled: bool = false, Property "extendedTypesEnabled", FLAG,
-        "allow nodes with a time to live";
+        "Enables TTL znodes";
     emulate_353_ttl_nodes: bool = false, Property "emulate353TTLNodes", FLAG,
-        "read the time to live as 3.5.3 wrote it";
+        "Reads TTL znodes in the encoding of ZooKeeper 3.5.3";
     container_check_interval_ms: u32 = 60_000, Bare "znode.container.checkIntervalMs",
-        Whole(1..=UINT), "ms between two looks for empty containers and outlived nodes";
+        Whole(1..=UINT),
+        "Interval, in milliseconds, between checks for empty container znodes and expired TTL \
+         znodes";
     container_max_per_minute: u32 = 10_000, Bare "znode.container.maxPerMinute",
-        Whole(1..=UINT), "such nodes deleted in a minute at most";
+        Whole(1..=UINT),
+        "Maximum number of container and TTL znodes deleted per minute";
     container_max_never_used_interval_ms: i64 = 0, Bare "znode.container.maxNeverUsedIntervalMs",
-        Whole(0..=LONG), "ms after which a container that never had a child goes; 0 for never";
+        Whole(0..=LONG),
+        "Time, in milliseconds, after which a container znode that never had a child is deleted. 0 \
+         keeps such znodes";
 }
-"Access" {
+"Authentication and ACLs" {
     skip_acl: bool = false, Property "skipACL", YES,
-        "check no ACLs at all";
+        "Disables all ACL checks";
     enable_eager_acl_check: bool = false, Property "enableEagerACLCheck", FLAG,
-        "check ACLs of writes also on the server that the client is connected to";
+        "Checks the ACL of a write on the server that receives it, before it is forwarded to the \
+         leader";
     super_user: Option<String> = None, Property "superUser", Maybe,
-        "SASL user with all rights; superUser.x adds another";
+        "SASL user that bypasses all ACL checks. Add more with superUser.x";
     digest_auth_enabled: bool = true, Property "DigestAuthenticationProvider.enabled", FLAG,
-        "the scheme 'digest'";
+        "Enables the 'digest' authentication scheme";
     digest_auth_algorithm: String = text("SHA1"),
-        Property "DigestAuthenticationProvider.digestAlg", Text, "hash of the scheme 'digest'";
+        Property "DigestAuthenticationProvider.digestAlg", Text,
+        "Hash algorithm of the 'digest' scheme, such as SHA1, SHA-256 or SHA3-256. Changing it \
+         invalidates existing digest ACLs and the superDigest";
     super_digest: Option<String> = None, Property "DigestAuthenticationProvider.superDigest",
-        Maybe, "super:<hash>, the digest user with all rights";
+        Maybe,
+        "Digest identity of the superuser, who bypasses all ACL checks, in the form super:HASH";
     x509_super_user: Option<String> = None, Property "X509AuthenticationProvider.superUser",
-        Maybe, "subject of the certificate with all rights";
+        Maybe,
+        "Subject (distinguished name) of the client certificate that bypasses all ACL checks";
     ip_use_x_forwarded_for: bool = false, Property "IPAuthenticationProvider.usexforwardedfor",
-        FLAG, "take the address of an HTTP client from X-Forwarded-For";
+        FLAG,
+        "Takes the IP address of an AdminServer client from the X-Forwarded-For header. Enable it \
+         only behind a trusted proxy";
     ensemble_auth_name: Option<String> = None, Property "ensembleAuthName", Maybe,
-        "names of this ensemble, by commas, for the scheme 'ensemble'";
+        "Comma-separated list of the names that the 'ensemble' scheme accepts for this ensemble";
     enforce_auth_enabled: bool = false, Property "enforce.auth.enabled", FLAG,
-        "refuse requests of sessions that did not authenticate";
+        "Rejects requests from clients that have not authenticated with one of \
+         enforce.auth.schemes";
     enforce_auth_schemes: Option<String> = None, Property "enforce.auth.schemes", Maybe,
-        "schemes of which one is needed then, by commas";
+        "Comma-separated list of the authentication schemes that satisfy enforce.auth.enabled";
     session_require_client_sasl_auth: bool = false, Property "sessionRequireClientSASLAuth", FLAG,
-        "refuse sessions without SASL";
+        "Rejects requests from clients that have not authenticated with SASL";
     allow_sasl_failed_clients: bool = false, Property "allowSaslFailedClients", FLAG,
-        "keep the connection of a client whose SASL failed";
+        "Keeps a client's connection open after its SASL authentication has failed";
     sasl_server_config: String = text("Server"), Property "sasl.serverconfig", Text,
-        "section of the JAAS file for clients";
+        "Name of the JAAS section used to authenticate clients";
     sasl_super_password: Option<String> = None, Property "SASLAuthenticationProvider.superPassword",
-        Maybe, "password of the SASL user 'super'";
+        Maybe,
+        "Password of the SASL user 'super'. It replaces that user's password in the JAAS file, \
+         which must list the user";
     let_any_sasl_user_do_x: Option<String> = None, Property "letAnySaslUserDoX", Maybe,
-        "name in an ACL that stands for every SASL user";
+        "Name that, in a 'sasl' ACL entry, matches every user authenticated with SASL";
     prefer_ipv6: String = text("false"), Bare "java.net.preferIPv6Addresses",
         OneOf(&["false", "true", "system"]),
-        "whether the IPv6 address of a name comes first; system for the order in which it is found";
+        "Prefers IPv6 addresses when a hostname is resolved. 'system' keeps the resolver's order";
     jaas_file: Option<String> = None, Bare "java.security.auth.login.config", Maybe,
-        "JAAS file with users and passwords";
+        "Path or file: URL of the JAAS file, which defines SASL users and Kerberos keytabs";
     kerberos_remove_host: bool = false, Property "kerberos.removeHostFromPrincipal", FLAG,
-        "leave the host out of Kerberos names";
+        "Removes the host from a client's Kerberos principal to form its SASL identity";
     kerberos_remove_realm: bool = false, Property "kerberos.removeRealmFromPrincipal", FLAG,
-        "leave the realm out of Kerberos names";
+        "Removes the realm from a client's Kerberos principal to form its SASL identity";
     kerberos_canonicalize_host_names: bool = false, Property "kerberos.canonicalizeHostNames",
-        FLAG, "no effect: _HOST is the host of the server.N line; write canonical names there";
+        FLAG,
+        "no effect: _HOST expands to the host in the server.N line, so use canonical hostnames \
+         there";
     kerberos_min_relogin_time_ms: u32 = 60_000, Property "kerberos.minReLoginTimeMs",
-        Whole(0..=UINT), "no effect: a ticket is requested when a connection needs one";
+        Whole(0..=UINT),
+        "no effect: a ticket is requested when a connection needs one";
     security_auth_to_local: String = text("DEFAULT"), Property "security.auth_to_local", Text,
-        "rules from Kerberos names to users";
+        "Rules that map Kerberos principals to short user names";
 }
 "TLS" {
     client_port_unification: bool = false, Property "client.portUnification", FLAG,
-        "TLS and plain text on one client port";
+        "Accepts both TLS and plaintext connections on clientPort";
     client_cert_reload: bool = false, Property "client.certReload", FLAG,
-        "no effect: the client port always reloads a changed keystore or truststore";
+        "no effect: a changed keystore or truststore is always reloaded for new client connections";
     ssl_quorum: bool = false, File "sslQuorum", FLAG,
-        "TLS between servers";
+        "Enables TLS for quorum and leader election connections";
     port_unification: bool = false, File "portUnification", FLAG,
-        "TLS and plain text on the ports between servers";
+        "Accepts both TLS and plaintext connections on the quorum and election ports. Use it to \
+         enable sslQuorum with rolling restarts";
     ssl_quorum_reload_cert_files: bool = false, File "sslQuorumReloadCertFiles", FLAG,
-        "no effect: the quorum ports always reload a changed keystore or truststore";
+        "no effect: a changed keystore or truststore is always reloaded for new quorum connections";
     ssl_auth_provider: String = text("x509"), Property "ssl.authProvider", Text,
-        "scheme that authenticates client certificates; with TLS, any but x509 stops the start";
+        "Scheme that authenticates client certificates. Only x509 is supported: with any other \
+         value, a server that accepts TLS clients refuses to start";
     fips_mode: bool = true, Property "fips-mode", FLAG,
-        "only sets the default of quorum hostname verification: off if true, on if false. It \
-         selects no algorithms, and the server is not FIPS 140 validated";
+        "Sets only the default of quorum hostname verification: disabled if true, enabled if \
+         false. It does not select algorithms, and the server is not FIPS 140 validated";
 }
 "Ensemble" {
     init_limit: u32 = 0, File "initLimit", Whole(0..=UINT),
-        "ticks that a learner may take to connect and catch up; required in an ensemble";
+        "Time, in ticks, that a learner may take to connect to the leader and synchronize. \
+         Required in an ensemble";
     sync_limit: u32 = 0, File "syncLimit", Whole(0..=UINT),
-        "ticks that a learner may be silent; required in an ensemble";
+        "Time, in ticks, after which the leader or a learner considers the other unresponsive and \
+         closes the connection. Required in an ensemble";
     connect_to_learner_master_limit: u32 = 0, File "connectToLearnerMasterLimit", Whole(0..=UINT),
-        "ticks to try to connect to a leader; 0 for initLimit";
+        "Time, in ticks, for which a learner retries connecting to the leader or an observer \
+         master. 0 means initLimit. The time is capped at 2 seconds";
     election_alg: u32 = 3, File "electionAlg", Whole(3..=3),
-        "election algorithm; there is only one left";
+        "Leader election algorithm. Only 3, fast leader election, is supported";
     peer_type: PeerRole = PeerRole::Participant, File "peerType", RoleName,
-        "role of this server; its membership line has the last word";
+        "Role of this server. Its server.N line takes precedence";
     dynamic_config_file: Option<String> = None, File "dynamicConfigFile", Maybe,
-        "file that holds the membership instead of this one";
+        "Path of the file that holds the server.N, group.G and weight.N lines. The server updates \
+         this setting on reconfiguration";
     standalone_enabled: bool = true, File "standaloneEnabled", FLAG,
-        "a single server runs standalone, without the machinery of an ensemble";
+        "Runs the server in standalone mode if at most one participant is configured. Disable it \
+         for a one-server ensemble that can grow by reconfiguration";
     reconfig_enabled: bool = false, File "reconfigEnabled", FLAG,
-        "the membership may be changed while the ensemble runs";
+        "Enables dynamic reconfiguration of the ensemble's membership";
     sync_enabled: bool = true, File "syncEnabled", FLAG,
-        "an observer keeps logs and snapshots";
+        "Makes an observer write transaction logs and snapshots";
     observer_sync_enabled: Option<bool> = None, Property "observer.syncEnabled", Optional(FLAG),
-        "the same; counts for more than syncEnabled";
+        "Same as syncEnabled, over which it takes precedence";
     quorum_listen_on_all_ips: bool = false, File "quorumListenOnAllIPs", FLAG,
-        "listen for servers on all interfaces";
+        "Binds the quorum and election ports to all interfaces instead of the address in the \
+         server.N line";
     multi_address_enabled: bool = false, FileOrProperty "multiAddress.enabled", FLAG,
-        "several addresses to a server";
+        "Allows several addresses, separated by '|', in a server.N line";
     multi_address_check_enabled: bool = true,
         FileOrProperty "multiAddress.reachabilityCheckEnabled", FLAG,
-        "no effect: the addresses of a server are tried in turn";
+        "no effect: a server's addresses are tried without a reachability check";
     multi_address_check_timeout_ms: u32 = 1_000,
         FileOrProperty "multiAddress.reachabilityCheckTimeoutMs", Whole(0..=UINT),
         "no effect: there is no separate reachability check";
     oracle_path: Option<String> = None, File "oraclePath", Maybe,
-        "file whose '1' lets one of two servers go on alone";
+        "Path of the oracle file of a two-server ensemble. While it contains '1', this server may \
+         form a quorum alone";
     observer_master_port: i32 = 0, File "observerMasterPort", Whole(-INT..=65_535),
-        "port on which every follower serves observers, who look for one there; 0 for none";
+        "Port on which followers serve observers. If it is set, observers connect to a follower \
+         instead of the leader. 0 or less disables observer masters";
     observer_reconnect_delay_ms: i64 = 0, Property "observer.reconnectDelayMs", Whole(0..=LONG),
-        "ms that an observer waits at most before it connects again";
+        "Maximum random delay, in milliseconds, before an observer connects to the leader or \
+         starts a new round of the observer masters";
     observer_election_delay_ms: i64 = 200, Property "observer.election.DelayMs", Whole(0..=LONG),
-        "ms that an observer waits at most before it looks for a leader again";
+        "Maximum random delay, in milliseconds, before a disconnected observer looks for the \
+         leader again";
     leader_serves: bool = true, Property "leaderServes", NOT_NO,
-        "the leader serves clients";
+        "Lets the leader accept client connections";
     leader_max_concurrent_snap_syncs: u32 = 10, Property "leader.maxConcurrentSnapSyncs",
-        Whole(0..=UINT), "learners that are sent a snapshot at a time";
+        Whole(0..=UINT),
+        "Number of concurrent SNAP synchronizations at which further observers are rejected and \
+         must retry. Followers are never rejected";
     leader_max_concurrent_diff_syncs: u32 = 100, Property "leader.maxConcurrentDiffSyncs",
-        Whole(0..=UINT), "learners that are sent proposals at a time";
+        Whole(0..=UINT),
+        "Number of concurrent DIFF synchronizations at which further observers are rejected and \
+         must retry. Followers are never rejected";
     leader_ack_logging_frequency: u32 = 1_000, Property "leader.ackLoggingFrequency",
-        Whole(0..=UINT), "no effect: every acknowledgement is measured";
+        Whole(0..=UINT),
+        "no effect: the latency of every acknowledgement is measured";
     leader_max_time_to_wait_for_epoch_ms: i32 = -1, Property "leader.maxTimeToWaitForEpoch",
         Whole(-INT..=INT),
-        "no effect: a leader that loses its supporters starts a new election at once";
+        "no effect: a leader that loses its supporters starts a new election immediately";
     leader_connect_delay_during_retry_ms: u32 = 100, Property "leaderConnectDelayDuringRetryMs",
-        Whole(0..=UINT), "no effect: the delay between retries grows automatically";
+        Whole(0..=UINT),
+        "no effect: retries use automatic backoff";
     force_snapshot_sync: bool = false, Property "forceSnapshotSync", FLAG,
-        "always send learners a snapshot";
+        "Always synchronizes learners with a full snapshot";
     fastleader_min_notification_interval_ms: u32 = 200,
         Property "fastleader.minNotificationInterval", Whole(1..=UINT),
-        "ms to wait for votes before sending one's own again, at first";
+        "Initial time, in milliseconds, that a server waits for votes before it resends its own. \
+         The time doubles with each retry";
     fastleader_max_notification_interval_ms: u32 = 60_000,
         Property "fastleader.maxNotificationInterval", Whole(1..=UINT),
-        "ms to wait for votes, at last";
+        "Maximum time, in milliseconds, that a server waits for votes before it resends its own. \
+         While a quorum is reachable, it waits at most 1 second";
     cnx_timeout_ms: u32 = 5_000, Property "cnxTimeout", Whole(0..=UINT),
-        "ms to connect for an election";
+        "Timeout, in milliseconds, for opening a leader election connection";
     election_port_bind_retry: u32 = 3, Property "electionPortBindRetry", Whole(0..=UINT),
-        "tries to bind the election port; 0 for endless";
+        "Number of attempts, one second apart, to bind the election port before the server exits. \
+         0 retries forever, as does a server whose hostname does not resolve yet";
     quorum_cnxn_timeout_ms: i32 = -1, Property "quorumCnxnTimeoutMs", Whole(-INT..=INT),
-        "ms that a read on an election connection may take; 0 or less: syncLimit";
+        "Timeout, in milliseconds, for the handshake of an election connection and for \
+         unacknowledged data on it. 0 or less means syncLimit ticks";
     tcp_keep_alive: bool = false, Property "tcpKeepAlive", FLAG,
         "no effect: election connections always use SO_KEEPALIVE";
     follower_no_delay: bool = true, Bare "follower.nodelay", FLAG,
@@ -426,62 +511,74 @@ settings! {
     leader_no_delay: bool = true, Bare "leader.nodelay", FLAG,
         "no effect: TCP_NODELAY is always enabled";
     quorum_enable_sasl: bool = false, File "quorum.auth.enableSasl", FLAG,
-        "servers authenticate to each other by SASL";
+        "Enables SASL authentication between servers";
     quorum_server_require_sasl: bool = false, File "quorum.auth.serverRequireSasl", FLAG,
-        "refuse servers that do not";
+        "Rejects servers that do not authenticate with SASL. Requires \
+         quorum.auth.learnerRequireSasl";
     quorum_learner_require_sasl: bool = false, File "quorum.auth.learnerRequireSasl", FLAG,
-        "log in to the servers that this one joins";
+        "Authenticates with SASL when connecting to another server. Requires \
+         quorum.auth.enableSasl";
     quorum_learner_login_context: String = text("QuorumLearner"),
-        File "quorum.auth.learner.saslLoginContext", Text, "section of the JAAS file to join by";
+        File "quorum.auth.learner.saslLoginContext", Text,
+        "Name of the JAAS section with the credentials that this server presents to other servers";
     quorum_server_login_context: String = text("QuorumServer"),
-        File "quorum.auth.server.saslLoginContext", Text, "section of the JAAS file to check by";
+        File "quorum.auth.server.saslLoginContext", Text,
+        "Name of the JAAS section used to authenticate other servers";
     quorum_service_principal: String = text("zkquorum/localhost"),
-        File "quorum.auth.kerberos.servicePrincipal", Text, "Kerberos principal of the servers";
+        File "quorum.auth.kerberos.servicePrincipal", Text,
+        "Kerberos service principal of the other servers. _HOST expands to the host in the peer's \
+         server.N line";
 }
-"Operators" {
+"AdminServer, metrics and logging" {
     admin_enable_server: bool = true, Property "admin.enableServer", NOT_FALSE,
-        "the HTTP server for commands";
+        "Enables the AdminServer, which serves commands and the status page over HTTP";
     admin_server_address: String = text("0.0.0.0"), Property "admin.serverAddress", Text,
-        "host of its port";
+        "Hostname or IP address to which the AdminServer is bound";
     admin_server_port: u16 = 8_080, Property "admin.serverPort", Whole(0..=u16::MAX),
-        "its port; 0 for any that is free";
+        "Port of the AdminServer. 0 selects a free port";
     admin_idle_timeout_ms: u32 = 30_000, Property "admin.idleTimeout", Whole(0..=UINT),
-        "ms after which an idle HTTP connection is closed";
+        "Time, in milliseconds, after which the AdminServer closes an idle connection";
     admin_command_url: String = text("/commands"), Property "admin.commandURL", Text,
-        "path under which the commands are found";
+        "URL path under which the AdminServer serves commands";
     admin_http_version: u32 = 11, Property "admin.httpVersion", Whole(0..=UINT),
-        "no effect: the AdminServer speaks HTTP/1.1";
+        "no effect: the AdminServer always uses HTTP/1.1";
     admin_port_unification: bool = false, Property "admin.portUnification", FLAG,
-        "HTTP and HTTPS on its port";
+        "Accepts both HTTP and HTTPS on the AdminServer port. HTTPS uses the quorum keystore and \
+         truststore";
     admin_force_https: bool = false, Property "admin.forceHttps", FLAG,
-        "HTTPS only";
+        "Accepts only HTTPS on the AdminServer port. HTTPS uses the quorum keystore and truststore";
     admin_need_client_auth: bool = false, Property "admin.needClientAuth", FLAG,
-        "HTTPS clients must show a certificate";
+        "Requires HTTPS clients of the AdminServer to present a trusted certificate";
     admin_rate_limiter_interval_ms: u32 = 300_000, Property "admin.rateLimiterIntervalInMS",
-        Whole(0..=UINT), "ms between two snapshot or restore commands";
+        Whole(0..=UINT),
+        "Interval in which the AdminServer accepts one snapshot command and one restore command. \
+         As in ZooKeeper, the unit is milliseconds for restore but microseconds for snapshot: the \
+         default allows one restore per 5 minutes and one snapshot per 0.3 seconds";
     admin_snapshot_enabled: bool = true, Property "admin.snapshot.enabled", FLAG,
-        "the command 'snapshot'";
+        "Enables the AdminServer's snapshot command";
     admin_restore_enabled: bool = true, Property "admin.restore.enabled", FLAG,
-        "the command 'restore'";
+        "Enables the AdminServer's restore command";
     admin_tree_enabled: bool = false, Property "admin.tree.enabled", FLAG,
-        "a page to look into the nodes";
+        "Enables the znode browser of the status page";
     metrics_provider: String = text(METRICS_PROVIDERS[0]),
         File "metricsProvider.className", OneOf(METRICS_PROVIDERS),
-        "Java class of the metrics provider that is meant";
+        "Metrics provider, by the name of its Java class. PrometheusMetricsProvider enables the \
+         Prometheus endpoint";
     metrics_http_host: String = text("0.0.0.0"), File "metricsProvider.httpHost", Text,
-        "host of the port for Prometheus";
+        "Hostname or IP address to which the Prometheus endpoint is bound";
     metrics_http_port: u16 = 7_000, File "metricsProvider.httpPort", Whole(0..=u16::MAX),
-        "port on which Prometheus finds /metrics";
+        "Port of the Prometheus endpoint, /metrics";
     metrics_export_jvm_info: bool = true, File "metricsProvider.exportJvmInfo", FLAG,
-        "tell Prometheus of the process, too: its memory, files and processor time";
+        "Also exports process metrics to Prometheus: memory, file descriptors and CPU time";
     audit_enable: bool = false, Property "audit.enable", FLAG,
-        "log who changed what";
+        "Enables the audit log, which records who changed which znode";
     log_dir: Option<String> = None, Property "log.dir", Maybe,
-        "directory of the log file; set by the launch scripts";
+        "Directory of the server log and the audit log. The launch scripts set it";
     log_file: Option<String> = None, Property "log.file", Maybe,
-        "name of the log file; set by the launch scripts";
+        "File name of the server log. The launch scripts set it";
     root_logger: Option<String> = None, Property "root.logger", Maybe,
-        "level of the log, and where it goes: INFO, CONSOLE or ROLLINGFILE";
+        "Log level and destination, such as INFO,CONSOLE or WARN,ROLLINGFILE. The environment \
+         variable RUST_LOG overrides the level";
 }
 }
 
@@ -532,19 +629,40 @@ pub const IGNORED: &[&str] = &[
 
 /// Families of keys that are known by what they begin with; the reference lists them.
 pub const FAMILIES: &[(&str, &str)] = &[
-    ("server.N", "host:quorumPort:electionPort[:role][|…][;[host:]clientPort] of member N"),
-    ("group.G", "the members of group G, by colons; quorums are then hierarchical"),
-    ("weight.N", "the weight of member N in its group; 1 when not set"),
-    ("metricsProvider.*", "options of the metrics provider"),
+    (
+        "server.N",
+        "Addresses and role of the server whose myid is N, in the form \
+         `host:quorumPort:electionPort[:role][|…][;[host:]clientPort]`",
+    ),
+    (
+        "group.G",
+        "Colon-separated list of the server IDs in group G. Defining groups enables hierarchical \
+         quorums",
+    ),
+    ("weight.N", "Voting weight of server N within its group; 1 if not set"),
+    ("metricsProvider.*", "Options of the metrics provider"),
     (
         "admin.requireProvenIdentity",
-        "false lets world:anyone take and restore snapshots of a protected server; true by default",
+        "If false, world:anyone can take and restore snapshots of a protected server, subject to \
+         the ACL of the root znode. The default is true",
     ),
-    ("authProvider.N", "Java class of a further authentication provider"),
-    ("superUser.x", "a further SASL user with all rights"),
-    ("ssl.context.supplier.class", "not supported: with TLS it stops the start; also ssl.quorum.…"),
-    ("ssl.*", "key store, trust store, protocols and ciphers of the client port"),
-    ("ssl.quorum.*", "the same between servers"),
+    (
+        "authProvider.N",
+        "Java class name of an additional authentication provider. Only providers that ship with \
+         ZooKeeper are recognized",
+    ),
+    ("superUser.x", "An additional SASL user that bypasses all ACL checks; x is any suffix"),
+    (
+        "ssl.context.supplier.class",
+        "Not supported: if TLS is enabled, the server refuses to start. The same applies to \
+         ssl.quorum.context.supplier.class",
+    ),
+    ("ssl.*", "Keystore, truststore, protocols and cipher suites for client connections"),
+    (
+        "ssl.quorum.*",
+        "Keystore, truststore, protocols and cipher suites for quorum connections and the \
+         AdminServer",
+    ),
 ];
 
 /// All rows of the table.

@@ -18,30 +18,69 @@ pub enum TlsFamily {
 
 /// The keys without that beginning, and what they mean.
 pub const TLS_KEYS: &[(&str, &str)] = &[
-    ("keyStore.location", "file with the private key and its certificates: PEM, PKCS12 or JKS"),
-    ("keyStore.password", "its password"),
-    ("keyStore.passwordPath", "file with that password; counts for more"),
-    ("keyStore.type", "ignored, unless it is BCFKS: the content tells the format"),
-    ("trustStore.location", "file with the certificates that are believed, and whom they signed"),
-    ("trustStore.password", "its password"),
-    ("trustStore.passwordPath", "file with that password; counts for more"),
-    ("trustStore.type", "as keyStore.type"),
-    ("clientAuth", "whether who connects must have a certificate: need (default), want or none"),
-    ("protocol", "TLSv1.2 or TLSv1.3; both when not set"),
-    ("enabledProtocols", "the same, by commas; counts for more"),
-    ("ciphersuites", "names of cipher suites, by commas; all when not set"),
-    ("hostnameVerification", "whether who is connected to must have a certificate for its host"),
+    (
+        "keyStore.location",
+        "Path of the keystore, which holds the private key and its certificate chain, in PEM, \
+         PKCS12 or JKS format",
+    ),
+    ("keyStore.password", "Password of the keystore"),
+    (
+        "keyStore.passwordPath",
+        "Path of a file that contains the keystore password. Takes precedence over \
+         keyStore.password",
+    ),
+    (
+        "keyStore.type",
+        "Ignored, because the format is detected from the content. BCFKS is rejected",
+    ),
+    ("trustStore.location", "Path of the truststore, which holds the trusted CA certificates"),
+    ("trustStore.password", "Password of the truststore"),
+    (
+        "trustStore.passwordPath",
+        "Path of a file that contains the truststore password. Takes precedence over \
+         trustStore.password",
+    ),
+    ("trustStore.type", "Ignored, like keyStore.type"),
+    (
+        "clientAuth",
+        "Whether the connecting side must present a certificate (mutual TLS): need (the default), \
+         want or none",
+    ),
+    ("protocol", "TLS version, TLSv1.2 or TLSv1.3. Both are enabled if not set"),
+    (
+        "enabledProtocols",
+        "Comma-separated list of the enabled TLS versions. Takes precedence over protocol",
+    ),
+    (
+        "ciphersuites",
+        "Comma-separated list of the enabled cipher suites; all supported suites if not set",
+    ),
+    (
+        "hostnameVerification",
+        "Verifies that a server's certificate matches the hostname that was connected to. Enabled \
+         by default, except for quorum connections while fips-mode is true",
+    ),
     (
         "clientHostnameVerification",
-        "the same of who connects; hostnameVerification=false switches both off",
+        "Verifies that the certificate of the connecting side matches its host. Disabled by \
+         default, except for quorum connections while fips-mode is false. \
+         hostnameVerification=false disables both checks",
     ),
     (
         "allowReverseDnsLookup",
-        "whether a certificate may be for the name that DNS has for an address; when not set, only \
-         for the addresses in server.N lines",
+        "Lets hostname verification accept the name that a reverse DNS lookup returns for the \
+         peer's address. If not set, only the addresses in server.N lines are looked up",
     ),
-    ("crl", "whether lists tell if a certificate is revoked; one that names no list is refused"),
-    ("ocsp", "the same by asking who issued it; lists tell when nobody answers"),
+    (
+        "crl",
+        "Checks certificates against certificate revocation lists (CRLs). A certificate without a \
+         CRL distribution point is rejected",
+    ),
+    (
+        "ocsp",
+        "Checks certificates for revocation with OCSP, and falls back to CRLs if no OCSP responder \
+         answers",
+    ),
 ];
 
 /// A file of keys or certificates.
