@@ -72,8 +72,8 @@ impl Draft {
         let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
         if !(2..=keys.len()).contains(&words.len()) {
             draft.errors.push(ConfigError::other(format!(
-                "Invalid number of arguments: {words:?}; allowed: a configuration file, or \
-                 port, directory, and perhaps tickTime and maxClientCnxns"
+                "Invalid number of arguments: {words:?}. Expected a configuration file, or \
+                 PORT DATADIR [TICKTIME [MAXCLIENTCNXNS]]"
             )));
         }
         for (key, word) in keys.into_iter().zip(words) {
@@ -133,8 +133,8 @@ impl Draft {
         if row.is_some_and(|row| row.place.is_strict()) {
             if value.contains(" #") {
                 self.config.notes.push(Note::warning(format!(
-                    "{origin}: {key}={value}: all of that is the value; a comment with # must \
-                     have a line of its own"
+                    "Inline comment is part of the value: {origin}: {key}={value}. Put the comment \
+                     on its own line"
                 )));
             }
             return self.set(key, value, &origin);
@@ -149,15 +149,15 @@ impl Draft {
         } else {
             if row.is_some_and(|row| row.place == Place::Bare) {
                 self.config.notes.push(Note::warning(format!(
-                    "{origin}: {key} has no effect in a configuration file, as with Java; \
-                     put -D{key}={value} into SERVER_JVMFLAGS"
+                    "Setting has no effect: {key}; as in ZooKeeper, it is read only as a system \
+                     property ({origin}). Add -D{key}={value} to SERVER_JVMFLAGS"
                 )));
             }
             if row.is_none()
                 && !is_ignored(key)
                 && let Some(known) = meant(key)
             {
-                let note = format!("{origin}: nobody reads {key}. If you mean {known}, correct it");
+                let note = format!("Unknown setting {key} at {origin}. Did you mean {known}?");
                 self.config.notes.push(Note::warning(note));
             }
             self.keep_property(format!("{PREFIX}{key}"), value, origin);
@@ -169,21 +169,22 @@ impl Draft {
     fn set(&mut self, key: &str, value: &str, origin: &Location) -> Result<(), ConfigError> {
         let row = table::all().find(|row| row.name == key && row.place.is_strict());
         // Callers name keys of the table; an unknown one would be a slip of ours.
-        let row = row.ok_or_else(|| ConfigError::value(origin, key, value, "no such key"))?;
+        let row = row.ok_or_else(|| ConfigError::value(origin, key, value, "unknown setting"))?;
         self.apply(row, value, origin)
     }
 
     fn apply(&mut self, row: &Setting, value: &str, origin: &Location) -> Result<(), ConfigError> {
         if !(row.set)(&mut self.config, value) {
-            let reason = format!("not allowed; allowed: {}", (row.allowed)());
+            let reason = format!("invalid value; expected {}", (row.allowed)());
             return Err(ConfigError::value(origin, row.name, value, reason));
         }
         if let Some(why) = row.why_no_effect() {
-            let text = format!("{origin}: Setting has no effect: {}; {why}", row.name);
+            let text = format!("Setting has no effect: {}; {why} ({origin})", row.name);
             self.config.notes.push(Note::warning(text));
         } else if !(row.is_documented)(value) {
             self.config.notes.push(Note::warning(format!(
-                "{origin}: {}={value} is taken for {}, as Java takes it; allowed: {}",
+                "Unrecognized value: {origin}: {}={value} is treated as {}, as in ZooKeeper. \
+                 Use {}",
                 row.name,
                 (row.show)(&self.config),
                 (row.allowed)()
@@ -214,7 +215,8 @@ impl Draft {
             // Java starts without what it cannot read.
             if let Err(error) = self.apply(row, &value, &origin) {
                 let default = (row.show)(&self.config);
-                let note = Note::warning(format!("{error}; it is '{default}' instead"));
+                let note =
+                    Note::warning(format!("Invalid setting ignored: {error}. Using '{default}'"));
                 self.config.notes.push(note);
             }
         }
@@ -231,7 +233,8 @@ impl Draft {
             Ok(jaas) => self.jaas = jaas,
             Err(error) => self.errors.push(ConfigError::other(error)),
         }
-        let skipped = jvm.skipped.iter().map(|why| format!("Ignoring a file, as Java does: {why}"));
+        let skipped =
+            jvm.skipped.iter().map(|why| format!("Ignoring a JVM configuration file: {why}"));
         self.config.notes.extend(skipped.map(Note::warning));
     }
 
@@ -295,9 +298,10 @@ impl Draft {
                 }
                 _ => self.config.distributed,
             };
-            match is_used {
-                true => self.errors.push(error),
-                false => self.config.notes.push(Note::warning(format!("{error}. Starting anyway"))),
+            if is_used {
+                self.errors.push(error);
+            } else {
+                self.config.notes.push(Note::warning(format!("Invalid setting ignored: {error}")));
             }
         }
     }
@@ -362,7 +366,7 @@ impl Draft {
             config.snap_retain_count = 3;
         }
         if config.snap_count < 2 {
-            config.notes.push(Note::warning("snapCount should be 2 or more; it is now 2"));
+            config.notes.push(Note::warning("SnapCount should be 2 or more. Using 2"));
             config.snap_count = 2;
         }
         if config.connect_to_learner_master_limit == 0 {
@@ -381,8 +385,8 @@ impl Draft {
             return Err(self.error(
                 "minSessionTimeout",
                 format!(
-                    "minSessionTimeout must not be larger than maxSessionTimeout (they are {min} \
-                 and {max} ms)"
+                    "minSessionTimeout must not be larger than maxSessionTimeout ({min} ms > \
+                     {max} ms)"
                 ),
             ));
         }
@@ -436,7 +440,7 @@ impl Draft {
             return match quorum_sasl {
                 true => Err(self.error(
                     "quorum.auth.enableSasl",
-                    "quorum.auth.enableSasl=true: the users stand in a JAAS file: add \
+                    "quorum.auth.enableSasl=true requires a JAAS file. Add \
                      -Djava.security.auth.login.config=FILE to SERVER_JVMFLAGS",
                 )),
                 false => Ok(()),
@@ -469,7 +473,8 @@ impl Draft {
             || self.config.properties.contains_key("zookeeper.sasl.serverconfig");
         if !sections.contains_key(section) && !is_needed {
             self.config.notes.push(Note::warning(format!(
-                "{origin}: there is no section {section}: clients cannot log in by SASL"
+                "No JAAS configuration section named '{section}' was found in {origin}. Clients \
+                 cannot authenticate with SASL"
             )));
             return Ok(());
         }
@@ -505,7 +510,7 @@ impl Draft {
         let (file, entries) = match (&dynamic_path, &companions.dynamic) {
             (Some(path), Some(bytes)) => (path.clone(), self.parse_properties(path, bytes)),
             (Some(path), None) => {
-                return Err(self.error("dynamicConfigFile", format!("{path} cannot be read")));
+                return Err(self.error("dynamicConfigFile", format!("cannot read {path}")));
             }
             (None, _) => (self.file(), self.entries.clone()),
         };
@@ -615,7 +620,7 @@ impl Draft {
             let path = config.data_dir.join("myid");
             return Err(self.error(
                 "dataDir",
-                format!("myid file is missing: write this server's number into {}", path.display()),
+                format!("myid file is missing. Write this server's ID to {}", path.display()),
             ));
         }
         Ok(())
@@ -645,7 +650,7 @@ impl Draft {
         self.ignored.dedup();
         if !self.ignored.is_empty() {
             self.config.notes.push(Note::info(format!(
-                "accepted and ignored, having no meaning here: {}",
+                "Ignoring settings specific to the Java server: {}",
                 self.ignored.join(", ")
             )));
         }

@@ -1,4 +1,4 @@
-//! The JAAS file, in which Java keeps users and passwords, by section:
+//! Parses JAAS files, whose sections define SASL users and credentials:
 //!
 //! ```text
 //! Server {
@@ -16,7 +16,7 @@ use super::expand::expand;
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
-/// Users and their passwords. Shown nowhere.
+/// Passwords by user name. `Debug` shows only the number of users.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Users(pub BTreeMap<String, String>);
 
@@ -26,7 +26,7 @@ impl fmt::Debug for Users {
     }
 }
 
-/// One way to log in that a section names.
+/// One login module entry of a section.
 #[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(test, derive(Debug))]
 pub struct LoginModule {
@@ -34,53 +34,56 @@ pub struct LoginModule {
     pub options: BTreeMap<String, String>,
 }
 
-/// The keys of a Kerberos principal.
+/// A Kerberos principal and its keytab.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KerberosKeys {
-    /// `None`: the system's file.
+    /// `None` selects the system's default keytab.
     pub key_tab: Option<String>,
     pub principal: Option<String>,
 }
 
-/// Whom a section lets in.
+/// The users that a section authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SaslUsers {
     Passwords(Users),
-    /// Whoever has a ticket for this server.
+    /// Any principal with a service ticket for this server.
     Kerberos(KerberosKeys),
 }
 
-/// By whom servers know each other.
+/// The SASL credentials for authentication between servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerUsers {
-    /// Those who may join.
+    /// The users that may connect to this server.
     pub known: SaslUsers,
-    /// How this server joins others; `None`: it does not log in.
+    /// The credentials for outgoing connections; `None` if they are not authenticated.
     pub own: Option<OwnLogin>,
 }
 
-/// How one logs in to others.
+/// The credentials that this process presents to a server.
 #[derive(Clone, PartialEq, Eq)]
 pub enum OwnLogin {
     Password { user: String, password: String },
     Kerberos(KerberosKeys),
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for OwnLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Password { user, .. } => write!(f, "{user} by password"),
+            Self::Password { user, .. } => write!(f, "{user} with password"),
             Self::Kerberos(keys) => keys.fmt(f),
         }
     }
 }
 
 fn modules<'a>(sections: &'a Sections, section: &str) -> Result<&'a [LoginModule], String> {
-    sections.get(section).map(Vec::as_slice).ok_or_else(|| format!("there is no section {section}"))
+    sections
+        .get(section)
+        .map(Vec::as_slice)
+        .ok_or_else(|| format!("missing JAAS section {section}"))
 }
 
-/// The keys that a section names, if it wants Kerberos.
+/// The keytab and principal of a section that uses Kerberos.
 fn kerberos_keys(modules: &[LoginModule]) -> Option<KerberosKeys> {
     let module = modules.iter().find(|module| module.class.ends_with("Krb5LoginModule"))?;
     let option = |name: &str| module.options.get(name).filter(|value| !value.is_empty()).cloned();
@@ -88,7 +91,7 @@ fn kerberos_keys(modules: &[LoginModule]) -> Option<KerberosKeys> {
     Some(KerberosKeys { key_tab, principal: option("principal").filter(|name| name != "*") })
 }
 
-/// Whom a section lets in. Passwords count whatever its modules are called.
+/// The users that a section authenticates. `user_*` options are read from modules of any class.
 pub fn users(sections: &Sections, section: &str) -> Result<SaslUsers, String> {
     let modules = modules(sections, section)?;
     if let Some(keys) = kerberos_keys(modules) {
@@ -101,7 +104,7 @@ pub fn users(sections: &Sections, section: &str) -> Result<SaslUsers, String> {
     Ok(SaslUsers::Passwords(Users(options.filter_map(user).collect())))
 }
 
-/// How a section logs in.
+/// The credentials that a section defines for outgoing connections.
 pub fn own_login(sections: &Sections, section: &str) -> Result<OwnLogin, String> {
     let modules = modules(sections, section)?;
     if let Some(keys) = kerberos_keys(modules) {
@@ -109,36 +112,36 @@ pub fn own_login(sections: &Sections, section: &str) -> Result<OwnLogin, String>
     }
     let option = |name: &str| {
         let found = modules.iter().find_map(|module| module.options.get(name));
-        found.cloned().ok_or_else(|| format!("section {section} has no {name}"))
+        found.cloned().ok_or_else(|| format!("JAAS section {section} has no {name}"))
     };
     Ok(OwnLogin::Password { user: option("username")?, password: option("password")? })
 }
 
-/// The modules of each section, by its name.
+/// Login modules by section name.
 pub type Sections = BTreeMap<String, Vec<LoginModule>>;
 
-/// The modules of each section. A file with any error is refused whole; errors name the line, and
-/// show no value, for it may be a password.
+/// Parses a JAAS file. Any error rejects the whole file. Errors give the line number but never a
+/// value, which could be a password.
 pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Sections, String> {
     let mut tokens = Tokens { rest: text, line: 1, property };
     let mut sections = BTreeMap::new();
     while let Some(token) = tokens.next()? {
         let name = match token {
             Token::Text(name) | Token::SingleQuoted(name) => name,
-            Token::Sign(_) => return Err(tokens.error("expected the name of a section")),
+            Token::Symbol(_) => return Err(tokens.error("expected a section name")),
         };
         tokens.expect('{')?;
         let mut modules = Vec::new();
         loop {
             match tokens.next()? {
-                Some(Token::Sign('}')) => break,
+                Some(Token::Symbol('}')) => break,
                 Some(token) => modules.push(tokens.module(token)?),
-                None => return Err(tokens.error("'}' is missing")),
+                None => return Err(tokens.error("missing '}'")),
             }
         }
         tokens.expect(';')?;
         if sections.insert(name.clone(), modules).is_some() {
-            return Err(tokens.error(&format!("there are two sections {name}")));
+            return Err(tokens.error(&format!("duplicate section {name}")));
         }
     }
     // Java treats an empty section as missing.
@@ -147,7 +150,7 @@ pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Se
 }
 
 enum Token {
-    Sign(char),
+    Symbol(char),
     Text(String),
     /// Valid only as the name of a section.
     SingleQuoted(String),
@@ -173,35 +176,35 @@ impl Tokens<'_> {
     }
 
     fn module(&mut self, first: Token) -> Result<LoginModule, String> {
-        let class = self.text(first, "the class of a login module")?;
+        let class = self.text(first, "a login module class")?;
         let flag = self.next_text("required, requisite, sufficient or optional")?;
         if !FLAGS.contains(&flag.to_lowercase().as_str()) {
-            return Err(self.error("only required, requisite, sufficient or optional may follow"));
+            return Err(self.error("expected required, requisite, sufficient or optional"));
         }
         let mut options = BTreeMap::new();
         loop {
             match self.next()? {
-                Some(Token::Sign(';')) => return Ok(LoginModule { class, options }),
+                Some(Token::Symbol(';')) => return Ok(LoginModule { class, options }),
                 Some(token) => {
-                    let key = self.text(token, "an option, or ';'")?;
+                    let key = self.text(token, "an option or ';'")?;
                     self.expect('=')?;
-                    let value = self.next_text("a value; if it is no plain word, in quotes")?;
+                    let value = self.next_text("a value; quote it if it has special characters")?;
                     options.insert(key, self.expand(&value)?);
                 }
-                None => return Err(self.error("';' is missing")),
+                None => return Err(self.error("missing ';'")),
             }
         }
     }
 
-    fn expect(&mut self, sign: char) -> Result<(), String> {
+    fn expect(&mut self, symbol: char) -> Result<(), String> {
         match self.next()? {
-            Some(Token::Sign(found)) if found == sign => Ok(()),
-            _ => Err(self.error(&format!("expected '{sign}'"))),
+            Some(Token::Symbol(found)) if found == symbol => Ok(()),
+            _ => Err(self.error(&format!("expected '{symbol}'"))),
         }
     }
 
     fn next_text(&mut self, what: &str) -> Result<String, String> {
-        let token = self.next()?.unwrap_or(Token::Sign(' '));
+        let token = self.next()?.unwrap_or(Token::Symbol(' '));
         self.text(token, what)
     }
 
@@ -209,7 +212,7 @@ impl Tokens<'_> {
         match token {
             Token::Text(text) => Ok(text),
             Token::SingleQuoted(_) => Err(self.error("use double quotes, not single quotes")),
-            Token::Sign(_) => Err(self.error(&format!("expected {what}"))),
+            Token::Symbol(_) => Err(self.error(&format!("expected {what}"))),
         }
     }
 
@@ -222,18 +225,18 @@ impl Tokens<'_> {
             '\'' => Token::SingleQuoted(self.quoted(first)),
             '{' | '}' | ';' | '=' => {
                 self.take(1);
-                Token::Sign(first)
+                Token::Symbol(first)
             }
             _ if is_letter(first) => {
-                let goes_on = |c: char| is_letter(c) || c.is_ascii_digit() || ".-".contains(c);
-                let end = self.rest.find(|c| !goes_on(c)).unwrap_or(self.rest.len());
+                let is_part = |c: char| is_letter(c) || c.is_ascii_digit() || ".-".contains(c);
+                let end = self.rest.find(|c| !is_part(c)).unwrap_or(self.rest.len());
                 Token::Text(self.take(end).to_owned())
             }
-            _ => return Err(self.error(&format!("{first:?} may stand in quotes only"))),
+            _ => return Err(self.error(&format!("{first:?} must be quoted"))),
         }))
     }
 
-    /// A single `/` begins a comment, too: a path needs quotes. The character after it is part of
+    /// A single `/` also starts a comment, so a path must be quoted. The next character belongs to
     /// the comment, even if it is a line break.
     fn skip_comments(&mut self) {
         loop {
@@ -249,7 +252,7 @@ impl Tokens<'_> {
         }
     }
 
-    /// The end of the line closes a quote too.
+    /// Reads a quoted string, which also ends at a line break.
     fn quoted(&mut self, quote: char) -> String {
         let mut text = String::new();
         let mut chars = self.rest.char_indices().skip(1);
@@ -279,10 +282,10 @@ impl Tokens<'_> {
     }
 }
 
-/// What stands for a `\` and the characters behind it, and how many these are.
+/// Decodes the escape sequence after a `\`. Returns the character and the sequence's length.
 fn unescape(rest: &str) -> (Option<char>, usize) {
-    let most = if rest.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
-    let digits = rest.bytes().take(most).take_while(|b| (b'0'..b'8').contains(b)).count();
+    let max_digits = if rest.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
+    let digits = rest.bytes().take(max_digits).take_while(|b| (b'0'..b'8').contains(b)).count();
     if let Ok(code) = u8::from_str_radix(&rest[..digits], 8) {
         return (Some(char::from(code)), digits);
     }
@@ -328,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn values_as_java_reads_them() {
+    fn values_are_parsed_as_in_java() {
         for (written, value) in [
             (r#"a="b""#, "b"),
             (r#"a="q\"\\\101\t""#, "q\"\\A\t"),
@@ -343,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn users_are_those_of_all_modules() {
+    fn users_are_collected_from_all_modules() {
         let sections =
             read("A { D required user_a=\"b\" x=y; E optional user_c=d; }; B { F required; };");
         let sections = sections.unwrap();
@@ -352,23 +355,23 @@ mod tests {
         assert_eq!(found, SaslUsers::Passwords(Users(expected)));
         assert_eq!(format!("{found:?}"), "Passwords(2 users)");
         assert_eq!(users(&sections, "B").unwrap(), SaslUsers::Passwords(Users::default()));
-        assert_eq!(users(&sections, "C").unwrap_err(), "there is no section C");
+        assert_eq!(users(&sections, "C").unwrap_err(), "missing JAAS section C");
     }
 
     #[test]
-    fn a_server_logs_in_by_one_user() {
+    fn own_login_needs_a_username_and_a_password() {
         let with = |options: &str| {
             let sections = read(&format!("QuorumLearner {{ Digest required {options}; }};"));
             own_login(&sections.unwrap(), "QuorumLearner")
         };
         let own = with(r#"username="zk" password="secret""#).unwrap();
         assert_eq!(own, OwnLogin::Password { user: "zk".into(), password: "secret".into() });
-        assert_eq!(format!("{own:?}"), "zk by password");
-        assert_eq!(with("username=zk"), Err("section QuorumLearner has no password".into()));
+        assert_eq!(format!("{own:?}"), "zk with password");
+        assert_eq!(with("username=zk"), Err("JAAS section QuorumLearner has no password".into()));
     }
 
     #[test]
-    fn kerberos_has_keys() {
+    fn a_kerberos_section_gives_keytab_and_principal() {
         let with = |options: &str| {
             let class = "com.sun.security.auth.module.Krb5LoginModule";
             let sections = read(&format!("A {{ {class} required {options}; }};")).unwrap();
@@ -382,25 +385,28 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_line_and_no_password() {
+    fn errors_give_the_line_and_hide_passwords() {
         for (text, error) in [
-            ("Server { D required a=1; };", "line 1: '1' may stand in quotes only"),
+            ("Server { D required a=1; };", "line 1: '1' must be quoted"),
             ("Server { D required a='b'; };", "line 1: use double quotes"),
-            ("Server { D required a=b, c=d; };", "line 1: ',' may stand in quotes only"),
-            ("Server {\nD required a=\"secret; };", "line 2: ';' is missing"),
-            ("Server {\n D maybe; };", "line 2: only required, requisite, sufficient or optional"),
-            ("Server { D required a=b }", "line 1: expected an option, or ';'"),
+            ("Server { D required a=b, c=d; };", "line 1: ',' must be quoted"),
+            ("Server {\nD required a=\"secret; };", "line 2: missing ';'"),
+            (
+                "Server {\n D maybe; };",
+                "line 2: expected required, requisite, sufficient or optional",
+            ),
+            ("Server { D required a=b }", "line 1: expected an option or ';'"),
             ("Server { D required; }", "line 1: expected ';'"),
-            ("Server { ; };", "line 1: expected the class of a login module"),
-            ("Server { D required; };\nServer { D required; };", "line 2: there are two sections"),
-            ("Server { D required; ", "line 1: '}' is missing"),
-            ("Server { /* };", "line 1: '}' is missing"),
-            ("Server { D required a=\"${nobody}\"; };", "line 1: Undefined system property"),
-            ("# users", "line 1: '#' may stand in quotes only"),
+            ("Server { ; };", "line 1: expected a login module class"),
+            ("Server { D required; };\nServer { D required; };", "line 2: duplicate section"),
+            ("Server { D required; ", "line 1: missing '}'"),
+            ("Server { /* };", "line 1: missing '}'"),
+            ("Server { D required a=\"${undefined}\"; };", "line 1: Undefined system property"),
+            ("# users", "line 1: '#' must be quoted"),
         ] {
-            let refused = read(text).unwrap_err();
-            assert!(refused.starts_with(error), "{text}: {refused}");
-            assert!(!refused.contains("secret"));
+            let message = read(text).unwrap_err();
+            assert!(message.starts_with(error), "{text}: {message}");
+            assert!(!message.contains("secret"));
         }
     }
 }

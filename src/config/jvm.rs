@@ -32,7 +32,7 @@ impl fmt::Display for JvmError {
             Self::Undefined(error) => error.fmt(f),
             Self::RemoteUrl { url } => write!(f, "Unsupported URL {url}. Use a local file"),
             Self::Unreadable { path, error } => {
-                write!(f, "Error processing {path}: it cannot be read: {error}")
+                write!(f, "Error processing {path}: cannot read the file: {error}")
             }
             Self::Malformed { path, reason } => write!(f, "{path}: {reason}"),
         }
@@ -49,7 +49,7 @@ pub(crate) struct Jaas {
     pub(crate) sections: Sections,
 }
 
-/// Without the passwords.
+/// Omits the passwords.
 impl fmt::Debug for Jaas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.files)
@@ -130,7 +130,10 @@ impl Jvm {
         let malformed = |reason| JvmError::Malformed { path: path.clone(), reason };
         for (name, modules) in jaas::parse(text, &property).map_err(malformed)? {
             if jaas.sections.insert(name.clone(), modules).is_some() {
-                return Err(malformed(format!("section {name} is also in {}", jaas.files)));
+                return Err(malformed(format!(
+                    "duplicate JAAS section {name}, also defined in {}",
+                    jaas.files
+                )));
             }
         }
         jaas.files += if jaas.files.is_empty() { "" } else { ", " };

@@ -10,7 +10,7 @@ use super::launch::CommandLine;
 
 const OPTIONS_FILE: &str = "-XX:VMOptionsFile=";
 
-/// Options that could not be read. They may have held a security setting.
+/// Options that could not be read. They may have contained a security setting.
 #[derive(Debug)]
 pub(crate) enum OptionsError {
     UnmatchedQuote { source: String },
@@ -45,11 +45,11 @@ pub(super) fn collect(
 ) -> (CommandLine, Vec<OptionsError>) {
     let mut collector =
         Collector { line: CommandLine::default(), errors: Vec::new(), read, argfiles: true };
-    for word in collector.split("JAVA_TOOL_OPTIONS", &variable("JAVA_TOOL_OPTIONS")) {
-        collector.vm_option("JAVA_TOOL_OPTIONS", word);
+    for token in collector.split("JAVA_TOOL_OPTIONS", &variable("JAVA_TOOL_OPTIONS")) {
+        collector.vm_option("JAVA_TOOL_OPTIONS", token);
     }
-    for word in collector.split("JDK_JAVA_OPTIONS", &variable("JDK_JAVA_OPTIONS")) {
-        collector.launcher_option("JDK_JAVA_OPTIONS", word);
+    for token in collector.split("JDK_JAVA_OPTIONS", &variable("JDK_JAVA_OPTIONS")) {
+        collector.launcher_option("JDK_JAVA_OPTIONS", token);
     }
     for argument in arguments {
         if argument.len() > 1 && argument.starts_with('-') {
@@ -60,12 +60,12 @@ pub(super) fn collect(
     }
     for name in script_variables {
         // The shell splits these without interpreting quotes.
-        for word in variable(name).split_ascii_whitespace() {
-            collector.launcher_option(name, word.to_owned());
+        for token in variable(name).split_ascii_whitespace() {
+            collector.launcher_option(name, token.to_owned());
         }
     }
-    for word in collector.split("_JAVA_OPTIONS", &variable("_JAVA_OPTIONS")) {
-        collector.vm_option("_JAVA_OPTIONS", word);
+    for token in collector.split("_JAVA_OPTIONS", &variable("_JAVA_OPTIONS")) {
+        collector.vm_option("_JAVA_OPTIONS", token);
     }
     (collector.line, collector.errors)
 }
@@ -80,35 +80,35 @@ struct Collector<'a> {
 
 impl Collector<'_> {
     /// An option that passes through the `java` launcher, which expands `@argfiles`.
-    fn launcher_option(&mut self, source: &str, word: String) {
-        self.argfiles &= word != "--disable-@files";
-        match word.strip_prefix('@') {
+    fn launcher_option(&mut self, source: &str, token: String) {
+        self.argfiles &= token != "--disable-@files";
+        match token.strip_prefix('@') {
             Some(path) if self.argfiles && !path.is_empty() && !path.starts_with('@') => {
-                for word in split_argfile(&self.file(source, path)) {
-                    self.vm_option(path, word);
+                for token in split_argfile(&self.file(source, path)) {
+                    self.vm_option(path, token);
                 }
             }
-            Some(_) => self.line.jvm_options.push(word),
-            None => self.vm_option(source, word),
+            Some(_) => self.line.jvm_options.push(token),
+            None => self.vm_option(source, token),
         }
     }
 
     /// An option that the VM reads, which expands `-XX:VMOptionsFile`.
-    fn vm_option(&mut self, source: &str, word: String) {
-        let Some(path) = word.strip_prefix(OPTIONS_FILE) else {
-            return self.final_option(source, word);
+    fn vm_option(&mut self, source: &str, token: String) {
+        let Some(path) = token.strip_prefix(OPTIONS_FILE) else {
+            return self.final_option(source, token);
         };
         let text = self.file(source, path);
-        for word in self.split(path, &text) {
-            self.final_option(path, word);
+        for token in self.split(path, &text) {
+            self.final_option(path, token);
         }
     }
 
-    fn final_option(&mut self, source: &str, word: String) {
-        if word.starts_with('@') || word.starts_with(OPTIONS_FILE) {
-            self.errors.push(OptionsError::Misplaced { source: source.to_owned(), option: word });
-        } else if !self.line.take(&word) {
-            self.line.jvm_options.push(word);
+    fn final_option(&mut self, source: &str, token: String) {
+        if token.starts_with('@') || token.starts_with(OPTIONS_FILE) {
+            self.errors.push(OptionsError::Misplaced { source: source.to_owned(), option: token });
+        } else if !self.line.take(&token) {
+            self.line.jvm_options.push(token);
         }
     }
 
@@ -123,22 +123,22 @@ impl Collector<'_> {
 
     /// Splits at whitespace outside single or double quotes. There are no escapes.
     fn split(&mut self, source: &str, text: &str) -> Vec<String> {
-        let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+        let (mut tokens, mut token, mut quote) = (Vec::new(), String::new(), None);
         for c in text.chars() {
             match (quote, c) {
                 (Some(open), _) if c == open => quote = None,
                 (None, '"' | '\'') => quote = Some(c),
-                (None, ' ' | '\t'..='\r') => words.push(mem::take(&mut word)),
-                _ => word.push(c),
+                (None, ' ' | '\t'..='\r') => tokens.push(mem::take(&mut token)),
+                _ => token.push(c),
             }
         }
         if quote.is_some() {
             self.errors.push(OptionsError::UnmatchedQuote { source: source.to_owned() });
             return Vec::new();
         }
-        words.push(word);
-        words.retain(|word| !word.is_empty());
-        words
+        tokens.push(token);
+        tokens.retain(|token| !token.is_empty());
+        tokens
     }
 }
 
@@ -146,35 +146,35 @@ impl Collector<'_> {
 /// escape only inside quotes.
 fn split_argfile(text: &str) -> Vec<String> {
     let is_line_break = |c: &char| matches!(c, '\n' | '\r');
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
-    // A comment discards the part of a word that follows its last quote.
+    let (mut tokens, mut token, mut quote) = (Vec::new(), String::new(), None);
+    // A comment discards the part of a token that follows its last quote.
     let mut quoted_len = 0;
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         match (quote, c) {
             (_, '\n' | '\r') | (None, ' ' | '\t' | '\x0c') => {
-                words.push(mem::take(&mut word));
+                tokens.push(mem::take(&mut token));
                 (quote, quoted_len) = (None, 0);
             }
             (None, '#') => {
-                word.truncate(quoted_len);
+                token.truncate(quoted_len);
                 while chars.next_if(|c| !is_line_break(c)).is_some() {}
                 while chars.next_if(char::is_ascii_whitespace).is_some() {}
             }
             (None, '"' | '\'') => quote = Some(c),
-            (Some(open), _) if c == open => (quote, quoted_len) = (None, word.len()),
+            (Some(open), _) if c == open => (quote, quoted_len) = (None, token.len()),
             (Some(_), '\\') => match chars.next() {
                 Some('\n' | '\r') => while chars.next_if(char::is_ascii_whitespace).is_some() {},
-                Some('n') => word.push('\n'),
-                Some('r') => word.push('\r'),
-                Some('t') => word.push('\t'),
-                Some('f') => word.push('\x0c'),
-                other => word.extend(other),
+                Some('n') => token.push('\n'),
+                Some('r') => token.push('\r'),
+                Some('t') => token.push('\t'),
+                Some('f') => token.push('\x0c'),
+                other => token.extend(other),
             },
-            _ => word.push(c),
+            _ => token.push(c),
         }
     }
-    words.push(word);
-    words.retain(|word| !word.is_empty());
-    words
+    tokens.push(token);
+    tokens.retain(|token| !token.is_empty());
+    tokens
 }

@@ -46,7 +46,7 @@ impl fmt::Display for Unenforceable {
 impl std::error::Error for Unenforceable {}
 
 impl Jvm {
-    /// Everything that must stop a server with this configuration.
+    /// The settings that must prevent a server with this configuration from starting.
     pub(super) fn unenforceable(&self, config: &Config) -> Vec<Unenforceable> {
         let mut found = self.runtime_restrictions();
         found.extend(self.disabled_mechanisms(config));
@@ -113,7 +113,7 @@ impl Jvm {
     }
 
     /// Restrictions on the TLS connections of one family that its own settings do not express.
-    /// `sides` are those that this process takes, as JSSE's property names have them.
+    /// `sides` are the roles of this process, as JSSE's property names spell them.
     pub(crate) fn tls_restrictions(
         &self,
         config: &Config,
@@ -146,22 +146,22 @@ impl Jvm {
         }
         for name in ["jdk.tls.disabledAlgorithms", "jdk.certpath.disabledAlgorithms"] {
             let entries = self.security.get(name).into_iter().flat_map(|list| list.split(','));
-            let open: Vec<&str> = entries
+            let unmet: Vec<&str> = entries
                 .map(str::trim)
                 .filter(|entry| !is_never_used(entry) && (*entry != "TLSv1.2" || tls.tls12))
                 .collect();
-            if !open.is_empty() {
+            if !unmet.is_empty() {
                 let action = format!(
                     "Use {prefix}enabledProtocols and {prefix}ciphersuites, then remove these \
                      entries"
                 );
-                found.push(Unenforceable::new(name, &open.join(", "), action));
+                found.push(Unenforceable::new(name, &unmet.join(", "), action));
             }
         }
         if let Some(url) = self.security.get("ocsp.responderURL")
             && config.property(&format!("zookeeper.{prefix}ocsp")).is_some_and(is_true)
         {
-            let action = "Name the responder in the certificates, then remove it";
+            let action = "Put the OCSP responder URL in the certificates, then remove it";
             found.push(Unenforceable::new("ocsp.responderURL", url, action));
         }
         found
@@ -199,7 +199,7 @@ impl Jvm {
             (
                 system("java.security.krb5.kdc").is_some(),
                 "java.security.krb5.kdc",
-                "Name the KDC in krb5.conf",
+                "Configure the KDC in krb5.conf",
             ),
             (
                 config.metrics_options.contains_key("httpsPort"),
@@ -215,7 +215,7 @@ fn is_true(value: &str) -> bool {
     value.trim().eq_ignore_ascii_case("true")
 }
 
-/// Whether an entry of a `disabledAlgorithms` list already holds.
+/// Whether an entry of a `disabledAlgorithms` list is already satisfied.
 fn is_never_used(entry: &str) -> bool {
     let entry = entry.to_ascii_lowercase();
     match entry.split_whitespace().collect::<Vec<_>>()[..] {

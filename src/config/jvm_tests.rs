@@ -1,4 +1,4 @@
-//! Settings that reach a JVM in other ways than `zoo.cfg`: each is applied or stops the start.
+//! Settings that reach a JVM in other ways than `zoo.cfg`: each is applied or prevents startup.
 //! `tests/interop/test_jvm.py` compares the syntax with a real JVM.
 
 use std::io;
@@ -37,7 +37,7 @@ fn assert_warns(result: Result<Config, ConfigError>, expected: &str) {
 }
 
 #[test]
-fn custom_tls_classes_stop_only_a_server_that_would_use_them() {
+fn custom_tls_classes_are_rejected_only_if_tls_would_use_them() {
     for (uses, other, line) in [
         (TLS, QUORUM_TLS, "ssl.authProvider=custom"),
         ("client.portUnification=true\n", "", "ssl.authProvider=custom"),
@@ -81,7 +81,7 @@ fn jsse_restrictions_need_their_zookeeper_equivalent() {
 }
 
 #[test]
-fn security_properties_are_already_met_or_stop_the_start() {
+fn unmet_security_properties_prevent_startup() {
     let with = |lines: &str, text: &str| load(lines, SECURITY, &[("/security", text)]);
     let jdk = "jdk.tls.disabledAlgorithms=SSLv3, TLSv1, TLSv1.1, DTLSv1.0, RC4, DES, \\\n \
                MD5withRSA, DH keySize < 1024, EC keySize < 224, 3DES_EDE_CBC, anon, NULL, ECDH\n\
@@ -103,12 +103,12 @@ fn security_properties_are_already_met_or_stop_the_start() {
     for line in ["login.configuration.provider=com.example.Config", "include=/more"] {
         assert_refused(with("", line), line);
     }
-    assert_warns(load("", SECURITY, &[]), "Ignoring a file");
+    assert_warns(load("", SECURITY, &[]), "Ignoring a JVM configuration file");
     assert_refused(load("", "-Djava.security.properties==https://a/b", &[]), "Unsupported URL");
 }
 
 #[test]
-fn a_disabled_sasl_mechanism_is_not_served() {
+fn a_disabled_sasl_mechanism_is_rejected() {
     let flags = format!("{SECURITY} -Djava.security.auth.login.config=/jaas");
     let with = |text| load("", &flags, &[("/jaas", BOB), ("/security", text)]);
     assert_refused(with("jdk.sasl.disabledMechanisms=PLAIN, DIGEST-MD5"), "uses DIGEST-MD5");
@@ -139,7 +139,7 @@ fn jaas_files_are_found_where_java_looks() {
     ] {
         assert_eq!(load("", &flags, &files).unwrap().sasl_users.is_some(), has_users, "{flags}");
     }
-    assert_refused(load("", &(named("/jaas") + SECURITY), &files), "Server is also in /jaas");
+    assert_refused(load("", &(named("/jaas") + SECURITY), &files), "Server, also defined in /jaas");
     assert_refused(
         load("", &named("${nowhere}/jaas"), &files),
         "Undefined system property nowhere",

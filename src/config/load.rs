@@ -119,7 +119,7 @@ fn kept<T>(errors: &mut Vec<ConfigError>, read: Result<T, ConfigError>) -> Optio
 
 fn read_config(path: &str, read: Read<'_>) -> Result<Vec<u8>, ConfigError> {
     read(Path::new(path)).map_err(|error| {
-        ConfigError::other(format!("Error processing {path}: it cannot be read: {error}"))
+        ConfigError::other(format!("Error processing {path}: cannot read the file: {error}"))
     })
 }
 
@@ -130,7 +130,7 @@ fn read_if_present(path: &Path, read: Read<'_>) -> Result<Option<Vec<u8>>, Confi
             Ok(None)
         }
         Err(error) => Err(ConfigError::other(format!(
-            "Error processing {}: it cannot be read: {error}",
+            "Error processing {}: cannot read the file: {error}",
             path.display()
         ))),
     }

@@ -118,7 +118,8 @@ impl ServerSpec {
         let is_odd = |c: char| c == '\\' || c.is_control();
         if text.contains(is_odd) || text.split('|').any(begins_blank) {
             return Err(format!(
-                "{text:?} has a backslash or a line end, or begins an address with a space"
+                "{text:?} contains a backslash or control character, or an address with leading \
+                 whitespace"
             ));
         }
         let parts = split_java(text, ';');
@@ -285,7 +286,7 @@ impl QuorumConfig {
     fn take(&mut self, key: &str, value: &str, multi_address: bool) -> Result<(), String> {
         if key == "version" {
             self.version = i64::from_str_radix(value, 16)
-                .map_err(|_| "not a hexadecimal number of 64 bits".to_owned())?;
+                .map_err(|_| "not a 64-bit hexadecimal number".to_owned())?;
         } else if key.starts_with("server.") {
             let id = number_after_dot(key)?;
             let spec = ServerSpec::parse(id, value, multi_address)?;
@@ -322,7 +323,8 @@ impl QuorumConfig {
         for (id, group) in &hierarchy.group_of {
             if !hierarchy.weight_of.contains_key(id) {
                 return Err(format!(
-                    "group.{group} holds server {id}, which is no participant and has no weight"
+                    "group.{group} contains server {id}, which is not a participant and has no \
+                         weight"
                 ));
             }
         }
@@ -333,7 +335,7 @@ impl QuorumConfig {
     pub fn check_size(&self) -> Result<(), String> {
         match self.to_string().len() {
             0..=MAX_CONFIG_TEXT => Ok(()),
-            n => Err(format!("a configuration of {n} bytes, of which a vote carries 512 KiB")),
+            n => Err(format!("membership too large: {n} bytes, the limit is 512 KiB")),
         }
     }
 
@@ -398,7 +400,7 @@ impl QuorumConfig {
 }
 
 fn whole_number(text: &str) -> Result<i64, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a whole number of 64 bits"))
+    text.parse().map_err(|_| format!("{text:?} is not a 64-bit integer"))
 }
 
 fn number_after_dot(key: &str) -> Result<i64, String> {

@@ -42,7 +42,7 @@ pub(super) fn warnings(config: &Config) -> Vec<Note> {
         let value = config.property(&format!("zookeeper.{name}"))?;
         number(value).is_none().then(|| {
             let place = config.place_of(name);
-            Note::warning(format!("{place}: Invalid limit {name}={value}. Set a whole number"))
+            Note::warning(format!("Invalid limit {name}={value} at {place}. Set an integer"))
         })
     };
     SETTINGS.into_iter().filter_map(warning).collect()

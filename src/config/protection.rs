@@ -10,8 +10,8 @@ const BUILT_IN_SCHEMES: &[&str] = &["digest", "ip", "sasl", "x509"];
 /// A sentence for every protection that is asked for and not there. With any of them a server
 /// must not start: it would serve without what its operator relies on.
 pub fn unsupported(config: &Config) -> Vec<String> {
-    let no_tls = "this build has no TLS, and `cargo build --release --features tls` makes one that \
-                  has";
+    let no_tls = "this build has no TLS support (rebuild with `cargo build --release --features \
+                  tls`)";
     let can_tls = cfg!(feature = "tls");
     let port = config.secure_client_address.is_some() && !can_tls;
     let https = config.admin_enable_server && config.admin_force_https;
@@ -34,7 +34,7 @@ pub fn unsupported(config: &Config) -> Vec<String> {
             if !BUILT_IN_SCHEMES.contains(&scheme) {
                 refusals.push(refusal(
                     &format!("enforce.auth.schemes={schemes}"),
-                    &format!("the scheme '{scheme}' is not supported yet"),
+                    &format!("the scheme '{scheme}' is not supported"),
                 ));
             }
         }
@@ -52,7 +52,7 @@ pub fn refuse_unsupported(config: Config) -> Result<Config, ConfigError> {
 
 fn refusal(setting: &str, why: &str) -> String {
     format!(
-        "{setting} is configured, but {why}; remove it if the server may run without that \
-         protection"
+        "Unsupported security setting {setting}: {why}. Remove the setting only if the server may \
+         run without this protection"
     )
 }

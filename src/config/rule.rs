@@ -104,7 +104,7 @@ impl<T: TryFrom<i64> + Copy + PartialOrd + Display> Rule for Whole<T> {
     }
 
     fn allowed(&self) -> String {
-        format!("a whole number from {} to {}", self.0.start(), self.0.end())
+        format!("an integer from {} to {}", self.0.start(), self.0.end())
     }
 
     fn show(&self, value: &T) -> String {
@@ -149,7 +149,7 @@ impl Rule for Hours {
     }
 
     fn allowed(&self) -> String {
-        "a whole number of hours, or one with ms, s, m, h or d behind it".to_owned()
+        "an integer number of hours, or an integer with the unit ms, s, m, h or d".to_owned()
     }
 
     fn show(&self, value: &u64) -> String {
@@ -212,7 +212,7 @@ impl Rule for Text {
     }
 
     fn allowed(&self) -> String {
-        "any text".to_owned()
+        "any string".to_owned()
     }
 
     fn show(&self, value: &String) -> String {

@@ -75,7 +75,7 @@ fn membership_is_read_and_printed_as_java_does() {
     for (mark, text, expected) in golden(include_str!("golden/membership.txt")) {
         let got = match QuorumConfig::parse(&text, mark == "multi") {
             Ok(config) => format!("<{config}>"),
-            Err(error) if error.reason.contains("number of 64 bits") => "! <NUMBER>".to_owned(),
+            Err(error) if error.reason.contains("not a 64-bit") => "! <NUMBER>".to_owned(),
             Err(error) => format!("! <{}>", error.reason),
         };
         assert_eq!(got, unescape(expected).replace("FORM", form), "for {text:?}");
@@ -93,7 +93,7 @@ fn a_printed_membership_reads_back() {
     assert_eq!(QuorumConfig::parse(&config.to_string(), true).unwrap(), config);
     for host in ["a\\\\b", "\\ a", "b:1:2| a", "a\\rb"] {
         let error = QuorumConfig::parse(&format!("server.1={host}:1:2"), true).unwrap_err();
-        assert!(error.to_string().contains("begins an address with a space"), "{error}");
+        assert!(error.to_string().contains("an address with leading whitespace"), "{error}");
     }
 }
 
@@ -108,7 +108,7 @@ fn servers_of_one_bucket_are_in_order_of_their_ids() {
 #[test]
 fn a_group_member_without_weight_is_refused() {
     let error = QuorumConfig::parse("server.1=a:1:2\ngroup.1=1:2", false).unwrap_err();
-    assert!(error.to_string().contains("group.1 holds server 2"), "{error}");
+    assert!(error.to_string().contains("group.1 contains server 2"), "{error}");
 }
 
 /// Votes carry the text, in frames that have a bound.
@@ -118,7 +118,7 @@ fn a_membership_that_no_vote_can_carry_is_refused() {
     // What is too much is the text with all that was left out.
     assert!(text(20_000).len() < MAX_CONFIG_TEXT);
     let error = QuorumConfig::parse(&text(20_000), false).unwrap_err();
-    assert!(error.to_string().contains("of which a vote carries 512 KiB"), "{error}");
+    assert!(error.to_string().contains("the limit is 512 KiB"), "{error}");
     assert!(QuorumConfig::parse(&text(15_000), false).is_ok());
 }
 
@@ -242,32 +242,32 @@ fn errors_name_place_key_value_and_what_is_allowed() {
     for (text, expected) in [
         (
             "\ntickTime=2s\ndataDir=/d",
-            "/c/zoo.cfg:2: tickTime=2s: not allowed; allowed: a whole \
-            number from 1 to 2147483647",
+            "/c/zoo.cfg:2: tickTime=2s: invalid value; expected \
+            an integer from 1 to 2147483647",
         ),
         (
             "dataDir=/d\ntickTime=0",
-            "/c/zoo.cfg:2: tickTime=0: not allowed; allowed: a whole \
-            number from 1 to 2147483647",
+            "/c/zoo.cfg:2: tickTime=0: invalid value; expected \
+            an integer from 1 to 2147483647",
         ),
         (
             "dataDir=/d\nreconfigEnabled=yes",
-            "/c/zoo.cfg:2: reconfigEnabled=yes: not allowed; \
-            allowed: 'true' or 'false'",
+            "/c/zoo.cfg:2: reconfigEnabled=yes: invalid value; expected \
+            'true' or 'false'",
         ),
         (
             "dataDir=/d\nelectionAlg=2",
-            "/c/zoo.cfg:2: electionAlg=2: not allowed; allowed: a whole \
-            number from 3 to 3",
+            "/c/zoo.cfg:2: electionAlg=2: invalid value; expected \
+            an integer from 3 to 3",
         ),
         (
             "dataDir=/d\nclientPort=70000",
-            "/c/zoo.cfg:2: clientPort=70000: not allowed; allowed: a \
-            whole number from 0 to 65535",
+            "/c/zoo.cfg:2: clientPort=70000: invalid value; expected \
+            an integer from 0 to 65535",
         ),
         (
             "dataDir=/d\npeerType=voter",
-            "/c/zoo.cfg:2: peerType=voter: not allowed; allowed: \
+            "/c/zoo.cfg:2: peerType=voter: invalid value; expected \
             'participant' or 'observer'",
         ),
         ("clientPort=2181", "/c/zoo.cfg: dataDir is not set"),
@@ -279,7 +279,7 @@ fn errors_name_place_key_value_and_what_is_allowed() {
         (
             "dataDir=/d\nminSessionTimeout=9\nmaxSessionTimeout=8",
             "/c/zoo.cfg:2: minSessionTimeout \
-            must not be larger than maxSessionTimeout (they are 9 and 8 ms)",
+            must not be larger than maxSessionTimeout (9 ms > 8 ms)",
         ),
         (
             "dataDir=/d\nquorum.auth.serverRequireSasl=true",
@@ -306,19 +306,19 @@ fn a_property_that_is_wrong_is_told_and_has_its_default() {
     for (line, note) in [
         (
             "snapCount=many",
-            "/c/zoo.cfg:2: snapCount=many: not allowed; allowed: a whole number from 0 to \
-             2147483647; it is '100000' instead",
+            "/c/zoo.cfg:2: snapCount=many: invalid value; expected an integer from 0 to \
+             2147483647. Using '100000'",
         ),
-        ("snapCount=", "/c/zoo.cfg:2: snapCount=: not allowed"),
-        ("preAllocSize=64M", "it is '65536' instead"),
-        ("snapshot.compression.method=zip", "allowed: '', 'gz', 'snappy'; it is '' instead"),
+        ("snapCount=", "/c/zoo.cfg:2: snapCount=: invalid value"),
+        ("preAllocSize=64M", "Using '65536'"),
+        ("snapshot.compression.method=zip", "expected '', 'gz', 'snappy'. Using ''"),
     ] {
         let config = read(&format!("dataDir=/d\n{line}")).unwrap();
         assert!(has_note(&config, note), "{line}: {:?}", config.notes);
         assert_eq!(config.snap_count, usual.snap_count);
     }
     let config = read_with("dataDir=/d", &[("znode.container.checkIntervalMs", "0")]).unwrap();
-    assert!(has_note(&config, "command line: znode.container.checkIntervalMs=0: not allowed"));
+    assert!(has_note(&config, "command line: znode.container.checkIntervalMs=0: invalid value"));
     assert_eq!(config.container_check_interval_ms, usual.container_check_interval_ms);
 }
 
@@ -333,12 +333,12 @@ fn a_key_that_is_mistyped_is_named_with_the_right_one() {
         ("ssl.quorum.keystore.location", "ssl.quorum.keyStore.location"),
     ] {
         let config = read(&format!("dataDir=/d\n{written}=3")).unwrap();
-        let note = format!("/c/zoo.cfg:2: nobody reads {written}. If you mean {meant}, correct it");
+        let note = format!("Unknown setting {written} at /c/zoo.cfg:2. Did you mean {meant}?");
         assert!(has_note(&config, &note), "{written}: {:?}", config.notes);
     }
     for other in ["my.own.key", "tick", "authProvider.1", "ssl.protocol", "timeTick"] {
         let config = read(&format!("dataDir=/d\n{other}=3")).unwrap();
-        assert!(!has_note(&config, "nobody reads"), "{other}: {:?}", config.notes);
+        assert!(!has_note(&config, "Unknown setting"), "{other}: {:?}", config.notes);
     }
 }
 
@@ -346,7 +346,7 @@ fn a_key_that_is_mistyped_is_named_with_the_right_one() {
 fn a_comment_behind_a_value_is_told() {
     let config = read("dataDir=/d # here").unwrap();
     assert_eq!(config.data_dir, std::path::Path::new("/d # here"));
-    assert!(has_note(&config, "/c/zoo.cfg:1: dataDir=/d # here: all of that is the value"));
+    assert!(has_note(&config, "part of the value: /c/zoo.cfg:1: dataDir=/d # here."));
     let blank = "dataDir=/d\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2 \nserver.2=b:1:2\t\n";
     assert_eq!(read(blank).unwrap().quorum.servers.len(), 2, "blanks at the end");
 }
@@ -376,7 +376,9 @@ fn bare_properties_come_from_defines_only() {
     let config = read_with("dataDir=/d\njute.maxbuffer=5", &[("jute.maxbuffer", "0x10")]).unwrap();
     assert_eq!(config.jute_max_buffer, 16);
     assert_eq!(config.jute_max_record(), 16 + 1024);
-    assert!(has_note(&config, "/c/zoo.cfg:2: jute.maxbuffer has no effect"), "{:?}", config.notes);
+    let note = "no effect: jute.maxbuffer; as in ZooKeeper, it is read only as a system property \
+                (/c/zoo.cfg:2)";
+    assert!(has_note(&config, note), "{:?}", config.notes);
     let config = read_with("dataDir=/d", &[("fsync.warningthresholdms", "5")]).unwrap();
     assert_eq!(config.fsync_warning_threshold_ms, 5);
 }
@@ -389,11 +391,11 @@ fn words_other_than_the_documented_are_taken_as_java_takes_them() {
     assert!(config.force_sync && !config.skip_acl && !config.leader_serves);
     assert!(config.enforce_quota && config.admin_enable_server);
     assert!(
-        has_note(&config, "/c/zoo.cfg:2: forceSync=false is taken for yes"),
+        has_note(&config, "/c/zoo.cfg:2: forceSync=false is treated as yes"),
         "{:?}",
         config.notes
     );
-    assert!(has_note(&config, "allowed: 'yes' or 'no'"), "{:?}", config.notes);
+    assert!(has_note(&config, "Use 'yes' or 'no'"), "{:?}", config.notes);
 }
 
 #[test]
@@ -409,7 +411,7 @@ fn unknown_keys_become_properties_and_jvm_settings_are_one_line() {
     let texts: Vec<&str> = config.notes.iter().map(|note| note.text.as_str()).collect();
     assert_eq!(
         texts,
-        ["accepted and ignored, having no meaning here: \
+        ["Ignoring settings specific to the Java server: \
         netty.advancedFlowControl.enabled, nio.numWorkerThreads, \
         test.allowDiscontinuousProposals, testingonly.initialZxid"]
     );
@@ -418,7 +420,7 @@ fn unknown_keys_become_properties_and_jvm_settings_are_one_line() {
 #[test]
 fn what_has_no_meaning_here_is_said() {
     let config = read("dataDir=/d\nflushDelay=5\nmaxBatchSize=9").unwrap();
-    assert!(has_note(&config, "no meaning here: flushDelay, maxBatchSize"), "{:?}", config.notes);
+    assert!(has_note(&config, "Java server: flushDelay, maxBatchSize"), "{:?}", config.notes);
     assert!(read("dataDir=/d").unwrap().notes.is_empty());
     let observer = read("dataDir=/d\nobserver.syncEnabled=false").unwrap();
     assert_eq!((observer.sync_enabled, observer.observer_sync_enabled), (true, Some(false)));
@@ -583,7 +585,7 @@ fn started_by_port_and_directory() {
     assert_eq!((config.tick_time_ms, config.max_client_cnxns), (3000, 0));
     for wrong in [&words[..1], &["x".to_owned(), "/d".to_owned()]] {
         let error = Draft::from_words(wrong, &[]).finish(&companions).unwrap_err().to_string();
-        assert!(error.contains("allowed:"), "{error}");
+        assert!(error.to_lowercase().contains("expected "), "{error}");
     }
 }
 
@@ -613,10 +615,10 @@ fn sasl_users_come_from_the_jaas_file() {
 
     let other = "Client { Digest required; };";
     let without = with("dataDir=/d", other, &[]).unwrap();
-    assert!(has_note(&without, "/j: there is no section Server") && users(without).is_none());
+    assert!(has_note(&without, "named 'Server' was found in /j") && users(without).is_none());
     for (text, jaas, why) in [
-        ("dataDir=/d\nsessionRequireClientSASLAuth=true", other, "/j: there is no section Server"),
-        ("dataDir=/d\nsasl.serverconfig=Mine", file, "/j: there is no section Mine"),
+        ("dataDir=/d\nsessionRequireClientSASLAuth=true", other, "/j: missing JAAS section Server"),
+        ("dataDir=/d\nsasl.serverconfig=Mine", file, "/j: missing JAAS section Mine"),
         ("dataDir=/d", "Server {", "/j: line 1"),
     ] {
         let error = with(text, jaas, &[]).unwrap_err().to_string();
@@ -641,12 +643,12 @@ fn servers_log_in_by_the_jaas_file() {
     let own = users("quorum.auth.learnerRequireSasl=true").own.unwrap();
     assert_eq!(own, OwnLogin::Password { user: "zk".into(), password: "pw".into() });
     for (text, jaas, why) in [
-        ("", None, "/c/zoo.cfg:2: quorum.auth.enableSasl=true: the users stand in a JAAS file"),
-        ("", Some("Server { D required; };"), "/j: there is no section QuorumServer"),
+        ("", None, "/c/zoo.cfg:2: quorum.auth.enableSasl=true requires a JAAS file"),
+        ("", Some("Server { D required; };"), "/j: missing JAAS section QuorumServer"),
         (
             "quorum.auth.learnerRequireSasl=true",
             Some("QuorumServer { D required; };"),
-            "/j: there is no section QuorumLearner",
+            "/j: missing JAAS section QuorumLearner",
         ),
     ] {
         let error = with(text, jaas).unwrap_err().to_string();

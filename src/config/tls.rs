@@ -1,6 +1,6 @@
-//! How a port does TLS. The keys are the same for all of them, behind `ssl.` for clients, behind
-//! `ssl.quorum.` between servers. They are properties, so that they may
-//! stand in zoo.cfg or behind `-Dzookeeper.`; the file counts for more. Pure.
+//! TLS settings. The same keys exist with the prefix `ssl.` for client connections and
+//! `ssl.quorum.` for connections between servers. They are system properties, so they can be set in
+//! zoo.cfg or with `-Dzookeeper.`; zoo.cfg takes precedence. Pure.
 //! Java: `X509Util`, `ClientX509Util`, `QuorumX509Util`.
 
 use std::fmt;
@@ -9,14 +9,14 @@ use std::path::PathBuf;
 use super::error::ConfigError;
 use super::table::Config;
 
-/// What the keys of a kind of port begin with.
+/// The kind of connection that a group of TLS settings applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TlsFamily {
     Clients,
     Servers,
 }
 
-/// The keys without that beginning, and what they mean.
+/// The TLS keys without their prefix, and their descriptions in the reference.
 pub const TLS_KEYS: &[(&str, &str)] = &[
     (
         "keyStore.location",
@@ -83,16 +83,16 @@ pub const TLS_KEYS: &[(&str, &str)] = &[
     ),
 ];
 
-/// A file of keys or certificates.
+/// A keystore or truststore.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoreSettings {
-    /// Where it is set and to what, for messages.
+    /// The setting's location, name and value, for messages.
     pub setting: String,
     pub path: PathBuf,
     pub password: Password,
 }
 
-/// What opens a file.
+/// The password of a keystore or truststore.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Password {
     Text(String),
@@ -100,14 +100,14 @@ pub enum Password {
     File(PathBuf),
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for StoreSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.setting)
     }
 }
 
-/// Whether who connects must have a certificate.
+/// Whether the connecting side must present a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ClientAuth {
     #[default]
@@ -116,40 +116,41 @@ pub enum ClientAuth {
     None,
 }
 
-/// Who tells whether a certificate has been revoked.
+/// How certificates are checked for revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RevocationMode {
+    /// CRLs only.
     Lists,
-    /// Of who is asked; lists only when there is none.
+    /// OCSP, with CRLs as the fallback.
     Answers,
 }
 
-/// See the module.
+/// The TLS settings of one [`TlsFamily`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// What the keys begin with.
+    /// `ssl.` or `ssl.quorum.`.
     pub prefix: &'static str,
     pub key_store: Option<StoreSettings>,
     pub trust_store: Option<StoreSettings>,
     pub client_auth: ClientAuth,
-    /// Whether certificates may have been revoked; `None` if nobody is to look.
+    /// `None` disables revocation checks.
     pub revocation: Option<RevocationMode>,
-    /// Whether the certificate of who connects must be for the host that it comes from.
+    /// Whether a client's certificate must match the host that it connects from.
     pub checks_client_hosts: bool,
-    /// Whether the certificate of who answers must be for the host that was looked for.
+    /// Whether a server's certificate must match the host that was connected to.
     pub checks_server_hosts: bool,
-    /// Whether it may be for the name of an address instead; `None` if that is not set.
+    /// Whether a name from a reverse DNS lookup may match instead; `None` if not configured.
     pub reverse_lookup: Option<bool>,
     pub tls12: bool,
     pub tls13: bool,
-    /// By their names in Java, by commas; `None` for all.
+    /// Comma-separated JSSE names; `None` enables all supported suites.
     pub cipher_suites: Option<String>,
 }
 
 impl TlsFamily {
-    /// What a key of a kind of port begins with, and the rest of it.
+    /// Splits a TLS key into its prefix and the remainder.
     pub fn split(key: &str) -> Option<(&'static str, &str)> {
-        // The longer one first.
+        // `ssl.` is a prefix of `ssl.quorum.`, so the order matters.
         let prefixes = [Self::Servers, Self::Clients].map(Self::prefix);
         prefixes.into_iter().find_map(|prefix| Some((prefix, key.strip_prefix(prefix)?)))
     }
@@ -162,14 +163,14 @@ impl TlsFamily {
     }
 }
 
-/// The settings of a kind of port, with what stands around them.
+/// Reads the properties that have one prefix.
 struct Reader<'a> {
     config: &'a Config,
     prefix: &'static str,
 }
 
 impl Reader<'_> {
-    /// The value of a key, if it has one.
+    /// The value of a key, unless it is missing or blank.
     fn value(&self, key: &str) -> Option<&str> {
         let value = self.config.property(&format!("zookeeper.{}{key}", self.prefix))?.trim();
         (!value.is_empty()).then_some(value)
@@ -179,14 +180,14 @@ impl Reader<'_> {
         self.value(key).map(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// Where a key is set and to what.
+    /// Formats a setting as `file:line: name=value`.
     fn setting(&self, key: &str, value: &str) -> String {
         let name = format!("{}{key}", self.prefix);
         format!("{}: {name}={value}", self.config.place_of(&name))
     }
 
-    fn refuse(&self, key: &str, value: &str, why: &str) -> ConfigError {
-        ConfigError::other(format!("{}: {why}", self.setting(key, value)))
+    fn invalid(&self, key: &str, value: &str, reason: &str) -> ConfigError {
+        ConfigError::other(format!("{}: {reason}", self.setting(key, value)))
     }
 
     fn store(&self, kind: &str) -> Result<Option<StoreSettings>, ConfigError> {
@@ -195,12 +196,12 @@ impl Reader<'_> {
         let is_bcfks = |text: &str| text.to_ascii_lowercase().ends_with("bcfks");
         if is_bcfks(path) || self.value(&format!("{kind}.type")).is_some_and(is_bcfks) {
             let stem = path.rsplit_once('.').map_or(path, |(stem, _)| stem);
-            let why = format!(
-                "BCFKS key stores are not supported; convert it: keytool -importkeystore \
+            let reason = format!(
+                "BCFKS keystores are not supported. Convert it: keytool -importkeystore \
                  -srckeystore {path} -srcstoretype BCFKS -destkeystore {stem}.p12 -deststoretype \
                  PKCS12"
             );
-            return Err(self.refuse(&location, path, &why));
+            return Err(self.invalid(&location, path, &reason));
         }
         let password = match self.value(&format!("{kind}.passwordPath")) {
             Some(file) => Password::File(file.into()),
@@ -215,7 +216,7 @@ impl Reader<'_> {
         }))
     }
 
-    /// Whether TLS 1.2 and 1.3 are spoken.
+    /// Whether TLS 1.2 and 1.3 are enabled.
     fn versions(&self) -> Result<(bool, bool), ConfigError> {
         let key =
             ["enabledProtocols", "protocol"].into_iter().find(|key| self.value(key).is_some());
@@ -227,11 +228,10 @@ impl Reader<'_> {
             names.any(|name| name.eq_ignore_ascii_case(version) || name == "TLS")
         };
         match (has("TLSv1.2"), has("TLSv1.3")) {
-            (false, false) => Err(self.refuse(
+            (false, false) => Err(self.invalid(
                 key,
                 value,
-                "there are only TLSv1.2 and TLSv1.3; older ones can be \
-                                             broken",
+                "only TLSv1.2 and TLSv1.3 are supported; older versions are insecure",
             )),
             versions => Ok(versions),
         }
@@ -242,40 +242,46 @@ impl Reader<'_> {
             None | Some("need") => Ok(ClientAuth::Need),
             Some("want") => Ok(ClientAuth::Want),
             Some("none") => Ok(ClientAuth::None),
-            Some(other) => Err(self.refuse("clientAuth", other, "allowed: 'need', 'want', 'none'")),
+            Some(other) => {
+                Err(self.invalid("clientAuth", other, "expected 'need', 'want' or 'none'"))
+            }
         }
     }
 }
 
 impl Config {
-    /// How ports of that kind do TLS, if they do.
+    /// The TLS settings for a server. Fails if a required keystore or truststore is not set.
     pub fn tls(&self, family: TlsFamily) -> Result<TlsSettings, ConfigError> {
         let settings = self.tls_settings(family)?;
-        let missing = |key: &str, why: &str| {
+        let missing = |key: &str, reason: &str| {
             let file = &self.config_path;
-            Err(ConfigError::other(format!("{file}: {}{key} is not set: {why}", settings.prefix)))
+            Err(ConfigError::other(format!(
+                "{file}: {}{key} is not set: {reason}",
+                settings.prefix
+            )))
         };
         if settings.key_store.is_none() {
-            return missing("keyStore.location", "TLS needs the server's private key");
+            return missing("keyStore.location", "TLS requires the server's private key");
         }
         if settings.trust_store.is_none() && settings.client_auth != ClientAuth::None {
-            let why = format!(
-                "it tells whose certificates to believe; {}clientAuth=none asks for none",
+            let reason = format!(
+                "a truststore is required to verify client certificates. Set it, or set \
+                 {}clientAuth=none",
                 settings.prefix
             );
-            return missing("trustStore.location", &why);
+            return missing("trustStore.location", &reason);
         }
         Ok(settings)
     }
 
-    /// What is set, which may be too little for a server.
+    /// The TLS settings as configured, which may be incomplete for a server.
     pub fn tls_settings(&self, family: TlsFamily) -> Result<TlsSettings, ConfigError> {
         let reader = Reader { config: self, prefix: family.prefix() };
         let client_auth = reader.client_auth()?;
         self.tls_with(reader, client_auth)
     }
 
-    /// The same of commands by HTTP, if they may come by TLS. They use the files of servers.
+    /// The AdminServer's TLS settings, if HTTPS is enabled. It uses the `ssl.quorum.` keys.
     pub fn https(&self) -> Result<Option<TlsSettings>, ConfigError> {
         if !self.admin_enable_server || !(self.admin_force_https || self.admin_port_unification) {
             return Ok(None);
@@ -291,13 +297,13 @@ impl Config {
         client_auth: ClientAuth,
     ) -> Result<TlsSettings, ConfigError> {
         let (tls12, tls13) = reader.versions()?;
-        // Between servers Java checks no host names by default, since `fips-mode` is on.
+        // In Java, `fips-mode` (on by default) disables quorum hostname verification.
         let by_default = match reader.prefix == TlsFamily::Clients.prefix() {
             true => [false, true],
             false => [!self.fips_mode; 2],
         };
-        // Java's one setting for both sides.
-        let any_hosts = reader.flag("hostnameVerification").unwrap_or(true);
+        // As in Java, `hostnameVerification=false` disables the check in both directions.
+        let may_verify_hosts = reader.flag("hostnameVerification").unwrap_or(true);
         Ok(TlsSettings {
             prefix: reader.prefix,
             key_store: reader.store("keyStore")?,
@@ -308,7 +314,7 @@ impl Config {
                 (Some(true), _) => Some(RevocationMode::Lists),
                 _ => None,
             },
-            checks_client_hosts: any_hosts
+            checks_client_hosts: may_verify_hosts
                 && reader.flag("clientHostnameVerification").unwrap_or(by_default[0]),
             checks_server_hosts: reader.flag("hostnameVerification").unwrap_or(by_default[1]),
             reverse_lookup: reader.flag("allowReverseDnsLookup"),

@@ -135,7 +135,7 @@ impl<R: Read> GzipReader<R> {
             *b = self.byte()?;
         }
         if head[..3] != GZIP_HEADER[..3] {
-            return Err(invalid("this is not gzip"));
+            return Err(invalid("not in gzip format"));
         }
         let flags = head[3];
         if flags & 4 != 0 {
@@ -163,7 +163,7 @@ impl<R: Read> GzipReader<R> {
         let crc = LittleEndian::read_u32(&trailer);
         let len = LittleEndian::read_u32(&trailer[4..]);
         if crc != self.crc.clone().finalize() || len != self.len {
-            return Err(invalid("gzip's own checksum is wrong"));
+            return Err(invalid("gzip checksum mismatch"));
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl<R: Read> Read for GzipReader<R> {
                     self.check_trailer()?;
                 }
                 Ok(_) | Err(MZError::Buf) => {}
-                Err(_) => return Err(invalid("deflated data are damaged")),
+                Err(_) => return Err(invalid("corrupt deflate stream")),
             }
             if got.bytes_written > 0 {
                 return Ok(got.bytes_written);
@@ -253,7 +253,7 @@ impl<R: Read> SnappyReader<R> {
         let mut header = [0; 16];
         inner.read_exact(&mut header)?;
         if header[..8] != SNAPPY_MAGIC {
-            return Err(invalid("this is not snappy-java's format"));
+            return Err(invalid("not in snappy-java format"));
         }
         Ok(Self { inner, decoder: snap::raw::Decoder::new(), block: Vec::new(), from: 0 })
     }
@@ -274,7 +274,7 @@ impl<R: Read> SnappyReader<R> {
         };
         let len = BigEndian::read_u32(&head) as usize;
         if len > SNAPPY_BLOCK_LIMIT {
-            return Err(invalid("a snappy block is unreasonably long"));
+            return Err(invalid("snappy block too large"));
         }
         let mut packed = Vec::new();
         (&mut self.inner).take(len as u64).read_to_end(&mut packed)?;
@@ -283,7 +283,7 @@ impl<R: Read> SnappyReader<R> {
         }
         let unpacked = snap::raw::decompress_len(&packed).map_err(|e| invalid(&e.to_string()))?;
         if unpacked > SNAPPY_BLOCK_LIMIT.min(SNAPPY_RATIO * len) {
-            return Err(invalid("a snappy block is unreasonably long"));
+            return Err(invalid("snappy block too large"));
         }
         self.block.resize(unpacked, 0);
         self.from = 0;

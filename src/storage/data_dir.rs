@@ -1,4 +1,4 @@
-//! Opens a data directory at startup, and decides whether the server can vouch for it.
+//! Opens a data directory at startup, and decides whether the server can trust its contents.
 //!
 //! Invariants: damage is recorded in `memberState` before the member talks to a peer, and the logs
 //! and snapshots of a damaged member are not modified until they are set aside.
@@ -49,7 +49,7 @@ impl DataDir<'_> {
         Ok(recovered)
     }
 
-    /// Removes the member's own files, in an order that no crash makes look like damage.
+    /// Removes `highWatermark` and `memberState`, ordered so that a crash cannot look like damage.
     fn forget_membership(&self) -> Result<()> {
         let remove =
             |name| layout::remove_if_present(self.disk, &self.layout.snap_dir().join(name));
@@ -195,12 +195,13 @@ impl DataDir<'_> {
         }
     }
 
-    /// Logs the damage and returns what a recovering member starts with. It keeps the promise in
+    /// Logs the damage and returns what a recovering member starts with. It preserves
     /// `acceptedEpoch` if that file is readable.
     pub fn recovering(&self, finding: &str) -> (Recovered, Epochs) {
         log::error!(
-            "Data directory is damaged: {}: {finding}. This server is recovering: it does not vote \
-             or serve until it has resynced from a leader, which it does automatically",
+            "Unable to load database on disk. Data directory is damaged: {}: {finding}. This \
+             server is recovering: it will resync from a leader automatically, and does not vote \
+             or serve until then",
             self.layout.data_dir.display()
         );
         let accepted = self.readable_epoch(epoch::ACCEPTED);

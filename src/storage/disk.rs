@@ -272,7 +272,7 @@ impl Disk for RealDisk {
         match sys::open_direct(path) {
             Ok(direct) => Ok(Box::new(DirectFile::new(file, direct))),
             Err(e) => {
-                log::debug!("no direct writes to {}: {e}", path.display());
+                log::debug!("Direct I/O is unavailable for {}: {e}", path.display());
                 Ok(Box::new(file))
             }
         }
@@ -307,7 +307,7 @@ impl Disk for RealDisk {
         match fs::File::open(dir)?.sync_all() {
             // As the shared folders of VirtualBox answer. There is nothing else to be done.
             Err(e) if e.kind() == io::ErrorKind::InvalidInput => {
-                log::debug!("{} is on a file system that syncs no directories", dir.display());
+                log::debug!("Directory fsync is not supported for {}", dir.display());
                 Ok(())
             }
             synced => synced,
@@ -457,7 +457,7 @@ impl DirectFile {
     /// Goes on by way of the cache, for good.
     fn give_up(&mut self) {
         if self.direct.take().is_some() {
-            log::debug!("direct writes do not work here");
+            log::debug!("Direct I/O failed; using buffered writes");
         }
     }
 }

@@ -88,7 +88,7 @@ fn explained_current(disk: &dyn Disk, dir: &Path, current: i64, last_zxid: i64) 
             Ok(epoch)
         }
         _ if read(disk, dir, ACCEPTED)?.is_some_and(|accepted| accepted >= epoch_of(last_zxid)) => {
-            log::info!("0x{last_zxid:x} came with a synchronization that was not finished");
+            log::info!("Interrupted synchronization at zxid 0x{last_zxid:x}. Keeping currentEpoch");
             Ok(current)
         }
         _ => Err(StorageError::Epoch(format!(

@@ -16,7 +16,7 @@ pub(super) fn after_rollback(disk: &dyn Disk, layout: &Layout, known: i64) -> i6
     known.max(recorded(disk, layout)).saturating_add(JUMP)
 }
 
-/// Notes an accepted epoch. Writes only once per [`JUMP`] epochs.
+/// Records an accepted epoch. Writes only once per [`JUMP`] epochs.
 pub(super) fn record(disk: &dyn Disk, layout: &Layout, accepted: i64) {
     if accepted >= JUMP
         && accepted / JUMP > recorded(disk, layout) / JUMP

@@ -42,13 +42,16 @@ impl StorageError {
     /// The message without the advice, for a caller that handles the error itself.
     pub(crate) fn finding(&self) -> String {
         let mut text = self.to_string();
-        text.truncate(text.rfind(". What to do: ").unwrap_or(text.len()));
+        text.truncate(text.rfind(ADVICE).unwrap_or(text.len()));
         text
     }
 }
 
-/// How a server whose data are lost or damaged gets well again.
-const RESYNC: &str = "a member of an ensemble resyncs from the leader at its next start; on a \
+/// Separates the description of an error from its remedy.
+const ADVICE: &str = ". To recover: ";
+
+/// The remedy for lost or corrupt data.
+const RESYNC: &str = "an ensemble member resyncs from the leader at its next start; on a \
     standalone server, restore dataDir and dataLogDir from a backup, or accept the loss with \
     'ironkeeper recover CONFIG'";
 
@@ -56,41 +59,39 @@ impl fmt::Display for StorageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Io { doing, path, source } => {
-                write!(f, "disk error while {doing} {}: {source}", path.display())
+                write!(f, "Disk error while {doing} {}: {source}", path.display())
             }
             Self::Datadir(text) => f.write_str(text),
-            Self::Corrupt { path, offset, why } => write!(
-                f,
-                "{} is damaged at byte {offset}: {why}. What to do: {RESYNC}",
-                path.display()
-            ),
+            Self::Corrupt { path, offset, why } => {
+                write!(f, "Corrupt file {} at byte {offset}: {why}{ADVICE}{RESYNC}", path.display())
+            }
             Self::Gap { path, last, next } => write!(
                 f,
-                "transactions are missing: 0x{last:x} is followed by 0x{next:x} in {}. \
-                 What to do: put a removed log file back; {RESYNC}",
+                "Missing transactions: 0x{last:x} is followed by 0x{next:x} in {}{ADVICE}if a log \
+                 file was removed, put it back; otherwise {RESYNC}",
                 path.display()
             ),
             Self::NoSnapshot { dir, last_logged } => write!(
                 f,
                 "No snapshot found, but there are log entries. Something is broken! There is no \
-                 whole snapshot in {}, yet the logs go up to 0x{last_logged:x}. What to do: \
-                 {RESYNC}. Only if this server has never finished a snapshot (an upgrade from a \
-                 version before 3.5.3) start it once with -Dzookeeper.snapshot.trust.empty=true",
+                 complete snapshot in {}, but the logs reach 0x{last_logged:x}{ADVICE}{RESYNC}. \
+                 Only if this server has never completed a snapshot (an upgrade from a version \
+                 before 3.5.3), start it once with -Dzookeeper.snapshot.trust.empty=true",
                 dir.display()
             ),
             Self::NoValidSnapshot { dir, zxid, why } => write!(
                 f,
-                "Not able to find valid snapshots in {}: that of 0x{zxid:x} is of no use ({why}), \
-                 and the logs do not have all that it held. What to do: if this server is not \
-                 allowed to read it, allow it; {RESYNC}",
+                "Not able to find valid snapshots in {}: snapshot 0x{zxid:x} is unusable ({why}), \
+                 and the logs do not cover it{ADVICE}if the file is not readable, fix its \
+                 permissions; otherwise {RESYNC}",
                 dir.display()
             ),
-            Self::Epoch(text) => write!(f, "{text}. What to do: {RESYNC}"),
+            Self::Epoch(text) => write!(f, "{text}{ADVICE}{RESYNC}"),
             Self::Truncate { dir, zxid, why } => {
                 let dir = dir.display();
                 write!(
                     f,
-                    "cannot truncate the log in {dir} to 0x{zxid:x}: {why}. What to do: {RESYNC}"
+                    "Not able to truncate the log in {dir} to 0x{zxid:x}: {why}{ADVICE}{RESYNC}"
                 )
             }
         }

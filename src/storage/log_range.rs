@@ -161,7 +161,7 @@ pub fn find(
             counted += bytes.len() as u64;
         }
         if limit > 0 && counted > limit {
-            log::info!("the transactions after {peer:#x} are more than {limit} bytes: too many");
+            log::info!("Log too large for a DIFF: more than {limit} bytes after zxid {peer:#x}");
             return Ok(None);
         }
         pace(&mut unreported, bytes, progress)?;

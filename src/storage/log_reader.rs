@@ -132,10 +132,10 @@ impl LogFile {
         }
         let (checksum, len) = (BigEndian::read_i64(head), BigEndian::read_i32(&head[8..]));
         if len == 0 {
-            return self.torn(RECORD_HEAD, "a checksum without a length");
+            return self.torn(RECORD_HEAD, "record has a checksum but no length");
         }
         if len < 0 {
-            return Err(self.corrupt(format!("a record's length is {len}")));
+            return Err(self.corrupt(format!("invalid record length {len}")));
         }
         let whole = RECORD_HEAD + len as u64 + 1;
         if self.start + whole > self.size {
@@ -143,7 +143,7 @@ impl LogFile {
         }
         let record = self.view(self.start, whole)?;
         if (record.len() as u64) < whole {
-            return self.torn(whole, "the file has become shorter");
+            return self.torn(whole, "the file was truncated while being read");
         }
         let (&mark, rest) = record.split_last().unwrap_or((&0, &[]));
         let body = &rest[RECORD_HEAD as usize..];
@@ -159,7 +159,9 @@ impl LogFile {
             self.view(self.start, whole)?;
         }
         if zxid.is_none() {
-            return Err(self.corrupt(format!("a record of {len} bytes cannot be a transaction")));
+            return Err(
+                self.corrupt(format!("record of {len} bytes is too short for a transaction"))
+            );
         }
         self.last = zxid;
         self.next = self.start + whole;
@@ -175,7 +177,7 @@ impl LogFile {
         let unwritten = head.iter().all(|b| *b == 0);
         let partial = head.len() < HEADER.len() && HEADER.starts_with(head);
         if !(unwritten || partial) {
-            let why = format!("this is no transaction log: it begins with {head:02x?}");
+            let why = format!("invalid transaction log header {head:02x?}");
             return Err(self.corrupt(why));
         }
         self.check_nothing_synced_after(0)?;
@@ -195,7 +197,7 @@ impl LogFile {
             return self.torn(whole, "the end of a record was never written");
         }
         Err(self.corrupt(match mark {
-            END_OF_RECORD => "a record's checksum is wrong".to_string(),
+            END_OF_RECORD => "CRC check failed".to_string(),
             _ => format!("a record of {whole} bytes ends with 0x{mark:02x}, not 0x42"),
         }))
     }
@@ -223,7 +225,7 @@ impl LogFile {
         let missing_before = self.start + whole.min(self.believable_size()?);
         self.check_nothing_synced_after(missing_before)?;
         if self.is_whole_but_for_its_length(missing_before + BATCH_LIMIT)? {
-            return Err(self.corrupt("a record is whole, but its length is wrong".into()));
+            return Err(self.corrupt("record is complete, but its length field is wrong".into()));
         }
         self.finish(End::Torn(why))
     }
@@ -266,7 +268,7 @@ impl LogFile {
     /// before `missing_before`.
     fn check_nothing_synced_after(&mut self, missing_before: u64) -> Result<()> {
         if self.has_data_from(missing_before + BATCH_LIMIT)? {
-            let why = "a record is incomplete, but too much follows it for the last write";
+            let why = "incomplete record followed by too much data to be a torn write";
             return Err(self.corrupt(why.into()));
         }
         Ok(())
@@ -475,7 +477,10 @@ impl LogCursor {
         let zxid = file.record().zxid;
         let last = self.last.replace(zxid);
         if let Some(last) = last.filter(|last| zxid <= *last) {
-            log::warn!("0x{last:x} is followed by 0x{zxid:x} in {}", file.path().display());
+            log::warn!(
+                "Skipping out-of-order transaction 0x{zxid:x} after 0x{last:x} in {}",
+                file.path().display()
+            );
             self.last = Some(last);
             return Ok(false);
         }

@@ -226,14 +226,14 @@ impl LogWorker {
             .into_iter()
             .find(|snapshot| snapshot.zxid <= zxid && snap_store::is_whole(&*self.disk, snapshot));
         let Some(base) = base else {
-            return fail("there is no snapshot from before it to go back to");
+            return fail("there is no snapshot at or before that zxid");
         };
         // No transaction has the number that an epoch starts with.
         let known = zxid == base.zxid
             || counter_of(zxid) == 0
             || LogCursor::at(&*self.disk, &log_dir, zxid)?.is_some();
         if !known {
-            return fail("no such transaction is in the log");
+            return fail("the log does not contain that zxid");
         }
         self.remove_snapshots_after(zxid)?;
         self.log.truncate(zxid)

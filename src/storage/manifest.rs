@@ -115,7 +115,7 @@ impl Expected {
     }
 }
 
-/// Makes `verify` read the medium, and leaves nothing of the file in the page cache.
+/// Evicts the file from the page cache before and after `verify`, so that it reads the disk.
 fn uncached(disk: &dyn Disk, path: &Path, verify: impl FnOnce() -> Checked) -> Option<Finding> {
     disk.evict(path);
     let checked = verify();
@@ -204,8 +204,8 @@ impl Manifest {
     /// Records that everything after `zxid` was truncated.
     pub(super) fn truncated(&self, disk: &dyn Disk, zxid: i64) {
         let newest = self.lock().expected.logs.range(..=zxid).next_back().map(|(_, l)| l.clone());
-        let cut = newest.filter(|log| log.last.is_none_or(|last| last > zxid));
-        let cut = cut.map(|log| ExpectedLog::closed(disk, &log.path));
+        let shortened = newest.filter(|log| log.last.is_none_or(|last| last > zxid));
+        let shortened = shortened.map(|log| ExpectedLog::closed(disk, &log.path));
         let mut state = self.lock();
         state.rolled_at = state.rolled_at.min(zxid);
         state.defective.retain(|path| !is_log_after(path, zxid));
@@ -213,8 +213,8 @@ impl Manifest {
         expected.version += 1;
         expected.snapshot.take_if(|snapshot| snapshot.file.zxid > zxid);
         expected.logs.retain(|first, _| *first <= zxid);
-        if let Some((log, cut)) = expected.logs.values_mut().next_back().zip(cut) {
-            *log = cut;
+        if let Some((log, shortened)) = expected.logs.values_mut().next_back().zip(shortened) {
+            *log = shortened;
         }
     }
 

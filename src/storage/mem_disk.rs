@@ -287,7 +287,7 @@ impl Fault {
             Fault::Io | Fault::TornWrite => io::Error::from_raw_os_error(libc::EIO),
             Fault::NoSpace => io::Error::from_raw_os_error(libc::ENOSPC),
             Fault::Busy => io::Error::from_raw_os_error(libc::EBUSY),
-            Fault::PowerCut => io::Error::other("the power went"),
+            Fault::PowerCut => io::Error::other("simulated power failure"),
         }
     }
 }
@@ -503,7 +503,7 @@ impl MemFile {
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.disk.lock();
         if state.generation != self.generation {
-            return Err(io::Error::other("the handle is from before a crash"));
+            return Err(io::Error::other("the file was opened before a simulated crash"));
         }
         Ok(state)
     }

@@ -38,8 +38,8 @@ pub struct MemberFiles {
 }
 
 /// For who runs a server that may not write here.
-const ADVICE: &str = "to change members at run time, let the server write in the directory of its \
-    configuration file, and mount that directory, not the file alone";
+const ADVICE: &str = "dynamic reconfiguration requires write access to the directory of the \
+    configuration file; in a container, mount the directory instead of the file";
 
 impl MemberFiles {
     /// `config_file` is the configuration file, by an absolute path: it will be pointed to its
@@ -75,12 +75,13 @@ impl MemberFiles {
     ) -> Result<()> {
         match written {
             Err(StorageError::Io { doing, path, source }) if is_refusal(source.kind()) => {
-                let advice = if disk::is_full(source.kind()) { "make room there" } else { ADVICE };
+                let advice =
+                    if disk::is_full(source.kind()) { "free some disk space" } else { ADVICE };
                 if config.has_members_of(&self.kept) {
                     log::log!(
                         level,
-                        "going on with the members that {} has, after an error while {doing} {}: \
-                         {source}; {advice}",
+                        "Failed to save the dynamic configuration; continuing with the same \
+                         members from {}. Error while {doing} {}: {source}; {advice}",
                         self.config_file.display(),
                         path.display()
                     );
@@ -117,8 +118,8 @@ impl MemberFiles {
                     && !config.has_members_of(&self.kept) =>
             {
                 log::warn!(
-                    "{} is a mount: writing it in place. It needs {pointer} from now on, which may \
-                     end with a container; {ADVICE}",
+                    "Configuration file is a mount point: rewriting {} in place. It now depends on \
+                     {pointer}, which may be lost with the container; {ADVICE}",
                     self.config_file.display()
                 );
                 self.write_in_place(&bytes)

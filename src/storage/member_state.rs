@@ -1,4 +1,4 @@
-//! The `memberState` file: whether an ensemble member can vouch for its data, and which of its
+//! The `memberState` file: whether an ensemble member can trust its data, and which of its
 //! peers may have acknowledged writes. The format is in `FORMATS.md`.
 
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ impl MemberState {
         }
     }
 
-    /// Reads the state. A directory of Java or of an earlier release has the default one.
+    /// Reads the state. Directories written by Java or an earlier release yield the default.
     pub(crate) fn load(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
         let path = layout.snap_dir().join(FILE_NAME);
         let Some(bytes) = layout::read_if_present(disk, &path)? else { return Ok(Self::default()) };

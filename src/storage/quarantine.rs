@@ -33,8 +33,8 @@ pub fn superseded_by(
     corrupt_logs_before(disk, &layout.log_dir(), snapshot.zxid)
 }
 
-/// Recovery reads the last log that begins before its snapshot. Quarantines that log for as long
-/// as it is a corrupt one.
+/// Recovery reads the last log that begins before its snapshot. Quarantines logs until that one
+/// is intact.
 pub(super) fn corrupt_logs_before(disk: &dyn Disk, dir: &Path, snapshot: i64) -> Result<()> {
     let logs = super::log_reader::log_files(disk, dir)?;
     for (first, path) in logs.iter().rev().filter(|(first, _)| *first <= snapshot) {
@@ -47,8 +47,8 @@ pub(super) fn corrupt_logs_before(disk: &dyn Disk, dir: &Path, snapshot: i64) ->
 }
 
 /// A gap in the snapshot's own epoch shows in the zxids. One at the end of an earlier epoch does
-/// not, and a learner could be sent a DIFF across it. In that case all earlier logs go as well,
-/// oldest first.
+/// not, and a learner could be sent a DIFF across it. In that case all earlier logs are
+/// quarantined too, oldest first.
 fn quarantine_log(disk: &dyn Disk, dir: &Path, first: i64, snapshot: i64) -> Result<()> {
     assert!(first <= snapshot, "log.{first:x} is not superseded by snapshot.{snapshot:x}");
     let from = if epoch_of(first) < epoch_of(snapshot) { 0 } else { first };

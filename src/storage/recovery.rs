@@ -176,7 +176,7 @@ fn check_logs_make_up(disk: &dyn Disk, layout: &Layout, last_logged: i64) -> Res
     };
     match snap_store::snapshots(disk, &dir)?.into_iter().find(is_lost) {
         Some(SnapshotFile { zxid, .. }) => {
-            let why = String::from("it was never finished");
+            let why = String::from("the file is incomplete");
             Err(StorageError::NoValidSnapshot { dir, zxid, why })
         }
         None => Ok(()),
@@ -215,7 +215,7 @@ impl Replay<'_> {
         let record = TxnRecord::read(&mut Reader::new(bytes)).map_err(|e| {
             let (path, at) =
                 cursor.file().map_or((Path::new(""), 0), |f| (f.path(), f.record_start()));
-            StorageError::corrupt(path, at, format!("transaction 0x{zxid:x} makes no sense: {e}"))
+            StorageError::corrupt(path, at, format!("cannot decode transaction 0x{zxid:x}: {e}"))
         })?;
         self.check_skipped(zxid)?;
         let path = cursor.file().map_or(Path::new(""), |file| file.path());
@@ -241,7 +241,7 @@ impl Replay<'_> {
             self.tree.last_zxid() < file.zxid && file.zxid < next && counter_of(file.zxid) > 0
         };
         self.skipped.iter().find(in_hole).map_or(Ok(()), |file| {
-            let (dir, why) = (disk::parent(&file.path).into(), "its end is missing".into());
+            let (dir, why) = (disk::parent(&file.path).into(), "the file is truncated".into());
             Err(StorageError::NoValidSnapshot { dir, zxid: file.zxid, why })
         })
     }
@@ -294,7 +294,7 @@ impl Replay<'_> {
             }
             if zxid < *logged {
                 return Err(StorageError::Epoch(format!(
-                    "transactions are missing: the log in {} ends at {zxid:#x}, but this server \
+                    "Missing transactions: the log in {} ends at {zxid:#x}, but this server \
                      had logged {logged:#x}",
                     log_dir.display()
                 )));
@@ -309,7 +309,7 @@ impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing { last, next } => {
-                write!(f, "transactions are missing: 0x{last:x} is followed by 0x{next:x}")
+                write!(f, "Missing transactions: 0x{last:x} is followed by 0x{next:x}")
             }
             Self::Digest { zxid } => {
                 write!(f, "Digests are not matching. Value is Zxid. Value:0x{zxid:x}")
@@ -326,7 +326,10 @@ impl fmt::Display for Flaw {
 fn settle(disk: &dyn Disk, log_dir: &Path, files: &[FinishedFile]) -> Result<()> {
     for FinishedFile { path, unmarked, .. } in files {
         if let Some(at) = *unmarked {
-            log::warn!("writing the end mark at byte {at} of {}, which was lost", path.display());
+            log::warn!(
+                "Restoring a missing end-of-record marker at byte {at} of {}",
+                path.display()
+            );
             let mark = disk.open_write(path).and_then(|mut file| {
                 file.write_at(at, &[END_OF_RECORD])?;
                 file.sync_data().map(drop)
@@ -342,7 +345,11 @@ fn settle(disk: &dyn Disk, log_dir: &Path, files: &[FinishedFile]) -> Result<()>
             continue;
         }
         if let End::Torn(why) = &file.end {
-            log::warn!("cutting {} at byte {}: {why}", path.display(), file.position);
+            log::warn!(
+                "Truncating partial transaction in {} at byte {}: {why}",
+                path.display(),
+                file.position
+            );
             unless_read_only(path, txnlog::cut_file(disk, path, file.position))?;
         }
         let synced = disk.open(path).and_then(|mut file| file.sync_data());
@@ -357,7 +364,7 @@ fn unless_read_only(path: &Path, changed: Result<()>) -> Result<()> {
         Err(StorageError::Io { source, .. })
             if source.kind() == io::ErrorKind::PermissionDenied =>
         {
-            log::warn!("{} stays as it is: {source}", path.display());
+            log::warn!("Unable to repair log file {}: {source}", path.display());
             Ok(())
         }
         changed => changed,

@@ -1,4 +1,4 @@
-//! Tests of retention, verification, quarantine and compaction on a disk in memory.
+//! Tests of retention, verification, quarantine and compaction on an in-memory disk.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl Store {
         }
     }
 
-    /// Does what the node and the snapshot thread do.
+    /// Takes a snapshot the way the replica and the snapshot thread do.
     fn snapshot(&mut self) {
         self.run(LogCommand::Roll).unwrap();
         self.manifest.begin_snapshot();
@@ -96,7 +96,7 @@ impl Store {
         std::iter::from_fn(|| log.advance().unwrap().then(|| log.record().zxid)).collect()
     }
 
-    fn inflict(&self, name: &str, defect: Defect) {
+    fn inject(&self, name: &str, defect: Defect) {
         match defect {
             Defect::Missing => self.mem.remove(&path(name)).unwrap(),
             Defect::Replaced => disk::write_atomically(&self.mem, &path(name), &[7; 9000]).unwrap(),
@@ -188,8 +188,8 @@ fn a_second_truncation_does_not_overwrite_the_first() {
 fn a_leaders_snapshot_supersedes_corrupt_logs() {
     for zxid in [2, 6, 20] {
         let mut store = Store::new();
-        store.inflict("log.1", Defect::Corrupt);
-        store.inflict("log.5", Defect::Corrupt);
+        store.inject("log.1", Defect::Corrupt);
+        store.inject("log.5", Defect::Corrupt);
         store.run(install(zxid)).unwrap();
         assert_eq!(store.restart(Unsynced::Lost), zxid);
         assert_eq!(store.names(".log.").len(), 2);
@@ -227,7 +227,7 @@ fn each_defect_of_each_file_is_found_and_repaired() {
     for name in ["snapshot.0", "log.1", "log.5"] {
         for defect in [Defect::Missing, Defect::Replaced, Defect::Shortened, Defect::Corrupt] {
             let mut store = Store::new();
-            store.inflict(name, defect);
+            store.inject(name, defect);
             assert_eq!(store.inspect().map(|found| found.0), Some(path(name)), "{defect}");
             assert!(store.manifest.take_repair_request());
             store.snapshot();
@@ -242,7 +242,7 @@ fn each_defect_of_each_file_is_found_and_repaired() {
 fn nothing_is_appended_to_a_lost_log() {
     for defect in [Defect::Missing, Defect::Replaced, Defect::Shortened] {
         let mut store = Store::new();
-        store.inflict("log.5", defect);
+        store.inject("log.5", defect);
         store.append([9]);
         assert!(store.manifest.take_repair_request());
         assert_eq!(store.zxids("log.9"), [9]);
@@ -253,7 +253,7 @@ fn nothing_is_appended_to_a_lost_log() {
 fn the_superseded_log_that_recovery_reads_is_scrubbed() {
     let mut store = Store::new();
     store.snapshot();
-    store.inflict("log.5", Defect::Corrupt);
+    store.inject("log.5", Defect::Corrupt);
     assert_eq!(store.inspect(), Some((path("log.5"), Defect::Corrupt)));
     store.snapshot();
     assert_eq!(store.restart(Unsynced::Lost), 8);
@@ -262,7 +262,7 @@ fn the_superseded_log_that_recovery_reads_is_scrubbed() {
 #[test]
 fn a_repair_leaves_no_hidden_gap_at_the_end_of_an_epoch() {
     let mut store = Store::new();
-    store.inflict("log.5", Defect::Missing);
+    store.inject("log.5", Defect::Missing);
     store.append([epoch_start(1) + 1]);
     store.snapshot();
     let logs = log_reader::log_files(&store.mem, &dirs().log_dir()).unwrap();
@@ -270,7 +270,7 @@ fn a_repair_leaves_no_hidden_gap_at_the_end_of_an_epoch() {
 }
 
 #[test]
-fn the_servers_own_changes_raise_no_alarm() {
+fn the_servers_own_changes_are_not_defects() {
     for command in [truncate, install, replace] {
         let mut store = Store::new();
         let stale = store.manifest.expected().unwrap();
@@ -284,7 +284,7 @@ fn the_servers_own_changes_raise_no_alarm() {
                 purge::remove(&store.mem, &old).unwrap();
             }
         }
-        store.inflict("snapshot.7", Defect::Unchecked);
+        store.inject("snapshot.7", Defect::Unchecked);
         assert_eq!((store.inspect(), store.manifest.take_repair_request()), (None, false));
     }
 }
@@ -298,13 +298,13 @@ fn purge_does_not_count_a_corrupt_snapshot() {
             snap_store::save(&store.mem, &dir, &tree(zxid), options).unwrap();
         }
         assert_eq!(purge::old_files(&store.mem, &dir, &dir, 3).unwrap().len(), 1);
-        store.inflict(&layout::snapshot_name(2, compression), Defect::Corrupt);
+        store.inject(&layout::snapshot_name(2, compression), Defect::Corrupt);
         assert_eq!(purge::old_files(&store.mem, &dir, &dir, 3).unwrap(), []);
     }
 }
 
 #[test]
-fn what_java_leaves_behind_raises_no_alarm() {
+fn files_written_by_java_have_no_defects() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/disk");
     let mut checked = 0;
     for name in RealDisk.list_dirs(&golden).unwrap() {

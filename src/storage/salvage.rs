@@ -1,4 +1,4 @@
-//! Accepts data loss on an operator's order: keeps the longest consistent prefix of the history.
+//! Accepts data loss at the operator's request: keeps the longest consistent prefix of the history.
 //! Transactions after a gap are not applied, because the result would be a tree that never existed.
 
 use super::data_dir::DataDir;

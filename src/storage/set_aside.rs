@@ -1,10 +1,10 @@
-//! Putting a leader's snapshot in the place of a history that is not the leader's. Nothing is
-//! deleted: logs and snapshots move to a folder beside `version-2`, on which a server can be
-//! started, and come back by hand. What the epoch files promise holds for any history: they stay.
-//! If files cannot leave `version-2` by a rename, the folder is created inside it.
+//! Replaces a damaged or diverged history with the leader's snapshot. Nothing is deleted: logs and
+//! snapshots move to a directory next to `version-2`, from which an operator can start a server or
+//! restore them. The epoch files stay, because an accepted epoch binds the server with any history.
+//! If files cannot be renamed out of `version-2`, the directory is created inside it.
 //!
-//! One rename decides: that of the finished snapshot to a name that says for which folder all else
-//! is to make way. Whoever finds that name carries it out.
+//! The commit point is the rename of the complete snapshot to a marker name that includes the
+//! set-aside directory. [`finish`] completes the operation whenever it finds such a name.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -17,11 +17,11 @@ use super::retained;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use crate::tree::FrozenTree;
 
-/// Neither a purge nor a script that looks for `log.*` or `snapshot.*` takes what begins so.
+/// Purge and scripts that match `log.*` or `snapshot.*` ignore names with this prefix.
 const PREFIX: &str = "set-aside.";
 
-/// Makes a leader's tree all that there is. An error before the decision leaves the old history as
-/// it was; after it, the next start goes on.
+/// Replaces the whole history with a snapshot of `tree`. An error before the commit point leaves
+/// the old history intact; after it, the next startup completes the operation.
 pub fn replace(
     disk: &dyn Disk,
     layout: &Layout,
@@ -34,10 +34,10 @@ pub fn replace(
     }
     let mut saved = snap_store::save_by(disk, &snap_dir, tree, options, |tmp, path| {
         let folder = new_folder(disk, layout);
-        for above in roots(layout) {
-            let from = above.join(VERSION_DIR);
+        for root in roots(layout) {
+            let from = root.join(VERSION_DIR);
             if history_files(disk, &from)?.iter().any(|name| from.join(name) != tmp) {
-                let parent = if is_movable(disk, &from, above)? { above } else { &from };
+                let parent = if is_movable(disk, &from, root)? { root } else { &from };
                 disk.create_dir_all(&parent.join(&folder).join(VERSION_DIR))?;
             }
         }
@@ -50,18 +50,18 @@ pub fn replace(
     Ok(saved)
 }
 
-/// Carries out what [`replace`] has decided; returns where the snapshot is. Every start does so,
-/// before it reads anything: a crash may have come in between.
+/// Completes a committed [`replace`], if any, and returns the snapshot's path. Startup calls this
+/// before it reads any data, because a crash may have interrupted the operation.
 pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
     let snap_dir = layout.snap_dir();
     let files = layout::list(disk, &snap_dir)?;
-    let Some((folder, name)) = files.iter().find_map(|file| decided(&file.name)) else {
+    let Some((folder, name)) = files.iter().find_map(|file| parse_marker(&file.name)) else {
         return Ok(None);
     };
-    for above in roots(layout) {
-        let from = above.join(VERSION_DIR);
+    for root in roots(layout) {
+        let from = root.join(VERSION_DIR);
         let names = history_files(disk, &from).map_err(StorageError::io("listing", &from))?;
-        let parent = if disk.is_dir(&above.join(folder)) { above } else { &from };
+        let parent = if disk.is_dir(&root.join(folder)) { root } else { &from };
         let to = parent.join(folder).join(VERSION_DIR);
         if !disk.is_dir(&to) {
             if names.is_empty() {
@@ -69,8 +69,12 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
             }
             disk.create_dir_all(&to).map_err(StorageError::io("creating", &to))?;
         }
-        log::warn!("moving logs and snapshots from {} to {}", from.display(), to.display());
-        // Newest first: whatever else reads what is left finds the beginning of one history.
+        log::warn!(
+            "Setting aside logs and snapshots: moving them from {} to {}",
+            from.display(),
+            to.display()
+        );
+        // Newest first: the files that remain are always a prefix of the old history.
         for name in names.iter().rev() {
             let path = from.join(name);
             disk.rename(&path, &to.join(name)).map_err(StorageError::io("setting aside", &path))?;
@@ -79,10 +83,10 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
             disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
         }
     }
-    let (waiting, path) = (snap_dir.join(format!("{folder}.{name}")), snap_dir.join(name));
-    disk.rename(&waiting, &path)
+    let (marker, path) = (snap_dir.join(format!("{folder}.{name}")), snap_dir.join(name));
+    disk.rename(&marker, &path)
         .and_then(|()| disk.sync_dir(&snap_dir))
-        .map_err(StorageError::io("renaming", &waiting))?;
+        .map_err(StorageError::io("renaming", &marker))?;
     Ok(Some(path))
 }
 
@@ -93,7 +97,7 @@ fn history_files(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
 
 /// Whether [`finish`] still has files to move.
 pub(crate) fn is_in_progress(disk: &dyn Disk, layout: &Layout) -> bool {
-    disk.list(&layout.snap_dir()).iter().flatten().any(|file| decided(&file.name).is_some())
+    disk.list(&layout.snap_dir()).iter().flatten().any(|file| parse_marker(&file.name).is_some())
 }
 
 /// All set-aside folders, truncated files and quarantined files, with their lengths in bytes.
@@ -124,7 +128,7 @@ fn folder_parents(layout: &Layout) -> Vec<PathBuf> {
     parents
 }
 
-/// What is there of earlier histories, for whoever reads the log of a start; one text a folder.
+/// One message for each set-aside directory, for the startup log and `status`.
 pub fn reminders(disk: &dyn Disk, layout: &Layout) -> Vec<String> {
     let mut texts = Vec::new();
     for dir in folder_parents(layout) {
@@ -135,29 +139,30 @@ pub fn reminders(disk: &dyn Disk, layout: &Layout) -> Vec<String> {
     texts
 }
 
-fn reminder(disk: &dyn Disk, above: &Path, name: &str) -> Option<String> {
-    let (date, folder) = (date_in(name)?, above.join(name));
+fn reminder(disk: &dyn Disk, root: &Path, name: &str) -> Option<String> {
+    let (date, folder) = (date_in(name)?, root.join(name));
     let files = disk.list(&folder.join(VERSION_DIR)).ok().filter(|files| !files.is_empty())?;
     let megabytes = files.iter().map(|file| file.len).sum::<u64>().div_ceil(1 << 20);
-    let is_inside = above.ends_with(VERSION_DIR);
-    let (above, folder) = (above.display(), folder.display());
-    if is_inside {
-        return Some(format!(
-            "{folder} ({megabytes} MB) has what this server had until {date}, when its history \
-             was replaced. Delete it with `ironkeeper set-aside remove`. To go back to it: stop \
-             this server, move the logs, snapshots and currentEpoch out of {above}, and move the \
-             files of {folder}/{VERSION_DIR} there"
-        ));
-    }
+    let is_inside = root.ends_with(VERSION_DIR);
+    let (root, folder) = (root.display(), folder.display());
+    let steps = match is_inside {
+        true => format!(
+            "move the logs, snapshots and currentEpoch out of {root}, and move the files of \
+             {folder}/{VERSION_DIR} there"
+        ),
+        false => format!(
+            "move {root}/{VERSION_DIR} away, move {folder}/{VERSION_DIR} into its place, and copy \
+             acceptedEpoch, if the old directory has it, into the new one"
+        ),
+    };
     Some(format!(
-        "{folder} ({megabytes} MB) has what this server had until {date}, when its history was \
-         replaced. Delete it with `ironkeeper set-aside remove`. To go back to it: stop this \
-         server, move {above}/{VERSION_DIR} away, move {folder}/{VERSION_DIR} into its place, and \
-         copy acceptedEpoch, if the old directory has it, into the new one"
+        "Set-aside data found: {folder} ({megabytes} MB) holds this server's data until {date}, \
+         when its history was replaced. Delete it with `ironkeeper set-aside remove`. To restore \
+         it: stop this server, {steps}"
     ))
 }
 
-/// `2026-12-19 12:41:02`, of a folder's name.
+/// The date in a set-aside directory's name, formatted as `2026-12-19 12:41:02`.
 fn date_in(name: &str) -> Option<String> {
     let date = name.strip_prefix(PREFIX)?;
     let part = |from, to| date.get(from..to);
@@ -165,34 +170,34 @@ fn date_in(name: &str) -> Option<String> {
     Some(format!("{year}-{month}-{day} {}:{}:{}", part(9, 11)?, part(11, 13)?, part(13, 15)?))
 }
 
-/// The folder and the snapshot that a name decides on.
-fn decided(name: &str) -> Option<(&str, &str)> {
+/// Splits a marker name into the names of the set-aside directory and the snapshot.
+fn parse_marker(name: &str) -> Option<(&str, &str)> {
     let dot = PREFIX.len() + name.strip_prefix(PREFIX)?.find('.')?;
     Some((&name[..dot], &name[dot + 1..]))
 }
 
-/// The directories in which there is a `version-2`: one, or one named twice.
+/// The parents of the `version-2` directories. They may be the same.
 fn roots(layout: &Layout) -> [&Path; 2] {
     [&layout.data_log_dir, &layout.data_dir]
 }
 
-/// A name that is free, however often this happens in a second.
+/// An unused directory name. A numeric suffix distinguishes several within one second.
 fn new_folder(disk: &dyn Disk, layout: &Layout) -> String {
     let first = format!("{PREFIX}{}", disk.date());
     let (mut name, mut n) = (first.clone(), 1);
-    while folder_parents(layout).iter().any(|above| disk.is_dir(&above.join(&name))) {
+    while folder_parents(layout).iter().any(|root| disk.is_dir(&root.join(&name))) {
         n += 1;
         name = format!("{first}-{n}");
     }
     name
 }
 
-/// `version-2` may be a mount of its own, which files cannot leave by a rename.
+/// Whether files can be renamed from `from` to `to`. `version-2` may be a mount point.
 fn is_movable(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<bool> {
-    let (here, there) = (from.join(".movable"), to.join(".movable"));
-    drop(disk.create(&here, Existing::Replace)?);
-    if let Err(e) = disk.rename(&here, &there) {
-        let _ = disk.remove(&here);
+    let (source, target) = (from.join(".movable"), to.join(".movable"));
+    drop(disk.create(&source, Existing::Replace)?);
+    if let Err(e) = disk.rename(&source, &target) {
+        let _ = disk.remove(&source);
         return match e.kind() {
             ErrorKind::CrossesDevices
             | ErrorKind::PermissionDenied
@@ -200,7 +205,7 @@ fn is_movable(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<bool> {
             _ => Err(e),
         };
     }
-    disk.remove(&there).map(|()| true)
+    disk.remove(&target).map(|()| true)
 }
 
 #[cfg(test)]
@@ -217,13 +222,13 @@ mod tests {
         tree
     }
 
-    /// All files of a directory with their bytes.
+    /// The names and contents of the files in a directory.
     fn files(mem: &MemDisk, dir: &Path) -> Vec<(String, Vec<u8>)> {
         let names = mem.list(dir).unwrap().into_iter().map(|file| file.name);
         names.map(|name| (name.clone(), mem.peek(&dir.join(name)).unwrap())).collect()
     }
 
-    /// Transactions up to 7 in two logs, and a snapshot of the name that the leader's will have.
+    /// Transactions up to 7 in two logs, and a snapshot with the same name as the leader's.
     fn old_history(layout: &Layout) -> MemDisk {
         let mem = MemDisk::new();
         recover(&mem, layout, &RecoveryOptions::default(), &|| 0).unwrap();
@@ -264,9 +269,9 @@ mod tests {
         Ok(events)
     }
 
-    /// Full disks count: what ends the process there is found by the next start, too.
+    /// Includes a full disk, which makes the process exit and leaves the rest to the next startup.
     #[test]
-    fn an_error_at_any_operation_leaves_one_history_whole_and_the_other_aside() {
+    fn a_fault_at_any_operation_leaves_one_complete_history() {
         let layouts = [None, Some("/l".into())].map(|log_dir| Layout::new("/d", log_dir));
         for (layout, fault) in
             layouts.iter().flat_map(|l| [Fault::PowerCut, Fault::NoSpace].map(|f| (l, f)))
@@ -274,7 +279,7 @@ mod tests {
             let (mut old, mut new) = (0, 0);
             for nth in 1.. {
                 let mem = old_history(layout);
-                let before = roots(layout).map(|above| files(&mem, &above.join(VERSION_DIR)));
+                let before = roots(layout).map(|root| files(&mem, &root.join(VERSION_DIR)));
                 mem.fail(nth, fault);
                 let done = replace_in(&mem, layout).is_ok();
                 mem.crash(Unsynced::Some(nth));
@@ -282,8 +287,8 @@ mod tests {
                     7 if !done => {
                         old += 1;
                         let is_probe = |name: &str| name == "snapshot.5.tmp" || name == ".movable";
-                        for (above, before) in roots(layout).iter().zip(&before) {
-                            let mut now = files(&mem, &above.join(VERSION_DIR));
+                        for (root, before) in roots(layout).iter().zip(&before) {
+                            let mut now = files(&mem, &root.join(VERSION_DIR));
                             now.retain(|(name, _)| !is_probe(name));
                             assert_eq!(now, *before);
                         }
@@ -303,11 +308,11 @@ mod tests {
     }
 
     fn check_replaced(mem: &MemDisk, layout: &Layout, before: [Vec<(String, Vec<u8>)>; 2]) {
-        for (above, mut before) in roots(layout).into_iter().zip(before) {
+        for (root, mut before) in roots(layout).into_iter().zip(before) {
             before.retain(|(name, _)| !name.ends_with("Epoch"));
-            assert_eq!(files(mem, &above.join("set-aside.20261219T124102/version-2")), before);
-            let now = files(mem, &above.join(VERSION_DIR)).into_iter().map(|(name, _)| name);
-            match *above == layout.data_dir {
+            assert_eq!(files(mem, &root.join("set-aside.20261219T124102/version-2")), before);
+            let now = files(mem, &root.join(VERSION_DIR)).into_iter().map(|(name, _)| name);
+            match *root == layout.data_dir {
                 true => assert!(now.eq(["acceptedEpoch", "currentEpoch", "snapshot.5"])),
                 false => assert!(now.eq([""; 0])),
             }
@@ -315,20 +320,20 @@ mod tests {
     }
 
     #[test]
-    fn two_in_a_second_have_two_folders_of_which_operators_are_told() {
+    fn two_replacements_in_one_second_get_separate_folders() {
         let layout = Layout::new("/d", Some("/l".into()));
         let mem = old_history(&layout);
         assert_eq!(reminders(&mem, &layout), [""; 0]);
         for _ in 0..2 {
             replace_in(&mem, &layout).unwrap();
         }
-        let told = reminders(&mem, &layout);
-        // The second history was a snapshot alone.
+        let messages = reminders(&mem, &layout);
+        // The second history had only a snapshot.
         let folders = ["/l/set-aside.20261219T124102", "/d/set-aside.20261219T124102"];
         let folders = folders.into_iter().chain(["/d/set-aside.20261219T124102-2"]);
-        assert_eq!(told.len(), 3, "{told:?}");
-        for (text, folder) in told.iter().zip(folders) {
-            assert!(text.starts_with(&format!("{folder} (")), "{text}");
+        assert_eq!(messages.len(), 3, "{messages:?}");
+        for (text, folder) in messages.iter().zip(folders) {
+            assert!(text.starts_with(&format!("Set-aside data found: {folder} (")), "{text}");
             assert!(text.contains("until 2026-12-19 12:41:02, when"), "{text}");
             assert!(text.contains(&format!("move {folder}/version-2 into its place")), "{text}");
         }

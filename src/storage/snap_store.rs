@@ -285,13 +285,13 @@ fn load_finished(
 
 /// Java, and a purge, would not take it for a snapshot.
 fn mend_end(disk: &dyn Disk, file: &SnapshotFile) {
-    log::warn!("the end of {} is damaged, all else is right: mending it", file.path.display());
+    log::warn!("Repairing the corrupt end marker of snapshot {}", file.path.display());
     let mended = disk.open_write(&file.path).and_then(|mut out| {
         out.write_at(file.size - TERMINATOR.len() as u64, &TERMINATOR)?;
         out.sync_data()
     });
     if let Err(e) = mended {
-        log::warn!("{} stays as it is: {e}", file.path.display());
+        log::warn!("Unable to repair snapshot {}: {e}", file.path.display());
     }
 }
 

@@ -162,14 +162,14 @@ fn read_sealed(
     let mut decoder = Decoder { max_field, ..Decoder::new(input, READ_CHUNK, true) };
     let header = decoder.take(HEADER.len())?;
     if header[..4] != HEADER[..4] {
-        return Err(invalid("this is no snapshot"));
+        return Err(invalid("mismatching magic headers: not a snapshot"));
     }
     let mut builder = TreeBuilder::new(options);
     decoder.tree(&mut builder)?;
     decoder.check_seal()?;
     let (digest, last_zxid) = decoder.trailers()?;
     let zxid = zxid.or(last_zxid).ok_or_else(|| {
-        decoder.error("it lacks its last zxid: serializeLastProcessedZxid.enabled was false")
+        decoder.error("missing last zxid: serializeLastProcessedZxid.enabled was false")
     })?;
     builder.finish(zxid, digest).map_err(|e| decoder.error(&e.to_string()))
 }
@@ -309,7 +309,7 @@ impl<R: Read> Decoder<R> {
     fn length_at(&mut self, offset: usize, null: Option<usize>) -> io::Result<usize> {
         match (self.i32_at(offset)?, null) {
             (-1, Some(n)) => Ok(n),
-            (n, _) if n < 0 => Err(self.error(&format!("a length of {n}"))),
+            (n, _) if n < 0 => Err(self.error(&format!("invalid length {n}"))),
             (n, _) => self.check_length(n as usize),
         }
     }
@@ -383,7 +383,9 @@ impl<R: Read> Decoder<R> {
         let theirs = Reader::new(self.take(SEAL)?).i64().map_err(|e| invalid(&e.to_string()))?;
         // The terminator never changes: it says nothing, and the next seal covers it.
         if theirs != ours {
-            return Err(self.error(&format!("CRC corruption: {theirs:x} sealed, {ours:x} read")));
+            return Err(
+                self.error(&format!("CRC corruption: stored {theirs:x}, computed {ours:x}"))
+            );
         }
         Ok(())
     }

@@ -334,7 +334,7 @@ pub fn truncate(disk: &dyn Disk, dir: &Path, zxid: i64) -> Result<()> {
     if let Some((path, (first, bytes))) = cut {
         let offset = bytes.start;
         retained::retain_tail(disk, path, first, bytes)?;
-        log::info!("Truncating to 0x{zxid:x}: cutting {} at {offset}", path.display());
+        log::info!("Truncating to 0x{zxid:x}: {} now ends at byte {offset}", path.display());
         match cut_file(disk, path, offset) {
             Err(StorageError::Io { source, .. })
                 if source.kind() == ErrorKind::PermissionDenied =>

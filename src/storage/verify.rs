@@ -31,7 +31,7 @@ impl fmt::Display for Defect {
         f.write_str(match self {
             Self::Missing => "is missing",
             Self::Replaced => "was replaced",
-            Self::Shortened => "was shortened",
+            Self::Shortened => "was truncated",
             Self::Corrupt => "is corrupt",
             Self::Unchecked => "could not be read",
         })

@@ -1,7 +1,7 @@
 //! The `highWatermark` file: how far an ensemble member's log is known to reach.
 //!
-//! Java's log format shows neither that its end was lost nor that the end of an epoch was: both
-//! look like a shorter history. The watermark is the evidence.
+//! In Java's log format, losing the end of the log or the end of an epoch looks like a shorter
+//! history. The watermark makes both detectable.
 //!
 //! Invariant: the file never claims more than is durable. It is raised after the log is synced and
 //! lowered, durably, before the log is truncated. A stale value is therefore valid, and a commit
@@ -97,7 +97,7 @@ impl WatermarkWriter {
         Self { file: disk.open_write(&path).ok(), path, mark, force_sync, has_new_boundary: false }
     }
 
-    /// Notes that `next` is appended after `last`.
+    /// Records that `next` is appended after `last`.
     pub fn appended(&mut self, last: i64, next: i64) {
         if self.force_sync && epoch_of(last) != epoch_of(next) {
             let boundaries = &mut self.mark.boundaries;

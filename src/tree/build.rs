@@ -29,7 +29,7 @@ impl fmt::Display for BuildError {
             Self::NoParent(path) => {
                 write!(f, "Invalid Datatree, unable to find parent of path {path}")
             }
-            Self::BadPath(path) => write!(f, "the snapshot has the path {path:?} twice or wrongly"),
+            Self::BadPath(path) => write!(f, "duplicate or invalid path {path:?} in the snapshot"),
         }
     }
 }

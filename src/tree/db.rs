@@ -19,14 +19,14 @@ impl DbState {
     /// between what they read and the watch.
     pub fn watches(&self) -> MutexGuard<'_, Watches> {
         // A thread that panicked here left the tables half changed: nobody may go on with them.
-        self.watches.lock().expect("no thread panicked with the watches in its hands")
+        self.watches.lock().expect("the watch lock is not poisoned")
     }
 
     /// For the writer, who needs no lock. Tree and watches, both to be changed.
     pub fn split(&mut self) -> (&mut DataTree, &mut Watches) {
         let watches = self.watches.get_mut();
         // As above.
-        (&mut self.tree, watches.expect("no thread panicked with the watches in its hands"))
+        (&mut self.tree, watches.expect("the watch lock is not poisoned"))
     }
 }
 

@@ -1,57 +1,57 @@
-//! Whether one tree can have grown out of another: a server that is sent another's tree finds out
-//! so that its own history is not the sender's.
+//! Decides whether one tree can be a later state of another. A learner that receives a snapshot
+//! uses this to detect that its history has diverged from the leader's.
 
 use super::data_tree::DataTree;
 use crate::base::hash::{IdMap, Seed};
 use crate::wire::{counter_of, epoch_of, epoch_start};
 
-/// What two trees tell about their histories.
+/// The result of comparing the histories of two trees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Descent {
-    /// Nothing speaks against it.
+    /// There is no evidence of divergence.
     Possible,
-    /// Proof of divergence: one zxid stands for two transactions, or a znode is missing although
+    /// Proof of divergence: one zxid denotes two transactions, or a znode is missing although
     /// its parent shows that it was not deleted.
     Impossible,
     /// The trees share no znode. That proves nothing: all may have been deleted.
     NothingLeft,
 }
 
-/// About so many nodes of either tree are looked at.
+/// The approximate number of znodes sampled from each tree.
 const SAMPLE: usize = 100_000;
 
-/// The transactions that created nodes, by number: when.
+/// Creation times by czxid.
 type Creations = IdMap<i64, i64>;
 
 impl DataTree {
-    /// Whether `later` can be a later state of this tree. A transaction stamps what it creates with
-    /// its number and its time, and the parent of what it creates or deletes with its number.
+    /// Whether `later` can be a later state of this tree. Relies on the czxid and ctime of each
+    /// znode, and on pzxid, which records the last creation or deletion of a child.
     pub fn descent_of(&self, later: &DataTree) -> Descent {
         let largest = self.node_count().max(later.node_count());
         let step = (largest / SAMPLE + 1) as i64;
         let committed = self.committed_under(later.last_zxid());
-        let (Some(here), Some(there)) = (
+        let (Some(ours), Some(theirs)) = (
             self.creations(step, committed, |path, czxid| later.has_lost(path, czxid, czxid - 1)),
             later.creations(step, committed, |path, czxid| self.has_lost(path, czxid, committed)),
         ) else {
             return Descent::Impossible;
         };
         let mut shared = 0;
-        for (zxid, time) in &there {
-            match here.get(zxid) {
-                Some(ours) if ours == time => shared += 1,
+        for (zxid, time) in &theirs {
+            match ours.get(zxid) {
+                Some(our_time) if our_time == time => shared += 1,
                 Some(_) => return Descent::Impossible,
                 None => {}
             }
         }
         match shared {
-            0 if !here.is_empty() => Descent::NothingLeft,
+            0 if !ours.is_empty() => Descent::NothingLeft,
             _ => Descent::Possible,
         }
     }
 
-    /// Up to where all that is here was committed, if a leader at `last` has this history. Behind
-    /// that there may be what a dead leader has proposed in its epoch.
+    /// The zxid up to which this tree is known to be committed, if a leader at `last` shares its
+    /// history. Later transactions may be uncommitted proposals of a failed leader.
     fn committed_under(&self, last: i64) -> i64 {
         match epoch_of(last) == epoch_of(self.last_zxid) {
             // A Java leader sends a snapshot at counter 0 before it is established.
@@ -61,8 +61,8 @@ impl DataTree {
         }
     }
 
-    /// Whether a node that was created by this transaction is not here, though no child of its
-    /// parent has come or gone after `untouched`.
+    /// Whether the znode created at `czxid` is missing, although its parent's children have not
+    /// changed after the zxid `untouched`.
     fn has_lost(&self, path: &str, czxid: i64, untouched: i64) -> bool {
         if self.lookup(path).is_some_and(|id| self.node(id).persisted().czxid == czxid) {
             return false;
@@ -72,8 +72,8 @@ impl DataTree {
             .is_some_and(|id| self.node(id).persisted().pzxid <= untouched)
     }
 
-    /// What created the nodes, but for those that every tree begins with; of every `step`th number.
-    /// `None` if one of them up to `committed` is `impossible`.
+    /// Samples the znodes whose czxid is a multiple of `step`, except the built-in ones. Returns
+    /// `None` if `impossible` holds for one that was created at or before `committed`.
     fn creations(
         &self,
         step: i64,
@@ -116,23 +116,27 @@ mod tests {
         apply(tree, zxid, time, &Txn::Create(txn));
     }
 
-    /// A tree with the nodes that these transactions create, a thousand ms apart from `began` on.
-    fn tree(zxids: impl IntoIterator<Item = i64>, began: i64) -> DataTree {
+    /// A tree with one znode per zxid, created at `start` plus one second per zxid.
+    fn tree(zxids: impl IntoIterator<Item = i64>, start: i64) -> DataTree {
         let mut tree = DataTree::new(TreeOptions::default());
-        zxids.into_iter().for_each(|zxid| create(&mut tree, zxid, began + zxid * 1_000));
+        zxids.into_iter().for_each(|zxid| create(&mut tree, zxid, start + zxid * 1_000));
         tree
     }
 
     #[test]
-    fn a_tree_that_went_on_descends() {
+    fn a_later_state_is_a_descendant() {
         let old = tree(1..=20, 0);
         assert_eq!(old.descent_of(&tree(1..=30, 0)), Descent::Possible);
         assert_eq!(old.descent_of(&tree(5..=30, 0)), Descent::Possible, "some were deleted");
-        assert_eq!(tree([], 0).descent_of(&old), Descent::Possible, "nothing is every tree's past");
+        assert_eq!(
+            tree([], 0).descent_of(&old),
+            Descent::Possible,
+            "any tree can follow an empty one"
+        );
     }
 
     #[test]
-    fn one_number_for_two_transactions_is_another_history() {
+    fn one_zxid_for_two_transactions_is_divergence() {
         let old = tree(1..=20, 0);
         assert_eq!(old.descent_of(&tree(20..=30, 7)), Descent::Impossible);
         assert_eq!(tree([3], 0).descent_of(&tree([3], 7)), Descent::Impossible);
@@ -145,14 +149,14 @@ mod tests {
     }
 
     #[test]
-    fn one_node_that_should_be_in_the_other_tree_is_enough() {
+    fn one_missing_znode_proves_divergence() {
         let (ours, theirs) = (tree([1, 3], 0), tree([1, 2, 3, 4], 0));
-        assert_eq!(ours.descent_of(&theirs), Descent::Impossible, "2 came and did not go");
+        assert_eq!(ours.descent_of(&theirs), Descent::Impossible, "/n2 was never deleted");
     }
 
-    /// A leader's last transactions, which nobody has committed, may change all of a small tree.
+    /// A leader's uncommitted transactions can replace every znode of a small tree.
     #[test]
-    fn a_small_tree_may_have_changed_altogether() {
+    fn a_small_tree_may_have_changed_completely() {
         let theirs = tree([1], 0);
         let mut ours = tree([1], 0);
         apply(&mut ours, 2, 0, &Txn::Delete("/n1".into()));
@@ -161,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_altogether_is_told() {
+    fn reports_when_no_znode_survives() {
         let later = tree((1 << 32 | 1)..(1 << 32 | 5), 0);
         assert_eq!(tree(1..=4, 0).descent_of(&later), Descent::NothingLeft);
         assert_eq!(tree(1..=4, 0).descent_of(&tree([], 0)), Descent::NothingLeft);

@@ -162,9 +162,8 @@ impl DigestHistory {
     /// A Java server without a locale writes the transactions, and hashes other paths.
     pub fn stop_comparing(&mut self, zxid: i64) {
         log::warn!(
-            "A Java server writes transactions that takes letters beyond ASCII for question marks \
-             (ZOOKEEPER-3915): start it with LC_ALL=C.UTF-8. Digests are not compared for the \
-             rest of its epoch"
+            "Digest checks suspended for this epoch: the Java leader hashes non-ASCII characters \
+             in paths as question marks (ZOOKEEPER-3915). Start it with LC_ALL=C.UTF-8"
         );
         self.without_locale = Some(epoch_of(zxid));
     }

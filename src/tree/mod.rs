@@ -3,8 +3,8 @@
 //! Pure: knows no files, no clock, no connections; who asks and whether they may is not its
 //! business. Java: `DataTree`, `ZKDatabase`, `WatchManager`.
 
-mod above;
 mod acl;
+mod ancestors;
 mod apply;
 mod build;
 mod bulk;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::above::at_or_above;
+use super::ancestors::self_and_ancestors;
 
 pub const QUOTA_ROOT: &str = "/zookeeper/quota";
 pub const LIMITS: &str = "zookeeper_limits";
@@ -162,7 +162,7 @@ impl QuotaPaths {
 
     /// The longest of these paths that is `path` or an ancestor of it.
     pub fn longest_prefix<'a>(&self, path: &'a str) -> Option<&'a str> {
-        at_or_above(&self.0, path).next()
+        self_and_ancestors(&self.0, path).next()
     }
 }
 

@@ -10,7 +10,7 @@ use crate::wire::op::WatcherType;
 use crate::wire::proto::SetWatches2;
 use crate::wire::{Acl, EventType};
 
-use super::above::{at_or_above, parent};
+use super::ancestors::{parent, self_and_ancestors};
 use super::{DataTree, Trigger};
 use crate::base::hash::Seed;
 
@@ -228,7 +228,7 @@ impl Table {
     /// Adds those who watch an ancestor of `path` and all below it.
     fn collect_recursive(&self, path: &str, found: &mut Vec<WatcherId>) {
         let here = found.len();
-        for path in at_or_above(&self.recursive, parent(path)) {
+        for path in self_and_ancestors(&self.recursive, parent(path)) {
             let watchers = self.by_path.get(path).into_iter().flat_map(Watchers::iter);
             found.extend(watchers.filter(|(_, m)| m.has_any(Modes::RECURSIVE)).map(|(w, _)| w));
         }

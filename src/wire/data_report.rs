@@ -13,7 +13,7 @@ const PROPOSAL: &str = "\n#next ";
 /// Upper bound for an epoch that is not derived from an election. Epochs are 31-bit numbers.
 pub(crate) const MAX_EPOCH_FLOOR: i64 = 1 << 30;
 
-/// Whether a member can vouch for its data. `quorum/recovery.rs` has the transitions.
+/// Whether a member can trust its data. `quorum/recovery.rs` has the transitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Condition {
     /// It holds everything that it has acknowledged.

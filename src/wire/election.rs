@@ -73,7 +73,7 @@ impl Handshake {
         let mut addresses = Vec::new();
         for part in text.split('|') {
             let Some((host, port)) = split_host_port(part) else {
-                let message = format!("badly formed election address {part:?} of server {sid}");
+                let message = format!("malformed election address {part:?} of server {sid}");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             };
             if !host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_unspecified()) {
