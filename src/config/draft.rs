@@ -636,12 +636,12 @@ impl Draft {
         entries
     }
 
+    /// Logs only the names of the options: their values can contain passwords.
     pub(super) fn note_jvm_options(&mut self, options: &[String]) {
-        if !options.is_empty() {
-            self.config.notes.push(Note::info(format!(
-                "accepted and ignored, being options of a JVM: {}",
-                options.join(" ")
-            )));
+        let names: Vec<&str> = options.iter().filter_map(|option| option_name(option)).collect();
+        if !names.is_empty() {
+            let text = format!("Ignoring JVM options: {}", names.join(" "));
+            self.config.notes.push(Note::info(text));
         }
     }
 
@@ -655,6 +655,14 @@ impl Draft {
             )));
         }
     }
+}
+
+/// A JVM option up to its first separator: `-javaagent`, `-XX:+UseG1GC`, `-Xmx1g`. `None` for an
+/// argument of the preceding option.
+fn option_name(option: &str) -> Option<&str> {
+    let rest = option.strip_prefix("-XX:").or(option.strip_prefix('-'))?;
+    let value = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "+-_".contains(c));
+    option.strip_suffix(value)
 }
 
 /// Whether Java accepts this value, which our table rejects, when its feature is not in use.

@@ -177,3 +177,16 @@ fn an_invalid_value_is_an_error_only_if_its_feature_is_in_use() {
     assert_eq!(port("secureClientPort=0"), None);
     assert_eq!(port("secureClientPort=0\nssl.keyStore.location=/k"), Some(0));
 }
+
+#[test]
+fn only_the_names_of_ignored_jvm_options_are_logged() {
+    let notes = |flags| -> Vec<String> {
+        load("", flags, &[]).unwrap().notes.into_iter().map(|note| note.text).collect()
+    };
+    let flags = "-Xmx1g -javaagent:/agent.jar=password=secret -agentlib:secret -XX:+UseG1GC \
+                 -XX:OnError=secret --add-opens=secret -cp secret -Xbootclasspath/a:secret";
+    let names = "-Xmx1g -javaagent -agentlib -XX:+UseG1GC -XX:OnError --add-opens -cp \
+                 -Xbootclasspath";
+    assert_eq!(notes(flags), [format!("Ignoring JVM options: {names}")]);
+    assert_eq!(notes("secret"), [""; 0]);
+}
