@@ -374,7 +374,7 @@ mod tests {
             let _ = unsnappy(&sn[..at]);
         }
         let liar = [&sn[..16], &[0, 0, 0, 5, 0x80, 0x80, 0x80, 0x40, 0]].concat();
-        assert!(unsnappy(&liar).unwrap_err().to_string().contains("unreasonably"));
+        assert!(unsnappy(&liar).unwrap_err().to_string().contains("block too large"));
     }
 
     #[test]

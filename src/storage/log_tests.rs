@@ -220,7 +220,7 @@ fn zookeeper_1621_2332_an_empty_or_headerless_file_has_no_records() {
     let mem = disk();
     mem.poke(&path("log.3"), 0, b"ZKSN0123456789012345");
     let error = read_after(&mem, None).unwrap_err().to_string();
-    assert!(error.contains("log.3 is damaged at byte 0: this is no transaction log"), "{error}");
+    assert!(error.contains("log.3 at byte 0: invalid transaction log header"), "{error}");
 }
 
 #[test]
@@ -251,8 +251,8 @@ fn a_record_is_not_cut_off_for_leading_out_of_the_file() {
     }
     let second = 16 + 13 + (1 << 20);
     for (at, rot, says) in [
-        (second + 8, &b"\x01"[..], "a record is whole, but its length is wrong"),
-        (second, &[0x55; 512], "too much follows it for the last write"),
+        (second + 8, &b"\x01"[..], "record is complete, but its length field is wrong"),
+        (second, &[0x55; 512], "too much data to be a torn write"),
     ] {
         let intact = mem.peek(&path("log.1")).unwrap()[at..][..rot.len()].to_vec();
         mem.poke(&path("log.1"), at, rot);
@@ -291,7 +291,7 @@ fn zookeeper_2560_a_write_that_lost_sectors_in_its_middle_is_cut_off() {
     // With more behind it than one batch can be, it is not the last write.
     mem.poke(&path("log.1"), 3029 + 3013 + BATCH_LIMIT as usize, b"x");
     let error = read_after(&mem, None).unwrap_err().to_string();
-    assert!(error.contains("too much follows it for the last write"), "{error}");
+    assert!(error.contains("too much data to be a torn write"), "{error}");
 }
 
 /// The write began in a sector that was there before, and that sector did not arrive.

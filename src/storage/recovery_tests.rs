@@ -123,7 +123,7 @@ fn zookeeper_2325_3056_logs_without_a_snapshot() {
     mem.remove(&dirs().snap_dir().join("snapshot.0")).unwrap();
     let error = recovered(&mem).unwrap_err().to_string();
     assert!(error.contains("No snapshot found, but there are log entries."), "{error}");
-    assert!(error.contains("the logs go up to 0x3"), "{error}");
+    assert!(error.contains("the logs reach 0x3"), "{error}");
     let got = recover(&mem, &dirs(), &trusting(), &|| 0).unwrap();
     assert_eq!((got.last_zxid, history(&got.tree).len()), (3, 3));
     // The next start need not be told; and a leader can still have the log cut.
@@ -323,7 +323,10 @@ fn a_record_that_makes_no_sense_is_refused() {
     log.append(2, &bytes);
     log.commit().unwrap();
     let error = recovered(&mem).unwrap_err().to_string();
-    assert!(error.contains("/l/version-2/log.2 is damaged at byte 16: transaction 0x2"), "{error}");
+    assert!(
+        error.contains("/l/version-2/log.2 at byte 16: cannot decode transaction 0x2"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -397,7 +400,9 @@ fn truncating_to_what_is_unknown_changes_nothing() {
         let truncate = LogCommand::Truncate { zxid, token: 1 };
         let error = worker(&mem, 9).execute([truncate], &mut Vec::new()).unwrap_err().to_string();
         assert!(
-            error.starts_with(&format!("cannot truncate the log in /l/version-2 to 0x{zxid:x}"))
+            error.starts_with(&format!(
+                "Not able to truncate the log in /l/version-2 to 0x{zxid:x}"
+            ))
         );
     }
     assert_eq!(mem.ops(), before);
