@@ -3,7 +3,7 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
-use std::{env, fs, io};
+use std::{env, fs};
 
 use super::draft::Draft;
 use super::error::ConfigError;

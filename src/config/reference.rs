@@ -20,7 +20,7 @@ const MULTI_READ: &str = "
 ## multiRead limits
 
 A request that exceeds a limit fails with BadArguments. The default, 0, means no limit. Set these in
-`zoo.cfg`, or as system properties with the prefix `zookeeper.`.
+`zoo.cfg`, or as system properties (`-Dzookeeper.multiRead.…`).
 
 ";
 
@@ -28,7 +28,7 @@ const TLS: &str = "
 ## TLS keystores, truststores and protocols
 
 Prefix each name with `ssl.` for client connections, or with `ssl.quorum.` for connections between
-servers. Set them in `zoo.cfg`, or as system properties with the additional prefix `zookeeper.`.
+servers. Set them in `zoo.cfg`, or as system properties (`-Dzookeeper.ssl.…`).
 
 ";
 
