@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io, thread};
 
+use super::certificates::{self, Certificate};
 use super::facts::Insight;
 use super::{conf, history};
 use crate::base::sys;
-use crate::config::{Config, QuorumConfig, ServerSpec, TlsFamily};
+use crate::config::{QuorumConfig, ServerSpec};
 use crate::replica::{NodeReport, Replica, Silence};
 use crate::storage::layout;
-use crate::tls;
 
 /// An election takes less.
 const ELECTION_MS: i64 = 5_000;
@@ -55,17 +55,6 @@ pub struct Vitals {
     pub certificates: Vec<Certificate>,
     /// Seconds since 1970.
     pub now: i64,
-}
-
-/// One that this server shows others.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Certificate {
-    /// The setting that names its file.
-    pub setting: String,
-    /// Whose it is.
-    pub name: String,
-    /// Seconds since 1970.
-    pub ends: i64,
 }
 
 /// What may be wrong, the worst first; each has lines of its own.
@@ -285,17 +274,6 @@ fn alerts(insight: &Insight, node: Option<&NodeReport>) -> BTreeMap<Trouble, Str
     alerts
 }
 
-/// The certificates that this server shows.
-fn certificates(config: &Config) -> Vec<Certificate> {
-    let settings = [TlsFamily::Clients, TlsFamily::Servers].into_iter();
-    let settings = settings.filter_map(|family| config.tls_settings(family).ok());
-    let certificate = |settings| {
-        let (name, ends) = tls::Server::own_certificate(&settings)?;
-        Some(Certificate { setting: format!("{}keyStore.location", settings.prefix), name, ends })
-    };
-    settings.filter_map(certificate).collect()
-}
-
 /// Starts the thread that looks, and notes the past. It ends with the process.
 pub fn start(insight: Arc<Insight>) -> io::Result<()> {
     let look = move || {
@@ -305,7 +283,7 @@ pub fn start(insight: Arc<Insight>) -> io::Result<()> {
         loop {
             if next >= next_certificates {
                 next_certificates += CERTIFICATES_EVERY;
-                let found = certificates(&insight.config);
+                let found = certificates::load(&insight.config);
                 insight.history().certificates = found;
             }
             // A look that takes long leaves the others where they were.

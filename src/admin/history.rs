@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::iter;
 use std::time::Duration;
 
-use super::health::Certificate;
+use super::certificates::Certificate;
 use super::json::Json;
 use crate::base::metrics::{SummaryTotal, Totals};
 

@@ -4,6 +4,7 @@
 //! Java: packages `server.command`, `server.admin`, `metrics.prometheus`.
 
 mod access;
+mod certificates;
 mod commands;
 mod conf;
 mod environment;
