@@ -49,9 +49,9 @@ pub fn run(arguments: &[String]) -> ExitCode {
             ExitCode::SUCCESS
         }
         None => {
-            out!("Error contacting service. It is probably not running.");
             let place = format!("{host}:{port}");
             err!("{}", one_line(why(&config, &place, port, &answer)));
+            out!("Error contacting service. It is probably not running.");
             ExitCode::FAILURE
         }
     }
