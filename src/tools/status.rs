@@ -98,14 +98,15 @@ fn find_client_port(config: &Config, dynamic: &str) -> (Vec<&'static str>, Optio
     (said, config.secure_client_port.map(|port| ClientPort { host, port, is_tls: true }))
 }
 
-/// What stands behind the semicolon of a server's own line.
+/// The client port in this server's `server.N=...;plaintext;tls` line, preferring plaintext.
 fn own_client_port(id: i64, text: &str) -> Option<ClientPort> {
     let (entries, _) = properties::parse_lines(text);
     let line = entries.iter().rfind(|entry| entry.key == format!("server.{id}"))?;
-    let (_, client) = line.value.rsplit_once(';')?;
-    let (host, port) = client.rsplit_once(':').unwrap_or(("localhost", client));
-    let host = host.trim().trim_matches(['[', ']']).to_owned();
-    Some(ClientPort { host, port: port.trim().parse().ok()?, is_tls: false })
+    line.value.split(';').skip(1).zip([false, true]).find_map(|(address, is_tls)| {
+        let (host, port) = address.rsplit_once(':').unwrap_or(("localhost", address));
+        let host = host.trim().trim_matches(['[', ']']).to_owned();
+        Some(ClientPort { host, port: port.trim().parse().ok()?, is_tls })
+    })
 }
 
 /// Why there is no mode to tell.
@@ -171,4 +172,23 @@ fn reason(config: &Config) -> Option<String> {
     let answer = ask(host, port, "GET /overview HTTP/1.0\r\n\r\n", &Security::default()).ok()?;
     let text = |before: &str| answer.split_once(before)?.1.split('"').next().map(str::to_owned);
     text("\"troubles\" : [ \"").or_else(|| text("\"headline\" : \""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_line_yields_its_plaintext_port_before_its_tls_port() {
+        for (ports, expected) in [
+            ("", None),
+            (";2181", Some(("localhost", 2181, false))),
+            (";[::1]:2181;2281", Some(("::1", 2181, false))),
+            (";;b:2281", Some(("b", 2281, true))),
+        ] {
+            let found = own_client_port(1, &format!("server.1=a:2888:3888{ports}"));
+            let found = found.as_ref().map(|it| (it.host.as_str(), it.port, it.is_tls));
+            assert_eq!(found, expected, "{ports}");
+        }
+    }
 }
