@@ -1,6 +1,6 @@
-//! Says how the server of a configuration is: `ironkeeper status CONFIG`, which `zkServer.sh
-//! status` runs. Its lines are those of Apache's script; what is more, above all why it does not
-//! serve, goes to standard error. ZOOPIDFILE may name the pid file.
+//! `ironkeeper status CONFIG`, which `zkServer.sh status` runs. Standard output matches Apache's
+//! script. Diagnostics go to standard error, and before the last line of standard output, so that
+//! scripts which merge both streams still find that line last. `ZOOPIDFILE` overrides the PID file.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,7 +16,7 @@ use crate::server::boot;
 use crate::server::logging::one_line;
 use crate::storage::{MemberState, set_aside};
 
-/// Where the server is asked.
+/// The address to query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ClientPort {
     host: String,
@@ -24,7 +24,7 @@ struct ClientPort {
     is_tls: bool,
 }
 
-/// Runs the command with the words that follow `status`.
+/// Runs the command with the arguments that follow `status`.
 pub fn run(arguments: &[String]) -> ExitCode {
     let (config, _) = load::examine(&load::words(arguments));
     let storage = boot::storage_settings(&config);
@@ -33,32 +33,32 @@ pub fn run(arguments: &[String]) -> ExitCode {
     }
     let dynamic = config.dynamic_config_file.as_ref();
     let dynamic = dynamic.and_then(|path| fs::read(path).ok()).unwrap_or_default();
-    let (remarks, found) = find_client_port(&config, &properties::latin1(&dynamic));
-    remarks.iter().for_each(|remark| out!("{remark}"));
+    let (messages, found) = find_client_port(&config, &properties::latin1(&dynamic));
+    messages.iter().for_each(|message| out!("{message}"));
     let Some(ClientPort { host, port, is_tls }) = found else {
         out!("Unable to find either secure or unsecure client port in any configs. Terminating.");
         return ExitCode::FAILURE;
     };
     out!("Client port found: {port}. Client address: {host}. Client SSL: {is_tls}.");
     let security = if is_tls { own_security(&config) } else { Ok(Security::default()) };
-    let answer = security.and_then(|security| ask(&host, port, "srvr", &security));
-    match answer.iter().flat_map(|text| text.lines()).find(|line| line.contains("Mode")) {
+    let response = security.and_then(|security| ask(&host, port, "srvr", &security));
+    match response.iter().flat_map(|text| text.lines()).find(|line| line.contains("Mode")) {
         Some(mode) => {
             recovery_alert(&config).iter().for_each(|alert| err!("{alert}"));
             out!("{mode}");
             ExitCode::SUCCESS
         }
         None => {
-            let place = format!("{host}:{port}");
-            err!("{}", one_line(why(&config, &place, port, &answer)));
+            let address = format!("{host}:{port}");
+            err!("{}", one_line(explain_failure(&config, &address, port, &response)));
             out!("Error contacting service. It is probably not running.");
             ExitCode::FAILURE
         }
     }
 }
 
-/// A server can be asked by TLS with its own files, if the environment names no others. The host
-/// of its certificate is not where it is asked, and whether that is revoked is not the question.
+/// Uses the server's own keystore and truststore unless the environment names others. Skips the
+/// hostname check, since the query usually goes to localhost, and the revocation checks.
 fn own_security(config: &Config) -> io::Result<Security> {
     let mut properties = config.properties.clone();
     for check in ["hostnameVerification", "crl", "ocsp"] {
@@ -67,35 +67,35 @@ fn own_security(config: &Config) -> io::Result<Security> {
     Security::for_questions(properties).map_err(io::Error::other)
 }
 
-/// Looks where Apache's script looks, in its order, and says what it says on the way. `dynamic`:
-/// the file of the membership, if it is not in the configuration file.
+/// Searches in the same order as Apache's script, and also returns the lines that it prints.
+/// `dynamic` is the content of the dynamic configuration file, if any.
 fn find_client_port(config: &Config, dynamic: &str) -> (Vec<&'static str>, Option<ClientPort>) {
     let local = |host: &Option<String>| host.clone().unwrap_or_else(|| "localhost".to_owned());
     if let Some(port) = config.client_port {
         let host = local(&config.client_port_address);
         return (Vec::new(), Some(ClientPort { host, port, is_tls: false }));
     }
-    let mut said = Vec::new();
+    let mut messages = Vec::new();
     if let Some(id) = config.server_id {
         let own = own_client_port(id, &config.config_text).or_else(|| {
-            said.push(
+            messages.push(
                 "Client port not found in static config file. Looking in dynamic config file.",
             );
             own_client_port(id, dynamic)
         });
         if own.is_some() {
-            return (said, own);
+            return (messages, own);
         }
-        said.push("Client port not found in the server configs");
+        messages.push("Client port not found in the server configs");
     } else {
-        said.push(
+        messages.push(
             "myid could not be determined, will not able to locate clientPort in the server \
              configs.",
         );
     }
-    said.push("Client port not found. Looking for secureClientPort in the static config.");
+    messages.push("Client port not found. Looking for secureClientPort in the static config.");
     let host = local(&config.secure_client_port_address);
-    (said, config.secure_client_port.map(|port| ClientPort { host, port, is_tls: true }))
+    (messages, config.secure_client_port.map(|port| ClientPort { host, port, is_tls: true }))
 }
 
 /// The client port in this server's `server.N=...;plaintext;tls` line, preferring plaintext.
@@ -109,48 +109,54 @@ fn own_client_port(id: i64, text: &str) -> Option<ClientPort> {
     })
 }
 
-/// Why there is no mode to tell.
-fn why(config: &Config, place: &str, port: u16, answer: &io::Result<String>) -> String {
+/// Explains why the server reported no mode.
+fn explain_failure(
+    config: &Config,
+    address: &str,
+    port: u16,
+    response: &io::Result<String>,
+) -> String {
     let (pid_file, data) = (pid_file(config), config.data_dir.display());
     let server = processes::working_on(&boot::storage_settings(config).layout.log_dir(), &pid_file);
-    let said = answer.as_ref().map_or("", |text| text.lines().next().unwrap_or_default());
+    let first_line = response.as_ref().map_or("", |text| text.lines().next().unwrap_or_default());
     let is_own = server.as_ref().is_some_and(|server| server.has_port(port));
-    let other = (!is_own && !processes::listeners(port).is_empty())
-        .then(|| format!("another process has the port {port} ('ss -ltnp' tells which)"));
-    match (server, answer) {
-        (_, Ok(_)) if said == NOT_SERVING => {
-            let unknown = "no leader. If that lasts, its log says which voters do not answer";
+    let is_taken = !is_own && !processes::listeners(port).is_empty();
+    let conflict = is_taken
+        .then(|| format!("port {port} is in use by another process (find it with 'ss -ltnp')"));
+    match (server, response) {
+        (_, Ok(_)) if first_line == NOT_SERVING => {
+            let unknown = "No leader. If this persists, check the log for unreachable voters";
             let reason = recovery_alert(config)
-                .or_else(|| reason(config))
+                .or_else(|| admin_server_alert(config))
                 .unwrap_or_else(|| unknown.to_owned());
-            format!("It runs, but does not serve: {reason}")
+            format!("Server is running but not serving requests. {reason}")
         }
-        (Some(server), answer) => {
-            let trouble = other.unwrap_or_else(|| match answer {
-                Ok(_) => format!("says at {place}: '{said}'"),
+        (Some(server), response) => {
+            let problem = conflict.unwrap_or_else(|| match response {
+                Ok(_) => format!("{address} replied '{first_line}'"),
                 Err(error) => format!(
-                    "does not answer at {place}: {error}. It may still be reading them, or have \
-                     been started with another port: its log says more"
+                    "the query to {address} failed: {error}. It may still be loading its data, or \
+                     may use another port; check its log"
                 ),
             });
-            format!("{server} works on the data in {data}, but {trouble}")
+            format!("Server is running as {server} with dataDir {data}, but {problem}")
         }
         (None, _) => {
-            let taken = other.map_or(String::new(), |other| format!(", and {other}"));
+            let conflict = conflict.map_or(String::new(), |conflict| format!(", and {conflict}"));
             let stale = processes::listed(&pid_file).map_or(String::new(), |id| {
-                let ended = format!("process {id} has ended");
-                let state = Process::of(id).map_or(ended, |it| format!("{it} is another one"));
-                format!(". {} is out of date: {state}", pid_file.display())
+                let exited = format!("process {id} has exited");
+                let state = Process::of(id).map_or(exited, |it| format!("{it} is not the server"));
+                format!(". Stale PID file {}: {state}", pid_file.display())
             });
             format!(
-                "No server works on the data in {data}{taken}{stale}. 'zkServer.sh check' tells \
-                 whether one would start"
+                "No server is running with dataDir {data}{conflict}{stale}. Run 'zkServer.sh \
+                 check' to see whether it can start"
             )
         }
     }
 }
 
-/// Where the launch scripts put the number of the process.
+/// The PID file that the launch scripts write.
 pub fn pid_file(config: &Config) -> PathBuf {
     let named = env::var_os("ZOOPIDFILE").filter(|file| !file.is_empty());
     named.map_or_else(|| config.data_dir.join("zookeeper_server.pid"), PathBuf::from)
@@ -162,15 +168,15 @@ fn recovery_alert(config: &Config) -> Option<String> {
     MemberState::load(&*storage.disk, &storage.layout).ok()?.alert()
 }
 
-/// What a server that does not serve says of it by HTTP.
-fn reason(config: &Config) -> Option<String> {
+/// Asks the AdminServer why the server is not serving requests.
+fn admin_server_alert(config: &Config) -> Option<String> {
     let host = match config.admin_server_address.as_str() {
         WILDCARD => "localhost",
         host => host,
     };
     let port = Some(config.admin_server_port).filter(|_| config.admin_enable_server)?;
-    let answer = ask(host, port, "GET /overview HTTP/1.0\r\n\r\n", &Security::default()).ok()?;
-    let text = |before: &str| answer.split_once(before)?.1.split('"').next().map(str::to_owned);
+    let response = ask(host, port, "GET /overview HTTP/1.0\r\n\r\n", &Security::default()).ok()?;
+    let text = |before: &str| response.split_once(before)?.1.split('"').next().map(str::to_owned);
     text("\"troubles\" : [ \"").or_else(|| text("\"headline\" : \""))
 }
 
