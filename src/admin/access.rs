@@ -8,7 +8,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use super::facts::Insight;
+use super::facts::AdminContext;
 use super::http::Request;
 use super::protection::{self, Protection, REQUIRE_IDENTITY};
 use crate::auth::Counts;
@@ -17,14 +17,15 @@ use crate::tls;
 use crate::tree::DataTree;
 use crate::wire::{Acl, Id, perms};
 
-const RIGHTS: [i32; 5] = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
+const PERMISSIONS: [i32; 5] =
+    [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
 
 /// Why a request is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Denied {
     NoCredentials,
     NotAuthenticated,
-    /// The identity is of no scheme in `enforce.auth.schemes`.
+    /// No identity has a scheme listed in `enforce.auth.schemes`.
     WrongScheme,
     NotAuthorized,
     /// Only `world:anyone` grants the permissions for a snapshot or restore.
@@ -48,7 +49,7 @@ impl fmt::Display for Denied {
             Self::NoCredentials => f.write_str("Auth info is missing for the command"),
             Self::NotAuthenticated => f.write_str("Not authenticated"),
             Self::WrongScheme => {
-                f.write_str("this server wants all clients to log in, and by another scheme")
+                f.write_str("Authentication required: use a scheme in enforce.auth.schemes")
             }
             Self::NotAuthorized => f.write_str("Not authorized"),
             Self::Unproven(protection) => write!(
@@ -69,37 +70,37 @@ impl fmt::Display for Denied {
 
 impl std::error::Error for Denied {}
 
-/// The identities of a request that reads znodes. As on the client port, a certificate counts
-/// without being asked for, and a request may have no identity at all.
-pub fn reader(insight: &Insight, request: &Request) -> Result<Vec<Id>, Denied> {
-    let proof = request.header("Authorization");
-    let ids = proof.map(|proof| authenticate(insight, request, proof));
+/// The identities of a request that reads znodes. As on the client port, a certificate
+/// authenticates implicitly, and a request may have no identity at all.
+pub fn reader_ids(context: &AdminContext, request: &Request) -> Result<Vec<Id>, Denied> {
+    let credentials = request.header("Authorization");
+    let ids = credentials.map(|credentials| authenticate(context, request, credentials));
     let mut ids = ids.transpose()?.unwrap_or_default();
-    ids.extend(certificate_ids(insight, request).unwrap_or_default());
-    if passes_enforcement(insight, &ids) { Ok(ids) } else { Err(Denied::WrongScheme) }
+    ids.extend(certificate_ids(context, request).unwrap_or_default());
+    if passes_enforcement(context, &ids) { Ok(ids) } else { Err(Denied::WrongScheme) }
 }
 
 /// Where clients need a certificate, `world:anyone` in a znode's ACL means its holders only.
-pub fn check_read(insight: &Insight, acl: &[Acl], ids: &[Id]) -> Result<(), Denied> {
-    let config = &insight.config;
+pub fn check_read(context: &AdminContext, acl: &[Acl], ids: &[Id]) -> Result<(), Denied> {
+    let config = &context.config;
     let allowed = !protection::requires_identity(config)
         || !protection::clients_need_certificates(config)
         || has_scheme(ids, "x509")
         || has_scheme(ids, "super")
-        || is_named(insight, acl, perms::READ, ids);
+        || is_named(context, acl, perms::READ, ids);
     if allowed { Ok(()) } else { Err(Denied::CertificateRequired) }
 }
 
 /// Whether a request may take or restore a snapshot.
-pub fn check(insight: &Insight, request: &Request) -> Result<(), Denied> {
-    let proof = request.header("Authorization").ok_or(Denied::NoCredentials)?;
-    let ids = authenticate(insight, request, proof)?;
-    let db = insight.db.read();
-    if !has_all_permissions(insight, protection::root_acl(&db.tree), &ids) {
+pub fn check(context: &AdminContext, request: &Request) -> Result<(), Denied> {
+    let credentials = request.header("Authorization").ok_or(Denied::NoCredentials)?;
+    let ids = authenticate(context, request, credentials)?;
+    let db = context.db.read();
+    if !has_all_permissions(context, protection::root_acl(&db.tree), &ids) {
         return Err(Denied::NotAuthorized);
     }
-    let config = &insight.config;
-    if !protection::requires_identity(config) || is_proven(insight, &db.tree, &ids) {
+    let config = &context.config;
+    if !protection::requires_identity(config) || is_proven(context, &db.tree, &ids) {
         return Ok(());
     }
     // With `admin.portUnification`, plain HTTP avoids `admin.needClientAuth`.
@@ -112,32 +113,32 @@ pub fn check(insight: &Insight, request: &Request) -> Result<(), Denied> {
 
 /// A superuser, an administrator of `/`, or a certificate that could read and change every znode
 /// through the client port anyway.
-fn is_proven(insight: &Insight, tree: &DataTree, ids: &[Id]) -> bool {
+fn is_proven(context: &AdminContext, tree: &DataTree, ids: &[Id]) -> bool {
     has_scheme(ids, "super")
-        || is_named(insight, protection::root_acl(tree), perms::ADMIN, ids)
+        || is_named(context, protection::root_acl(tree), perms::ADMIN, ids)
         || (has_scheme(ids, "x509")
-            && passes_enforcement(insight, ids)
-            && protection::chosen_acls(tree).all(|acl| has_all_permissions(insight, acl, ids)))
+            && passes_enforcement(context, ids)
+            && protection::chosen_acls(tree).all(|acl| has_all_permissions(context, acl, ids)))
 }
 
 fn has_scheme(ids: &[Id], scheme: &str) -> bool {
     ids.iter().any(|id| id.scheme == scheme)
 }
 
-fn passes_enforcement(insight: &Insight, ids: &[Id]) -> bool {
-    insight.enforce.as_ref().is_none_or(|enforce| enforce.allows(ids))
+fn passes_enforcement(context: &AdminContext, ids: &[Id]) -> bool {
+    context.enforce.as_ref().is_none_or(|enforce| enforce.allows(ids))
 }
 
-fn has_all_permissions(insight: &Insight, acl: &[Acl], ids: &[Id]) -> bool {
-    // Asked for all at once, one of them would do.
-    RIGHTS.iter().all(|right| insight.auth.check_acl(acl, *right, ids))
+fn has_all_permissions(context: &AdminContext, acl: &[Acl], ids: &[Id]) -> bool {
+    // `check_acl` passes if any bit of a mask is granted, so check each separately.
+    PERMISSIONS.iter().all(|permission| context.auth.check_acl(acl, *permission, ids))
 }
 
 /// Whether an entry that is not for everyone grants the permission. `check_acl` cannot tell: it
 /// passes everything under `skipACL`.
-fn is_named(insight: &Insight, acl: &[Acl], permission: i32, ids: &[Id]) -> bool {
+fn is_named(context: &AdminContext, acl: &[Acl], permission: i32, ids: &[Id]) -> bool {
     let names = |entry: &Id, id: &Id| {
-        let provider = insight.auth.provider(&id.scheme);
+        let provider = context.auth.provider(&id.scheme);
         id.scheme == entry.scheme && provider.is_some_and(|it| it.matches(&id.id, &entry.id))
     };
     acl.iter()
@@ -146,33 +147,37 @@ fn is_named(insight: &Insight, acl: &[Acl], permission: i32, ids: &[Id]) -> bool
 }
 
 /// `digest user:password`, or `ip` or `x509` alone.
-fn authenticate(insight: &Insight, request: &Request, proof: &str) -> Result<Vec<Id>, Denied> {
-    let (scheme, data) = match *proof.split(' ').collect::<Vec<_>>() {
-        ["x509"] | ["x509", _] => return certificate_ids(insight, request),
+fn authenticate(
+    context: &AdminContext,
+    request: &Request,
+    credentials: &str,
+) -> Result<Vec<Id>, Denied> {
+    let (scheme, data) = match *credentials.split(' ').collect::<Vec<_>>() {
+        ["x509"] | ["x509", _] => return certificate_ids(context, request),
         ["ip"] | ["ip", _] => ("ip", ""),
         ["digest", data] => ("digest", data),
         _ => return Err(Denied::NotAuthenticated),
     };
     let address = match request.header("X-Forwarded-For") {
-        Some(way) if insight.config.ip_use_x_forwarded_for => {
-            first_of(way).ok_or(Denied::NotAuthenticated)?
+        Some(forwarded_for) if context.config.ip_use_x_forwarded_for => {
+            original_client(forwarded_for).ok_or(Denied::NotAuthenticated)?
         }
         _ => request.peer,
     };
-    let ids = insight.auth.authenticate(scheme, address, data.as_bytes(), &mut Counts::default());
+    let ids = context.auth.authenticate(scheme, address, data.as_bytes(), &mut Counts::default());
     ids.map_err(|_| Denied::NotAuthenticated)
 }
 
 /// The handshake verifies a certificate with the `ssl.quorum.` settings, but only the client
 /// truststore may vouch for an `x509` identity: another CA could issue the superuser's name.
-fn certificate_ids(insight: &Insight, request: &Request) -> Result<Vec<Id>, Denied> {
-    let settings = insight.config.tls_settings(TlsFamily::Clients).ok();
+fn certificate_ids(context: &AdminContext, request: &Request) -> Result<Vec<Id>, Denied> {
+    let settings = context.config.tls_settings(TlsFamily::Clients).ok();
     let subject = settings.and_then(|it| tls::Server::trusted_subject(&it, &request.certificates));
-    let ids = subject.map(|subject| insight.auth.ids_of_certificate(&subject));
+    let ids = subject.map(|subject| context.auth.ids_of_certificate(&subject));
     ids.filter(|ids| !ids.is_empty()).ok_or(Denied::NotAuthenticated)
 }
 
-/// The client, and not the proxies that it came through.
-fn first_of(way: &str) -> Option<IpAddr> {
-    way.split(',').map(str::trim).find(|address| !address.is_empty())?.parse().ok()
+/// The original client in an `X-Forwarded-For` header.
+fn original_client(forwarded_for: &str) -> Option<IpAddr> {
+    forwarded_for.split(',').map(str::trim).find(|address| !address.is_empty())?.parse().ok()
 }

@@ -1,5 +1,5 @@
-//! The commands that are asked by HTTP: their names, what each needs, what it answers. They print
-//! the facts that four-letter words print. Java: `Commands`, `JettyAdminServer`.
+//! The AdminServer's command table and request routing. The commands report the same state as the
+//! four-letter words. Java: `Commands`, `JettyAdminServer`.
 
 mod backup;
 mod fields;
@@ -7,8 +7,8 @@ mod fields;
 use std::sync::Arc;
 
 use super::access;
-use super::facts::Insight;
-use super::http::{Body, Request, Response, Site};
+use super::facts::AdminContext;
+use super::http::{Body, Handler, Request, Response};
 use super::json::Json;
 use super::page;
 use super::words::NOT_SERVING;
@@ -17,31 +17,34 @@ pub use backup::Backup;
 use fields::Fields;
 
 struct Command {
-    /// The first is the one that its answers bear.
+    /// The primary name, which responses carry, followed by aliases.
     names: &'static [&'static str],
-    /// Only a server that serves can answer.
-    is_of_service: bool,
+    /// The command fails while the server is not serving requests.
+    requires_serving: bool,
     action: Action,
 }
 
 enum Action {
-    Tell(fn(&Insight, &Request) -> Fields),
+    Query(fn(&AdminContext, &Request) -> Fields),
     Snapshot,
     Restore,
 }
 
-const fn always(names: &'static [&'static str], tell: fn(&Insight, &Request) -> Fields) -> Command {
-    Command { names, is_of_service: false, action: Action::Tell(tell) }
+const fn always(
+    names: &'static [&'static str],
+    query: fn(&AdminContext, &Request) -> Fields,
+) -> Command {
+    Command { names, requires_serving: false, action: Action::Query(query) }
 }
 
 const fn serving(
     names: &'static [&'static str],
-    tell: fn(&Insight, &Request) -> Fields,
+    query: fn(&AdminContext, &Request) -> Fields,
 ) -> Command {
-    Command { names, is_of_service: true, action: Action::Tell(tell) }
+    Command { names, requires_serving: true, action: Action::Query(query) }
 }
 
-/// By their first names, as the list at the root of the commands has them.
+/// Sorted by primary name, which is the order of the index page.
 static COMMANDS: [Command; 28] = [
     serving(&["configuration", "conf", "config"], |it, _| fields::configuration(it)),
     serving(&["connection_stat_reset", "crst"], |it, _| {
@@ -61,11 +64,11 @@ static COMMANDS: [Command; 28] = [
     serving(&["monitor", "mntr"], |it, _| fields::monitor(it)),
     serving(&["observer_connection_stat_reset", "orst"], |_, _| Vec::new()),
     serving(&["observers", "obsr"], |it, _| fields::observers(it)),
-    Command { names: &["restore", "rest"], is_of_service: true, action: Action::Restore },
+    Command { names: &["restore", "rest"], requires_serving: true, action: Action::Restore },
     serving(&["ruok"], |_, _| Vec::new()),
     serving(&["server_stats", "srvr"], |it, _| fields::server_stats(it)),
     always(&["set_trace_mask", "stmk"], fields::set_trace_mask),
-    Command { names: &["snapshot", "snap"], is_of_service: true, action: Action::Snapshot },
+    Command { names: &["snapshot", "snap"], requires_serving: true, action: Action::Snapshot },
     serving(&["stat_reset", "srst"], |it, _| {
         it.reset_stats();
         Vec::new()
@@ -83,20 +86,20 @@ static COMMANDS: [Command; 28] = [
     always(&["zabstate"], |it, _| fields::zab_state(it)),
 ];
 
-/// The commands below `admin.commandURL`.
+/// Serves the commands under `admin.commandURL`, and the web page at all other paths.
 pub struct Commands {
-    insight: Arc<Insight>,
+    context: Arc<AdminContext>,
     backup: Backup,
 }
 
 impl Commands {
-    pub fn new(insight: Arc<Insight>, backup: Backup) -> Self {
-        Self { insight, backup }
+    pub fn new(context: Arc<AdminContext>, backup: Backup) -> Self {
+        Self { context, backup }
     }
 
-    /// Links to all of them.
+    /// The index page, with a link to each command.
     fn list(&self) -> Response {
-        let url = &self.insight.config.admin_command_url;
+        let url = &self.context.config.admin_command_url;
         let link = |command: &Command| {
             let name = command.names[0];
             format!("<a href=\"{url}/{name}\">{name}</a>\n<br/>\n")
@@ -113,49 +116,59 @@ impl Commands {
             return failure(200, name, format!("Unknown command: {name}"));
         };
         let is_monitor = command.names[0] == "monitor";
-        if command.is_of_service && self.insight.serving() == Serving::No {
-            // Tools know by that status that there are no values.
+        if command.requires_serving && self.context.serving() == Serving::No {
+            // Monitoring tools rely on this status to detect that there are no values.
             return failure(if is_monitor { 500 } else { 200 }, name, NOT_SERVING.to_owned());
         }
-        if !matches!(command.action, Action::Tell(_))
-            && let Err(denied) = access::check(&self.insight, request)
+        if !matches!(command.action, Action::Query(_))
+            && let Err(denied) = access::check(&self.context, request)
         {
             log::warn!("Rejected AdminServer command {name} from {}: {denied}", request.peer);
             return failure(denied.status(), name, denied.to_string());
         }
-        let own_name = command.names[0];
-        let wrong_method =
-            |right| failure(500, own_name, format!("{own_name} is asked by {right}"));
+        let primary_name = command.names[0];
+        let wrong_method = |method| {
+            failure(
+                500,
+                primary_name,
+                format!("Method not allowed: {primary_name} requires {method}"),
+            )
+        };
         match (&command.action, request.method == "POST") {
-            (Action::Restore, true) => self.backup.restore(&self.insight, body),
+            (Action::Restore, true) => self.backup.restore(&self.context, body),
             (Action::Restore, false) => wrong_method("POST"),
             (_, true) => wrong_method("GET"),
-            (Action::Tell(tell), _) => answer(200, own_name, tell(&self.insight, request)),
-            (Action::Snapshot, _) => self.backup.snapshot(&self.insight, request),
+            (Action::Query(query), _) => respond(200, primary_name, query(&self.context, request)),
+            (Action::Snapshot, _) => self.backup.snapshot(&self.context, request),
         }
     }
 }
 
-impl Site for Commands {
-    fn answer(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
+impl Handler for Commands {
+    fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
         match request.method.as_str() {
             "GET" | "HEAD" | "POST" => {}
-            "TRACE" => return Response::refusal(403, "TRACE is forbidden"),
-            other => return Response::refusal(405, format!("{other}: only GET, HEAD and POST do")),
+            "TRACE" => return Response::error(403, "TRACE is forbidden"),
+            other => {
+                return Response::error(
+                    405,
+                    format!("Method not allowed: {other}. Use GET, HEAD or POST"),
+                );
+            }
         }
-        let url = &self.insight.config.admin_command_url;
+        let url = &self.context.config.admin_command_url;
         match request.path.strip_prefix(url.as_str()) {
             Some("" | "/") => self.list(),
             Some(rest) if rest.starts_with('/') => self.run(&rest[1..], request, body),
-            _ => page::answer(&self.insight, request).unwrap_or_else(|| {
-                Response::refusal(404, format!("there is nothing here: commands are at {url}"))
+            _ => page::handle(&self.context, request).unwrap_or_else(|| {
+                Response::error(404, format!("Not found. Commands are under {url}"))
             }),
         }
     }
 }
 
-/// Every answer ends with the name of the command and what went wrong, if anything.
-fn answer(status: u16, name: &str, mut fields: Fields) -> Response {
+/// Appends the `command` and `error` keys that every response has.
+fn respond(status: u16, name: &str, mut fields: Fields) -> Response {
     let has_error = fields.iter().any(|(key, _)| key == "error");
     fields.push(("command".to_owned(), name.into()));
     if !has_error {
@@ -164,7 +177,7 @@ fn answer(status: u16, name: &str, mut fields: Fields) -> Response {
     Response::text(status, "application/json", Json::Object(fields).to_string())
 }
 
-fn failure(status: u16, name: &str, why: String) -> Response {
-    let fields = [("command", name.into()), ("error", why.into())];
+fn failure(status: u16, name: &str, message: String) -> Response {
+    let fields = [("command", name.into()), ("error", message.into())];
     Response::text(status, "application/json", Json::object(fields).to_string())
 }

@@ -7,7 +7,7 @@ use super::{full_version, host};
 const NONE: &str = "<NA>";
 
 pub fn values() -> [(&'static str, String); 18] {
-    let here = host::surroundings();
+    let here = host::host_facts();
     let memory = host::memory();
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",

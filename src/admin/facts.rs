@@ -1,5 +1,5 @@
-//! The facts about a running server, typed: whoever prints them does so in a way of his own.
-//! Gathered on the admin thread, which waits for the others only so long.
+//! Collects the state of a running server as typed values; other modules format them. Queries to
+//! the commit and I/O threads have timeouts.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -20,14 +20,14 @@ use crate::tree::{
     DataTree, Db, LIMITS, NodeId, QUOTA_ROOT, STATS, StatsTrack, WatcherId, Watches,
 };
 
-/// How long to wait for the I/O threads to tell of their connections.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long to wait for the I/O threads to report their connections.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sessions and the paths that each has, both in order.
+/// Session IDs with their paths, both sorted.
 pub type PathsBySession = Vec<(i64, Vec<String>)>;
 
-/// Where the facts are.
-pub struct Insight {
+/// Handles to the parts of the server that four-letter words, the AdminServer and metrics read.
+pub struct AdminContext {
     pub config: Arc<Config>,
     pub db: Arc<Db>,
     pub metrics: Arc<metrics::Registry>,
@@ -36,15 +36,18 @@ pub struct Insight {
     pub clients: Clients,
     pub auth: Arc<AuthSchemes>,
     pub enforce: Option<EnforceAuth>,
-    /// Java's `ZooTrace` mask. Nothing here looks at it; tools may set and read it.
+    /// Java's `ZooTrace` mask. Tools can set and read it, but it has no effect.
     pub trace_mask: AtomicI64,
     pub history: Mutex<History>,
 }
 
-/// Java's at start.
+#[doc(hidden)]
+pub use AdminContext as Insight;
+
+/// Java's initial trace mask.
 pub const DEFAULT_TRACE_MASK: i64 = 306;
 
-impl Insight {
+impl AdminContext {
     pub fn serving(&self) -> Serving {
         self.view.serving()
     }
@@ -82,23 +85,24 @@ impl Insight {
         self.metrics.reset();
     }
 
-    /// The newest snapshot: its zxid, and when it was written, seconds since 1970.
+    /// The zxid of the newest snapshot and its modification time, in seconds since the Unix epoch.
     pub fn last_snapshot(&self) -> Option<(i64, i64)> {
         let [dir, _] = conf::directories(&self.config);
         let files = fs::read_dir(dir).ok()?.flatten();
         let snapshots = files.filter_map(|file| {
             let zxid = layout::snapshot_zxid(file.file_name().to_str()?)?;
-            let written = file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-            Some((zxid, written.as_secs() as i64))
+            let modified =
+                file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+            Some((zxid, modified.as_secs() as i64))
         });
         snapshots.max()
     }
 
     pub fn connections(&self) -> Vec<ConnInfo> {
-        self.clients.inspect(PATIENCE)
+        self.clients.inspect(INSPECT_TIMEOUT)
     }
 
-    /// `None` while the role changes, or when the commit thread does not answer.
+    /// `None` during a role change, or if the commit thread does not respond.
     pub fn sessions(&self) -> Option<SessionDump> {
         self.status.inspect(Replica::session_dump).flatten()
     }
@@ -107,14 +111,14 @@ impl Insight {
         ephemerals(&self.db.read().tree)
     }
 
-    /// The data watches.
+    /// The paths with data watches, by session.
     pub fn watches(&self) -> PathsBySession {
-        // Copied, so that the tables are not held for long.
+        // Copy the watches to release the lock quickly.
         let watches = watch_list(&self.db.read().watches());
         by_session(watches, &self.connections())
     }
 
-    /// The membership in force, if it is known.
+    /// The active ensemble configuration, if known.
     pub fn membership(&self) -> Option<Arc<QuorumConfig>> {
         self.config.distributed.then(|| self.status.inspect(|node| node.membership())).flatten()
     }
@@ -135,7 +139,7 @@ pub fn watch_list(watches: &Watches) -> Vec<(WatcherId, Vec<String>)> {
     watches.by_watcher().map(|(w, paths)| (w, paths.map(str::to_owned).collect())).collect()
 }
 
-/// A watcher whose connection has just gone is left out.
+/// Groups watches by session, skipping those whose connection has just closed.
 pub fn by_session(
     watches: Vec<(WatcherId, Vec<String>)>,
     connections: &[ConnInfo],
@@ -150,15 +154,15 @@ pub fn by_session(
     found
 }
 
-/// What the server does, all at about the same moment.
+/// The state of the server. The parts are read one after another, not atomically.
 #[derive(Debug)]
 pub struct State {
     pub serving: Serving,
     pub role: RoleReport,
-    /// `None` when the commit thread does not answer: what only it knows is left out.
+    /// `None` if the commit thread does not respond.
     pub node: Option<NodeReport>,
     pub uptime_ms: i64,
-    /// On the node's clock, ms.
+    /// The replica's monotonic clock, in milliseconds.
     pub now: i64,
     pub net: NetTotals,
     pub tree: TreeFacts,
@@ -167,7 +171,7 @@ pub struct State {
     pub totals: Totals,
 }
 
-/// What is counted in the tree.
+/// Statistics of the data tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TreeFacts {
     pub last_zxid: i64,
@@ -180,7 +184,7 @@ pub struct TreeFacts {
 }
 
 impl TreeFacts {
-    /// Lets go of the lock: whoever gathers further facts must not keep writers waiting.
+    /// Holds the read lock only during this call, so that further queries do not block writers.
     pub fn of(db: &Db) -> Self {
         let db = db.read();
         let tree = &db.tree;
@@ -196,10 +200,10 @@ impl TreeFacts {
     }
 }
 
-/// Limits and usage below one child of the root, added up. Java: `QuotaMetricsUtils`.
+/// The summed quota limits and usage of one top-level znode. Java: `QuotaMetricsUtils`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Quota {
-    /// Bytes and count; `None` where there is no such node.
+    /// Bytes and znode count; `None` if there is no such quota znode.
     pub limits: Option<(i64, i64)>,
     pub usage: Option<(i64, i64)>,
 }
@@ -217,13 +221,13 @@ fn quotas(tree: &DataTree) -> BTreeMap<String, Quota> {
     found
 }
 
-/// Without recursion: clients decide how deep the tree is.
+/// Iterative, because clients control the depth of the tree.
 fn add_quotas(tree: &DataTree, top: NodeId, quota: &mut Quota) {
-    let mut waiting: Vec<NodeId> = tree.child_ids(top).collect();
-    while let Some(id) = waiting.pop() {
+    let mut pending: Vec<NodeId> = tree.child_ids(top).collect();
+    while let Some(id) = pending.pop() {
         let node = tree.node(id);
         if node.num_children() > 0 {
-            waiting.extend(tree.child_ids(id));
+            pending.extend(tree.child_ids(id));
             continue;
         }
         let track = StatsTrack::parse(node.data().unwrap_or_default());

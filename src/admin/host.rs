@@ -1,17 +1,17 @@
-//! What the process and the machine under it look like. What cannot be found out is not an error.
-//! Java: `OSMXBean`, `Environment`, `FileTxnSnapLog`'s directory sizes.
+//! Information about the process and the host. Unavailable values are not errors. Java: `OSMXBean`,
+//! `Environment`, `FileTxnSnapLog`'s directory sizes.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Open file descriptors of this process; −1 if nobody knows.
+/// The number of open file descriptors of this process, or −1 if unknown.
 pub fn open_files() -> i64 {
     // One of them is the directory being read.
     fs::read_dir("/proc/self/fd").map_or(-1, |entries| entries.count() as i64 - 1)
 }
 
-/// How many it may have; −1 if nobody knows.
+/// The soft limit on open file descriptors, or −1 if unknown.
 pub fn max_open_files() -> i64 {
     let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
@@ -22,7 +22,7 @@ pub fn max_open_files() -> i64 {
     }
 }
 
-/// Bytes of all files below a directory, or of the file; files that vanish meanwhile count nothing.
+/// The size of a file, or of all files under a directory. Files deleted meanwhile count as 0.
 pub fn directory_size(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| directory_size(&entry.path())).sum(),
@@ -30,10 +30,10 @@ pub fn directory_size(path: &Path) -> u64 {
     }
 }
 
-/// Whether something is mounted at this very path, which begins at the root.
+/// Whether this absolute path is a mount point.
 pub fn is_mount(path: &Path) -> bool {
     let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
-    // What would break its lines is octal there.
+    // `mountinfo` escapes these characters in octal.
     let escaped: String = (path.to_string_lossy().chars())
         .map(|c| match c {
             ' ' | '\t' | '\n' | '\\' => format!("\\{:03o}", c as u32),
@@ -44,7 +44,7 @@ pub fn is_mount(path: &Path) -> bool {
     mounts.lines().any(|line| line.split(' ').nth(4) == Some(&escaped))
 }
 
-/// Who and where the process is.
+/// The host, user and working directory of the process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostFacts {
     pub host_name: String,
@@ -54,41 +54,44 @@ pub struct HostFacts {
     pub directory: PathBuf,
 }
 
-/// Answers with `?` what it cannot find out.
-pub fn surroundings() -> HostFacts {
-    let kernel_says = |name: &str| {
+/// Unknown values are `?`.
+pub fn host_facts() -> HostFacts {
+    let sysctl = |name: &str| {
         let text = fs::read_to_string(format!("/proc/sys/kernel/{name}"));
         text.map_or("?".to_owned(), |text| text.trim().to_owned())
     };
     let (user, home) = user().unwrap_or(("?".to_owned(), "?".to_owned()));
     HostFacts {
-        host_name: kernel_says("hostname"),
-        kernel: kernel_says("osrelease"),
+        host_name: sysctl("hostname"),
+        kernel: sysctl("osrelease"),
         user,
         home,
         directory: std::env::current_dir().unwrap_or_else(|_| "?".into()),
     }
 }
 
-/// Name and home of the user that the process runs as.
+#[doc(hidden)]
+pub use host_facts as surroundings;
+
+/// The name and home directory of the user that the process runs as.
 fn user() -> Option<(String, String)> {
     let uid = fs::metadata("/proc/self").ok()?.uid().to_string();
     let users = fs::read_to_string("/etc/passwd").ok()?;
     let mut fields = users.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    let mine = fields.find(|fields| fields.get(2) == Some(&uid.as_str()))?;
-    Some((mine.first()?.to_string(), mine.get(5)?.to_string()))
+    let entry = fields.find(|fields| fields.get(2) == Some(&uid.as_str()))?;
+    Some((entry.first()?.to_string(), entry.get(5)?.to_string()))
 }
 
 /// Memory in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// Of the machine, for whoever asks for it.
+    /// The host's `MemAvailable`.
     pub available: u64,
-    /// Of the machine.
+    /// The host's `MemTotal`.
     pub total: u64,
-    /// Of this process.
+    /// The resident set size of this process.
     pub resident: u64,
-    /// What it has addresses for.
+    /// The virtual memory size of this process.
     pub virtual_size: u64,
 }
 
@@ -106,7 +109,7 @@ pub fn memory() -> Memory {
 /// The value of a line `Name:   123 kB`, in bytes.
 fn kilobytes(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-    let number = line.split_whitespace().next().and_then(|word| word.parse::<u64>().ok());
+    let number = line.split_whitespace().next().and_then(|field| field.parse::<u64>().ok());
     number.unwrap_or(0) * 1024
 }
 
@@ -115,16 +118,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_is_understood() {
+    fn parses_proc_files() {
         assert!((3..=max_open_files()).contains(&open_files()));
         let memory = memory();
         assert!(memory.resident > 0 && memory.available <= memory.total, "{memory:?}");
-        let here = surroundings();
-        assert!(here.directory.is_absolute() && !here.kernel.is_empty(), "{here:?}");
+        let host = host_facts();
+        assert!(host.directory.is_absolute() && !host.kernel.is_empty(), "{host:?}");
     }
 
     #[test]
-    fn sizes_add_up_over_sub_directories() {
+    fn directory_size_includes_subdirectories() {
         let dir = std::env::temp_dir().join(format!("ironkeeper-host-{}", std::process::id()));
         fs::create_dir_all(dir.join("a/b")).unwrap();
         fs::write(dir.join("x"), [0; 5]).unwrap();

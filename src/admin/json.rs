@@ -1,11 +1,11 @@
-//! JSON as the Java server's commands print it: two spaces a level, lists in one line.
+//! JSON in the layout of Java's AdminServer: two-space indentation, arrays on one line.
 //! Java: `JsonOutputter`, Jackson's `DefaultPrettyPrinter`.
 
 use std::fmt::{self, Write as _};
 
 use super::Value;
 
-/// See the module.
+/// A JSON value. Objects keep the order of their keys.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Json {
     Null,
@@ -16,7 +16,7 @@ pub enum Json {
 }
 
 impl Json {
-    /// Keys in the given order.
+    /// An object with its keys in the given order.
     pub fn object<K: ToString>(fields: impl IntoIterator<Item = (K, Json)>) -> Self {
         Self::Object(fields.into_iter().map(|(key, value)| (key.to_string(), value)).collect())
     }
@@ -122,9 +122,9 @@ impl From<bool> for Json {
 mod tests {
     use super::*;
 
-    /// Against what Jackson prints.
+    /// The expected text is Jackson's output.
     #[test]
-    fn the_layout_is_jackson_s() {
+    fn layout_matches_jackson() {
         let inner = Json::object([("x", Json::from(1_i64)), ("y", Json::List(vec![]))]);
         let json = Json::object([
             ("list", Json::List(vec![inner.clone(), inner])),

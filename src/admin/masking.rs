@@ -14,13 +14,13 @@ fn is_secret(key: &str) -> bool {
         || ["secret", "storepass", "keypass"].iter().any(|end| key.ends_with(end))
 }
 
-/// The value of a setting as it may be shown.
+/// The value of a setting, with secrets masked.
 pub fn value(key: &str, value: &str) -> String {
     if is_secret(key) { HIDDEN.to_owned() } else { mask_lines(value) }
 }
 
-/// A configuration file as it may be shown. The parser that reads the file finds the secret
-/// entries, so every syntax that sets a password also hides it.
+/// A configuration file, with secrets masked. It uses the configuration parser to find them, so
+/// every syntax that sets a password is covered.
 pub fn file(text: &str) -> String {
     let (entries, _) = properties::parse_lines(text);
     let (mut shown, mut done) = (String::new(), 0);
@@ -32,7 +32,8 @@ pub fn file(text: &str) -> String {
     shown + &mask_lines(&text[done..])
 }
 
-/// One line in place of all `lines` of an entry, with its own separator if the key is plain.
+/// Replaces the `lines` of an entry with one masked line, keeping the separator if the key has no
+/// escapes.
 fn mask_entry(entry: &Entry, lines: &str) -> String {
     let after_key = lines.trim_start_matches(BLANKS).strip_prefix(&entry.key);
     match after_key.filter(|rest| rest.starts_with(SEPARATORS)) {

@@ -37,7 +37,9 @@ use crate::transport::Listener;
 use commands::{Backup, Commands};
 use prometheus::Metrics;
 
-pub use facts::{DEFAULT_TRACE_MASK, Insight};
+#[doc(hidden)]
+pub use facts::Insight;
+pub use facts::{AdminContext, DEFAULT_TRACE_MASK};
 pub use json::Json;
 pub use status::Status;
 pub use words::NOT_SERVING;
@@ -55,50 +57,50 @@ pub fn full_version() -> String {
     format!("{ZOOKEEPER_RELEASE}-{revision}, built on {RELEASED}")
 }
 
-/// Starts the thread that tells the log of trouble, and the admin thread, which ends with the last
+/// Starts the health thread, which logs alerts, and the admin thread, which exits with the last
 /// I/O thread.
-pub fn start(insight: Arc<Insight>, asked: Receiver<FourLetterWord>) -> io::Result<()> {
-    health::start(Arc::clone(&insight))?;
-    let mut words = words::Words::new(insight);
+pub fn start(context: Arc<AdminContext>, asked: Receiver<FourLetterWord>) -> io::Result<()> {
+    health::start(Arc::clone(&context))?;
+    let mut words = words::Words::new(context);
     let answer = move || asked.iter().for_each(|word| words.answer(&word));
     thread::Builder::new().name("admin".into()).spawn(answer).map(drop)
 }
 
 /// Lets Prometheus scrape the metrics if the configuration says so.
-pub fn start_metrics(insight: &Arc<Insight>) -> io::Result<Option<Listener>> {
-    let config = &insight.config;
+pub fn start_metrics(context: &Arc<AdminContext>) -> io::Result<Option<Listener>> {
+    let config = &context.config;
     if !config.metrics_provider.ends_with(".PrometheusMetricsProvider") {
         return Ok(None);
     }
-    let place = http::Place {
-        whom: "Prometheus",
+    let http_config = http::HttpConfig {
+        label: "Prometheus",
         address: Address::new(&config.metrics_http_host, config.metrics_http_port),
-        patience: Duration::from_secs(30),
+        timeout: Duration::from_secs(30),
         https: None,
     };
-    http::open(&place, Metrics::new(Arc::clone(insight))).map(Some)
+    http::open(&http_config, Metrics::new(Arc::clone(context))).map(Some)
 }
 
 /// Answers commands by HTTP, unless that is switched off. Java: `JettyAdminServer`.
 pub fn start_http(
-    insight: &Arc<Insight>,
+    context: &Arc<AdminContext>,
     https: Option<tls::Server>,
 ) -> io::Result<Option<Listener>> {
-    let config = &insight.config;
+    let config = &context.config;
     if !config.admin_enable_server {
         return Ok(None);
     }
-    let place = http::Place {
-        whom: "HTTP commands",
+    let http_config = http::HttpConfig {
+        label: "AdminServer requests",
         address: Address::new(&config.admin_server_address, config.admin_server_port),
-        patience: Duration::from_millis(config.admin_idle_timeout_ms.max(1).into()),
+        timeout: Duration::from_millis(config.admin_idle_timeout_ms.max(1).into()),
         https: https.map(|server| {
-            let (only, metrics) = (config.admin_force_https, insight.metrics.shard().into());
-            http::Https { server, only, metrics }.into()
+            let (required, metrics) = (config.admin_force_https, context.metrics.shard().into());
+            http::Https { server, required, metrics }.into()
         }),
     };
-    let backup = Backup::new(config, insight.metrics.shard());
-    http::open(&place, Commands::new(Arc::clone(insight), backup)).map(Some)
+    let backup = Backup::new(config, context.metrics.shard());
+    http::open(&http_config, Commands::new(Arc::clone(context), backup)).map(Some)
 }
 
 /// A value of a metric, a setting or the state.

@@ -1,5 +1,5 @@
-//! The server's own pages, for who has no dashboard: files that are part of the program, and the
-//! facts that they ask for. What a server does not know of the others is left out.
+//! The built-in web page: its embedded static files and the JSON that they fetch. It shows only
+//! what this server knows about the other members.
 
 mod node;
 
@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::facts::{Insight, State};
+use super::facts::{AdminContext, State};
 use super::http::{Request, Response};
 use super::json::Json;
 use super::{full_version, health, monitor};
@@ -17,7 +17,7 @@ use crate::quorum::QuorumVerifier;
 use crate::quorum::leader::Contact;
 use crate::replica::NodeReport;
 
-/// Path, media type and text.
+/// The path, content type and content of each static file.
 const FILES: [(&str, &str, &str); 6] = [
     ("/", HTML, include_str!("page/page.html")),
     ("/page.css", "text/css;charset=utf-8", include_str!("page/page.css")),
@@ -29,33 +29,33 @@ const FILES: [(&str, &str, &str); 6] = [
 const HTML: &str = "text/html;charset=utf-8";
 const SCRIPT: &str = "text/javascript;charset=utf-8";
 
-/// Whatever clients may have written into names: a browser runs and loads nothing but our files.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+/// Clients control znode names and data, so the browser may load and run only our own files.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'";
 
-/// Clients that are shown, by address.
-const CLIENTS: usize = 10;
+/// The number of client addresses shown.
+const TOP_CLIENTS: usize = 10;
 
-/// `None` if nothing is at this path.
-pub fn answer(insight: &Insight, request: &Request) -> Option<Response> {
+/// Returns `None` for an unknown path.
+pub fn handle(context: &AdminContext, request: &Request) -> Option<Response> {
     let json = |status, json: Json| Response::text(status, "application/json", json.to_string());
     let mut response = match request.path.as_str() {
-        "/tree" | "/node" if !insight.config.admin_tree_enabled => {
-            Response::refusal(404, "nobody can look into the nodes here: admin.tree.enabled=false")
+        "/tree" | "/node" if !context.config.admin_tree_enabled => {
+            Response::error(404, "The znode browser is disabled. Set admin.tree.enabled=true")
         }
-        "/overview" => json(200, overview(insight)),
-        "/node" => match node::read(insight, request) {
+        "/overview" => json(200, overview(context)),
+        "/node" => match node::read(context, request) {
             Ok(node) => json(200, node),
-            Err((status, why)) => json(status, Json::object([("error", why.into())])),
+            Err((status, message)) => json(status, Json::object([("error", message.into())])),
         },
         path => {
-            let (_, kind, text) = FILES.iter().find(|(own, ..)| *own == path)?;
+            let (_, kind, text) = FILES.iter().find(|(route, ..)| *route == path)?;
             Response::text(200, kind, *text)
         }
     };
     response.headers = vec![
-        ("Content-Security-Policy", POLICY.to_owned()),
+        ("Content-Security-Policy", CONTENT_SECURITY_POLICY.to_owned()),
         ("X-Content-Type-Options", "nosniff".to_owned()),
         ("Referrer-Policy", "no-referrer".to_owned()),
         ("Cache-Control", "no-store".to_owned()),
@@ -63,14 +63,14 @@ pub fn answer(insight: &Insight, request: &Request) -> Option<Response> {
     Some(response)
 }
 
-fn overview(insight: &Insight) -> Json {
-    let state = insight.state();
-    let config = &insight.config;
-    let view = View::new(config, &state);
+fn overview(context: &AdminContext) -> Json {
+    let state = context.state();
+    let config = &context.config;
+    let view = EnsembleView::new(config, &state);
     let (level, headline) = view.headline();
-    let troubles = health::sentences(insight, state.node.as_ref());
-    let level = if level == "good" && !troubles.is_empty() { "poor" } else { level };
-    let history = insight.history().json();
+    let alerts = health::alert_messages(context, state.node.as_ref());
+    let level = if level == "good" && !alerts.is_empty() { "poor" } else { level };
+    let history = context.history().json();
     let count = |n: usize| Json::from(n);
     Json::object([
         ("level", Json::from(level)),
@@ -78,7 +78,7 @@ fn overview(insight: &Insight) -> Json {
         ("id", config.server_id.map_or(Json::Null, Json::from)),
         ("version", full_version().split(',').next().unwrap_or_default().into()),
         ("uptime_ms", state.uptime_ms.into()),
-        ("troubles", Json::list(troubles)),
+        ("troubles", Json::list(alerts)),
         ("members", Json::List(view.members())),
         ("leader_page", view.leader_page(config).map_or(Json::Null, Json::from)),
         ("sessions", count(state.tree.sessions)),
@@ -88,18 +88,18 @@ fn overview(insight: &Insight) -> Json {
         ("ephemerals", count(state.tree.ephemerals)),
         ("data_bytes", state.tree.data_size.into()),
         ("waiting", state.net.outstanding.into()),
-        ("clients", clients(&insight.connections())),
+        ("clients", clients(&context.connections())),
         ("history", history),
         ("has_tree", config.admin_tree_enabled.into()),
     ])
 }
 
 /// The ensemble as this server sees it.
-struct View<'a> {
+struct EnsembleView<'a> {
     me: i64,
     mode: &'static str,
     serving: Serving,
-    /// `None` while the commit thread does not answer.
+    /// `None` if the commit thread does not respond.
     node: Option<&'a NodeReport>,
     /// `None` for a standalone server.
     membership: Option<&'a QuorumConfig>,
@@ -108,7 +108,7 @@ struct View<'a> {
     now: i64,
 }
 
-impl<'a> View<'a> {
+impl<'a> EnsembleView<'a> {
     fn new(config: &Config, state: &'a State) -> Self {
         Self {
             me: config.server_id.unwrap_or(-1),
@@ -122,39 +122,39 @@ impl<'a> View<'a> {
         }
     }
 
-    /// How good things are, and what they are, in a line.
+    /// The health level and a one-line summary.
     fn headline(&self) -> (&'static str, String) {
         let Some(node) = self.node else {
-            return ("bad", "This server is too busy to tell its state".to_owned());
+            return ("bad", "Server is too busy to report its state".to_owned());
         };
         let Some(membership) = self.membership else {
             return match self.serving {
-                Serving::No => ("bad", "This server does not serve yet".to_owned()),
-                _ => ("good", "This server works alone".to_owned()),
+                Serving::No => ("bad", "Not serving requests yet".to_owned()),
+                _ => ("good", "Standalone server".to_owned()),
             };
         };
         let voters: Vec<i64> = membership.participants().map(|server| server.id).collect();
-        let is_here = |id: i64| match self.mode {
+        let is_up = |id: i64| match self.mode {
             "leader" => id == self.me || node.contacts.iter().any(|c| c.sid == id && c.is_synced),
             _ => !node.is_silent(id),
         };
-        let here = voters.iter().filter(|id| is_here(**id)).count();
+        let up = voters.iter().filter(|id| is_up(**id)).count();
         let kind = if voters.len() == membership.servers.len() { "servers" } else { "voters" };
-        let (count, all) = (format!("{here} of {} {kind}", voters.len()), here == voters.len());
+        let (count, all) = (format!("{up} of {} {kind}", voters.len()), up == voters.len());
         let level = if all { "good" } else { "poor" };
         match (self.mode, node.leader) {
             ("leader", _) => {
                 let quorums = QuorumVerifier::new(membership.clone().into());
-                let may_fail = |gone: i64| quorums.is_quorum(|id| id != gone && is_here(id));
-                let is_safe = all || voters.iter().all(|id| may_fail(*id));
-                let more = if is_safe { "" } else { ". None of them may fail now" };
-                (level, format!("{count}; this one leads{more}"))
+                let tolerates = |failed: i64| quorums.is_quorum(|id| id != failed && is_up(id));
+                let is_safe = all || voters.iter().all(|id| tolerates(*id));
+                let warning = if is_safe { "" } else { ". One more failure can lose the quorum" };
+                (level, format!("Leader: {count} in sync{warning}"))
             }
             ("follower" | "observer", Some(leader)) => {
-                (level, format!("{count} in reach; server {leader} leads"))
+                (level, format!("{count} reachable; server {leader} is the leader"))
             }
-            ("read-only", _) => ("bad", format!("No leader, so only reads: {count} in reach")),
-            _ => ("bad", format!("No leader: {count} in reach")),
+            ("read-only", _) => ("bad", format!("No leader, read-only mode: {count} reachable")),
+            _ => ("bad", format!("No leader: {count} reachable")),
         }
     }
 
@@ -167,8 +167,8 @@ impl<'a> View<'a> {
         let contacts = self.node.iter().flat_map(|node| &node.contacts);
         let contact = contacts.copied().find(|contact| contact.sid == server.id);
         let is_me = server.id == self.me;
-        let (is_well, does) = self.does(server, contact);
-        let (zxid, behind) = contact.and_then(|contact| contact.log).unzip();
+        let (is_healthy, state) = self.member_state(server, contact);
+        let (zxid, lag) = contact.and_then(|contact| contact.log).unzip();
         let zxid = if is_me { Some(self.zxid) } else { zxid };
         let heard = contact.map(|contact| (self.now - contact.heard).max(0));
         let or_null = |value: Option<i64>| value.map_or(Json::Null, Json::from);
@@ -177,86 +177,90 @@ impl<'a> View<'a> {
             ("id", Json::from(server.id)),
             ("is_me", is_me.into()),
             ("host", host.into()),
-            ("is_well", is_well.map_or(Json::Null, Json::from)),
-            ("does", does.into()),
+            ("is_well", is_healthy.map_or(Json::Null, Json::from)),
+            ("does", state.into()),
             ("zxid", zxid.map_or(Json::Null, |zxid| format!("0x{zxid:x}").into())),
-            ("behind", or_null(behind)),
+            ("behind", or_null(lag)),
             ("heard_ms", or_null(heard)),
         ])
     }
 
-    /// What a member does as far as this server knows, and whether that is as it should be.
-    fn does(&self, server: &ServerSpec, contact: Option<Contact>) -> (Option<bool>, &'static str) {
+    /// Whether a member is healthy, and its state, as far as this server knows.
+    fn member_state(
+        &self,
+        server: &ServerSpec,
+        contact: Option<Contact>,
+    ) -> (Option<bool>, &'static str) {
         let is_observer = server.role == PeerRole::Observer;
-        let learns = if is_observer { "observes" } else { "follows" };
+        let role = if is_observer { "observer" } else { "follower" };
         let Some(node) = self.node else { return (None, "unknown") };
         if server.id == self.me {
             return match self.mode {
-                "leader" => (Some(true), "leads"),
-                "follower" | "observer" => (Some(true), learns),
+                "leader" => (Some(true), "leader"),
+                "follower" | "observer" => (Some(true), role),
                 "read-only" => (Some(false), "read-only"),
                 _ => (Some(false), "looking"),
             };
         }
         match contact {
-            _ if node.leader == Some(server.id) => (Some(true), "leads"),
-            Some(contact) if contact.is_synced => (Some(true), learns),
-            Some(_) => (Some(false), "synchronising"),
+            _ if node.leader == Some(server.id) => (Some(true), "leader"),
+            Some(contact) if contact.is_synced => (Some(true), role),
+            Some(_) => (Some(false), "syncing"),
             None if node.is_silent(server.id) => (Some(false), "unreachable"),
-            None if node.observers.contains(&server.id) => (Some(true), learns),
-            // It may learn from a follower.
+            None if node.observers.contains(&server.id) => (Some(true), role),
+            // It may be connected to an observer master.
             None if is_observer && self.has_observer_masters => (None, "unknown"),
             None if self.mode == "leader" => (Some(false), "not following"),
             None if is_observer => (None, "unknown"),
-            None => (Some(true), "answers"),
+            None => (Some(true), "reachable"),
         }
     }
 
-    /// The leader knows more. Its page is elsewhere, and taken to be at the same port.
+    /// The URL of the leader's page, assuming that it uses the same AdminServer port.
     fn leader_page(&self, config: &Config) -> Option<String> {
         let host = |id: i64| {
             let server = self.membership?.servers.get(&id)?;
             Some(server.addresses.first()?.host.as_str())
         };
         let leader = self.node?.leader.filter(|id| *id != self.me).and_then(host)?;
-        let is_open = config.admin_server_address == WILDCARD && host(self.me) != Some(leader);
+        let is_linkable = config.admin_server_address == WILDCARD && host(self.me) != Some(leader);
         let address = || Address::new(leader, config.admin_server_port);
         let scheme = if config.admin_force_https { "https" } else { "http" };
-        is_open.then(|| format!("{scheme}://{}/", address()))
+        is_linkable.then(|| format!("{scheme}://{}/", address()))
     }
 }
 
-/// Those addresses that have sent most over the connections that they have now.
+/// The client addresses with the most requests on their current connections.
 fn clients(connections: &[ConnInfo]) -> Json {
     #[derive(Default)]
     struct Client {
         connections: usize,
         requests: u64,
-        waiting: usize,
-        slowest_ms: i64,
+        outstanding: usize,
+        max_latency_ms: i64,
     }
     let mut by_address = BTreeMap::<IpAddr, Client>::new();
     for c in connections {
         let client = by_address.entry(c.peer.ip()).or_default();
         client.connections += 1;
         client.requests += c.received;
-        client.waiting += c.queued;
-        client.slowest_ms = client.slowest_ms.max(c.max_latency);
+        client.outstanding += c.queued;
+        client.max_latency_ms = client.max_latency_ms.max(c.max_latency);
     }
     let addresses = by_address.len();
-    let mut biggest: Vec<_> = by_address.into_iter().collect();
-    biggest.sort_by_key(|(_, client)| Reverse(client.requests));
+    let mut top: Vec<_> = by_address.into_iter().collect();
+    top.sort_by_key(|(_, client)| Reverse(client.requests));
     let client = |(address, client): (IpAddr, Client)| {
         Json::object([
             ("address", Json::from(address.to_string())),
             ("connections", client.connections.into()),
             ("requests", (client.requests as i64).into()),
-            ("waiting", client.waiting.into()),
-            ("slowest_ms", client.slowest_ms.into()),
+            ("waiting", client.outstanding.into()),
+            ("slowest_ms", client.max_latency_ms.into()),
         ])
     };
-    let biggest = biggest.into_iter().take(CLIENTS).map(client).collect();
-    Json::object([("addresses", addresses.into()), ("biggest", Json::List(biggest))])
+    let top = top.into_iter().take(TOP_CLIENTS).map(client).collect();
+    Json::object([("addresses", addresses.into()), ("biggest", Json::List(top))])
 }
 
 #[cfg(test)]

@@ -1,14 +1,16 @@
-//! The metrics as Prometheus scrapes them: names, types and labels of Java's provider; the process
-//! in place of the JVM. Java: `PrometheusMetricsProvider`, with the client library that it uses.
+//! The Prometheus endpoint, with the names, types and labels of Java's provider. Process metrics
+//! replace the JVM metrics. Java: `PrometheusMetricsProvider` and its client library.
+
+mod help;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::facts::{Insight, Quota, State};
-use super::health::Vitals;
-use super::http::{Body, Request, Response, Site};
+use super::facts::{AdminContext, Quota, State};
+use super::health::HealthSnapshot;
+use super::http::{Body, Handler, Request, Response};
 use super::java_text::double;
 use super::monitor::{gauges, mode};
 use super::{Value, host};
@@ -20,7 +22,8 @@ use crate::storage::{Layout, RealDisk, set_aside};
 
 const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Limits that turn clients away. Prometheus sees a first refusal only behind a 0.
+/// The limits that reject clients. Each is exported from 0, or `increase()` would miss its first
+/// rejection.
 const LIMITS: [&str; 6] = [
     "connection_throttle_tokens",
     "jute.maxbuffer",
@@ -30,81 +33,82 @@ const LIMITS: [&str; 6] = [
     "ulimit",
 ];
 
-/// Quantiles are those of so long a time, Java's, and up to one step longer.
+/// Quantiles cover this sliding window, as in Java, plus at most one step.
 const WINDOW: Duration = Duration::from_secs(600);
 const STEP: Duration = Duration::from_secs(120);
 
-/// The quantiles that a summary has, by its kind.
+/// The quantiles of basic and advanced summaries.
 const BASIC: [f64; 1] = [0.5];
 const ADVANCED: [f64; 3] = [0.5, 0.9, 0.99];
 
 type ByKey = BTreeMap<Box<str>, SummaryTotal>;
 
-/// What is found at `metricsProvider.httpPort`.
+/// Serves `/metrics` on `metricsProvider.httpPort`.
 pub struct Metrics {
-    insight: Arc<Insight>,
-    past: Mutex<Past>,
-    /// Seconds since 1970.
+    context: Arc<AdminContext>,
+    window: Mutex<SlidingWindow>,
+    /// The start time, in seconds since the Unix epoch.
     started: f64,
 }
 
 impl Metrics {
-    pub fn new(insight: Arc<Insight>) -> Self {
-        let past = Mutex::new(Past::new(Instant::now()));
-        let started = insight.status.epoch() as f64 / 1_000.0;
-        Self { insight, past, started }
+    pub fn new(context: Arc<AdminContext>) -> Self {
+        let window = Mutex::new(SlidingWindow::new(Instant::now()));
+        let started = context.status.epoch() as f64 / 1_000.0;
+        Self { context, window, started }
     }
 
     fn set_aside_bytes(&self) -> u64 {
-        let config = &self.insight.config;
+        let config = &self.context.config;
         let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
         set_aside::inventory(&RealDisk, &Layout::new(&config.data_dir, log_dir)).values().sum()
     }
 
     fn text(&self) -> String {
-        let state = self.insight.state();
+        let state = self.context.state();
         let mut text = {
-            let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-            let then = past.turn(Instant::now(), &state.totals);
-            Text::of(&state, then)
+            let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+            let baseline = window.advance(Instant::now(), &state.totals);
+            Exposition::of(&state, baseline)
         };
-        let vitals = Vitals::of(&self.insight, state.node.as_ref());
-        for (name, value) in vitals.gauges() {
+        let health = HealthSnapshot::of(&self.context, state.node.as_ref());
+        for (name, value) in health.gauges() {
             text.single(name, "gauge", &Value::Real(value));
         }
         text.single("set_aside_bytes", "gauge", &Value::Real(self.set_aside_bytes() as f64));
-        let ends = vitals.certificates.iter().map(|c| (c.setting.as_str(), c.ends));
-        text.by_key("certificate_end_timestamp_seconds", "gauge", ends);
-        let silent = sums(vitals.unreachable.iter().map(|(_, why)| (reason(why), 1)));
-        text.by_key("unreachable_voters_by_reason", "gauge", silent.into_iter());
-        if self.insight.config.metrics_export_jvm_info {
+        let expiries = health.certificates.iter().map(|c| (c.setting.as_str(), c.ends));
+        text.by_key("certificate_end_timestamp_seconds", "gauge", expiries);
+        let unreachable =
+            sums(health.unreachable.iter().map(|(_, reason)| (reason_label(reason), 1)));
+        text.by_key("unreachable_voters_by_reason", "gauge", unreachable.into_iter());
+        if self.context.config.metrics_export_jvm_info {
             text.process(&state, self.started);
         }
         text.0
     }
 }
 
-impl Site for Metrics {
-    fn answer(&self, request: &Request, _: &mut Body<'_, '_>) -> Response {
+impl Handler for Metrics {
+    fn handle(&self, request: &Request, _: &mut Body<'_, '_>) -> Response {
         match (request.method.as_str(), request.path.as_str()) {
             ("GET" | "HEAD" | "POST", "/metrics") => Response::text(200, FORMAT, self.text()),
-            ("TRACE", _) => Response::refusal(403, "TRACE is forbidden"),
-            (_, "/metrics") => Response::refusal(405, "only GET, HEAD and POST do"),
-            _ => Response::refusal(404, "there is nothing here: metrics are at /metrics"),
+            ("TRACE", _) => Response::error(403, "TRACE is forbidden"),
+            (_, "/metrics") => Response::error(405, "Method not allowed. Use GET, HEAD or POST"),
+            _ => Response::error(404, "Not found. Metrics are at /metrics"),
         }
     }
 }
 
-/// What the totals were before, kept as somebody asks.
-struct Past(VecDeque<(Instant, Totals)>);
+/// Earlier totals, recorded during scrapes at most once per [`STEP`].
+struct SlidingWindow(VecDeque<(Instant, Totals)>);
 
-impl Past {
+impl SlidingWindow {
     fn new(now: Instant) -> Self {
         Self(VecDeque::from([(now, Totals::default())]))
     }
 
-    /// The totals of the window's beginning.
-    fn turn(&mut self, now: Instant, totals: &Totals) -> &Totals {
+    /// Advances the window to `now` and returns the totals at its start.
+    fn advance(&mut self, now: Instant, totals: &Totals) -> &Totals {
         while self.0.get(1).is_some_and(|(at, _)| *at + WINDOW <= now) {
             self.0.pop_front();
         }
@@ -115,16 +119,17 @@ impl Past {
     }
 }
 
-struct Text(String);
+/// A response in the Prometheus text format.
+struct Exposition(String);
 
-impl Text {
-    fn of(state: &State, then: &Totals) -> Self {
+impl Exposition {
+    fn of(state: &State, baseline: &Totals) -> Self {
         let mut text = Self(String::with_capacity(40 << 10));
         let now = &state.totals;
-        // Java has no gauges while it looks for a leader.
+        // Java exports no gauges during leader election.
         if state.serving != Serving::No {
             for (name, value) in gauges(state) {
-                // A follower that is no observer master has this one, too.
+                // Java exports this on every follower, not only on observer masters.
                 let none = (mode(state) == "follower" && name == "synced_observers").then_some(0);
                 let value = value.or(none.map(Value::Whole));
                 value.into_iter().for_each(|value| text.single(name, "gauge", &value));
@@ -145,26 +150,32 @@ impl Text {
         let refused = refused.filter_map(|(k, n)| Some((k.split_once(' ')?.0, *n)));
         let refused = sums(LIMITS.map(|limit| (limit, 0)).into_iter().chain(refused));
         text.by_key("refused_clients_total", "counter", refused.into_iter());
-        for ((name, summary), (_, before)) in now.basic.iter().zip(&then.basic) {
-            text.begin(name, "summary");
+        for ((name, summary), (_, before)) in now.basic.iter().zip(&baseline.basic) {
+            text.header(name, "summary");
             text.summary(name, &[], &BASIC, summary, before);
         }
-        for ((name, summary), (_, before)) in now.advanced.iter().zip(&then.advanced) {
-            text.begin(name, "summary");
+        for ((name, summary), (_, before)) in now.advanced.iter().zip(&baseline.advanced) {
+            text.header(name, "summary");
             text.summary(name, &[], &ADVANCED, summary, before);
         }
-        text.keyed("ack_latency", &ADVANCED, &now.ack_latency, &then.ack_latency);
-        // Java's learners have a queue each.
-        text.keyed("learner_handler_qp_size", &BASIC, &now.unacknowledged, &then.unacknowledged);
+        text.keyed("ack_latency", &ADVANCED, &now.ack_latency, &baseline.ack_latency);
+        // Java has one queue per learner; unacknowledged proposals are the equivalent here.
+        text.keyed(
+            "learner_handler_qp_size",
+            &BASIC,
+            &now.unacknowledged,
+            &baseline.unacknowledged,
+        );
         let (reads, writes) = (&now.read_per_namespace, &now.write_per_namespace);
-        text.keyed("read_per_namespace", &BASIC, reads, &then.read_per_namespace);
-        text.keyed("write_per_namespace", &BASIC, writes, &then.write_per_namespace);
+        text.keyed("read_per_namespace", &BASIC, reads, &baseline.read_per_namespace);
+        text.keyed("write_per_namespace", &BASIC, writes, &baseline.write_per_namespace);
         text
     }
 
-    /// The client library has nothing better to say in HELP than the name.
-    fn begin(&mut self, name: &str, kind: &str) {
-        let _ = write!(self.0, "# HELP {name} {name}\n# TYPE {name} {kind}\n");
+    /// Writes the HELP and TYPE lines. Java's metrics have their name as HELP text, as in Java.
+    fn header(&mut self, name: &str, kind: &str) {
+        let help = help::text(name).unwrap_or(name);
+        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
 
     fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
@@ -182,12 +193,12 @@ impl Text {
             Value::Real(value) => *value,
             Value::Text(_) => return,
         };
-        self.begin(name, kind);
+        self.header(name, kind);
         self.sample(name, &[], value);
     }
 
     fn by_key<'a>(&mut self, name: &str, kind: &str, values: impl Iterator<Item = (&'a str, i64)>) {
-        self.begin(name, kind);
+        self.header(name, kind);
         values.for_each(|(key, value)| self.sample(name, &[("key", key)], value as f64));
     }
 
@@ -208,9 +219,9 @@ impl Text {
         labels: &[(&str, &str)],
         quantiles: &[f64],
         now: &SummaryTotal,
-        then: &SummaryTotal,
+        baseline: &SummaryTotal,
     ) {
-        let recent = now.since(then);
+        let recent = now.since(baseline);
         for q in quantiles {
             let value = if recent.basics.count > 0 { recent.quantile(*q) as f64 } else { f64::NAN };
             self.sample(name, &[labels, &[("quantile", &double(*q))]].concat(), value);
@@ -219,21 +230,21 @@ impl Text {
         self.sample(&format!("{name}_sum"), labels, now.basics.sum as f64);
     }
 
-    fn keyed(&mut self, name: &str, quantiles: &[f64], now: &ByKey, then: &ByKey) {
-        self.begin(name, "summary");
-        let nothing = SummaryTotal::default();
+    fn keyed(&mut self, name: &str, quantiles: &[f64], now: &ByKey, baseline: &ByKey) {
+        self.header(name, "summary");
+        let empty = SummaryTotal::default();
         for (key, summary) in now {
             self.summary(
                 name,
                 &[("key", key)],
                 quantiles,
                 summary,
-                then.get(key).unwrap_or(&nothing),
+                baseline.get(key).unwrap_or(&empty),
             );
         }
     }
 
-    /// With the names that client libraries of all languages have.
+    /// The standard process metrics of the Prometheus client libraries.
     fn process(&mut self, state: &State, started: f64) {
         let memory = host::memory();
         let values = [
@@ -256,9 +267,9 @@ fn sums<'a>(values: impl Iterator<Item = (&'a str, i64)>) -> BTreeMap<&'a str, i
     sums
 }
 
-/// Why a voter cannot be reached, as a label.
-fn reason(why: &Option<Silence>) -> &'static str {
-    match why {
+/// The label value for the reason why a voter is unreachable.
+fn reason_label(reason: &Option<Silence>) -> &'static str {
+    match reason {
         Some(Silence::Nameless) => "unknown_host",
         Some(Silence::Refuses) => "refused",
         Some(Silence::TimesOut) => "timed_out",
@@ -267,7 +278,7 @@ fn reason(why: &Option<Silence>) -> &'static str {
     }
 }
 
-/// A label's value. Clients name namespaces.
+/// Escapes a label value. Clients control the names of namespaces.
 fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
@@ -278,27 +289,27 @@ mod tests {
     use crate::base::metrics::Registry;
 
     #[test]
-    fn samples_look_like_those_of_java_s_client_library() {
+    fn format_matches_the_java_client_library() {
         let registry = Registry::default();
         let shard = registry.shard();
         (1..=100).for_each(|ms| shard.readlatency.add(ms));
-        let mut text = Text(String::new());
+        let mut text = Exposition(String::new());
         let totals = registry.totals();
         let named = |name| totals.advanced.iter().find(|(n, _)| *n == name).unwrap();
         let (name, reads) = named("readlatency");
-        text.begin(name, "summary");
+        text.header(name, "summary");
         text.summary(name, &[], &[0.5, 0.99], reads, &SummaryTotal::default());
         let keyed = |summary: &SummaryTotal| BTreeMap::from([("k".into(), summary.clone())]);
         text.keyed("idle", &BASIC, &keyed(reads), &keyed(reads));
         text.by_key("by_key", "counter", [("a\"b\\c\nd", 3)].into_iter());
         text.single("ratio", "gauge", &Value::Real(1.5));
-        let (half, most) = (reads.quantile(0.5), reads.quantile(0.99));
+        let (median, p99) = (reads.quantile(0.5), reads.quantile(0.99));
         assert_eq!(
             text.0,
             format!(
                 "# HELP readlatency readlatency\n# TYPE readlatency summary\n\
-                 readlatency{{quantile=\"0.5\",}} {half}.0\n\
-                 readlatency{{quantile=\"0.99\",}} {most}.0\n\
+                 readlatency{{quantile=\"0.5\",}} {median}.0\n\
+                 readlatency{{quantile=\"0.99\",}} {p99}.0\n\
                  readlatency_count 100.0\nreadlatency_sum 5050.0\n\
                  # HELP idle idle\n# TYPE idle summary\n\
                  idle{{key=\"k\",quantile=\"0.5\",}} NaN\n\
@@ -311,25 +322,36 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_forget_what_is_long_ago() {
+    fn health_gauges_have_help_texts() {
+        for (name, _) in HealthSnapshot::default().gauges() {
+            let mut text = Exposition(String::new());
+            text.header(name, "gauge");
+            let help = help::text(name).expect(name);
+            assert!(text.0.starts_with(&format!("# HELP {name} {help}\n")), "{}", text.0);
+        }
+    }
+
+    #[test]
+    fn quantiles_cover_a_sliding_window() {
         let registry = Registry::default();
         let shard = registry.shard();
-        let began = Instant::now();
-        let mut past = Past::new(began);
+        let started = Instant::now();
+        let mut window = SlidingWindow::new(started);
         let mut median_at = |minutes: u64| {
             let totals = registry.totals();
-            let then = past.turn(began + Duration::from_secs(60 * minutes), &totals);
+            let baseline = window.advance(started + Duration::from_secs(60 * minutes), &totals);
             let latest = |totals: &Totals| totals.basic[0].1.clone();
-            let recent = latest(&totals).since(&latest(then));
+            let recent = latest(&totals).since(&latest(baseline));
             (recent.basics.count, recent.quantile(0.5))
         };
-        let (_, first) = ("the first basic summary", &shard.socket_closing_time);
+        // The first of the basic summaries.
+        let first = &shard.socket_closing_time;
         first.add_many(1_000, 5);
         assert_eq!(median_at(1).0, 5);
         assert_eq!(median_at(3).0, 5);
         first.add_many(2, 3);
         assert_eq!(median_at(5), (8, 1_000));
-        // The slow ones were before the third minute.
+        // The slow observations, recorded before minute 3, have left the window.
         assert_eq!(median_at(14), (3, 2));
         assert_eq!(median_at(40).0, 0);
         registry.reset();

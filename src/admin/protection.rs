@@ -30,7 +30,7 @@ impl fmt::Display for Protection {
 }
 
 impl Protection {
-    /// The first protection that the settings ask for.
+    /// The first protection that the configuration enables.
     pub(crate) fn in_config(config: &Config) -> Option<Self> {
         let has_superuser = config.super_digest.is_some()
             || config.x509_super_user.is_some()
@@ -55,7 +55,7 @@ impl Protection {
     }
 }
 
-/// Any value but `false` keeps the requirement, so that a typing error opens nothing.
+/// Any value but `false` keeps the requirement, so that a typo does not disable it.
 pub(crate) fn requires_identity(config: &Config) -> bool {
     let value = config.property(&format!("zookeeper.{REQUIRE_IDENTITY}"));
     !value.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))

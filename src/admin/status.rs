@@ -1,5 +1,4 @@
-//! What the server lets others know about itself: its role, told by the commit thread whenever it
-//! changes, and anything else about the node by asking that thread.
+//! Access to the replica from other threads.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -11,10 +10,11 @@ use crate::replica::{Event, Inspection, Replica, Restoration, RoleReport, Snapsh
 use crate::storage::SnapshotFile;
 use crate::tree::DataTree;
 
-/// How long whoever asks waits for the commit thread.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a query waits for the commit thread.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// Holds the role, which the commit thread publishes on every change, and forwards all other
+/// queries to that thread.
 #[derive(Debug)]
 pub struct Status {
     started: Instant,
@@ -23,77 +23,78 @@ pub struct Status {
 }
 
 impl Status {
-    /// `events` leads to the commit thread; `started` is when its clock was 0.
+    /// `events` is the commit thread's mailbox; `started` is the origin of its clock.
     pub fn new(events: Sender<Event>, started: Instant) -> Self {
         Self { started, role: Mutex::new((RoleReport::default(), started)), events }
     }
 
     pub fn set_role(&self, role: RoleReport) {
-        let mut known = self.lock();
-        if known.0.mode != role.mode {
-            known.1 = Instant::now();
+        let mut current = self.lock();
+        if current.0.mode != role.mode {
+            current.1 = Instant::now();
         }
-        known.0 = role;
+        current.0 = role;
     }
 
     pub fn role(&self) -> RoleReport {
         self.lock().0.clone()
     }
 
-    /// Milliseconds for which the server has had its role.
+    /// Milliseconds since the server entered its current mode.
     pub fn uptime_ms(&self) -> i64 {
         self.lock().1.elapsed().as_millis() as i64
     }
 
-    /// What the node's clock shows.
+    /// The replica's monotonic clock, in milliseconds.
     pub fn now(&self) -> i64 {
         self.started.elapsed().as_millis() as i64
     }
 
-    /// What to add to a moment of the node's clock to get ms since 1970.
+    /// The origin of the replica's clock, in milliseconds since the Unix epoch.
     pub fn epoch(&self) -> i64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         now.as_millis() as i64 - self.now()
     }
 
-    /// Asks the node, on the commit thread. `None` when that does not answer in time.
+    /// Runs a query on the commit thread. Returns `None` on timeout, or if that thread has exited.
     pub fn inspect<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&Replica) -> T + Send + 'static,
+        query: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Option<T> {
-        let (answer, answered) = bounded(1);
-        let asked = Instant::now();
-        let question = Inspection(Box::new(move |node| {
-            // Whoever asked may have lost patience.
-            let _ = answer.send(question(node));
+        let (sender, receiver) = bounded(1);
+        let start = Instant::now();
+        let query = Inspection(Box::new(move |node| {
+            // The caller may have timed out.
+            let _ = sender.send(query(node));
         }));
-        self.events.send_timeout(Event::Inspect(question), PATIENCE).ok()?;
-        answered.recv_timeout(PATIENCE.saturating_sub(asked.elapsed())).ok()
+        self.events.send_timeout(Event::Inspect(query), INSPECT_TIMEOUT).ok()?;
+        receiver.recv_timeout(INSPECT_TIMEOUT.saturating_sub(start.elapsed())).ok()
     }
 
-    /// Has a snapshot written of what is committed; returns when it is on disk, or why it is not.
+    /// Takes a snapshot of the committed state, and blocks until it is on disk or has failed.
     pub fn snapshot(&self) -> Result<SnapshotFile, String> {
-        let (answer, answered) = bounded(1);
-        let whom = SnapshotFor(Box::new(move |saved| {
-            // Whoever asked is still there.
-            let _ = answer.send(saved);
+        let (sender, receiver) = bounded(1);
+        let callback = SnapshotFor(Box::new(move |saved| {
+            // Cannot fail: the caller waits without a timeout.
+            let _ = sender.send(saved);
         }));
-        let _ = self.events.send(Event::SnapshotWanted(whom));
-        let saved =
-            answered.recv().map_err(|_| "this server has no leader, keeps no log, or is ending")?;
-        saved.ok_or_else(|| "the disk of dataDir is full".to_owned())
+        let _ = self.events.send(Event::SnapshotWanted(callback));
+        let saved = receiver.recv().map_err(
+            |_| "the server has no leader, keeps no transaction log, or is shutting down",
+        )?;
+        saved.ok_or_else(|| "no disk space left in dataDir".to_owned())
     }
 
-    /// Has a standalone server go on with this tree; returns when it does, or that it will not.
+    /// Replaces the data tree of a standalone server. Blocks, and returns whether it succeeded.
     pub fn restore(&self, tree: DataTree) -> bool {
-        let (answer, answered) = bounded(1);
+        let (sender, receiver) = bounded(1);
         let done = Inspection(Box::new(move |_| {
-            // Whoever asked is still there.
-            let _ = answer.send(());
+            // Cannot fail: the caller waits without a timeout.
+            let _ = sender.send(());
         }));
         let restoration = Restoration { tree: Some(Box::new(tree)), done };
-        // That takes as long as there is data; who will not do it drops the question.
-        self.events.send(Event::Restore(restoration)).is_ok() && answered.recv().is_ok()
+        // No timeout, since the duration depends on the data. A refusal drops the sender.
+        self.events.send(Event::Restore(restoration)).is_ok() && receiver.recv().is_ok()
     }
 
     fn lock(&self) -> MutexGuard<'_, (RoleReport, Instant)> {
@@ -113,12 +114,12 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_commit_thread_that_is_gone() {
+    fn inspect_returns_at_once_if_the_commit_thread_has_exited() {
         let (events, mut received) = events();
         let status = Status::new(events, Instant::now());
-        let asked = Instant::now();
+        let start = Instant::now();
         std::thread::scope(|scope| {
-            // Takes the question and ends without an answer.
+            // Receives the query and drops it without a reply.
             scope.spawn(|| {
                 while received.try_recv().is_none() {
                     std::thread::yield_now();
@@ -128,11 +129,11 @@ mod tests {
         });
         drop(received);
         assert_eq!(status.inspect(|_| 1), None);
-        assert!(asked.elapsed() < PATIENCE, "{:?}", asked.elapsed());
+        assert!(start.elapsed() < INSPECT_TIMEOUT, "{:?}", start.elapsed());
     }
 
     #[test]
-    fn a_role_s_time_begins_with_its_mode() {
+    fn uptime_restarts_when_the_mode_changes() {
         let started = Instant::now() - Duration::from_secs(1_000);
         let status = Status::new(events().0, started);
         let role = |mode, zab_state| RoleReport { mode, zab_state, leader: None };

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::facts::{Insight, State};
+use super::facts::{AdminContext, State};
 use super::monitor::{self, mode};
 use super::{conf, environment, full_version, host, java_text};
 use crate::config::{Config, QuorumConfig};
@@ -21,49 +21,49 @@ pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving 
 
 /// See the module.
 pub struct Words {
-    insight: Arc<Insight>,
+    context: Arc<AdminContext>,
     refusals: Refusals,
     started: Instant,
 }
 
 impl Words {
-    pub fn new(insight: Arc<Insight>) -> Self {
-        Self { insight, refusals: Refusals::default(), started: Instant::now() }
+    pub fn new(context: Arc<AdminContext>) -> Self {
+        Self { context, refusals: Refusals::default(), started: Instant::now() }
     }
 
     /// Sends the text for a word, or nothing to close at once.
     pub fn answer(&mut self, asked: &FourLetterWord) {
         // What telnet sends when it hangs up is no text.
         let text = std::str::from_utf8(&asked.word).map(|name| {
-            if !self.insight.config.allows_four_letter_word(name) {
+            if !self.context.config.allows_four_letter_word(name) {
                 return self.refuse(name, asked);
             }
             log::debug!("Processing {name} command from {}", asked.peer);
             self.text(asked)
         });
-        self.insight.clients.answer(asked.conn, text.unwrap_or_default().into_bytes());
+        self.context.clients.answer(asked.conn, text.unwrap_or_default().into_bytes());
     }
 
     fn refuse(&mut self, name: &str, asked: &FourLetterWord) -> String {
         let (peer, now) = (asked.peer.ip(), self.started.elapsed().as_millis() as i64);
-        if self.refusals.is_news(peer, asked.word, now) {
+        if self.refusals.should_log(peer, asked.word, now) {
             log::warn!(
-                "refused {name} to {peer}: it is not in 4lw.commands.whitelist \
-                 (said once a minute)"
+                "Command {name} is not executed because it is not in the whitelist (client \
+                 {peer}). Add it to 4lw.commands.whitelist to allow it. Logged once a minute"
             );
         }
         format!("{name} is not executed because it is not in the whitelist.\n")
     }
 
     fn text(&self, asked: &FourLetterWord) -> String {
-        let serving = self.insight.view.serving();
+        let serving = self.context.view.serving();
         match &asked.word {
             b"ruok" => "imok".to_owned(),
             b"envi" => envi(),
-            b"gtmk" => self.insight.trace_mask().to_string(),
+            b"gtmk" => self.context.trace_mask().to_string(),
             b"stmk" => {
-                asked.mask.into_iter().for_each(|mask| self.insight.set_trace_mask(mask));
-                self.insight.trace_mask().to_string()
+                asked.mask.into_iter().for_each(|mask| self.context.set_trace_mask(mask));
+                self.context.trace_mask().to_string()
             }
             b"isro" => match serving {
                 Serving::No => "null".to_owned(),
@@ -77,17 +77,17 @@ impl Words {
     }
 
     fn text_of_serving(&self, word: &[u8; 4], serving: Serving) -> String {
-        let insight = &*self.insight;
-        let Insight { config, db, clients, status, .. } = insight;
+        let context = &*self.context;
+        let AdminContext { config, db, clients, status, .. } = context;
         match word {
-            b"conf" => conf(config, insight.membership().as_deref(), serving),
-            b"cons" => connections::lines(&insight.connections(), false) + "\n",
+            b"conf" => conf(config, context.membership().as_deref(), serving),
+            b"cons" => connections::lines(&context.connections(), false) + "\n",
             b"crst" => {
                 clients.reset_connection_stats();
                 "Connection stats reset.\n".to_owned()
             }
             b"srst" => {
-                insight.reset_stats();
+                context.reset_stats();
                 "Server stats reset.\n".to_owned()
             }
             b"dirs" => {
@@ -96,21 +96,21 @@ impl Words {
             }
             b"dump" => {
                 let tracker =
-                    insight.sessions().map(|dump| sessions::tracker(&dump, status.epoch()));
-                let ephemerals = sessions::ephemerals(&insight.ephemerals());
-                dump(&tracker.unwrap_or_default(), &ephemerals, &insight.connections())
+                    context.sessions().map(|dump| sessions::tracker(&dump, status.epoch()));
+                let ephemerals = sessions::ephemerals(&context.ephemerals());
+                dump(&tracker.unwrap_or_default(), &ephemerals, &context.connections())
             }
             b"hash" => {
                 let state = db.read();
                 let digests = state.tree.digest_log();
                 digests.map(|d| format!("{:x}: {}\n", d.zxid, d.digest)).collect()
             }
-            b"mntr" => mntr(&insight.state()),
-            b"srvr" => stat(&insight.state(), None),
-            b"stat" => stat(&insight.state(), Some(&insight.connections())),
+            b"mntr" => mntr(&context.state()),
+            b"srvr" => stat(&context.state(), None),
+            b"stat" => stat(&context.state(), Some(&context.connections())),
             b"wchs" => connections::watch_summary(db.read().watches().summary()),
-            b"wchc" => connections::watches_by_session(&insight.watches()),
-            b"wchp" => connections::watches_by_path(&insight.watches()),
+            b"wchc" => connections::watches_by_session(&context.watches()),
+            b"wchp" => connections::watches_by_path(&context.watches()),
             _ => String::new(),
         }
     }

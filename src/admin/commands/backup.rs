@@ -1,147 +1,159 @@
-//! Taking the data along by HTTP, and bringing them back.
-//! Java: `SnapshotCommand`, `RestoreCommand`, `RateLimiter`.
+//! Backup and restore through the AdminServer's `snapshot` and `restore` commands. Java:
+//! `SnapshotCommand`, `RestoreCommand`, `RateLimiter`.
 
 use std::fmt;
 use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::{answer, failure};
-use crate::admin::facts::Insight;
+use super::{failure, respond};
+use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Content, Request, Response};
 use crate::base::metrics::ServerMetrics;
 use crate::config::Config;
 use crate::storage::{SnapshotFile, snapshot};
 
-/// One in each of the intervals that follow each other from the start on.
+/// Allows one request per interval. The first request after an interval starts the next one.
 #[derive(Debug)]
-struct Limiter {
+struct RateLimiter {
     interval: Duration,
-    began: Instant,
-    is_free: bool,
+    started: Instant,
+    has_permit: bool,
 }
 
-impl Limiter {
+impl RateLimiter {
     fn new(interval: Duration, now: Instant) -> Self {
-        Self { interval, began: now, is_free: true }
+        Self { interval, started: now, has_permit: true }
     }
 
-    fn allows(&mut self, now: Instant) -> bool {
-        if now > self.began + self.interval {
-            (self.began, self.is_free) = (now, true);
+    fn try_acquire(&mut self, now: Instant) -> bool {
+        if now > self.started + self.interval {
+            (self.started, self.has_permit) = (now, true);
         }
-        std::mem::take(&mut self.is_free)
+        std::mem::take(&mut self.has_permit)
     }
 }
 
-/// See the module.
+/// Runs snapshots and restores, rate-limited and one at a time.
 pub struct Backup {
-    gate: Mutex<Gate>,
+    state: Mutex<BackupState>,
 }
 
-struct Gate {
-    snapshots: Limiter,
-    restores: Limiter,
-    /// One is being written or restored.
+struct BackupState {
+    snapshots: RateLimiter,
+    restores: RateLimiter,
+    /// A snapshot or restore is in progress.
     busy: bool,
     metrics: Arc<ServerMetrics>,
 }
 
-const NO_LAST_ZXID: &str = "it needs serializeLastProcessedZxid.enabled=true";
+const NO_LAST_ZXID: &str = "Snapshot and restore require serializeLastProcessedZxid.enabled=true";
 
-/// Java's servers are restored one by one. Here each would take over again what the others have.
-const NOT_ALONE: &str = "a member of an ensemble gets its data from the others: to restore all, \
-                         stop them, put the snapshot in the place of each one's version-2, and \
-                         start them";
+/// Java restores members one by one. Here a restored member would resync from the others.
+const NOT_STANDALONE: &str = "Restore is not supported on an ensemble member. Stop all servers, \
+    replace the contents of each version-2 directory with the snapshot, then start them";
 
 impl Backup {
     pub fn new(config: &Config, metrics: Arc<ServerMetrics>) -> Self {
         let (interval, now) = (config.admin_rate_limiter_interval_ms.into(), Instant::now());
-        let gate = Gate {
-            // Java takes the number for microseconds here.
-            snapshots: Limiter::new(Duration::from_micros(interval), now),
-            restores: Limiter::new(Duration::from_millis(interval), now),
+        let state = BackupState {
+            // Java interprets the setting as microseconds for snapshots.
+            snapshots: RateLimiter::new(Duration::from_micros(interval), now),
+            restores: RateLimiter::new(Duration::from_millis(interval), now),
             busy: false,
             metrics,
         };
-        Self { gate: Mutex::new(gate) }
+        Self { state: Mutex::new(state) }
     }
 
-    fn gate(&self) -> MutexGuard<'_, Gate> {
-        self.gate.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, BackupState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does one thing at a time.
-    fn alone<T>(&self, act: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-        if std::mem::replace(&mut self.gate().busy, true) {
-            return Err("another snapshot or restore is under way: ask again later".to_owned());
+    /// Runs `operation`, or fails if another one is in progress.
+    fn exclusively<T>(&self, operation: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+        if std::mem::replace(&mut self.state().busy, true) {
+            return Err("Another snapshot or restore is in progress. Retry later".to_owned());
         }
-        let done = act();
-        self.gate().busy = false;
-        done
+        let result = operation();
+        self.state().busy = false;
+        result
     }
 
-    /// Writes a snapshot, and sends it unless that is not wanted.
-    pub fn snapshot(&self, insight: &Insight, request: &Request) -> Response {
-        let config = &insight.config;
-        let refuse = |status, why: &str| failure(status, "snapshot", why.to_owned());
+    /// Takes a snapshot, and streams it unless `streaming=false`.
+    pub fn snapshot(&self, context: &AdminContext, request: &Request) -> Response {
+        let config = &context.config;
+        let reject = |status, error: &str| failure(status, "snapshot", error.to_owned());
         if !config.admin_snapshot_enabled {
-            return refuse(503, "it is switched off: admin.snapshot.enabled=false");
+            return reject(503, "Snapshot command is disabled. Set admin.snapshot.enabled=true");
         }
         if !config.serialize_last_zxid {
-            return refuse(500, NO_LAST_ZXID);
+            return reject(500, NO_LAST_ZXID);
         }
-        if !self.gate().snapshots.allows(Instant::now()) {
-            self.gate().metrics.snapshot_rate_limited_count.add(1);
-            return refuse(429, "there was one just now: ask again later");
+        if !self.state().snapshots.try_acquire(Instant::now()) {
+            self.state().metrics.snapshot_rate_limited_count.add(1);
+            return reject(429, "Snapshot request was rate limited. Retry later");
         }
         let streaming = request.parameters.get("streaming");
-        let streaming = streaming.is_none_or(|word| word.eq_ignore_ascii_case("true"));
-        self.alone(|| take(insight, streaming)).unwrap_or_else(|why| {
-            self.gate().metrics.snapshot_error_count.add(1);
-            log::error!("no snapshot for {}: {why}", request.peer);
-            refuse(500, &why)
+        let streaming = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        self.exclusively(|| take_snapshot(context, streaming)).unwrap_or_else(|error| {
+            self.state().metrics.snapshot_error_count.add(1);
+            log::error!(
+                "Exception occurred when taking the snapshot via the snapshot admin command \
+                 from {}: {error}",
+                request.peer
+            );
+            reject(500, &error)
         })
     }
 
-    /// Goes on with the snapshot that is sent.
-    pub fn restore(&self, insight: &Insight, body: &mut Body<'_, '_>) -> Response {
-        let refuse = |status, why: &str| failure(status, "restore", why.to_owned());
-        if !insight.config.admin_restore_enabled {
-            return refuse(503, "it is switched off: admin.restore.enabled=false");
+    /// Replaces the data tree with the uploaded snapshot.
+    pub fn restore(&self, context: &AdminContext, body: &mut Body<'_, '_>) -> Response {
+        let reject = |status, error: &str| failure(status, "restore", error.to_owned());
+        if !context.config.admin_restore_enabled {
+            return reject(503, "Restore command is disabled. Set admin.restore.enabled=true");
         }
-        if !insight.config.serialize_last_zxid {
-            return refuse(500, NO_LAST_ZXID);
+        if !context.config.serialize_last_zxid {
+            return reject(500, NO_LAST_ZXID);
         }
-        if !self.gate().restores.allows(Instant::now()) {
-            self.gate().metrics.restore_rate_limited_count.add(1);
-            return refuse(429, "there was one not long ago: see admin.rateLimiterIntervalInMS");
+        if !self.state().restores.try_acquire(Instant::now()) {
+            self.state().metrics.restore_rate_limited_count.add(1);
+            return reject(
+                429,
+                "Restore request was rate limited by admin.rateLimiterIntervalInMS",
+            );
         }
-        let began = Instant::now();
-        match self.put_back(insight, body) {
+        let started = Instant::now();
+        match self.restore_upload(context, body) {
             Ok(zxid) => {
-                self.gate().metrics.restore_time.add(began.elapsed().as_millis() as i64);
-                answer(200, "restore", vec![("last_zxid".to_owned(), zxid.into())])
+                self.state().metrics.restore_time.add(started.elapsed().as_millis() as i64);
+                respond(200, "restore", vec![("last_zxid".to_owned(), zxid.into())])
             }
-            Err(why) => {
-                self.gate().metrics.restore_error_count.add(1);
-                log::error!("nothing is restored: {why}");
-                refuse(500, &why)
+            Err(error) => {
+                self.state().metrics.restore_error_count.add(1);
+                log::error!(
+                    "Exception occurred when restore snapshot via the restore command: {error}"
+                );
+                reject(500, &error)
             }
         }
     }
 
-    fn put_back(&self, insight: &Insight, body: &mut Body<'_, '_>) -> Result<i64, String> {
-        if insight.config.distributed {
-            return Err(NOT_ALONE.to_owned());
+    fn restore_upload(
+        &self,
+        context: &AdminContext,
+        body: &mut Body<'_, '_>,
+    ) -> Result<i64, String> {
+        if context.config.distributed {
+            return Err(NOT_STANDALONE.to_owned());
         }
-        let options = *insight.db.read().tree.options();
-        let max_field = insight.config.jute_max_record() as usize;
+        let options = *context.db.read().tree.options();
+        let max_field = context.config.jute_max_record() as usize;
         let tree = snapshot::read_upload(body, options, max_field).map_err(|e| e.to_string())?;
         let zxid = check_zxid(tree.last_zxid()).map_err(|e| e.to_string())?;
-        self.alone(|| match insight.status.restore(tree) {
+        self.exclusively(|| match context.status.restore(tree) {
             true => Ok(zxid),
-            false => Err("a snapshot is being written, or the server ends: try again".to_owned()),
+            false => Err("Snapshot in progress or server shutting down. Retry later".to_owned()),
         })
     }
 }
@@ -166,17 +178,17 @@ fn check_zxid(zxid: i64) -> Result<i64, ZxidOutOfRange> {
     if (0..=MAX_RESTORED_ZXID).contains(&zxid) { Ok(zxid) } else { Err(ZxidOutOfRange(zxid)) }
 }
 
-fn take(insight: &Insight, streaming: bool) -> Result<Response, String> {
-    let SnapshotFile { path, zxid, size } = insight.status.snapshot()?;
-    let mut response = answer(200, "snapshot", Vec::new());
+fn take_snapshot(context: &AdminContext, streaming: bool) -> Result<Response, String> {
+    let SnapshotFile { path, zxid, size } = context.status.snapshot()?;
+    let mut response = respond(200, "snapshot", Vec::new());
     response.headers.push(("last_zxid", format!("0x{zxid:x}")));
     response.headers.push(("snapshot_size", size.to_string()));
     if streaming {
-        // Under its own name a server can start with it.
+        // A server can load the downloaded file only under its original name.
         let name = path.file_name().unwrap_or_default().display();
         response.headers.push(("Content-Disposition", format!("attachment; filename=\"{name}\"")));
-        let file = File::open(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-        response.kind = "application/octet-stream";
+        let file = File::open(&path).map_err(|e| format!("Cannot open {}: {e}", path.display()))?;
+        response.content_type = "application/octet-stream";
         response.content = Content::File(file, size);
     }
     Ok(response)
@@ -187,11 +199,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_in_an_interval() {
+    fn allows_one_request_per_interval() {
         let now = Instant::now();
         let at = |ms| now + Duration::from_millis(ms);
-        let mut limiter = Limiter::new(Duration::from_millis(300), now);
-        let allowed = [0, 299, 300, 301, 302, 601, 602, 5_000].map(|ms| limiter.allows(at(ms)));
+        let mut limiter = RateLimiter::new(Duration::from_millis(300), now);
+        let allowed =
+            [0, 299, 300, 301, 302, 601, 602, 5_000].map(|ms| limiter.try_acquire(at(ms)));
         assert_eq!(allowed, [true, false, false, true, false, false, true, true]);
     }
 }

@@ -1,9 +1,9 @@
-//! What the commands tell: facts as JSON, with Java's keys in Java's order. Maps are sorted.
+//! The JSON fields of each command, with Java's keys in Java's order. Maps are sorted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::admin::facts::{Insight, PathsBySession};
+use crate::admin::facts::{AdminContext, PathsBySession};
 use crate::admin::http::Request;
 use crate::admin::json::Json;
 use crate::admin::monitor::{self, mode};
@@ -20,7 +20,7 @@ fn fields<const N: usize>(fields: [(&str, Json); N]) -> Fields {
     fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// The command's key, and the one that `conf` has for it.
+/// Each JSON key and the corresponding key of the `conf` four-letter word.
 const CONFIGURATION: [(&str, &str); 9] = [
     ("client_port", "clientPort"),
     ("data_dir", "dataDir"),
@@ -33,15 +33,15 @@ const CONFIGURATION: [(&str, &str); 9] = [
     ("client_port_listen_backlog", "clientPortListenBacklog"),
 ];
 
-pub fn configuration(insight: &Insight) -> Fields {
+pub fn configuration(context: &AdminContext) -> Fields {
     let known: BTreeMap<_, _> =
-        conf::values(&insight.config, insight.membership().as_deref()).into_iter().collect();
+        conf::values(&context.config, context.membership().as_deref()).into_iter().collect();
     let value = |name| known.get(name).cloned().map_or(Json::Null, Json::from);
     CONFIGURATION.iter().map(|(key, name)| ((*key).to_owned(), value(name))).collect()
 }
 
-pub fn connections(insight: &Insight, brief: bool) -> Fields {
-    let all = insight.connections();
+pub fn connections(context: &AdminContext, brief: bool) -> Fields {
+    let all = context.connections();
     fields([
         ("connections", Json::List(all.iter().map(|c| connection(c, brief)).collect())),
         ("secure_connections", Json::List(Vec::new())),
@@ -75,31 +75,31 @@ fn connection(c: &ConnInfo, brief: bool) -> Json {
     Json::Object(all)
 }
 
-pub fn directories(insight: &Insight) -> Fields {
-    let [data, log] = conf::directories(&insight.config).map(|dir| host::directory_size(&dir));
+pub fn directories(context: &AdminContext) -> Fields {
+    let [data, log] = conf::directories(&context.config).map(|dir| host::directory_size(&dir));
     fields([("datadir_size", (data as i64).into()), ("logdir_size", (log as i64).into())])
 }
 
-pub fn dump(insight: &Insight) -> Fields {
-    let expiring = insight.sessions().map(|dump| expiries(dump, insight.status.epoch()));
+pub fn dump(context: &AdminContext) -> Fields {
+    let expiring = context.sessions().map(|dump| expiries(dump, context.status.epoch()));
     fields([
         ("expiry_time_to_session_ids", Json::object(expiring.unwrap_or_default())),
-        ("session_id_to_ephemeral_paths", paths(insight.ephemerals())),
+        ("session_id_to_ephemeral_paths", paths(context.ephemerals())),
     ])
 }
 
-/// Sessions that this server expires, by the moment: ms since 1970. `epoch`: that of their clock.
+/// The sessions that this server tracks, by expiry time in milliseconds since the Unix epoch.
+/// `epoch` is the origin of the session tracker's clock.
 fn expiries(dump: SessionDump, epoch: i64) -> Vec<(i64, Json)> {
     let global = match dump.global {
         GlobalDump::Expiring(global) => Some(global),
         GlobalDump::Known(_) => None,
     };
-    let mut by_moment = BTreeMap::<i64, Vec<i64>>::new();
-    for (moment, sessions) in dump.local.into_iter().chain(global).flat_map(|d: ExpiryDump| d.sets)
-    {
-        by_moment.entry(moment + epoch).or_default().extend(sessions);
+    let mut by_time = BTreeMap::<i64, Vec<i64>>::new();
+    for (time, sessions) in dump.local.into_iter().chain(global).flat_map(|d: ExpiryDump| d.sets) {
+        by_time.entry(time + epoch).or_default().extend(sessions);
     }
-    by_moment.into_iter().map(|(moment, ids)| (moment, Json::list(ids))).collect()
+    by_time.into_iter().map(|(time, ids)| (time, Json::list(ids))).collect()
 }
 
 fn paths(by_session: PathsBySession) -> Json {
@@ -110,8 +110,8 @@ pub fn environment() -> Fields {
     fields(environment::values().map(|(key, value)| (key, value.into())))
 }
 
-pub fn digests(insight: &Insight) -> Fields {
-    let db = insight.db.read();
+pub fn digests(context: &AdminContext) -> Fields {
+    let db = context.db.read();
     let digest = |d: &crate::tree::ZxidDigest| {
         let version = i64::from(d.version);
         Json::object([
@@ -123,53 +123,53 @@ pub fn digests(insight: &Insight) -> Fields {
     fields([("digests", Json::List(db.tree.digest_log().map(digest).collect()))])
 }
 
-pub fn trace_mask(insight: &Insight) -> Fields {
-    fields([("tracemask", insight.trace_mask().into())])
+pub fn trace_mask(context: &AdminContext) -> Fields {
+    fields([("tracemask", context.trace_mask().into())])
 }
 
-pub fn set_trace_mask(insight: &Insight, request: &Request) -> Fields {
-    const NEEDED: &str = "setTraceMask requires long traceMask argument";
+pub fn set_trace_mask(context: &AdminContext, request: &Request) -> Fields {
+    const MISSING_ARGUMENT: &str = "setTraceMask requires long traceMask argument";
     let Some(text) = request.parameters.get("traceMask") else {
-        return fields([("error", NEEDED.into())]);
+        return fields([("error", MISSING_ARGUMENT.into())]);
     };
     match text.parse() {
         Ok(mask) => {
-            insight.set_trace_mask(mask);
-            trace_mask(insight)
+            context.set_trace_mask(mask);
+            trace_mask(context)
         }
-        Err(_) => fields([("error", format!("{NEEDED}, got {text}").into())]),
+        Err(_) => fields([("error", format!("{MISSING_ARGUMENT}, got {text}").into())]),
     }
 }
 
-pub fn initial_configuration(insight: &Insight) -> Fields {
-    let text = masking::file(&insight.config.config_text);
+pub fn initial_configuration(context: &AdminContext) -> Fields {
+    let text = masking::file(&context.config.config_text);
     fields([("initial_configuration", text.into())])
 }
 
-pub fn system_properties(insight: &Insight) -> Fields {
+pub fn system_properties(context: &AdminContext) -> Fields {
     let shown = |(key, value): (&String, &String)| (key.clone(), masking::value(key, value).into());
-    insight.config.properties.iter().map(shown).collect()
+    context.config.properties.iter().map(shown).collect()
 }
 
-pub fn read_only(insight: &Insight) -> Fields {
-    fields([("read_only", (insight.serving() == Serving::ReadOnly).into())])
+pub fn read_only(context: &AdminContext) -> Fields {
+    fields([("read_only", (context.serving() == Serving::ReadOnly).into())])
 }
 
-pub fn last_snapshot(insight: &Insight) -> Fields {
-    let (zxid, written) = insight.last_snapshot().unwrap_or((-1, -1));
-    fields([("zxid", format!("{zxid:x}").into()), ("timestamp", written.into())])
+pub fn last_snapshot(context: &AdminContext) -> Fields {
+    let (zxid, modified) = context.last_snapshot().unwrap_or((-1, -1));
+    fields([("zxid", format!("{zxid:x}").into()), ("timestamp", modified.into())])
 }
 
-/// The membership, of a server that serves as a member.
-fn ensemble(insight: &Insight) -> Option<Arc<QuorumConfig>> {
-    insight.membership().filter(|_| insight.serving() == Serving::Yes)
+/// The ensemble configuration, if this server is serving as a member.
+fn ensemble(context: &AdminContext) -> Option<Arc<QuorumConfig>> {
+    context.membership().filter(|_| context.serving() == Serving::Yes)
 }
 
-pub fn leader(insight: &Insight) -> Fields {
-    let Some(membership) = ensemble(insight) else {
+pub fn leader(context: &AdminContext) -> Fields {
+    let Some(membership) = ensemble(context) else {
         return fields([("error", "server is not initialized".into())]);
     };
-    let role = insight.status.role();
+    let role = context.status.role();
     let leader = role.leader.and_then(|id| membership.servers.get(&id));
     let hosts = |leader: &ServerSpec| {
         leader.addresses.iter().map(|a| a.host.as_str()).collect::<Vec<_>>().join("|")
@@ -181,13 +181,13 @@ pub fn leader(insight: &Insight) -> Fields {
     ])
 }
 
-pub fn monitor(insight: &Insight) -> Fields {
-    let values = monitor::values(&insight.state()).into_iter();
+pub fn monitor(context: &AdminContext) -> Fields {
+    let values = monitor::values(&context.state()).into_iter();
     values.map(|(key, value)| (key, value.into())).collect()
 }
 
-pub fn observers(insight: &Insight) -> Fields {
-    let ids = insight.status.inspect(|node| node.report().observers).unwrap_or_default();
+pub fn observers(context: &AdminContext) -> Fields {
+    let ids = context.status.inspect(|node| node.report().observers).unwrap_or_default();
     let observer = |id: &i64| Json::object([("sid", Json::from(*id))]);
     fields([
         ("synced_observers", ids.len().into()),
@@ -195,8 +195,8 @@ pub fn observers(insight: &Insight) -> Fields {
     ])
 }
 
-pub fn server_stats(insight: &Insight) -> Fields {
-    let state = insight.state();
+pub fn server_stats(context: &AdminContext) -> Fields {
+    let state = context.state();
     let (net, mode) = (&state.net, mode(&state));
     let sizes = |last: i64, min: i64, max: i64| {
         let sizes =
@@ -204,7 +204,7 @@ pub fn server_stats(insight: &Insight) -> Fields {
         Json::object(sizes.map(|(key, size)| (key, size.into())))
     };
     let responses = sizes(net.last_response, net.min_response, net.max_response);
-    let [data, log] = conf::directories(&insight.config).map(|dir| host::directory_size(&dir));
+    let [data, log] = conf::directories(&context.config).map(|dir| host::directory_size(&dir));
     let stats = Json::object([
         ("packets_sent", net.packets_sent.into()),
         ("packets_received", net.packets_received.into()),
@@ -221,7 +221,7 @@ pub fn server_stats(insight: &Insight) -> Fields {
         ("min_latency", net.min_latency.into()),
         ("num_alive_client_connections", net.connections.into()),
         ("auth_failed_count", net.auth_failed.into()),
-        // Counted at ports that take TLS and plain text both, which there are none of.
+        // Java counts these on ports that accept both TLS and plaintext. We do not track them.
         ("non_mtlsremote_conn_count", 0_i64.into()),
         ("non_mtlslocal_conn_count", 0_i64.into()),
         ("uptime", state.uptime_ms.into()),
@@ -240,7 +240,7 @@ pub fn server_stats(insight: &Insight) -> Fields {
     all
 }
 
-pub fn voting_view(insight: &Insight) -> Fields {
+pub fn voting_view(context: &AdminContext) -> Fields {
     let view = |server: &ServerSpec| {
         let all = |address: fn(&PeerAddress) -> Address| {
             Json::list(server.addresses.iter().map(|a| address(a).to_string()))
@@ -255,13 +255,13 @@ pub fn voting_view(insight: &Insight) -> Fields {
         ]);
         (server.id, view)
     };
-    let membership = ensemble(insight);
+    let membership = ensemble(context);
     let voters = membership.iter().flat_map(|members| members.participants().map(view));
     fields([("current_config", Json::object(voters))])
 }
 
-pub fn watch_summary(insight: &Insight) -> Fields {
-    let summary = insight.db.read().watches().summary();
+pub fn watch_summary(context: &AdminContext) -> Fields {
+    let summary = context.db.read().watches().summary();
     fields([
         ("num_connections", summary.connections.into()),
         ("num_paths", summary.paths.into()),
@@ -269,13 +269,13 @@ pub fn watch_summary(insight: &Insight) -> Fields {
     ])
 }
 
-pub fn watches(insight: &Insight) -> Fields {
-    fields([("session_id_to_watched_paths", paths(insight.watches()))])
+pub fn watches(context: &AdminContext) -> Fields {
+    fields([("session_id_to_watched_paths", paths(context.watches()))])
 }
 
-pub fn watches_by_path(insight: &Insight) -> Fields {
+pub fn watches_by_path(context: &AdminContext) -> Fields {
     let mut by_path = BTreeMap::<String, Vec<i64>>::new();
-    for (session, paths) in insight.watches() {
+    for (session, paths) in context.watches() {
         for path in paths {
             by_path.entry(path).or_default().push(session);
         }
@@ -284,14 +284,14 @@ pub fn watches_by_path(insight: &Insight) -> Fields {
     fields([("path_to_session_ids", Json::object(by_path))])
 }
 
-pub fn zab_state(insight: &Insight) -> Fields {
-    let membership = ensemble(insight);
-    let me = insight.config.server_id.and_then(|id| membership.as_ref()?.servers.get(&id));
+pub fn zab_state(context: &AdminContext) -> Fields {
+    let membership = ensemble(context);
+    let me = context.config.server_id.and_then(|id| membership.as_ref()?.servers.get(&id));
     let Some(me) = me else {
         return fields([("voting", false.into()), ("zabstate", "".into())]);
     };
-    let role = insight.status.role();
-    let zxid = insight.db.read().tree.last_zxid();
+    let role = context.status.role();
+    let zxid = context.db.read().tree.last_zxid();
     let client = me.client.as_ref().map_or(Json::Null, |client| client.to_string().into());
     fields([
         ("myid", me.id.into()),
@@ -307,8 +307,8 @@ pub fn zab_state(insight: &Insight) -> Fields {
     ])
 }
 
-/// The addresses of a server in all the ways that Java's `MultipleAddresses` has. Which of them
-/// can be reached nobody tries out here.
+/// A server's addresses with all properties of Java's `MultipleAddresses`. Reachability is not
+/// probed: every address is reported as reachable.
 fn addresses(server: &ServerSpec, address: fn(&PeerAddress) -> Address) -> Json {
     let all: Vec<Address> = server.addresses.iter().map(address).collect();
     let texts = || Json::list(all.iter().map(Address::to_string));

@@ -1,4 +1,4 @@
-//! A request: its head, bounded and parsed, and its body, read by whoever wants it.
+//! Parses the request head within size limits, and streams the body on demand.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -7,43 +7,44 @@ use std::time::{Duration, Instant};
 
 use httparse::{EMPTY_HEADER, Status};
 
-use super::{Response, Seat};
+use super::connection::HttpConnection;
+use super::response::Response;
 use crate::transport::stream::Stream;
 
-/// Bytes of a head, and headers in it, at most.
+/// Limits on the size of the request head and on its number of headers.
 const MAX_HEAD: usize = 8 << 10;
 const MAX_HEADERS: usize = 100;
 
-/// Bytes of a body that nobody wanted which are read all the same, so that the connection can stay.
+/// How much of an unread body is discarded to keep the connection alive.
 const MAX_SKIPPED: u64 = 1 << 20;
 
-/// What has come from a peer and is not read yet.
+/// A connection with the bytes that were received but not yet consumed.
 pub(super) struct Input<'a> {
-    seat: &'a Seat,
-    patience: Duration,
+    connection: &'a HttpConnection,
+    timeout: Duration,
     bytes: Vec<u8>,
 }
 
 impl<'a> Input<'a> {
-    pub fn new(seat: &'a Seat, patience: Duration) -> Self {
-        Self { seat, patience, bytes: Vec::new() }
+    pub fn new(connection: &'a HttpConnection, timeout: Duration) -> Self {
+        Self { connection, timeout, bytes: Vec::new() }
     }
 
-    /// Waits for more, until then at most; false if there is nothing more to come.
-    fn fill(&mut self, until: Instant) -> io::Result<bool> {
-        let left = until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
+    /// Reads more bytes before the deadline. Returns `false` at the end of the stream.
+    fn fill(&mut self, deadline: Instant) -> io::Result<bool> {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        self.seat.stream.set_read_timeout(left)?;
-        let (mut seat, mut some) = (self.seat, [0; 4096]);
-        let n = seat.read(&mut some)?;
-        self.bytes.extend_from_slice(&some[..n]);
+        self.connection.stream.set_read_timeout(remaining)?;
+        let (mut connection, mut buffer) = (self.connection, [0; 4096]);
+        let n = connection.read(&mut buffer)?;
+        self.bytes.extend_from_slice(&buffer[..n]);
         Ok(n > 0)
     }
 
-    fn until(&self) -> Instant {
-        Instant::now() + self.patience
+    fn deadline(&self) -> Instant {
+        Instant::now() + self.timeout
     }
 }
 
@@ -51,74 +52,73 @@ impl<'a> Input<'a> {
 #[derive(Debug, Clone)]
 pub struct Request {
     pub method: String,
-    /// As it is meant: nothing in it is encoded.
+    /// Percent-decoded.
     pub path: String,
-    /// What stands behind the path; of several with one name the first.
+    /// The query parameters. If a name is repeated, the first value wins.
     pub parameters: BTreeMap<String, String>,
-    /// Where it comes from, whatever a header says.
+    /// The socket's remote address, regardless of `X-Forwarded-For`.
     pub peer: IpAddr,
     /// The chain that the client presented in the TLS handshake.
     pub certificates: Vec<Vec<u8>>,
     headers: Vec<(String, String)>,
     length: Length,
-    /// HTTP/1.0, or older.
-    is_old: bool,
+    /// HTTP/1.0 has neither keep-alive nor chunked bodies here.
+    is_http_1_0: bool,
     /// A line of the head ends in LF alone, so a proxy may have seen the request end elsewhere.
     has_bare_lf: bool,
 }
 
-/// How long a body is.
+/// How the body is framed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Length {
     Bytes(u64),
-    /// Each chunk tells.
-    Chunks,
+    /// `Transfer-Encoding: chunked`.
+    Chunked,
 }
 
 impl Request {
-    /// `None` at the end of the connection; or what to answer to something that is no request.
+    /// Returns `None` at the end of the stream, and the error response for a malformed request.
     pub(super) fn read(
         input: &mut Input<'_>,
         peer: IpAddr,
     ) -> io::Result<Option<Result<Self, Response>>> {
-        let until = input.until();
+        let deadline = input.deadline();
         loop {
             let mut headers = [EMPTY_HEADER; MAX_HEADERS];
             let mut parsed = httparse::Request::new(&mut headers);
-            let why = match parsed.parse(&input.bytes) {
+            let reason = match parsed.parse(&input.bytes) {
                 Ok(Status::Complete(len)) => {
-                    let request = Self::of(&parsed, peer).map(|request| Self {
-                        certificates: input
-                            .seat
-                            .by_tls
-                            .get()
-                            .map_or(Vec::new(), Stream::certificates),
+                    let tls_stream = input.connection.tls_stream.get();
+                    let request = Self::from_head(&parsed, peer).map(|request| Self {
+                        certificates: tls_stream.map_or(Vec::new(), Stream::certificates),
                         has_bare_lf: has_bare_lf(&input.bytes[..len]),
                         ..request
                     });
                     input.bytes.drain(..len);
-                    return Ok(Some(request.map_err(|why| Response::refusal(400, why))));
+                    return Ok(Some(request.map_err(|reason| Response::error(400, reason))));
                 }
                 Ok(Status::Partial) if input.bytes.len() < MAX_HEAD => {
-                    if !input.fill(until)? {
+                    if !input.fill(deadline)? {
                         return Ok(None);
                     }
                     continue;
                 }
                 Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
-                    let why = format!("more than {MAX_HEAD} bytes or {MAX_HEADERS} headers");
-                    return Ok(Some(Err(Response::refusal(431, why))));
+                    let reason = format!(
+                        "Request head too large: over {MAX_HEAD} bytes or {MAX_HEADERS} headers"
+                    );
+                    return Ok(Some(Err(Response::error(431, reason))));
                 }
-                Err(e) => format!("this is no HTTP request: {e}"),
+                Err(e) => format!("Malformed HTTP request: {e}"),
             };
-            return Ok(Some(Err(Response::refusal(400, why))));
+            return Ok(Some(Err(Response::error(400, reason))));
         }
     }
 
-    fn of(parsed: &httparse::Request<'_, '_>, peer: IpAddr) -> Result<Self, String> {
+    fn from_head(parsed: &httparse::Request<'_, '_>, peer: IpAddr) -> Result<Self, String> {
         let target = parsed.path.unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        // A proxy is asked with the host in front.
+        // The absolute form, as sent to proxies, starts with the scheme and host.
         let path = match path.split_once("://") {
             Some((scheme, rest)) if !scheme.contains('/') => {
                 rest.find('/').map_or("/", |slash| &rest[slash..])
@@ -141,14 +141,14 @@ impl Request {
             certificates: Vec::new(),
             headers: headers.collect(),
             length: Length::Bytes(0),
-            is_old: parsed.version == Some(0),
+            is_http_1_0: parsed.version == Some(0),
             has_bare_lf: false,
         };
         request.length = request.body_length()?;
         Ok(request)
     }
 
-    fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+    fn header_values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let named = self.headers.iter().filter(move |(n, _)| n.eq_ignore_ascii_case(name));
         named.map(|(_, value)| value.as_str())
     }
@@ -157,100 +157,108 @@ impl Request {
         self.headers.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, v)| v.as_str())
     }
 
-    /// Two readers that take different lengths for the right one read different requests.
+    /// Rejects ambiguous framing, which would allow request smuggling through a proxy.
     fn body_length(&self) -> Result<Length, String> {
-        let mut lengths = self.all("Content-Length");
+        let mut lengths = self.header_values("Content-Length");
         let length = lengths.next();
         if lengths.next().is_some() {
-            return Err("there is more than one Content-Length".to_owned());
+            return Err("Invalid Content-Length: the header is repeated".to_owned());
         }
-        if self.all("Transfer-Encoding").count() > usize::from(!self.is_old) {
-            return Err("Transfer-Encoding is allowed once, and only with HTTP/1.1".to_owned());
+        if self.header_values("Transfer-Encoding").count() > usize::from(!self.is_http_1_0) {
+            return Err("Invalid Transfer-Encoding: allowed once, and only in HTTP/1.1".to_owned());
         }
         match (self.header("Transfer-Encoding"), length) {
             (None, None) => Ok(Length::Bytes(0)),
             (None, Some(length)) if length.bytes().all(|b| b.is_ascii_digit()) => {
                 let number = length.parse().map(Length::Bytes);
-                number.map_err(|_| format!("Content-Length: {length} is no length"))
+                number.map_err(|_| format!("Invalid Content-Length: {length}"))
             }
-            (Some(coding), None) if coding.eq_ignore_ascii_case("chunked") => Ok(Length::Chunks),
+            (Some(coding), None) if coding.eq_ignore_ascii_case("chunked") => Ok(Length::Chunked),
             (coding, length) => Err(format!(
-                "Transfer-Encoding: {}, Content-Length: {}: a body has to be plain and of a known \
-                 length, or chunked",
+                "Invalid body framing: Transfer-Encoding: {}, Content-Length: {}. Send either a \
+                 numeric Content-Length or a chunked body",
                 coding.unwrap_or("none"),
                 length.unwrap_or("none")
             )),
         }
     }
 
-    pub(super) fn wants_to_stay(&self) -> bool {
-        let mut words = self.all("Connection").flat_map(|value| value.split(','));
-        !self.is_old
+    pub(super) fn wants_keep_alive(&self) -> bool {
+        let mut tokens = self.header_values("Connection").flat_map(|value| value.split(','));
+        !self.is_http_1_0
             && !self.has_bare_lf
-            && !words.any(|word| word.trim().eq_ignore_ascii_case("close"))
+            && !tokens.any(|token| token.trim().eq_ignore_ascii_case("close"))
     }
 
     pub(super) fn body<'a, 'b>(&self, input: &'a mut Input<'b>) -> Body<'a, 'b> {
-        let waits = self.header("Expect").is_some_and(|e| e.eq_ignore_ascii_case("100-continue"));
-        let (left, chunked) = match self.length {
+        let has_expect =
+            self.header("Expect").is_some_and(|e| e.eq_ignore_ascii_case("100-continue"));
+        let (remaining, chunked) = match self.length {
             Length::Bytes(n) => (n, false),
-            Length::Chunks => (0, true),
+            Length::Chunked => (0, true),
         };
-        let is_awaited = waits && (left > 0 || chunked);
-        Body { input, left, chunked, begun: false, is_malformed: false, is_awaited }
+        let expects_continue = has_expect && (remaining > 0 || chunked);
+        Body {
+            input,
+            remaining,
+            chunked,
+            has_read_chunk: false,
+            is_malformed: false,
+            expects_continue,
+        }
     }
 }
 
-/// What comes behind the head of a request.
+/// The body of a request, read from the connection on demand.
 pub struct Body<'a, 'b> {
     input: &'a mut Input<'b>,
-    /// Bytes to come, of this chunk if there are chunks.
-    left: u64,
-    /// More chunks are to come.
+    /// Bytes remaining in the body, or in the current chunk.
+    remaining: u64,
+    /// More chunks follow.
     chunked: bool,
-    begun: bool,
+    has_read_chunk: bool,
     /// The framing was invalid, so there is no way to find the end.
     is_malformed: bool,
-    /// The peer sends it only when it is told that somebody wants it.
-    is_awaited: bool,
+    /// The client waits for `100 Continue` before it sends the body.
+    expects_continue: bool,
 }
 
 impl Body<'_, '_> {
-    /// Whether what nobody has read can be skipped, so that another request may follow.
+    /// Whether the unread rest can be discarded, so that another request may follow.
     pub(super) fn may_skip(&self) -> bool {
-        !self.is_awaited && !self.chunked && self.left <= MAX_SKIPPED
+        !self.expects_continue && !self.chunked && self.remaining <= MAX_SKIPPED
     }
 
-    /// Reads what nobody has read, up to a limit.
+    /// Discards the unread rest, up to [`MAX_SKIPPED`] bytes.
     pub(super) fn skip(&mut self) -> io::Result<()> {
-        if self.is_awaited || self.is_malformed {
+        if self.expects_continue || self.is_malformed {
             return Ok(());
         }
         io::copy(&mut self.take(MAX_SKIPPED), &mut io::sink()).map(drop)
     }
 
-    /// Reads the line before a chunk; those behind the last one, too.
+    /// Reads the size line of the next chunk, and the trailers after the last chunk.
     fn next_chunk(&mut self) -> io::Result<()> {
-        let until = self.input.until();
-        if std::mem::replace(&mut self.begun, true) && self.line(until)? != b"\r\n" {
+        let deadline = self.input.deadline();
+        if std::mem::replace(&mut self.has_read_chunk, true) && self.line(deadline)? != b"\r\n" {
             return Err(bad_chunk("a chunk is longer than its size"));
         }
-        let line = self.line(until)?;
-        self.left = match httparse::parse_chunk_size(&line) {
+        let line = self.line(deadline)?;
+        self.remaining = match httparse::parse_chunk_size(&line) {
             // The parser reads a missing size as 0.
             Ok(Status::Complete((_, size))) if line[0].is_ascii_hexdigit() => size,
             _ => return Err(bad_chunk("invalid chunk size")),
         };
-        if self.left == 0 {
-            self.skip_trailers(until)?;
+        if self.remaining == 0 {
+            self.skip_trailers(deadline)?;
             self.chunked = false;
         }
         Ok(())
     }
 
-    fn skip_trailers(&mut self, until: Instant) -> io::Result<()> {
+    fn skip_trailers(&mut self, deadline: Instant) -> io::Result<()> {
         for _ in 0..=MAX_HEADERS {
-            let line = self.line(until)?;
+            let line = self.line(deadline)?;
             if line == b"\r\n" {
                 return Ok(());
             }
@@ -261,8 +269,8 @@ impl Body<'_, '_> {
         Err(bad_chunk("too many trailers"))
     }
 
-    /// A line with its end, which must be the only CR and LF in it.
-    fn line(&mut self, until: Instant) -> io::Result<Vec<u8>> {
+    /// Reads a line including its CRLF, which must be the only CR and LF in it.
+    fn line(&mut self, deadline: Instant) -> io::Result<Vec<u8>> {
         loop {
             let bytes = &mut self.input.bytes;
             if let Some(end) = bytes.iter().position(|b| *b == b'\n') {
@@ -271,8 +279,8 @@ impl Body<'_, '_> {
                 }
                 return Ok(bytes.drain(..=end).collect());
             }
-            if bytes.len() > MAX_HEAD || !self.input.fill(until)? {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "no end of a line"));
+            if bytes.len() > MAX_HEAD || !self.input.fill(deadline)? {
+                return Err(bad_chunk("a line is too long or unterminated"));
             }
         }
     }
@@ -280,29 +288,29 @@ impl Body<'_, '_> {
 
 impl Read for Body<'_, '_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if std::mem::take(&mut self.is_awaited) {
-            let mut seat = self.input.seat;
-            seat.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
+        if std::mem::take(&mut self.expects_continue) {
+            let mut connection = self.input.connection;
+            connection.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
         }
-        if self.left == 0 && self.chunked {
+        if self.remaining == 0 && self.chunked {
             self.next_chunk().inspect_err(|_| self.is_malformed = true)?;
         }
-        let len = into.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
+        let len = into.len().min(usize::try_from(self.remaining).unwrap_or(usize::MAX));
         if len == 0 {
             return Ok(0);
         }
-        let waiting = &mut self.input.bytes;
-        let n = if waiting.is_empty() {
-            self.input.seat.stream.set_read_timeout(self.input.patience)?;
-            let mut seat = self.input.seat;
-            seat.read(&mut into[..len])?
+        let buffered = &mut self.input.bytes;
+        let n = if buffered.is_empty() {
+            self.input.connection.stream.set_read_timeout(self.input.timeout)?;
+            let mut connection = self.input.connection;
+            connection.read(&mut into[..len])?
         } else {
-            let n = len.min(waiting.len());
-            into[..n].copy_from_slice(&waiting[..n]);
-            waiting.drain(..n);
+            let n = len.min(buffered.len());
+            into[..n].copy_from_slice(&buffered[..n]);
+            buffered.drain(..n);
             n
         };
-        self.left -= n as u64;
+        self.remaining -= n as u64;
         if n > 0 { Ok(n) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 }
@@ -311,24 +319,24 @@ fn has_bare_lf(head: &[u8]) -> bool {
     head.split_inclusive(|byte| *byte == b'\n').any(|line| !line.ends_with(b"\r\n"))
 }
 
-fn bad_chunk(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("Malformed chunked body: {why}"))
+fn bad_chunk(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("Malformed chunked body: {reason}"))
 }
 
 /// Undoes percent-encoding.
 fn decode(text: &str) -> Result<String, String> {
-    let wrong = || format!("{text:?} has a % that stands for nothing");
+    let invalid = || format!("Invalid percent-encoding in {text:?}");
     let mut decoded = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
         decoded.push(match byte {
             b'%' => {
-                let digits = [bytes.next().ok_or_else(wrong)?, bytes.next().ok_or_else(wrong)?];
-                let value = |digit: u8| (digit as char).to_digit(16).ok_or_else(wrong);
+                let digits = [bytes.next().ok_or_else(invalid)?, bytes.next().ok_or_else(invalid)?];
+                let value = |digit: u8| (digit as char).to_digit(16).ok_or_else(invalid);
                 (value(digits[0])? * 16 + value(digits[1])?) as u8
             }
             byte => byte,
         });
     }
-    String::from_utf8(decoded).map_err(|_| wrong())
+    String::from_utf8(decoded).map_err(|_| invalid())
 }

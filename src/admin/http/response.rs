@@ -1,22 +1,21 @@
-//! An answer, and how it is written.
+//! An HTTP response and its serialization.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
 
-use super::Seat;
+use super::connection::HttpConnection;
 
-/// Bytes of a file that are read at a time.
+/// The buffer size for sending a file.
 const CHUNK: usize = 64 << 10;
 
 /// Sent with every response over TLS, as Java does.
 const HSTS: &str = "Strict-Transport-Security: max-age=86400; includeSubDomains\r\n";
 
-/// What a request is answered with.
+/// `Content-Type` and `Content-Length` are added to `headers` when the response is written.
 #[derive(Debug)]
 pub struct Response {
     pub status: u16,
-    /// Its media type.
-    pub kind: &'static str,
+    pub content_type: &'static str,
     pub headers: Vec<(&'static str, String)>,
     pub content: Content,
 }
@@ -24,22 +23,27 @@ pub struct Response {
 #[derive(Debug)]
 pub enum Content {
     Text(String),
-    /// So many bytes of it.
+    /// A file and the number of bytes to send from it.
     File(File, u64),
 }
 
 impl Response {
-    pub fn text(status: u16, kind: &'static str, text: impl Into<String>) -> Self {
-        Self { status, kind, headers: Vec::new(), content: Content::Text(text.into()) }
+    pub fn text(status: u16, content_type: &'static str, text: impl Into<String>) -> Self {
+        Self { status, content_type, headers: Vec::new(), content: Content::Text(text.into()) }
     }
 
-    /// Says in a sentence why there is no better answer.
-    pub fn refusal(status: u16, why: impl Into<String>) -> Self {
-        Self::text(status, "text/plain;charset=utf-8", why.into() + "\n")
+    /// An error response with a one-line plain text body.
+    pub fn error(status: u16, message: impl Into<String>) -> Self {
+        Self::text(status, "text/plain;charset=utf-8", message.into() + "\n")
     }
 
-    /// `stays`: whether the connection does.
-    pub(super) fn write(self, mut seat: &Seat, head_only: bool, stays: bool) -> io::Result<()> {
+    /// Sends the response, with `Connection: close` unless `keep_alive` is set.
+    pub(super) fn write(
+        self,
+        mut connection: &HttpConnection,
+        head_only: bool,
+        keep_alive: bool,
+    ) -> io::Result<()> {
         let len = match &self.content {
             Content::Text(text) => text.len() as u64,
             Content::File(_, len) => *len,
@@ -48,27 +52,27 @@ impl Response {
             "HTTP/1.1 {} {}\r\nContent-Type: {}\r\nContent-Length: {len}\r\n",
             self.status,
             reason(self.status),
-            self.kind
+            self.content_type
         );
         for (name, value) in &self.headers {
             head += &format!("{name}: {value}\r\n");
         }
-        if seat.by_tls.get().is_some() {
+        if connection.tls_stream.get().is_some() {
             head += HSTS;
         }
-        head += if stays { "\r\n" } else { "Connection: close\r\n\r\n" };
+        head += if keep_alive { "\r\n" } else { "Connection: close\r\n\r\n" };
         match self.content {
-            _ if head_only => seat.write_all(head.as_bytes()),
-            // One packet, mostly.
-            Content::Text(text) => seat.write_all((head + &text).as_bytes()),
+            _ if head_only => connection.write_all(head.as_bytes()),
+            // A single write, so that a small response fits in one packet.
+            Content::Text(text) => connection.write_all((head + &text).as_bytes()),
             Content::File(file, len) => {
-                seat.write_all(head.as_bytes())?;
+                connection.write_all(head.as_bytes())?;
                 let (mut rest, mut chunk) = (file.take(len), vec![0; CHUNK]);
                 loop {
                     match rest.read(&mut chunk)? {
                         0 if rest.limit() > 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                         0 => return Ok(()),
-                        n => seat.write_all(&chunk[..n])?,
+                        n => connection.write_all(&chunk[..n])?,
                     }
                 }
             }

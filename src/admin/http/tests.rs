@@ -1,68 +1,75 @@
-//! Requests over real sockets: good, bad and slow ones.
+//! Valid, malformed and slow requests over real sockets.
 
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 use super::*;
 
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Tells what it was asked; waits for a word on the way to `/wait`.
+/// Echoes the request. `/wait` blocks until it is released; `/refuse` does not read the body.
 struct Echo {
-    told: Mutex<std::sync::mpsc::Receiver<()>>,
+    released: Mutex<std::sync::mpsc::Receiver<()>>,
 }
 
-impl Site for Echo {
-    fn answer(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
+impl Handler for Echo {
+    fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
         if request.path == "/wait" {
-            let _ = self.told.lock().unwrap().recv();
+            let _ = self.released.lock().unwrap().recv();
         }
         let mut text = String::new();
         if request.path != "/refuse"
             && let Err(e) = body.read_to_string(&mut text)
         {
-            return Response::refusal(400, e.to_string());
+            return Response::error(400, e.to_string());
         }
         let Request { method, path, parameters, .. } = request;
         Response::text(200, "text/plain", format!("{method} {path} {parameters:?} {text}"))
     }
 }
 
-struct Port {
+struct TestServer {
     listener: TcpListener,
-    house: Arc<House>,
-    tell: std::sync::mpsc::Sender<()>,
+    server: Arc<HttpServer>,
+    release: std::sync::mpsc::Sender<()>,
 }
 
-impl Port {
-    fn open(patience: Duration) -> Self {
-        let (tell, told) = std::sync::mpsc::channel();
-        let site = Box::new(Echo { told: Mutex::new(told) });
-        let seats = Mutex::default();
-        let house = Arc::new(House { site, patience, https: None, began: Instant::now(), seats });
-        Self { listener: TcpListener::bind("127.0.0.1:0").unwrap(), house, tell }
+impl TestServer {
+    fn open(timeout: Duration) -> Self {
+        let (release, released) = std::sync::mpsc::channel();
+        let handler = Box::new(Echo { released: Mutex::new(released) });
+        let connections = Mutex::default();
+        let server = Arc::new(HttpServer {
+            handler,
+            timeout,
+            https: None,
+            started: Instant::now(),
+            connections,
+        });
+        Self { listener: TcpListener::bind("127.0.0.1:0").unwrap(), server, release }
     }
 
     fn connect(&self) -> TcpStream {
         let peer = TcpStream::connect(self.listener.local_addr().unwrap()).unwrap();
-        peer.set_read_timeout(Some(LONG)).unwrap();
+        peer.set_read_timeout(Some(LONG_TIMEOUT)).unwrap();
         let (socket, from) = self.listener.accept().unwrap();
-        self.house.welcome(socket, from.ip());
+        self.server.accept(socket, from.ip());
         peer
     }
 
-    /// All that is answered to these bytes until the connection ends.
-    fn ask(&self, bytes: &str) -> String {
+    /// Sends the bytes and returns everything received until the connection closes.
+    fn send(&self, bytes: &str) -> String {
         let mut peer = self.connect();
         peer.write_all(bytes.as_bytes()).unwrap();
-        let mut answer = String::new();
-        peer.read_to_string(&mut answer).unwrap();
-        answer
+        let mut response = String::new();
+        peer.read_to_string(&mut response).unwrap();
+        response
     }
 }
 
 #[test]
-fn requests_are_understood() {
-    let port = Port::open(LONG);
+fn parses_valid_requests() {
+    let port = TestServer::open(LONG_TIMEOUT);
     let table = [
         ("GET /a HTTP/1.0\r\n\r\n", "GET /a {} "),
         (
@@ -81,8 +88,8 @@ fn requests_are_understood() {
         ),
     ];
     for (request, expected) in table {
-        let answer = port.ask(request);
-        let (head, text) = answer.split_once("\r\n\r\n").unwrap();
+        let response = port.send(request);
+        let (head, text) = response.split_once("\r\n\r\n").unwrap();
         assert_eq!(text, expected);
         let length = format!("\r\nContent-Length: {}\r\n", expected.len());
         assert!(head.starts_with("HTTP/1.1 200 OK\r\n") && head.contains(&length), "{head}");
@@ -90,57 +97,57 @@ fn requests_are_understood() {
 }
 
 #[test]
-fn a_connection_serves_one_request_after_the_other() {
-    let port = Port::open(LONG);
-    let answer = port.ask(
+fn serves_pipelined_requests_in_order() {
+    let port = TestServer::open(LONG_TIMEOUT);
+    let response = port.send(
         "GET /1 HTTP/1.1\r\n\r\nHEAD /2 HTTP/1.1\r\n\r\n\
          POST /refuse HTTP/1.1\r\nContent-Length: 3\r\n\r\nabcGET /4 HTTP/1.0\r\n\r\n",
     );
-    let found: Vec<&str> = answer.matches("HTTP/1.1 200 OK").collect();
-    assert_eq!(found.len(), 4, "{answer}");
-    assert!(answer.contains("GET /1 {} HTTP/1.1") && !answer.contains("HEAD /2"), "{answer}");
-    assert!(answer.ends_with("GET /4 {} "), "{answer}");
+    let found: Vec<&str> = response.matches("HTTP/1.1 200 OK").collect();
+    assert_eq!(found.len(), 4, "{response}");
+    assert!(response.contains("GET /1 {} HTTP/1.1") && !response.contains("HEAD /2"), "{response}");
+    assert!(response.ends_with("GET /4 {} "), "{response}");
 }
 
 #[test]
-fn who_asks_first_whether_a_body_is_wanted_is_told() {
-    let port = Port::open(LONG);
-    let ask = |path| {
+fn sends_100_continue_only_if_the_body_is_read() {
+    let port = TestServer::open(LONG_TIMEOUT);
+    let send = |path| {
         let head = "HTTP/1.0\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\nhi";
-        port.ask(&format!("POST {path} {head}"))
+        port.send(&format!("POST {path} {head}"))
     };
-    assert!(ask("/").starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n"));
-    assert!(ask("/refuse").starts_with("HTTP/1.1 200 OK\r\n"));
+    assert!(send("/").starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n"));
+    assert!(send("/refuse").starts_with("HTTP/1.1 200 OK\r\n"));
 }
 
 #[test]
-fn what_is_no_request_is_refused_and_ends_the_connection() {
-    let port = Port::open(LONG);
+fn rejects_malformed_requests_and_closes_the_connection() {
+    let port = TestServer::open(LONG_TIMEOUT);
     let long = format!("GET /{} HTTP/1.1\r\n", "a".repeat(9_000));
     let many = format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(101));
     let two_lengths = "POST / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab";
-    let two_kinds =
+    let length_and_chunked =
         "POST / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
     for (bytes, status, part) in [
-        ("ruok\r\n\r\n", 400, "no HTTP request"),
+        ("ruok\r\n\r\n", 400, "Malformed HTTP request"),
         ("GET /%4 HTTP/1.1\r\n\r\n", 400, "%"),
         ("GET /%ff HTTP/1.1\r\n\r\n", 400, "%"),
-        (two_lengths, 400, "more than one Content-Length"),
-        (two_kinds, 400, "chunked"),
+        (two_lengths, 400, "Content-Length: the header is repeated"),
+        (length_and_chunked, 400, "chunked"),
         ("POST / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400, "Content-Length"),
         (&long, 431, "8192 bytes"),
         (&many, 431, "100 headers"),
     ] {
-        let answer = port.ask(bytes);
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{bytes}: {answer}");
-        assert!(answer.contains(part) && answer.contains("Connection: close"), "{answer}");
+        let response = port.send(bytes);
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{bytes}: {response}");
+        assert!(response.contains(part) && response.contains("Connection: close"), "{response}");
     }
 }
 
 #[test]
 fn ambiguous_framing_is_rejected_and_no_request_follows_it() {
     const CHUNKED: &str = "1.1\r\nTransfer-Encoding: chunked\r\n";
-    let port = Port::open(LONG);
+    let port = TestServer::open(LONG_TIMEOUT);
     let trailers = format!("\r\n0\r\n{}\r\n", "a: b\r\n".repeat(101));
     for (head, rest) in [
         (CHUNKED, "Transfer-Encoding: identity\r\n\r\n0\r\n\r\n"),
@@ -163,51 +170,52 @@ fn ambiguous_framing_is_rejected_and_no_request_follows_it() {
         (CHUNKED, "\r\n0\r\n"),
         (CHUNKED, &trailers),
     ] {
-        let answer = port.ask(&format!("POST / HTTP/{head}{rest}GET /next HTTP/1.0\r\n\r\n"));
-        assert!(answer.starts_with("HTTP/1.1 400 "), "{head}{rest}: {answer}");
-        assert!(!answer.contains("/next"), "{head}{rest}: {answer}");
+        let response = port.send(&format!("POST / HTTP/{head}{rest}GET /next HTTP/1.0\r\n\r\n"));
+        assert!(response.starts_with("HTTP/1.1 400 "), "{head}{rest}: {response}");
+        assert!(!response.contains("/next"), "{head}{rest}: {response}");
     }
 }
 
 #[test]
-fn a_head_with_bare_line_feeds_is_the_last_of_its_connection() {
-    let answer = Port::open(LONG).ask("GET /a HTTP/1.1\r\nb: c\n\nGET /next HTTP/1.0\r\n\r\n");
-    assert!(answer.ends_with("Connection: close\r\n\r\nGET /a {} "), "{answer}");
+fn bare_line_feeds_in_the_head_disable_keep_alive() {
+    let response = TestServer::open(LONG_TIMEOUT)
+        .send("GET /a HTTP/1.1\r\nb: c\n\nGET /next HTTP/1.0\r\n\r\n");
+    assert!(response.ends_with("Connection: close\r\n\r\nGET /a {} "), "{response}");
 }
 
 #[test]
-fn a_body_that_is_cut_off_is_an_error() {
-    let port = Port::open(LONG);
+fn rejects_a_truncated_body() {
+    let port = TestServer::open(LONG_TIMEOUT);
     let mut peer = port.connect();
     peer.write_all(b"POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\nabc").unwrap();
     peer.shutdown(std::net::Shutdown::Write).unwrap();
-    let mut answer = String::new();
-    peer.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    let mut response = String::new();
+    peer.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
 }
 
 #[test]
-fn a_request_has_to_be_there_in_time() {
-    let port = Port::open(Duration::from_millis(50));
+fn an_incomplete_request_times_out() {
+    let port = TestServer::open(Duration::from_millis(50));
     let mut peer = port.connect();
     peer.write_all(b"GET / HT").unwrap();
     assert_eq!(peer.read(&mut [0; 9]).unwrap(), 0);
 }
 
 #[test]
-fn slow_peers_make_room_and_requests_in_work_do_not() {
-    let port = Port::open(LONG);
+fn evicts_idle_connections_but_not_busy_ones() {
+    let port = TestServer::open(LONG_TIMEOUT);
     let mut waiting = port.connect();
     waiting.write_all(b"GET /wait HTTP/1.0\r\n\r\n").unwrap();
-    while port.house.lock()[0].waits_since.load(Relaxed) != WORKS {
+    while port.server.lock()[0].idle_since().is_some() {
         thread::yield_now();
     }
-    let silent: Vec<TcpStream> = (0..2 * SEATS).map(|_| port.connect()).collect();
-    assert!(port.ask("GET / HTTP/1.0\r\n\r\n").ends_with("GET / {} "));
-    assert!(port.house.lock().len() <= SEATS);
-    port.tell.send(()).unwrap();
-    let mut answer = String::new();
-    waiting.read_to_string(&mut answer).unwrap();
-    assert!(answer.ends_with("GET /wait {} "), "{answer}");
-    drop(silent);
+    let idle: Vec<TcpStream> = (0..2 * MAX_CONNECTIONS).map(|_| port.connect()).collect();
+    assert!(port.send("GET / HTTP/1.0\r\n\r\n").ends_with("GET / {} "));
+    assert!(port.server.lock().len() <= MAX_CONNECTIONS);
+    port.release.send(()).unwrap();
+    let mut response = String::new();
+    waiting.read_to_string(&mut response).unwrap();
+    assert!(response.ends_with("GET /wait {} "), "{response}");
+    drop(idle);
 }

@@ -1,11 +1,11 @@
-//! A node for the page that looks into the tree. It is read as a client would read it who has the
-//! rights of whoever asks; nothing changes.
+//! Reads a znode for the znode browser, with the ACL checks that apply to a client with the same
+//! identities.
 
 use std::collections::BinaryHeap;
 use std::str;
 
 use crate::admin::access::{self, Denied};
-use crate::admin::facts::Insight;
+use crate::admin::facts::AdminContext;
 use crate::admin::http::Request;
 use crate::admin::json::Json;
 use crate::admin::words::NOT_SERVING;
@@ -14,51 +14,54 @@ use crate::net::Serving;
 use crate::tree::{EphemeralKind, ttl_of};
 use crate::wire::{Acl, Stat, perms};
 
-/// Children that are shown at a time.
-const CHILDREN: usize = 200;
-/// Bytes of data that are shown.
-const DATA: usize = 64 << 10;
+/// The number of children per page.
+const PAGE_SIZE: usize = 200;
+/// Longer znode data is truncated.
+const MAX_DATA_BYTES: usize = 64 << 10;
 
 /// An HTTP status and the reason for it.
-type Refusal = (u16, String);
+type HttpError = (u16, String);
 
-/// The node at `path`, and those of its children whose names are not before `from`.
-pub fn read(insight: &Insight, request: &Request) -> Result<Json, Refusal> {
-    if insight.serving() == Serving::No {
+/// The znode at `path`, with one page of its children starting at the name `from`.
+pub fn read(context: &AdminContext, request: &Request) -> Result<Json, HttpError> {
+    if context.serving() == Serving::No {
         return Err((503, NOT_SERVING.into()));
     }
-    let refusal = |denied: Denied| (denied.status(), denied.to_string());
-    let ids = access::reader(insight, request).map_err(refusal)?;
+    let reject = |denied: Denied| (denied.status(), denied.to_string());
+    let ids = access::reader_ids(context, request).map_err(reject)?;
     let parameter = |name| request.parameters.get(name).map_or("", String::as_str);
-    let db = insight.db.read();
+    let db = context.db.read();
     let tree = &db.tree;
     let id = tree.lookup(parameter("path"));
     // Before the 404, which would reveal whether the path exists.
     let acl = id.map_or(&[][..], |id| tree.acl(tree.node(id).acl_id()));
-    access::check_read(insight, acl, &ids).map_err(refusal)?;
-    let id = id.ok_or((404, "There is no such node".into()))?;
+    access::check_read(context, acl, &ids).map_err(reject)?;
+    let id = id.ok_or((404, "Znode does not exist".into()))?;
     let node = tree.node(id);
-    let may = |right| insight.auth.check_acl(acl, right, &ids);
-    if !may(perms::READ) {
-        return Err((403, "You may not read this node: log in as somebody who may".into()));
+    let has_permission = |permission| context.auth.check_acl(acl, permission, &ids);
+    if !has_permission(perms::READ) {
+        return Err((
+            403,
+            "Permission denied. Log in as a user with READ permission on this znode".into(),
+        ));
     }
     let owner = node.persisted().ephemeral_owner;
     let kind = match node.kind() {
         EphemeralKind::Void => "persistent".to_owned(),
-        EphemeralKind::Normal => format!("ephemeral, of session {owner:#x}"),
-        EphemeralKind::Container => "a container".to_owned(),
-        EphemeralKind::Ttl => format!("goes when idle for {} ms", ttl_of(owner)),
+        EphemeralKind::Normal => format!("ephemeral (session {owner:#x})"),
+        EphemeralKind::Container => "container".to_owned(),
+        EphemeralKind::Ttl => format!("persistent with TTL {} ms", ttl_of(owner)),
     };
-    let acl = if may(perms::ADMIN) { acl.into() } else { mask_digests(acl) };
-    let (stat, data) = (node.stat(), shown(node.data()));
-    let acl = Json::List(acl.iter().map(entry).collect());
+    let acl = if has_permission(perms::ADMIN) { acl.into() } else { mask_digests(acl) };
+    let (stat, data) = (node.stat(), data_json(node.data()));
+    let acl = Json::List(acl.iter().map(acl_entry_json).collect());
     let view = tree.freeze();
-    // Children may be many: nobody is to wait until they have been looked through.
+    // Release the lock before scanning what may be very many children.
     drop(db);
     let (names, next) = page(view.children(id), parameter("from"));
     Ok(Json::object([
         ("kind", kind.into()),
-        ("stat", described(&stat)),
+        ("stat", stat_json(&stat)),
         ("acl", acl),
         ("data", data),
         ("children", Json::list(names)),
@@ -66,24 +69,24 @@ pub fn read(insight: &Insight, request: &Request) -> Result<Json, Refusal> {
     ]))
 }
 
-/// The first names from `from` on, in order, and the one behind them.
+/// One sorted page of names starting at `from`, and the first name of the next page.
 fn page<'a>(names: impl Iterator<Item = &'a str>, from: &str) -> (Vec<&'a str>, Option<&'a str>) {
     let mut first = BinaryHeap::new();
     for name in names.filter(|name| *name >= from) {
         first.push(name);
-        if first.len() > CHILDREN + 1 {
+        if first.len() > PAGE_SIZE + 1 {
             first.pop();
         }
     }
     let mut names = first.into_sorted_vec();
-    let next = if names.len() > CHILDREN { names.pop() } else { None };
+    let next = if names.len() > PAGE_SIZE { names.pop() } else { None };
     (names, next)
 }
 
-/// Data as text if that is what they are, else in hexadecimal.
-fn shown(data: Option<&[u8]>) -> Json {
+/// The data as text if it is printable UTF-8, otherwise in hexadecimal.
+fn data_json(data: Option<&[u8]>) -> Json {
     let Some(data) = data else { return Json::Null };
-    let data = &data[..data.len().min(DATA)];
+    let data = &data[..data.len().min(MAX_DATA_BYTES)];
     match text(data) {
         Some(text) => Json::object([("text", text.into())]),
         None => {
@@ -95,16 +98,16 @@ fn shown(data: Option<&[u8]>) -> Json {
 
 fn text(data: &[u8]) -> Option<&str> {
     let text = str::from_utf8(data).or_else(|e| match e.error_len() {
-        // Its last character is cut through.
-        None if data.len() == DATA => str::from_utf8(&data[..e.valid_up_to()]),
+        // Truncation split the last character.
+        None if data.len() == MAX_DATA_BYTES => str::from_utf8(&data[..e.valid_up_to()]),
         _ => Err(e),
     });
     let is_text = |c: char| !c.is_control() || matches!(c, '\t' | '\n' | '\r');
     text.ok().filter(|text| text.chars().all(is_text))
 }
 
-/// Numbers that JavaScript would round are text.
-fn described(stat: &Stat) -> Json {
+/// Zxids are strings, because JavaScript would round them.
+fn stat_json(stat: &Stat) -> Json {
     let hex = |n: i64| Json::from(format!("0x{n:x}"));
     Json::object([
         ("created", Json::from(stat.ctime)),
@@ -120,9 +123,9 @@ fn described(stat: &Stat) -> Json {
     ])
 }
 
-fn entry(Acl { perms, id }: &Acl) -> Json {
-    let who = format!("{}:{}", id.scheme, id.id);
-    Json::object([("who", Json::from(who)), ("rights", i64::from(*perms).into())])
+fn acl_entry_json(Acl { perms, id }: &Acl) -> Json {
+    let identity = format!("{}:{}", id.scheme, id.id);
+    Json::object([("who", Json::from(identity)), ("rights", i64::from(*perms).into())])
 }
 
 #[cfg(test)]
@@ -130,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn children_come_in_order_a_page_at_a_time() {
+    fn children_are_sorted_and_paginated() {
         let names: Vec<String> = (0..1_000).rev().map(|n| format!("n{n:03}")).collect();
         let page = |from| page(names.iter().map(String::as_str), from);
         let (first, next) = page("");
@@ -141,21 +144,24 @@ mod tests {
     }
 
     #[test]
-    fn only_text_is_shown_as_text() {
-        let long = "é".repeat(DATA);
-        let cut = &long.as_bytes()[1..=DATA];
+    fn only_printable_utf8_is_shown_as_text() {
+        let long = "é".repeat(MAX_DATA_BYTES);
+        let split = &long.as_bytes()[1..=MAX_DATA_BYTES];
         let cases: [(&[u8], bool); 6] = [
             (b"", true),
             ("a\tb\r\n<b>é</b>".as_bytes(), true),
             (b"\x1b[31m", false),
             (b"\0", false),
-            (&long.as_bytes()[..DATA - 1], false),
-            (cut, false),
+            (&long.as_bytes()[..MAX_DATA_BYTES - 1], false),
+            (split, false),
         ];
         for (data, is_text) in cases {
             assert_eq!(text(data).is_some(), is_text, "{:?}", &data[..data.len().min(9)]);
         }
-        let odd = format!("x{long}");
-        assert_eq!(text(&odd.as_bytes()[..DATA]).map(str::len), Some(DATA - 1));
+        let unaligned = format!("x{long}");
+        assert_eq!(
+            text(&unaligned.as_bytes()[..MAX_DATA_BYTES]).map(str::len),
+            Some(MAX_DATA_BYTES - 1)
+        );
     }
 }

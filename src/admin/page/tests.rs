@@ -1,16 +1,16 @@
-//! What is said of an ensemble by who knows how much of it.
+//! The ensemble as the page shows it on a leader, a follower and a server without a leader.
 
 use super::*;
 
 const SERVERS: &str = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
 const OBSERVER: &str = "server.4=d:1:2:observer\n";
 
-fn hears(sid: i64, is_synced: bool) -> Contact {
+fn contact(sid: i64, is_synced: bool) -> Contact {
     Contact { sid, is_synced, log: is_synced.then_some((7, 2)), heard: 400 }
 }
 
-/// What server 3 says: how good things are, the headline, and what each member does.
-fn said(
+/// The health level, headline and member states that server 3 shows.
+fn summary(
     servers: &str,
     mode: &'static str,
     leader: Option<i64>,
@@ -21,7 +21,7 @@ fn said(
     let unreachable = unreachable.iter().map(|sid| (*sid, None)).collect();
     let contacts = contacts.to_vec();
     let node = NodeReport { leader, contacts, unreachable, ..NodeReport::default() };
-    let view = View {
+    let view = EnsembleView {
         me: 3,
         mode,
         serving: Serving::Yes,
@@ -32,52 +32,54 @@ fn said(
         now: 1_000,
     };
     let (level, headline) = view.headline();
-    let does = membership.servers.values().map(|server| {
+    let states = membership.servers.values().map(|server| {
         let contact = node.contacts.iter().find(|contact| contact.sid == server.id);
-        view.does(server, contact.copied()).1
+        view.member_state(server, contact.copied()).1
     });
-    format!("{level}: {headline} ({})", does.collect::<Vec<_>>().join(", "))
+    format!("{level}: {headline} ({})", states.collect::<Vec<_>>().join(", "))
 }
 
 #[test]
-fn a_leader_knows_who_follows() {
-    let both = [hears(1, true), hears(2, true)];
+fn the_leader_shows_which_followers_are_in_sync() {
+    let both = [contact(1, true), contact(2, true)];
     assert_eq!(
-        said(SERVERS, "leader", Some(3), &both, &[]),
-        "good: 3 of 3 servers; this one leads (follows, follows, leads)"
+        summary(SERVERS, "leader", Some(3), &both, &[]),
+        "good: Leader: 3 of 3 servers in sync (follower, follower, leader)"
     );
     assert_eq!(
-        said(SERVERS, "leader", Some(3), &[hears(1, false), hears(2, true)], &[]),
-        "poor: 2 of 3 servers; this one leads. None of them may fail now \
-         (synchronising, follows, leads)"
+        summary(SERVERS, "leader", Some(3), &[contact(1, false), contact(2, true)], &[]),
+        "poor: Leader: 2 of 3 servers in sync. One more failure can lose the quorum \
+         (syncing, follower, leader)"
     );
     assert_eq!(
-        said(&(SERVERS.to_owned() + OBSERVER), "leader", Some(3), &both[1..], &[1]),
-        "poor: 2 of 3 voters; this one leads. None of them may fail now \
-         (unreachable, follows, leads, not following)"
+        summary(&(SERVERS.to_owned() + OBSERVER), "leader", Some(3), &both[1..], &[1]),
+        "poor: Leader: 2 of 3 voters in sync. One more failure can lose the quorum \
+         (unreachable, follower, leader, not following)"
     );
     let five = SERVERS.to_owned() + "server.4=d:1:2\nserver.5=e:1:2\n";
-    let three = [hears(1, true), hears(2, true), hears(4, true)];
+    let three = [contact(1, true), contact(2, true), contact(4, true)];
     assert_eq!(
-        said(&five, "leader", Some(3), &three, &[]),
-        "poor: 4 of 5 servers; this one leads (follows, follows, leads, follows, not following)"
+        summary(&five, "leader", Some(3), &three, &[]),
+        "poor: Leader: 4 of 5 servers in sync \
+         (follower, follower, leader, follower, not following)"
     );
 }
 
 #[test]
-fn others_know_less() {
+fn other_members_show_reachability() {
     assert_eq!(
-        said(SERVERS, "follower", Some(2), &[hears(2, true)], &[1]),
-        "poor: 2 of 3 servers in reach; server 2 leads (unreachable, leads, follows)"
+        summary(SERVERS, "follower", Some(2), &[contact(2, true)], &[1]),
+        "poor: 2 of 3 servers reachable; server 2 is the leader (unreachable, leader, follower)"
     );
     let with_observer = SERVERS.to_owned() + OBSERVER;
     assert_eq!(
-        said(&with_observer, "follower", Some(2), &[hears(2, true)], &[]),
-        "good: 3 of 3 voters in reach; server 2 leads (answers, leads, follows, unknown)"
+        summary(&with_observer, "follower", Some(2), &[contact(2, true)], &[]),
+        "good: 3 of 3 voters reachable; server 2 is the leader \
+         (reachable, leader, follower, unknown)"
     );
     assert_eq!(
-        said(SERVERS, "", None, &[], &[1, 2]),
-        "bad: No leader: 1 of 3 servers in reach \
+        summary(SERVERS, "", None, &[], &[1, 2]),
+        "bad: No leader: 1 of 3 servers reachable \
          (unreachable, unreachable, looking)"
     );
 }
@@ -97,5 +99,5 @@ fn clients_are_counted_by_address() {
     let first = text.split("\"address\" : ").nth(1).unwrap();
     let fields = ["\"10.0.0.3\"", "\"connections\" : 2", "\"requests\" : 103", "_ms\" : 5"];
     assert!(fields.iter().all(|field| first.contains(field)), "{text}");
-    assert_eq!(text.matches("\"address\"").count(), CLIENTS);
+    assert_eq!(text.matches("\"address\"").count(), TOP_CLIENTS);
 }

@@ -1,14 +1,22 @@
-// Shows a node, whose path stands behind the # of the address.
-import { $, PATIENCE_MS, bytes, each, make, say, whole } from "./parts.js";
+// The znode browser. The URL fragment holds the path of the znode to show.
+import {
+  $,
+  TIMEOUT_MS,
+  elementFactory,
+  formatBytes,
+  formatInteger,
+  renderList,
+  setText,
+} from "./parts.js";
 
-const RIGHTS = [["read", 1], ["write", 2], ["create", 4], ["delete", 8], ["admin", 16]];
+const PERMISSIONS = [["read", 1], ["write", 2], ["create", 4], ["delete", 8], ["admin", 16]];
 const ALL = 31;
-/** Bytes in a line of data that are no text. */
-const LINE = matchMedia("(min-width: 40rem)").matches ? 16 : 8;
+/** The width of a line in the hex dump. */
+const BYTES_PER_LINE = matchMedia("(min-width: 40rem)").matches ? 16 : 8;
 
-/** What is sent to prove who reads. It is forgotten when the page is left. */
-let proof = null;
-/** The name that the next children begin with, if there are more. */
+/** The Authorization header. It is kept only in memory, until the page is closed. */
+let authorization = null;
+/** The first name on the next page of children, or null on the last page. */
 let next = null;
 
 function currentPath() {
@@ -19,77 +27,84 @@ function currentPath() {
   }
 }
 
-const address = (path) => `#${path.split("/").map(encodeURIComponent).join("/")}`;
+const fragment = (path) => `#${path.split("/").map(encodeURIComponent).join("/")}`;
 const child = (path, name) => (path === "/" ? `/${name}` : `${path}/${name}`);
 const date = (ms) => new Date(ms).toLocaleString("sv");
 
-/** A node, or an object that says what is wrong. */
+/** Returns the znode, or an object with an `error` message. */
 async function read(path, from) {
-  const headers = proof ? { Authorization: proof } : {};
-  const signal = AbortSignal.timeout(PATIENCE_MS);
+  const headers = authorization ? { Authorization: authorization } : {};
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
   try {
-    const answer = await fetch(`node?${new URLSearchParams({ path, from })}`, { headers, signal });
-    const isJson = answer.headers.get("Content-Type") === "application/json";
-    return isJson ? await answer.json() : { error: await answer.text() };
+    const query = new URLSearchParams({ path, from });
+    const response = await fetch(`node?${query}`, { headers, signal });
+    const isJson = response.headers.get("Content-Type") === "application/json";
+    return isJson ? await response.json() : { error: await response.text() };
   } catch {
-    return { error: "This server does not answer" };
+    return { error: "No response from this server" };
   }
 }
 
 function link(element, path, text) {
-  element.href = address(path);
-  say(element, text);
+  element.href = fragment(path);
+  setText(element, text);
 }
 
 const linkItem = () => {
-  const item = make("li")();
-  item.append(make("a")());
+  const item = elementFactory("li")();
+  item.append(elementFactory("a")());
   return item;
 };
 
-/** As hexadecimal numbers and, beside them, what of it is text. */
-function dump(hex) {
+/** A hex dump with offsets and an ASCII column. */
+function hexDump(hex) {
   const lines = [];
-  for (let at = 0; at < hex.length; at += 2 * LINE) {
-    const numbers = hex.slice(at, at + 2 * LINE).match(/../g);
+  for (let at = 0; at < hex.length; at += 2 * BYTES_PER_LINE) {
+    const numbers = hex.slice(at, at + 2 * BYTES_PER_LINE).match(/../g);
     const codes = numbers.map((number) => parseInt(number, 16));
-    const letters = codes.map((code) => (code > 31 && code < 127 ? String.fromCharCode(code) : "."));
+    const ascii = codes.map((code) => (code > 31 && code < 127 ? String.fromCharCode(code) : "."));
     const offset = (at / 2).toString(16).padStart(4, "0");
-    lines.push(`${offset}  ${numbers.join(" ").padEnd(3 * LINE)} ${letters.join("")}`);
+    lines.push(`${offset}  ${numbers.join(" ").padEnd(3 * BYTES_PER_LINE)} ${ascii.join("")}`);
   }
   return lines.join("\n");
 }
 
 function showData(data, size) {
-  $("stored").hidden = size === 0;
+  $("data-section").hidden = size === 0;
   if (size === 0) return;
-  say($("data"), data.text ?? dump(data.hex));
+  setText($("data"), data.text ?? hexDump(data.hex));
   const length = data.hex ? data.hex.length / 2 : new TextEncoder().encode(data.text).length;
-  say($("cut"), length < size ? `The first ${bytes(length)} of ${bytes(size)}.` : "");
+  const note = `Showing the first ${formatBytes(length)} of ${formatBytes(size)}.`;
+  setText($("truncated"), length < size ? note : "");
 }
 
 function showDetails({ acl, stat }) {
-  const rights = acl.map(({ who, rights }) => {
-    const named = RIGHTS.filter(([, bit]) => rights & bit).map(([name]) => name);
-    return `${who} may ${rights === ALL ? "do everything" : named.join(", ") || "do nothing"}`;
+  const entries = acl.map(({ who, rights }) => {
+    const granted = PERMISSIONS.filter(([, bit]) => rights & bit).map(([name]) => name);
+    return `${who}: ${rights === ALL ? "all permissions" : granted.join(", ") || "no permissions"}`;
   });
-  const details = [
-    ["Created", `${date(stat.created)}, zxid ${stat.created_by}`],
-    ["Data changed", `${date(stat.changed)}, zxid ${stat.changed_by}`],
-    ["Children changed", `zxid ${stat.children_changed_by}`],
-    ["Versions", `data ${stat.version}, children ${stat.children_version}, ACL ${stat.acl_version}`],
-    ["Rights", rights.join("\n")],
+  const versions = [
+    `data ${stat.version}`,
+    `children ${stat.children_version}`,
+    `ACL ${stat.acl_version}`,
   ];
-  each($("details"), details, make("div"), (group, [name, value]) => {
-    if (!group.firstChild) group.append(make("dt")(), make("dd")());
-    say(group.firstChild, name);
-    say(group.lastChild, value);
+  const details = [
+    ["Created", `${date(stat.created)}, czxid ${stat.created_by}`],
+    ["Data modified", `${date(stat.changed)}, mzxid ${stat.changed_by}`],
+    ["Children modified", `pzxid ${stat.children_changed_by}`],
+    ["Versions", versions.join(", ")],
+    ["ACL", entries.join("\n")],
+  ];
+  renderList($("details"), details, elementFactory("div"), (group, [name, value]) => {
+    if (!group.firstChild) group.append(elementFactory("dt")(), elementFactory("dd")());
+    setText(group.firstChild, name);
+    setText(group.lastChild, value);
   });
 }
 
-/** `known`: names that are shown already. */
+/** Appends `names` to the `known` names that are already shown. */
 function showChildren(path, names, known) {
-  each($("children"), [...known, ...names], linkItem, (item, name) => {
+  renderList($("children"), [...known, ...names], linkItem, (item, name) => {
     link(item.firstChild, child(path, name), name);
   });
   $("more").hidden = next === null;
@@ -98,39 +113,41 @@ function showChildren(path, names, known) {
 function show(path, node) {
   const names = path.split("/").slice(1, -1);
   const parents = names.map((name, i) => [`/${names.slice(0, i + 1).join("/")}`, name]);
-  each($("parents"), path === "/" ? [] : [["/", "Root"], ...parents], linkItem, (item, parent) => {
+  const breadcrumbs = path === "/" ? [] : [["/", "Root"], ...parents];
+  renderList($("parents"), breadcrumbs, linkItem, (item, parent) => {
     link(item.firstChild, ...parent);
   });
-  say($("name"), path === "/" ? "/" : path.slice(path.lastIndexOf("/") + 1));
+  setText($("name"), path === "/" ? "/" : path.slice(path.lastIndexOf("/") + 1));
   document.title = path;
-  say($("problem"), node.error ?? "");
+  setText($("problem"), node.error ?? "");
   $("node").hidden = Boolean(node.error);
   if (node.error) return;
   const { stat, data, children } = node;
   next = node.next;
   const kind = node.kind[0].toUpperCase() + node.kind.slice(1);
-  const size = data ? bytes(stat.bytes) : "no data";
-  // The root was there before anybody had a clock.
-  const age = stat.changed ? `changed ${date(stat.changed)}` : "";
-  say($("summary"), [kind, size, age].filter(Boolean).join(" · "));
+  const size = data ? formatBytes(stat.bytes) : "no data";
+  // Built-in znodes such as the root have no modification time.
+  const modified = stat.changed ? `modified ${date(stat.changed)}` : "";
+  setText($("summary"), [kind, size, modified].filter(Boolean).join(" · "));
   showDetails(node);
   showData(data, stat.bytes);
-  say($("below"), stat.children ? `Children: ${whole(stat.children)}` : "No children");
+  const count = formatInteger(stat.children);
+  setText($("children-heading"), stat.children ? `Children: ${count}` : "No children");
   $("jump").hidden = next === null && $("from").value === "";
   showChildren(path, children, []);
 }
 
-/** Looks at the node that the address names; at its children from a name on. */
-async function look(from = "") {
+/** Loads the znode in the URL fragment, with its children starting at the name `from`. */
+async function load(from = "") {
   const path = currentPath();
   const node = await read(path, from);
-  // Somebody may have gone on meanwhile.
+  // The user may have navigated away during the request.
   if (path === currentPath()) show(path, node);
 }
 
-async function visit() {
+async function navigate() {
   $("from").value = "";
-  await look();
+  await load();
   $("name").focus();
   scrollTo(0, 0);
 }
@@ -139,7 +156,7 @@ async function showMore() {
   const path = currentPath();
   const node = await read(path, next);
   if (path !== currentPath()) return;
-  say($("problem"), node.error ?? "");
+  setText($("problem"), node.error ?? "");
   if (node.error) return;
   const known = Array.from($("children").children, (item) => item.textContent);
   next = node.next;
@@ -147,25 +164,25 @@ async function showMore() {
   $("children").children[known.length]?.firstChild.focus();
 }
 
-/** Headers are bytes: others than those of Latin letters have to be made so. */
+/** Header values are byte strings, so encode the text as UTF-8 first. */
 const asBytes = (text) => String.fromCharCode(...new TextEncoder().encode(text));
 
 function logIn(event) {
   event.preventDefault();
   const user = $("user").value;
-  proof = asBytes(`digest ${user}:${$("password").value}`);
+  authorization = asBytes(`digest ${user}:${$("password").value}`);
   $("password").value = "";
-  say($("reader"), `As ${user}`);
+  setText($("login-status"), `Logged in as ${user}`);
   $("login").open = false;
-  look();
+  load();
 }
 
-$("exposed").hidden = location.protocol === "https:";
-$("proof").addEventListener("submit", logIn);
+$("plaintext-warning").hidden = location.protocol === "https:";
+$("login-form").addEventListener("submit", logIn);
 $("jump").addEventListener("submit", (event) => {
   event.preventDefault();
-  look($("from").value);
+  load($("from").value);
 });
 $("more").addEventListener("click", showMore);
-addEventListener("hashchange", visit);
-look();
+addEventListener("hashchange", navigate);
+load();

@@ -1,6 +1,5 @@
-//! Texts about connections and their watches: `cons`, the lines in `stat`, the last part of `dump`,
-//! `wchs`, `wchc`, `wchp`. Java: `ServerCnxn.dumpConnectionInfo`,
-//! `ExpiryQueue.dump`, `WatchManager.dumpWatches`.
+//! Formats connections and their watches for `cons`, `stat`, `dump`, `wchs`, `wchc` and `wchp`.
+//! Java: `ServerCnxn.dumpConnectionInfo`, `ExpiryQueue.dump`, `WatchManager.dumpWatches`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,7 +9,7 @@ use crate::admin::java_text::{address, date};
 use crate::net::ConnInfo;
 use crate::tree::WatchSummary;
 
-/// A line about each connection; in brief or all that is known.
+/// One line per connection. `brief` omits the session details.
 pub fn lines(connections: &[ConnInfo], brief: bool) -> String {
     let mut out = String::new();
     for c in connections {
@@ -44,7 +43,7 @@ fn session_part(c: &ConnInfo) -> String {
     )
 }
 
-/// Connections by the moment at which they are given up.
+/// Connections grouped by expiry time.
 pub fn expiries(connections: &[ConnInfo]) -> String {
     let mut sets = BTreeMap::<i64, Vec<&ConnInfo>>::new();
     for c in connections {

@@ -1,32 +1,36 @@
-//! Says in the log which four-letter words were refused to whom, without letting a probe that asks
-//! every second fill the log. Time is an argument.
+//! Rate-limits the warning about rejected four-letter words, so that a frequent health probe cannot
+//! flood the log.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// One line about the same word and peer in so many ms.
+/// The minimum time between warnings about the same command and client address.
 const INTERVAL_MS: i64 = 60_000;
-/// Words and peers that are kept in mind; beyond that nothing is said.
-const MAX_KNOWN: usize = 1_024;
+/// The number of command and address pairs tracked. Further pairs are not logged.
+const MAX_TRACKED: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub struct Refusals {
-    said: HashMap<(IpAddr, [u8; 4]), i64>,
+    last_logged: HashMap<(IpAddr, [u8; 4]), i64>,
 }
 
 impl Refusals {
-    /// Whether a line is due now.
-    pub fn is_news(&mut self, peer: IpAddr, word: [u8; 4], now: i64) -> bool {
-        if self.said.get(&(peer, word)).is_some_and(|said| now - said < INTERVAL_MS) {
+    /// Whether to log this rejection. `now` is in milliseconds.
+    pub fn should_log(&mut self, peer: IpAddr, word: [u8; 4], now: i64) -> bool {
+        if self
+            .last_logged
+            .get(&(peer, word))
+            .is_some_and(|last_logged| now - last_logged < INTERVAL_MS)
+        {
             return false;
         }
-        if self.said.len() >= MAX_KNOWN {
-            self.said.retain(|_, said| now - *said < INTERVAL_MS);
+        if self.last_logged.len() >= MAX_TRACKED {
+            self.last_logged.retain(|_, last_logged| now - *last_logged < INTERVAL_MS);
         }
-        if self.said.len() >= MAX_KNOWN {
+        if self.last_logged.len() >= MAX_TRACKED {
             return false;
         }
-        self.said.insert((peer, word), now);
+        self.last_logged.insert((peer, word), now);
         true
     }
 }
@@ -36,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_a_minute_for_a_word_and_a_peer() {
+    fn logs_once_a_minute_per_command_and_address() {
         let (a, b) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
         let mut refusals = Refusals::default();
         let table = [
@@ -47,18 +51,18 @@ mod tests {
             (a, b"mntr", 60_000, true),
             (a, b"mntr", 60_001, false),
         ];
-        for (peer, word, now, news) in table {
-            assert_eq!(refusals.is_news(peer, *word, now), news, "{peer} {word:?} {now}");
+        for (peer, word, now, expected) in table {
+            assert_eq!(refusals.should_log(peer, *word, now), expected, "{peer} {word:?} {now}");
         }
     }
 
     #[test]
-    fn many_peers_are_forgotten_in_time() {
+    fn a_full_table_evicts_expired_entries() {
         let mut refusals = Refusals::default();
         let peer = |i: usize| IpAddr::from((i as u32).to_be_bytes());
-        (0..MAX_KNOWN).for_each(|i| assert!(refusals.is_news(peer(i), *b"mntr", 0)));
-        assert!(!refusals.is_news(peer(MAX_KNOWN), *b"mntr", 1));
-        assert!(refusals.is_news(peer(MAX_KNOWN), *b"mntr", INTERVAL_MS));
-        assert_eq!(refusals.said.len(), 1);
+        (0..MAX_TRACKED).for_each(|i| assert!(refusals.should_log(peer(i), *b"mntr", 0)));
+        assert!(!refusals.should_log(peer(MAX_TRACKED), *b"mntr", 1));
+        assert!(refusals.should_log(peer(MAX_TRACKED), *b"mntr", INTERVAL_MS));
+        assert_eq!(refusals.last_logged.len(), 1);
     }
 }

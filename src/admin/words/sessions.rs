@@ -1,4 +1,4 @@
-//! The first two parts of `dump`: sessions, and their ephemeral nodes.
+//! The first two parts of `dump`: sessions and their ephemeral znodes.
 //! Java: `SessionTracker.dumpSessions`, `DataTree.dumpEphemerals`.
 
 use std::fmt::Write as _;
@@ -7,7 +7,7 @@ use crate::admin::facts::PathsBySession;
 use crate::admin::java_text::date;
 use crate::session::{ExpiryDump, GlobalDump, SessionDump};
 
-/// The tracker's part. `epoch`: what to add to a moment of its clock to get ms since 1970.
+/// The session tracker's part. `epoch` is the origin of its clock, in ms since the Unix epoch.
 pub fn tracker(dump: &SessionDump, epoch: i64) -> String {
     let mut out = String::new();
     if let Some(local) = &dump.local {
@@ -31,15 +31,15 @@ pub fn tracker(dump: &SessionDump, epoch: i64) -> String {
 
 fn expiring(dump: &ExpiryDump, epoch: i64, out: &mut String) {
     *out += &format!("Session Sets ({})/({}):\n", dump.sets.len(), dump.tracked);
-    for (moment, sessions) in &dump.sets {
-        *out += &format!("{} expire at {}:\n", sessions.len(), date(moment + epoch));
+    for (time, sessions) in &dump.sets {
+        *out += &format!("{} expire at {}:\n", sessions.len(), date(time + epoch));
         for session in sessions {
             let _ = writeln!(out, "\t0x{session:x}");
         }
     }
 }
 
-/// Ephemeral nodes by the sessions that own them.
+/// Ephemeral znodes grouped by owner session.
 pub fn ephemerals(owners: &PathsBySession) -> String {
     let mut out = format!("Sessions with Ephemerals ({}):\n", owners.len());
     for (session, paths) in owners {

@@ -1,0 +1,35 @@
+//! HELP texts of the metrics that Java's provider does not define.
+
+/// The texts must not contain a backslash or a line feed, since they are not escaped.
+pub fn text(metric: &str) -> Option<&'static str> {
+    Some(match metric {
+        "without_leader_seconds" => "Time that this ensemble member has been without a leader.",
+        "unreachable_voters" => "Voters to which this server has no election connection.",
+        "unreachable_voters_by_reason" => "Unreachable voters, by reason.",
+        "max_follower_lag" => {
+            "Transactions that the slowest follower has yet to log (leader only)."
+        }
+        "data_dir_free_bytes" => "Free disk space in the snapshot directory.",
+        "log_dir_free_bytes" => "Free disk space in the transaction log directory.",
+        "snapshot_files" => "Number of snapshot files on disk.",
+        "failed_snapshots" => {
+            "Snapshots that failed for lack of disk space since the last success."
+        }
+        "set_aside_bytes" => "Size of the files in set-aside directories.",
+        "certificate_end_timestamp_seconds" => {
+            "Certificate expiry as Unix time, by keystore setting."
+        }
+        "zxids_left" => "Transactions left before the zxid counter forces a new leader election.",
+        "slow_fsyncs_total" => "Transaction log fsyncs that exceeded fsync.warningthresholdms.",
+        "refused_clients_total" => "Client connections and requests rejected, by limit.",
+        "process_cpu_seconds_total" => "Total user and system CPU time spent in seconds.",
+        "process_start_time_seconds" => {
+            "Start time of the process since the Unix epoch in seconds."
+        }
+        "process_open_fds" => "Number of open file descriptors.",
+        "process_max_fds" => "Maximum number of open file descriptors.",
+        "process_virtual_memory_bytes" => "Virtual memory size in bytes.",
+        "process_resident_memory_bytes" => "Resident memory size in bytes.",
+        _ => return None,
+    })
+}
