@@ -9,7 +9,7 @@
 //! `SIM_FROM=2000000000 …`                       histories with file damage (`damage.rs`)
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories: before a release
 //!
-//! What it has found: TRACK_RECORD.md.
+//! README.md describes what it detects.
 
 mod checks;
 mod clients;

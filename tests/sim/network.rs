@@ -242,7 +242,7 @@ impl World {
                 }
                 Some(Item::End) => {
                     events.push(LinkEvent::Packets(std::mem::take(&mut batch)));
-                    events.push(LinkEvent::Closed { reason: "the peer closed it".into() });
+                    events.push(LinkEvent::Closed { reason: "connection closed by peer".into() });
                 }
                 None => break,
             }

@@ -703,7 +703,7 @@ impl World {
     /// The power fails in the midst of an operation, or a TRUNC needs a log that was removed under
     /// the running server. That server exits, and its service manager restarts it.
     pub fn disk_failed(&mut self, s: usize, error: &str) {
-        if error.starts_with("cannot truncate") && self.damaged.repairing.contains_key(&s) {
+        if error.starts_with("Not able to truncate") && self.damaged.repairing.contains_key(&s) {
             self.crash(s, Unsynced::Kept);
             return self.after(SECOND, Action::Restart { s });
         }
