@@ -15,7 +15,7 @@ mod memory;
 mod oracle;
 mod peers;
 #[cfg(test)]
-#[path = "../../tests/process/port.rs"]
+#[path = "../../tests/support/port.rs"]
 pub(crate) mod port;
 mod snapshots;
 mod watchdog;

@@ -1,5 +1,5 @@
 //! What a million nodes cost. Slow without optimisation, so run by hand:
-//! `cargo test --release --test tree_memory -- --ignored --nocapture`
+//! `cargo test --release --test tree memory -- --ignored --nocapture`
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,5 @@
 //! The program and its configuration, from outside: what it says and with which code it ends.
 
-mod process;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
@@ -15,7 +13,8 @@ use std::time::{Duration, Instant};
 use ironkeeper::client::conn::{Connection, Hello};
 use ironkeeper::wire::proto::SetDataRequest;
 use ironkeeper::wire::{Record, code};
-use process::{DEADLINE, Server, free_port};
+
+use crate::process::{DEADLINE, Server, free_port};
 
 /// A configuration file in a directory of its own.
 struct File {
@@ -595,7 +594,7 @@ fn check_and_status_know_whose_a_port_is() {
     let asked = std::thread::spawn(move || drop(accepts.accept()));
     let said = String::from_utf8(ironkeeper(&["status", &file.path()], "").stderr).unwrap();
     asked.join().unwrap();
-    let stale = format!("out of date: process {} (config-", std::process::id());
+    let stale = format!("out of date: process {} (servers-", std::process::id());
     assert_says(&said, &["No server works on", &format!("has the port {port}"), &stale]);
 }
 

@@ -7,8 +7,8 @@
 //! that order; so two courses of events that differ only in the order of what happens to different
 //! servers are one state, which is looked at once.
 //!
-//! `cargo test --test scope`                a minute
-//! `SIM_LONG=1 cargo test --test scope`     ten
+//! `cargo test --test consensus model_check`                a minute
+//! `SIM_LONG=1 cargo test --test consensus model_check`     ten
 
 mod checks;
 mod ensemble;

@@ -2,8 +2,6 @@
 //! through prep, the tree and the replies: every answer must be Java's, byte for byte but for the
 //! bytes that differ from run to run.
 
-mod mutate;
-
 use std::collections::{BTreeMap, HashMap};
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes, Counts, ip};
@@ -19,7 +17,8 @@ use ironkeeper::tree::{DataTree, OwnerRules, Seed, TreeOptions};
 use ironkeeper::wire::proto::{AuthPacket, ConnectRequest};
 use ironkeeper::wire::txn::CreateSessionTxn;
 use ironkeeper::wire::{Id, Reader, Record, code, op};
-use mutate::Random;
+
+use crate::mutate::Random;
 
 struct Server {
     tree: DataTree,
@@ -188,21 +187,21 @@ fn play(text: &str) -> usize {
 #[test]
 fn writes_are_answered_as_java_answers_them() {
     let conversations = [
-        ("authentication", include_str!("golden/wire/authentication.txt"), 12),
-        ("create_nodes", include_str!("golden/wire/create_nodes.txt"), 49),
-        ("write_nodes", include_str!("golden/wire/write_nodes.txt"), 27),
-        ("multi_operations", include_str!("golden/wire/multi_operations.txt"), 12),
-        ("multi_nonsense", include_str!("golden/wire/multi_nonsense.txt"), 6),
-        ("quotas", include_str!("golden/wire/quotas.txt"), 11),
-        ("reconfiguration", include_str!("golden/wire/reconfiguration.txt"), 4),
-        ("watches", include_str!("golden/wire/watches.txt"), 15),
-        ("persistent_watches", include_str!("golden/wire/persistent_watches.txt"), 15),
-        ("set_watches", include_str!("golden/wire/set_watches.txt"), 16),
-        ("read_nodes", include_str!("golden/wire/read_nodes.txt"), 10),
-        ("nonsense", include_str!("golden/wire/nonsense.txt"), 8),
-        ("undecodable", include_str!("golden/wire/undecodable.txt"), 12),
-        ("delete_container", include_str!("golden/wire/delete_container.txt"), 5),
-        ("broken_clients", include_str!("golden/wire/broken_clients.txt"), 4),
+        ("authentication", include_str!("../golden/wire/authentication.txt"), 12),
+        ("create_nodes", include_str!("../golden/wire/create_nodes.txt"), 49),
+        ("write_nodes", include_str!("../golden/wire/write_nodes.txt"), 27),
+        ("multi_operations", include_str!("../golden/wire/multi_operations.txt"), 12),
+        ("multi_nonsense", include_str!("../golden/wire/multi_nonsense.txt"), 6),
+        ("quotas", include_str!("../golden/wire/quotas.txt"), 11),
+        ("reconfiguration", include_str!("../golden/wire/reconfiguration.txt"), 4),
+        ("watches", include_str!("../golden/wire/watches.txt"), 15),
+        ("persistent_watches", include_str!("../golden/wire/persistent_watches.txt"), 15),
+        ("set_watches", include_str!("../golden/wire/set_watches.txt"), 16),
+        ("read_nodes", include_str!("../golden/wire/read_nodes.txt"), 10),
+        ("nonsense", include_str!("../golden/wire/nonsense.txt"), 8),
+        ("undecodable", include_str!("../golden/wire/undecodable.txt"), 12),
+        ("delete_container", include_str!("../golden/wire/delete_container.txt"), 5),
+        ("broken_clients", include_str!("../golden/wire/broken_clients.txt"), 4),
     ];
     for (name, text, answers) in conversations {
         assert_eq!(play(text), answers, "answers compared in {name}");

@@ -1,4 +1,4 @@
-//! A Rust source as `tests/tidy.rs` looks at it: its text, and its code, which is the text with
+//! A Rust source as `main.rs` looks at it: its text, and its code, which is the text with
 //! comments, literals and unit tests blanked out, so that every line keeps its number. Relies on
 //! rustfmt's layout: an item ends with a line that is indented like its first.
 

@@ -1,9 +1,6 @@
 //! The launch scripts in bin/ and the entrypoint of the container, run with a stand-in for the
 //! program that notes how it was called.
 
-#[path = "process/port.rs"]
-mod port;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +8,7 @@ use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use port::free_port;
+use crate::process::free_port;
 
 /// Notes its words and flag variables in $NOTES; `server` lives until it is told to end, unless
 /// the configuration says it is broken. What reads the configuration is the program itself.

@@ -1,10 +1,4 @@
 //! What a disk may do to a server's files: lose what was not synced, and change what was.
-//!
-//! `cargo test --test disk`              samples, in seconds
-//! `SIM_LONG=1 cargo test --test disk`   many more of them
-
-mod bytes;
-mod crash;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,25 +14,25 @@ use ironkeeper::wire::{Acl, Record, Txn, TxnDigest, TxnHeader, TxnRecord, code};
 
 const LOG: LogOptions = LogOptions { preallocate: 4096, force_sync: true, size_limit: 0 };
 
-fn is_long() -> bool {
+pub fn is_long() -> bool {
     std::env::var("SIM_LONG").is_ok()
 }
 
-fn layout(data: &str, log: &str) -> Layout {
+pub fn layout(data: &str, log: &str) -> Layout {
     Layout::new(data, Some(PathBuf::from(log)))
 }
 
-fn start(disk: &MemDisk, layout: &Layout) -> Result<Recovered> {
+pub fn start(disk: &MemDisk, layout: &Layout) -> Result<Recovered> {
     recover(disk, layout, &RecoveryOptions::default(), &|| 0)
 }
 
-fn worker(disk: &MemDisk, layout: &Layout, last_zxid: i64) -> LogWorker {
+pub fn worker(disk: &MemDisk, layout: &Layout, last_zxid: i64) -> LogWorker {
     let snapshot = SnapshotOptions::default();
     LogWorker::new(disk.shared(), layout.clone(), LOG, snapshot, last_zxid)
 }
 
 /// A transaction as a leader would write it: of a few kinds, by its number.
-fn next_txn(tree: &mut DataTree, zxid: i64, data: &str) -> Arc<[u8]> {
+pub fn next_txn(tree: &mut DataTree, zxid: i64, data: &str) -> Arc<[u8]> {
     let data: Option<Box<[u8]>> = Some(data.as_bytes().into());
     let txn = match zxid % 5 {
         0 => Txn::CreateSession(CreateSessionTxn { timeout: 30_000 }),
@@ -63,7 +57,7 @@ fn next_txn(tree: &mut DataTree, zxid: i64, data: &str) -> Arc<[u8]> {
 }
 
 /// All that makes a tree what it is: sessions, and each node with its data, ACL and stat.
-fn shown(tree: &DataTree) -> Vec<String> {
+pub fn shown(tree: &DataTree) -> Vec<String> {
     let frozen = tree.freeze();
     let mut lines = vec![format!("{:x} {:?}", tree.last_zxid(), tree.sessions())];
     let mut walk = frozen.walk();
@@ -76,12 +70,12 @@ fn shown(tree: &DataTree) -> Vec<String> {
     lines
 }
 
-fn empty_tree() -> DataTree {
+pub fn empty_tree() -> DataTree {
     DataTree::new(TreeOptions::default())
 }
 
 /// Carries out commands, of which the last one is to be reported.
-fn execute(worker: &mut LogWorker, commands: Vec<LogCommand>) -> Result<()> {
+pub fn execute(worker: &mut LogWorker, commands: Vec<LogCommand>) -> Result<()> {
     let mut events = Vec::new();
     worker.execute(commands, &mut events)?;
     assert!(matches!(events.last(), Some(LogEvent::Durable(_))), "{events:?}");

@@ -38,7 +38,7 @@ static KNOWN: LazyLock<Known> = LazyLock::new(|| {
     for file in &files {
         paths.extend(Path::new(file).ancestors().map(|path| format!("/{}", path.display())));
         let is_code = !file.ends_with(".md") && !file.starts_with("tests/golden/");
-        if is_code && file != "tests/documents.rs" {
+        if is_code && file != "tests/documents/main.rs" {
             names.extend(words(&read(file)).map(|name| name.trim_matches(['.', '-']).to_owned()));
         }
     }

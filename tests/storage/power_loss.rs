@@ -16,7 +16,7 @@ use ironkeeper::storage::{
 use ironkeeper::tree::{DataTree, FrozenTree};
 use ironkeeper::wire::{epoch_of, epoch_start};
 
-use super::{empty_tree, execute, layout, next_txn, shown, start, worker};
+use crate::harness::{empty_tree, execute, is_long, layout, next_txn, shown, start, worker};
 
 const CONFIG: &str = "/conf/zoo.cfg";
 const MEMBERS: &str = "server.1=h:1:2\nserver.2=h:3:4";
@@ -251,7 +251,7 @@ fn cut_off_at(nth: u64) -> (MemDisk, Allowed, bool) {
 
 #[test]
 fn whatever_a_power_cut_leaves_starts_with_what_was_acknowledged() {
-    let samples = if super::is_long() { 300 } else { 6 };
+    let samples = if is_long() { 300 } else { 6 };
     let mut images = 0;
     for nth in 1.. {
         let some = (0..samples).map(|n| Unsynced::Some(nth * 1_000 + n));

@@ -1,7 +1,7 @@
 //! Zab's cores against scripts: every `*.txt` beside this file is a course of events that has gone
 //! wrong in some ZooKeeper server, named by its issue, and what the cores put out step by step.
 //! Lines without indentation are what happens; the indented ones after each are its outputs.
-//! `ZAB_WRITE=1 cargo test --test zab` writes the outputs anew; look at the difference.
+//! `ZAB_WRITE=1 cargo test --test consensus zab` writes the outputs anew; look at the difference.
 //!
 //! zxids are `epoch:counter`. Commands:
 //! ```text
@@ -475,10 +475,10 @@ fn play(text: &str) -> String {
 
 #[test]
 fn zab_scripts() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/zab");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/consensus/zab");
     let mut scripts = 0;
     let mut wrong = Vec::new();
-    for entry in fs::read_dir(&dir).expect("tests/zab") {
+    for entry in fs::read_dir(&dir).expect("tests/consensus/zab") {
         let path = entry.expect("an entry").path();
         if path.extension().is_none_or(|e| e != "txt") {
             continue;

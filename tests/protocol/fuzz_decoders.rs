@@ -2,15 +2,10 @@
 //! and nothing may allocate for bytes that never came (a decoder that did would be killed here).
 //! `FUZZ_ROUNDS` sets how many mutations of each seed are tried; a failure prints its input.
 
-#[path = "fuzz/src/golden.rs"]
-mod golden;
-mod mutate;
-
 use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-use golden::{files, txns};
 use ironkeeper::client::multi;
 use ironkeeper::config::{Draft, QuorumConfig, ServerSpec, Surroundings, properties};
 use ironkeeper::pipeline::prep::creates_ephemeral;
@@ -27,7 +22,9 @@ use ironkeeper::wire::quorum::{
     read_touches,
 };
 use ironkeeper::wire::{Reader, Record, Txn, TxnDigest, TxnHeader, TxnRecord, code, path};
-use mutate::Random;
+
+use crate::golden::{self, files, txns};
+use crate::mutate::Random;
 
 const MAX_RECORD: usize = 1 << 20;
 

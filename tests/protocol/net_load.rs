@@ -1,5 +1,5 @@
 //! What the client front end costs, with a commit thread that only opens sessions. Run by hand:
-//! `cargo test --release --test net_load -- --ignored --nocapture --test-threads 1`
+//! `cargo test --release --test protocol net_load -- --ignored --nocapture --test-threads 1`
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -194,7 +194,7 @@ struct Holder(Child);
 impl Holder {
     fn start(addr: SocketAddr, connections: usize) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "--exact", "hold_connections", "--nocapture"])
+            .args(["--ignored", "--exact", "net_load::hold_connections", "--nocapture"])
             .env("HOLD", format!("{addr} {connections}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -2,9 +2,6 @@
 //! purges, and backups that are the newest files. Nothing may be lost by it, whatever the server's
 //! role, and however often it is restarted.
 
-#[path = "process/port.rs"]
-mod port;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -13,7 +10,8 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use ironkeeper::client::{Client, Create};
-use port::free_port;
+
+use crate::process::free_port;
 
 /// As many pages show it, for cron.
 const KEEP_NEWEST_THREE: &str =

@@ -11,7 +11,7 @@ fn records() -> Vec<TxnRecord> {
         let bytes: Vec<u8> = (0..line.len()).step_by(2).map(byte).collect();
         TxnRecord::read(&mut Reader::new(&bytes)).unwrap()
     };
-    include_str!("golden/tree/txns.hex").lines().map(parse).collect()
+    include_str!("../golden/tree/txns.hex").lines().map(parse).collect()
 }
 
 fn options() -> TreeOptions {
@@ -64,7 +64,7 @@ fn java_s_transactions_give_java_s_tree_and_digests() {
     assert_eq!((digests, tree.digest_mismatches()), (34, 0), "all but the error have one");
     let mut text = String::new();
     dump(&tree, tree.root(), &mut text);
-    assert_eq!(text, include_str!("golden/tree/tree.txt"));
+    assert_eq!(text, include_str!("../golden/tree/tree.txt"));
     // What the server's mntr said of the same tree.
     assert_eq!((tree.node_count(), tree.ephemerals_count()), (20, 2));
     assert_eq!(tree.approximate_data_size(), 245);

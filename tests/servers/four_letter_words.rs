@@ -1,11 +1,9 @@
 //! A running server asked by four-letter words, the way probes and monitors ask.
 
-mod process;
-
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 
-use process::{DEADLINE, Server, free_port, read_all};
+use crate::process::{DEADLINE, Server, free_port, read_all};
 
 /// Telegraf's pattern for a line of `mntr`: `^zk_(\w[\w\.\-]*)\s+([\w\.\-]+)`. One line that does
 /// not match makes it drop all.

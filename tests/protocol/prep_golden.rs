@@ -164,7 +164,7 @@ fn prep_writes_the_transactions_that_java_writes() {
         let byte = |i| u8::from_str_radix(&line[i..i + 2], 16).unwrap();
         (0..line.len()).step_by(2).map(byte).collect()
     };
-    let txns = include_str!("golden/tree/txns.hex").lines();
+    let txns = include_str!("../golden/tree/txns.hex").lines();
     let records: Vec<_> = txns.map(|line| parse(&hex(line))).collect();
     for lag in [0, 1, 5, records.len()] {
         replay(&records, true, lag);
@@ -173,11 +173,11 @@ fn prep_writes_the_transactions_that_java_writes() {
 
 #[test]
 fn prep_writes_the_log_that_java_writes() {
-    let plain = log(include_bytes!("golden/disk/plain/version-2/log.1"));
+    let plain = log(include_bytes!("../golden/disk/plain/version-2/log.1"));
     assert!(plain.len() > 250, "{} records", plain.len());
     for lag in [0, 1, 17] {
         replay(&plain, true, lag);
     }
-    let no_digest = log(include_bytes!("golden/disk/no-digest/version-2/log.1"));
+    let no_digest = log(include_bytes!("../golden/disk/no-digest/version-2/log.1"));
     replay(&no_digest, false, 3);
 }

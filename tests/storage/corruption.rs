@@ -9,7 +9,7 @@ use ironkeeper::storage::{
 };
 use ironkeeper::tree::DataTree;
 
-use super::{execute, layout, next_txn, shown, start, worker};
+use crate::harness::{execute, is_long, layout, next_txn, shown, start, worker};
 
 /// A leader's snapshot of 6, which nothing else has, between logs of what was before it and what
 /// came after, up to `last`.
@@ -42,7 +42,7 @@ fn files(compression: Compression, last: i64) -> (MemDisk, DataTree) {
 
 /// Values of which some look like a crash: nothing at all, the other bits, a neighbour.
 fn others(byte: u8) -> impl Iterator<Item = u8> {
-    let all = super::is_long().then_some(0..=255).into_iter().flatten();
+    let all = is_long().then_some(0..=255).into_iter().flatten();
     [0, byte ^ 0xff, byte ^ 1, byte ^ 0x80].into_iter().chain(all).filter(move |b| *b != byte)
 }
 

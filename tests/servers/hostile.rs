@@ -1,9 +1,6 @@
 //! Bytes that no client should send, to a running server: it answers or hangs up, says in one line
 //! who it was, and nobody else notices.
 
-mod mutate;
-mod process;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -11,8 +8,9 @@ use std::time::Instant;
 
 use ironkeeper::wire::proto::{ConnectRequest, ReplyHeader};
 use ironkeeper::wire::{Put, Reader, Record, code};
-use mutate::Random;
-use process::{DEADLINE, Server};
+
+use crate::mutate::Random;
+use crate::process::{DEADLINE, Server};
 
 fn handshake(session_id: i64) -> Vec<u8> {
     let request = ConnectRequest {

@@ -5,9 +5,6 @@
 //! Those with Java need the peers of the interop tests (`tests/interop/peers install`), and are
 //! therefore ignored by a plain `cargo test`; `tests/run` runs them.
 
-#[path = "process/port.rs"]
-mod port;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read, Write};
@@ -26,7 +23,8 @@ use ironkeeper::quorum::{JointVerifier, Vote};
 use ironkeeper::wire::election::ServerState;
 use ironkeeper::wire::quorum::{LearnerInfo, packet};
 use ironkeeper::wire::{QuorumPacket, Reader, Record};
-use port::free_port;
+
+use crate::process::free_port;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
