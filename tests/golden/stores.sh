@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# Makes the key stores in stores/ anew, each with the same key and its certificate. They are opened
-# at once, and unlike those that people use: one round of hashing guards their password.
+# Regenerates the keystores in stores/, all with the same key and certificate. Unlike real
+# keystores, the PKCS12 files use a single key derivation iteration, so that tests open them
+# quickly.
 set -euo pipefail
 cd "$(dirname "$0")"
 mkdir -p stores
-made=$(mktemp -d)
-trap 'rm -rf "$made"' EXIT
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
 
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -days 10000 \
-  -keyout "$made/key" -out "$made/certificate" 2> /dev/null
+  -keyout "$tmp/key" -out "$tmp/certificate" 2> /dev/null
 store() { # FILE OPTIONS...
-  openssl pkcs12 -export -inkey "$made/key" -in "$made/certificate" -passout pass:secret -iter 1 \
+  openssl pkcs12 -export -inkey "$tmp/key" -in "$tmp/certificate" -passout pass:secret -iter 1 \
     -out "stores/$1" "${@:2}"
 }
 store new.p12

@@ -1,6 +1,6 @@
-//! What people do with the files of a server: scripts that keep the newest logs and snapshots,
-//! purges, and backups that are the newest files. Nothing may be lost by it, whatever the server's
-//! role, and however often it is restarted.
+//! File retention as operators practise it: cron scripts that keep only the newest logs and
+//! snapshots, purging, and backups of the newest files. None may lose data, in any role and after
+//! any number of restarts.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -13,7 +13,7 @@ use ironkeeper::client::{Client, Create};
 
 use crate::process::free_port;
 
-/// As many pages show it, for cron.
+/// A widely published cron job.
 const KEEP_NEWEST_THREE: &str =
     "for kind in log snapshot; do ls -t $kind.* | tail -n +4 | xargs -r rm; done";
 
@@ -23,12 +23,12 @@ fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
         if let Some(value) = condition() {
             return value;
         }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
-/// A server that can be started again and again on its files.
+/// A server process that can be restarted on the same data directory.
 struct Server {
     dir: PathBuf,
     port: u16,
@@ -56,7 +56,7 @@ impl Server {
 
     fn start(&mut self) {
         let log = fs::File::options().create(true).append(true).open(self.dir.join("log")).unwrap();
-        // The kernel kills it if we die.
+        // The kernel kills the server if the test dies.
         let mut command = Command::new("setpriv");
         command
             .args(["--pdeathsig", "KILL", "--", env!("CARGO_BIN_EXE_ironkeeper"), "server"])
@@ -73,20 +73,20 @@ impl Server {
         }
     }
 
-    /// The last zxid of a server that serves.
+    /// The last zxid, or `None` if the server is not serving requests.
     fn zxid(&self) -> Option<i64> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).ok()?;
-        let mut answer = String::new();
-        stream.write_all(b"srvr").and_then(|()| stream.read_to_string(&mut answer)).ok()?;
-        let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?;
+        let mut reply = String::new();
+        stream.write_all(b"srvr").and_then(|()| stream.read_to_string(&mut reply)).ok()?;
+        let zxid = reply.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?;
         i64::from_str_radix(zxid, 16).ok()
     }
 
-    fn wait(&mut self) -> i64 {
-        wait_for("a server that serves", || {
-            let ended = self.process.as_mut().is_some_and(|p| p.try_wait().unwrap().is_some());
+    fn wait_until_serving(&mut self) -> i64 {
+        wait_for("the server to serve requests", || {
+            let exited = self.process.as_mut().is_some_and(|p| p.try_wait().unwrap().is_some());
             let log = || fs::read_to_string(self.dir.join("log")).unwrap();
-            assert!(!ended, "a server has ended:\n{}", log());
+            assert!(!exited, "the server exited:\n{}", log());
             self.zxid()
         })
     }
@@ -101,22 +101,23 @@ impl Server {
         client.close();
     }
 
-    /// The nodes that this server's own tree has.
-    fn nodes(&self) -> Vec<String> {
+    /// The top-level znodes in this server's own tree.
+    fn znodes(&self) -> Vec<String> {
         let client = self.client();
-        let (mut nodes, _) = client.get_children("/", false).unwrap();
+        let (mut znodes, _) = client.get_children("/", false).unwrap();
         client.close();
-        nodes.retain(|name| name != "zookeeper");
-        nodes.sort();
-        nodes
+        znodes.retain(|name| name != "zookeeper");
+        znodes.sort();
+        znodes
     }
 
     fn shell(&self, script: &str) {
-        let done = Command::new("sh").args(["-ec", script]).current_dir(self.version_2()).status();
-        assert!(done.unwrap().success(), "{script}");
+        let status =
+            Command::new("sh").args(["-ec", script]).current_dir(self.version_2()).status();
+        assert!(status.unwrap().success(), "{script}");
     }
 
-    /// The newest file of a kind, by its time as `ls -t` sorts.
+    /// The log or snapshot with the latest modification time, as `ls -t` would pick it.
     fn newest(&self, kind: &str) -> PathBuf {
         self.files(kind)
             .into_iter()
@@ -145,12 +146,12 @@ impl Drop for Server {
 }
 
 /// A standalone server, or an ensemble of three voters and an observer.
-struct Place {
+struct Cluster {
     dir: PathBuf,
     servers: Vec<Server>,
 }
 
-impl Place {
+impl Cluster {
     fn new(name: &str, servers: usize, config: &str) -> Self {
         let name = format!("ironkeeper-cleanup-{name}-{servers}-{}", std::process::id());
         let dir = std::env::temp_dir().join(name);
@@ -169,7 +170,7 @@ impl Place {
     fn start(&mut self) {
         self.servers.iter_mut().for_each(Server::start);
         for server in &mut self.servers {
-            server.wait();
+            server.wait_until_serving();
         }
     }
 
@@ -177,41 +178,41 @@ impl Place {
         self.servers.iter_mut().for_each(Server::kill);
     }
 
-    /// Restarts of all, and of one after the other, some without any write in between; after each,
-    /// `clean` has its way with the files. Gives the nodes that there must be.
-    fn restart(&mut self, mut clean: impl FnMut(&Server)) -> Vec<String> {
-        let mut nodes = Vec::new();
+    /// Performs eight full restarts, some without a write in between, and one rolling restart.
+    /// Calls `clean` on every server after each full stop. Returns the znodes that must exist.
+    fn restart_repeatedly(&mut self, mut clean: impl FnMut(&Server)) -> Vec<String> {
+        let mut znodes = Vec::new();
         for round in 0..8 {
             self.start();
             if round % 4 != 2 {
-                nodes.push(format!("all-{round}"));
+                znodes.push(format!("all-{round}"));
                 self.servers[round % self.servers.len()].create(&format!("/all-{round}"));
             }
             if round == 3 {
                 for i in 0..self.servers.len() {
                     self.servers[i].kill();
                     self.servers[i].start();
-                    self.servers[i].wait();
-                    nodes.push(format!("one-{i}"));
+                    self.servers[i].wait_until_serving();
+                    znodes.push(format!("one-{i}"));
                     self.servers[i].create(&format!("/one-{i}"));
                 }
             }
             self.kill();
             self.servers.iter().for_each(&mut clean);
         }
-        nodes.sort();
-        nodes
+        znodes.sort();
+        znodes
     }
 
-    fn assert_all_have(&mut self, nodes: &[String]) {
+    fn assert_all_have(&mut self, znodes: &[String]) {
         self.start();
         for server in &self.servers {
-            assert_eq!(server.nodes(), nodes, "{}", server.dir.display());
+            assert_eq!(server.znodes(), znodes, "{}", server.dir.display());
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Cluster {
     fn drop(&mut self) {
         self.kill();
         fs::remove_dir_all(&self.dir).unwrap();
@@ -219,31 +220,31 @@ impl Drop for Place {
 }
 
 #[test]
-fn a_script_that_keeps_the_newest_three_files_of_each_kind_loses_nothing() {
+fn keeping_the_newest_three_logs_and_snapshots_loses_no_data() {
     for servers in [1, 4] {
-        let mut place = Place::new("script", servers, "");
-        let nodes = place.restart(|server| server.shell(KEEP_NEWEST_THREE));
-        place.assert_all_have(&nodes);
+        let mut cluster = Cluster::new("script", servers, "");
+        let znodes = cluster.restart_repeatedly(|server| server.shell(KEEP_NEWEST_THREE));
+        cluster.assert_all_have(&znodes);
     }
 }
 
 #[test]
-fn a_purge_makes_room_and_loses_nothing() {
-    let by_hand = |server: &Server| {
+fn purging_removes_old_files_and_loses_no_data() {
+    let purge = |server: &Server| {
         let binary = env!("CARGO_BIN_EXE_ironkeeper");
         server.shell(&format!("{binary} purge .. -n 3 > /dev/null"));
     };
-    let by_itself = "autopurge.purgeInterval=1\nautopurge.snapRetainCount=3\n";
+    let autopurge = "autopurge.purgeInterval=1\nautopurge.snapRetainCount=3\n";
     for servers in [1, 4] {
-        for (name, config) in [("purge", ""), ("autopurge", by_itself)] {
-            let mut place = Place::new(name, servers, config);
-            let nodes = place.restart(|server| {
+        for (name, config) in [("purge", ""), ("autopurge", autopurge)] {
+            let mut cluster = Cluster::new(name, servers, config);
+            let znodes = cluster.restart_repeatedly(|server| {
                 if config.is_empty() {
-                    by_hand(server);
+                    purge(server);
                 }
             });
-            place.assert_all_have(&nodes);
-            for server in &place.servers {
+            cluster.assert_all_have(&znodes);
+            for server in &cluster.servers {
                 let first = server.version_2().join("snapshot.0");
                 assert!(!first.exists(), "nothing was purged in {}", server.dir.display());
             }
@@ -252,28 +253,28 @@ fn a_purge_makes_room_and_loses_nothing() {
 }
 
 #[test]
-fn the_newest_snapshot_has_what_was_before_the_start_and_the_newest_log_the_rest() {
+fn the_newest_snapshot_and_log_are_a_complete_backup() {
     for servers in [1, 4] {
-        let mut place = Place::new("backup", servers, "");
-        for node in ["/before-1", "/before-2"] {
-            place.start();
-            place.servers[0].create(node);
-            place.kill();
+        let mut cluster = Cluster::new("backup", servers, "");
+        for znode in ["/before-1", "/before-2"] {
+            cluster.start();
+            cluster.servers[0].create(znode);
+            cluster.kill();
         }
-        place.start();
-        for server in &place.servers {
+        cluster.start();
+        for server in &cluster.servers {
             server.wait_for_snapshot(server.zxid().unwrap());
         }
-        place.servers[0].create("/after");
-        // All have it before they end.
-        assert!(place.servers.iter().all(|server| server.nodes().len() == 3));
-        place.kill();
-        for (i, server) in place.servers.iter().enumerate() {
-            for (kinds, nodes) in [
+        cluster.servers[0].create("/after");
+        // Every server must have the znode before it is killed.
+        assert!(cluster.servers.iter().all(|server| server.znodes().len() == 3));
+        cluster.kill();
+        for (i, server) in cluster.servers.iter().enumerate() {
+            for (kinds, znodes) in [
                 (&["snapshot"][..], &["before-1", "before-2"][..]),
                 (&["snapshot", "log"], &["after", "before-1", "before-2"]),
             ] {
-                let dir = place.dir.join(format!("backup-{i}-{}", kinds.len()));
+                let dir = cluster.dir.join(format!("backup-{i}-{}", kinds.len()));
                 let mut restored = Server::new(dir, 1, "");
                 fs::create_dir(restored.version_2()).unwrap();
                 for kind in kinds {
@@ -281,8 +282,8 @@ fn the_newest_snapshot_has_what_was_before_the_start_and_the_newest_log_the_rest
                     fs::copy(&file, restored.version_2().join(file.file_name().unwrap())).unwrap();
                 }
                 restored.start();
-                restored.wait();
-                assert_eq!(restored.nodes(), nodes, "{kinds:?} of server {}", i + 1);
+                restored.wait_until_serving();
+                assert_eq!(restored.znodes(), znodes, "{kinds:?} of server {}", i + 1);
             }
         }
     }

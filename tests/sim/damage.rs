@@ -1,5 +1,5 @@
-//! File damage on a minority of the voters, at any moment and together with every other fault:
-//! lagging followers, uncommitted tails, restarts, reconfigurations and zxid rollover.
+//! Corrupt or missing files on a minority of the voters, at any moment and together with every
+//! other fault: lagging followers, uncommitted tails, restarts, reconfigurations and zxid rollover.
 //!
 //! All safety checks stay enabled. In addition, the ensemble must recover unaided if an intact
 //! quorum exists, and only servers that were damaged may log an error or set files aside.
@@ -23,7 +23,7 @@ const DIR: &str = "/data/version-2";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
     LogRemoved,
-    /// The server keeps running, and notices.
+    /// A log is removed while the server runs, and the server detects it.
     LogRemovedLive,
     LogCorrupt,
     LogShortened,
@@ -56,7 +56,7 @@ pub const DAMAGES: [Damage; 13] = [
     Damage::LogRemovedLive,
 ];
 
-/// The simulator's own record, independent of what the servers believe.
+/// The simulator's own record, independent of the servers' state.
 #[derive(Default)]
 pub struct DamageRecord {
     /// Servers that have served since they were created or last damaged.
@@ -100,7 +100,7 @@ impl World {
             return;
         }
         let damage = self.rng.pick(&self.knobs.damages.clone());
-        // After a power failure, a damaged log tail cannot be told from an unfinished write.
+        // After a power failure, a damaged log tail is indistinguishable from an unfinished write.
         let is_in_tail = matches!(damage, Damage::LogCorrupt | Damage::LogShortened);
         let is_killed = is_in_tail || self.rng.chance(600);
         let unsynced = if is_killed { Unsynced::Kept } else { self.some_unsynced() };
@@ -112,9 +112,9 @@ impl World {
             self.crash(s, unsynced);
         }
         let disk = &self.servers[s].disk;
-        // A power cut that is armed must not hit the damage itself.
+        // Disarms any pending power failure, which would interrupt the changes below.
         disk.fail(1 << 40, Fault::Io);
-        for path in damage.victims(disk, &mut self.rng) {
+        for path in damage.target_files(disk, &mut self.rng) {
             trace!(self.now, "[{}] damage: {damage:?}, {}", s + 1, path.display());
             damage.apply(disk, path, &mut self.rng);
         }
@@ -135,7 +135,7 @@ impl World {
 }
 
 impl Damage {
-    fn victims(self, disk: &MemDisk, rng: &mut Rng) -> Vec<PathBuf> {
+    fn target_files(self, disk: &MemDisk, rng: &mut Rng) -> Vec<PathBuf> {
         let files = disk.list(DIR.as_ref()).expect("a data directory");
         let mut names: Vec<String> = files.into_iter().map(|file| file.name).collect();
         let epoch_file = rng.pick(&["acceptedEpoch", "currentEpoch"]);

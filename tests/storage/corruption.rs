@@ -1,5 +1,5 @@
-//! Each byte of a server's files is changed in turn: a start says which file is damaged, and where,
-//! or has exactly the tree that there was.
+//! Corrupts each byte of a server's logs and snapshots in turn. Recovery must either fail with an
+//! error that names the corrupt file, or restore exactly the original tree.
 
 use std::path::Path;
 
@@ -9,22 +9,22 @@ use ironkeeper::storage::{
 };
 use ironkeeper::tree::DataTree;
 
-use crate::harness::{execute, is_long, layout, next_txn, shown, start, worker};
+use crate::harness::{apply_next_txn, dump, execute, is_long, layout, log_worker, recover_from};
 
-/// A leader's snapshot of 6, which nothing else has, between logs of what was before it and what
-/// came after, up to `last`.
-fn files(compression: Compression, last: i64) -> (MemDisk, DataTree) {
+/// Builds a disk with a log of zxids 1 to 3, a leader's snapshot at zxid 6 (the only copy of 4 to
+/// 6), and logs from 7 to `last`.
+fn build_disk(compression: Compression, last: i64) -> (MemDisk, DataTree) {
     let (disk, dirs) = (MemDisk::new(), layout("/data", "/log"));
-    let mut tree = start(&disk, &dirs).unwrap().tree;
-    let mut worker = worker(&disk, &dirs, 0);
+    let mut tree = recover_from(&disk, &dirs).unwrap().tree;
+    let mut worker = log_worker(&disk, &dirs, 0);
     let append = |tree: &mut DataTree, zxid| {
-        let txn = next_txn(tree, zxid, &format!("data of {zxid}"));
+        let txn = apply_next_txn(tree, zxid, &format!("data of {zxid}"));
         vec![LogCommand::Append { zxid, txn }, LogCommand::Flush(1)]
     };
     for zxid in 1..=3 {
         execute(&mut worker, append(&mut tree, zxid)).unwrap();
     }
-    (4..=6).for_each(|zxid| drop(next_txn(&mut tree, zxid, "leader's")));
+    (4..=6).for_each(|zxid| drop(apply_next_txn(&mut tree, zxid, "leader's")));
     let install = LogCommand::InstallSnapshot { tree: Box::new(tree.freeze()), token: 1 };
     execute(&mut worker, vec![install]).unwrap();
     disk.remove(&dirs.snap_dir().join("snapshot.6")).unwrap();
@@ -40,40 +40,45 @@ fn files(compression: Compression, last: i64) -> (MemDisk, DataTree) {
     (disk, tree)
 }
 
-/// Values of which some look like a crash: nothing at all, the other bits, a neighbour.
-fn others(byte: u8) -> impl Iterator<Item = u8> {
+/// Replacement values for a byte: zero (as after a crash), all bits flipped, and single-bit flips.
+/// The long form tries every value.
+fn replacements(byte: u8) -> impl Iterator<Item = u8> {
     let all = is_long().then_some(0..=255).into_iter().flatten();
     [0, byte ^ 0xff, byte ^ 1, byte ^ 0x80].into_iter().chain(all).filter(move |b| *b != byte)
 }
 
-/// How many damages were found, how many did no harm, and what else came of some.
-fn damaged(compression: Compression, last: i64) -> (u32, u32, Vec<String>) {
-    let (disk, tree) = files(compression, last);
-    let (dirs, tree) = (layout("/data", "/log"), shown(&tree));
-    let (mut refused, mut harmless, mut wrong) = (0, 0, Vec::new());
+/// Returns how many corruptions were detected, how many were harmless, and a description of each
+/// other outcome.
+fn corrupt_each_byte(compression: Compression, last: i64) -> (u32, u32, Vec<String>) {
+    let (disk, tree) = build_disk(compression, last);
+    let (dirs, tree) = (layout("/data", "/log"), dump(&tree));
+    let (mut detected, mut harmless, mut failures) = (0, 0, Vec::new());
     for dir in [dirs.log_dir(), dirs.snap_dir()] {
         for file in disk.list(&dir).unwrap() {
             let path = dir.join(&file.name);
             let bytes = disk.peek(&path).unwrap();
             let used = bytes.iter().rposition(|b| *b != 0).unwrap() + 20;
             for (at, byte) in bytes.iter().enumerate().take(used) {
-                for other in others(*byte) {
-                    let (image, _) = files(compression, last);
-                    image.poke(&path, at, &[other]);
-                    match start(&image, &dirs) {
-                        Ok(got) if shown(&got.tree) == tree => harmless += 1,
-                        Err(e) if names_the_file(&e, &path) => refused += 1,
-                        got => wrong.push(format!(
-                            "{} byte {at}, {byte:#x} → {other:#x}: {}",
+                for replacement in replacements(*byte) {
+                    let (image, _) = build_disk(compression, last);
+                    image.poke(&path, at, &[replacement]);
+                    match recover_from(&image, &dirs) {
+                        Ok(result) if dump(&result.tree) == tree => harmless += 1,
+                        Err(e) if names_the_file(&e, &path) => detected += 1,
+                        result => failures.push(format!(
+                            "{} byte {at}, {byte:#x} → {replacement:#x}: {}",
                             file.name,
-                            got.map_or_else(|e| e.to_string(), |got| shown(&got.tree).remove(0))
+                            result.map_or_else(
+                                |e| e.to_string(),
+                                |result| dump(&result.tree).remove(0)
+                            )
                         )),
                     }
                 }
             }
         }
     }
-    (refused, harmless, wrong)
+    (detected, harmless, failures)
 }
 
 fn names_the_file(error: &StorageError, path: &Path) -> bool {
@@ -89,12 +94,12 @@ fn names_the_file(error: &StorageError, path: &Path) -> bool {
 }
 
 #[test]
-fn no_damaged_byte_makes_another_tree() {
+fn a_corrupt_byte_is_detected_or_harmless() {
     use Compression::{Gzip, None, Snappy};
     for (compression, last) in [(None, 6), (None, 9), (Gzip, 9), (Snappy, 9)] {
-        let (refused, harmless, wrong) = damaged(compression, last);
-        println!("{compression:?}: {refused} refused, {harmless} did no harm");
-        assert!(wrong.is_empty(), "{compression:?}:\n{}", wrong.join("\n"));
-        assert!(refused > 1_000 && harmless > 10, "{refused} {harmless}");
+        let (detected, harmless, failures) = corrupt_each_byte(compression, last);
+        println!("{compression:?}: {detected} detected, {harmless} harmless");
+        assert!(failures.is_empty(), "{compression:?}:\n{}", failures.join("\n"));
+        assert!(detected > 1_000 && harmless > 10, "{detected} detected, {harmless} harmless");
     }
 }

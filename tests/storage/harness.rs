@@ -1,4 +1,4 @@
-//! What a disk may do to a server's files: lose what was not synced, and change what was.
+//! Helpers for the fault tests: logs, snapshots and recovery on an in-memory disk.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,17 +22,18 @@ pub fn layout(data: &str, log: &str) -> Layout {
     Layout::new(data, Some(PathBuf::from(log)))
 }
 
-pub fn start(disk: &MemDisk, layout: &Layout) -> Result<Recovered> {
+pub fn recover_from(disk: &MemDisk, layout: &Layout) -> Result<Recovered> {
     recover(disk, layout, &RecoveryOptions::default(), &|| 0)
 }
 
-pub fn worker(disk: &MemDisk, layout: &Layout, last_zxid: i64) -> LogWorker {
+pub fn log_worker(disk: &MemDisk, layout: &Layout, last_zxid: i64) -> LogWorker {
     let snapshot = SnapshotOptions::default();
     LogWorker::new(disk.shared(), layout.clone(), LOG, snapshot, last_zxid)
 }
 
-/// A transaction as a leader would write it: of a few kinds, by its number.
-pub fn next_txn(tree: &mut DataTree, zxid: i64, data: &str) -> Arc<[u8]> {
+/// Applies a transaction to the tree and returns it encoded, as a leader would. The zxid selects
+/// its type.
+pub fn apply_next_txn(tree: &mut DataTree, zxid: i64, data: &str) -> Arc<[u8]> {
     let data: Option<Box<[u8]>> = Some(data.as_bytes().into());
     let txn = match zxid % 5 {
         0 => Txn::CreateSession(CreateSessionTxn { timeout: 30_000 }),
@@ -56,8 +57,9 @@ pub fn next_txn(tree: &mut DataTree, zxid: i64, data: &str) -> Arc<[u8]> {
     TxnRecord { header, txn, digest }.to_bytes().into()
 }
 
-/// All that makes a tree what it is: sessions, and each node with its data, ACL and stat.
-pub fn shown(tree: &DataTree) -> Vec<String> {
+/// The full state of a tree in comparable form: sessions, ACLs, and every znode with its data and
+/// stat.
+pub fn dump(tree: &DataTree) -> Vec<String> {
     let frozen = tree.freeze();
     let mut lines = vec![format!("{:x} {:?}", tree.last_zxid(), tree.sessions())];
     let mut walk = frozen.walk();
@@ -74,7 +76,7 @@ pub fn empty_tree() -> DataTree {
     DataTree::new(TreeOptions::default())
 }
 
-/// Carries out commands, of which the last one is to be reported.
+/// Executes the commands, the last of which must be reported as durable.
 pub fn execute(worker: &mut LogWorker, commands: Vec<LogCommand>) -> Result<()> {
     let mut events = Vec::new();
     worker.execute(commands, &mut events)?;

@@ -1,6 +1,6 @@
-//! A server's life, cut off from power at each operation of its disk in turn; for each, several of
-//! the states in which a disk can be then. All of them start, with what was acknowledged, and
-//! without what was cut off.
+//! Cuts the power at each disk operation of a fixed workload, and tries several of the states that
+//! the disk may be left in. Each must recover with everything that was acknowledged, and without
+//! anything that was truncated.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,44 +16,46 @@ use ironkeeper::storage::{
 use ironkeeper::tree::{DataTree, FrozenTree};
 use ironkeeper::wire::{epoch_of, epoch_start};
 
-use crate::harness::{empty_tree, execute, is_long, layout, next_txn, shown, start, worker};
+use crate::harness::{
+    apply_next_txn, dump, empty_tree, execute, is_long, layout, log_worker, recover_from,
+};
 
 const CONFIG: &str = "/conf/zoo.cfg";
 const MEMBERS: &str = "server.1=h:1:2\nserver.2=h:3:4";
 
-/// A tree in short: last zxid, digest, sessions.
-type Key = (i64, i64, BTreeMap<i64, i32>);
+/// A summary of a tree: last zxid, digest and sessions.
+type Summary = (i64, i64, BTreeMap<i64, i32>);
 
-fn key(tree: &DataTree) -> Key {
+fn summary(tree: &DataTree) -> Summary {
     (tree.last_zxid(), tree.digest(), tree.sessions().clone())
 }
 
-/// What a start may find.
+/// The outcomes that recovery may produce at this point of the workload.
 #[derive(Default, Clone)]
 struct Allowed {
-    trees: Vec<Key>,
+    trees: Vec<Summary>,
     accepted: Vec<i64>,
     current: Vec<i64>,
-    /// What was set aside, each to be found whole.
-    aside: Vec<Key>,
+    /// The histories that were set aside. Each must remain complete.
+    set_aside: Vec<Summary>,
 }
 
-struct Life {
+struct Workload {
     disk: MemDisk,
     tree: DataTree,
     worker: LogWorker,
     allowed: Allowed,
-    /// Of the history so far: data of each transaction.
+    /// The zxid and data of each transaction in the current history.
     txns: Vec<(i64, String)>,
 }
 
-impl Life {
-    fn begin(disk: &MemDisk, allowed: &mut Allowed) -> Result<Self> {
+impl Workload {
+    fn start(disk: &MemDisk, allowed: &mut Allowed) -> Result<Self> {
         let dirs = layout("/data", "/log");
-        allowed.trees.push(key(&empty_tree()));
-        let tree = start(disk, &dirs)?.tree;
+        allowed.trees.push(summary(&empty_tree()));
+        let tree = recover_from(disk, &dirs)?.tree;
         epoch::load(disk, &dirs.snap_dir(), 0)?;
-        let mut worker = worker(disk, &dirs, 0);
+        let mut worker = log_worker(disk, &dirs, 0);
         let text = format!("dataDir=/data\n{MEMBERS}\n");
         let written = write_atomically(disk, Path::new(CONFIG), text.as_bytes());
         written.map_err(StorageError::io("writing", Path::new(CONFIG)))?;
@@ -66,7 +68,7 @@ impl Life {
     /// The tree after the first `n` transactions.
     fn tree_of(txns: &[(i64, String)]) -> DataTree {
         let mut tree = empty_tree();
-        txns.iter().for_each(|(zxid, data)| drop(next_txn(&mut tree, *zxid, data)));
+        txns.iter().for_each(|(zxid, data)| drop(apply_next_txn(&mut tree, *zxid, data)));
         tree
     }
 
@@ -74,22 +76,22 @@ impl Life {
         let mut commands = Vec::new();
         for _ in 0..count {
             let (zxid, data) = (self.tree.last_zxid() + 1, "-".repeat(size));
-            let txn = next_txn(&mut self.tree, zxid, &data);
+            let txn = apply_next_txn(&mut self.tree, zxid, &data);
             commands.push(LogCommand::Append { zxid, txn });
             self.txns.push((zxid, data));
-            self.allowed.trees.push(key(&self.tree));
+            self.allowed.trees.push(summary(&self.tree));
         }
         if !flush {
             return self.worker.execute(commands, &mut Vec::new());
         }
         commands.push(LogCommand::Flush(1));
-        self.order(commands)
+        self.commit(commands)
     }
 
-    /// Once this is reported, nothing but the tree as it is now may be found.
-    fn order(&mut self, commands: Vec<LogCommand>) -> Result<()> {
+    /// Executes the commands durably. From then on, only the current tree is a valid outcome.
+    fn commit(&mut self, commands: Vec<LogCommand>) -> Result<()> {
         execute(&mut self.worker, commands)?;
-        self.allowed.trees = vec![key(&self.tree)];
+        self.allowed.trees = vec![summary(&self.tree)];
         Ok(())
     }
 
@@ -103,43 +105,41 @@ impl Life {
     fn truncate(&mut self, lost: usize) -> Result<()> {
         let kept = self.txns.len() - lost;
         for n in kept..self.txns.len() {
-            self.allowed.trees.push(key(&Self::tree_of(&self.txns[..n])));
+            self.allowed.trees.push(summary(&Self::tree_of(&self.txns[..n])));
         }
         self.txns.truncate(kept);
         let zxid = self.txns[kept - 1].0;
         self.tree = Self::tree_of(&self.txns);
-        self.order(vec![LogCommand::Truncate { zxid, token: 1 }])
+        self.commit(vec![LogCommand::Truncate { zxid, token: 1 }])
     }
 
-    /// Of the same history, shorter or longer.
+    /// Installs a snapshot that lacks the last `lost` transactions and has `more` new ones.
     fn install(&mut self, lost: usize, more: usize) -> Result<()> {
         let kept = self.txns.len() - lost;
         for n in kept..self.txns.len() {
-            self.allowed.trees.push(key(&Self::tree_of(&self.txns[..n])));
+            self.allowed.trees.push(summary(&Self::tree_of(&self.txns[..n])));
         }
         self.txns.truncate(kept);
         let last = self.txns[kept - 1].0;
         self.txns.extend((1..=more as i64).map(|n| (last + n, "leader's".into())));
-        self.take_over(|tree, token| LogCommand::InstallSnapshot { tree, token })
+        self.resync(|tree, token| LogCommand::InstallSnapshot { tree, token })
     }
 
     fn replace(&mut self, txns: usize) -> Result<()> {
-        self.allowed.aside.push(key(&self.tree));
+        self.allowed.set_aside.push(summary(&self.tree));
         let first = epoch_start(epoch_of(self.tree.last_zxid()));
         self.txns = (1..=txns as i64).map(|n| (first + n, "another's".into())).collect();
-        self.take_over(|tree, token| LogCommand::ReplaceHistory { tree, token })
+        self.resync(|tree, token| LogCommand::ReplaceHistory { tree, token })
     }
 
-    fn take_over(
-        &mut self,
-        command: impl FnOnce(Box<FrozenTree>, u64) -> LogCommand,
-    ) -> Result<()> {
+    fn resync(&mut self, command: impl FnOnce(Box<FrozenTree>, u64) -> LogCommand) -> Result<()> {
         self.tree = Self::tree_of(&self.txns);
-        self.allowed.trees.push(key(&self.tree));
-        self.order(vec![command(Box::new(self.tree.freeze()), 1)])
+        self.allowed.trees.push(summary(&self.tree));
+        self.commit(vec![command(Box::new(self.tree.freeze()), 1)])
     }
 
-    /// As a learner does it: accepts, logs what the leader has, and only then is of its epoch.
+    /// Advances `acceptedEpoch` and then `currentEpoch`, as a learner does, and logs in the new
+    /// epoch.
     fn new_epoch(&mut self) -> Result<()> {
         let epoch = epoch_of(self.tree.last_zxid()) + 1;
         self.allowed.accepted.push(epoch);
@@ -157,11 +157,11 @@ impl Life {
         let config = Arc::new(QuorumConfig::parse(&text, false).unwrap());
         let activate =
             MemberOrder::Activate { config: config.clone(), erase_client_address: false };
-        let orders = [MemberOrder::Propose(config), activate, MemberOrder::Withdraw];
-        self.worker.execute(orders.map(LogCommand::Members), &mut Vec::new())
+        let commands = [MemberOrder::Propose(config), activate, MemberOrder::Withdraw];
+        self.worker.execute(commands.map(LogCommand::Members), &mut Vec::new())
     }
 
-    fn live(&mut self) -> Result<()> {
+    fn run(&mut self) -> Result<()> {
         self.append(1, 10, true)?;
         self.append(3, 700, true)?;
         self.snapshot()?;
@@ -187,31 +187,36 @@ impl Life {
     }
 }
 
-/// What a start finds; the power goes once more in the midst of it.
+/// Checks the recovered state. A second power failure interrupts the first recovery.
 fn check(disk: &MemDisk, allowed: &Allowed, seed: u64) {
     let dirs = layout("/data", "/log");
     disk.fail(1 + seed % 23, Fault::PowerCut);
-    let _ = start(disk, &dirs);
+    let _ = recover_from(disk, &dirs);
     disk.crash(Unsynced::Some(seed));
-    let mut tree = start(disk, &dirs).unwrap().tree;
-    assert!(allowed.trees.contains(&key(&tree)), "{:?}, not of {:?}", key(&tree), allowed.trees);
+    let mut tree = recover_from(disk, &dirs).unwrap().tree;
+    assert!(
+        allowed.trees.contains(&summary(&tree)),
+        "recovered {:?}, expected one of {:?}",
+        summary(&tree),
+        allowed.trees
+    );
     let epochs = epoch::load(disk, &dirs.snap_dir(), tree.last_zxid()).unwrap();
-    let or_none = |allowed: &[i64], epoch| allowed.is_empty() || allowed.contains(&epoch);
-    assert!(or_none(&allowed.accepted, epochs.accepted), "{epochs:?}");
-    assert!(or_none(&allowed.current, epochs.current), "{epochs:?}");
+    let is_allowed = |allowed: &[i64], epoch| allowed.is_empty() || allowed.contains(&epoch);
+    assert!(is_allowed(&allowed.accepted, epochs.accepted), "{epochs:?}");
+    assert!(is_allowed(&allowed.current, epochs.current), "{epochs:?}");
     check_members(disk);
-    check_aside(disk, allowed, &tree);
+    check_set_aside(disk, allowed, &tree);
 
-    // And life goes on.
+    // The recovered server must be able to log new transactions.
     let zxid = tree.last_zxid() + 1;
-    let txn = next_txn(&mut tree, zxid, "more");
+    let txn = apply_next_txn(&mut tree, zxid, "more");
     let commands = vec![LogCommand::Append { zxid, txn }, LogCommand::Flush(1)];
-    execute(&mut worker(disk, &dirs, zxid - 1), commands).unwrap();
+    execute(&mut log_worker(disk, &dirs, zxid - 1), commands).unwrap();
     disk.crash(Unsynced::Lost);
-    assert_eq!(shown(&start(disk, &dirs).unwrap().tree), shown(&tree));
+    assert_eq!(dump(&recover_from(disk, &dirs).unwrap().tree), dump(&tree));
 }
 
-/// The configuration file is whole, and so is what it points to.
+/// The configuration file, and the dynamic file that it refers to, must be complete.
 fn check_members(disk: &MemDisk) {
     let Ok(text) = read_all(disk, Path::new(CONFIG)) else { return };
     let text = String::from_utf8(text).unwrap();
@@ -224,49 +229,53 @@ fn check_members(disk: &MemDisk) {
     }
 }
 
-/// A server can be started on each history that was set aside.
-fn check_aside(disk: &MemDisk, allowed: &Allowed, tree: &DataTree) {
-    for (n, old) in allowed.aside.iter().enumerate() {
+/// Each history that was set aside must be recoverable.
+fn check_set_aside(disk: &MemDisk, allowed: &Allowed, tree: &DataTree) {
+    for (n, old) in allowed.set_aside.iter().enumerate() {
         let folder = ["set-aside.20261219T124102", "set-aside.20261219T124102-2"][n];
         let dirs = layout(&format!("/data/{folder}"), &format!("/log/{folder}"));
-        let has = |dir| disk.list(dir).is_ok_and(|l| !l.is_empty());
-        match has(&dirs.snap_dir()) {
-            true => assert_eq!(key(&start(disk, &dirs).unwrap().tree), *old),
-            false => assert_eq!((n + 1, key(tree)), (allowed.aside.len(), old.clone())),
+        let has_files = |dir| disk.list(dir).is_ok_and(|l| !l.is_empty());
+        match has_files(&dirs.snap_dir()) {
+            true => assert_eq!(summary(&recover_from(disk, &dirs).unwrap().tree), *old),
+            false => assert_eq!((n + 1, summary(tree)), (allowed.set_aside.len(), old.clone())),
         }
     }
 }
 
-/// A life up to the `nth` operation of its disk; whether it was over before.
-fn cut_off_at(nth: u64) -> (MemDisk, Allowed, bool) {
+/// Runs the workload with a power failure at disk operation `nth`. The flag is `true` if the
+/// workload finished first.
+fn run_until_power_loss(nth: u64) -> (MemDisk, Allowed, bool) {
     let (disk, mut allowed) = (MemDisk::new(), Allowed::default());
     for dir in ["/data", "/log", "/conf"] {
         disk.create_dir_all(Path::new(dir)).unwrap();
     }
     disk.fail(nth, Fault::PowerCut);
-    let Ok(mut life) = Life::begin(&disk, &mut allowed) else { return (disk, allowed, false) };
-    let done = life.live().is_ok();
-    (disk, life.allowed, done)
+    let Ok(mut workload) = Workload::start(&disk, &mut allowed) else {
+        return (disk, allowed, false);
+    };
+    let done = workload.run().is_ok();
+    (disk, workload.allowed, done)
 }
 
 #[test]
-fn whatever_a_power_cut_leaves_starts_with_what_was_acknowledged() {
+fn acknowledged_writes_survive_power_loss_at_any_operation() {
     let samples = if is_long() { 300 } else { 6 };
     let mut images = 0;
     for nth in 1.. {
-        let some = (0..samples).map(|n| Unsynced::Some(nth * 1_000 + n));
+        let sampled = (0..samples).map(|n| Unsynced::Some(nth * 1_000 + n));
         let mut done = false;
-        for (n, unsynced) in (0..).zip([Unsynced::Lost, Unsynced::Kept].into_iter().chain(some)) {
-            let (image, allowed, is_over) = cut_off_at(nth);
+        for (n, unsynced) in (0..).zip([Unsynced::Lost, Unsynced::Kept].into_iter().chain(sampled))
+        {
+            let (image, allowed, finished) = run_until_power_loss(nth);
             image.crash(unsynced);
             let checked = std::panic::catch_unwind(|| check(&image, &allowed, nth + 7 * n));
             assert!(checked.is_ok(), "operation {nth}, {unsynced:?}");
-            done = is_over;
+            done = finished;
             images += 1;
         }
         if done {
-            println!("{images} images of {nth} moments");
-            assert!(nth > 100, "{nth}");
+            println!("{images} disk images from {nth} crash points");
+            assert!(nth > 100, "only {nth} disk operations");
             return;
         }
     }

@@ -1,5 +1,5 @@
-//! A restart, a SNAP and a change of leader must not change what anybody may do: at any time, a
-//! tree made anew of what a snapshot holds is the tree that there is, with what quotas have used.
+//! A restart, a SNAP or a leader change must not affect quota enforcement: at any point, a tree
+//! rebuilt from a snapshot equals the live tree, including quota usage.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use ironkeeper::tree::*;
 use ironkeeper::wire::txn::{CreateTxn, SetDataTxn};
 use ironkeeper::wire::{Acl, Txn, TxnHeader};
 
-/// What a server has that loads its snapshot, or is sent it.
+/// The tree that a server gets by loading this one from a snapshot.
 fn restarted(tree: &DataTree) -> DataTree {
     let frozen = tree.freeze();
     let mut builder = TreeBuilder::new(*tree.options());
@@ -69,10 +69,10 @@ impl History {
     }
 }
 
-/// An application with 4 nodes of 12 could create none, since what had been deleted below a quota
-/// of its own was never taken off.
+/// Deletions under a nested quota must also reduce the usage of the outer quota. Otherwise the
+/// outer quota eventually rejects every create.
 #[test]
-fn a_quota_counts_what_is_below_another_one() {
+fn a_quota_includes_usage_under_a_nested_quota() {
     let mut history = History::new();
     for path in ["/app", "/app/team", "/app/team/1", "/app/team/2"] {
         assert_eq!(history.create(path, "data"), 0);
@@ -90,9 +90,10 @@ fn a_quota_counts_what_is_below_another_one() {
     assert_eq!(history.tree.check_quota("/app/new", 0, 1), []);
 }
 
-/// Whoever may write the node of a quota's usage could else do without the quota until a restart.
+/// Otherwise a client with write access to a quota's stats znode could bypass the quota until the
+/// next restart.
 #[test]
-fn usage_is_what_is_there_whatever_clients_write_and_in_which_order() {
+fn quota_usage_ignores_client_writes_and_creation_order() {
     let mut history = History::new();
     history.create("/a", "four");
     history.create(&format!("{QUOTA_ROOT}/a"), "");
@@ -105,7 +106,7 @@ fn usage_is_what_is_there_whatever_clients_write_and_in_which_order() {
 }
 
 #[test]
-fn a_restart_at_any_time_changes_nothing() {
+fn a_restart_at_any_point_preserves_data_and_quotas() {
     let mut seed = 7_u64;
     let mut below = |n: usize| {
         seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
@@ -113,7 +114,7 @@ fn a_restart_at_any_time_changes_nothing() {
     };
     let paths = ["/a", "/a/b", "/a/b/c", "/a/x", "/b", "/b/c"];
     let mut history = History::new();
-    let (mut done, mut breaches) = (0, 0);
+    let (mut changes, mut violations) = (0, 0);
     for path in paths {
         history.create(&format!("{QUOTA_ROOT}{path}"), "");
     }
@@ -134,15 +135,15 @@ fn a_restart_at_any_time_changes_nothing() {
             1 | 2 => history.set_data(&node, text),
             _ => history.create(&node, text),
         };
-        done += usize::from(err == 0);
-        let again = restarted(&history.tree);
-        assert_eq!(data(&history.tree), data(&again), "after {node} {text:?}");
-        assert_eq!(history.tree.approximate_data_size(), again.approximate_data_size());
+        changes += usize::from(err == 0);
+        let rebuilt = restarted(&history.tree);
+        assert_eq!(data(&history.tree), data(&rebuilt), "after {node} {text:?}");
+        assert_eq!(history.tree.approximate_data_size(), rebuilt.approximate_data_size());
         for path in paths {
-            let verdicts = [&history.tree, &again].map(|tree| tree.check_quota(path, 1, 1));
+            let verdicts = [&history.tree, &rebuilt].map(|tree| tree.check_quota(path, 1, 1));
             assert_eq!(verdicts[0], verdicts[1], "{path}");
-            breaches += verdicts[0].len();
+            violations += verdicts[0].len();
         }
     }
-    assert!(done > 500 && breaches > 500, "{done} changes, {breaches} breaches");
+    assert!(changes > 500 && violations > 500, "{changes} changes, {violations} quota violations");
 }
