@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -220,13 +220,18 @@ fn the_log_has_local_time() {
     assert!([before, now()].iter().any(|time| said.starts_with(time)), "{said}");
 }
 
-fn may_mount() -> bool {
-    let tried = Command::new("unshare").args(["-m", "true"]).status();
-    let may = tried.is_ok_and(|done| done.success());
-    if !may {
-        eprintln!("skipped: it takes root to mount");
-    }
-    may
+/// A launcher that runs `script` as root in its own mount and UTS namespaces. Without the privilege
+/// to create those, it creates a user namespace first.
+fn in_namespaces(script: &str) -> [&str; 6] {
+    let is_allowed = |flags: &&str| {
+        let probe = Command::new("unshare").args([flags, "true"]).output();
+        probe.is_ok_and(|output| output.status.success())
+    };
+    let flags = ["-mu", "-rmu"].into_iter().find(is_allowed).expect(
+        "`unshare -rmu true` failed: this test needs root or unprivileged user namespaces. On \
+         Ubuntu, set the sysctl kernel.apparmor_restrict_unprivileged_userns=0",
+    );
+    ["unshare", flags, "sh", "-c", script, "sh"]
 }
 
 /// In a container the configuration file is often a mount of its own, which nothing can take the
@@ -236,9 +241,6 @@ fn a_configuration_that_cannot_be_written_keeps_no_server_from_running() {
     const FILE: &str = "mount --bind \"$3\" \"$3\" && exec \"$@\"";
     const DIRECTORY: &str = "d=${3%/*} && mount --bind \"$d\" \"$d\" && cd / && \
         mount --bind \"$d/data\" \"$d/data\" && mount -o remount,bind,ro \"$d\" && exec \"$@\"";
-    if !may_mount() {
-        return;
-    }
     let member = format!("server.1=127.0.0.1:{}:{}\n", free_port(), free_port());
     let members = File::new("");
     fs::write(members.dir.join("members"), &member).unwrap();
@@ -247,7 +249,7 @@ fn a_configuration_that_cannot_be_written_keeps_no_server_from_running() {
     for (name, script, membership) in
         [("mounted", FILE, &member), ("read-only", DIRECTORY, &pointer)]
     {
-        let launcher = ["unshare", "-m", "sh", "-c", script, "sh"];
+        let launcher = in_namespaces(script);
         let server = Server::start_by(&launcher, name, &format!("{common}{membership}"));
         wait_for_log(&server, "going on with the members that");
         server.wait_for("srvr", |answer| answer.contains("Mode: leader\n"));
@@ -261,16 +263,13 @@ fn a_configuration_that_cannot_be_written_keeps_no_server_from_running() {
 fn a_reconfiguration_that_the_leader_could_not_keep_is_refused() {
     const FILE: &str = "mount --bind \"$3\" \"$3\" && mount -o remount,bind,ro \"$3\" && \
         exec \"$@\"";
-    if !may_mount() {
-        return;
-    }
     let config = format!(
         "standaloneEnabled=false\nreconfigEnabled=true\nskipACL=yes\ninitLimit=5\nsyncLimit=2\n\
          server.1=127.0.0.1:{}:{}\n",
         free_port(),
         free_port()
     );
-    let server = Server::start_by(&["unshare", "-m", "sh", "-c", FILE, "sh"], "own mount", &config);
+    let server = Server::start_by(&in_namespaces(FILE), "own mount", &config);
     server.wait_for("srvr", |answer| answer.contains("Mode: leader\n"));
     let address = format!("127.0.0.1:{}", server.port);
     let joiner = "server.2=127.0.0.1:1:2:observer;3";
@@ -474,21 +473,18 @@ fn a_server_does_not_wait_for_a_name_that_is_not_its_own() {
 /// That of a container is published when it runs.
 #[test]
 fn a_server_waits_for_its_own_name() {
-    const LAUNCHER: &str = "echo own > /proc/sys/kernel/hostname && \
+    const LAUNCHER: &str = "hostname own && \
         d=${3%/*} && echo 127.0.0.1 localhost > \"$d/hosts\" && \
-        echo nameserver 127.0.0.154 > \"$d/resolv.conf\" && \
+        echo hosts: files > \"$d/nsswitch.conf\" && \
         mount --bind \"$d/hosts\" /etc/hosts && \
-        mount --bind \"$d/resolv.conf\" /etc/resolv.conf && exec \"$@\"";
-    if !may_mount() {
-        return;
-    }
+        mount --bind \"$d/nsswitch.conf\" /etc/nsswitch.conf && exec \"$@\"";
     let member = format!(
         "standaloneEnabled=false\ninitLimit=5\nsyncLimit=2\nelectionPortBindRetry=1\n\
          server.1=own.example:{}:{}\n",
         free_port(),
         free_port()
     );
-    let launcher = ["unshare", "-mu", "sh", "-c", LAUNCHER, "sh"];
+    let launcher = in_namespaces(LAUNCHER);
     for (name, config, waiting, mode) in [
         ("own-client", "clientPortAddress=own.example\n", "waiting up to 30s for", "standalone"),
         ("own-member", &member, "cannot listen for elections on own.example", "leader"),
@@ -500,20 +496,24 @@ fn a_server_waits_for_its_own_name() {
     }
 }
 
-/// Here a name server never answers to the name of the client address.
+/// The lookup of the client address hangs: `/etc/resolv.conf` is a FIFO that never delivers data.
 #[test]
 fn a_server_that_hangs_while_it_starts_ends_at_the_first_signal() {
-    const LAUNCHER: &str = "file=${3%/*}/resolv.conf && \
-        printf 'nameserver 127.0.0.153\noptions timeout:30\n' > \"$file\" && \
+    const LAUNCHER: &str = "file=${3%/*}/resolv.conf && mkfifo \"$file\" && \
         mount --bind \"$file\" /etc/resolv.conf && exec \"$@\"";
-    let Ok(silent) = UdpSocket::bind(("127.0.0.153", 53)) else {
-        eprintln!("skipped: it takes root to be a name server");
-        return;
-    };
-    silent.set_read_timeout(Some(DEADLINE)).unwrap();
-    let launcher = ["unshare", "-m", "sh", "-c", LAUNCHER, "sh"];
+    let launcher = in_namespaces(LAUNCHER);
     let mut server = Server::start_by(&launcher, "hangs", "clientPortAddress=silent.example\n");
-    silent.recv(&mut [0; 512]).expect("it asks for the name");
+    // A non-blocking open for writing succeeds only once the resolver has opened the FIFO.
+    let mut options = fs::OpenOptions::new();
+    options.write(true).custom_flags(libc::O_NONBLOCK);
+    let deadline = Instant::now() + DEADLINE;
+    let _writer = loop {
+        match options.open(server.dir.join("resolv.conf")) {
+            Ok(writer) => break writer,
+            Err(e) => assert!(Instant::now() < deadline, "the lookup did not start: {e}"),
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    };
     signal("-TERM", &server);
     assert_eq!(wait_for_end(&mut server), Some(0));
     let log = fs::read_to_string(server.dir.join("log")).unwrap();
