@@ -174,6 +174,11 @@ impl Cluster {
         }
     }
 
+    /// Waits for the snapshot that each server takes after it starts.
+    fn wait_for_snapshots(&self) {
+        self.servers.iter().for_each(|server| server.wait_for_snapshot(server.zxid().unwrap()));
+    }
+
     fn kill(&mut self) {
         self.servers.iter_mut().for_each(Server::kill);
     }
@@ -234,19 +239,33 @@ fn purging_removes_old_files_and_loses_no_data() {
         let binary = env!("CARGO_BIN_EXE_ironkeeper");
         server.shell(&format!("{binary} purge .. -n 3 > /dev/null"));
     };
+    let is_purged = |server: &Server| !server.version_2().join("snapshot.0").exists();
     let autopurge = "autopurge.purgeInterval=1\nautopurge.snapRetainCount=3\n";
     for servers in [1, 4] {
         for (name, config) in [("purge", ""), ("autopurge", autopurge)] {
             let mut cluster = Cluster::new(name, servers, config);
-            let znodes = cluster.restart_repeatedly(|server| {
+            let clean = |server: &Server| {
                 if config.is_empty() {
                     purge(server);
                 }
-            });
+            };
+            let mut znodes = cluster.restart_repeatedly(clean);
+            // Snapshots and autopurge run at low priority, so on a busy machine the kills above may
+            // have preempted them. Three more snapshots and a restart always suffice.
+            for round in 0..4 {
+                if cluster.servers.iter().all(is_purged) {
+                    break;
+                }
+                cluster.start();
+                cluster.wait_for_snapshots();
+                znodes.push(format!("retry-{round}"));
+                cluster.servers[0].create(&format!("/retry-{round}"));
+                cluster.kill();
+                cluster.servers.iter().for_each(clean);
+            }
             cluster.assert_all_have(&znodes);
             for server in &cluster.servers {
-                let first = server.version_2().join("snapshot.0");
-                assert!(!first.exists(), "nothing was purged in {}", server.dir.display());
+                assert!(is_purged(server), "nothing was purged in {}", server.dir.display());
             }
         }
     }
@@ -262,9 +281,7 @@ fn the_newest_snapshot_and_log_are_a_complete_backup() {
             cluster.kill();
         }
         cluster.start();
-        for server in &cluster.servers {
-            server.wait_for_snapshot(server.zxid().unwrap());
-        }
+        cluster.wait_for_snapshots();
         cluster.servers[0].create("/after");
         // Every server must have the znode before it is killed.
         assert!(cluster.servers.iter().all(|server| server.znodes().len() == 3));

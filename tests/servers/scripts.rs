@@ -63,10 +63,13 @@ impl Place {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
+    /// A child process writes the file. If this process did, a concurrent fork in another test
+    /// could inherit the open descriptor, and running the file would fail with "Text file busy".
     fn program(&self, name: &str, text: &str) {
-        use std::os::unix::fs::PermissionsExt;
-        self.write(name, text);
-        fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o755)).unwrap();
+        let script = r#"mkdir -p "${1%/*}" && printf %s "$2" > "$1" && chmod 755 "$1""#;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script, "sh"]).arg(self.path(name)).arg(text);
+        assert!(shell.status().unwrap().success(), "cannot write {name}");
     }
 
     fn command(&self, script: &Path, words: &[&str]) -> Command {
