@@ -1,5 +1,5 @@
-//! A client's bytes, taken by a connection of a whole standalone server. However they are cut, the
-//! client is answered the same, and what is logged gives the tree that there is.
+//! Feeds a client's byte stream to a connection of an in-memory standalone server. The replies must
+//! not depend on how the stream is fragmented, and replaying the log must reproduce the tree.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -27,8 +27,8 @@ use crate::golden;
 const NOW: Now = Now { mono: 5, wall: 1_700_000_000_000 };
 const MAX_REQUEST: usize = 100_000;
 
-/// What takes longer to make than most inputs take to run.
-static LASTING: LazyLock<(Arc<AuthSchemes>, Arc<ServerMetrics>, Options)> = LazyLock::new(|| {
+/// State shared between runs, because it takes longer to build than most inputs take to run.
+static SHARED: LazyLock<(Arc<AuthSchemes>, Arc<ServerMetrics>, Options)> = LazyLock::new(|| {
     let mut auth = AuthSchemes::new(&AuthConfig::default()).expect("the default schemes");
     let users = Users(BTreeMap::from([("bob".into(), "secret".into())]));
     auth.serve_sasl(
@@ -41,7 +41,7 @@ static LASTING: LazyLock<(Arc<AuthSchemes>, Arc<ServerMetrics>, Options)> = Lazy
 
 struct Server {
     db: Db,
-    node: Replica,
+    replica: Replica,
     out: Outputs,
     logged: Vec<Arc<[u8]>>,
     auth: Arc<AuthSchemes>,
@@ -66,7 +66,7 @@ fn settings(auth: &Arc<AuthSchemes>) -> NodeSettings {
 impl Server {
     fn new() -> Self {
         let tree = DataTree::new(TreeOptions::default());
-        let (auth, metrics, options) = LASTING.clone();
+        let (auth, metrics, options) = SHARED.clone();
         let boot = Boot {
             accepted_epoch: 0,
             current_epoch: 0,
@@ -78,7 +78,7 @@ impl Server {
         let policy = SnapshotPolicy::new(1 << 40, 0, 0);
         let mut server = Self {
             db: Db::new(tree, Watches::new(Seed::default())),
-            node: Replica::new(settings(&auth), metrics, policy, boot),
+            replica: Replica::new(settings(&auth), metrics, policy, boot),
             out: Outputs::new(1),
             logged: Vec::new(),
             auth,
@@ -89,12 +89,12 @@ impl Server {
             in_process: 0,
             output: Vec::new(),
         };
-        server.node.start(Cx { db: &server.db.read(), now: NOW }, &mut server.out);
+        server.replica.start(Cx { db: &server.db.read(), now: NOW }, &mut server.out);
         server.commit();
         server
     }
 
-    fn with(&mut self, act: impl FnOnce(&mut Connection, &mut Round<'_>)) {
+    fn with_connection(&mut self, act: impl FnOnce(&mut Connection, &mut Round<'_>)) {
         let state = self.db.read();
         let mut round = Round {
             options: &self.options,
@@ -117,14 +117,14 @@ impl Server {
     }
 
     fn step(&mut self, event: Event) {
-        self.node.step(event, Cx { db: &self.db.read(), now: NOW }, &mut self.out);
+        self.replica.step(event, Cx { db: &self.db.read(), now: NOW }, &mut self.out);
         self.commit();
     }
 
-    /// Does all that the node wants done.
+    /// Executes the replica's outputs until there are none left.
     fn commit(&mut self) {
-        self.node.end_batch(&mut self.out);
-        while self.node.has_ready() || !self.out.log.is_empty() {
+        self.replica.end_batch(&mut self.out);
+        while self.replica.has_ready() || !self.out.log.is_empty() {
             let mut done = None;
             for order in std::mem::take(&mut self.out.log) {
                 match order {
@@ -135,12 +135,12 @@ impl Server {
             }
             if let Some(token) = done {
                 let cx = Cx { db: &self.db.read(), now: NOW };
-                self.node.step(Event::LogDone { token }, cx, &mut self.out);
+                self.replica.step(Event::LogDone { token }, cx, &mut self.out);
             }
-            if self.node.has_ready() {
-                self.node.commit(&mut self.db.write(), NOW, &mut self.out);
+            if self.replica.has_ready() {
+                self.replica.commit(&mut self.db.write(), NOW, &mut self.out);
             }
-            self.node.end_batch(&mut self.out);
+            self.replica.end_batch(&mut self.out);
         }
         self.out.commands.clear();
         let mut messages = Vec::new();
@@ -149,7 +149,7 @@ impl Server {
     }
 
     fn deliver(&mut self, message: ToIo) {
-        self.with(|conn, round| match message {
+        self.with_connection(|conn, round| match message {
             ToIo::Replies { bytes, entries } => {
                 for entry in entries {
                     let frame = &bytes[entry.start as usize..entry.end as usize];
@@ -165,7 +165,7 @@ impl Server {
     }
 
     fn feed(&mut self, bytes: &[u8]) {
-        self.with(|conn, round| conn.feed(bytes, round));
+        self.with_connection(|conn, round| conn.feed(bytes, round));
         loop {
             self.output.extend_from_slice(self.conn.unsent());
             let sent = self.conn.unsent().len();
@@ -174,7 +174,7 @@ impl Server {
                 let events = std::mem::take(&mut self.submitted);
                 self.step(Event::Io(events));
             } else if self.conn.holds_requests() && self.conn.fate() == Fate::Alive {
-                self.with(|conn, round| conn.feed(&[], round));
+                self.with_connection(|conn, round| conn.feed(&[], round));
             } else if self.conn.unsent().is_empty() {
                 return;
             }
@@ -183,22 +183,22 @@ impl Server {
 }
 
 pub fn run(input: &[u8]) {
-    let Some((&cut, bytes)) = input.split_first() else { return };
-    let (mut whole, mut in_pieces) = (Server::new(), Server::new());
+    let Some((&split, bytes)) = input.split_first() else { return };
+    let (mut whole, mut fragmented) = (Server::new(), Server::new());
     whole.feed(bytes);
-    bytes.chunks(1 + usize::from(cut)).for_each(|piece| in_pieces.feed(piece));
-    assert_eq!(whole.conn.fate(), in_pieces.conn.fate());
-    let mut outputs = [&whole.output[..], &in_pieces.output];
+    bytes.chunks(1 + usize::from(split)).for_each(|fragment| fragmented.feed(fragment));
+    assert_eq!(whole.conn.fate(), fragmented.conn.fate());
+    let mut outputs = [&whole.output[..], &fragmented.output];
     if whole.conn.fate() != Fate::Alive {
-        // Who sends nonsense may lose the answers to what came before it.
+        // A client that sends a malformed request may lose the replies to its earlier requests.
         let common = outputs[0].len().min(outputs[1].len());
         outputs = outputs.map(|output| &output[..common]);
     }
-    assert!(outputs[0] == outputs[1], "answers depend on how the bytes are cut");
+    assert!(outputs[0] == outputs[1], "replies depend on fragmentation");
     let mut replayed = DataTree::new(TreeOptions::default());
     for txn in &whole.logged {
-        let record = TxnRecord::from_bytes(txn).expect("what was logged can be read");
-        assert!(record.to_bytes() == **txn, "{record:?} is written in another way");
+        let record = TxnRecord::from_bytes(txn).expect("a valid log record");
+        assert!(record.to_bytes() == **txn, "{record:?} does not survive a round trip");
         replayed.apply_record(&record, &mut |_| {});
     }
     let tree = &whole.db.read().tree;
@@ -206,13 +206,13 @@ pub fn run(input: &[u8]) {
     assert_eq!(replayed.sessions(), tree.sessions());
 }
 
-/// What each client of a recorded conversation said.
+/// The bytes that each client sent in the recorded conversations.
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for conversation in golden::conversations() {
         let mut clients: BTreeMap<String, Vec<u8>> = BTreeMap::new();
-        for (who, frame) in conversation.into_iter().filter(|(who, _)| who.ends_with('>')) {
-            clients.entry(who).or_insert_with(|| vec![200]).extend(frame);
+        for (label, frame) in conversation.into_iter().filter(|(label, _)| label.ends_with('>')) {
+            clients.entry(label).or_insert_with(|| vec![200]).extend(frame);
         }
         seeds.extend(clients.into_values());
     }

@@ -1,4 +1,4 @@
-//! Frames on the election port, into the decoders and an election.
+//! Feeds election port frames to the decoders and to an election.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,16 +12,17 @@ const MEMBERS: &str = "server.1=h1:2888:3888:participant\nserver.2=h2:2888:3888:
                        server.3=h3:2888:3888:participant\nserver.4=h4:2888:3888:observer\n\
                        version=0";
 
-/// The first byte of a frame's turn says who sends it, and whether time passes or a link changes.
+/// Each step starts with a byte that selects the sender and the event: a tick, a link change, a
+/// restart of the election, a new epoch or a frame.
 pub fn run(mut input: &[u8]) {
-    // What is no text is longer when it is written, and there is a limit.
+    // Invalid UTF-8 grows when it is re-encoded, and could exceed the length limit.
     if let Ok(handshake) = Handshake::read_from(&mut &input[..])
         && !handshake.addresses.is_empty()
         && let bytes = handshake.to_bytes(true)
         && bytes.len() < 2_000
     {
-        let again = Handshake::read_from(&mut &bytes[..]).expect("what was written");
-        assert_eq!(again.to_bytes(true), bytes);
+        let decoded = Handshake::read_from(&mut &bytes[..]).expect("round trip");
+        assert_eq!(decoded.to_bytes(true), bytes);
     }
     let config = Arc::new(QuorumConfig::parse(MEMBERS, true).expect("members"));
     let verifier = JointVerifier::new(config, None);
@@ -29,10 +30,10 @@ pub fn run(mut input: &[u8]) {
     let (mut now, mut out) = (0, Vec::new());
     let start = || Event::Start { current_epoch: 1, last_logged_zxid: 1 << 32 | 9 };
     election.step(start(), now, &mut out);
-    while let Some((&turn, rest)) = input.split_first() {
+    while let Some((&selector, rest)) = input.split_first() {
         input = rest;
-        let from = i64::from(turn & 3) + 1;
-        let event = match turn >> 2 {
+        let from = i64::from(selector & 3) + 1;
+        let event = match selector >> 2 {
             0 => Event::Tick,
             1 => Event::Connected { sid: from },
             2 => Event::Disconnected { sid: from },
@@ -42,12 +43,12 @@ pub fn run(mut input: &[u8]) {
                 let Ok(frame) = read_frame(&mut input) else { return };
                 let Ok(notification) = Notification::from_bytes(&frame) else { return };
                 let bytes = notification.to_bytes();
-                let again = Notification::from_bytes(&bytes).expect("what was written");
-                assert_eq!(again.to_bytes(), bytes);
+                let decoded = Notification::from_bytes(&bytes).expect("round trip");
+                assert_eq!(decoded.to_bytes(), bytes);
                 Event::Received { from, notification }
             }
         };
-        now += 50 * u64::from(turn >> 2 == 0);
+        now += 50 * u64::from(selector >> 2 == 0);
         election.step(event, now, &mut out);
         out.drain(..).for_each(check);
     }
@@ -55,9 +56,13 @@ pub fn run(mut input: &[u8]) {
 
 fn check(output: Output) {
     if let Output::Decided { state, vote, supporters } = output {
-        assert_eq!(state == ServerState::Leading, vote.leader == 1, "{state:?} under {vote:?}");
+        assert_eq!(
+            state == ServerState::Leading,
+            vote.leader == 1,
+            "state {state:?} contradicts {vote:?}"
+        );
         let voters: BTreeSet<i64> = supporters.into_iter().filter(|sid| *sid <= 3).collect();
-        assert!(voters.len() >= 2, "{vote:?} has the votes of {voters:?} only");
+        assert!(voters.len() >= 2, "{vote:?} won without a quorum: {voters:?}");
     }
 }
 

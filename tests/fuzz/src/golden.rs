@@ -1,12 +1,20 @@
-//! What a Java server has written and heard, as seeds.
+//! Seed inputs from the files and conversations recorded from a Java server (`tests/golden`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 pub fn golden(path: &str) -> PathBuf {
-    let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-    let tests = above.map(|folder| folder.join("tests/golden")).find(|folder| folder.is_dir());
+    let ancestors = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    let tests = ancestors.map(|folder| folder.join("tests/golden")).find(|folder| folder.is_dir());
     tests.expect("tests/golden").join(path)
+}
+
+/// The files in a golden directory, sorted so that seeded runs do not depend on the file system.
+pub fn list(directory: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(golden(directory)).unwrap();
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    paths
 }
 
 fn unhex(text: &str) -> Vec<u8> {
@@ -14,20 +22,20 @@ fn unhex(text: &str) -> Vec<u8> {
     text.as_bytes().chunks_exact(2).map(|p| digit(p[0]) << 4 | digit(p[1])).collect()
 }
 
-/// All recorded conversations: who speaks, and a frame with its length, in order.
+/// All recorded conversations, each as a sequence of (connection and direction, frame). Frames
+/// include their length prefix.
 pub fn conversations() -> Vec<Vec<(String, Vec<u8>)>> {
-    let files = fs::read_dir(golden("wire")).unwrap();
-    let read = |file: fs::DirEntry| -> Vec<(String, Vec<u8>)> {
-        let text = fs::read_to_string(file.path()).unwrap();
+    let read = |path: PathBuf| -> Vec<(String, Vec<u8>)> {
+        let text = fs::read_to_string(path).unwrap();
         let frames = text.lines().filter_map(|line| {
-            let (who, hex) = line.split_once(' ')?;
-            let is_frame = who.len() == 2 && who.ends_with(['<', '>']);
+            let (label, hex) = line.split_once(' ')?;
+            let is_frame = label.len() == 2 && label.ends_with(['<', '>']);
             let hex = hex.split(' ').next()?;
-            is_frame.then(|| (who.to_string(), unhex(hex)))
+            is_frame.then(|| (label.to_string(), unhex(hex)))
         });
         frames.collect()
     };
-    files.map(|file| read(file.unwrap())).collect()
+    list("wire").into_iter().map(read).collect()
 }
 
 pub fn txns() -> Vec<Vec<u8>> {
@@ -35,11 +43,10 @@ pub fn txns() -> Vec<Vec<u8>> {
     text.lines().map(|line| unhex(line.split(' ').next_back().unwrap_or(line))).collect()
 }
 
-/// The files of a golden data directory whose names begin so.
+/// The contents of the files in a golden data directory whose names start with `prefix`.
 pub fn files(directory: &str, prefix: &str) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
-    for file in fs::read_dir(golden(directory).join("version-2")).unwrap() {
-        let path = file.unwrap().path();
+    for path in list(&format!("{directory}/version-2")) {
         if path.file_name().is_some_and(|n| n.to_string_lossy().starts_with(prefix)) {
             found.push(fs::read(path).unwrap());
         }

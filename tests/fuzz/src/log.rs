@@ -1,5 +1,5 @@
-//! A transaction log, as it lies on disk or as records whose checksums are right. A log that opens
-//! gives the same tree at the next start, and from a snapshot.
+//! Transaction log recovery, from a raw file or from records that are given valid checksums. If a
+//! log loads, a second recovery and a snapshot must both yield the same tree.
 
 use ironkeeper::storage::mem_disk::MemDisk;
 use ironkeeper::storage::{Layout, RecoveryOptions, SnapshotOptions, recover, snap_store};
@@ -8,17 +8,17 @@ use ironkeeper::wire::{Reader, Record, TxnRecord};
 
 use crate::golden;
 
-/// The first byte says which of the two it is.
+/// The first byte selects the input format: 0 for a raw file, anything else for records.
 pub fn run(input: &[u8]) {
     match input.split_first() {
-        Some((0, file)) => start_from(file),
-        Some((_, records)) => start_from(&file_of(records)),
+        Some((0, file)) => check_recovery(file),
+        Some((_, records)) => check_recovery(&build_log(records)),
         None => {}
     }
 }
 
-/// Records with a length of two bytes each, as the log has them.
-fn file_of(mut records: &[u8]) -> Vec<u8> {
+/// Builds a log file from records that each have a two-byte length prefix.
+fn build_log(mut records: &[u8]) -> Vec<u8> {
     let mut file = b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0".to_vec();
     while let Some((len, rest)) = records.split_first_chunk::<2>() {
         let (txn, rest) = rest.split_at(rest.len().min(usize::from(u16::from_be_bytes(*len))));
@@ -32,39 +32,39 @@ fn file_of(mut records: &[u8]) -> Vec<u8> {
     file
 }
 
-/// A transaction that can be read is written as what is read as the same.
+/// A transaction that decodes must survive a round trip.
 fn check_codec(txn: &[u8]) {
     if let Ok(record) = TxnRecord::read(&mut Reader::new(txn)) {
         let bytes = record.to_bytes();
-        let again = TxnRecord::from_bytes(&bytes).expect("what was written");
-        assert_eq!(again, record);
-        assert_eq!(again.to_bytes(), bytes);
+        let decoded = TxnRecord::from_bytes(&bytes).expect("round trip");
+        assert_eq!(decoded, record);
+        assert_eq!(decoded.to_bytes(), bytes);
     }
 }
 
-fn start_from(log: &[u8]) {
+fn check_recovery(log: &[u8]) {
     let (disk, layout) = (MemDisk::new(), Layout::new("/d", None));
     disk.poke(&layout.log_dir().join("log.1"), 0, log);
     let options = RecoveryOptions { trust_empty: true, ..RecoveryOptions::default() };
     let Ok(first) = recover(&disk, &layout, &options, &|| 0) else { return };
-    let second = recover(&disk, &layout, &options, &|| 0).expect("what opened once");
+    let second = recover(&disk, &layout, &options, &|| 0).expect("second recovery");
     assert_same(&first.tree, &second.tree);
     let tree = &first.tree;
     let saved =
         snap_store::save(&disk, &layout.snap_dir(), &tree.freeze(), SnapshotOptions::default());
-    let third = snap_store::load(&disk, &saved.expect("room"), options.tree).expect("a snapshot");
+    let third = snap_store::load(&disk, &saved.expect("save"), options.tree).expect("load");
     assert_same(tree, &third);
 }
 
 pub fn assert_same(a: &DataTree, b: &DataTree) {
-    let sums = |tree: &DataTree| (tree.digest(), tree.node_count(), tree.last_zxid());
-    assert_eq!(sums(a), sums(b));
+    let summary = |tree: &DataTree| (tree.digest(), tree.node_count(), tree.last_zxid());
+    assert_eq!(summary(a), summary(b));
     assert_eq!(a.approximate_data_size(), b.approximate_data_size());
     assert_eq!(a.sessions(), b.sessions());
     let (a, b) = (a.freeze(), b.freeze());
     let (mut a, mut b) = (a.walk(), b.walk());
     while let Some(node) = a.next_node() {
-        let other = b.next_node().expect("as many nodes");
+        let other = b.next_node().expect("equal znode counts");
         assert_eq!((node.path, node.data, node.stat), (other.path, other.data, other.stat));
     }
 }
@@ -79,9 +79,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
         log.insert(0, 0);
         seeds.push(log);
     }
-    for some in golden::txns().chunks(12) {
+    for chunk in golden::txns().chunks(12) {
         let mut records = vec![1];
-        for txn in some {
+        for txn in chunk {
             records.extend((txn.len() as u16).to_be_bytes());
             records.extend(txn);
         }

@@ -1,6 +1,5 @@
-//! What clients and servers show to prove who they are: certificates, what is said of revoked ones,
-//! and answers of SASL. The principal of a Kerberos ticket is text, too, and so are the rules that
-//! make a user of it.
+//! Authentication input from clients and peers: certificates, CRLs, OCSP responses, SASL tokens,
+//! Kerberos principals and `auth_to_local` rules.
 
 use std::fs;
 use std::sync::LazyLock;
@@ -15,35 +14,38 @@ use ironkeeper::tls::ocsp::Subject;
 use ironkeeper::tls::revoked_list::RevokedList;
 use ironkeeper::tls::signatures::Signatures;
 
-use crate::golden::golden;
+use crate::golden::{self, golden};
 
 const SERVICE: Service = Service { protocol: "zookeeper", realm: "zk-sasl-md5" };
 const USER: (&str, &str) = ("bob", "secret");
 
-/// Who signs, and somebody who has been revoked.
-static AUTHORITY: LazyLock<Vec<u8>> = LazyLock::new(|| said("authority"));
-static REVOKED: LazyLock<Vec<u8>> = LazyLock::new(|| said("eve"));
+/// The CA certificate, and a certificate that it has revoked.
+static CA: LazyLock<Vec<u8>> = LazyLock::new(|| read_der("authority"));
+static REVOKED: LazyLock<Vec<u8>> = LazyLock::new(|| read_der("eve"));
 static SIGNATURES: LazyLock<Signatures> = LazyLock::new(Signatures::default);
 
-fn said(name: &str) -> Vec<u8> {
+fn read_der(name: &str) -> Vec<u8> {
     fs::read(golden("revocation").join(name).with_extension("der")).unwrap()
 }
 
 pub fn run(bytes: &[u8]) {
-    judge(bytes);
+    check_revocation(bytes);
     exchange_tokens(bytes);
     if let Some(certificate) = Certificate::read(bytes) {
         let name = certificate.name();
-        assert!(name.is_none_or(|name| !name.contains('\0')), "a name that ends early for others");
+        assert!(name.is_none_or(|name| !name.contains('\0')), "NUL in a certificate name");
         host::is_for(&certificate, "zk1.example");
         host::is_for(&certificate, "127.0.0.1");
         let (lists, responder) = (certificate.lists(), certificate.responder());
-        let is_line = |url: &&str| url.bytes().all(|c| c.is_ascii_graphic());
-        assert!(lists.iter().chain(&responder).all(is_line), "it ends a line of a request");
+        let is_printable = |url: &&str| url.bytes().all(|c| c.is_ascii_graphic());
+        assert!(
+            lists.iter().chain(&responder).all(is_printable),
+            "URL could break an HTTP request line"
+        );
     }
     let proved = digest_md5::prove(SERVICE, "nonce", bytes, |_| Some(USER.1.into()));
     if let Ok(proved) = proved {
-        // Nobody finds the sum by chance: only the seed has it.
+        // The fuzzer cannot forge the digest, so only the seed can authenticate.
         assert_eq!(proved.user, USER.0);
     }
     if let Ok(answer) = Answer::new(SERVICE, bytes, USER, "own") {
@@ -55,26 +57,26 @@ pub fn run(bytes: &[u8]) {
         && let Ok(user) = names.user(principal)
         && principal.contains('@')
     {
-        assert!(!user.contains(['/', '@']), "{principal} becomes {user}");
+        assert!(!user.contains(['/', '@']), "{principal} maps to {user}");
     }
 }
 
-/// Nobody finds a signature by chance.
-fn judge(bytes: &[u8]) {
+/// The fuzzer cannot forge a signature, so the revoked certificate must never be reported as good.
+fn check_revocation(bytes: &[u8]) {
     const NOW: i64 = 2_000_000_000;
-    let [authority, revoked] = [&AUTHORITY, &REVOKED].map(|one| Certificate::read(one).unwrap());
-    if let Ok(list) = RevokedList::read(bytes, &authority, &SIGNATURES) {
+    let [ca, revoked] = [&CA, &REVOKED].map(|der| Certificate::read(der).unwrap());
+    if let Ok(list) = RevokedList::read(bytes, &ca, &SIGNATURES) {
         assert_ne!(list.is_revoked(&revoked, NOW), Ok(false));
     }
-    let subject = Subject::new(&revoked, &authority);
-    assert_ne!(subject.is_revoked(bytes, &authority, &SIGNATURES, NOW), Ok(false));
+    let subject = Subject::new(&revoked, &ca);
+    assert_ne!(subject.is_revoked(bytes, &ca, &SIGNATURES, NOW), Ok(false));
 }
 
-/// In place of the system's library: it seals nothing, and what begins with `!` is a ticket.
+/// A stub for libgssapi. It does not encrypt, and treats a token that starts with `!` as a ticket.
 #[derive(Debug)]
-struct Library;
+struct StubGss;
 
-impl Context for Library {
+impl Context for StubGss {
     fn step(&mut self, token: &[u8]) -> Result<(Vec<u8>, bool), String> {
         let rest = token.strip_prefix(b"!");
         Ok((rest.unwrap_or(token).to_vec(), rest.is_some()))
@@ -84,8 +86,8 @@ impl Context for Library {
         Ok(message.to_vec())
     }
 
-    fn unwrap(&self, sealed: &[u8]) -> Result<Vec<u8>, String> {
-        Ok(sealed.to_vec())
+    fn unwrap(&self, wrapped: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(wrapped.to_vec())
     }
 
     fn peer(&self) -> Option<&str> {
@@ -93,10 +95,10 @@ impl Context for Library {
     }
 }
 
-/// Each line is a token of GSSAPI. No side is done before it has seen a ticket.
+/// Each line is a GSSAPI token. Neither side may complete before it has seen a ticket.
 fn exchange_tokens(bytes: &[u8]) {
-    let mut acceptor = Acceptor::new(Box::new(Library));
-    let mut initiator = Initiator::new(Box::new(Library));
+    let mut acceptor = Acceptor::new(Box::new(StubGss));
+    let mut initiator = Initiator::new(Box::new(StubGss));
     let mut had_ticket = false;
     for token in bytes.split(|byte| *byte == b'\n') {
         let is_accepted = matches!(acceptor.answer(token), Ok(Step::Done(_)));
@@ -107,14 +109,13 @@ fn exchange_tokens(bytes: &[u8]) {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let stores = fs::read_dir(golden("stores")).unwrap();
-    let read = |file: fs::DirEntry| {
-        let store = KeyStore::read(&fs::read(file.path()).unwrap(), "secret").unwrap();
-        store.keys.into_iter().flat_map(|(_, chain)| chain).map(|own| own.to_vec())
+    let read = |path| {
+        let store = KeyStore::read(&fs::read(path).unwrap(), "secret").unwrap();
+        store.keys.into_iter().flat_map(|(_, chain)| chain).map(|certificate| certificate.to_vec())
     };
-    let mut seeds: Vec<Vec<u8>> = stores.flat_map(|file| read(file.unwrap())).collect();
+    let mut seeds: Vec<Vec<u8>> = golden::list("stores").into_iter().flat_map(read).collect();
     assert!(!seeds.is_empty());
-    seeds.extend(["bob", "list", "answer"].map(said));
+    seeds.extend(["bob", "list", "answer"].map(read_der));
     let challenge = digest_md5::challenge(SERVICE, "nonce");
     let answer = Answer::new(SERVICE, challenge.as_bytes(), USER, "own").unwrap();
     seeds.extend([challenge.into(), answer.token.into_bytes()]);

@@ -1,7 +1,7 @@
-//! Coverage-guided fuzzing: libFuzzer looks for inputs that take new ways through the server's
-//! code, and each target says what must hold for any input. `tests/fuzz/run` builds and runs them.
+//! Coverage-guided fuzzing: libFuzzer searches for inputs that reach new code paths, and each
+//! target asserts invariants that must hold for any input. `tests/fuzz/run` builds and runs them.
 //!
-//! `FUZZ_TARGET` names the target; its seeds are written into the directory `FUZZ_SEEDS`.
+//! `FUZZ_TARGET` selects the target. Its seed corpus is written to the directory `FUZZ_SEEDS`.
 
 #![no_main]
 
@@ -24,37 +24,38 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// What any input may take: buffers, an empty tree, a chunk of nodes.
+/// The memory that any input may use: buffers, an empty tree and one chunk of znodes.
 const MEMORY_BASE: usize = 4 << 20;
 
 struct Target {
     name: &'static str,
     run: fn(&[u8]),
     seeds: fn() -> Vec<Vec<u8>>,
-    /// Bytes of memory that a byte of input may take.
-    memory: usize,
+    /// The additional bytes of memory allowed per byte of input.
+    memory_ratio: usize,
 }
 
 const TARGETS: [Target; 8] = [
-    Target { name: "client", run: client::run, seeds: client::seeds, memory: 4_000 },
-    Target { name: "packets", run: packets::run, seeds: packets::seeds, memory: 1_000 },
-    Target { name: "election", run: election::run, seeds: election::seeds, memory: 1_000 },
-    Target { name: "log", run: log::run, seeds: log::seeds, memory: 1_000 },
-    Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds, memory: 1_000 },
-    Target { name: "config", run: config::run, seeds: config::seeds, memory: 1_000 },
-    Target { name: "logins", run: logins::run, seeds: logins::seeds, memory: 1_000 },
-    Target { name: "stores", run: stores::run, seeds: stores::seeds, memory: 1_000 },
+    Target { name: "client", run: client::run, seeds: client::seeds, memory_ratio: 4_000 },
+    Target { name: "packets", run: packets::run, seeds: packets::seeds, memory_ratio: 1_000 },
+    Target { name: "election", run: election::run, seeds: election::seeds, memory_ratio: 1_000 },
+    Target { name: "log", run: log::run, seeds: log::seeds, memory_ratio: 1_000 },
+    Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds, memory_ratio: 1_000 },
+    Target { name: "config", run: config::run, seeds: config::seeds, memory_ratio: 1_000 },
+    Target { name: "logins", run: logins::run, seeds: logins::seeds, memory_ratio: 1_000 },
+    Target { name: "stores", run: stores::run, seeds: stores::seeds, memory_ratio: 1_000 },
 ];
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
-    let name = std::env::var("FUZZ_TARGET").expect("FUZZ_TARGET");
-    TARGETS.iter().find(|target| target.name == name).expect("a target's name")
+    let name = std::env::var("FUZZ_TARGET").expect("FUZZ_TARGET is not set");
+    TARGETS.iter().find(|target| target.name == name).expect("unknown FUZZ_TARGET")
 });
 
 fn write_seeds() {
     let Some(directory) = std::env::var_os("FUZZ_SEEDS") else { return };
     for (n, seed) in (TARGET.seeds)().iter().enumerate() {
-        std::fs::write(Path::new(&directory).join(format!("seed-{n}")), seed).expect("a seed");
+        std::fs::write(Path::new(&directory).join(format!("seed-{n}")), seed)
+            .expect("write a seed");
     }
 }
 
@@ -62,7 +63,7 @@ fuzz_target!(init: write_seeds(), |input: &[u8]| {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
     (TARGET.run)(input);
-    let taken = MEMORY.peak_usage().saturating_sub(before);
-    let allowed = MEMORY_BASE + TARGET.memory * input.len();
-    assert!(taken <= allowed, "{} bytes of input take {taken} bytes of memory", input.len());
+    let used = MEMORY.peak_usage().saturating_sub(before);
+    let allowed = MEMORY_BASE + TARGET.memory_ratio * input.len();
+    assert!(used <= allowed, "{} bytes of input used {used} bytes of memory", input.len());
 });

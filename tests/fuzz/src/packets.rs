@@ -1,5 +1,5 @@
-//! What a leader sends, into a learner's core, and what learners send, into a leader's. Between the
-//! packets the disk does its work, and time passes.
+//! Feeds quorum packets to the learner and leader state machines, interleaved with disk completions
+//! and ticks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::golden;
 const TICK_MS: i64 = 100;
 const MEMBERS: &str = "server.1=h1:2888:3888:participant\nserver.2=h2:2888:3888:participant\n\
                        server.3=h3:2888:3888:participant\nversion=0";
-/// In the logs of all at the beginning.
+/// The last zxid in every server's log at the start.
 const LAST: i64 = 1 << 32 | 9;
 
-/// What the first byte of each turn says; the rest of it names a learner.
+/// The first byte of each step: its low three bits select the event, the next two a learner link.
 const TICK: u8 = 0;
 const DISK: u8 = 1;
 const CONNECT: u8 = 2;
@@ -31,15 +31,15 @@ const DISCONNECT: u8 = 3;
 const PROPOSE: u8 = 4;
 const PACKET: u8 = 5;
 
-/// The first byte says whose core it is.
+/// The first byte selects the role under test: follower, observer or leader.
 pub fn run(input: &[u8]) {
-    let Some((&kind, turns)) = input.split_first() else { return };
-    check_codec(turns);
-    let mut turns = Turns(Reader::new(turns));
+    let Some((&kind, steps)) = input.split_first() else { return };
+    check_codec(steps);
+    let mut steps = Steps(Reader::new(steps));
     match kind & 3 {
-        0 => Learner::new(false).run(&mut turns),
-        1 => Learner::new(true).run(&mut turns),
-        _ => Leader::new().run(&mut turns),
+        0 => Learner::new(false).run(&mut steps),
+        1 => Learner::new(true).run(&mut steps),
+        _ => Leader::new().run(&mut steps),
     }
 }
 
@@ -52,13 +52,13 @@ fn check_codec(bytes: &[u8]) {
     }
 }
 
-struct Turns<'a>(Reader<'a>);
+struct Steps<'a>(Reader<'a>);
 
-impl Turns<'_> {
-    /// What happens, and to whom.
+impl Steps<'_> {
+    /// The next event and the link that it applies to.
     fn next(&mut self) -> Option<(u8, LinkId)> {
-        let turn = self.0.take(1).ok()?[0];
-        Some((turn & 7, LinkId::from(turn >> 3 & 3)))
+        let event = self.0.take(1).ok()?[0];
+        Some((event & 7, LinkId::from(event >> 3 & 3)))
     }
 
     fn packet(&mut self) -> Option<QuorumPacket> {
@@ -66,8 +66,8 @@ impl Turns<'_> {
     }
 }
 
-/// Something that the disk has been told to do.
-enum Order {
+/// A pending disk operation.
+enum DiskOp {
     AcceptedEpoch,
     CurrentEpoch,
     Tree,
@@ -77,7 +77,7 @@ enum Order {
 struct Learner {
     core: LearnerCore,
     now: i64,
-    orders: VecDeque<Order>,
+    pending: VecDeque<DiskOp>,
     committed: i64,
     logged: i64,
 }
@@ -102,57 +102,61 @@ impl Learner {
             needs_snapshot: false,
         };
         let core = LearnerCore::new(settings, log, 0, &mut Vec::new());
-        Self { core, now: 0, orders: VecDeque::new(), committed: 0, logged: 0 }
+        Self { core, now: 0, pending: VecDeque::new(), committed: 0, logged: 0 }
     }
 
-    fn run(&mut self, turns: &mut Turns<'_>) {
+    fn run(&mut self, steps: &mut Steps<'_>) {
         let mut out = Vec::new();
-        while let Some((turn, _)) = turns.next() {
-            match turn {
+        while let Some((event, _)) = steps.next() {
+            match event {
                 TICK => {
                     self.now += TICK_MS;
                     self.core.tick(self.now, &mut out);
                 }
-                DISK => match self.orders.pop_front() {
-                    Some(Order::AcceptedEpoch) => self.core.accepted_epoch_durable(&mut out),
-                    Some(Order::CurrentEpoch) => self.core.current_epoch_durable(&mut out),
-                    Some(Order::Tree) => self.core.tree_ready(&mut out),
-                    Some(Order::Append(zxid)) => {
+                DISK => match self.pending.pop_front() {
+                    Some(DiskOp::AcceptedEpoch) => self.core.accepted_epoch_durable(&mut out),
+                    Some(DiskOp::CurrentEpoch) => self.core.current_epoch_durable(&mut out),
+                    Some(DiskOp::Tree) => self.core.tree_ready(&mut out),
+                    Some(DiskOp::Append(zxid)) => {
                         self.logged = zxid;
                         self.core.logged(zxid, &mut out);
                     }
                     None => {}
                 },
                 _ => {
-                    let Some(packet) = turns.packet() else { return };
+                    let Some(packet) = steps.packet() else { return };
                     self.core.packet(packet, self.now, &mut out);
                 }
             }
             for output in out.drain(..) {
-                if !self.carry_out(output) {
+                if !self.execute(output) {
                     return;
                 }
             }
         }
     }
 
-    /// False when the learner has ended.
-    fn carry_out(&mut self, output: LearnerOutput) -> bool {
+    /// Returns `false` if the learner steps down.
+    fn execute(&mut self, output: LearnerOutput) -> bool {
         match output {
-            LearnerOutput::SetAcceptedEpoch(_) => self.orders.push_back(Order::AcceptedEpoch),
-            LearnerOutput::SetCurrentEpoch(_) => self.orders.push_back(Order::CurrentEpoch),
+            LearnerOutput::SetAcceptedEpoch(_) => self.pending.push_back(DiskOp::AcceptedEpoch),
+            LearnerOutput::SetCurrentEpoch(_) => self.pending.push_back(DiskOp::CurrentEpoch),
             LearnerOutput::Truncate { .. } | LearnerOutput::InstallSnapshot { .. } => {
-                self.orders.push_back(Order::Tree);
+                self.pending.push_back(DiskOp::Tree);
             }
-            LearnerOutput::Append { zxid, .. } => self.orders.push_back(Order::Append(zxid)),
+            LearnerOutput::Append { zxid, .. } => self.pending.push_back(DiskOp::Append(zxid)),
             LearnerOutput::Commit(record, _) => {
                 let zxid = record.header.zxid;
-                assert!(zxid > self.committed, "{zxid:#x} after {:#x}", self.committed);
+                assert!(zxid > self.committed, "{zxid:#x} committed after {:#x}", self.committed);
                 self.committed = zxid;
             }
             LearnerOutput::Send(p) if p.kind == packet::ACK => {
                 let is_proposal = p.zxid != epoch_start(self.core.epoch());
-                assert!(!is_proposal || p.zxid <= self.logged, "{:#x} is not logged", p.zxid);
+                assert!(
+                    !is_proposal || p.zxid <= self.logged,
+                    "{:#x} acknowledged before it was logged",
+                    p.zxid
+                );
             }
             LearnerOutput::StepDown { .. } => return false,
             _ => {}
@@ -164,7 +168,7 @@ impl Learner {
 struct Leader {
     core: LeaderCore,
     now: i64,
-    orders: VecDeque<Order>,
+    pending: VecDeque<DiskOp>,
     committed: i64,
     logged: i64,
     acked: BTreeMap<LinkId, i64>,
@@ -183,38 +187,38 @@ impl Leader {
         };
         let config = Arc::new(QuorumConfig::parse(MEMBERS, true).expect("members"));
         let configs = Configs { committed: Arc::clone(&config), last_seen: config };
-        let mine = StateSummary { current_epoch: 1, last_zxid: LAST };
-        let core = LeaderCore::new(settings, configs, 1, mine, 0, &mut Vec::new());
+        let state = StateSummary { current_epoch: 1, last_zxid: LAST };
+        let core = LeaderCore::new(settings, configs, 1, state, 0, &mut Vec::new());
         Self {
             core,
             now: 0,
-            orders: VecDeque::new(),
+            pending: VecDeque::new(),
             committed: 0,
             logged: LAST,
             acked: BTreeMap::new(),
         }
     }
 
-    fn run(&mut self, turns: &mut Turns<'_>) {
+    fn run(&mut self, steps: &mut Steps<'_>) {
         let mut out = Vec::new();
-        while let Some((turn, link)) = turns.next() {
-            match turn {
+        while let Some((event, link)) = steps.next() {
+            match event {
                 TICK => {
                     self.now += TICK_MS;
                     self.core.tick(self.now, &mut out);
                 }
-                DISK => match self.orders.pop_front() {
-                    Some(Order::AcceptedEpoch) => {
+                DISK => match self.pending.pop_front() {
+                    Some(DiskOp::AcceptedEpoch) => {
                         self.core.accepted_epoch_durable(self.now, &mut out);
                     }
-                    Some(Order::CurrentEpoch) => {
+                    Some(DiskOp::CurrentEpoch) => {
                         self.core.current_epoch_durable(self.now, &mut out);
                     }
-                    Some(Order::Append(zxid)) => {
+                    Some(DiskOp::Append(zxid)) => {
                         self.logged = zxid;
                         self.core.logged(zxid, &mut out);
                     }
-                    Some(Order::Tree) | None => {}
+                    Some(DiskOp::Tree) | None => {}
                 },
                 CONNECT if !self.acked.contains_key(&link) => {
                     self.acked.insert(link, 0);
@@ -226,10 +230,10 @@ impl Leader {
                 PROPOSE if self.core.is_established() => {
                     let zxid = self.core.last_proposed() + 1;
                     self.core.propose(zxid, Arc::from([1_u8]), &mut out);
-                    self.orders.push_back(Order::Append(zxid));
+                    self.pending.push_back(DiskOp::Append(zxid));
                 }
                 PACKET.. => {
-                    let Some(packet) = turns.packet() else { return };
+                    let Some(packet) = steps.packet() else { return };
                     if packet.kind == packet::ACK
                         && let Some(acked) = self.acked.get_mut(&link)
                     {
@@ -241,7 +245,7 @@ impl Leader {
             }
             while !out.is_empty() {
                 for output in std::mem::take(&mut out) {
-                    if !self.carry_out(output, &mut out) {
+                    if !self.execute(output, &mut out) {
                         return;
                     }
                 }
@@ -249,21 +253,21 @@ impl Leader {
         }
     }
 
-    /// False when the leader has ended.
-    fn carry_out(&mut self, output: LeaderOutput, out: &mut Vec<LeaderOutput>) -> bool {
+    /// Returns `false` if the leader steps down.
+    fn execute(&mut self, output: LeaderOutput, out: &mut Vec<LeaderOutput>) -> bool {
         match output {
-            LeaderOutput::SetAcceptedEpoch(_) => self.orders.push_back(Order::AcceptedEpoch),
-            LeaderOutput::SetCurrentEpoch(_) => self.orders.push_back(Order::CurrentEpoch),
+            LeaderOutput::SetAcceptedEpoch(_) => self.pending.push_back(DiskOp::AcceptedEpoch),
+            LeaderOutput::SetCurrentEpoch(_) => self.pending.push_back(DiskOp::CurrentEpoch),
             LeaderOutput::FindHistory { link, .. } => {
                 self.core.history_found(link, None, self.now, out);
             }
             LeaderOutput::Close { link, .. } => _ = self.acked.remove(&link),
             LeaderOutput::Commit { zxid } => {
-                assert!(zxid > self.committed, "{zxid:#x} after {:#x}", self.committed);
+                assert!(zxid > self.committed, "{zxid:#x} committed after {:#x}", self.committed);
                 self.committed = zxid;
                 let acked = self.acked.values().filter(|acked| **acked >= zxid).count();
-                let all = acked + usize::from(self.logged >= zxid);
-                assert!(all >= 2, "{zxid:#x} is committed by {all} of 3");
+                let acks = acked + usize::from(self.logged >= zxid);
+                assert!(acks >= 2, "{zxid:#x} committed with {acks} of 3 ACKs");
             }
             LeaderOutput::StepDown { .. } => return false,
             _ => {}
@@ -272,7 +276,7 @@ impl Leader {
     }
 }
 
-/// A whole life of each, from the first packet to some transactions.
+/// One complete exchange per role, from the first packet to a few transactions.
 pub fn seeds() -> Vec<Vec<u8>> {
     let epoch = epoch_start(2);
     let bare = |kind, zxid| QuorumPacket::bare(kind, zxid);
@@ -282,7 +286,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         .take(3)
         .zip(1..)
         .map(|(mut txn, n)| {
-            // The header's zxid is behind session and xid.
+            // In the header, the zxid follows the session ID and the xid.
             txn[12..20].copy_from_slice(&(epoch + n).to_be_bytes());
             QuorumPacket::new(packet::PROPOSAL, epoch + n, txn)
         })
@@ -307,15 +311,15 @@ pub fn seeds() -> Vec<Vec<u8>> {
         }
         seeds.push(seed);
     }
-    // A transaction of an epoch that has not begun: one ACK for each zxid before it took all
-    // memory.
-    let mut later = seeds[0].clone();
+    // Regression: a proposal from a future epoch must not queue one ACK for every zxid before it,
+    // which exhausts memory.
+    let mut future_epoch = seeds[0].clone();
     let mut txn = txns[0].data.as_deref().unwrap_or_default().to_vec();
     txn[12..20].copy_from_slice(&(epoch_start(9) + 1).to_be_bytes());
-    later.push(PACKET);
-    QuorumPacket::new(packet::PROPOSAL, epoch_start(9) + 1, txn).write(&mut later);
-    later.extend([DISK, DISK]);
-    seeds.push(later);
+    future_epoch.push(PACKET);
+    QuorumPacket::new(packet::PROPOSAL, epoch_start(9) + 1, txn).write(&mut future_epoch);
+    future_epoch.extend([DISK, DISK]);
+    seeds.push(future_epoch);
     seeds.push(leader_seed(epoch));
     seeds
 }
@@ -333,11 +337,12 @@ fn leader_seed(epoch: i64) -> Vec<u8> {
         config_version: 0,
         last_zxid: Some(LAST),
     };
-    let hello = |sid| QuorumPacket::new(packet::FOLLOWERINFO, 1 << 32, info(sid).to_bytes());
-    send(0, hello(1));
+    let follower_info =
+        |sid| QuorumPacket::new(packet::FOLLOWERINFO, 1 << 32, info(sid).to_bytes());
+    send(0, follower_info(1));
     send(0, QuorumPacket::new(packet::ACKEPOCH, LAST, 1_i32.to_be_bytes()));
     send(0, QuorumPacket::bare(packet::ACK, epoch));
-    send(1, hello(2));
+    send(1, follower_info(2));
     let request = ForwardedRequest { session_id: 1, cxid: 1, op: 1, body: &[] }.to_bytes();
     send(0, QuorumPacket::new(packet::REQUEST, -1, request));
     seed.splice(1..1, [CONNECT, CONNECT | 1 << 3]).for_each(drop);

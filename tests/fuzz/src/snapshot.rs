@@ -1,5 +1,5 @@
-//! A snapshot: a file, or the stream that a leader sends, which has no checksum in the way. One
-//! that can be read is written as what is read as the same tree.
+//! Snapshots: plain and compressed files, and a leader's SNAP stream, which has no checksum to stop
+//! the fuzzer. A stream that decodes must survive a round trip.
 
 use std::io::Read;
 
@@ -11,7 +11,7 @@ use crate::golden;
 use crate::log::assert_same;
 
 const ZXID: i64 = 7;
-const MOST: u64 = 1 << 20;
+const MAX_DECOMPRESSED: u64 = 1 << 20;
 
 pub fn run(input: &[u8]) {
     let options = TreeOptions::default();
@@ -23,15 +23,15 @@ pub fn run(input: &[u8]) {
         _ => {
             let Ok(tree) = snapshot::read_stream(bytes, ZXID, options) else { return };
             let mut written = Vec::new();
-            snapshot::write_stream(&tree.freeze(), &mut written).expect("into memory");
-            let again = snapshot::read_stream(&written[..], ZXID, options).expect("a snapshot");
-            assert_same(&tree, &again);
+            snapshot::write_stream(&tree.freeze(), &mut written).expect("write to a Vec");
+            let decoded = snapshot::read_stream(&written[..], ZXID, options).expect("round trip");
+            assert_same(&tree, &decoded);
         }
     }
 }
 
 fn drain(reader: impl Read) {
-    let _ = std::io::copy(&mut reader.take(MOST), &mut std::io::sink());
+    let _ = std::io::copy(&mut reader.take(MAX_DECOMPRESSED), &mut std::io::sink());
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
@@ -40,12 +40,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
     for file in &plain {
         let tree = snapshot::read_file(&file[..], ZXID, TreeOptions::default()).expect("golden");
         let mut stream = vec![3];
-        snapshot::write_stream(&tree.freeze(), &mut stream).expect("into memory");
+        snapshot::write_stream(&tree.freeze(), &mut stream).expect("write to a Vec");
         seeds.push(stream);
     }
-    let packed =
+    let by_compression =
         [plain, golden::files("disk/gz", "snapshot."), golden::files("disk/snappy", "snapshot.")];
-    for (kind, files) in packed.iter().enumerate() {
+    for (kind, files) in by_compression.iter().enumerate() {
         seeds.extend(files.iter().map(|file| [&[kind as u8], &file[..]].concat()));
     }
     seeds
