@@ -1,6 +1,8 @@
-//! The house rules, enforced: layers, purity, `unsafe`, the crate budget, lengths, and what a
-//! module must open with. `src/ARCHITECTURE.md` says what the rules are for.
+//! Static checks of the repository: layering, import cycles, purity, `unsafe`, the crate budget,
+//! length limits and module documentation. `src/ARCHITECTURE.md` explains the rules.
 
+mod cycles;
+mod install;
 mod source;
 
 use std::collections::BTreeSet;
@@ -148,7 +150,7 @@ fn a_layer_uses_only_those_above_it() {
             })
             .collect()
     });
-    none("layers", found);
+    none("imports from a higher layer", found);
 }
 
 #[test]
@@ -160,7 +162,13 @@ fn nobody_leaves_a_layer_by_super() {
         let paths = source.paths().into_iter().filter(|(_, path)| leaves(path));
         paths.map(|(line, path)| format!(":{line}: {path}")).collect()
     });
-    none("`super` that leads out of the layer", found);
+    none("`super` paths that leave their layer (use `crate::`)", found);
+}
+
+#[test]
+fn sibling_modules_have_no_import_cycles() {
+    let sources: Vec<&Source> = sources_of(&LAYERS).collect();
+    none("import cycles", cycles::find(&sources));
 }
 
 #[test]
@@ -169,20 +177,26 @@ fn all_of_src_is_in_a_layer() {
         let entry = entry.unwrap();
         let name = entry.file_name().into_string().unwrap();
         let known = if entry.file_type().unwrap().is_dir() { &LAYERS[..] } else { &ROOTS };
-        assert!(known.contains(&name.as_str()), "src/{name} is in no layer");
+        assert!(
+            known.contains(&name.as_str()),
+            "src/{name} does not belong to a layer; see LAYERS"
+        );
     }
 }
 
 #[test]
 fn pure_modules_do_not_name_the_world() {
     let pure = sources_of(&PURE).filter(|s| !SHELLS.contains(&s.path.as_str()));
-    none("pure modules", complaints(pure, worldly));
+    none("I/O, threads, clocks or randomness in pure modules", complaints(pure, worldly));
 }
 
 #[test]
 fn the_storage_layer_touches_files_and_clocks_in_one_place() {
     let others = sources_of(&["storage"]).filter(|s| s.path != DISK);
-    none("storage", complaints(others, worldly));
+    none(
+        "I/O, threads, clocks or randomness in storage, outside disk.rs",
+        complaints(others, worldly),
+    );
 }
 
 /// What of the world outside a source names.
@@ -209,7 +223,7 @@ fn unsafe_code_is_only_in_wrappers_of_c_libraries() {
         let words = source.words().into_iter().filter(|(_, word)| *word == "unsafe");
         words.map(|(line, _)| format!(":{line}: unsafe")).collect()
     });
-    none("unsafe", found);
+    none("unsafe code outside the C library wrappers", found);
 }
 
 #[test]
@@ -225,7 +239,7 @@ fn nothing_is_left_to_do() {
         let notes = source.lines().filter(|(_, text)| text.contains(fix));
         macros.chain(notes.map(|(line, _)| format!(":{line}: {fix}"))).collect()
     });
-    none("unfinished", found);
+    none("placeholders and debugging macros", found);
 }
 
 /// Whether a name is meant by a pattern, in which `*` stands for anything.
@@ -254,16 +268,23 @@ fn a_metric_is_counted_or_documented_as_0() {
         .iter()
         .filter(|s| s.path.starts_with("src/") && s.path != "src/base/metrics.rs" && !s.is_test());
     let words: BTreeSet<&str> = counting.flat_map(Source::words).map(|(_, word)| word).collect();
-    assert!(names.len() > 100 && patterns.len() > 20, "{} {}", names.len(), patterns.len());
+    assert!(
+        names.len() > 100 && patterns.len() > 20,
+        "parsed only {} metrics and {} patterns",
+        names.len(),
+        patterns.len()
+    );
     let found = names.into_iter().filter_map(|name| {
         let is_documented = patterns.iter().any(|pattern| is_meant(pattern, name));
         match (words.contains(name), is_documented) {
-            (true, true) => Some(format!("{name} is counted, and documented as 0")),
-            (false, false) => Some(format!("{name} is neither counted nor documented as 0")),
+            (true, true) => Some(format!("{name} is recorded, but documented as always 0")),
+            (false, false) => {
+                Some(format!("{name} is neither recorded nor documented as always 0"))
+            }
             _ => None,
         }
     });
-    none("metrics", found.collect());
+    none("metrics that contradict the documentation", found.collect());
 }
 
 #[test]
@@ -282,16 +303,16 @@ fn a_setting_is_read_or_documented_as_having_no_effect() {
         let is_read = words.contains(field) || field == "election_alg";
         (!is_read && !row.contains("\"no effect: ")).then(|| format!("{field} is never read"))
     });
-    none("settings", found.collect());
+    none("unused settings that are not documented as having no effect", found.collect());
 }
 
 #[test]
 fn every_module_says_what_it_is_for() {
     let found = complaints(sources(), |source| match source.text.starts_with("//! ") {
         true => Vec::new(),
-        false => vec![" does not begin with //!".to_owned()],
+        false => vec![" does not start with //!".to_owned()],
     });
-    none("module documentation", found);
+    none("missing module documentation", found);
 }
 
 #[test]
@@ -317,7 +338,7 @@ fn files_functions_and_lines_are_short() {
     });
     let functions: usize = sources().iter().map(|source| source.functions().len()).sum();
     assert!(functions > 1_000, "only {functions} functions found");
-    none("lengths", found);
+    none("length limits exceeded", found);
 }
 
 #[test]
@@ -334,10 +355,10 @@ fn the_program_is_made_of_few_crates_each_in_the_readme() {
         let text = String::from_utf8(out.stdout).unwrap();
         let crates: BTreeSet<&str> = text.lines().filter_map(|l| l.split(' ').next()).collect();
         assert!(crates.contains("ironkeeper"), "{crates:?}");
-        assert!(crates.len() <= most, "{} crates: {crates:?}", crates.len());
+        assert!(crates.len() <= most, "{} crates, the limit is {most}: {crates:?}", crates.len());
         let missing = crates.iter().filter(|name| !readme.contains(&format!("`{name}`")));
         let missing = missing.map(|name| (*name).to_owned()).collect();
-        none("crates that the README does not name", missing);
+        none("crates missing from the README", missing);
     }
 }
 
@@ -349,5 +370,5 @@ fn the_top_level_holds_nothing_else() {
         .filter(|name| !name.starts_with('.') && !TOP_LEVEL.contains(name))
         .map(str::to_owned)
         .collect();
-    none("top level", strays.into_iter().collect());
+    none("unexpected top-level entries", strays.into_iter().collect());
 }

@@ -2,6 +2,7 @@
 //! comments, literals and unit tests blanked out, so that every line keeps its number. Relies on
 //! rustfmt's layout: an item ends with a line that is indented like its first.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -13,6 +14,14 @@ pub struct Source {
     bare: String,
     /// Without unit tests, too.
     code: String,
+}
+
+/// A path in the code.
+struct Mention {
+    line: usize,
+    path: String,
+    /// The name that it binds, if it is part of a `use`.
+    binds: Option<String>,
 }
 
 impl Source {
@@ -45,6 +54,11 @@ impl Source {
         if self.path.ends_with("/mod.rs") { folders } else { folders + 1 }
     }
 
+    /// Its module path, without `crate`: `["net", "connection"]` for src/net/connection.rs.
+    pub fn module(&self) -> Vec<&str> {
+        self.path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').skip(1).collect()
+    }
+
     /// Lines of the text, with their numbers.
     pub fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         self.text.lines().enumerate().map(|(i, line)| (i + 1, line))
@@ -70,22 +84,38 @@ impl Source {
 
     /// Paths that the production code names, those in the braces of a `use` in full.
     pub fn paths(&self) -> Vec<(usize, String)> {
+        let mentions = self.mentions().into_iter();
+        mentions.map(|mention| (mention.line, mention.path)).collect()
+    }
+
+    /// The names that `use` declarations in the production code bind, each with its path.
+    pub fn imports(&self) -> BTreeMap<String, String> {
+        let mentions = self.mentions().into_iter();
+        mentions.filter_map(|mention| Some((mention.binds?, mention.path))).collect()
+    }
+
+    fn mentions(&self) -> Vec<Mention> {
         let mut found = Vec::new();
         let (mut line, mut rest) = (1, self.code.as_str());
         while let Some(at) = rest.find(is_of_word) {
             line += newlines(&rest[..at]);
             rest = &rest[at..];
-            let end = match rest.starts_with("use ") {
+            let is_use = rest.starts_with("use ");
+            let end = match is_use {
                 true => rest.find(';'),
                 false => rest.find(|c| !is_of_word(c) && c != ':'),
             };
             let (tree, after) = rest.split_at(end.unwrap_or(rest.len()));
             let tree = tree.strip_prefix("use ").unwrap_or(tree);
-            found.extend(expand(tree).into_iter().map(|path| (line, path)));
+            for branch in expand(tree).iter().filter(|branch| branch.contains("::")) {
+                let last = branch.trim_end_matches("::self").rsplit("::").next();
+                let (path, name) = branch.split_once(" as ").unwrap_or((branch, last.unwrap()));
+                let binds = is_use.then(|| name.to_owned());
+                found.push(Mention { line, path: path.to_owned(), binds });
+            }
             line += newlines(tree);
             rest = after;
         }
-        found.retain(|(_, path)| path.contains("::"));
         found
     }
 
@@ -120,10 +150,10 @@ fn newlines(text: &str) -> usize {
     text.matches('\n').count()
 }
 
-/// The paths of a `use` tree.
+/// The paths of a `use` tree, each with its `as` clause.
 fn expand(tree: &str) -> Vec<String> {
     let (Some(open), Some(close)) = (tree.find('{'), tree.rfind('}')) else {
-        return vec![tree.split(" as ").next().unwrap_or_default().trim().to_owned()];
+        return vec![tree.trim().to_owned()];
     };
     let prefix = tree[..open].trim();
     let mut branches = vec![String::new()];
