@@ -1,5 +1,5 @@
-//! What must hold in every state: what is committed is on a quorum's disks and stays there, all
-//! servers have one history, and an epoch has one leader.
+//! The safety invariants, checked in every state: a committed transaction stays durable on a
+//! quorum, all servers share one history, and each epoch has at most one leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use ironkeeper::wire::epoch_start;
 
 use super::ensemble::SERVERS;
 
-/// What a disk holds, though the power goes.
+/// The contents of a server's disk that survive a power failure.
 #[derive(Default, Clone)]
-struct Kept {
-    /// A snapshot has everything up to here.
+struct Durable {
+    /// A snapshot covers every transaction up to this zxid.
     snapshot: i64,
     txns: BTreeSet<i64>,
 }
 
 #[derive(Default)]
 pub struct Checks {
-    /// Each transaction, and the one before it in the log of whoever made it.
+    /// Each transaction, with the zxid that precedes it in the log of the leader that proposed it.
     txns: BTreeMap<i64, (Arc<[u8]>, i64)>,
-    /// What each server has given to its log last.
+    /// The last zxid that each server has submitted to its log.
     last: [i64; SERVERS],
-    kept: [Kept; SERVERS],
+    durable: [Durable; SERVERS],
     epochs: [i64; SERVERS],
     leaders: BTreeMap<i64, (usize, u64)>,
     committed: BTreeSet<i64>,
@@ -32,24 +32,28 @@ pub struct Checks {
 }
 
 impl Checks {
-    /// An empty disk says −1.
-    pub fn started(&mut self, s: usize, last: i64) {
+    /// Called when a server has recovered up to zxid `last`, which is −1 for an empty disk.
+    pub fn on_start(&mut self, s: usize, last: i64) {
         let last = last.max(0);
-        let kept = &self.kept[s];
-        let expected = kept.txns.last().copied().unwrap_or_default().max(kept.snapshot);
-        assert!(last >= expected, "server {} has lost {expected:#x}, has {last:#x}", s + 1);
+        let durable = &self.durable[s];
+        let expected = durable.txns.last().copied().unwrap_or_default().max(durable.snapshot);
+        assert!(
+            last >= expected,
+            "server {} lost {expected:#x}: its last zxid is {last:#x}",
+            s + 1
+        );
         self.last[s] = last;
     }
 
-    /// The log is told to do this.
-    pub fn ordered(&mut self, s: usize, command: &LogCommand) {
+    /// Called when a command is submitted to the log.
+    pub fn on_submit(&mut self, s: usize, command: &LogCommand) {
         match command {
             LogCommand::Append { zxid, txn } => {
                 let parent = std::mem::replace(&mut self.last[s], *zxid);
                 let known = self.txns.entry(*zxid).or_insert_with(|| (Arc::clone(txn), parent));
                 assert!(
                     *known == (Arc::clone(txn), parent),
-                    "server {} has another history at {zxid:#x}",
+                    "server {} has a diverged log at {zxid:#x}",
                     s + 1
                 );
             }
@@ -59,37 +63,37 @@ impl Checks {
         }
     }
 
-    /// The log has done this, durably.
-    pub fn done(&mut self, s: usize, command: &LogCommand) {
-        let kept = &mut self.kept[s];
+    /// Called when a log command becomes durable.
+    pub fn on_durable(&mut self, s: usize, command: &LogCommand) {
+        let durable = &mut self.durable[s];
         match command {
-            LogCommand::Append { zxid, .. } => _ = kept.txns.insert(*zxid),
+            LogCommand::Append { zxid, .. } => _ = durable.txns.insert(*zxid),
             LogCommand::Truncate { zxid, .. } => {
-                kept.txns.retain(|kept| kept <= zxid);
-                kept.snapshot = kept.snapshot.min(*zxid);
+                durable.txns.retain(|logged| logged <= zxid);
+                durable.snapshot = durable.snapshot.min(*zxid);
             }
             LogCommand::InstallSnapshot { tree, .. } => {
-                *kept = Kept { snapshot: tree.last_zxid(), txns: BTreeSet::new() };
+                *durable = Durable { snapshot: tree.last_zxid(), txns: BTreeSet::new() };
             }
             LogCommand::SetCurrentEpoch { epoch, .. } => self.epochs[s] = *epoch,
             _ => {}
         }
     }
 
-    pub fn leads(&mut self, s: usize, inc: u64, tree: &DataTree) {
+    pub fn on_lead(&mut self, s: usize, incarnation: u64, tree: &DataTree) {
         let epoch = self.epochs[s];
-        let leader = *self.leaders.entry(epoch).or_insert((s, inc));
-        assert_eq!(leader, (s, inc), "two leaders are established in epoch {epoch}");
+        let leader = *self.leaders.entry(epoch).or_insert((s, incarnation));
+        assert_eq!(leader, (s, incarnation), "two leaders are established in epoch {epoch}");
         let older = self.committed.range(..epoch_start(epoch)).last().copied().unwrap_or_default();
-        let has = tree.last_zxid();
-        assert!(has >= older, "server {} leads without {older:#x}, has {has:#x}", s + 1);
+        let last = tree.last_zxid();
+        assert!(last >= older, "server {} leads at {last:#x}, without committed {older:#x}", s + 1);
     }
 
-    /// A server serves this tree: what is in it is committed.
-    pub fn serves(&mut self, s: usize, tree: &DataTree) {
+    /// Called when a server serves this tree, which implies that its transactions are committed.
+    pub fn on_serve(&mut self, s: usize, tree: &DataTree) {
         let (mut zxid, digest) = (tree.last_zxid().max(0), tree.digest());
         let known = *self.digests.entry(zxid).or_insert(digest);
-        assert_eq!(digest, known, "server {} has another tree at {zxid:#x}", s + 1);
+        assert_eq!(digest, known, "server {} has a diverged tree at {zxid:#x}", s + 1);
         let last = self.committed.last().copied().unwrap_or_default();
         while zxid > last {
             self.committed.insert(zxid);
@@ -102,12 +106,15 @@ impl Checks {
         );
     }
 
-    /// After every step.
+    /// Called after every step.
     pub fn check(&self) {
         for zxid in &self.committed {
-            let has = |kept: &&Kept| *zxid <= kept.snapshot || kept.txns.contains(zxid);
-            let disks = self.kept.iter().filter(has).count();
-            assert!(2 * disks > SERVERS, "{zxid:#x} is committed, and on disk of {disks} only");
+            let has = |durable: &&Durable| *zxid <= durable.snapshot || durable.txns.contains(zxid);
+            let disks = self.durable.iter().filter(has).count();
+            assert!(
+                2 * disks > SERVERS,
+                "{zxid:#x} is committed, but durable on only {disks} disks"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Three servers, and everything that may happen to them next.
+//! The model: three servers, their disks and links, and the steps that are enabled in each state.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,22 +35,22 @@ const MEMBERS: &str = "server.1=10.0.0.1:2888:3888:participant\n\
                        server.3=10.0.0.3:2888:3888:participant\nversion=0";
 const WALL_START: i64 = 1_700_000_000_000;
 const TICK_MS: i64 = 2_000;
-/// How long a learner tries to reach its leader.
-const PATIENCE_MS: i64 = 2_000;
+/// How long a learner tries to connect to its leader.
+const CONNECT_TIMEOUT_MS: i64 = 2_000;
 
-/// Where the search begins.
+/// The initial state of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scenario {
-    /// All three serve.
+    /// All three servers are serving.
     Broadcast,
-    /// The leader has fallen with a transaction that one of the others has, too. They have elected
-    /// the next one.
-    Synchronisation,
-    /// As the first, with logs that report what they have not written yet.
+    /// The leader has crashed after replicating its last transaction to one follower only. The two
+    /// remaining servers have elected a new leader.
+    Synchronization,
+    /// Like `Broadcast`, with an injected bug: ACKs are sent before the log is durable.
     AcknowledgesTooEarly,
 }
 
-/// A thing that may happen.
+/// A state transition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Step {
     /// The next message on the election link between two servers arrives.
@@ -58,65 +58,65 @@ pub enum Step {
         from: usize,
         to: usize,
     },
-    /// The next packets on a link arrive at this end.
+    /// The next packets on a quorum link arrive at the leader or at the learner.
     Packets {
-        wire: WireId,
+        key: LinkKey,
         at_leader: bool,
     },
-    /// A learner reaches its leader.
+    /// A learner connects to its leader.
     Connect {
         learner: usize,
     },
-    /// A server's disk does the next thing that somebody waits for.
+    /// A server's log executes its queue up to the next command that reports completion.
     Disk(usize),
     /// A client of this server writes.
     Write(usize),
-    /// The power goes.
+    /// A server loses power.
     Crash(usize),
     Restart(usize),
-    Cut(WireId),
-    /// Nothing else happens until the next time-out.
-    Time,
+    BreakLink(LinkKey),
+    /// The clock advances to the next timeout.
+    Timeout,
 }
 
-/// A link is named by its learner: server, incarnation, and number there.
-pub type WireId = (usize, u64, LinkId);
+/// Identifies a quorum link by its learner: server index, incarnation and link ID.
+pub type LinkKey = (usize, u64, LinkId);
 
-enum Item {
+enum Message {
     Packets(Vec<u8>),
     Snapshot { zxid: i64, bytes: Vec<u8> },
-    End,
+    Closed,
 }
 
-struct Wire {
-    /// Server and incarnation.
+struct QuorumLink {
+    /// The leader's server index and incarnation.
     leader: (usize, u64),
-    /// The link's number there.
+    /// The leader's ID for this link.
     link: LinkId,
-    /// What is under way to the learner, and to the leader.
-    flows: [VecDeque<Item>; 2],
-    /// Whether these two have not closed it.
+    /// The messages in flight to the learner and to the leader.
+    in_flight: [VecDeque<Message>; 2],
+    /// Whether the link is still open at the learner and at the leader.
     open: [bool; 2],
 }
 
-enum Gossip {
+enum ElectionMessage {
     Vote(Notification),
-    Gone,
+    Disconnected,
 }
 
 struct Process {
-    node: Replica,
+    replica: Replica,
     db: Arc<Db>,
     out: Outputs,
     worker: LogWorker,
-    orders: VecDeque<LogOrder>,
-    listens: bool,
-    /// A link to a leader that is to be made until then.
-    wants: Option<(LinkId, usize, i64)>,
-    /// What its own orders have given at once.
+    log_queue: VecDeque<LogOrder>,
+    is_listening: bool,
+    /// A pending connection attempt: link ID, leader and deadline.
+    connecting: Option<(LinkId, usize, i64)>,
+    /// Events that the server's own commands have produced synchronously.
     inbox: VecDeque<Event>,
-    serves: bool,
-    leads: bool,
+    is_serving: bool,
+    is_leader: bool,
     next_link: LinkId,
 }
 
@@ -124,25 +124,25 @@ struct Server {
     storage: StorageSettings,
     disk: MemDisk,
     process: Option<Process>,
-    inc: u64,
-    /// All that has ever happened to it, in its order.
+    incarnation: u64,
+    /// A hash of the sequence of steps that have affected this server.
     history: u64,
 }
 
 pub struct Ensemble {
     now: i64,
     servers: Vec<Server>,
-    wires: BTreeMap<WireId, Wire>,
-    gossip: BTreeMap<(usize, usize), VecDeque<Gossip>>,
+    quorum_links: BTreeMap<LinkKey, QuorumLink>,
+    election_links: BTreeMap<(usize, usize), VecDeque<ElectionMessage>>,
     clients: u64,
     writes: u8,
     crashes: u8,
-    cuts: u8,
-    lies: bool,
+    link_failures: u8,
+    acks_early: bool,
     checks: Checks,
 }
 
-/// What takes long to make, and is the same for all.
+/// Immutable state that is expensive to build, shared by all runs.
 struct Shared {
     config: Arc<QuorumConfig>,
     auth: Arc<AuthSchemes>,
@@ -187,13 +187,13 @@ impl Server {
             snapshot: SnapshotOptions::default(),
             recovery: RecoveryOptions { tree, committed_log: 100, ..RecoveryOptions::default() },
         };
-        Self { storage, disk, process: None, inc: 0, history: 0 }
+        Self { storage, disk, process: None, incarnation: 0, history: 0 }
     }
 }
 
-fn after(history: u64, what: impl Hash) -> u64 {
+fn extend_hash(history: u64, value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (history, what).hash(&mut hasher);
+    (history, value).hash(&mut hasher);
     hasher.finish()
 }
 
@@ -202,41 +202,41 @@ impl Ensemble {
         let mut ensemble = Self {
             now: 0,
             servers: (0..SERVERS).map(|_| Server::new()).collect(),
-            wires: BTreeMap::new(),
-            gossip: BTreeMap::new(),
+            quorum_links: BTreeMap::new(),
+            election_links: BTreeMap::new(),
             clients: 0,
             writes: 0,
             crashes: 0,
-            cuts: 0,
-            lies: scenario == Scenario::AcknowledgesTooEarly,
+            link_failures: 0,
+            acks_early: scenario == Scenario::AcknowledgesTooEarly,
             checks: Checks::default(),
         };
         (0..SERVERS).for_each(|s| ensemble.take(Step::Restart(s)));
         ensemble.settle();
-        if scenario == Scenario::Synchronisation {
-            ensemble.lose_the_leader();
+        if scenario == Scenario::Synchronization {
+            ensemble.crash_leader_and_elect();
         }
-        (ensemble.writes, ensemble.crashes, ensemble.cuts) = (2, 1, 1);
+        (ensemble.writes, ensemble.crashes, ensemble.link_failures) = (2, 1, 1);
         ensemble
     }
 
-    /// Lets things happen, always the first that may, until nothing is left to do.
+    /// Takes the first enabled step until none is left.
     fn settle(&mut self) {
         while let Some(step) = self.steps().first() {
             self.take(*step);
         }
     }
 
-    fn lose_the_leader(&mut self) {
-        let leads = |s: &usize| self.servers[*s].process.as_ref().is_some_and(|p| p.leads);
-        let leader = (0..SERVERS).find(leads).expect("a leader");
+    fn crash_leader_and_elect(&mut self) {
+        let is_leader = |s: &usize| self.servers[*s].process.as_ref().is_some_and(|p| p.is_leader);
+        let leader = (0..SERVERS).find(is_leader).expect("a leader");
         self.take(Step::Write(leader));
-        let ahead = *self.wires.keys().next().expect("a learner");
-        self.take(Step::Packets { wire: ahead, at_leader: false });
+        let ahead = *self.quorum_links.keys().next().expect("a learner");
+        self.take(Step::Packets { key: ahead, at_leader: false });
         self.take(Step::Disk(ahead.0));
         self.take(Step::Crash(leader));
         let is_elected = |ensemble: &Self| {
-            ensemble.servers.iter().filter_map(|s| s.process.as_ref()).any(|p| p.listens)
+            ensemble.servers.iter().filter_map(|s| s.process.as_ref()).any(|p| p.is_listening)
         };
         while !is_elected(self) {
             let step = self.steps()[0];
@@ -244,102 +244,107 @@ impl Ensemble {
         }
     }
 
-    /// What may happen now.
+    /// The steps that are enabled in this state.
     pub fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
-        let pending = self.gossip.iter().filter(|(_, items)| !items.is_empty());
+        let pending = self.election_links.iter().filter(|(_, queue)| !queue.is_empty());
         steps.extend(pending.map(|(&(from, to), _)| Step::Vote { from, to }));
-        for (&wire, w) in &self.wires {
-            let ends = [((wire.0, wire.1), false), (w.leader, true)];
+        for (&key, l) in &self.quorum_links {
+            let ends = [((key.0, key.1), false), (l.leader, true)];
             let arrives = |end: &((usize, u64), bool)| {
                 let to = usize::from(end.1);
-                self.lives(end.0) && w.open[to] && !w.flows[to].is_empty()
+                self.is_running(end.0) && l.open[to] && !l.in_flight[to].is_empty()
             };
             let ends = ends.into_iter().filter(arrives);
-            steps.extend(ends.map(|(_, at_leader)| Step::Packets { wire, at_leader }));
+            steps.extend(ends.map(|(_, at_leader)| Step::Packets { key, at_leader }));
         }
         for (s, server) in self.servers.iter().enumerate() {
             let Some(p) = &server.process else { continue };
-            if !p.orders.is_empty() {
+            if !p.log_queue.is_empty() {
                 steps.push(Step::Disk(s));
             }
-            if p.wants.is_some_and(|(_, leader, _)| self.listens(leader)) {
+            if p.connecting.is_some_and(|(_, leader, _)| self.is_listening(leader)) {
                 steps.push(Step::Connect { learner: s });
             }
         }
-        let all_serve = self.live().all(|p| p.serves);
+        let all_serve = self.running().all(|p| p.is_serving);
         if steps.is_empty() && !all_serve {
-            steps.push(Step::Time);
+            steps.push(Step::Timeout);
         }
         for (s, server) in self.servers.iter().enumerate() {
             match &server.process {
                 None => steps.push(Step::Restart(s)),
-                Some(p) if p.leads && p.serves && self.writes > 0 => steps.push(Step::Write(s)),
+                Some(p) if p.is_leader && p.is_serving && self.writes > 0 => {
+                    steps.push(Step::Write(s))
+                }
                 Some(_) => {}
             }
             if server.process.is_some() && self.crashes > 0 {
                 steps.push(Step::Crash(s));
             }
         }
-        if self.cuts > 0 {
-            let whole = |(wire, w): &(&WireId, &Wire)| {
-                w.open == [true; 2] && self.lives((wire.0, wire.1)) && self.lives(w.leader)
+        if self.link_failures > 0 {
+            let is_connected = |(key, l): &(&LinkKey, &QuorumLink)| {
+                l.open == [true; 2] && self.is_running((key.0, key.1)) && self.is_running(l.leader)
             };
-            steps.extend(self.wires.iter().filter(whole).map(|(wire, _)| Step::Cut(*wire)));
+            steps.extend(
+                self.quorum_links.iter().filter(is_connected).map(|(key, _)| Step::BreakLink(*key)),
+            );
         }
         steps
     }
 
-    fn live(&self) -> impl Iterator<Item = &Process> {
+    fn running(&self) -> impl Iterator<Item = &Process> {
         self.servers.iter().filter_map(|server| server.process.as_ref())
     }
 
-    /// Whether this incarnation of a server does.
-    fn lives(&self, (s, inc): (usize, u64)) -> bool {
-        self.servers[s].process.is_some() && self.servers[s].inc == inc
+    /// Whether this incarnation of a server is still running.
+    fn is_running(&self, (s, incarnation): (usize, u64)) -> bool {
+        self.servers[s].process.is_some() && self.servers[s].incarnation == incarnation
     }
 
-    fn listens(&self, s: usize) -> bool {
-        self.servers[s].process.as_ref().is_some_and(|p| p.listens)
+    fn is_listening(&self, s: usize) -> bool {
+        self.servers[s].process.as_ref().is_some_and(|p| p.is_listening)
     }
 
-    /// To whom a step happens.
-    fn concerned(&self, step: Step) -> Vec<usize> {
+    /// The servers that a step affects.
+    fn affected(&self, step: Step) -> Vec<usize> {
         match step {
             Step::Vote { to, .. } => vec![to],
-            Step::Packets { wire, at_leader: true } => vec![self.wires[&wire].leader.0],
-            Step::Packets { wire, .. } => vec![wire.0],
+            Step::Packets { key, at_leader: true } => vec![self.quorum_links[&key].leader.0],
+            Step::Packets { key, .. } => vec![key.0],
             Step::Connect { learner } => {
-                let wants = self.servers[learner].process.as_ref().and_then(|p| p.wants);
-                vec![learner, wants.expect("a link that is to be made").1]
+                let connecting = self.servers[learner].process.as_ref().and_then(|p| p.connecting);
+                vec![learner, connecting.expect("a pending connection").1]
             }
             Step::Disk(s) | Step::Write(s) => vec![s],
-            Step::Cut(wire) => vec![wire.0, self.wires[&wire].leader.0],
-            // Others learn of a crash by messages, but who starts tells all.
+            Step::BreakLink(key) => vec![key.0, self.quorum_links[&key].leader.0],
+            // Peers learn of a crash through later messages, but a restart reconnects to them at
+            // once.
             Step::Crash(s) => vec![s],
-            Step::Restart(_) | Step::Time => (0..SERVERS).collect(),
+            Step::Restart(_) | Step::Timeout => (0..SERVERS).collect(),
         }
     }
 
-    /// Names the state that a step leads to.
+    /// The fingerprint of the state that a step leads to.
     pub fn state_after(&self, step: Step) -> u64 {
-        let concerned = self.concerned(step);
+        let affected = self.affected(step);
         let histories = self.servers.iter().enumerate().map(|(s, server)| {
-            if concerned.contains(&s) { after(server.history, step) } else { server.history }
+            if affected.contains(&s) { extend_hash(server.history, step) } else { server.history }
         });
         let histories: Vec<u64> = histories.collect();
-        after(0, histories)
+        extend_hash(0, histories)
     }
 
     pub fn take(&mut self, step: Step) {
-        for s in self.concerned(step) {
-            self.servers[s].history = after(self.servers[s].history, step);
+        for s in self.affected(step) {
+            self.servers[s].history = extend_hash(self.servers[s].history, step);
         }
         match step {
-            Step::Vote { from, to } => self.vote(from, to),
-            Step::Packets { wire, at_leader } => self.packets(wire, at_leader),
+            Step::Vote { from, to } => self.deliver_vote(from, to),
+            Step::Packets { key, at_leader } => self.deliver_packets(key, at_leader),
             Step::Connect { learner } => self.connect(learner),
-            Step::Disk(s) => self.disk(s),
+            Step::Disk(s) => self.run_log(s),
             Step::Write(s) => {
                 self.writes = self.writes.saturating_sub(1);
                 self.write(s);
@@ -349,49 +354,49 @@ impl Ensemble {
                 self.crash(s);
             }
             Step::Restart(s) => self.start(s),
-            Step::Cut(wire) => {
-                self.cuts -= 1;
-                if let Some(w) = self.wires.remove(&wire) {
-                    let closed = || LinkEvent::Closed { reason: "cut".into() };
-                    self.event(wire.0, Event::Link { link: wire.2, event: closed() });
-                    self.event(w.leader.0, Event::Link { link: w.link, event: closed() });
+            Step::BreakLink(key) => {
+                self.link_failures -= 1;
+                if let Some(l) = self.quorum_links.remove(&key) {
+                    let closed = || LinkEvent::Closed { reason: "link failure".into() };
+                    self.event(key.0, Event::Link { link: key.2, event: closed() });
+                    self.event(l.leader.0, Event::Link { link: l.link, event: closed() });
                 }
             }
-            Step::Time => self.pass_time(),
+            Step::Timeout => self.advance_clock(),
         }
         self.checks.check();
     }
 
-    // ---- what happens ----------------------------------------------------------------------
+    // ---- steps -----------------------------------------------------------------------------
 
     fn start(&mut self, s: usize) {
         let server = &mut self.servers[s];
-        let (tree, boot, _) = boot::recover(&server.storage, true).expect("a server that starts");
+        let (tree, boot, _) = boot::recover(&server.storage, true).expect("recovery");
         let last = boot.last_logged;
-        self.checks.started(s, last);
-        server.inc += 1;
+        self.checks.on_start(s, last);
+        server.incarnation += 1;
         let StorageSettings { disk, layout, log, snapshot, .. } = server.storage.clone();
         let policy = SnapshotPolicy::new(1 << 40, 0, 0);
         let metrics = Arc::clone(&SHARED.metrics);
         server.process = Some(Process {
-            node: Replica::new(settings(s), metrics, policy, boot),
+            replica: Replica::new(settings(s), metrics, policy, boot),
             db: Arc::new(Db::new(tree, Watches::new(Seed::default()))),
             out: Outputs::new(1),
             worker: LogWorker::new(disk, layout, log, snapshot, last),
-            orders: VecDeque::new(),
-            listens: false,
-            wants: None,
+            log_queue: VecDeque::new(),
+            is_listening: false,
+            connecting: None,
             inbox: VecDeque::new(),
-            serves: false,
-            leads: false,
-            next_link: server.inc << 32,
+            is_serving: false,
+            is_leader: false,
+            next_link: server.incarnation << 32,
         });
-        self.act(s, |node, cx, out| node.start(cx, out));
+        self.drive(s, |replica, cx, out| replica.start(cx, out));
         for other in (0..SERVERS).filter(|other| *other != s) {
             if self.servers[other].process.is_some() {
-                // A new link takes the place of the old one.
-                self.gossip.insert((s, other), VecDeque::new());
-                self.gossip.insert((other, s), VecDeque::new());
+                // A new election link replaces the old one.
+                self.election_links.insert((s, other), VecDeque::new());
+                self.election_links.insert((other, s), VecDeque::new());
                 self.event(s, Event::PeerConnected { sid: other as i64 + 1 });
                 self.event(other, Event::PeerConnected { sid: s as i64 + 1 });
             }
@@ -402,33 +407,37 @@ impl Ensemble {
         self.servers[s].process = None;
         self.servers[s].disk.crash(Unsynced::Lost);
         for other in (0..SERVERS).filter(|other| *other != s) {
-            self.gossip.insert((other, s), VecDeque::new());
-            self.gossip.entry((s, other)).or_default().push_back(Gossip::Gone);
+            self.election_links.insert((other, s), VecDeque::new());
+            self.election_links
+                .entry((s, other))
+                .or_default()
+                .push_back(ElectionMessage::Disconnected);
         }
-        for (wire, w) in &mut self.wires {
-            if wire.0 == s {
-                w.flows[1].push_back(Item::End);
-            } else if w.leader.0 == s {
-                w.flows[0].push_back(Item::End);
+        for (key, l) in &mut self.quorum_links {
+            if key.0 == s {
+                l.in_flight[1].push_back(Message::Closed);
+            } else if l.leader.0 == s {
+                l.in_flight[0].push_back(Message::Closed);
             }
         }
     }
 
-    fn pass_time(&mut self) {
-        let due = |p: &Process| p.node.next_deadline().min(p.wants.map_or(i64::MAX, |w| w.2));
-        let due = self.live().map(due).min().unwrap_or_default();
+    fn advance_clock(&mut self) {
+        let due =
+            |p: &Process| p.replica.next_deadline().min(p.connecting.map_or(i64::MAX, |l| l.2));
+        let due = self.running().map(due).min().unwrap_or_default();
         self.now = self.now.max(due) + 1;
         for s in 0..SERVERS {
             let Some(p) = &mut self.servers[s].process else { continue };
-            if let Some((link, ..)) = p.wants.take_if(|(.., until)| *until <= self.now) {
-                let reason = "nobody listens".into();
+            if let Some((link, ..)) = p.connecting.take_if(|(.., until)| *until <= self.now) {
+                let reason = "connection refused".into();
                 self.event(s, Event::LeaderUnreachable { link, reason });
             }
             self.event(s, Event::Tick);
         }
     }
 
-    /// A client's handshake: the transaction is its session.
+    /// Connects a new client, so that the write is a createSession transaction.
     fn write(&mut self, s: usize) {
         let request = ConnectRequest {
             protocol_version: 0,
@@ -444,68 +453,70 @@ impl Ensemble {
         self.event(s, Event::Io(vec![IoEvent::Connect { conn, addr, request }]));
     }
 
-    fn vote(&mut self, from: usize, to: usize) {
-        let next = self.gossip.get_mut(&(from, to)).and_then(VecDeque::pop_front);
+    fn deliver_vote(&mut self, from: usize, to: usize) {
+        let next = self.election_links.get_mut(&(from, to)).and_then(VecDeque::pop_front);
         let from = from as i64 + 1;
         self.event(
             to,
             match next.expect("a message") {
-                Gossip::Vote(notification) => Event::Vote { from, notification },
-                Gossip::Gone => Event::PeerDisconnected { sid: from },
+                ElectionMessage::Vote(notification) => Event::Vote { from, notification },
+                ElectionMessage::Disconnected => Event::PeerDisconnected { sid: from },
             },
         );
     }
 
     fn connect(&mut self, learner: usize) {
-        let inc = self.servers[learner].inc;
-        let wants = self.servers[learner].process.as_mut().and_then(|p| p.wants.take());
-        let (link, leader, _) = wants.expect("a link that is to be made");
+        let incarnation = self.servers[learner].incarnation;
+        let connecting = self.servers[learner].process.as_mut().and_then(|p| p.connecting.take());
+        let (link, leader, _) = connecting.expect("a pending connection");
         let p = self.servers[leader].process.as_mut().expect("a listener");
         p.next_link += 1;
-        let theirs = p.next_link;
-        let flows = [VecDeque::new(), VecDeque::new()];
-        let there = (leader, self.servers[leader].inc);
-        let wire = Wire { leader: there, link: theirs, flows, open: [true; 2] };
-        self.wires.insert((learner, inc, link), wire);
-        self.event(leader, Event::LearnerConnected { link: theirs });
+        let leader_link = p.next_link;
+        let in_flight = [VecDeque::new(), VecDeque::new()];
+        let leader_id = (leader, self.servers[leader].incarnation);
+        let quorum_link =
+            QuorumLink { leader: leader_id, link: leader_link, in_flight, open: [true; 2] };
+        self.quorum_links.insert((learner, incarnation, link), quorum_link);
+        self.event(leader, Event::LearnerConnected { link: leader_link });
         self.event(learner, Event::LeaderConnected { link });
     }
 
-    fn packets(&mut self, wire: WireId, at_leader: bool) {
-        let w = self.wires.get_mut(&wire).expect("a link");
-        let (to, link) = if at_leader { (w.leader.0, w.link) } else { (wire.0, wire.2) };
-        let event = match w.flows[usize::from(at_leader)].pop_front().expect("packets") {
-            Item::Packets(bytes) => {
+    fn deliver_packets(&mut self, key: LinkKey, at_leader: bool) {
+        let l = self.quorum_links.get_mut(&key).expect("a link");
+        let (to, link) = if at_leader { (l.leader.0, l.link) } else { (key.0, key.2) };
+        let event = match l.in_flight[usize::from(at_leader)].pop_front().expect("packets") {
+            Message::Packets(bytes) => {
                 let (mut reader, mut packets) = (Reader::new(&bytes), Vec::new());
                 while !reader.is_empty() {
-                    packets.push(QuorumPacket::read(&mut reader).expect("whole packets"));
+                    packets.push(QuorumPacket::read(&mut reader).expect("complete packets"));
                 }
                 LinkEvent::Packets(packets)
             }
-            Item::Snapshot { zxid, bytes } => {
+            Message::Snapshot { zxid, bytes } => {
                 let tree = snapshot::read_stream(&bytes[..], zxid, TreeOptions::default());
                 LinkEvent::Snapshot { zxid, tree: Box::new(tree.expect("a snapshot")) }
             }
-            Item::End => {
-                self.wires.remove(&wire);
-                LinkEvent::Closed { reason: "closed there".into() }
+            Message::Closed => {
+                self.quorum_links.remove(&key);
+                LinkEvent::Closed { reason: "closed by the peer".into() }
             }
         };
         self.event(to, Event::Link { link, event });
     }
 
-    /// Carries out orders up to the first that is reported, and what is to be told then.
-    fn disk(&mut self, s: usize) {
+    /// Executes log commands up to the first that reports completion, and sends the packets that
+    /// were waiting for it.
+    fn run_log(&mut self, s: usize) {
         let p = self.servers[s].process.as_mut().expect("a process");
         let mut done = None;
         let mut packets = Vec::new();
-        while done.is_none() || matches!(p.orders.front(), Some(LogOrder::Send { .. })) {
-            let Some(order) = p.orders.pop_front() else { break };
+        while done.is_none() || matches!(p.log_queue.front(), Some(LogOrder::Send { .. })) {
+            let Some(order) = p.log_queue.pop_front() else { break };
             match order {
                 LogOrder::Do(command) => {
                     let mut reports = Vec::new();
-                    self.checks.done(s, &command);
-                    p.worker.execute(vec![command], &mut reports).expect("a disk that works");
+                    self.checks.on_durable(s, &command);
+                    p.worker.execute(vec![command], &mut reports).expect("a working disk");
                     done = reports.into_iter().find_map(|report| match report {
                         LogEvent::Durable(token) => Some(Event::LogDone { token }),
                         _ => None,
@@ -514,13 +525,13 @@ impl Ensemble {
                 LogOrder::Send { link, bytes } => packets.push((link, bytes)),
                 LogOrder::Reload => {
                     let recovered = boot::recover(&self.servers[s].storage, true);
-                    let (tree, boot, _) = recovered.expect("what the disk has");
+                    let (tree, boot, _) = recovered.expect("recovery");
                     done = Some(Event::Reloaded { tree: Box::new(tree), recent: boot.recent });
                     break;
                 }
             }
         }
-        packets.into_iter().for_each(|(link, bytes)| self.send(s, link, Item::Packets(bytes)));
+        packets.into_iter().for_each(|(link, bytes)| self.send(s, link, Message::Packets(bytes)));
         if let Some(event) = done {
             self.event(s, event);
         }
@@ -529,21 +540,21 @@ impl Ensemble {
     // ---- the commit thread -----------------------------------------------------------------
 
     fn event(&mut self, s: usize, event: Event) {
-        self.act(s, |node, cx, out| node.step(event, cx, out));
+        self.drive(s, |replica, cx, out| replica.step(event, cx, out));
     }
 
-    fn act(&mut self, s: usize, act: impl FnOnce(&mut Replica, Cx<'_>, &mut Outputs)) {
+    fn drive(&mut self, s: usize, action: impl FnOnce(&mut Replica, Cx<'_>, &mut Outputs)) {
         let now = Now { mono: self.now, wall: WALL_START + self.now };
         let Some(p) = &mut self.servers[s].process else { return };
         let db = Arc::clone(&p.db);
-        act(&mut p.node, Cx { db: &db.read(), now }, &mut p.out);
-        p.node.end_batch(&mut p.out);
+        action(&mut p.replica, Cx { db: &db.read(), now }, &mut p.out);
+        p.replica.end_batch(&mut p.out);
         self.deliver(s);
-        while let Some(p) = self.servers[s].process.as_mut().filter(|p| p.node.has_ready()) {
-            p.node.commit(&mut db.write(), now, &mut p.out);
-            p.node.end_batch(&mut p.out);
-            if p.serves {
-                self.checks.serves(s, &db.read().tree);
+        while let Some(p) = self.servers[s].process.as_mut().filter(|p| p.replica.has_ready()) {
+            p.replica.commit(&mut db.write(), now, &mut p.out);
+            p.replica.end_batch(&mut p.out);
+            if p.is_serving {
+                self.checks.on_serve(s, &db.read().tree);
             }
             self.deliver(s);
         }
@@ -561,22 +572,22 @@ impl Ensemble {
         let commands = std::mem::take(&mut p.out.commands);
         for order in &orders {
             if let LogOrder::Do(command) = order {
-                self.checks.ordered(s, command);
+                self.checks.on_submit(s, command);
             }
         }
-        if self.lies {
+        if self.acks_early {
             let is_send = |order: &LogOrder| matches!(order, LogOrder::Send { .. });
             let (early, orders): (Vec<_>, Vec<_>) = orders.into_iter().partition(is_send);
-            p.orders.extend(orders);
+            p.log_queue.extend(orders);
             for order in early {
                 let LogOrder::Send { link, bytes } = order else { continue };
-                self.send(s, link, Item::Packets(bytes));
+                self.send(s, link, Message::Packets(bytes));
             }
         } else {
-            p.orders.extend(orders);
+            p.log_queue.extend(orders);
         }
         for (link, commands) in links {
-            commands.into_iter().for_each(|command| self.link(s, link, command));
+            commands.into_iter().for_each(|command| self.link_command(s, link, command));
         }
         commands.into_iter().for_each(|command| self.command(s, command));
     }
@@ -588,78 +599,79 @@ impl Ensemble {
         }
     }
 
-    fn link(&mut self, s: usize, link: LinkId, command: LinkCommand) {
+    fn link_command(&mut self, s: usize, link: LinkId, command: LinkCommand) {
         match command {
-            LinkCommand::Bytes(bytes) => self.send(s, link, Item::Packets(bytes)),
+            LinkCommand::Bytes(bytes) => self.send(s, link, Message::Packets(bytes)),
             LinkCommand::Transactions(txns) => {
                 let committed = |(zxid, bytes)| {
                     let proposal = QuorumPacket::new(packet::PROPOSAL, zxid, bytes);
                     [proposal.to_bytes(), QuorumPacket::bare(packet::COMMIT, zxid).to_bytes()]
                 };
                 let bytes = txns.into_iter().flat_map(committed).flatten().collect();
-                self.send(s, link, Item::Packets(bytes));
+                self.send(s, link, Message::Packets(bytes));
             }
             LinkCommand::Snapshot(tree) => {
                 let mut bytes = Vec::new();
-                snapshot::write_stream(&tree, &mut bytes).expect("into memory");
-                self.send(s, link, Item::Snapshot { zxid: tree.last_zxid(), bytes });
+                snapshot::write_stream(&tree, &mut bytes).expect("write to a Vec");
+                self.send(s, link, Message::Snapshot { zxid: tree.last_zxid(), bytes });
             }
-            // What is in memory is enough for so short a history.
+            // Histories are short enough to be served from memory.
             LinkCommand::SearchLog(_) => {
                 let event = LinkEvent::LogSearched(None);
                 self.post(s, Event::Link { link, event });
             }
-            LinkCommand::LogRange { .. } => panic!("nothing was found on disk"),
+            LinkCommand::LogRange { .. } => panic!("unexpected LogRange: SearchLog finds nothing"),
             LinkCommand::Close => {
-                let Some((w, end)) = self.wire_of(s, link) else { return };
-                if std::mem::take(&mut w.open[end]) {
-                    w.flows[1 - end].push_back(Item::End);
-                    let event = LinkEvent::Closed { reason: "closed here".into() };
+                let Some((l, end)) = self.find_link(s, link) else { return };
+                if std::mem::take(&mut l.open[end]) {
+                    l.in_flight[1 - end].push_back(Message::Closed);
+                    let event = LinkEvent::Closed { reason: "closed locally".into() };
                     self.post(s, Event::Link { link, event });
                 }
             }
         }
     }
 
-    /// The link that a server knows by this number, and which end of it has the server.
-    fn wire_of(&mut self, s: usize, link: LinkId) -> Option<(&mut Wire, usize)> {
-        let inc = self.servers[s].inc;
-        self.wires.iter_mut().find_map(|(wire, w)| {
-            let ends = [*wire, (w.leader.0, w.leader.1, w.link)];
-            let end = ends.into_iter().position(|end| end == (s, inc, link))?;
-            Some((w, end))
+    /// The link that server `s` knows by this ID, and its end of it: 0 for the learner, 1 for the
+    /// leader.
+    fn find_link(&mut self, s: usize, link: LinkId) -> Option<(&mut QuorumLink, usize)> {
+        let incarnation = self.servers[s].incarnation;
+        self.quorum_links.iter_mut().find_map(|(key, l)| {
+            let ends = [*key, (l.leader.0, l.leader.1, l.link)];
+            let end = ends.into_iter().position(|end| end == (s, incarnation, link))?;
+            Some((l, end))
         })
     }
 
-    fn send(&mut self, s: usize, link: LinkId, item: Item) {
-        if let Some((w, end)) = self.wire_of(s, link) {
-            w.flows[1 - end].push_back(item);
+    fn send(&mut self, s: usize, link: LinkId, message: Message) {
+        if let Some((l, end)) = self.find_link(s, link) {
+            l.in_flight[1 - end].push_back(message);
         }
     }
 
     fn command(&mut self, s: usize, command: Command) {
-        let inc = self.servers[s].inc;
+        let incarnation = self.servers[s].incarnation;
         let Some(p) = &mut self.servers[s].process else { return };
         match command {
-            Command::ListenForLearners(port) => p.listens = port.is_some(),
+            Command::ListenForLearners(port) => p.is_listening = port.is_some(),
             Command::ConnectLeader { link, addresses } => {
                 let number = addresses[0].host.rsplit('.').next().and_then(|n| n.parse().ok());
-                let leader: usize = number.expect("a server's host");
-                p.wants = Some((link, leader - 1, self.now + PATIENCE_MS));
+                let leader: usize = number.expect("a host from MEMBERS");
+                p.connecting = Some((link, leader - 1, self.now + CONNECT_TIMEOUT_MS));
             }
             Command::SendVote { to, notification } => {
                 let to = to as usize - 1;
                 if self.servers[to].process.is_some() {
-                    let link = self.gossip.entry((s, to)).or_default();
-                    link.push_back(Gossip::Vote(notification));
+                    let link = self.election_links.entry((s, to)).or_default();
+                    link.push_back(ElectionMessage::Vote(notification));
                 }
             }
             Command::Report(report) => {
-                p.serves = !report.mode.is_empty();
-                let led = std::mem::replace(&mut p.leads, report.mode == "leader");
-                if p.leads && !led {
+                p.is_serving = !report.mode.is_empty();
+                let was_leader = std::mem::replace(&mut p.is_leader, report.mode == "leader");
+                if p.is_leader && !was_leader {
                     let db = Arc::clone(&p.db);
-                    self.checks.leads(s, inc, &db.read().tree);
+                    self.checks.on_lead(s, incarnation, &db.read().tree);
                 }
             }
             Command::TakeSnapshot(tree) => {

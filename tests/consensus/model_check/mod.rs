@@ -1,46 +1,46 @@
-//! Small scope, complete: three real servers – node, log worker, recovery – and every order in
-//! which their packets arrive, disks get done, a server falls and a link breaks, as far as time
-//! allows.
-//! The simulator goes far at random; this goes everywhere, near by.
+//! Bounded model checking of three real servers (replica, log worker and recovery): every
+//! interleaving of packet deliveries, disk completions, two writes, one crash and one link failure,
+//! up to a fixed number of states. The simulator samples long histories; this exhausts short ones.
 //!
-//! States are gone through breadth-first. A server is a function of what has happened to it, in
-//! that order; so two courses of events that differ only in the order of what happens to different
-//! servers are one state, which is looked at once.
+//! The search is breadth-first. A server's state is a function of the sequence of steps that
+//! affected it, so two executions that differ only in the order of steps on different servers
+//! reach the same state, which is visited once.
 //!
-//! `cargo test --test consensus model_check`                a minute
-//! `SIM_LONG=1 cargo test --test consensus model_check`     ten
+//! `cargo test --test consensus model_check`              about a minute of CPU time
+//! `SIM_LONG=1 cargo test --test consensus model_check`   ten times as many states
 
 mod checks;
 mod ensemble;
 
 use std::collections::HashSet;
 use std::panic::{self, AssertUnwindSafe};
-use std::time::{Duration, Instant};
 
 use ensemble::{Ensemble, Scenario, Step};
 
-/// States that wait are kept by their last step.
-struct Known {
-    before: usize,
+/// How many states a search visits. A count, so that coverage does not depend on the machine.
+const STATES: usize = 20_000;
+/// Every search must cover all interleavings of at least this many steps.
+const MIN_DEPTH: usize = 3;
+
+/// A discovered state. Servers cannot be cloned, so it is rebuilt by replaying its steps.
+struct State {
+    parent: usize,
     step: Step,
 }
 
-/// Steps that are gone through whatever time it takes.
-const LEAST: usize = 3;
-
-struct Search {
+struct Outcome {
     states: usize,
-    /// All that can happen within so many steps was looked at.
+    /// All interleavings of up to this many steps were checked.
     depth: usize,
-    /// What did not hold, and the shortest way there.
-    broken: Option<(String, Vec<Step>)>,
+    /// The violated invariant, and the shortest counterexample.
+    violation: Option<(String, Vec<Step>)>,
 }
 
-fn path(known: &[Known], mut at: usize) -> Vec<Step> {
+fn steps_to(states: &[State], mut index: usize) -> Vec<Step> {
     let mut steps = Vec::new();
-    while at > 0 {
-        steps.push(known[at].step);
-        at = known[at].before;
+    while index > 0 {
+        steps.push(states[index].step);
+        index = states[index].parent;
     }
     steps.reverse();
     steps
@@ -54,68 +54,61 @@ fn replay(scenario: Scenario, steps: &[Step]) -> Result<Ensemble, String> {
     };
     panic::catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
-        text.unwrap_or_else(|| "a server panics".into())
+        text.unwrap_or_else(|| "a server panicked".into())
     })
 }
 
-fn search(scenario: Scenario, time: Duration) -> Search {
-    let begun = Instant::now();
-    let mut known = vec![Known { before: 0, step: Step::Time }];
+fn search(scenario: Scenario) -> Outcome {
+    let limit = if std::env::var_os("SIM_LONG").is_some() { 10 * STATES } else { STATES };
+    let mut states = vec![State { parent: 0, step: Step::Timeout }];
     let mut seen = HashSet::new();
-    // How many steps the states that are looked at are away, and where those one further begin.
-    let (mut next, mut away, mut further) = (0, 0, 1);
-    while next < known.len() && (begun.elapsed() < time || away <= LEAST) {
-        if next == further {
-            (away, further) = (away + 1, known.len());
+    // `level_end` is the index of the first state that is deeper than `depth`.
+    let (mut next, mut depth, mut level_end) = (0, 0, 1);
+    while next < states.len() && (next < limit || depth <= MIN_DEPTH) {
+        if next == level_end {
+            (depth, level_end) = (depth + 1, states.len());
         }
-        let steps = path(&known, next);
+        let steps = steps_to(&states, next);
         let ensemble = match replay(scenario, &steps) {
             Ok(ensemble) => ensemble,
-            Err(broken) => {
-                return Search { states: next, depth: away, broken: Some((broken, steps)) };
+            Err(message) => {
+                return Outcome { states: next, depth, violation: Some((message, steps)) };
             }
         };
         for step in ensemble.steps() {
             if seen.insert(ensemble.state_after(step)) {
-                known.push(Known { before: next, step });
+                states.push(State { parent: next, step });
             }
         }
         next += 1;
     }
-    Search { states: next, depth: usize::max(away, 1) - 1, broken: None }
-}
-
-fn budget() -> Duration {
-    let minutes = if std::env::var_os("SIM_LONG").is_some() { 10 } else { 1 };
-    Duration::from_secs(60 * minutes)
+    Outcome { states: next, depth: depth.saturating_sub(1), violation: None }
 }
 
 #[track_caller]
-fn holds(name: &str, scenario: Scenario, time: Duration) {
-    let found = search(scenario, time);
-    if let Some((broken, steps)) = found.broken {
-        panic!("{name}: {broken}\nafter {steps:#?}");
+fn assert_safe(scenario: Scenario) {
+    let Outcome { states, depth, violation } = search(scenario);
+    if let Some((message, steps)) = violation {
+        panic!("{scenario:?}: {message}\nafter {steps:#?}");
     }
-    println!("{name}: {} states, all orders of {} steps", found.states, found.depth);
+    println!("{scenario:?}: {states} states, all interleavings of {depth} steps");
 }
 
-/// Two writes, a crash and a cut link while an ensemble serves.
 #[test]
-fn broadcast_holds_in_every_order() {
-    holds("broadcast", Scenario::Broadcast, budget() / 2);
+fn broadcast_is_safe_in_every_interleaving() {
+    assert_safe(Scenario::Broadcast);
 }
 
-/// The same while two servers make an ensemble anew, of which one lacks what was written last.
 #[test]
-fn synchronisation_holds_in_every_order() {
-    holds("synchronisation", Scenario::Synchronisation, budget() / 2);
+fn synchronization_is_safe_in_every_interleaving() {
+    assert_safe(Scenario::Synchronization);
 }
 
-/// ZOOKEEPER-4646, planted: a server acknowledges what it is about to log.
+/// Tests the checker itself by injecting ZOOKEEPER-4646: an ACK before the log is durable.
 #[test]
-fn a_planted_bug_is_found() {
-    let found = search(Scenario::AcknowledgesTooEarly, Duration::from_secs(60));
-    let (broken, steps) = found.broken.expect("the planted bug");
-    println!("found after {} states: {broken}\n{steps:?}", found.states);
-    assert!(broken.contains("on disk"), "{broken}");
+fn an_injected_bug_is_found() {
+    let outcome = search(Scenario::AcknowledgesTooEarly);
+    let (message, steps) = outcome.violation.expect("the injected bug was not found");
+    println!("found after {} states: {message}\n{steps:?}", outcome.states);
+    assert!(message.contains("durable on only"), "{message}");
 }
