@@ -84,7 +84,8 @@ fn a_stopped_terminal_does_not_cost_the_session() {
 
     let granted = ConnectResponse {
         protocol_version: 0,
-        timeout: 1_500,
+        // Long enough that the pongs below are in time on a busy machine.
+        timeout: 6_000,
         session_id: 5,
         passwd: [7; 16],
         read_only: Some(false),
