@@ -18,7 +18,7 @@ use std::panic::{self, AssertUnwindSafe};
 use ensemble::{Ensemble, Scenario, Step};
 
 /// How many states a search visits. A count, so that coverage does not depend on the machine.
-const STATES: usize = 20_000;
+const STATES: usize = 30_000;
 /// Every search must cover all interleavings of at least this many steps.
 const MIN_DEPTH: usize = 3;
 
