@@ -1,4 +1,4 @@
-//! How the shell prints stats, dates, permissions and data, and reads ACLs and base64. Pure.
+//! How the shell prints stats, dates, permissions and data, and reads ACLs. Pure.
 //! Java: `cli.StatPrinter`, `cli.AclParser`, `cli.*OutputFormatter`, `ZKUtil`.
 
 use std::fmt::Write;
@@ -90,32 +90,6 @@ pub fn hex_dump(data: &[u8]) -> String {
     out
 }
 
-/// Base64 with padding, strictly (RFC 4648). `None`: it is not.
-pub fn base64_decode(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=');
-    if digits.len() % 4 == 1 || (text.len() != digits.len() && !text.len().is_multiple_of(4)) {
-        return None;
-    }
-    let (mut out, mut bits, mut count) = (Vec::new(), 0u32, 0);
-    for digit in digits.bytes() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(value);
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            out.push((bits >> count) as u8);
-        }
-    }
-    Some(out)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -151,16 +125,5 @@ mod tests {
         assert_eq!(hex_dump(b"foo"), want);
         assert_eq!(hex_dump(&[0; 17]).lines().count(), 6);
         assert_eq!(hex_dump(b""), "");
-    }
-
-    #[test]
-    fn base64_is_decoded_strictly() {
-        for (text, want) in [("", ""), ("Zg==", "f"), ("Zm8=", "fo"), ("Zm9v", "foo"), ("Zg", "f")]
-        {
-            assert_eq!(base64_decode(text).as_deref(), Some(want.as_bytes()), "{text}");
-        }
-        for bad in ["Z", "Zg=", "Z!==", "====="] {
-            assert_eq!(base64_decode(bad), None, "{bad}");
-        }
     }
 }

@@ -199,8 +199,7 @@ fn get(client: &Client, args: &Args) -> Outcome {
 fn set(client: &Client, args: &Args) -> Outcome {
     let text = args.word(2).unwrap_or_default();
     let data = if args.has("b") {
-        format::base64_decode(text)
-            .ok_or_else(|| Failure::new(format!("Invalid base64 data: {text}")))?
+        base64::decode(text).ok_or_else(|| Failure::new(format!("Invalid base64 data: {text}")))?
     } else {
         text.as_bytes().to_vec()
     };
