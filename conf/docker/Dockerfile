@@ -6,11 +6,12 @@ FROM rust:1-slim-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock ./
 COPY src src
-# The program has them in it.
+# The program embeds the scripts and the manual.
 COPY bin bin
 COPY conf conf
 COPY LICENSE README.md ./
 RUN cargo build --release --locked --features tls
+RUN conf/package/licenses /licenses
 
 FROM debian:bookworm-slim
 ENV ZOO_CONF_DIR=/conf \
@@ -39,6 +40,7 @@ RUN if ! command -v nc > /dev/null || ! ldconfig -p | grep -q libgssapi_krb5; th
     chown zookeeper:zookeeper "$ZOO_CONF_DIR" "$ZOO_DATA_DIR" "$ZOO_DATA_LOG_DIR" "$ZOO_LOG_DIR"
 
 COPY --from=build /src/target/release/ironkeeper /opt/ironkeeper/bin/
+COPY --from=build /licenses /opt/ironkeeper/
 COPY bin /opt/ironkeeper/bin
 COPY conf/docker/docker-entrypoint.sh /
 # Where the official image has its scripts.
