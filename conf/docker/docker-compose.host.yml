@@ -11,12 +11,12 @@ services:
     build:
       context: ../..
       dockerfile: conf/docker/Dockerfile
-    container_name: "zoo${ZOO_MY_ID:?the number of this server}"
+    container_name: "zoo${ZOO_MY_ID:?set it to the ID of this server}"
     network_mode: host
     restart: unless-stopped
     environment:
       ZOO_MY_ID:
-      ZOO_SERVERS: "${ZOO_SERVERS:?all servers}"
+      ZOO_SERVERS: "${ZOO_SERVERS:?set it to the server.N entries of all members}"
     volumes: ["data:/data", "datalog:/datalog"]
 
 volumes:

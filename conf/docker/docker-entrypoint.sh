@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Writes zoo.cfg and myid from the environment, unless they are there already, and runs the command
-# it is given. What it heeds, beside what bin/zkEnv.sh lists (JVMFLAGS, ZOO_LOG4J_PROP, …):
-#   ZOO_MY_ID    this server's number; else 1
-#   ZOO_SERVERS  lines of the membership, with blanks between them:
-#                server.1=zoo1:2888:3888;2181 server.2=…; else this server on its own
+# Writes zoo.cfg and myid from the environment unless they exist, then runs the given command.
+# Variables, in addition to those that bin/zkEnv.sh lists (JVMFLAGS, ZOO_LOG4J_PROP, …):
+#   ZOO_MY_ID    this server's ID (default: 1)
+#   ZOO_SERVERS  the members, separated by spaces (default: a standalone server):
+#                server.1=zoo1:2888:3888;2181 server.2=…
 #   ZOO_TICK_TIME ZOO_INIT_LIMIT ZOO_SYNC_LIMIT ZOO_MAX_CLIENT_CNXNS ZOO_STANDALONE_ENABLED
 #   ZOO_ADMINSERVER_ENABLED ZOO_AUTOPURGE_PURGEINTERVAL ZOO_AUTOPURGE_SNAPRETAINCOUNT
 #   ZOO_4LW_COMMANDS_WHITELIST
-#   ZOO_CFG_EXTRA  more lines of zoo.cfg, with blanks between them: key=value key=value
-#   ZOO_CONF_DIR ZOO_DATA_DIR ZOO_DATA_LOG_DIR ZOO_LOG_DIR  where things are; see the Dockerfile
-#   ZOOCFGDIR    where zkServer.sh looks for zoo.cfg; goes with ZOO_CONF_DIR
+#   ZOO_CFG_EXTRA  additional zoo.cfg settings, separated by spaces: key=value key=value
+#   ZOO_CONF_DIR ZOO_DATA_DIR ZOO_DATA_LOG_DIR ZOO_LOG_DIR  directories; see the Dockerfile
+#   ZOOCFGDIR    where zkServer.sh looks for zoo.cfg; must match ZOO_CONF_DIR
 set -euo pipefail
 
 # As root, which is how a container starts unless told otherwise (--user): hands the directories of
