@@ -43,15 +43,22 @@ const TEXTS: &[(&str, &str)] = files! {
     "conf/package/zookeeper.service"
     "conf/zoo_sample.cfg"
 };
-/// The manual: all of it comes into one folder, `docs`.
+const NOTICE: &str = include_str!("../../conf/NOTICE");
+/// The manual, which is installed in `docs`.
 const PAGES: &[(&str, &str)] = files! {
-    "conf/DIFFERENCES.md"
-    "conf/MOVING.md"
-    "conf/OPERATING.md"
-    "conf/RECOVERY.md"
-    "conf/README.md"
-    "conf/SECURITY.md"
-    "conf/SETTINGS.md"
+    "conf/docs/README.md"
+    "conf/docs/backup-and-restore.md"
+    "conf/docs/configuration.md"
+    "conf/docs/contributing.md"
+    "conf/docs/differences.md"
+    "conf/docs/installation.md"
+    "conf/docs/migration.md"
+    "conf/docs/monitoring.md"
+    "conf/docs/operations.md"
+    "conf/docs/recovery.md"
+    "conf/docs/security.md"
+    "conf/docs/settings.md"
+    "conf/docs/troubleshooting.md"
     "conf/docker/README.md"
     "src/storage/FORMATS.md"
 };
@@ -85,8 +92,10 @@ fn install(directory: &Path) -> io::Result<()> {
     for (name, text) in TEXTS {
         write_text(&directory.join(name), text)?;
     }
+    write_text(&directory.join("NOTICE"), NOTICE)?;
     for (name, text) in PAGES {
-        write_text(&directory.join(in_docs(name)), &text.replace("](../src/storage/", "]("))?;
+        let text = text.replace("](../../src/storage/", "](").replace("](../docker/", "](docker/");
+        write_text(&directory.join(in_docs(name)), &text)?;
     }
     let config = directory.join(CONFIG.0);
     if !config.exists() {
@@ -99,7 +108,9 @@ fn install(directory: &Path) -> io::Result<()> {
 }
 
 fn in_docs(page: &str) -> String {
-    format!("docs/{}", page.trim_start_matches("conf/").trim_start_matches("src/storage/"))
+    let name =
+        ["conf/docs/", "conf/", "src/storage/"].iter().find_map(|dir| page.strip_prefix(dir));
+    format!("docs/{}", name.unwrap_or(page))
 }
 
 /// Skips a file that is up to date, because systemd warns about a rewritten unit.

@@ -15,7 +15,8 @@ use ironkeeper::config::table::{self, FAMILIES, IGNORED};
 const EXTENSIONS: [&str; 8] = [".rs", ".md", ".py", ".sh", ".yml", ".cfg", ".txt", ".java"];
 const FOLDERS: [&str; 4] = ["bin/", "conf/", "src/", "tests/"];
 /// The tests that run the code blocks of the manual. Each names the pages that it covers.
-const MANUAL_TESTS: [&str; 2] = ["tests/interop/test_manual.py", "tests/docker/test_docker.py"];
+const MANUAL_TESTS: [&str; 2] =
+    ["tests/interop/operations/test_manual.py", "tests/docker/test_docker.py"];
 
 /// Everything that a document may refer to.
 struct Index {
@@ -255,8 +256,20 @@ fn code_blocks_in_the_manual_are_tested() {
 #[test]
 fn the_settings_reference_is_up_to_date() {
     let settings = output(Command::new(env!("CARGO_BIN_EXE_ironkeeper")).arg("config-reference"));
-    let is_same = read("conf/SETTINGS.md") == settings;
-    assert!(is_same, "outdated; run: target/debug/ironkeeper config-reference > conf/SETTINGS.md");
+    let is_same = read("conf/docs/settings.md") == settings;
+    assert!(is_same, "outdated; run: ironkeeper config-reference > conf/docs/settings.md");
+}
+
+#[test]
+fn messages_on_the_troubleshooting_page_exist() {
+    let is_product = |file: &&String| file.starts_with("src/") && file.ends_with(".rs");
+    let files = INDEX.files.iter().filter(is_product).filter(|file| !file.ends_with("tests.rs"));
+    let code: String = files.map(|file| read(file)).collect();
+    let page = read("conf/docs/troubleshooting.md");
+    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    let (found, missing): (Vec<&str>, Vec<&str>) = rows.partition(|phrase| code.contains(phrase));
+    assert!(found.len() > 50, "only {} messages found", found.len());
+    assert_eq!(missing, [""; 0]);
 }
 
 #[test]

@@ -169,7 +169,8 @@ def test_every_panel_has_data(prometheus):
 
 def test_alerts_of_the_manual_have_data(prometheus):
     prometheus, _ = prometheus
-    manual = (zk.REPO / "conf/README.md").read_text().split("| alert when |")[1].split("\n\n")[0]
+    page = (zk.REPO / "conf/docs/monitoring.md").read_text()
+    manual = page.split("| Alert expression |")[1].split("\n\n")[0]
     alerts = [
         alert for row in manual.splitlines() for alert in row.split(" | ")[0].split("`")[1::2]
     ]

@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+import tarfile
 
 import pytest
 from kazoo.client import KazooClient
@@ -33,7 +34,8 @@ systemctl restart zookeeper
 """
 PROTOCOLS = {2181: "client", 2281: "client", 2888: "learner", 2191: "learner", 3888: "election"}
 PROTOCOLS |= {7000: "http", 8080: "http"}
-ROLLING_TLS = "## TLS for an ensemble that runs"
+ROLLING_TLS = "## Enable TLS without downtime"
+RECONFIG = "## Dynamic reconfiguration"
 # A minimal stand-in for Apache's release: its server, and a script to start and stop it.
 JAVA_SERVER = """
 mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf} /var/lib/zookeeper
@@ -89,11 +91,13 @@ systemctl restart zookeeper
 """
 # The setup that a section assumes, by heading.
 BEFORE = {
-    "# Day to day": PLAIN,
+    # The release tarball stands in for a checkout, which these machines cannot build.
+    "## Getting started": ("tar -xf ironkeeper-*.tar.gz\ncd ironkeeper-0.1.0", ["zoo4"]),
+    "# Operations": PLAIN,
     "## Back up": (STANDALONE, ["zoo5"]),
-    "## Add and remove servers without restarts": ("rm -r /var/lib/zookeeper/*", ["zoo4"]),
+    RECONFIG: ("rm -r /var/lib/zookeeper/*", ["zoo4"]),
     ROLLING_TLS: PLAIN,
-    "## The quorum is lost": ("systemctl stop zookeeper", ["zoo2", "zoo3"]),
+    "## Recover from quorum loss": ("systemctl stop zookeeper", ["zoo2", "zoo3"]),
 }
 
 
@@ -102,6 +106,20 @@ def release(lab):
     """The release tarball and the Debian package, built from the binary under test."""
     build = [zk.REPO / "conf/package/build", zk.binary(), lab.directory]
     return subprocess.check_output(build, text=True).split()
+
+
+def test_the_release_has_the_notice_and_the_license_of_every_crate(release):
+    with tarfile.open(release[0]) as tarball:
+        notice, licenses = (
+            tarball.extractfile(f"ironkeeper-0.1.0/{name}").read().decode()
+            for name in ("NOTICE", "THIRD-PARTY-LICENSES")
+        )
+    assert "The Apache Software Foundation" in notice
+    table = (zk.REPO / "README.md").read_text().split("\n## Crates\n")[1]
+    cells = re.findall(r"^\| (`.*?) \|", table, re.MULTILINE)
+    crates = set(re.findall(r"`([^`]+)`", " ".join(cells))) - {"ironkeeper"}
+    assert set(re.findall(r"^==== (\S+) ", licenses, re.MULTILINE)) == crates
+    assert re.search(r"^---- aws-lc-sys \S+: aws-lc/LICENSE ", licenses, re.MULTILINE)
 
 
 @pytest.fixture
@@ -131,17 +149,25 @@ def machines(request, lab, network, release):
 @pytest.mark.parametrize("size", [5], indirect=True)
 def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     """With --long, also the rolling upgrade to TLS and the operations page."""
-    for page in ("README.md", "conf/README.md"):
+    for page in (
+        "README.md",
+        "conf/docs/README.md",
+        "conf/docs/installation.md",
+        "conf/docs/configuration.md",
+        "conf/docs/monitoring.md",
+    ):
         run_page(page, machines)
     members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
     run_on(ALL_PORTS, [machine for machine, _ in members])
     assert_ports_are_open(members)
-    run_page("conf/SECURITY.md", machines, lambda heading: heading != ROLLING_TLS)
+    run_page("conf/docs/security.md", machines, lambda heading: heading != ROLLING_TLS)
     assert_ports_are_closed(members, lab)
     if long:
-        run_page("conf/SECURITY.md", machines, lambda heading: heading == ROLLING_TLS)
+        run_page("conf/docs/security.md", machines, lambda heading: heading == ROLLING_TLS)
         assert_ports_are_closed(members, lab)
-        run_page("conf/OPERATING.md", machines)
+        run_page("conf/docs/operations.md", machines, lambda heading: heading != RECONFIG)
+        run_page("conf/docs/backup-and-restore.md", machines)
+        run_page("conf/docs/operations.md", machines, lambda heading: heading == RECONFIG)
 
 
 def listening_ports(members):
@@ -207,7 +233,7 @@ def test_migration_from_java_and_rollback(machines, network):
     client.create("/before", b"written by Java's clients")
     client.stop()
     client.close()
-    run_page("conf/MOVING.md", machines)
+    run_page("conf/docs/migration.md", machines)
     outputs = run_on("ps -C java,ironkeeper -o comm=", machines.values())
     assert outputs == ["java\n"] * 3, "every machine must run Java again"
 
