@@ -9,6 +9,7 @@ use std::{fs, io, thread};
 use super::certificates::{self, Certificate};
 use super::facts::AdminContext;
 use super::{conf, history};
+use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::{QuorumConfig, ServerSpec};
 use crate::replica::{NodeReport, Replica, Silence};
@@ -286,7 +287,7 @@ fn alerts(context: &AdminContext, node: Option<&NodeReport>) -> BTreeMap<Alert, 
 /// Starts the thread that samples the history and logs alerts. It runs until the process exits.
 pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
     let run = move || {
-        let mut last_logged = BTreeMap::<Alert, Instant>::new();
+        let mut log_limiters = BTreeMap::<Alert, LogLimiter>::new();
         let mut next = Instant::now();
         let mut next_certificates = next;
         loop {
@@ -301,11 +302,9 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
             context.history().add(&context.metrics.totals());
             let node = context.status.inspect(Replica::report);
             for (alert, text) in alerts(&context, node.as_ref()) {
-                let (now, Some(log_interval)) = (Instant::now(), alert.log_interval()) else {
-                    continue;
-                };
-                if last_logged.get(&alert).is_none_or(|at| now - *at >= log_interval) {
-                    last_logged.insert(alert, now);
+                let Some(interval) = alert.log_interval() else { continue };
+                let rate = LogLimiter::every(interval.as_millis() as i64);
+                if log_limiters.entry(alert).or_insert(rate).allows(sys::monotonic_ms()) {
                     log::warn!("{text}");
                 }
             }

@@ -2,33 +2,41 @@
 //! `server.command`.
 
 pub mod connections;
-mod refusals;
 pub mod sessions;
 
 use std::fmt::Display;
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
 use super::facts::{AdminContext, State};
 use super::monitor::{self, mode};
 use super::{conf, environment, full_version, host, java_text};
+use crate::base::log_limiter::{KeyedLogLimiter, LogLimiter, Overflow};
+use crate::base::sys;
 use crate::config::{Config, QuorumConfig};
 use crate::net::{ConnInfo, FourLetterWord, Serving};
-use refusals::Refusals;
 
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
-/// See the module.
+/// The most pairs of client address and rejected command that are logged within a minute.
+const MAX_LOGGED_REJECTIONS: usize = 1_024;
+
+/// Answers four-letter words.
 pub struct Words {
     context: Arc<AdminContext>,
-    refusals: Refusals,
-    started: Instant,
+    /// Keeps a frequent health probe with a rejected command from flooding the log.
+    log_limiter: KeyedLogLimiter<(IpAddr, [u8; 4])>,
 }
 
 impl Words {
     pub fn new(context: Arc<AdminContext>) -> Self {
-        Self { context, refusals: Refusals::default(), started: Instant::now() }
+        let log_limiter = KeyedLogLimiter::new(
+            LogLimiter::per_minute(),
+            MAX_LOGGED_REJECTIONS,
+            Overflow::Suppress,
+        );
+        Self { context, log_limiter }
     }
 
     /// Sends the text for a word, or nothing to close at once.
@@ -45,8 +53,8 @@ impl Words {
     }
 
     fn refuse(&mut self, name: &str, asked: &FourLetterWord) -> String {
-        let (peer, now) = (asked.peer.ip(), self.started.elapsed().as_millis() as i64);
-        if self.refusals.should_log(peer, asked.word, now) {
+        let peer = asked.peer.ip();
+        if self.log_limiter.allows((peer, asked.word), sys::monotonic_ms()) {
             log::warn!(
                 "Command {name} is not executed because it is not in the whitelist (client \
                  {peer}). Add it to 4lw.commands.whitelist to allow it. Logged once a minute"

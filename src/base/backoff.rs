@@ -1,9 +1,10 @@
 //! Exponential backoff for retries. A connection that drops right after it is established counts as
 //! a failure: only a stable connection resets the delay.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::log_limiter::LogLimiter;
+#[doc(hidden)]
+pub use crate::compat::backoff::*;
 
 /// A connection is stable once it has outlived this many maximum delays.
 const STABLE_AFTER_DELAYS: u32 = 10;
@@ -38,18 +39,6 @@ impl Backoff {
     }
 }
 
-/// The released form of [`LogLimiter::per_minute`]. Its clock starts at the first call.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct Seldom(Option<(Instant, LogLimiter)>);
-
-impl Seldom {
-    pub fn is_due(&mut self, now: Instant) -> bool {
-        let (origin, limiter) = self.0.get_or_insert((now, LogLimiter::per_minute()));
-        limiter.allows(now.duration_since(*origin).as_millis() as i64)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -67,12 +56,5 @@ mod tests {
         };
         assert_eq!(pauses([0, 0, 0, 2_999, 1]), [50, 100, 200, 300, 300]);
         assert_eq!(pauses([3_000, 0, 3_000, 3_000, 0]), [50, 100, 50, 50, 100]);
-    }
-
-    #[test]
-    fn seldom_is_due_once_a_minute() {
-        let (mut seldom, start) = (Seldom::default(), Instant::now());
-        let due = (0..150).filter(|s| seldom.is_due(start + Duration::from_secs(*s)));
-        assert_eq!(due.collect::<Vec<_>>(), [0, 60, 120]);
     }
 }

@@ -10,6 +10,10 @@
 use std::collections::BTreeMap;
 
 use super::election::Shunned;
+use crate::base::log_limiter::LogLimiter;
+
+#[doc(hidden)]
+pub use crate::compat::divergence::*;
 
 /// A leader and its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,8 +24,6 @@ pub struct Leadership {
 
 /// How long the other servers get to elect another leader before a diverged one is retried, ms.
 const SHUN_MS: i64 = 2_000;
-/// The interval between repeated warnings, ms.
-const REPEAT_MS: i64 = 60_000;
 
 /// The response to a tree that differs from the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,30 +37,6 @@ pub enum Remedy {
     GoOn,
 }
 
-/// Rate-limits warnings about a persistent condition: first after a grace period, then once a
-/// minute.
-#[derive(Debug, Clone, Copy)]
-pub struct Reminder {
-    since: i64,
-    logged_at: Option<i64>,
-}
-
-impl Reminder {
-    pub fn new(now: i64) -> Self {
-        Self { since: now, logged_at: None }
-    }
-
-    /// Call while the condition persists. Returns whether to log it now.
-    pub fn is_due(&mut self, now: i64, grace: i64) -> bool {
-        let due =
-            now - self.since >= grace && self.logged_at.is_none_or(|at| now - at >= REPEAT_MS);
-        if due {
-            self.logged_at = Some(now);
-        }
-        due
-    }
-}
-
 /// A leadership that does not know an epoch in this server's log.
 #[derive(Debug)]
 struct Conflict {
@@ -68,7 +46,7 @@ struct Conflict {
     /// may start before that is certain.
     abstains_until: i64,
     refuses_to_join: bool,
-    reminder: Reminder,
+    log_limiter: LogLimiter,
 }
 
 /// A learner's evidence of divergence, and the remedies that it has tried. It outlives elections.
@@ -88,9 +66,9 @@ pub struct Divergence {
 }
 
 impl Divergence {
-    /// The state at startup. `has_hole`: replaying the files revealed a gap in the history.
-    pub fn at_start(has_hole: bool) -> Self {
-        Self { replaces_history: has_hole, ..Self::default() }
+    /// The state at startup. `has_gap`: replaying the files revealed a gap in the history.
+    pub fn at_start(has_gap: bool) -> Self {
+        Self { replaces_history: has_gap, ..Self::default() }
     }
 
     /// Handles a proven mismatch. `has_quorum`: a quorum without this server has the leader's data.
@@ -231,7 +209,7 @@ impl Divergence {
     /// Whether to log now that this server refuses to join.
     pub fn must_say_so(&mut self, now: i64) -> bool {
         let conflict = self.conflict.as_mut().filter(|conflict| conflict.refuses_to_join);
-        conflict.is_some_and(|conflict| conflict.reminder.is_due(now, 0))
+        conflict.is_some_and(|conflict| conflict.log_limiter.allows(now))
     }
 }
 
@@ -242,7 +220,7 @@ impl Conflict {
             since: now,
             abstains_until: now,
             refuses_to_join: false,
-            reminder: Reminder::new(now),
+            log_limiter: LogLimiter::per_minute().not_before(now),
         }
     }
 }

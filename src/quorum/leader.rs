@@ -13,10 +13,10 @@ mod synchronization;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::divergence::Reminder;
 use super::learners::{self, Learner, LearnerMessage, Learners, Stage};
 use super::sync_plan::{LearnerLog, OnDisk};
 use super::verifier::QuorumVerifier;
+use crate::base::log_limiter::LogLimiter;
 use crate::config::QuorumConfig;
 use crate::wire::quorum::{QuorumPacket, Revalidated, SessionTouch, packet};
 use crate::wire::{Id, epoch_of, epoch_start};
@@ -176,8 +176,8 @@ pub struct LeaderCore {
     /// How far the logs of voters go that have looked for a leader, by what they said then. Java's
     /// do not tell as learners.
     candidacies: BTreeMap<i64, i64>,
-    /// Servers that are not let in, since what they have is unknown here.
-    strangers: BTreeMap<i64, Reminder>,
+    /// Rate-limits the error about each server that is rejected because it has diverged.
+    strangers: BTreeMap<i64, LogLimiter>,
     /// Who made this server leader and is not known to have changed his mind: those who voted for
     /// it, or all voters if a reconfiguration appointed it. `None`: appointed, and nobody looks.
     supporters: Option<BTreeSet<i64>>,

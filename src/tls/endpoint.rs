@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
@@ -25,6 +25,8 @@ use super::revocation::Revocation;
 use super::session::Session;
 use super::trust::TrustStore;
 use super::verifier::Verifier;
+use crate::base::log_limiter::LogLimiter;
+use crate::base::sys;
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -50,8 +52,8 @@ pub type RevocationCheck = Box<dyn FnOnce() -> Result<(), String> + Send>;
 pub struct Server {
     context: Reloadable<ServerContext>,
     settings: TlsSettings,
-    /// When the certificates were last checked for expiry.
-    last_expiry_check: Mutex<Instant>,
+    /// Limits the certificate expiry warnings to one a day.
+    expiry_warnings: Mutex<LogLimiter>,
 }
 
 impl Server {
@@ -73,11 +75,9 @@ impl Server {
     ) -> Result<Self, String> {
         let context = Reloadable::new(settings, build)?;
         warn_about_expiry(settings);
-        Ok(Self {
-            context,
-            settings: settings.clone(),
-            last_expiry_check: Mutex::new(Instant::now()),
-        })
+        let day_ms = DAY.as_millis() as i64;
+        let daily = LogLimiter::every(day_ms).not_before(sys::monotonic_ms() + day_ms);
+        Ok(Self { context, settings: settings.clone(), expiry_warnings: Mutex::new(daily) })
     }
 
     fn build(settings: &TlsSettings, defers_revocation: bool) -> Result<ServerContext, String> {
@@ -169,11 +169,9 @@ impl Server {
 impl Server {
     /// Repeats the expiry warnings, at most once a day.
     fn repeat_expiry_warnings(&self) {
-        let mut last_expiry_check =
-            self.last_expiry_check.lock().unwrap_or_else(PoisonError::into_inner);
-        if last_expiry_check.elapsed() >= DAY {
-            *last_expiry_check = Instant::now();
-            drop(last_expiry_check);
+        let mut limiter = self.expiry_warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        if limiter.allows(sys::monotonic_ms()) {
+            drop(limiter);
             warn_about_expiry(&self.settings);
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{LeaderCore, LeaderOutput, LinkId, Phase, Stage, StateSummary, learners};
-use crate::quorum::divergence::Reminder;
+use crate::base::log_limiter::LogLimiter;
 use crate::wire::quorum::QuorumPacket;
 use crate::wire::{epoch_of, epoch_start};
 
@@ -93,8 +93,9 @@ impl LeaderCore {
         if self.phase != Phase::Broadcast || self.oracle.is_some() || last <= self.epoch {
             return false;
         }
-        let reminder = self.strangers.entry(sid).or_insert_with(|| Reminder::new(now));
-        if reminder.is_due(now, self.settings.tick_ms * self.settings.sync_limit / 2) {
+        let grace = self.settings.tick_ms * self.settings.sync_limit / 2;
+        let rate = LogLimiter::per_minute().not_before(now + grace);
+        if self.strangers.entry(sid).or_insert(rate).allows(now) {
             log::error!(
                 "Rejecting diverged server {sid}: it has transactions from epoch {last:#x}, which \
                  are unknown to the quorum of the current epoch {:#x}. Either its data belongs to \
