@@ -2,7 +2,10 @@
 //! Knows nothing of what a transaction means but where its zxid stands.
 //! Java: `FileTxnLog.FileTxnIterator`. The format and the rules for its end: `FORMATS.md`.
 
+mod frames;
+
 use std::collections::VecDeque;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use byteorder::{BigEndian, ByteOrder};
@@ -12,6 +15,7 @@ use super::disk::{Disk, DiskFile, SECTOR};
 use super::error::{Result, StorageError};
 use super::layout;
 use crate::wire::follows;
+pub(crate) use frames::Frames;
 
 /// "ZKLG", version 2, database id 0.
 pub const HEADER: [u8; 16] = *b"ZKLG\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x00";
@@ -44,10 +48,31 @@ pub struct RawTxn<'a> {
     pub bytes: &'a [u8],
 }
 
+/// The checksum and length fields that precede a transaction.
+enum Head {
+    /// Only zeros, or the end of the file.
+    Padding,
+    /// The file ends inside these fields.
+    Partial,
+    NoLength,
+    NegativeLength(i32),
+    Record {
+        checksum: i64,
+        len: u64,
+    },
+}
+
+/// The input of a [`LogFile`].
+enum Source {
+    File(Box<dyn DiskFile>),
+    /// Has no known size and cannot seek. Only [`Frames`] uses it.
+    Stream(Box<dyn Read + Send>),
+}
+
 /// The records of one file.
 pub struct LogFile {
     path: PathBuf,
-    file: Box<dyn DiskFile>,
+    source: Source,
     size: u64,
     /// A window of the file, and the offset at which it begins.
     window: Vec<u8>,
@@ -66,21 +91,24 @@ impl LogFile {
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<Self> {
         let file = disk.open(path).map_err(StorageError::io("opening", path))?;
         let size = file.size().map_err(StorageError::io("reading", path))?;
-        let (window, path) = (Vec::new(), path.to_path_buf());
-        let mut this = Self {
-            path,
-            file,
+        let mut this = Self::new(path, Source::File(file), size);
+        this.read_header()?;
+        Ok(this)
+    }
+
+    fn new(path: &Path, source: Source, size: u64) -> Self {
+        Self {
+            path: path.to_path_buf(),
+            source,
             size,
-            window,
+            window: Vec::new(),
             window_at: 0,
             start: 0,
             next: 0,
             last: None,
             unmarked: None,
             end: None,
-        };
-        this.read_header()?;
-        Ok(this)
+        }
     }
 
     pub fn path(&self) -> &Path {
@@ -121,32 +149,28 @@ impl LogFile {
         if self.end.is_some() {
             return Ok(false);
         }
-        self.start = self.next;
-        let head = self.view(self.start, RECORD_HEAD)?;
-        if head.iter().all(|b| *b == 0) {
-            self.check_nothing_synced_after(self.start + RECORD_HEAD)?;
-            return self.finish(End::Clean);
-        }
-        if head.len() < RECORD_HEAD as usize {
-            return self.torn(RECORD_HEAD, "the file ends inside a record's checksum or length");
-        }
-        let (checksum, len) = (BigEndian::read_i64(head), BigEndian::read_i32(&head[8..]));
-        if len == 0 {
-            return self.torn(RECORD_HEAD, "record has a checksum but no length");
-        }
-        if len < 0 {
-            return Err(self.corrupt(format!("invalid record length {len}")));
-        }
-        let whole = RECORD_HEAD + len as u64 + 1;
+        let (checksum, len) = match self.next_head()? {
+            Head::Padding => {
+                self.check_nothing_synced_after(self.start + RECORD_HEAD)?;
+                return self.finish(End::Clean);
+            }
+            Head::Partial => {
+                return self
+                    .torn(RECORD_HEAD, "the file ends inside a record's checksum or length");
+            }
+            Head::NoLength => return self.torn(RECORD_HEAD, "record has a checksum but no length"),
+            Head::NegativeLength(len) => {
+                return Err(self.corrupt(format!("invalid record length {len}")));
+            }
+            Head::Record { checksum, len } => (checksum, len),
+        };
+        let whole = RECORD_HEAD + len + 1;
         if self.start + whole > self.size {
             return self.torn(whole, "the file ends inside a record");
         }
-        let record = self.view(self.start, whole)?;
-        if (record.len() as u64) < whole {
+        let Some((body, mark)) = self.whole_record(len)? else {
             return self.torn(whole, "the file was truncated while being read");
-        }
-        let (&mark, rest) = record.split_last().unwrap_or((&0, &[]));
-        let body = &rest[RECORD_HEAD as usize..];
+        };
         let (checked, zxid) =
             (i64::from(adler32(body)) == checksum, body.get(..TXN_HEADER).map(zxid_in));
         if !(checked && mark == END_OF_RECORD) {
@@ -166,6 +190,31 @@ impl LogFile {
         self.last = zxid;
         self.next = self.start + whole;
         Ok(true)
+    }
+
+    /// Moves to the next record and decodes its checksum and length.
+    fn next_head(&mut self) -> Result<Head> {
+        self.start = self.next;
+        let head = self.view(self.start, RECORD_HEAD)?;
+        if head.iter().all(|b| *b == 0) {
+            return Ok(Head::Padding);
+        }
+        if head.len() < RECORD_HEAD as usize {
+            return Ok(Head::Partial);
+        }
+        Ok(match BigEndian::read_i32(&head[8..]) {
+            0 => Head::NoLength,
+            len @ ..0 => Head::NegativeLength(len),
+            len => Head::Record { checksum: BigEndian::read_i64(head), len: len as u64 },
+        })
+    }
+
+    /// The current record's transaction of `len` bytes and its end-of-record marker, both
+    /// unverified. `None` if the input ends before the marker.
+    fn whole_record(&mut self, len: u64) -> Result<Option<(&[u8], u8)>> {
+        let record = self.view(self.start, RECORD_HEAD + len + 1)?;
+        let end = (RECORD_HEAD + len) as usize;
+        Ok(record.get(end).map(|mark| (&record[RECORD_HEAD as usize..end], *mark)))
     }
 
     fn read_header(&mut self) -> Result<()> {
@@ -278,7 +327,11 @@ impl LogFile {
     fn has_data_from(&mut self, mut at: u64) -> Result<bool> {
         while at < self.size {
             // Padding is tens of megabytes, most of which was never written.
-            match self.file.data_from(at).map_err(StorageError::io("reading", &self.path))? {
+            let data = match &self.source {
+                Source::File(file) => file.data_from(at),
+                Source::Stream(_) => Ok(Some(at)),
+            };
+            match data.map_err(StorageError::io("reading", &self.path))? {
                 Some(data) if data < self.size => at = data,
                 _ => break,
             }
@@ -307,23 +360,37 @@ impl LogFile {
         let in_window =
             at >= self.window_at && at + n as u64 <= self.window_at + self.window.len() as u64;
         if !in_window {
-            let wanted = n.max(CHUNK).min((self.size - at) as usize);
-            self.window.resize(wanted, 0);
-            self.window_at = at;
-            let mut filled = 0;
-            while filled < wanted {
-                let rest = &mut self.window[filled..];
-                match self.file.read_at(at + filled as u64, rest) {
-                    Err(e) => return Err(StorageError::io("reading", &self.path)(e)),
-                    Ok(0) => break,
-                    Ok(got) => filled += got,
-                }
-            }
-            self.window.truncate(filled);
+            self.move_window(at, n).map_err(StorageError::io("reading", &self.path))?;
         }
         let from = (at - self.window_at) as usize;
         let to = (from + n).min(self.window.len());
         Ok(&self.window[from..to])
+    }
+
+    /// Makes the window start at `at` and hold at least `n` bytes, unless the input ends first.
+    fn move_window(&mut self, at: u64, n: usize) -> io::Result<()> {
+        let previous = std::mem::replace(&mut self.window_at, at);
+        match &mut self.source {
+            Source::File(file) => {
+                let wanted = n.max(CHUNK).min((self.size - at) as usize);
+                self.window.resize(wanted, 0);
+                let mut filled = 0;
+                while filled < wanted {
+                    match file.read_at(at + filled as u64, &mut self.window[filled..])? {
+                        0 => break,
+                        got => filled += got,
+                    }
+                }
+                self.window.truncate(filled);
+            }
+            // Records are read in order, so `at` is in the previous window or at its end.
+            Source::Stream(stream) => {
+                self.window.drain(..(at - previous) as usize);
+                let missing = n - self.window.len();
+                stream.take(missing as u64).read_to_end(&mut self.window)?;
+            }
+        }
+        Ok(())
     }
 }
 

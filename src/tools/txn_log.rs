@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use crate::base::sys;
 use crate::cli::err;
 use crate::cli::program::{Arguments, Grammar, Opt, Subcommand, UsageError};
-use crate::storage::adler::adler32;
+use crate::storage::log_reader::{Frames, HEADER};
 use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -36,10 +36,6 @@ copy next to it. FILE itself is never modified.",
     },
     run: execute,
 };
-
-const HEADER: usize = 16;
-/// A greater transaction length indicates corruption.
-const MAX_TXN: u32 = 1 << 30;
 
 #[derive(Debug)]
 struct Options {
@@ -87,55 +83,11 @@ fn number(text: &str) -> Option<i64> {
     }
 }
 
-/// A record as it is on disk.
-struct Entry {
-    checksum: u64,
-    txn: Vec<u8>,
-}
-
-impl Entry {
-    /// The next one; `None` at the end, which is a record of length 0, or the end of the file.
-    fn read(log: &mut impl Read) -> io::Result<Option<Self>> {
-        let mut head = [0; 12];
-        match log.read_exact(&mut head) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
-            read => read?,
-        }
-        let (checksum, length) = head.split_at(8);
-        let checksum = checksum.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
-        let length = length.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
-        if length == 0 {
-            return Ok(None);
-        }
-        let partial = || io::Error::other("the last transaction is incomplete");
-        if length > MAX_TXN {
-            return Err(partial());
-        }
-        let mut txn = Vec::new();
-        log.by_ref().take(u64::from(length) + 1).read_to_end(&mut txn)?;
-        if txn.len() <= length as usize || txn.pop() != Some(b'B') {
-            return Err(partial());
-        }
-        Ok(Some(Self { checksum, txn }))
-    }
-
-    fn is_right(&self) -> bool {
-        self.checksum == u64::from(adler32(&self.txn))
-    }
-
-    fn write(&self, to: &mut impl Write) -> io::Result<()> {
-        to.write_all(&self.checksum.to_be_bytes())?;
-        to.write_all(&(self.txn.len() as u32).to_be_bytes())?;
-        to.write_all(&self.txn)?;
-        to.write_all(b"B")
-    }
-}
-
 fn process(options: &Options, path: &Path) -> io::Result<()> {
-    let mut log = BufReader::new(File::open(path)?);
-    let mut header = [0; HEADER];
-    log.read_exact(&mut header)?;
-    if !header.starts_with(b"ZKLG") {
+    let mut file = BufReader::new(File::open(path)?);
+    let mut header = [0; HEADER.len()];
+    file.read_exact(&mut header)?;
+    if !header.starts_with(&HEADER[..4]) {
         return Err(io::Error::other("invalid magic number: not a transaction log"));
     }
     let mut out = BufWriter::new(io::stdout());
@@ -147,6 +99,7 @@ fn process(options: &Options, path: &Path) -> io::Result<()> {
         out,
         "ZooKeeper Transactional Log File with dbid {database} txnlog format version {version}"
     )?;
+    let mut log = Frames::new(path, file);
     let done = match options.zxid {
         Some(zxid) => chop(&mut log, &header, path, zxid, &mut out),
         None if options.recover => recover(&mut log, &header, path, options, &mut out),
@@ -159,13 +112,13 @@ fn process(options: &Options, path: &Path) -> io::Result<()> {
     }
 }
 
-fn dump(log: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
+fn dump(log: &mut Frames, out: &mut impl Write) -> io::Result<()> {
     let mut count = 0;
-    while let Some(entry) = Entry::read(log)? {
-        if !entry.is_right() {
-            write!(out, "CRC ERROR - {}", line(&entry.txn))?;
+    while let Some(frame) = log.read()? {
+        if !frame.has_valid_checksum() {
+            write!(out, "CRC ERROR - {}", line(&frame.txn))?;
         }
-        write!(out, "{}", line(&entry.txn))?;
+        write!(out, "{}", line(&frame.txn))?;
         count += 1;
     }
     writeln!(out, "EOF reached after {count} txns.")
@@ -173,7 +126,7 @@ fn dump(log: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
 
 /// Writes a copy in which the checksums that the user confirms are recalculated.
 fn recover(
-    log: &mut impl Read,
+    log: &mut Frames,
     header: &[u8],
     path: &Path,
     options: &Options,
@@ -183,19 +136,19 @@ fn recover(
     let mut copy = BufWriter::new(File::create_new(&target)?);
     copy.write_all(header)?;
     let (mut count, mut fixed) = (0, 0);
-    while let Some(mut entry) = Entry::read(log)? {
-        if !entry.is_right() {
+    while let Some(mut frame) = log.read()? {
+        if !frame.has_valid_checksum() {
             let what = if options.yes { "CRC FIXED" } else { "CRC ERROR" };
-            write!(out, "{what} - {}", line(&entry.txn))?;
+            write!(out, "{what} - {}", line(&frame.txn))?;
             if options.yes || confirm_fix(out)? {
-                entry.checksum = u64::from(adler32(&entry.txn));
+                frame.fix_checksum();
                 fixed += 1;
             }
         }
         if options.verbose {
-            write!(out, "{}", line(&entry.txn))?;
+            write!(out, "{}", line(&frame.txn))?;
         }
-        entry.write(&mut copy)?;
+        frame.write(&mut copy)?;
         count += 1;
     }
     copy.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
@@ -223,7 +176,7 @@ fn confirm_fix(out: &mut impl Write) -> io::Result<bool> {
 
 /// Writes a copy that ends with the transaction `last`.
 fn chop(
-    log: &mut impl Read,
+    log: &mut Frames,
     header: &[u8],
     path: &Path,
     last: i64,
@@ -232,9 +185,9 @@ fn chop(
     let target = with_suffix(path, &format!(".chopped{last}"));
     let mut copy = Vec::from(header);
     let (mut count, mut before) = (0, None);
-    while let Some(entry) = Entry::read(log)? {
-        let zxid = TxnRecord::from_bytes(&entry.txn).map_err(io::Error::other)?.header.zxid;
-        if !entry.is_right() {
+    while let Some(frame) = log.read()? {
+        let zxid = TxnRecord::from_bytes(&frame.txn).map_err(io::Error::other)?.header.zxid;
+        if !frame.has_valid_checksum() {
             return Err(io::Error::other(format!("checksum mismatch at zxid {zxid:#x}")));
         }
         if let Some(before) = before.filter(|before| zxid != before + 1) {
@@ -248,7 +201,7 @@ fn chop(
             break;
         }
         before = Some(zxid);
-        entry.write(&mut copy)?;
+        frame.write(&mut copy)?;
         count += 1;
     }
     if before != Some(last) {
