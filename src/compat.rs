@@ -58,11 +58,64 @@ pub mod pipeline {
 }
 
 pub mod replica {
-    pub use crate::replica::Replica as Node;
+    pub use crate::replica::{
+        Replica as Node, ReplicaReport as NodeReport, ReplicaSettings as NodeSettings,
+        Sequencer as Authority, UnreachableCause as Silence,
+    };
 }
 
 pub mod server {
     pub use crate::peer::{link, mesh, security as peer_security};
+}
+
+pub mod admin {
+    pub use crate::admin::AdminContext as Insight;
+}
+
+pub mod host {
+    pub use crate::admin::host::host_facts as surroundings;
+}
+
+pub mod client_security {
+    pub use crate::client::security::apply_system_properties as heed_flags;
+}
+
+pub mod config {
+    pub use crate::config::{CompanionFiles as Surroundings, RevocationMode as RevokedBy};
+}
+
+pub mod login {
+    pub use crate::auth::kerberos::login::apply_system_properties as heed_flags;
+}
+
+pub mod link {
+    pub use crate::peer::link::TransferProgress as Told;
+}
+
+pub mod mailbox {
+    pub use crate::base::mailbox::Notify as Bell;
+}
+
+pub mod peer_security {
+    pub use crate::peer::security::PeerAcceptor as Reception;
+}
+
+pub mod tls {
+    #[cfg(not(feature = "tls"))]
+    pub use crate::tls::RevocationCheck as Examination;
+    #[cfg(feature = "tls")]
+    pub use crate::tls::crl as revoked_list;
+}
+
+#[cfg(feature = "tls")]
+pub mod crl {
+    pub use crate::tls::crl::Crl as RevokedList;
+}
+
+pub mod tools {
+    pub mod bench {
+        pub use crate::bench::main;
+    }
 }
 
 #[cfg(test)]

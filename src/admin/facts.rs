@@ -13,12 +13,15 @@ use crate::auth::{AuthSchemes, EnforceAuth};
 use crate::base::metrics::{self, Totals};
 use crate::config::{Config, QuorumConfig};
 use crate::net::{Clients, ConnInfo, NetTotals, ServerView, Serving};
-use crate::replica::{NodeReport, Replica, RoleReport};
+use crate::replica::{Replica, ReplicaReport, RoleReport};
 use crate::session::SessionDump;
 use crate::storage::layout;
 use crate::tree::{
     DataTree, Db, LIMITS, NodeId, QUOTA_ROOT, STATS, StatsTrack, WatcherId, Watches,
 };
+
+#[doc(hidden)]
+pub use crate::compat::admin::*;
 
 /// How long to wait for the I/O threads to report their connections.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,9 +43,6 @@ pub struct AdminContext {
     pub trace_mask: AtomicI64,
     pub history: Mutex<History>,
 }
-
-#[doc(hidden)]
-pub use AdminContext as Insight;
 
 /// Java's initial trace mask.
 pub const DEFAULT_TRACE_MASK: i64 = 306;
@@ -160,7 +160,7 @@ pub struct State {
     pub serving: Serving,
     pub role: RoleReport,
     /// `None` if the commit thread does not respond.
-    pub node: Option<NodeReport>,
+    pub node: Option<ReplicaReport>,
     pub uptime_ms: i64,
     /// The replica's monotonic clock, in milliseconds.
     pub now: i64,

@@ -12,7 +12,7 @@ use super::{conf, history};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::{QuorumConfig, ServerSpec};
-use crate::replica::{NodeReport, Replica, Silence};
+use crate::replica::{Replica, ReplicaReport, UnreachableCause};
 use crate::storage::layout;
 
 /// A normal election finishes within this time.
@@ -37,7 +37,7 @@ pub struct HealthSnapshot {
     pub voters: usize,
     /// The voters without an election connection to this server: a description of each, and the
     /// reason if known.
-    pub unreachable: Vec<(String, Option<Silence>)>,
+    pub unreachable: Vec<(String, Option<UnreachableCause>)>,
     /// Recent client rejections, keyed by `"<limit> <address>"`.
     pub rejected: BTreeMap<Box<str>, i64>,
     /// On a leader: the ID of the slowest follower and its lag in transactions.
@@ -86,7 +86,7 @@ impl Alert {
 
 impl HealthSnapshot {
     /// `node` is the commit thread's report, if it responded.
-    pub fn of(context: &AdminContext, node: Option<&NodeReport>) -> Self {
+    pub fn of(context: &AdminContext, node: Option<&ReplicaReport>) -> Self {
         let config = &context.config;
         let contacts = node.iter().flat_map(|node| &node.contacts);
         let unreachable = node.iter().flat_map(|node| &node.unreachable);
@@ -94,7 +94,7 @@ impl HealthSnapshot {
         let is_leaderless =
             config.distributed && matches!(context.status.role().mode, "" | "read-only");
         let dirs = conf::directories(config);
-        let describe = |(id, reason): &(i64, Option<Silence>)| {
+        let describe = |(id, reason): &(i64, Option<UnreachableCause>)| {
             (describe_voter(membership, *id), reason.clone())
         };
         // Release the history lock before any disk I/O.
@@ -240,13 +240,15 @@ impl HealthSnapshot {
 }
 
 /// Explains why a server is unreachable and what to check.
-fn diagnose(reason: &Option<Silence>) -> &str {
+fn diagnose(reason: &Option<UnreachableCause>) -> &str {
     match reason {
-        Some(Silence::Nameless) => "cannot resolve its hostname",
-        Some(Silence::Refuses) => "connection refused (check that it is running)",
-        Some(Silence::TimesOut) => "connection timed out (check its host and any firewall)",
-        Some(Silence::HangsUp) => "it closes the connection (check its log and its myid)",
-        Some(Silence::Other(error)) => error,
+        Some(UnreachableCause::Nameless) => "cannot resolve its hostname",
+        Some(UnreachableCause::Refuses) => "connection refused (check that it is running)",
+        Some(UnreachableCause::TimesOut) => {
+            "connection timed out (check its host and any firewall)"
+        }
+        Some(UnreachableCause::HangsUp) => "it closes the connection (check its log and its myid)",
+        Some(UnreachableCause::Other(error)) => error,
         None => "still connecting",
     }
 }
@@ -273,11 +275,11 @@ fn is_snapshot(file: &fs::DirEntry) -> bool {
 }
 
 /// The messages of the active alerts, most severe first.
-pub fn alert_messages(context: &AdminContext, node: Option<&NodeReport>) -> Vec<String> {
+pub fn alert_messages(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<String> {
     alerts(context, node).into_values().collect()
 }
 
-fn alerts(context: &AdminContext, node: Option<&NodeReport>) -> BTreeMap<Alert, String> {
+fn alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> BTreeMap<Alert, String> {
     let mut alerts = HealthSnapshot::of(context, node).alerts();
     let recovery = node.and_then(|_| context.status.inspect(|node| node.member_state().alert())?);
     alerts.extend(recovery.map(|text| (Alert::Recovery, text)));
@@ -362,8 +364,8 @@ mod tests {
     #[test]
     fn each_problem_raises_one_alert() {
         let unreachable = vec![
-            ("server 1 (a:3888)".to_owned(), Some(Silence::Refuses)),
-            ("server 2 (b:3888)".to_owned(), Some(Silence::HangsUp)),
+            ("server 1 (a:3888)".to_owned(), Some(UnreachableCause::Refuses)),
+            ("server 2 (b:3888)".to_owned(), Some(UnreachableCause::HangsUp)),
         ];
         let rejected = [("maxCnxns b", 5), ("maxClientCnxns a", 2), ("maxClientCnxns b", 3)];
         let rejected = rejected.map(|(key, count)| (key.into(), count)).into();

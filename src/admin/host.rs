@@ -5,6 +5,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+#[doc(hidden)]
+pub use crate::compat::host::*;
+
 /// The number of open file descriptors of this process, or −1 if unknown.
 pub fn open_files() -> i64 {
     // One of them is the directory being read.
@@ -69,9 +72,6 @@ pub fn host_facts() -> HostFacts {
         directory: std::env::current_dir().unwrap_or_else(|_| "?".into()),
     }
 }
-
-#[doc(hidden)]
-pub use host_facts as surroundings;
 
 /// The name and home directory of the user that the process runs as.
 fn user() -> Option<(String, String)> {

@@ -37,12 +37,13 @@ use crate::transport::Listener;
 use commands::{Backup, Commands};
 use prometheus::Metrics;
 
-#[doc(hidden)]
-pub use facts::Insight;
 pub use facts::{AdminContext, DEFAULT_TRACE_MASK};
 pub use json::Json;
 pub use status::Status;
 pub use words::NOT_SERVING;
+
+#[doc(hidden)]
+pub use crate::compat::admin::*;
 
 /// Four-letter words that may wait for the admin thread; more are refused.
 pub const MAX_WAITING_WORDS: usize = 256;

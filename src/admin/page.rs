@@ -15,7 +15,7 @@ use crate::config::{Address, Config, PeerRole, QuorumConfig, ServerSpec, WILDCAR
 use crate::net::{ConnInfo, Serving};
 use crate::quorum::QuorumVerifier;
 use crate::quorum::leader::Contact;
-use crate::replica::NodeReport;
+use crate::replica::ReplicaReport;
 
 /// The path, content type and content of each static file.
 const FILES: [(&str, &str, &str); 6] = [
@@ -100,7 +100,7 @@ struct EnsembleView<'a> {
     mode: &'static str,
     serving: Serving,
     /// `None` if the commit thread does not respond.
-    node: Option<&'a NodeReport>,
+    node: Option<&'a ReplicaReport>,
     /// `None` for a standalone server.
     membership: Option<&'a QuorumConfig>,
     has_observer_masters: bool,

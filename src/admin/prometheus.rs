@@ -17,7 +17,7 @@ use super::{Value, host};
 use crate::base::metrics::{SummaryTotal, Totals};
 use crate::base::sys;
 use crate::net::Serving;
-use crate::replica::Silence;
+use crate::replica::UnreachableCause;
 use crate::storage::{Layout, RealDisk, set_aside};
 
 const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -268,13 +268,13 @@ fn sums<'a>(values: impl Iterator<Item = (&'a str, i64)>) -> BTreeMap<&'a str, i
 }
 
 /// The label value for the reason why a voter is unreachable.
-fn reason_label(reason: &Option<Silence>) -> &'static str {
+fn reason_label(reason: &Option<UnreachableCause>) -> &'static str {
     match reason {
-        Some(Silence::Nameless) => "unknown_host",
-        Some(Silence::Refuses) => "refused",
-        Some(Silence::TimesOut) => "timed_out",
-        Some(Silence::HangsUp) => "hangs_up",
-        Some(Silence::Other(_)) | None => "other",
+        Some(UnreachableCause::Nameless) => "unknown_host",
+        Some(UnreachableCause::Refuses) => "refused",
+        Some(UnreachableCause::TimesOut) => "timed_out",
+        Some(UnreachableCause::HangsUp) => "hangs_up",
+        Some(UnreachableCause::Other(_)) | None => "other",
     }
 }
 

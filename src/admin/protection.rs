@@ -101,13 +101,13 @@ pub(super) fn matches_everyone(id: &Id) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Draft, Surroundings};
+    use crate::config::{CompanionFiles, Draft};
     use crate::tree::{TreeBuilder, TreeOptions};
     use crate::wire::StatPersisted;
 
     fn config(lines: &str) -> Config {
         let text = format!("dataDir=/data\n{lines}\n");
-        Draft::from_file("zoo.cfg", text.as_bytes(), &[]).settle(&Surroundings::default()).0
+        Draft::from_file("zoo.cfg", text.as_bytes(), &[]).settle(&CompanionFiles::default()).0
     }
 
     fn tree_with(acl: &[Acl]) -> DataTree {

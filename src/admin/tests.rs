@@ -10,7 +10,7 @@ use crate::base::metrics::{Sizes, SummaryTotal, Totals};
 use crate::config::{Config, QuorumConfig, load};
 use crate::net::{ConnInfo, NetTotals, Serving};
 use crate::pipeline::ConnId;
-use crate::replica::{LearnerReport, NodeReport, RoleReport};
+use crate::replica::{LearnerReport, ReplicaReport, RoleReport};
 use crate::session::{ExpiryDump, GlobalDump, SessionDump};
 use crate::tree::{DataTree, Db, OwnerRules, Seed, TreeOptions, WatchKind, WatcherId, Watches};
 use crate::wire::txn::CreateTxn;
@@ -253,12 +253,12 @@ impl Measured {
         State {
             serving: Serving::Yes,
             role: RoleReport { mode, zab_state: "broadcast", leader: Some(3) },
-            node: Some(NodeReport {
+            node: Some(ReplicaReport {
                 local_sessions: count("local_sessions"),
                 quorum_size: (mode != "standalone").then(|| count("quorum_size")),
                 synced_observers: (mode == "leader").then(|| count("synced_observers")),
                 learners,
-                ..NodeReport::default()
+                ..ReplicaReport::default()
             }),
             uptime_ms: self.whole("uptime"),
             now: 1_000_000,

@@ -14,6 +14,9 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{RecvError, SendError, SendTimeoutError};
 use mio::Waker;
 
+#[doc(hidden)]
+pub use crate::compat::mailbox::*;
+
 /// No bound.
 pub const UNBOUNDED: usize = usize::MAX;
 
@@ -21,9 +24,6 @@ pub const UNBOUNDED: usize = usize::MAX;
 pub trait Notify {
     fn ring(&self);
 }
-
-#[doc(hidden)]
-pub use Notify as Bell;
 
 impl Notify for Condvar {
     fn ring(&self) {

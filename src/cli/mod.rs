@@ -72,7 +72,7 @@ fn reject(command: &Subcommand, error: &UsageError) -> ExitCode {
 }
 
 fn run_shell(startup: Startup) -> ExitCode {
-    security::heed_flags();
+    security::apply_system_properties();
     let command = startup.command.clone();
     let terminal = if command.is_empty() { Terminal::open() } else { None };
     out!("Connecting to {}", startup.server);

@@ -20,6 +20,9 @@ use crate::transport::dns;
 use crate::transport::stream::Stream;
 use crate::wire::{Put, code};
 
+#[doc(hidden)]
+pub use crate::compat::client_security::*;
+
 /// Environment variables that hold JVM options, in ascending order of precedence.
 const FLAG_VARIABLES: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
 
@@ -186,8 +189,8 @@ impl fmt::Debug for Login {
 }
 
 /// Applies the Kerberos system properties in the environment. Call it before starting any thread.
-pub fn heed_flags() {
-    login::heed_flags(&environment().unwrap_or_default());
+pub fn apply_system_properties() {
+    login::apply_system_properties(&environment().unwrap_or_default());
 }
 
 /// The system properties set in the environment.

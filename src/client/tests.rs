@@ -11,7 +11,7 @@ use crossbeam_channel::{Receiver, unbounded};
 use super::conn::{Connection, read_frame};
 use super::error::CONNECTION_LOSS;
 use super::*;
-use crate::transport::stream::{Stream, toy};
+use crate::transport::stream::{Stream, fake_tls};
 use crate::wire::op::xid;
 use crate::wire::proto::{
     ConnectRequest, ConnectResponse, GetDataResponse, ReplyHeader, RequestHeader, SetWatches2,
@@ -125,10 +125,10 @@ fn a_lost_connection_is_replaced_with_its_watches() {
     drop(server.join().unwrap());
 }
 
-/// It is a [`toy`] of what TLS does.
+/// Uses [`fake_tls`].
 #[test]
 fn a_session_may_have_more_than_a_socket() {
-    let [near, far] = toy::ends(Stream::toy);
+    let [near, far] = fake_tls::connected_pair(Stream::fake_tls);
     let mut peer = Peer(&far);
     peer.grant(5, 20_000);
     let connection = Connection::welcomed(near).unwrap();

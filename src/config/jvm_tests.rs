@@ -1,5 +1,5 @@
 //! Settings that reach a JVM in other ways than `zoo.cfg`: each is applied or prevents startup.
-//! `tests/interop/test_jvm.py` compares the syntax with a real JVM.
+//! `tests/interop/operations/test_jvm.py` compares the syntax with a real JVM.
 
 use std::io;
 use std::path::Path;

@@ -44,9 +44,7 @@ pub use table::Config;
 pub use tls::{ClientAuth, Password, RevocationMode, StoreSettings, TlsFamily, TlsSettings};
 
 #[doc(hidden)]
-pub use CompanionFiles as Surroundings;
-#[doc(hidden)]
-pub use RevocationMode as RevokedBy;
+pub use crate::compat::config::*;
 
 /// The release of Apache ZooKeeper whose behaviour this is. Tools read the number out of
 /// `zkServer.sh version`, `srvr` and the like.

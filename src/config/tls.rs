@@ -96,7 +96,7 @@ pub struct StoreSettings {
 #[derive(Clone, PartialEq, Eq)]
 pub enum Password {
     Text(String),
-    /// The first line of this file.
+    /// The content of this file, without one trailing line ending.
     File(PathBuf),
 }
 

@@ -245,7 +245,7 @@ impl Handshakes {
         };
         let sender = self.sender.clone();
         let run = move || drop(sender.send(Message::LookupDone(id, look_up())));
-        match thread::Builder::new().name("tls-examine".into()).spawn(run) {
+        match thread::Builder::new().name("tls-lookup".into()).spawn(run) {
             Ok(_) => {
                 self.running_lookups += 1;
                 self.pending.insert(id, PendingHandshake { queued: true, ..conn });

@@ -115,12 +115,12 @@ fn blue(c: &Config) -> BlueOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Draft, Surroundings};
+    use crate::config::{CompanionFiles, Draft};
 
     fn options(lines: &str) -> Options {
         let text = format!("dataDir=/d\n{lines}");
         let draft = Draft::from_file("zoo.cfg", text.as_bytes(), &[]);
-        Options::from_config(&draft.finish(&Surroundings::default()).unwrap())
+        Options::from_config(&draft.finish(&CompanionFiles::default()).unwrap())
     }
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
             );
             for (my_id, expected) in [(id, expected), (9, 1000)] {
                 let around =
-                    Surroundings { my_id: Some(my_id.to_string()), ..Surroundings::default() };
+                    CompanionFiles { my_id: Some(my_id.to_string()), ..CompanionFiles::default() };
                 let draft = Draft::from_file("zoo.cfg", text.as_bytes(), &[]);
                 let options = Options::from_config(&draft.finish(&around).unwrap());
                 assert_eq!(options.limits.global_outstanding, expected, "{my_id} of {voters}");

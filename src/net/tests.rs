@@ -10,7 +10,7 @@ use crate::auth::AuthConfig;
 use crate::config::Address;
 use crate::pipeline::throttle::RequestLimits;
 use crate::pipeline::{ClientRequest, CloseReason, ConnId, IoEvent, ReplyEntry, reply};
-use crate::transport::stream::{Stream, toy};
+use crate::transport::stream::{Stream, fake_tls};
 use crate::tree::{DataTree, Seed, TreeOptions, WatcherId, Watches};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReadRequest, ReplyHeader};
 use crate::wire::txn::{SetDataTxn, Txn, TxnHeader};
@@ -273,11 +273,11 @@ fn a_session_reads_writes_and_closes() {
     }
 }
 
-/// It is a [`toy`] of what TLS does.
+/// Uses [`fake_tls`].
 #[test]
 fn a_session_is_served_over_a_stream_that_is_more_than_a_socket() {
     let server = server(Options { io_threads: 1, ..Options::default() });
-    let [near, far] = toy::ends(Stream::toy);
+    let [near, far] = fake_tls::connected_pair(Stream::fake_tls);
     let mut client = Client(&near);
     {
         let mut worker = server.net().clients().workers[0].lock().unwrap();

@@ -16,8 +16,6 @@ use mio::Registry;
 pub use super::link_settings::{FIRST_LEARNER_LINK, LinkSettings, MAX_WAITING};
 use super::packets::{self, PacketReader, Steady};
 pub use super::progress::TransferProgress;
-#[doc(hidden)]
-pub use super::progress::TransferProgress as Told;
 use crate::base::background;
 use crate::quorum::leader::LinkId;
 use crate::quorum::sync_plan::OnDisk;
@@ -28,6 +26,9 @@ use crate::storage::{StorageError, snapshot};
 use crate::transport::stream::Stream;
 use crate::wire::Record;
 use crate::wire::quorum::{QuorumPacket, packet};
+
+#[doc(hidden)]
+pub use crate::compat::link::*;
 
 /// More at once than this is a long transfer.
 const LONG_BYTES: usize = 1 << 20;
@@ -389,7 +390,7 @@ mod tests {
     use crate::net::ServerView;
     use crate::storage::Layout;
     use crate::storage::mem_disk::MemDisk;
-    use crate::transport::stream::toy;
+    use crate::transport::stream::fake_tls;
     use crate::tree::{DataTree, TreeOptions};
     use crate::wire::txn::CreateTxn;
     use crate::wire::{Acl, Txn, TxnHeader};
@@ -419,7 +420,7 @@ mod tests {
     }
 
     fn connected() -> (Link, TcpStream, Poll) {
-        let [near, far] = toy::ends(Stream::from);
+        let [near, far] = fake_tls::connected_pair(Stream::from);
         let (link, poll) = start(near, |_, _| {});
         (link, far.into_socket(), poll)
     }
@@ -443,10 +444,10 @@ mod tests {
         (Link::start(1, near, settings, || {}, report).unwrap(), poll)
     }
 
-    /// It is a [`toy`] of what TLS does.
+    /// Uses [`fake_tls`].
     #[test]
     fn a_link_may_be_more_than_a_socket() {
-        let [near, far] = toy::ends(Stream::toy);
+        let [near, far] = fake_tls::connected_pair(Stream::fake_tls);
         let (reports, reported) = unbounded();
         let packets_in = |event| match event {
             LinkEvent::Packets(packets) => packets,

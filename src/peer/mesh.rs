@@ -33,7 +33,7 @@ use log::{info, warn};
 use crate::base::log_limiter::LogLimiter;
 use crate::config::{Address, PeerAddress, QuorumConfig};
 use crate::peer::security::PeerSecurity;
-use crate::replica::Silence;
+use crate::replica::UnreachableCause;
 use crate::transport::Listener;
 use crate::wire::election::{Notification, write_frame};
 
@@ -117,7 +117,7 @@ pub enum MeshEvent {
     /// Why there is no link to a peer, if there is none yet.
     Silent {
         sid: i64,
-        why: Silence,
+        why: UnreachableCause,
     },
     /// No election address can be bound: this server cannot take part. Java exits with 14.
     ListenerFailed {

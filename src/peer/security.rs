@@ -21,6 +21,9 @@ pub use hosts::MemberHosts;
 use login::PeerLogin;
 use tls::PeerTls;
 
+#[doc(hidden)]
+pub use crate::compat::peer_security::*;
+
 /// The limit on unauthenticated connections per listener.
 const MAX_UNAUTHENTICATED: usize = 64;
 /// A connecting server sends its first bytes immediately.
@@ -135,9 +138,6 @@ pub struct PeerAcceptor {
     /// Keyed by message: a rejected peer keeps reconnecting.
     log_limiter: Arc<Mutex<KeyedLogLimiter<String>>>,
 }
-
-#[doc(hidden)]
-pub use PeerAcceptor as Reception;
 
 impl PeerAcceptor {
     pub fn new(what: &'static str, security: Arc<PeerSecurity>, timeout: Duration) -> Self {

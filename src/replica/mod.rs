@@ -61,17 +61,13 @@ use sync_state::SyncState;
 
 #[doc(hidden)]
 pub use crate::compat::replica::*;
-#[doc(hidden)]
-pub use events::UnreachableCause as Silence;
 pub use events::{Event, Inspection, LinkEvent, Restoration, SnapshotFor, UnreachableCause};
 pub use following::Following;
 pub use leading::Leading;
 pub use outputs::{Command, LearnerPort, LinkCommand, LogOrder, Outputs, RoleReport};
-pub use report::{LearnerReport, NodeReport};
+pub use report::{LearnerReport, ReplicaReport};
 pub use sequencer::Sequencer;
-#[doc(hidden)]
-pub use sequencer::Sequencer as Authority;
-pub use settings::{NodeSettings, ObserverSettings, QuorumSettings};
+pub use settings::{ObserverSettings, QuorumSettings, ReplicaSettings};
 
 /// The time, given with every event. Both in ms.
 #[derive(Debug, Clone, Copy)]
@@ -106,7 +102,7 @@ pub struct Boot {
 /// a component that outlives role changes and guards its own invariants. The methods of `Replica`
 /// coordinate them, in one file for each role or concern.
 pub struct Replica {
-    settings: NodeSettings,
+    settings: ReplicaSettings,
     metrics: Arc<ServerMetrics>,
     role: Role,
     log: LogTracker,
@@ -125,7 +121,7 @@ pub struct Replica {
 impl Replica {
     /// A server that has just recovered what its disk has. [`Replica::start`] sets it going.
     pub fn new(
-        settings: NodeSettings,
+        settings: ReplicaSettings,
         metrics: Arc<ServerMetrics>,
         snapshots: SnapshotPolicy,
         boot: Boot,

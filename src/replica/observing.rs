@@ -3,7 +3,7 @@
 //! elsewhere the leader. Java: `QuorumPeer.findLearnerMaster`, `Observer.waitForReconnectDelay`.
 
 use super::membership::Membership;
-use super::settings::NodeSettings;
+use super::settings::ReplicaSettings;
 use crate::config::PeerAddress;
 
 /// Whom to learn from.
@@ -36,7 +36,7 @@ impl MasterChoice {
         &mut self,
         leader: i64,
         observer: bool,
-        settings: &NodeSettings,
+        settings: &ReplicaSettings,
         membership: &Membership,
         random: u64,
     ) -> Option<Master> {

@@ -13,7 +13,7 @@ use crate::wire::Txn;
 
 /// State that the metrics show.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeReport {
+pub struct ReplicaReport {
     pub local_sessions: usize,
     /// Voters of the ensemble; `None` for a standalone server, and one that serves read-only.
     pub quorum_size: Option<usize>,
@@ -33,7 +33,7 @@ pub struct NodeReport {
     pub learners: Option<LearnerReport>,
 }
 
-impl NodeReport {
+impl ReplicaReport {
     /// Whether there is no connection for elections to another voter.
     pub fn is_silent(&self, sid: i64) -> bool {
         self.unreachable.iter().any(|(silent, _)| *silent == sid)
@@ -55,10 +55,10 @@ pub struct LearnerReport {
 }
 
 impl Replica {
-    pub fn report(&self) -> NodeReport {
+    pub fn report(&self) -> ReplicaReport {
         let is_read_only = matches!(&self.role, Role::Looking(l) if l.read_only.is_some());
         let quorum = self.settings.quorum.as_ref().filter(|_| !is_read_only);
-        NodeReport {
+        ReplicaReport {
             local_sessions: self.role.sessions().map_or(0, Sessions::local_count),
             quorum_size: quorum.map(|_| self.membership.committed().participants().count()),
             synced_observers: self.synced_observers(),

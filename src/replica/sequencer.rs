@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::membership::EnsembleView;
-use super::{Cx, Leading, NodeSettings, Now, Outputs, Replica, Role};
+use super::{Cx, Leading, Now, Outputs, Replica, ReplicaSettings, Role};
 use crate::config::QuorumConfig;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::{self, Context, Outcome, Prep, PrepRequest, Prepared};
@@ -35,18 +35,18 @@ pub struct Sequencer {
 }
 
 impl Sequencer {
-    pub fn standalone(settings: &NodeSettings, tree: &DataTree, now: Now) -> Self {
+    pub fn standalone(settings: &ReplicaSettings, tree: &DataTree, now: Now) -> Self {
         Self::new(settings, TrackerKind::Standalone, 1, tree.last_zxid(), tree, now)
     }
 
     /// A leader's, whose first transaction follows `epoch_start`.
-    pub fn leader(settings: &NodeSettings, epoch_start: i64, tree: &DataTree, now: Now) -> Self {
+    pub fn leader(settings: &ReplicaSettings, epoch_start: i64, tree: &DataTree, now: Now) -> Self {
         let kind = TrackerKind::Leader { local_sessions: settings.local_sessions };
         Self::new(settings, kind, settings.my_id, epoch_start, tree, now)
     }
 
     fn new(
-        settings: &NodeSettings,
+        settings: &ReplicaSettings,
         kind: TrackerKind,
         server_id: i64,
         last_zxid: i64,
@@ -123,7 +123,7 @@ impl Sequencer {
 
     /// The expired containers and TTL nodes to delete now. All candidates of one scan are returned,
     /// at the configured rate, before the tree is scanned again.
-    fn take_reapable(&mut self, settings: &NodeSettings, cx: Cx<'_>) -> Vec<NodeId> {
+    fn take_reapable(&mut self, settings: &ReplicaSettings, cx: Cx<'_>) -> Vec<NodeId> {
         let now = cx.now.mono;
         if now < self.next_reaping {
             return Vec::new();

@@ -10,7 +10,7 @@ use crate::quorum::leader::SyncLimits;
 
 /// The configuration of a replica.
 #[derive(Clone)]
-pub struct NodeSettings {
+pub struct ReplicaSettings {
     pub my_id: i64,
     /// `dataDir`, for log messages only.
     pub data_dir: String,

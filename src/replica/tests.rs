@@ -39,7 +39,7 @@ impl Bench {
         Self::with(my_id, members, |_| {})
     }
 
-    fn with(my_id: i64, members: &str, change: impl FnOnce(&mut NodeSettings)) -> Self {
+    fn with(my_id: i64, members: &str, change: impl FnOnce(&mut ReplicaSettings)) -> Self {
         let members = Arc::new(QuorumConfig::parse(members, false).unwrap());
         let mut settings = settings(my_id, members);
         change(&mut settings);
@@ -196,10 +196,10 @@ impl Bench {
 const NOW: Now = Now { mono: 1_000, wall: 1_700_000_000_000 };
 
 /// An observer keeps no log.
-fn settings(my_id: i64, members: Arc<QuorumConfig>) -> NodeSettings {
+fn settings(my_id: i64, members: Arc<QuorumConfig>) -> ReplicaSettings {
     let auth = Arc::new(auth::AuthSchemes::new(&auth::AuthConfig::default()).unwrap());
     let base = boot::node_settings(&Config::defaults(), auth, 1);
-    NodeSettings {
+    ReplicaSettings {
         my_id,
         tick_ms: 2_000,
         init_limit: 10,
@@ -352,7 +352,7 @@ fn a_session_is_not_judged_before_there_is_somebody_to_judge_it() {
 }
 
 /// Server 1 leads alone, or is alone.
-fn leader(change: impl FnOnce(&mut NodeSettings)) -> Bench {
+fn leader(change: impl FnOnce(&mut ReplicaSettings)) -> Bench {
     let mut bench = Bench::with(1, &config("observer", 0), change);
     while matches!(&bench.node.role, Role::Leading(l) if l.authority.is_none()) {
         bench.log_done();
@@ -620,7 +620,7 @@ fn a_sync_is_answered_when_the_leader_has_answered_it() {
 
 #[test]
 fn a_session_expires_when_it_is_not_heard_of_and_no_earlier() {
-    let roles: [fn(&mut NodeSettings); 2] = [|_| {}, |settings| settings.quorum = None];
+    let roles: [fn(&mut ReplicaSettings); 2] = [|_| {}, |settings| settings.quorum = None];
     for role in roles {
         let mut bench = leader(role);
         bench.greet(0);
@@ -670,7 +670,7 @@ fn who_needs_a_snapshot_says_so_until_it_has_one() {
 /// So whoever has the newest snapshot and the newest log has everything.
 #[test]
 fn a_snapshot_ends_where_the_log_goes_on_in_a_new_file() {
-    let roles: [fn(&mut NodeSettings); 2] = [|_| {}, |settings| settings.quorum = None];
+    let roles: [fn(&mut ReplicaSettings); 2] = [|_| {}, |settings| settings.quorum = None];
     for role in roles {
         let mut bench = leader(role);
         bench.out.log.clear();

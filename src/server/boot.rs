@@ -24,7 +24,7 @@ use crate::pipeline::prep::PrepOptions;
 use crate::pipeline::throttle::LOG_BACKLOG;
 use crate::quorum::election;
 use crate::quorum::leader::{LAST_COUNTER, SyncLimits};
-use crate::replica::{Boot, Event, NodeSettings, ObserverSettings, QuorumSettings};
+use crate::replica::{Boot, Event, ObserverSettings, QuorumSettings, ReplicaSettings};
 use crate::storage::data_dir::DataDir;
 use crate::storage::recovery::RecoveryStats;
 use crate::storage::{
@@ -157,7 +157,7 @@ pub fn is_own_name(config: &Config, name: &str) -> bool {
         first(name) == first(machine)
     };
     own.is_some_and(|own| own.addresses.iter().any(|address| address.host == name))
-        || is_machine(&host::surroundings().host_name)
+        || is_machine(&host::host_facts().host_name)
 }
 
 /// The files that hold the ensemble's configurations. A configuration file that has the membership
@@ -383,7 +383,7 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
         if name.starts_with("zookeeper.authProvider.")
             && let Err(why) = registry.register_class(class.trim(), &settings)
         {
-            log::warn!("Problems loading {name}: {why}");
+            log::warn!("{why} ({name})");
         }
     }
     Ok(registry)
@@ -413,8 +413,12 @@ fn my_id(config: &Config) -> i64 {
     config.server_id.unwrap_or(1)
 }
 
-pub fn node_settings(config: &Config, auth: Arc<AuthSchemes>, io_threads: usize) -> NodeSettings {
-    NodeSettings {
+pub fn node_settings(
+    config: &Config,
+    auth: Arc<AuthSchemes>,
+    io_threads: usize,
+) -> ReplicaSettings {
+    ReplicaSettings {
         my_id: my_id(config),
         data_dir: config.data_dir.display().to_string(),
         tick_ms: i64::from(config.tick_time_ms),
@@ -453,7 +457,7 @@ pub fn node_settings(config: &Config, auth: Arc<AuthSchemes>, io_threads: usize)
 
 /// Tells who changes what, if that is wanted.
 pub fn audit(config: &Config) -> Option<Audit> {
-    config.audit_enable.then(|| Audit::new(&host::surroundings().user))
+    config.audit_enable.then(|| Audit::new(&host::host_facts().user))
 }
 
 pub fn prep_options(config: &Config) -> PrepOptions {

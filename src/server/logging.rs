@@ -352,7 +352,7 @@ fn timestamp(time: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Draft, Surroundings};
+    use crate::config::{CompanionFiles, Draft};
 
     #[test]
     fn a_full_file_makes_room() {
@@ -414,7 +414,7 @@ mod tests {
         let config = |root: &str| {
             let text = format!("dataDir=/d\nlog.dir=/l\nlog.file=f.log\n{root}");
             let draft = Draft::from_file("zoo.cfg", text.as_bytes(), &[]);
-            draft.finish(&Surroundings::default()).unwrap()
+            draft.finish(&CompanionFiles::default()).unwrap()
         };
         let plain = config("");
         let rooted = config("root.logger=ERROR,ROLLINGFILE");

@@ -31,7 +31,7 @@ use crossbeam_channel::{Receiver, bounded};
 #[doc(hidden)]
 pub use crate::compat::server::*;
 
-use crate::admin::{self, DEFAULT_TRACE_MASK, Insight, Status};
+use crate::admin::{self, AdminContext, DEFAULT_TRACE_MASK, Status};
 use crate::auth::EnforceAuth;
 use crate::auth::kerberos::login;
 use crate::base::mailbox::Sender;
@@ -98,7 +98,7 @@ impl From<ConfigError> for Failure {
 pub fn run(arguments: &[String]) -> ! {
     exit::heed_panics();
     sys::ignore_hangup();
-    login::heed_flags(&load::words(arguments).defines);
+    login::apply_system_properties(&load::words(arguments).defines);
     // Before there is any other thread: the signals would be for that one, too.
     let told_to_end = heed_signals();
     let config = boot::read_config(arguments);
@@ -243,7 +243,7 @@ impl Server {
         let status = Arc::new(Status::new(events.clone(), started));
         let view =
             Arc::new(ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms));
-        let (net, insight) = open_front_end(&config, tls, &db, &metrics, &status, &view, &events)?;
+        let (net, context) = open_front_end(&config, tls, &db, &metrics, &status, &view, &events)?;
 
         let members = config.distributed.then(|| boot::member_files(&config)).transpose();
         let members = members.map_err(|e| Failure::new(exit::INVALID_INVOCATION, e))?;
@@ -259,8 +259,8 @@ impl Server {
         let (orders, log) = log_thread::start(storage.clone(), members, last_logged, reports)?;
         let purge = purge_plan(&config);
         let snapshots = Snapshots::start(&storage, purge, &files, events.clone(), metrics.shard())?;
-        let http = [admin::start_http(&insight, https)?, admin::start_metrics(&insight)?];
-        let auth = Arc::clone(&insight.auth);
+        let http = [admin::start_http(&context, https)?, admin::start_metrics(&context)?];
+        let auth = Arc::clone(&context.auth);
         let settings = boot::node_settings(&config, auth, net.clients().io_threads());
         let node = Replica::new(settings, metrics.shard(), policy, boot).with_member_state(state);
         let peers = config.distributed.then(|| {
@@ -326,7 +326,7 @@ fn open_front_end(
     status: &Arc<Status>,
     view: &Arc<ServerView>,
     events: &Sender<Event>,
-) -> Result<(NetHandle, Arc<Insight>), Failure> {
+) -> Result<(NetHandle, Arc<AdminContext>), Failure> {
     let invalid = |e: String| Failure::new(exit::INVALID_INVOCATION, e);
     let auth = Arc::new(boot::auth_registry(config).map_err(invalid)?);
     let enforce = EnforceAuth::new(
@@ -352,7 +352,7 @@ fn open_front_end(
         Failure::new(exit::UNEXPECTED_ERROR, format!("Failed to start serving clients: {e}"))
     })?;
     bound_address::log(config, net.local_addresses());
-    let insight = Arc::new(Insight {
+    let context = Arc::new(AdminContext {
         config: Arc::clone(config),
         db: Arc::clone(db),
         metrics: Arc::clone(metrics),
@@ -364,8 +364,8 @@ fn open_front_end(
         trace_mask: DEFAULT_TRACE_MASK.into(),
         history: Mutex::default(),
     });
-    admin::start(Arc::clone(&insight), asked)?;
-    Ok((net, insight))
+    admin::start(Arc::clone(&context), asked)?;
+    Ok((net, context))
 }
 
 /// Where clients come by TLS.

@@ -6,12 +6,13 @@ use std::net::TcpStream;
 
 use crate::config::TlsSettings;
 
+#[doc(hidden)]
+pub use crate::compat::tls::*;
+
 const NOT_BUILT: &str =
     "this build has no TLS support; rebuild with `cargo build --release --features tls`";
 
 pub type RevocationCheck = Box<dyn FnOnce() -> Result<(), String> + Send>;
-#[doc(hidden)]
-pub use RevocationCheck as Examination;
 
 #[derive(Debug)]
 pub enum Server {}

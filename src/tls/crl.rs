@@ -7,6 +7,9 @@ use super::der::{Der, INTEGER, SEQUENCE, Value, tagged};
 use super::extensions::{self, Extension};
 use super::signatures::Signatures;
 
+#[doc(hidden)]
+pub use crate::compat::crl::*;
+
 const ISSUING_DISTRIBUTION_POINT: &[u8] = &[0x55, 0x1d, 0x1c];
 /// The tolerated clock skew for CRLs and OCSP responses, in seconds.
 pub const SKEW: i64 = 900;
@@ -20,9 +23,6 @@ pub struct Crl {
     revoked: HashMap<Vec<u8>, i64>,
     scope: Scope,
 }
-
-#[doc(hidden)]
-pub use Crl as RevokedList;
 
 /// The certificates that a CRL covers, from its issuing distribution point extension.
 #[derive(Debug, Default)]

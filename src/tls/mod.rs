@@ -33,7 +33,8 @@ pub mod tests;
 mod trust;
 mod verifier;
 
-#[doc(hidden)]
-pub use crl as revoked_list;
 pub use endpoint::{Client, Server};
 pub use session::Session;
+
+#[doc(hidden)]
+pub use crate::compat::tls::*;

@@ -12,7 +12,7 @@ use super::download;
 use super::ocsp::Subject;
 use super::pem::{self, Block};
 use super::signatures::Signatures;
-use crate::config::RevokedBy;
+use crate::config::RevocationMode;
 
 #[cfg(test)]
 mod tests;
@@ -28,7 +28,7 @@ const MAX_CACHED_CRLS: usize = 1_000;
 /// Checks certification paths and caches CRLs. OCSP responses are not cached.
 #[derive(Debug)]
 pub struct Revocation {
-    mode: RevokedBy,
+    mode: RevocationMode,
     signatures: Signatures,
     /// The outer lock is held only to find an entry. The entry's lock is held during a download, so
     /// threads that need the same CRL wait for it instead of downloading it too.
@@ -57,7 +57,7 @@ struct Query<'a> {
 }
 
 impl Revocation {
-    pub fn new(mode: RevokedBy) -> Self {
+    pub fn new(mode: RevocationMode) -> Self {
         Self { mode, signatures: Signatures::default(), cache: Mutex::default() }
     }
 
@@ -72,7 +72,8 @@ impl Revocation {
     }
 
     fn check_certificate(&self, query: Query<'_>) -> Result<(), String> {
-        let responder = query.certificate.responder().filter(|_| self.mode == RevokedBy::Answers);
+        let responder =
+            query.certificate.responder().filter(|_| self.mode == RevocationMode::Answers);
         let ocsp = responder.into_iter().map(|url| (url, self.check_ocsp(url, query)));
         let crls =
             query.certificate.lists().into_iter().map(|url| (url, self.check_crl(url, query)));
@@ -90,8 +91,8 @@ impl Revocation {
         }
         let why = match (errors.is_empty(), self.mode) {
             (false, _) => errors.join("; "),
-            (true, RevokedBy::Lists) => "it has no CRL distribution point".into(),
-            (true, RevokedBy::Answers) => {
+            (true, RevocationMode::Lists) => "it has no CRL distribution point".into(),
+            (true, RevocationMode::Answers) => {
                 "it has no OCSP responder URL and no CRL distribution point".into()
             }
         };

@@ -14,7 +14,7 @@ use super::key_store::KeyStore;
 use super::password::{MAX_ROUNDS, salt_and_rounds};
 use super::{Client, Server};
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
-use crate::transport::stream::{Stream, toy};
+use crate::transport::stream::{Stream, fake_tls};
 
 /// A private key and its self-signed certificate, in PEM.
 fn identity(name: &str) -> String {
@@ -83,8 +83,8 @@ pub static ENDPOINTS: LazyLock<(Server, Client)> = LazyLock::new(|| {
 });
 
 /// Both ends of an established connection: the client's, then the server's.
-pub fn ends() -> [Stream; 2] {
-    let [client, server] = toy::ends(Stream::from);
+pub fn connected_pair() -> [Stream; 2] {
+    let [client, server] = fake_tls::connected_pair(Stream::from);
     let client = client.by_tls(ENDPOINTS.1.session("server").unwrap());
     let server = server.by_tls(ENDPOINTS.0.session().unwrap());
     while !(client.shake_hands_now().unwrap() & server.shake_hands_now().unwrap()) {}

@@ -24,11 +24,8 @@ use crate::cli::err;
 #[doc(hidden)]
 pub use commands::main;
 
-/// The released path of the benchmark.
 #[doc(hidden)]
-pub mod bench {
-    pub use crate::bench::main;
-}
+pub use crate::compat::tools::*;
 
 /// Runs `write` on buffered standard output. A closed pipe is not an error.
 fn print(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> ExitCode {

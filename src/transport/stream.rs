@@ -35,7 +35,7 @@ enum Encoding {
     Plain,
     Tls(Box<tls::Session>),
     #[cfg(test)]
-    Toy(toy::Toy),
+    FakeTls(fake_tls::FakeTls),
 }
 
 impl From<TcpStream> for Stream {
@@ -198,8 +198,8 @@ impl Stream {
                 session.read(&self.socket, into, |into| sys::recv_now(&self.socket, into))
             }
             #[cfg(test)]
-            Encoding::Toy(toy) => {
-                toy.read(&self.socket, into, |into| sys::recv_now(&self.socket, into))
+            Encoding::FakeTls(fake) => {
+                fake.read(&self.socket, into, |into| sys::recv_now(&self.socket, into))
             }
         };
         match read {
@@ -218,7 +218,7 @@ impl Stream {
             Encoding::Plain => sys::send_now(&self.socket, bytes),
             Encoding::Tls(session) => session.write_now(&self.socket, bytes),
             #[cfg(test)]
-            Encoding::Toy(toy) => toy.write_now(&self.socket, bytes),
+            Encoding::FakeTls(fake) => fake.write_now(&self.socket, bytes),
         };
         match written {
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
@@ -233,7 +233,7 @@ impl Stream {
             Encoding::Plain => false,
             Encoding::Tls(session) => session.wants_write(),
             #[cfg(test)]
-            Encoding::Toy(toy) => toy.wants_write(),
+            Encoding::FakeTls(fake) => fake.wants_write(),
         }
     }
 
@@ -287,8 +287,8 @@ impl Read for &Stream {
                 session.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
             }
             #[cfg(test)]
-            Encoding::Toy(toy) => {
-                toy.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
+            Encoding::FakeTls(fake) => {
+                fake.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
             }
         }
     }
@@ -302,7 +302,7 @@ impl Write for &Stream {
             Encoding::Plain => socket.write(bytes),
             Encoding::Tls(session) => session.write(socket, bytes),
             #[cfg(test)]
-            Encoding::Toy(toy) => toy.write(socket, bytes),
+            Encoding::FakeTls(fake) => fake.write(socket, bytes),
         }
     }
 
@@ -315,7 +315,7 @@ impl Write for &Stream {
 /// travels in records, so a short read does not mean that the input is drained. A record counts as
 /// written only when the socket has accepted all of it. A read can produce output.
 #[cfg(test)]
-pub mod toy {
+pub mod fake_tls {
     use std::collections::VecDeque;
     use std::mem;
     use std::net::TcpListener;
@@ -329,7 +329,7 @@ pub mod toy {
     static ANSWER: [u8; 60_000] = [0; 60_000];
 
     /// Returns both ends of a loopback connection, each wrapped by `make`.
-    pub fn ends(make: fn(TcpStream) -> Stream) -> [Stream; 2] {
+    pub fn connected_pair(make: fn(TcpStream) -> Stream) -> [Stream; 2] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let ends = [near, listener.accept().unwrap().0].map(make);
@@ -345,7 +345,7 @@ pub mod toy {
     }
 
     #[derive(Debug, Default)]
-    pub struct Toy(Mutex<State>);
+    pub struct FakeTls(Mutex<State>);
 
     #[derive(Debug, Default)]
     struct State {
@@ -363,25 +363,25 @@ pub mod toy {
     }
 
     impl Stream {
-        pub fn toy(socket: TcpStream) -> Self {
-            Self { encoding: Encoding::Toy(Toy::default()), ..Self::from(socket) }
+        pub fn fake_tls(socket: TcpStream) -> Self {
+            Self { encoding: Encoding::FakeTls(FakeTls::default()), ..Self::from(socket) }
         }
 
         /// Sends a question record, which the peer answers when it reads. Blocks until sent.
         pub fn ask(&self) {
-            let Encoding::Toy(toy) = &self.encoding else { panic!("not a toy stream") };
-            toy.lock().seal(Kind::Question, &[]);
-            toy.write(&self.socket, &[]).unwrap();
+            let Encoding::FakeTls(fake) = &self.encoding else { panic!("not a fake TLS stream") };
+            fake.lock().seal(Kind::Question, &[]);
+            fake.write(&self.socket, &[]).unwrap();
         }
 
         /// How many answers have been read.
         pub fn answers(&self) -> usize {
-            let Encoding::Toy(toy) = &self.encoding else { panic!("not a toy stream") };
-            toy.lock().answers
+            let Encoding::FakeTls(fake) = &self.encoding else { panic!("not a fake TLS stream") };
+            fake.lock().answers
         }
     }
 
-    impl Toy {
+    impl FakeTls {
         fn lock(&self) -> MutexGuard<'_, State> {
             self.0.lock().unwrap()
         }
@@ -498,10 +498,10 @@ mod tests {
 
     /// The two ends of a connection of each kind.
     const KINDS: &[fn() -> [Stream; 2]] = &[
-        || toy::ends(Stream::from),
-        || toy::ends(Stream::toy),
+        || fake_tls::connected_pair(Stream::from),
+        || fake_tls::connected_pair(Stream::fake_tls),
         #[cfg(feature = "tls")]
-        tls::tests::ends,
+        tls::tests::connected_pair,
     ];
 
     /// Both ends write more than the socket buffers hold. If a blocked write prevented reading,
@@ -509,8 +509,8 @@ mod tests {
     #[test]
     fn one_thread_reads_while_another_blocks_in_a_write() {
         let sent: Vec<u8> = (0..16u32 << 20).map(|i| (i / 7) as u8).collect();
-        for ends in KINDS {
-            let ends = ends();
+        for connect in KINDS {
+            let ends = connect();
             thread::scope(|scope| {
                 for mut end in &ends {
                     let sent = &sent;
@@ -528,8 +528,8 @@ mod tests {
     #[test]
     fn non_blocking_writes_and_reads_transfer_everything() {
         let sent: Vec<u8> = (0..16u32 << 20).map(|i| (i / 7) as u8).collect();
-        for ends in KINDS {
-            let [near, far] = ends();
+        for connect in KINDS {
+            let [near, far] = connect();
             let (mut written, mut got, mut buffer) = (0, Vec::new(), [0; 70_000]);
             while got.len() < sent.len() {
                 written += near.write_now(&sent[written..]).unwrap();

@@ -20,7 +20,7 @@ fn summary(
     let membership = QuorumConfig::parse(servers, false).unwrap();
     let unreachable = unreachable.iter().map(|sid| (*sid, None)).collect();
     let contacts = contacts.to_vec();
-    let node = NodeReport { leader, contacts, unreachable, ..NodeReport::default() };
+    let node = ReplicaReport { leader, contacts, unreachable, ..ReplicaReport::default() };
     let view = EnsembleView {
         me: 3,
         mode,

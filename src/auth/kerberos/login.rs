@@ -10,6 +10,9 @@ use crate::auth::kerberos::mechanism::{Context, Initiator};
 use crate::auth::sasl::Method;
 use crate::config::{Config, KerberosKeys, SaslUsers};
 
+#[doc(hidden)]
+pub use crate::compat::login::*;
+
 /// A security context of the system library, with its credentials.
 #[derive(Debug)]
 struct GssContext {
@@ -76,9 +79,6 @@ pub fn apply_system_properties(defines: &[(String, String)]) {
     let file = defines.iter().rfind(|(name, _)| name == "java.security.krb5.conf");
     file.into_iter().for_each(|(_, file)| libgssapi::use_config(file));
 }
-
-#[doc(hidden)]
-pub use apply_system_properties as heed_flags;
 
 /// Builds the mapping from principals to user names.
 pub fn names(config: &Config, uses_kerberos: bool) -> Result<Names, String> {

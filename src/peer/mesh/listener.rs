@@ -14,7 +14,7 @@ use super::{MeshEvent, Shared, dial, lock};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::{Address, WILDCARD};
-use crate::peer::security::Reception;
+use crate::peer::security::PeerAcceptor;
 use crate::transport::Listener;
 use crate::transport::stream::Stream;
 use crate::wire::election::{ANONYMOUS_OBSERVER, Handshake};
@@ -22,7 +22,7 @@ use crate::wire::election::{ANONYMOUS_OBSERVER, Handshake};
 pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
     let config = &shared.config;
     let security = Arc::clone(&config.security);
-    let reception = Reception::new("election", security, config.silence_timeout);
+    let acceptor = PeerAcceptor::new("election", security, config.silence_timeout);
     let mut log_limiter = LogLimiter::per_minute();
     Listener::start("elections", -1, Vec::new(), move |arrival| {
         let prepared = arrival.and_then(|(socket, from)| {
@@ -32,7 +32,7 @@ pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
         match prepared {
             Ok((socket, from)) => {
                 let shared = Arc::clone(&shared);
-                reception.receive((socket, from), move |stream, deadline| {
+                acceptor.receive((socket, from), move |stream, deadline| {
                     receive(&shared, stream, from.ip(), deadline)
                 });
             }

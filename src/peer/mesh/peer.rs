@@ -15,7 +15,7 @@ use crate::base::backoff::Backoff;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::Address;
-use crate::replica::Silence;
+use crate::replica::UnreachableCause;
 use crate::transport::connect;
 use crate::transport::stream::Stream;
 use crate::wire::election::{Notification, read_frame};
@@ -226,7 +226,7 @@ impl Peer {
                 Action::HangUp => {
                     self.replace_link(None, &mut reader);
                     if lock(&self.state).flaps {
-                        self.explain(Silence::HangsUp);
+                        self.explain(UnreachableCause::HangsUp);
                     }
                     log::log!(self.worth(), "Connection broken for id {} (election)", self.sid);
                 }
@@ -348,7 +348,7 @@ impl Peer {
                 .and_then(|stream| peer.introduce(began, stream, &addresses));
             let silence = match &result {
                 Err(error) => Some(error.into()),
-                Ok(_) => (!peer.we_dial()).then_some(Silence::HangsUp),
+                Ok(_) => (!peer.we_dial()).then_some(UnreachableCause::HangsUp),
             };
             peer.update(|state| peer.dialled(state, began, result));
             silence.into_iter().for_each(|why| peer.explain(why));
@@ -360,7 +360,7 @@ impl Peer {
     }
 
     /// For people only, so nobody waits for room.
-    fn explain(&self, why: Silence) {
+    fn explain(&self, why: UnreachableCause) {
         let _ = self.shared.events.try_send(MeshEvent::Silent { sid: self.sid, why });
     }
 

@@ -73,7 +73,7 @@ fn tampering_never_clears_a_revoked_certificate() {
 fn urls_come_from_the_certificate() {
     assert_eq!(read(BOB).lists(), ["http://ca.example/list", "file:///list"]);
     assert_eq!(read(BOB).responder(), Some("http://ca.example/ask"));
-    let revocation = Revocation::new(RevokedBy::Answers);
+    let revocation = Revocation::new(RevocationMode::Answers);
     let error = revocation.check(&[read(CA), read(CA)], NOW).unwrap_err();
     assert!(
         error.contains("CN=authority") && error.contains("no OCSP responder URL and no CRL"),
@@ -85,7 +85,7 @@ fn urls_come_from_the_certificate() {
 fn a_cached_crl_is_used_until_a_refresh_succeeds() {
     let path = std::env::temp_dir().join(format!("ironkeeper-list-{}", std::process::id()));
     let url = format!("file://{}", path.display());
-    let (revocation, ca, eve) = (Revocation::new(RevokedBy::Lists), read(CA), read(EVE));
+    let (revocation, ca, eve) = (Revocation::new(RevocationMode::Lists), read(CA), read(EVE));
     let is_revoked = |after| {
         let query = Query { certificate: &eve, issuer: &ca, now: NOW + after };
         revocation.check_crl(&url, query)

@@ -155,7 +155,7 @@ fn admin_access(config: &Config, acls: Option<Acls>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Draft, Surroundings};
+    use crate::config::{CompanionFiles, Draft};
 
     const OPEN: Acls = Acls { protection: None, root_permissions: perms::ALL };
     const RESTRICTED: Acls = Acls { protection: Some(Protection::RestrictiveAcl), ..OPEN };
@@ -167,7 +167,7 @@ mod tests {
              ssl.clientAuth=none\nserver.1=a:3:4\nserver.2=b:3:4\nobserverMasterPort=5\n{}\n",
             settings.replace(' ', "\n")
         );
-        let around = Surroundings { my_id: Some("1".into()), ..Surroundings::default() };
+        let around = CompanionFiles { my_id: Some("1".into()), ..CompanionFiles::default() };
         Draft::from_file("zoo.cfg", text.as_bytes(), &[]).settle(&around).0
     }
 
