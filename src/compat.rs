@@ -1,5 +1,6 @@
 //! Released public paths whose items have moved or been renamed. Each module here is re-exported,
-//! hidden, from the module of the same name. Code in this crate uses the current paths.
+//! hidden, from the module that had the names. Code in this crate uses the current paths.
+//! `tests/released_api.rs` lists every path that must keep compiling.
 
 pub mod root {
     pub use crate::auth::kerberos::{libgssapi as gssapi, login as kerberos};
@@ -7,7 +8,13 @@ pub mod root {
     pub use crate::transport::stream;
 }
 
+pub mod admin {
+    pub use crate::admin::AdminContext as Insight;
+    pub use crate::admin::words::Words;
+}
+
 pub mod auth {
+    pub use crate::auth::AuthSchemes as Registry;
     pub use crate::auth::kerberos::mechanism as gssapi;
 }
 
@@ -26,6 +33,36 @@ pub mod backoff {
             limiter.allows(now.duration_since(*origin).as_millis() as i64)
         }
     }
+}
+
+pub mod client_security {
+    pub use crate::client::security::apply_system_properties as heed_flags;
+}
+
+pub mod commit {
+    pub use crate::pipeline::commit::OrderedRead as Read;
+}
+
+pub mod config {
+    pub use crate::config::PeerRole as Role;
+    pub use crate::config::{CompanionFiles as Surroundings, RevocationMode as RevokedBy};
+}
+
+#[cfg(feature = "tls")]
+pub mod crl {
+    pub use crate::tls::crl::Crl as RevokedList;
+}
+
+pub mod digest {
+    use crate::auth::digest::Algorithm;
+
+    pub fn generate_digest(id_password: &str) -> String {
+        Algorithm::Sha1.digest(id_password)
+    }
+}
+
+pub mod disk {
+    pub use crate::storage::disk::DirEntry as Entry;
 }
 
 pub mod divergence {
@@ -49,12 +86,96 @@ pub mod divergence {
     }
 }
 
+pub mod facts {
+    pub use crate::admin::AdminContext as Insight;
+}
+
+pub mod host {
+    pub use crate::admin::host::{HostFacts as Surroundings, host_facts as surroundings};
+}
+
+pub mod launch {
+    pub use crate::config::launch::CommandLine as Words;
+}
+
+pub mod layout {
+    use std::path::{Path, PathBuf};
+
+    pub fn dynamic_config(static_config: &Path, version: i64) -> PathBuf {
+        with_suffix(static_config, &format!(".dynamic.{version:x}"))
+    }
+
+    pub fn next_dynamic_config(static_config: &Path) -> PathBuf {
+        with_suffix(static_config, ".dynamic.next")
+    }
+
+    pub fn static_config_backup(static_config: &Path) -> PathBuf {
+        with_suffix(static_config, ".bak")
+    }
+
+    fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+        let mut name = path.as_os_str().to_owned();
+        name.push(suffix);
+        name.into()
+    }
+
+    impl crate::storage::Layout {
+        #[doc(hidden)]
+        pub fn myid(&self) -> PathBuf {
+            self.data_dir.join("myid")
+        }
+    }
+}
+
+pub mod link {
+    pub use crate::peer::link::TransferProgress as Told;
+}
+
+pub mod log_reader {
+    pub use crate::wire::follows;
+}
+
+pub mod login {
+    pub use crate::auth::kerberos::login::apply_system_properties as heed_flags;
+}
+
+pub mod mailbox {
+    pub use crate::base::mailbox::Notify as Bell;
+}
+
+pub mod membership {
+    pub use crate::config::PeerRole as Role;
+}
+
+pub mod monitor {
+    pub use crate::admin::facts::{Quota, State as Facts, TreeFacts};
+    pub use crate::admin::monitor::values as monitor;
+    pub use crate::admin::words::mntr;
+}
+
 pub mod net {
+    pub use crate::net::FourLetterWord as Word;
+    pub use crate::transport::Listener as Door;
     pub use crate::transport::{Listener, dns as names, listener};
+
+    impl crate::net::NetHandle {
+        #[doc(hidden)]
+        pub fn door(&self) -> &std::sync::Arc<Door> {
+            self.listener()
+        }
+    }
+}
+
+pub mod peer_security {
+    pub use crate::peer::security::PeerAcceptor as Reception;
 }
 
 pub mod pipeline {
     pub use crate::replica as node;
+}
+
+pub mod read {
+    pub use crate::pipeline::reply::{error as put_bare_reply, event as put_event};
 }
 
 pub mod replica {
@@ -64,40 +185,25 @@ pub mod replica {
     };
 }
 
+pub mod reply {
+    pub use crate::pipeline::reply::{Asked as ReplyTo, Verdict as Answer};
+
+    pub fn invalid_session(out: &mut Vec<u8>, read_only: Option<bool>) {
+        crate::pipeline::reply::session(out, 0, 0, [0; 16], read_only);
+    }
+}
+
 pub mod server {
+    pub use crate::admin::{AdminContext as Insight, host, status};
     pub use crate::peer::{link, mesh, security as peer_security};
 }
 
-pub mod admin {
-    pub use crate::admin::AdminContext as Insight;
+pub mod session {
+    pub use crate::session::TrackerKind as Kind;
 }
 
-pub mod host {
-    pub use crate::admin::host::host_facts as surroundings;
-}
-
-pub mod client_security {
-    pub use crate::client::security::apply_system_properties as heed_flags;
-}
-
-pub mod config {
-    pub use crate::config::{CompanionFiles as Surroundings, RevocationMode as RevokedBy};
-}
-
-pub mod login {
-    pub use crate::auth::kerberos::login::apply_system_properties as heed_flags;
-}
-
-pub mod link {
-    pub use crate::peer::link::TransferProgress as Told;
-}
-
-pub mod mailbox {
-    pub use crate::base::mailbox::Notify as Bell;
-}
-
-pub mod peer_security {
-    pub use crate::peer::security::PeerAcceptor as Reception;
+pub mod sync_plan {
+    pub use crate::quorum::sync_plan::LearnerLog as Peer;
 }
 
 pub mod tls {
@@ -107,14 +213,31 @@ pub mod tls {
     pub use crate::tls::crl as revoked_list;
 }
 
-#[cfg(feature = "tls")]
-pub mod crl {
-    pub use crate::tls::crl::Crl as RevokedList;
-}
-
 pub mod tools {
     pub mod bench {
         pub use crate::bench::main;
+    }
+}
+
+pub mod tree {
+    pub use crate::tree::Znode as Node;
+}
+
+pub mod wire_quorum {
+    pub use crate::storage::snapshot::STREAM_SIGNATURE as SNAP_SIGNATURE;
+}
+
+impl crate::base::metrics::SummarySet {
+    #[doc(hidden)]
+    pub fn add_to_namespace(&self, path: &str, value: usize) {
+        self.open().add_to_namespace(path, value);
+    }
+}
+
+impl crate::storage::log_range::LogRange {
+    #[doc(hidden)]
+    pub fn floor(&self) -> i64 {
+        self.shared().floor
     }
 }
 

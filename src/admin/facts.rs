@@ -21,7 +21,7 @@ use crate::tree::{
 };
 
 #[doc(hidden)]
-pub use crate::compat::admin::*;
+pub use crate::compat::facts::*;
 
 /// How long to wait for the I/O threads to report their connections.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);

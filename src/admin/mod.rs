@@ -21,7 +21,7 @@ mod page;
 mod prometheus;
 pub(crate) mod protection;
 pub mod status;
-mod words;
+pub(crate) mod words;
 
 use std::io;
 use std::sync::Arc;

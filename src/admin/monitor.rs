@@ -4,12 +4,18 @@
 
 use std::collections::BTreeMap;
 
-use super::facts::{Quota, State};
+use super::facts::{self, State};
+use super::full_version;
 use super::java_text::average;
-use super::{Value, full_version};
 use crate::base::metrics::{Basics, Sizes, Totals};
 use crate::net::Serving;
 use crate::replica::{LearnerReport, RoleReport};
+
+// This module needs `Value` itself, and a private import would shadow one from `compat`.
+#[doc(hidden)]
+pub use super::Value;
+#[doc(hidden)]
+pub use crate::compat::monitor::*;
 
 /// Keys, without `zk_`, and values.
 pub type Values = Vec<(String, Value)>;
@@ -119,9 +125,9 @@ pub fn gauges(state: &State) -> [(&'static str, Option<Value>); 34] {
     ]
 }
 
-fn quota_gauges(quotas: &BTreeMap<String, Quota>) -> Values {
+fn quota_gauges(quotas: &BTreeMap<String, facts::Quota>) -> Values {
     let mut values = Values::new();
-    let mut all = |name: &str, value: fn(&Quota) -> Option<i64>| {
+    let mut all = |name: &str, value: fn(&facts::Quota) -> Option<i64>| {
         let of_all = quotas.iter().filter_map(|(ns, q)| Some((ns, value(q)?)));
         values.extend(of_all.map(|(ns, v)| (format!("{ns}_quota_{name}_per_namespace"), v.into())));
     };

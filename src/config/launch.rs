@@ -1,6 +1,9 @@
 //! The words with which a server is started, and the `-D` words among them.
 //! Pure: the words come in as text. Answers to `QuorumPeerMain`'s and the JVM's arguments.
 
+#[doc(hidden)]
+pub use crate::compat::launch::*;
+
 /// What the words of a command line and of the flag variables hold.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CommandLine {

@@ -12,6 +12,9 @@ use super::address::{Address, WILDCARD, bracketed, canonical_host, host_and_rest
 use super::properties;
 use crate::wire::election::MAX_CONFIG_TEXT;
 
+#[doc(hidden)]
+pub use crate::compat::membership::*;
+
 /// A membership line that makes no sense: the key, its value, and what is wrong with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipError {

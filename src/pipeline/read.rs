@@ -13,6 +13,9 @@ use crate::wire::op::WatcherType;
 use crate::wire::proto::{MultiHeader, SetWatches, SetWatches2};
 use crate::wire::{DecodeError, ErrorCode, Id, Put, Reader, Record, code, perms};
 
+#[doc(hidden)]
+pub use crate::compat::read::*;
+
 /// A multiRead whose reply would become longer than this, in bytes, fails (−5): a small request
 /// must not make the server build gigabytes.
 const MAX_MULTI_REPLY: usize = 128 << 20;

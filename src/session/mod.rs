@@ -16,6 +16,9 @@ use table::SessionTable;
 pub use table::{ExpiryDump, Owner};
 pub use tracker::{SessionTracker, TrackerKind};
 
+#[doc(hidden)]
+pub use crate::compat::session::*;
+
 /// What each role does with its sessions, whoever decides about the global ones.
 /// Java: `SessionTracker`.
 pub trait Sessions {

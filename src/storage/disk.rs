@@ -19,6 +19,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crate::base::sys;
 
+#[doc(hidden)]
+pub use crate::compat::disk::*;
+
 /// Bytes that the medium writes whole or not at all.
 pub const SECTOR: u64 = 512;
 

@@ -14,8 +14,11 @@ use super::adler::{Adler32, adler32};
 use super::disk::{Disk, DiskFile, SECTOR};
 use super::error::{Result, StorageError};
 use super::layout;
-use crate::wire::follows;
+use crate::wire;
 pub(crate) use frames::Frames;
+
+#[doc(hidden)]
+pub use crate::compat::log_reader::*;
 
 /// "ZKLG", version 2, database id 0.
 pub const HEADER: [u8; 16] = *b"ZKLG\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x00";
@@ -286,7 +289,9 @@ impl LogFile {
         let last = self.last;
         let beginning = self.view(self.start, BEGINNING)?;
         let is_next = beginning.len() as u64 == BEGINNING
-            && last.is_none_or(|last| follows(last, zxid_in(&beginning[RECORD_HEAD as usize..])));
+            && last.is_none_or(|last| {
+                wire::follows(last, zxid_in(&beginning[RECORD_HEAD as usize..]))
+            });
         Ok(if is_next { u64::MAX } else { BEGINNING })
     }
 
@@ -554,7 +559,7 @@ impl LogCursor {
         if self.after.is_some_and(|after| zxid <= after) {
             return Ok(false);
         }
-        self.gap = last.max(self.after).filter(|known| !follows(*known, zxid));
+        self.gap = last.max(self.after).filter(|known| !wire::follows(*known, zxid));
         match (self.gap, self.finished.last()) {
             (Some(last), Some(FinishedFile { end: End::Torn(_) | End::NoHeader, path, .. }))
                 if self.records == 1 =>

@@ -119,7 +119,7 @@ impl DataTree {
         let parent = self.ensure_boot_node(parent);
         let stat = StatPersisted::default();
         // It was just looked up.
-        self.add_node(parent, path, name, Some(b""), AclId::OPEN, &stat).expect("it is missing")
+        self.add_node(parent, path, name, Some(b""), AclId::OPEN, &stat).expect("a new path")
     }
 
     /// Creates the node of the membership where it is missing: in a new tree, and in snapshots from

@@ -33,3 +33,6 @@ pub use node::{
 };
 pub use quota::{LIMITS, QUOTA_ROOT, QuotaBreach, STATS, StatsTrack, limits_path, stats_path};
 pub use watches::{WatchKind, WatchSummary, WatcherId, Watches, set_watches};
+
+#[doc(hidden)]
+pub use crate::compat::tree::*;

@@ -11,6 +11,9 @@ use super::jute::{self, DecodeError, Put, Reader, Record, Result};
 use super::proto::Id;
 use super::txn::TxnDigest;
 
+#[doc(hidden)]
+pub use crate::compat::wire_quorum::*;
+
 /// Packet types. Plain constants: a type off the wire may be anything.
 pub mod packet {
     pub const REQUEST: i32 = 1;
