@@ -62,8 +62,9 @@ pub(crate) struct Jvm {
     pub(super) system: Properties,
     /// Only those of `java.security.properties`; no JDK's own file is read.
     pub(super) security: Properties,
-    /// Files that were skipped because Java skips them too.
-    pub(super) skipped: Vec<JvmError>,
+    /// The errors of files that were skipped because Java skips them too. They are kept as text:
+    /// an `io::Error` would make the public `Draft` lose `UnwindSafe`.
+    pub(super) skipped: Vec<String>,
 }
 
 impl Jvm {
@@ -82,7 +83,7 @@ impl Jvm {
                 self.security.extend(pairs);
             }
             Err(error @ JvmError::RemoteUrl { .. }) => return Err(error),
-            Err(error) => self.skipped.push(error),
+            Err(error) => self.skipped.push(error.to_string()),
         }
         Ok(())
     }
@@ -111,7 +112,7 @@ impl Jvm {
         let (path, mut jaas) = (format!("{home}/.java.login.config"), Jaas::default());
         let Ok(bytes) = read(Path::new(&path)) else { return Ok(None) };
         let added = self.add_jaas(&mut jaas, path, &String::from_utf8_lossy(&bytes));
-        Ok(added.map_err(|error| self.skipped.push(error)).ok().map(|()| jaas))
+        Ok(added.map_err(|error| self.skipped.push(error.to_string())).ok().map(|()| jaas))
     }
 
     /// Parses one JAAS file into `jaas`.
