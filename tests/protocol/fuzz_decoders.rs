@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use ironkeeper::client::multi;
-use ironkeeper::config::{Draft, QuorumConfig, ServerSpec, Surroundings, properties};
+use ironkeeper::config::{CompanionFiles, Draft, QuorumConfig, ServerSpec, properties};
 use ironkeeper::pipeline::prep::creates_ephemeral;
 use ironkeeper::storage::compress::{GzipReader, SnappyReader};
 use ironkeeper::storage::mem_disk::MemDisk;
@@ -264,7 +264,7 @@ fn configuration_texts() {
     fuzz("configuration texts", &seeds, |bytes| {
         let text = String::from_utf8_lossy(bytes);
         let _ = properties::parse(&properties::latin1(bytes));
-        let around = Surroundings {
+        let around = CompanionFiles {
             dynamic: Some(bytes.to_vec()),
             next_dynamic: Some(bytes.to_vec()),
             my_id: Some(text.clone().into_owned()),

@@ -66,8 +66,10 @@ fn refusal(words: &[&str], flags: &str) -> String {
 fn a_wrong_value_ends_the_process_with_code_2_and_its_place() {
     let file = File::new("clientPort=2181\nsyncEnabled=perhaps\n");
     let said = refusal(&[&file.path()], "");
-    let expected =
-        format!("{}:3: syncEnabled=perhaps: not allowed; allowed: 'true' or 'false'", file.path());
+    let expected = format!(
+        "{}:3: syncEnabled=perhaps: invalid value; expected 'true' or 'false'",
+        file.path()
+    );
     assert!(said.contains(&expected), "{said}");
     let jaas = "-Dzookeeper.snapCount=5 -Djava.security.auth.login.config=/no/such";
     let said = refusal(&[&file.path()], jaas);
@@ -91,7 +93,7 @@ fn files_that_cannot_be_read_are_named() {
     let said = refusal(&[&file.path()], "");
     assert!(said.contains("Error processing /no/such/file"), "{said}");
     let said = refusal(&[], "");
-    assert!(said.contains("allowed: a configuration file, or port, directory"), "{said}");
+    assert!(said.contains("Expected a configuration file, or PORT DATADIR"), "{said}");
 }
 
 #[test]
@@ -111,7 +113,7 @@ fn a_server_does_not_start_without_the_protection_that_is_asked_for() {
     let file =
         File::new("clientPort=2181\nenforce.auth.enabled=true\nenforce.auth.schemes=other\n");
     let said = refusal(&[&file.path()], "");
-    assert!(said.contains("enforce.auth.schemes=other is configured"), "{said}");
+    assert!(said.contains("Unsupported security setting enforce.auth.schemes=other: "), "{said}");
 }
 
 #[test]
@@ -126,19 +128,20 @@ fn a_server_that_clients_cannot_reach_says_so() {
     let output = ironkeeper(&["server", &file.path()], "");
     let said = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(14), "{said}");
-    assert!(said.contains("clients cannot connect to this server"), "{said}");
+    assert!(said.contains("clientPort is not set, and this server's"), "{said}");
 }
 
 #[test]
 fn the_reference_and_the_version_are_printed() {
     let print = |command: &str| {
-        let output = ironkeeper(&[command], "");
+        let output = ironkeeper(&Vec::from_iter(command.split(' ')), "");
         assert_eq!(output.status.code(), Some(0));
         String::from_utf8(output.stdout).unwrap()
     };
-    assert!(print("config-reference").contains("**tickTime** – length of a tick"));
+    assert!(print("config-reference").contains("**tickTime** – Length of a tick"));
     assert!(print("version").starts_with("Apache ZooKeeper, version 3.9.5 "));
-    assert!(print("help").contains("4lw HOST PORT WORD"));
+    assert!(print("help").contains("\n  4lw "));
+    assert!(print("help 4lw").contains("HOST PORT WORD"));
     assert_eq!(ironkeeper(&["dance"], "").status.code(), Some(2));
     assert_eq!(ironkeeper(&["4lw", "localhost"], "").status.code(), Some(2));
 }
@@ -206,6 +209,38 @@ fn wait_for_log(server: &Server, part: &str) {
     }
 }
 
+/// Testcontainers and start scripts wait for this line, in Java's format.
+#[test]
+fn the_bound_client_address_is_logged_as_java_logs_it() {
+    let port = free_port();
+    let member = format!(
+        "standaloneEnabled=false\ninitLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:{}:{};{port}\n",
+        free_port(),
+        free_port()
+    );
+    for (name, config, host) in [
+        ("bound-default", "", "0.0.0.0/0.0.0.0"),
+        ("bound-address", "clientPortAddress=127.0.0.1\n", "/127.0.0.1"),
+    ] {
+        let server = Server::start(name, config);
+        assert_eq!(bound_addresses(&server), [format!("{host}:{}", server.port)]);
+    }
+    // The Docker image sets the client port in the server line only.
+    let launcher = ["sh", "-c", "sed -i /^clientPort=/d \"$3\" && exec \"$@\"", "sh"];
+    let mut server = Server::start_by(&launcher, "bound-member", &member);
+    server.port = port;
+    assert_eq!(bound_addresses(&server), [format!("/0.0.0.0:{port}")]);
+}
+
+/// The addresses in the server's "binding to port" lines, once it serves requests.
+fn bound_addresses(server: &Server) -> Vec<String> {
+    const PHRASE: &str = "binding to port ";
+    server.wait_for("srvr", |answer| answer.contains("Mode: "));
+    wait_for_log(server, PHRASE);
+    let log = fs::read_to_string(server.dir.join("log")).unwrap();
+    log.lines().filter_map(|line| Some(line.split_once(PHRASE)?.1.to_owned())).collect()
+}
+
 #[test]
 fn the_log_has_local_time() {
     let now = || {
@@ -237,6 +272,7 @@ fn in_namespaces(script: &str) -> [&str; 6] {
 /// In a container the configuration file is often a mount of its own, which nothing can take the
 /// place of, or in a directory that is read-only. The first leader gives its members a version.
 #[test]
+#[ignore = "needs root or user namespaces; tests/run runs it"]
 fn a_configuration_that_cannot_be_written_keeps_no_server_from_running() {
     const FILE: &str = "mount --bind \"$3\" \"$3\" && exec \"$@\"";
     const DIRECTORY: &str = "d=${3%/*} && mount --bind \"$d\" \"$d\" && cd / && \
@@ -251,7 +287,7 @@ fn a_configuration_that_cannot_be_written_keeps_no_server_from_running() {
     {
         let launcher = in_namespaces(script);
         let server = Server::start_by(&launcher, name, &format!("{common}{membership}"));
-        wait_for_log(&server, "going on with the members that");
+        wait_for_log(&server, "Failed to save the dynamic configuration");
         server.wait_for("srvr", |answer| answer.contains("Mode: leader\n"));
         let config = fs::read_to_string(server.dir.join("zoo.cfg")).unwrap();
         assert!(config.ends_with(membership), "{config}");
@@ -260,6 +296,7 @@ fn a_configuration_that_cannot_be_written_keeps_no_server_from_running() {
 
 /// It would end the leader, then the next one, until there is no quorum.
 #[test]
+#[ignore = "needs root or user namespaces; tests/run runs it"]
 fn a_reconfiguration_that_the_leader_could_not_keep_is_refused() {
     const FILE: &str = "mount --bind \"$3\" \"$3\" && mount -o remount,bind,ro \"$3\" && \
         exec \"$@\"";
@@ -301,7 +338,7 @@ fn a_hangup_ends_nothing_and_sigterm_ends_well() {
     server.wait_for("srvr", |answer| answer.contains("Mode: standalone\n"));
     signal("-HUP", &server);
     signal("-QUIT", &server);
-    wait_for_log(&server, "signal 3: there is no JVM");
+    wait_for_log(&server, "Ignoring signal 3 (SIGQUIT)");
     server.wait_for("ruok", |answer| answer == "imok");
     signal("-TERM", &server);
     assert_eq!(wait_for_end(&mut server), Some(0));
@@ -412,7 +449,7 @@ fn clients_leave_files_for_the_server_s_own_needs() {
     let mut client = Connection::open(address, &Hello::new(40_000), DEADLINE).unwrap();
     // Some are refused.
     let crowd: Vec<_> = (0..200).map(|_| TcpStream::connect(address)).collect();
-    wait_for_log(&server, "no file left for it");
+    wait_for_log(&server, "Too many open files. Raise the file descriptor limit");
     // Each log file and snapshot is one more.
     let files = || fs::read_dir(server.dir.join("data/version-2")).unwrap().count();
     let deadline = Instant::now() + DEADLINE;
@@ -433,7 +470,7 @@ fn a_server_keeps_off_data_that_another_works_on() {
     old.wait_for("srvr", |answer| answer.contains("Mode: standalone\n"));
     let same = format!("dataDir={}\n", old.dir.join("data").display());
     let mut second = Server::start("data-second", &same);
-    wait_for_log(&second, "version-2: stop that one");
+    wait_for_log(&second, "version-2 is locked by another server");
     assert_eq!(second.process.wait().unwrap().code(), Some(3));
     // Tools are no servers.
     let data = old.dir.join("data").display().to_string();
@@ -451,7 +488,7 @@ fn a_server_that_waits_for_the_data_reads_its_configuration_when_it_has_them() {
     old.wait_for("srvr", |answer| answer.contains("Mode: standalone\n"));
     let same = format!("dataDir={}\n", old.dir.join("data").display());
     let mut new = Server::start("config-new", &same);
-    wait_for_log(&new, "waiting for the server to end that works on");
+    wait_for_log(&new, "Waiting for another server to release data directory");
     new.port = free_port();
     let config = format!("{same}clientPort={}\n", new.port);
     fs::write(new.dir.join("zoo.cfg"), config).unwrap();
@@ -465,13 +502,16 @@ fn a_server_does_not_wait_for_a_name_that_is_not_its_own() {
     let file = File::new("clientPort=1\nclientPortAddress=no..name\n");
     let output = ironkeeper(&["server", &file.path()], "");
     let said = String::from_utf8(output.stdout).unwrap();
-    assert_says(&said, &[":3: clientPortAddress=no..name: no address is known for this name"]);
-    assert!(!said.contains("waiting"), "{said}");
+    let failure =
+        format!("Failed to resolve address in {}:3: clientPortAddress=no..name: ", file.path());
+    assert_says(&said, &[&failure]);
+    assert!(!said.contains("Retrying"), "{said}");
     assert_eq!(output.status.code(), Some(2));
 }
 
 /// That of a container is published when it runs.
 #[test]
+#[ignore = "needs root or user namespaces; tests/run runs it"]
 fn a_server_waits_for_its_own_name() {
     const LAUNCHER: &str = "hostname own && \
         d=${3%/*} && echo 127.0.0.1 localhost > \"$d/hosts\" && \
@@ -486,8 +526,8 @@ fn a_server_waits_for_its_own_name() {
     );
     let launcher = in_namespaces(LAUNCHER);
     for (name, config, waiting, mode) in [
-        ("own-client", "clientPortAddress=own.example\n", "waiting up to 30s for", "standalone"),
-        ("own-member", &member, "cannot listen for elections on own.example", "leader"),
+        ("own-client", "clientPortAddress=own.example\n", "Retrying for up to 30s", "standalone"),
+        ("own-member", &member, "Couldn't bind to own.example", "leader"),
     ] {
         let server = Server::start_by(&launcher, name, config);
         wait_for_log(&server, waiting);
@@ -498,6 +538,7 @@ fn a_server_waits_for_its_own_name() {
 
 /// The lookup of the client address hangs: `/etc/resolv.conf` is a FIFO that never delivers data.
 #[test]
+#[ignore = "needs root or user namespaces; tests/run runs it"]
 fn a_server_that_hangs_while_it_starts_ends_at_the_first_signal() {
     const LAUNCHER: &str = "file=${3%/*}/resolv.conf && mkfifo \"$file\" && \
         mount --bind \"$file\" /etc/resolv.conf && exec \"$@\"";
@@ -517,7 +558,7 @@ fn a_server_that_hangs_while_it_starts_ends_at_the_first_signal() {
     signal("-TERM", &server);
     assert_eq!(wait_for_end(&mut server), Some(0));
     let log = fs::read_to_string(server.dir.join("log")).unwrap();
-    assert!(log.contains("shutting down") && !log.contains("still stopping"), "{log}");
+    assert!(log.contains("shutting down") && !log.contains("Shutdown timed out"), "{log}");
 }
 
 /// What `check` says, and its exit code.
@@ -550,7 +591,7 @@ fn check_tells_all_that_is_wrong_at_once_and_makes_nothing() {
     let file = File::new(&format!("clientPort={port}\nadmin.enableServer=false\n{lonely}"));
     fs::create_dir(file.dir.join("data")).unwrap();
     fs::write(file.dir.join("data/myid"), "1").unwrap();
-    assert_says(&check(&file.path()).0, &["server.1: localhost is 127.0.0.1 here, where no other"]);
+    assert_says(&check(&file.path()).0, &["loopback address: localhost (server.1) is 127.0.0.1"]);
 
     let file = File::new(&wrong);
     fs::create_dir(file.dir.join("data")).unwrap();
@@ -559,10 +600,11 @@ fn check_tells_all_that_is_wrong_at_once_and_makes_nothing() {
     assert_says(
         &said,
         &[
-            "Warning: server.1 (127.0.0.1:1) and server.2 (127.0.0.1:1) are both at 127.0.0.1:1",
-            "Warning: server.3: nobody here knows the name no..name",
-            ":3: tickTime=long: not allowed",
-            ":4: syncEnabled=perhaps: not allowed",
+            "Warning: Duplicate member address: server.1 (127.0.0.1:1) and server.2 (127.0.0.1:1) \
+             both resolve to 127.0.0.1:1",
+            "Warning: Unable to resolve hostname no..name (server.3)",
+            ":3: tickTime=long: invalid value",
+            ":4: syncEnabled=perhaps: invalid value",
             "Error: My id 4 not in the peer list",
             "The server would not start: 3 errors.",
         ],
@@ -575,13 +617,14 @@ fn check_and_status_know_whose_a_port_is() {
     let server = Server::start("whose", "");
     server.wait_for("srvr", |answer| answer.contains("Mode: standalone\n"));
     let (said, code) = check(&server.dir.join("zoo.cfg").display().to_string());
-    let works = format!("a server works on the data: process {} (", server.process.id());
+    let works = format!("Data directory in use by process {} (", server.process.id());
     assert_says(&said, &[&works, "The server would start."]);
     assert_eq!(code, Some(0));
 
     let file = File::new(&format!("clientPort={}\nadmin.enableServer=false\n", server.port));
     let (said, code) = check(&file.path());
-    assert_says(&said, &["Error: clientPort: another process has 0.0.0.0:"]);
+    let conflict = format!("Error: Address already in use: 0.0.0.0:{} (clientPort)", server.port);
+    assert_says(&said, &[&conflict]);
     assert_eq!(code, Some(1));
 
     // Who has it is no ZooKeeper server.
@@ -594,8 +637,9 @@ fn check_and_status_know_whose_a_port_is() {
     let asked = std::thread::spawn(move || drop(accepts.accept()));
     let said = String::from_utf8(ironkeeper(&["status", &file.path()], "").stderr).unwrap();
     asked.join().unwrap();
-    let stale = format!("out of date: process {} (servers-", std::process::id());
-    assert_says(&said, &["No server works on", &format!("has the port {port}"), &stale]);
+    let stale = format!("zookeeper_server.pid: process {} (servers-", std::process::id());
+    let conflict = format!("port {port} is in use by another process");
+    assert_says(&said, &["No server is running with dataDir", &conflict, "Stale PID file", &stale]);
 }
 
 #[test]
@@ -615,7 +659,8 @@ fn status_says_who_is_missing_for_a_quorum() {
     loop {
         let output = ironkeeper(&["status", &file], "");
         let said = String::from_utf8(output.stderr).unwrap();
-        let is_told = said.starts_with("It runs, but does not serve: no leader for ");
+        let is_told =
+            said.starts_with("Server is running but not serving requests. No leader for ");
         if is_told && missing.iter().all(|server| said.contains(server)) {
             assert!(output.stdout.ends_with(b"It is probably not running.\n"));
             break;
@@ -658,7 +703,7 @@ fn check_reads_the_data_as_a_start_does_and_leaves_them() {
     fs::write(&file, text.replace(&format!(":{election}\n"), &format!(":{port}\n"))).unwrap();
     let before = files();
     let (said, code) = check(&file.display().to_string());
-    let origin = format!("are from an ensemble of 127.0.0.1:{election}, and the configuration");
+    let origin = format!("is from an ensemble of 127.0.0.1:{election}, but none");
     assert_says(&said, &["has data up to zxid 0x1", &origin]);
     assert_eq!(code, Some(0), "{said}");
     snapshots().iter().for_each(|path| fs::remove_file(path).unwrap());
@@ -673,9 +718,9 @@ fn check_reads_the_data_as_a_start_does_and_leaves_them() {
 #[cfg(feature = "tls")]
 fn check_looks_at_the_files_for_https() {
     for (lines, complaint) in [
-        ("", "there is no key store: set ssl.quorum.keyStore.location"),
-        ("ssl.quorum.keyStore.location=/no/such/file\n", "/no/such/file: it cannot be read"),
-        ("ssl.quorum.keyStore.location=/proc/version\n", "neither PEM nor PKCS12 nor JKS"),
+        ("", "no keystore is configured: set ssl.quorum.keyStore.location"),
+        ("ssl.quorum.keyStore.location=/no/such/file\n", "/no/such/file: cannot read the file"),
+        ("ssl.quorum.keyStore.location=/proc/version\n", "unrecognized keystore format"),
     ] {
         for wanted in ["admin.portUnification", "admin.forceHttps"] {
             let ports = format!("clientPort={}\nadmin.serverPort={}\n", free_port(), free_port());

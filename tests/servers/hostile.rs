@@ -144,7 +144,7 @@ fn what_is_wrong_is_answered_and_said_once() {
     let mut thief = Client::dial(&server);
     thief.send(&handshake(0x1234));
     assert_eq!(thief.frame().map(|frame| frame[4..12] == [0; 8]), Some(true), "no session");
-    assert!(complaints(&server, said)[said].contains("127.0.0.1: incorrect password"));
+    assert!(complaints(&server, said)[said].contains("Incorrect password from 127.0.0.1"));
     assert!(log(&server).chars().all(|c| c == '\n' || !c.is_control()));
 }
 

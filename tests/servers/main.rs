@@ -1,6 +1,7 @@
 //! End-to-end tests with real processes and sockets: the server, its tools and the launch scripts.
 //!
-//! `cargo test --test servers`                              everything that needs no Java
+//! `cargo test --test servers`                              all that needs neither Java nor root
+//! `cargo test --test servers config:: -- --ignored`        needs root or user namespaces
 //! `cargo test --test servers election_live -- --ignored`   elections with Java servers
 //!
 //! All tests share one process, so the name passed to `Server::start` must be unique across these
@@ -12,6 +13,7 @@ mod mutate;
 mod process;
 
 mod cleanup;
+mod command_line;
 mod config;
 mod election_live;
 mod four_letter_words;

@@ -185,6 +185,23 @@ fn a_server_is_started_once_asked_and_stopped() {
     );
 }
 
+/// Health checks read the last line, often with both streams merged.
+#[test]
+fn status_of_a_stopped_server_ends_with_java_s_last_line() {
+    const LAST_LINE: &str = "Error contacting service. It is probably not running.";
+    const EXPLANATION: &str = "No server is running with dataDir";
+    let place = Place::new(&format!("dataDir=DIR/data\nclientPort={}\n", free_port()));
+    let separate = place.server(&["status"]);
+    assert_eq!((separate.out.lines().last(), separate.code), (Some(LAST_LINE), Some(1)));
+    assert!(separate.err.contains(EXPLANATION), "{}", separate.err);
+    assert!(!separate.out.contains(EXPLANATION), "{}", separate.out);
+
+    let mut shell = place.command(Path::new("sh"), &["-c", r#""$0" status 2>&1"#]);
+    let merged = said(shell.arg(bin("zkServer.sh")).output().unwrap());
+    assert_eq!((merged.out.lines().last(), merged.code), (Some(LAST_LINE), Some(1)));
+    assert!(merged.out.contains(EXPLANATION), "{}", merged.out);
+}
+
 #[test]
 fn a_full_log_of_a_server_in_the_background_makes_room() {
     let config =

@@ -46,7 +46,7 @@ fn a_connection_that_fails_is_explained() {
     let said = ironkeeper(&["cli", "-server", NOWHERE, "ls", "/"]).output().unwrap();
     let said = String::from_utf8(said.stderr).unwrap();
     let (why, failure) = said.split_once('\n').unwrap();
-    assert!(why.starts_with("127.0.0.1:1: nobody listens there; start the server"), "{said}");
+    assert!(why.starts_with("127.0.0.1:1: Connection refused. Start the server"), "{said}");
     assert_eq!(failure, "KeeperErrorCode = ConnectionLoss for /\n");
 }
 

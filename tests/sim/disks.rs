@@ -31,13 +31,13 @@ const TIMEOUT: Time = 40 * SECOND;
 const RESYNC_TIMEOUT: Time = 4 * SECOND;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Loss {
+pub enum DiskLoss {
     /// A minority of the voters get older or empty disks.
-    Few,
+    Minority,
     /// One voter gets a disk from another ensemble while the others keep serving.
-    Stranger,
+    Foreign,
     /// A majority of the voters get older or empty disks.
-    Most,
+    Majority,
 }
 
 /// The data that must survive even after a quorum has lost data.
@@ -79,7 +79,7 @@ impl World {
     }
 
     /// Replaces the disks of a minority. No quorum loses data, so all the usual checks still apply.
-    pub fn lose_few(&mut self, copies: &[MemDisk]) {
+    pub fn replace_minority(&mut self, copies: &[MemDisk]) {
         self.quiesce();
         (self.busy, self.chaos) = (true, true);
         let count = self.rng.range(1, (self.knobs.voters as u64 - 1) / 2);
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// Replaces disks in a way that may make a quorum lose acknowledged data.
-    pub fn lose_memory(&mut self, loss: Loss, copies: &[MemDisk]) {
+    pub fn replace_with_data_loss(&mut self, loss: DiskLoss, copies: &[MemDisk]) {
         self.quiesce();
         self.check_no_alarm();
         self.checks.memory_lost = true;
@@ -102,7 +102,7 @@ impl World {
         settings.for_each(|settings| settings.log_backlog = LOG_BACKLOG);
         let before = self.checks.acked_records().count();
         let (mut required, mut late) = match loss {
-            Loss::Stranger => self.install_foreign_disk(),
+            DiskLoss::Foreign => self.install_foreign_disk(),
             _ => self.replace_majority(copies),
         };
         let stopped: Vec<(usize, Znodes, i64)> = (0..self.servers.len())
@@ -111,7 +111,7 @@ impl World {
             .map(|(s, tree)| (s, permanent_znodes(&tree), tree.last_zxid()))
             .collect();
         self.busy = true;
-        if loss == Loss::Most && self.waits_without_intact_quorum() {
+        if loss == DiskLoss::Majority && self.waits_without_intact_quorum() {
             late.drain(..).for_each(|s| self.start(s));
             self.recover_if_needed();
         }

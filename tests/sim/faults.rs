@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, Unsynced};
 
 use super::clients::Client;
-use super::disks::Loss;
+use super::disks::DiskLoss;
 use super::knobs::Fault;
 use super::server::{Process, Server};
 use super::trace::{self, trace};
@@ -138,8 +138,8 @@ impl World {
         self.all_well();
         match loss {
             None => {}
-            Some(Loss::Few) => self.lose_few(&copies),
-            Some(loss) => return self.lose_memory(loss, &copies),
+            Some(DiskLoss::Minority) => self.replace_minority(&copies),
+            Some(loss) => return self.replace_with_data_loss(loss, &copies),
         }
         if self.knobs.final_blackout {
             trace!(self.now, "everybody loses power; a quorum comes back");

@@ -2,7 +2,7 @@
 //! ("swarm testing": each history has some kinds of fault and lacks others).
 
 use super::damage::{DAMAGES, Damage};
-use super::disks::Loss;
+use super::disks::DiskLoss;
 use super::rng::Rng;
 use ironkeeper::pipeline::throttle::LOG_BACKLOG;
 use ironkeeper::quorum::leader::{LAST_COUNTER, SyncLimits};
@@ -107,7 +107,7 @@ pub struct Knobs {
     /// Configuration files say at first where clients connect, the members' lines do not.
     pub static_client_port: bool,
     /// Disks are replaced.
-    pub loss: Option<Loss>,
+    pub loss: Option<DiskLoss>,
     /// The kinds of file damage that occur.
     pub damages: Vec<Damage>,
 }
@@ -165,10 +165,10 @@ impl Knobs {
 
     /// For a history in which disks are replaced: what could not be told from that does not happen.
     pub fn draw_loss(&mut self, rng: &mut Rng) {
-        self.loss = Some(rng.pick(&[Loss::Few, Loss::Stranger, Loss::Most]));
+        self.loss = Some(rng.pick(&[DiskLoss::Minority, DiskLoss::Foreign, DiskLoss::Majority]));
         // Who comes while nobody leads is judged by its epoch alone, and may win with data that a
         // majority has forgotten. With an election several times a second somebody always would.
-        if self.loss != Some(Loss::Few) {
+        if self.loss != Some(DiskLoss::Minority) {
             self.last_counter = LAST_COUNTER;
         }
         (self.reconfig, self.spares, self.voters) = (false, 0, self.voters.max(3));

@@ -195,7 +195,7 @@ fn what_follows_the_log_far_behind_its_end_is_seen_through_a_hole() {
     assert_eq!(recovered(&dir).unwrap().last_zxid, last, "zeros that were written are padding");
     log.write_at(b"x", (200 << 20) + 5000).unwrap();
     let error = recovered(&dir).unwrap_err().to_string();
-    assert!(error.contains("too much follows it for the last write"), "{error}");
+    assert!(error.contains("too much data to be a torn write"), "{error}");
 }
 
 /// Past the system's cache, where that can be; a learner reads it through the cache meanwhile.

@@ -1,7 +1,7 @@
 //! Parsers of zoo.cfg, dynamic configuration, JAAS files, quotas and paths. A membership or quota
 //! that parses must survive a round trip through its text form.
 
-use ironkeeper::config::{Draft, QuorumConfig, ServerSpec, Surroundings, properties, table};
+use ironkeeper::config::{CompanionFiles, Draft, QuorumConfig, ServerSpec, properties, table};
 use ironkeeper::tree::StatsTrack;
 use ironkeeper::wire::path;
 
@@ -10,7 +10,7 @@ use crate::golden;
 pub fn run(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let _ = properties::parse(&properties::latin1(bytes));
-    let companion_files = Surroundings {
+    let companion_files = CompanionFiles {
         dynamic: Some(bytes.to_vec()),
         next_dynamic: Some(bytes.to_vec()),
         my_id: Some(text.clone().into_owned()),

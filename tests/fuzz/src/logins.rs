@@ -8,10 +8,10 @@ use ironkeeper::auth::digest_md5::{self, Answer, Service};
 use ironkeeper::auth::kerberos::Names;
 use ironkeeper::auth::kerberos::mechanism::{Acceptor, Context, Initiator, Step};
 use ironkeeper::tls::certificate::Certificate;
+use ironkeeper::tls::crl::Crl;
 use ironkeeper::tls::host;
 use ironkeeper::tls::key_store::KeyStore;
 use ironkeeper::tls::ocsp::Subject;
-use ironkeeper::tls::revoked_list::RevokedList;
 use ironkeeper::tls::signatures::Signatures;
 
 use crate::golden::{self, golden};
@@ -65,7 +65,7 @@ pub fn run(bytes: &[u8]) {
 fn check_revocation(bytes: &[u8]) {
     const NOW: i64 = 2_000_000_000;
     let [ca, revoked] = [&CA, &REVOKED].map(|der| Certificate::read(der).unwrap());
-    if let Ok(list) = RevokedList::read(bytes, &ca, &SIGNATURES) {
+    if let Ok(list) = Crl::read(bytes, &ca, &SIGNATURES) {
         assert_ne!(list.is_revoked(&revoked, NOW), Ok(false));
     }
     let subject = Subject::new(&revoked, &ca);

@@ -374,7 +374,7 @@ def test_the_admin_port_is_in_use(lab, quorum_kind):
     if quorum_kind == zk.JAVA:
         return
     second = lab.server(quorum_kind, config).start()
-    second.wait_logged("cannot listen for HTTP commands")
+    second.wait_logged("for AdminServer requests: ")
     tree.must(tree.client(second), wire.CREATE, create("/served", b""))
     first.stop()
     wait_for_http(second)

@@ -126,7 +126,7 @@ def test_a_certificate_that_expires_soon(lab, kind, authority):
     ((_, labels, timestamp),) = zk.wait_for("the certificate expiry metric", expiry)
     days = (timestamp - time.time()) / 86400
     assert (labels, 11 < days <= 12) == ({"key": "ssl.keyStore.location"}, True)
-    warning = re.compile("ends in 1[12] days")
+    warning = re.compile("expires in 1[12] days")
     wait_for_http(server)
     zk.wait_for("the alert", lambda: warning.search(alerts(server)))
     assert "CN=ending" in alerts(server)
@@ -162,9 +162,13 @@ def test_slow_and_full_disks(lab, kind):
 
     for name in ("failed_snapshots", "slow_fsyncs_total"):
         zk.wait_for(f"{name} to increase", lambda name=name: counted(name))
-    zk.wait_for("the snapshot alert", lambda: "no snapshot could be written to" in alerts(server))
-    zk.wait_for("slow syncs on the page", lambda: "was slow of late" in alerts(server))
-    for text in ("no snapshot", "fsync-ing the write ahead log", "has room for"):
+    zk.wait_for("the snapshot alert", lambda: "Snapshots are failing" in alerts(server))
+    zk.wait_for("slow syncs on the page", lambda: "Slow fsync" in alerts(server))
+    for text in (
+        "Exception occurred when taking the snapshot",
+        "fsync-ing the write ahead log",
+        "Low disk space",
+    ):
         server.wait_logged(text)
 
 

@@ -46,32 +46,42 @@ def wait_for_status(page, headline, *states):
     zk.wait_for(f"the page to show {headline!r} and {states}", seen, 20, every=0.1)
 
 
+def with_leader(count):
+    """Matches the headline of a leader or a follower while `count` of 3 servers are up."""
+    servers = f"{count} of 3 servers"
+    return rf"^(Leader: {servers} in sync|{servers} reachable; server \d is the leader)"
+
+
 def test_the_status_page_tracks_failures_and_restarts(lab, page):
     ensemble = lab.ensemble([zk.OURS] * 3, CONFIG)
     for server in ensemble:
         server.config |= zk.with_http()
     ensemble.start_led_by_last()
     open_page(page, ensemble[3])
-    wait_for_status(page, "^3 of 3 servers; this one leads$", "follows", "follows", "leads")
+    wait_for_status(page, "^Leader: 3 of 3 servers in sync$", "follower", "follower", "leader")
     for width in (1100, 360):
         page.resize(width)
         assert not page.evaluate(TOO_WIDE), width
     ensemble[1].kill()
     wait_for_status(
-        page, "^2 of 3 .* None of them may fail now$", "unreachable", "follows", "leads"
+        page,
+        "^Leader: 2 of 3 .* One more failure can lose the quorum$",
+        "unreachable",
+        "follower",
+        "leader",
     )
     alert = page.evaluate("document.querySelector('#troubles').textContent")
-    assert re.match(r"cannot be reached from here: server 1 \(.*, where nobody listens", alert)
+    assert re.match(r"Unreachable voters: server 1 \(.*: connection refused", alert)
     ensemble[2].kill()
     unreachable = ["unreachable"] * 2
-    wait_for_status(page, "^No leader: 1 of 3 servers in reach$", *unreachable, "looking")
+    wait_for_status(page, "^No leader: 1 of 3 servers reachable$", *unreachable, "looking")
     ensemble[1].start(wait=False)
     ensemble[2].start(wait=False)
-    wait_for_status(page, "^3 of 3 servers.* leads$")
+    wait_for_status(page, with_leader(3) + "$")
     ensemble[3].kill()
-    wait_for_status(page, "^This server has not answered since ")
+    wait_for_status(page, "^No response from this server since ")
     open_page(page, ensemble[1])
-    wait_for_status(page, "^2 of 3 servers.* leads")
+    wait_for_status(page, with_leader(2))
     assert_no_browser_errors(page)
 
 
@@ -175,7 +185,7 @@ def test_the_znode_browser(lab, page):
     wait_until(
         "the link to the znode browser", "document.getElementById('browse')?.hidden === false"
     )
-    follow("Look into the nodes")
+    follow("Browse znodes")
     wait_until("the root", "document.title === '/'")
     follow("<i>node")
     wait_for_znode("<i>node")
@@ -191,7 +201,7 @@ def test_the_znode_browser(lab, page):
     follow("bob")
     wait_for_znode("bob")
     wait_until(
-        "a refusal", "document.getElementById('problem').textContent.includes('may not read')"
+        "a refusal", "document.getElementById('problem').textContent.includes('Permission denied')"
     )
     follow("Log in")
     for text in ("bob", "sécret"):

@@ -179,7 +179,7 @@ def test_who_is_not_supported_any_more_counts_it(lab, each_kind):
     lost.config["server.3"] = f"{host}:{zk.free_port()}:{rest}"
     for server in (lost, leader):
         server.start(wait=False)
-    ours, java = "no quorum supports us any more", "Timeout while waiting for epoch"
+    ours, java = "lost the support of a quorum", "Timeout while waiting for epoch"
     says = ours if each_kind == zk.OURS else java
     zk.wait_for("it to give up", lambda: says in leader.log.read_text())
     other.start(wait=False)

@@ -27,7 +27,7 @@ def test_every_line_of_a_flood_is_logged_or_counted(server, stops):
         connection.socket.close()
     for _ in range(5):
         tree.client(server).socket.close()
-    other = "the client closed the connection"
+    other = "it probably closed the socket"
     zk.wait_for("other messages", lambda: server.log.read_text().count(other) >= 5)
     if stops:
         server.stop()
@@ -35,7 +35,7 @@ def test_every_line_of_a_flood_is_logged_or_counted(server, stops):
     def counts():
         log = server.log.read_text()
         reports = re.findall(r"Log rate limit: suppressed (\d+) similar", log)
-        return log.count("Refusing session request"), sum(map(int, reports))
+        return log.count("Refusing session("), sum(map(int, reports))
 
     zk.wait_for("the report of suppressed lines", lambda: sum(counts()) == ATTEMPTS)
     assert BURST <= counts()[0] < 1.5 * BURST

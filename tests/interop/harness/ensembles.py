@@ -80,14 +80,16 @@ def assert_one_tree(ensemble, at_least=()):
             assert known.setdefault(zxid, digest) == digest, f"digests at {zxid:#x} differ"
 
 
-def said(ensemble, *texts):
-    """Waits until one of the servers has written one of the texts."""
+def said(ensemble, text, java=None):
+    """Waits until one of the servers has logged `text`, or a Java server has logged `java`.
 
-    def found():
-        logs = "".join(server.log.read_text() for server in ensemble)
-        return any(text in logs for text in texts)
+    Our messages often start with Java's phrase, so `java` must not count in our logs."""
 
-    zk.wait_for(f"a log to say {texts}", found)
+    def has_logged(server):
+        log = server.log.read_text()
+        return text in log or (server.kind != zk.OURS and java is not None and java in log)
+
+    zk.wait_for(f"a log to say {text!r} (Java: {java!r})", lambda: any(map(has_logged, ensemble)))
 
 
 def wait_leader_among(servers, deadline=40):

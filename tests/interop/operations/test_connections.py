@@ -32,7 +32,7 @@ def requires_tls(lab, kind, authority):
     [
         (no_quorum, "has no quorum"),
         (too_many_connections, "maxClientCnxns"),
-        (requires_tls, "wants TLS"),
+        (requires_tls, "requires TLS"),
     ],
 )
 def test_connection_failures_are_explained(lab, server_kind, authority, failure_mode, reason):
@@ -56,7 +56,7 @@ def test_the_shell_connects_over_tls(lab, server_kind, authority, shell_tls, tmp
     result = run(our_shell(), f"localhost:{server.secure_port}", "whoami")
     assert "x509: CN=" in result.stdout, result
     plain = run(our_shell(), f"localhost:{server.port}", "ls", "/")
-    assert "the port takes plain text" in plain.stderr
+    assert "Port does not use TLS" in plain.stderr
     # The configuration file takes precedence over system properties.
     (tmp_path / "client.cfg").write_text("zookeeper.client.secure=false\n")
     args = ("-client-configuration", str(tmp_path / "client.cfg"), "ls", "/")
@@ -87,7 +87,8 @@ def test_the_shell_authenticates_with_sasl(lab, server_kind, monkeypatch, tmp_pa
 
     assert "sasl: bob" in who_am_i("bobsecret").stdout
     refused = who_am_i("guess")
-    assert "user bob is refused; check the password in section Client of" in refused.stderr
+    advice = "SASL authentication failed for user bob. Check the password in section Client of"
+    assert advice in refused.stderr
     assert refused.returncode == 1 and "guess" not in refused.stderr
 
 

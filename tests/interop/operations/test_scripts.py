@@ -36,7 +36,7 @@ def status(server):
     said = script(server, "status")
     found = re.search(
         r"^Client port found: (\d+)\. Client address: (\S+)\. Client SSL: false\.\n"
-        r"(Mode: (\w+)|Error contacting service\. It is probably not running\.\n.+)\n\Z",
+        r"(Mode: (\w+)|.+\nError contacting service\. It is probably not running\.)\n\Z",
         said,
         re.MULTILINE,
     )
@@ -162,12 +162,12 @@ def test_check_of_a_java_server_before_it_moves(lab):
     client.stop()
     client.close()
     said = script(java, "check")
-    assert f"a server works on the data: process {java.process.pid} (java)\n" in said
+    assert f"Data directory in use by process {java.process.pid} (java)\n" in said
     assert said.endswith("The server would start.\n")
     java.stop()
     files = {file: file.read_bytes() for file in java.version_2.iterdir()}
     said = script(java, "check")
-    assert "has data up to zxid 0x" in said and "25 nodes\n" in said
+    assert "has data up to zxid 0x" in said and "25 znodes\n" in said
     assert files == {file: file.read_bytes() for file in java.version_2.iterdir()}
     for file in java.version_2.glob("snapshot.*"):
         file.unlink()
@@ -185,5 +185,5 @@ def test_check_says_which_certificates_end(lab, authority, tmp_path):
     for days, file in files.items():
         server.config["ssl.keyStore.location"] = file
         said = script(server, "check")
-        assert ("the certificate of CN=for-3-days ends in " in said) == (days == 3), said
+        assert ("Certificate expires soon: CN=for-3-days expires in " in said) == (days == 3), said
         assert said.endswith("The server would start.\n")

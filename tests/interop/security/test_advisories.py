@@ -170,6 +170,6 @@ def test_hostnames_are_verified_in_fips_mode(lab, authority):
     ensemble = lab.ensemble([zk.OURS] * 3, config)
     ensemble[3].config |= stores(authority, "elsewhere", **checks)
     ensemble.start(wait=False)
-    said(ensemble, "the certificate that it shows is not for", "Failed to verify")
+    said(ensemble, "the peer's certificate does not match")
     ensemble[1].wait_serving()
     assert ensemble[3].mode() is None

@@ -62,17 +62,19 @@ def test_reverse_dns_must_be_forward_confirmed(ensemble, authority, names):
     """Server 3 has the certificate of server 1, and a PTR record with that server's name."""
     names.names[ensemble[3].host] = "zk1.test"
     ensemble[3].config |= stores(authority, "zk1.test")
-    assert_third_is_rejected(ensemble, f"DNS has no name for {ensemble[3].host} that leads back")
+    assert_third_is_rejected(
+        ensemble, f"{ensemble[3].host} has no forward-confirmed reverse DNS name"
+    )
 
 
 def test_a_certificate_for_another_name(ensemble, authority):
     ensemble[3].config |= stores(authority, "zk1.test")
-    assert_third_is_rejected(ensemble, "nor for zk3.test, as DNS calls")
+    assert_third_is_rejected(ensemble, "does not match zk3.test, the reverse DNS name of")
 
 
 def test_reverse_lookups_disabled(ensemble):
     ensemble[3].config[SETTING] = "false"
-    assert_third_is_rejected(ensemble, f"{SETTING}=true takes the name")
+    assert_third_is_rejected(ensemble, f"{SETTING}=true to also accept the DNS name")
 
 
 def test_a_name_in_the_configuration_is_not_replaced(ensemble, names):
@@ -83,7 +85,7 @@ def test_a_name_in_the_configuration_is_not_replaced(ensemble, names):
         key, host, alias = f"server.{number}", ensemble[number].host, f"alias{number}.test"
         names.addresses[alias] = host
         lines[key] = lines[key].replace(host, alias, 1)
-    assert_third_is_rejected(ensemble, "is not for the host that was looked for")
+    assert_third_is_rejected(ensemble, "does not match the configured host")
 
 
 @pytest.mark.parametrize("how", ["unresponsive", "gone"])
@@ -101,7 +103,7 @@ def test_name_servers_fail(ensemble, quorum_kind, names, how):
     ensemble.leader().kill()
     others = [server for server in ensemble if server.alive]
     put(synced(wait_leader_among(others, 20)), "/without")
-    said(others, "whose last name is used")
+    said(others, "Using the last known name")
 
 
 def test_dual_stack_ports(ensemble):
@@ -124,8 +126,8 @@ def test_a_host_that_is_not_a_member(ensemble, quorum_kind, authority, network, 
     plain = socket.create_connection((server.host, election_port(server)), 20)
     with client_tls.context(authority, name).wrap_socket(plain, server_hostname="zk1.test"):
         pass
-    said([server], f"connection from {network.client.ip} closed")
-    assert ("the certificate that it shows is not for" in server.log.read_text()) == (not setting)
+    said([server], f"connection from {network.client.ip}: ")
+    assert ("the peer's certificate does not match" in server.log.read_text()) == (not setting)
 
 
 @pytest.mark.parametrize("setting", [None, "true"])
@@ -159,5 +161,5 @@ def test_the_shell(lab, kind, authority, monkeypatch):
         monkeypatch.setenv("CLIENT_JVMFLAGS", system_properties(lines))
         return run(our_shell(), f"127.0.0.1:{port}", "-timeout", "6000", "ls", "/")
 
-    assert "its certificate is not for 127.0.0.1" in ls({}).stderr
+    assert "the certificate does not match 127.0.0.1" in ls({}).stderr
     assert "[zookeeper]" in ls({"ssl.allowReverseDnsLookup": "true"}).stdout

@@ -153,7 +153,11 @@ def test_servers(lab, quorum_kind, realm, java):
     put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/b")
     ensemble[3].flags = flags(realm, files[1])
     ensemble[3].start(wait=False)
-    said(ensemble, f"the host of {outsider} is in no server.N line", "is not authorized to connect")
+    said(
+        ensemble,
+        f"the host of {outsider} is not in any server.N line",
+        "is not authorized to connect",
+    )
     assert ensemble[3].mode() is None
     ensemble[3].kill()
     ensemble[3].flags = flags(realm, files[0])
@@ -172,7 +176,7 @@ def test_a_principal_without_a_host_is_rejected(lab, quorum_kind, realm):
         file.write_text(section("QuorumServer", keytab, member) + learner)
         server.flags = flags(realm, file)
     ensemble.start(wait=False)
-    said(ensemble, f"the host of {eve} is in no server.N line", "is not authorized to connect")
+    said(ensemble, f"the host of {eve} is not in any server.N line", "is not authorized to connect")
     ensemble[1].wait_serving()
     assert ensemble[3].mode() is None
 

@@ -8,11 +8,11 @@ from harness.quorum_sasl import ALL, STEPS, jaas_flags
 
 # The log messages of IronKeeper and of Java for a rejected peer.
 NOT_AUTHENTICATED = (
-    "it does not log in by SASL, as quorum.auth.serverRequireSasl=true",
+    "the peer did not use SASL, which quorum.auth.serverRequireSasl=true",
     "not trying to authenticate",
 )
 WRONG_PASSWORD = (
-    'user "zk" is unknown, or has another password',
+    'unknown user or wrong password for "zk"',
     "digest response format violation",
 )
 

@@ -76,10 +76,14 @@ def test_untrusted_peers_are_rejected(lab, quorum_kind, authority):
     """The others log the reason and continue without the peer."""
     other = CertificateAuthority(lab.directory)
     wrong = {
-        "plain": (PLAIN, "it does not speak TLS, as sslQuorum=true wants", "Blocked insecure"),
+        "plain": (
+            PLAIN,
+            "the peer did not use TLS, which sslQuorum=true requires",
+            "Blocked insecure",
+        ),
         "untrusted": (
             stores(other) | {"ssl.quorum.trustStore.location": authority.pem},
-            "no TLS: invalid peer certificate",
+            "TLS handshake failed: invalid peer certificate",
             "Socket is closed",
         ),
     }
@@ -109,7 +113,7 @@ def test_hostname_verification(lab, quorum_kind, authority):
     ensemble[3].config |= stores(authority, "elsewhere", **checks)
     for server in ensemble:
         server.start(wait=False)
-    said(ensemble, "the certificate that it shows is not for", "Failed to verify")
+    said(ensemble, "the peer's certificate does not match", "Failed to verify")
     ensemble[1].wait_serving()
     put(synced(ensemble[1]), "/a")
     assert ensemble[3].mode() is None
@@ -188,4 +192,4 @@ def swap_symlink(link, target):
 
 def reload_fails(server, election, authority):
     presented_name(election, authority)
-    return "until they are right, those of before are used" in server.log.read_text()
+    return "Failed to reload the keystore or truststore" in server.log.read_text()

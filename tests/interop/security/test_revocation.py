@@ -196,7 +196,7 @@ def test_later_revocations_take_effect(lab, kind, ca, responder):
     assert four_letter_word(server.secure_port, context(ca, "asked"))
     current["status"] = "revoked"
     assert not four_letter_word(server.secure_port, context(ca, "asked"))
-    reason = f"the certificate of CN=asked is revoked, says {responder.url('asked')}"
+    reason = f"Certificate has been revoked: CN=asked, according to {responder.url('asked')}"
     said([server], reason, "Certificate has been revoked")
     certificate = issue_with_crl(ca, "listed", responder.url("list"))
     responder.crls["list"] = build_crl(ca).public_bytes(Encoding.DER)
@@ -270,8 +270,9 @@ def test_shells(lab, kind, ca, responder):
     assert "[zookeeper]" in seen["good"].stdout, seen
     assert "[zookeeper]" not in seen["revoked"].stdout
     if kind == zk.OURS:
-        assert f"certificate of CN=revoked is revoked, says {responder.url('revoked')}" in (
-            seen["revoked"].stderr
+        assert (
+            f"Certificate has been revoked: CN=revoked, according to {responder.url('revoked')}"
+            in (seen["revoked"].stderr)
         )
 
 
@@ -308,7 +309,11 @@ def test_ensembles(lab, quorum_kind, ca, responder, method):
     ensemble[3].config |= stores(ca, "revoked")
     for server in ensemble:
         server.start(wait=False)
-    said(ensemble, "the certificate of CN=revoked is revoked, says", "Certificate has been revoked")
+    said(
+        ensemble,
+        "Certificate has been revoked: CN=revoked, according to",
+        "Certificate has been revoked",
+    )
     ensemble[1].wait_serving()
     put(synced(ensemble[1]), "/a")
     assert ensemble[3].mode() is None

@@ -133,9 +133,9 @@ def test_certificate_expiry_is_logged(lab, kind, authority):
     key.write_text(private.read_text() + pem.read_text())
     lines = {"ssl__keyStore__location": key, "ssl__trustStore__location": trust}
     server = serve(lab, kind, authority, key="key-pem", trust="trust-pem", **lines)
-    warning = re.compile("the certificate of CN=short-lived ends in [45] days")
+    warning = re.compile("Certificate expires soon: CN=short-lived expires in [45] days")
     zk.wait_for("the expiry warning", lambda: warning.search(server.log.read_text()))
-    server.wait_logged("the certificate of CN=old-one has ended. It is believed")
+    server.wait_logged("Expired certificate in the truststore: CN=old-one")
 
 
 def test_an_expired_server_certificate_is_logged_without_negative_days(lab, kind, authority):
@@ -207,14 +207,16 @@ def test_refused_settings(lab, kind, authority):
         "keyStore.location is not set": {"ssl.keyStore.location": None},
         "trustStore.location is not set": {"ssl.trustStore.location": None},
         "the password is wrong": {"ssl.keyStore.password": "another-secret"},
-        "cannot be read": {"ssl.keyStore.location": "/no/such/file"},
-        "neither PEM nor PKCS12": {"ssl.keyStore.location": lab.directory / "other"},
+        "cannot read the file": {"ssl.keyStore.location": "/no/such/file"},
+        "unrecognized keystore format": {"ssl.keyStore.location": lab.directory / "other"},
         "no private key": {"ssl.keyStore.location": pem},
         "no certificate for its private key": {"ssl.keyStore.location": private},
         "keytool -importkeystore -srckeystore k.bcfks": {"ssl.keyStore.location": "k.bcfks"},
-        "there are only TLSv1.2": {"ssl.enabledProtocols": "TLSv1.1"},
-        "none of them is known; allowed: TLS_AES_256": {"ssl.ciphersuites": "TLS_RSA_WITH_NULL"},
-        "allowed: 'need'": {"ssl.clientAuth": "perhaps"},
+        "only TLSv1.2 and TLSv1.3 are supported": {"ssl.enabledProtocols": "TLSv1.1"},
+        "no supported cipher suite; supported: TLS_AES_256": {
+            "ssl.ciphersuites": "TLS_RSA_WITH_NULL"
+        },
+        "expected 'need'": {"ssl.clientAuth": "perhaps"},
     }
     for reason, lines in wrong.items():
         config = {"secureClientPort": zk.free_port()} | settings(authority) | lines

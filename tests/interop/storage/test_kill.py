@@ -107,7 +107,10 @@ def test_java_s_log_ends_in_the_middle_of_a_record(lab, kind, size):
         # More than Java's buffer: one in four lives would do. Small ones are cut by chance.
         said = server.log.read_text()
         # Of a whole transaction only its end mark may be missing: that one is kept.
-        assert "Last transaction was partial" in said or "writing the end mark" in said
+        assert (
+            "Last transaction was partial" in said
+            or "Restoring a missing end-of-record marker" in said
+        )
 
 
 def flood(server, first, count, data):

@@ -85,7 +85,7 @@ def test_no_acknowledged_write_is_lost(lab, fault, position, order):
     else:
         for server in (victim, partner) if order == "corrupt-first" else (partner, victim):
             launch(server)
-        wait_logged(partner, "election link to server 3 is up")
+        wait_logged(partner, "Election connection established with server 3")
         assert_idle_for([victim, partner], 1)  # An election is final after 200 ms.
         launch(complete)
     assert_all_serve(ensemble, paths)

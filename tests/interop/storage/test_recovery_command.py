@@ -76,7 +76,7 @@ def test_corruption_that_a_snapshot_covers_loses_no_data(lab):
     paths += write([server], "late")
     kill(*ensemble)
     corruption.flip_bit(old_log, corruption.records(old_log)[3][0] + 36)
-    assert "Damage" in recover(server)
+    assert "Corruption" in recover(server)
     assert paths_on(server.start()) == set(paths)
 
 

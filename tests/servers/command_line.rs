@@ -1,10 +1,8 @@
 //! The command line of the `ironkeeper` program: help, option spellings, usage errors and the
 //! benchmark. Also runs the example in the documentation of `ironkeeper::client`.
 
-#[path = "../src/client/example.rs"]
+#[path = "../../src/client/example.rs"]
 mod example;
-#[path = "process/port.rs"]
-mod port;
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -14,6 +12,8 @@ use std::{fs, io};
 
 use ironkeeper::client::Client;
 use ironkeeper::client::conn::{Connection, Hello, greet};
+
+use crate::process::free_port;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ironkeeper");
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -101,7 +101,7 @@ struct Server {
 
 impl Server {
     fn start(name: &str) -> Self {
-        let (sandbox, port) = (Sandbox::new(name), port::free_port());
+        let (sandbox, port) = (Sandbox::new(name), free_port());
         let config = format!(
             "dataDir=data\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n"
         );
