@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crossbeam_channel::bounded;
+use crossbeam_channel::{RecvTimeoutError, bounded};
 
 use crate::base::mailbox::Sender;
 use crate::replica::{Event, Inspection, Replica, Restoration, RoleReport, SnapshotFor};
@@ -61,14 +61,23 @@ impl Status {
         &self,
         query: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Option<T> {
+        self.try_inspect(INSPECT_TIMEOUT, query).ok()
+    }
+
+    fn try_inspect<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        query: impl FnOnce(&Replica) -> T + Send + 'static,
+    ) -> Result<T, RecvTimeoutError> {
         let (sender, receiver) = bounded(1);
         let start = Instant::now();
         let query = Inspection(Box::new(move |node| {
             // The caller may have timed out.
             let _ = sender.send(query(node));
         }));
-        self.events.send_timeout(Event::Inspect(query), INSPECT_TIMEOUT).ok()?;
-        receiver.recv_timeout(INSPECT_TIMEOUT.saturating_sub(start.elapsed())).ok()
+        // A failed send drops `sender`, which disconnects the channel.
+        let _ = self.events.send_timeout(Event::Inspect(query), timeout);
+        receiver.recv_timeout(timeout.saturating_sub(start.elapsed()))
     }
 
     /// Takes a snapshot of the committed state, and blocks until it is on disk or has failed.
@@ -117,7 +126,7 @@ mod tests {
     fn inspect_returns_at_once_if_the_commit_thread_has_exited() {
         let (events, mut received) = events();
         let status = Status::new(events, Instant::now());
-        let start = Instant::now();
+        let inspect = || status.try_inspect(Duration::from_secs(60), |_| 1);
         std::thread::scope(|scope| {
             // Receives the query and drops it without a reply.
             scope.spawn(|| {
@@ -125,11 +134,10 @@ mod tests {
                     std::thread::yield_now();
                 }
             });
-            assert_eq!(status.inspect(|_| 1), None);
+            assert_eq!(inspect(), Err(RecvTimeoutError::Disconnected));
         });
         drop(received);
-        assert_eq!(status.inspect(|_| 1), None);
-        assert!(start.elapsed() < INSPECT_TIMEOUT, "{:?}", start.elapsed());
+        assert_eq!(inspect(), Err(RecvTimeoutError::Disconnected));
     }
 
     #[test]

@@ -319,10 +319,11 @@ fn one_server_that_serves_is_enough() {
 #[test]
 fn who_ends_while_connecting_does_not_wait() {
     let (listener, client, events) = connected();
-    let (_silent, _) = Peer::accept(&listener);
-    let begun = Instant::now();
+    let (mut silent, _) = Peer::accept(&listener);
     client.close();
-    assert!(begun.elapsed() < PATIENCE);
+    // Had `close` waited for the connection attempt, its socket would be closed by now.
+    silent.0.set_nonblocking(true).unwrap();
+    assert_eq!(silent.0.read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
     assert_eq!(next_state(&events), KeeperState::Closed);
 }
 

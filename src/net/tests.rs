@@ -604,17 +604,25 @@ fn the_request_throttler_refuses_who_has_waited_and_nobody_else() {
 
 #[test]
 fn the_request_throttler_lets_the_next_request_in_when_one_is_answered() {
-    let limits = RequestLimits { throttle_max_requests: 1, ..RequestLimits::default() };
+    let limits = RequestLimits {
+        throttle_max_requests: 1,
+        throttle_stall_time_ms: 3_600_000,
+        ..RequestLimits::default()
+    };
     let server = server(Options { io_threads: 1, limits, ..Options::default() });
     let (mut client, _) = server.client(1);
-    let begin = Instant::now();
-    (0..100).for_each(|xid| client.request(xid, code::SET_DATA, &[]));
-    for _ in 0..100 {
-        let answer = reply_to(&server.request(), 1);
+    (0..10).for_each(|xid| client.request(xid, code::SET_DATA, &[]));
+    for xid in 0..10 {
+        let request = server.request();
+        assert_eq!(request.xid, xid);
+        // With no session touch pending, only the reply can wake the I/O thread.
+        wait_until("the touch is sent", || {
+            let worker = server.net().clients().workers[0].lock().unwrap();
+            worker.as_ref().unwrap().clients.touched.is_empty()
+        });
         // For the thread itself to deliver.
-        server.net().clients().post(0, Mail::Commit(answer));
+        server.net().clients().post(0, Mail::Commit(reply_to(&request, 1)));
     }
-    assert!(begin.elapsed() < Duration::from_secs(3), "each waited for a timer");
 }
 
 /// More connections have something than can be read at a time.
