@@ -1,6 +1,6 @@
 //! Released public paths whose items have moved or been renamed. Each module here is re-exported,
 //! hidden, from the module that had the names. Code in this crate uses the current paths.
-//! `tests/released_api.rs` lists every path that must keep compiling.
+//! `tests/documents/released_api.rs` lists every path that must keep compiling.
 
 pub mod root {
     pub use crate::auth::kerberos::{libgssapi as gssapi, login as kerberos};
@@ -137,6 +137,11 @@ pub mod log_reader {
 
 pub mod login {
     pub use crate::auth::kerberos::login::apply_system_properties as heed_flags;
+    use crate::auth::sasl::Method;
+
+    pub fn accept(keys: &crate::config::KerberosKeys) -> Result<Method, String> {
+        crate::auth::kerberos::login::acceptor(keys).map(Method::Kerberos)
+    }
 }
 
 pub mod mailbox {

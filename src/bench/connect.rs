@@ -2,40 +2,16 @@
 
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::options::Options;
 use crate::client::conn::{Connection, Hello};
-use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
-use crate::tls;
 use crate::transport::stream::Stream;
 
 /// The timeout of each step of opening a session.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Sessions opened concurrently. This is below Java's listen backlog of 50.
 pub const BATCH_SIZE: usize = 40;
-
-/// Builds a TLS client from two PEM files: its key and certificate, and the trust_store CAs.
-pub fn tls_client(key_store: &str, trust_store: &str) -> Result<tls::Client, String> {
-    let store = |path: &str| {
-        let password = Password::Text(String::new());
-        Some(StoreSettings { setting: path.into(), path: Path::new(path).into(), password })
-    };
-    tls::Client::new(&TlsSettings {
-        prefix: "ssl.",
-        key_store: store(key_store),
-        trust_store: store(trust_store),
-        client_auth: ClientAuth::Need,
-        revocation: None,
-        checks_client_hosts: false,
-        checks_server_hosts: false,
-        reverse_lookup: None,
-        tls12: true,
-        tls13: true,
-        cipher_suites: None,
-    })
-}
 
 /// Connects, and starts the TLS handshake if TLS is enabled.
 fn dial(options: &Options, server: SocketAddr) -> io::Result<Stream> {

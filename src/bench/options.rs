@@ -1,14 +1,14 @@
 //! The options of the benchmark.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::connect;
 use super::request::Mix;
 use crate::cli::program::{Arguments, Opt, UsageError};
 use crate::client::conn::resolve;
+use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 use crate::tls;
 
 /// The options of all modes. Each mode reads the ones that apply to it.
@@ -139,7 +139,28 @@ fn root(path: &str) -> Result<String, String> {
 
 fn tls_client(files: &str) -> Result<Arc<tls::Client>, String> {
     let (key_store, trust_store) = files.split_once(',').ok_or("expected two file names")?;
-    connect::tls_client(key_store, trust_store).map(Arc::new)
+    load_tls_client(key_store, trust_store).map(Arc::new)
+}
+
+/// Builds a TLS client from two PEM files: its key and certificate, and the trusted CAs.
+fn load_tls_client(key_store: &str, trust_store: &str) -> Result<tls::Client, String> {
+    let store = |path: &str| {
+        let password = Password::Text(String::new());
+        Some(StoreSettings { setting: path.into(), path: Path::new(path).into(), password })
+    };
+    tls::Client::new(&TlsSettings {
+        prefix: "ssl.",
+        key_store: store(key_store),
+        trust_store: store(trust_store),
+        client_auth: ClientAuth::Need,
+        revocation: None,
+        checks_client_hosts: false,
+        checks_server_hosts: false,
+        reverse_lookup: None,
+        tls12: true,
+        tls13: true,
+        cipher_suites: None,
+    })
 }
 
 fn servers(list: &str) -> Result<Vec<SocketAddr>, String> {

@@ -5,179 +5,18 @@
 use std::sync::Arc;
 
 use super::epochs::EpochTracker;
-use super::forwarded::ForwardedRequests;
-use super::observing::Master;
 use super::report::count_latency;
-use super::{Command, Cx, LinkEvent, LogOrder, Now, Outputs, Replica, Role};
-use crate::config::PeerAddress;
-use crate::pipeline::ConnId;
-use crate::pipeline::commit::{Origin, ReplyTo, Work};
+use super::{Command, Cx, Following, LinkEvent, Now, Outputs, Replica, Role};
+use crate::pipeline::commit::Work;
 use crate::pipeline::history::CommittedLog;
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::{
     LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
 };
-use crate::quorum::observer_master::ObserverMasterCore;
-use crate::session::LearnerSessionTracker;
-use crate::tree::{CONFIG_NODE, DataTree};
+use crate::tree::CONFIG_NODE;
 use crate::wire::data_report::Condition;
-use crate::wire::quorum::{QuorumPacket, SessionTouch, TreeState, packet, write_touches};
-use crate::wire::{Record, Txn, TxnRecord, code, time_of};
-
-/// The learner's role.
-pub struct Following {
-    pub link: LinkId,
-    pub leader: i64,
-    /// Whom this server learns from: the leader, or an observer master.
-    pub master: i64,
-    pub observer: bool,
-    /// False for an observer with `syncEnabled=false`, unless it is about to become a voter.
-    logs: bool,
-    /// Where to connect, and when, ms; until that is done.
-    dial: Option<(i64, Vec<PeerAddress>)>,
-    /// There once the link is up.
-    pub core: Option<LearnerCore>,
-    pub out: Vec<LearnerOutput>,
-    /// There once this server serves.
-    pub(super) sessions: Option<LearnerSessionTracker>,
-    forwarded: ForwardedRequests,
-    /// A snapshot that has come off the link, until the core asks for it.
-    snapshot: Option<Box<DataTree>>,
-    /// The tree that the leader has at a zxid, until the one here is there.
-    pub(super) expected: Option<TreeState>,
-    /// What a TRUNC leaves is the leader's, too, or a Java leader does not tell: else it might cut
-    /// off all that there is of something.
-    pub(super) may_truncate: bool,
-    /// There while this server is an observer master.
-    pub(super) observers: Option<ObserverMasterCore>,
-    /// The tree in memory is not to be trusted when this role ends.
-    pub(super) doubts_memory: bool,
-    /// The epoch in the votes by which the leader was found. If that is the leader's own epoch, a
-    /// quorum had established it without this server.
-    pub(super) voted_epoch: i64,
-    /// The leader does not know an epoch whose transactions are logged here.
-    pub(super) is_forgotten: bool,
-    /// The leader's snapshot has replaced this server's history.
-    pub(super) has_snapshot: bool,
-    /// The last committed configuration in what the leader sent before UPTODATE.
-    synced_config: Option<String>,
-    pub(super) leaving: Option<String>,
-    started: i64,
-    /// When the core wants to see the clock next, ms.
-    next_tick: i64,
-}
-
-impl Following {
-    fn new(link: LinkId, leader: i64, observer: bool, master: Master, now: i64) -> Self {
-        Self {
-            link,
-            leader,
-            master: master.sid,
-            observer,
-            logs: true,
-            dial: Some((now + master.delay, master.addresses)),
-            core: None,
-            out: Vec::new(),
-            sessions: None,
-            forwarded: ForwardedRequests::default(),
-            snapshot: None,
-            expected: None,
-            may_truncate: true,
-            observers: None,
-            doubts_memory: false,
-            voted_epoch: 0,
-            is_forgotten: false,
-            has_snapshot: false,
-            synced_config: None,
-            leaving: None,
-            started: now,
-            next_tick: now,
-        }
-    }
-
-    pub fn serves(&self) -> bool {
-        self.sessions.is_some()
-    }
-
-    pub fn with_core(&mut self, f: impl FnOnce(&mut LearnerCore, &mut Vec<LearnerOutput>)) {
-        if let Some(core) = &mut self.core {
-            f(core, &mut self.out);
-        }
-    }
-
-    /// Everything up to this zxid is durable in this server's own log.
-    pub fn logged_upto(&self) -> i64 {
-        self.core.as_ref().map_or(0, LearnerCore::logged_upto)
-    }
-
-    pub fn next_deadline(&self) -> i64 {
-        self.dial.as_ref().map_or(self.next_tick, |(at, _)| self.next_tick.min(*at))
-    }
-
-    /// The session is closed: nobody waits for its answers.
-    pub fn forget_requests(&mut self, session: i64) {
-        self.forwarded.remove_session(session);
-    }
-
-    /// Asks the leader for a global session.
-    pub fn forward_create_session(&mut self, session: i64, body: &[u8], origin: Origin) {
-        self.forwarded.add_new_session(session, origin);
-        self.with_core(|core, out| {
-            core.forward(session, 0, code::CREATE_SESSION, body, &[], out);
-        });
-    }
-
-    /// Asks the leader whether the session lives.
-    pub fn revalidate(&mut self, session_id: i64, conn: ConnId, timeout: i32) {
-        self.forwarded.add_revalidation(session_id, conn, timeout);
-        let data = write_touches([SessionTouch { session_id, timeout }]);
-        self.send(QuorumPacket::new(packet::REVALIDATE, -1, data));
-    }
-
-    /// Passes a client's request on. It comes back as a transaction, or as SYNC.
-    pub fn forward(&mut self, session: i64, to: ReplyTo, body: &[u8]) {
-        self.with_core(|core, out| {
-            core.forward(session, to.xid, to.op, body, &to.caller.ids, out);
-        });
-        self.forwarded.add(session, to, body);
-    }
-
-    /// Lets the log acknowledge what the flush just ordered makes durable.
-    pub fn acknowledge_when_logged(&mut self, out: &mut Outputs) {
-        let mut bytes = Vec::new();
-        if let Some(core) = &mut self.core {
-            core.acknowledge_appended().for_each(|ack| ack.write(&mut bytes));
-        }
-        if !bytes.is_empty() {
-            out.log.push(LogOrder::Send { link: self.link, bytes });
-        }
-    }
-
-    /// Gives the leader a packet, behind those that are on their way.
-    pub fn send(&mut self, packet: QuorumPacket) {
-        self.out.push(LearnerOutput::Send(packet));
-    }
-
-    /// Passes an observer's `sync` on. It comes back as SYNC.
-    pub fn forward_sync(&mut self, link: LinkId, packet: QuorumPacket) {
-        self.forwarded.add_observer_sync(link);
-        self.send(packet);
-    }
-
-    /// Waits for the writes that the session has sent before; given back when there are none.
-    pub fn behind_writes(&mut self, session: i64, work: Work) -> Option<Work> {
-        self.forwarded.defer(session, work)
-    }
-
-    /// The transactions that were logged but not seen committed. They are in the log, so memory
-    /// must have them too before this server votes (ZOOKEEPER-2845).
-    pub(super) fn take_uncommitted(&mut self) -> Vec<Work> {
-        let Some(core) = self.core.take() else { return Vec::new() };
-        core.into_uncommitted()
-            .map(|(record, bytes)| Work::Txn { record: *record, bytes, origin: Origin::Nobody })
-            .collect()
-    }
-}
+use crate::wire::quorum::{QuorumPacket, SessionTouch, packet, write_touches};
+use crate::wire::{Txn, TxnRecord, time_of};
 
 impl Replica {
     pub(super) fn start_following(

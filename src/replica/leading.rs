@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use super::epochs::EpochTracker;
-use super::{Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer};
+use super::{
+    Command, Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer,
+};
 use crate::pipeline::Caller;
 use crate::pipeline::commit::Origin;
 use crate::pipeline::history::{CommittedLog, digest_after};
@@ -22,23 +24,6 @@ use crate::tree::DataTree;
 use crate::wire::data_report::Condition;
 use crate::wire::quorum::{QuorumPacket, TreeState, packet};
 use crate::wire::{Record, TxnDigest, code, counter_of, epoch_of, epoch_start};
-
-/// The leader's role.
-pub struct Leading {
-    pub core: LeaderCore,
-    /// There once the leader is established.
-    pub authority: Option<Sequencer>,
-    pub out: Vec<LeaderOutput>,
-    pub(super) leaving: Option<String>,
-    pub(super) started: i64,
-}
-
-impl Leading {
-    pub fn next_deadline(&self) -> i64 {
-        let core = self.core.next_deadline();
-        self.authority.as_ref().map_or(core, |sequencer| core.min(sequencer.next_reaping()))
-    }
-}
 
 impl Replica {
     pub(super) fn start_leading(&mut self, cx: Cx<'_>, out: &mut Outputs) {

@@ -3,14 +3,16 @@
 //! it in production, the simulator in tests.
 //! Java: `QuorumPeer`, and `ZooKeeperServer` with its per-role subclasses.
 
-// Components: state with private fields.
+// Components.
 mod commit_queue;
 mod connections;
 mod election_state;
 mod epochs;
 mod forwarded;
 mod log_tracker;
+mod membership;
 mod observing;
+mod sequencer;
 mod snapshots;
 mod sync_state;
 
@@ -26,14 +28,14 @@ mod following;
 mod leading;
 mod local;
 mod looking;
-mod membership;
 mod observer_master;
+mod proposing;
+mod reconfiguring;
 mod recovering;
 mod repairing;
 mod report;
 mod restoring;
 mod role;
-mod sequencer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,10 +64,9 @@ use sync_state::SyncState;
 #[doc(hidden)]
 pub use crate::compat::replica::*;
 pub use events::{Event, Inspection, LinkEvent, Restoration, SnapshotFor, UnreachableCause};
-pub use following::Following;
-pub use leading::Leading;
 pub use outputs::{Command, LearnerPort, LinkCommand, LogOrder, Outputs, RoleReport};
 pub use report::{LearnerReport, ReplicaReport};
+pub use role::{Following, Leading};
 pub use sequencer::Sequencer;
 pub use settings::{ObserverSettings, QuorumSettings, ReplicaSettings};
 

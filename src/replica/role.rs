@@ -1,6 +1,12 @@
 //! The roles of a server. Each owns the state that only it needs, which is dropped when it ends.
 
-use super::{Following, Leading, Restoration, Sequencer};
+mod following;
+mod leading;
+
+pub use following::Following;
+pub use leading::Leading;
+
+use super::{Restoration, Sequencer};
 use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::{LearnerSessionTracker, Sessions};
 

@@ -372,7 +372,7 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
         let super_users = config.properties.iter().filter(named).map(|(_, user)| user.clone());
         let method = match users {
             SaslUsers::Passwords(users) => Method::Passwords(users.clone(), sys::random),
-            SaslUsers::Kerberos(keys) => login::accept(keys)?,
+            SaslUsers::Kerberos(keys) => Method::Kerberos(login::acceptor(keys)?),
         };
         let names = login::names(config, matches!(method, Method::Kerberos(_)))?;
         let mut server = SaslServer::new(method, names, super_users.collect());

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::auth::kerberos::Names;
 use crate::auth::kerberos::libgssapi::{self, Credentials, default_realm};
 use crate::auth::kerberos::mechanism::{Context, Initiator};
-use crate::auth::sasl::Method;
 use crate::config::{Config, KerberosKeys, SaslUsers};
 
 #[doc(hidden)]
@@ -43,18 +42,20 @@ impl Context for GssContext {
     }
 }
 
-/// The SASL method that accepts service tickets for this keytab. Fails if the credentials cannot be
-/// acquired.
-pub fn accept(keys: &KerberosKeys) -> Result<Method, String> {
+/// Creates the security context for one incoming connection.
+type NewContext = Box<dyn Fn() -> Box<dyn Context> + Send + Sync>;
+
+/// Accepts service tickets for this keytab. Fails if the credentials cannot be acquired.
+pub(crate) fn acceptor(keys: &KerberosKeys) -> Result<NewContext, String> {
     let credentials = Credentials::to_accept(keys.key_tab.as_deref(), keys.principal.as_deref())?;
     let credentials = Arc::new(credentials);
-    Ok(Method::Kerberos(Box::new(move || {
+    Ok(Box::new(move || {
         Box::new(GssContext {
             context: libgssapi::Context::default(),
             credentials: Arc::clone(&credentials),
             to: None,
         })
-    })))
+    }))
 }
 
 /// Starts an exchange with the service principal `to`. Credentials are acquired on every call, so a

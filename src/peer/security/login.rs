@@ -47,7 +47,7 @@ impl PeerLogin {
         let Some(users) = &config.server_users else { return Ok(None) };
         let method = match &users.known {
             SaslUsers::Passwords(users) => Ok(Method::Passwords(users.clone(), sys::random)),
-            SaslUsers::Kerberos(keys) => login::accept(keys),
+            SaslUsers::Kerberos(keys) => login::acceptor(keys).map(Method::Kerberos),
         };
         Ok(Some(Self {
             method: method.map_err(ConfigError::other)?,

@@ -1,0 +1,333 @@
+//! What a proposed or committed configuration changes for this server: its role, its leader, its
+//! addresses and its peers. Java: `QuorumPeer.processReconfig`.
+
+use std::sync::Arc;
+
+use super::{Command, Cx, LogMark, LogOrder, Membership, Outputs, Replica, Role};
+use crate::config::{Address, PeerAddress, PeerRole, QuorumConfig};
+use crate::pipeline::commit::Work;
+use crate::quorum::election;
+use crate::storage::{LogCommand, MemberOrder};
+use crate::wire::election::ServerState;
+use crate::wire::epoch_of;
+
+/// An election takes some hundred ms when those are there that it needs.
+const IN_VAIN_MS: i64 = 5_000;
+
+impl Replica {
+    fn reconfig_enabled(&self) -> bool {
+        self.settings.quorum.as_ref().is_some_and(|quorum| quorum.election.reconfig_enabled)
+    }
+
+    /// Reads the text of a configuration that a peer has sent.
+    fn read_config(&self, text: &str) -> Result<Arc<QuorumConfig>, String> {
+        let multi_address = self.settings.prep.multi_address;
+        match QuorumConfig::parse(text, multi_address) {
+            Ok(config) => Ok(Arc::new(config)),
+            Err(e) => Err(format!("{e} in {text:?}")),
+        }
+    }
+
+    /// A configuration is proposed: kept on disk before anything is acknowledged that came after
+    /// it. It may be older than the one seen last, if that was never committed.
+    pub(super) fn see_config(&mut self, config: Arc<QuorumConfig>, cx: Cx<'_>, out: &mut Outputs) {
+        let known = self.membership.last_seen.version;
+        if !self.reconfig_enabled() || config.version == known {
+            return;
+        }
+        log::info!("Configuration proposed: {}", one_line(&config));
+        let order = match config.version > self.membership.committed.version {
+            true => MemberOrder::Propose(Arc::clone(&config)),
+            false => MemberOrder::Withdraw,
+        };
+        self.membership.last_seen = config;
+        self.keep(order, out);
+        self.tell_members(cx, out);
+    }
+
+    /// Forgets a reconfiguration of which a crash has left the file, but not the transaction, when
+    /// nobody is elected under it: who has the latest log may be a joiner that other voters have
+    /// never heard of. (Java's servers go on for ever.) This server has not acknowledged it. If it
+    /// is committed, a quorum of the voters in force has logged it, and one of them is elected. A
+    /// single voter has no such others: it waits for the joiner, which may have what it has lost.
+    pub(super) fn withdraw_unlogged(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if self.withdrawal_at().is_some_and(|at| at <= cx.now.mono) {
+            let Membership { committed, last_seen, .. } = &mut self.membership;
+            log::warn!("Withdrawing the proposed configuration: no leader was elected under it");
+            *last_seen = Arc::clone(committed);
+            self.keep(MemberOrder::Withdraw, out);
+            self.tell_members(cx, out);
+        }
+    }
+
+    /// When [`Replica::withdraw_unlogged`] is due. It needs its own deadline: a peer that keeps
+    /// beginning rounds postpones that of the election indefinitely.
+    pub(super) fn withdrawal_at(&self) -> Option<i64> {
+        let Role::Looking(looking) = &self.role else { return None };
+        let Membership { committed, last_seen, .. } = &self.membership;
+        let is_unlogged = last_seen.version > committed.version.max(self.log.last_zxid());
+        let has_peers = || committed.participants().any(|voter| voter.id != self.settings.my_id);
+        (is_unlogged && has_peers() && !self.recovery.is_recovering())
+            .then_some(looking.since + IN_VAIN_MS + 1)
+    }
+
+    /// Learns of a pending reconfiguration that a peer has logged and this server has missed. With
+    /// a voter unavailable, the only complete log may be a joiner's, and this server could not vote
+    /// for a joiner that it does not know. It may even have the transaction: a snapshot can be
+    /// durable before the log and the configuration file are.
+    pub(super) fn adopt_proposal(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
+        if let (Ok(config), Role::Looking(looking)) = (self.read_config(text), &mut self.role)
+            && config.version > self.membership.last_seen.version
+            && may_be_pending(config.version, self.epochs.current(), self.log.last_zxid())
+        {
+            // The election gets its full time before the proposal is withdrawn again.
+            looking.since = cx.now.mono;
+            self.see_config(config, cx, out);
+        }
+    }
+
+    /// As [`Replica::see_config`], with what a leader has sent.
+    pub(super) fn see_config_text(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
+        match self.read_config(text) {
+            Ok(config) => self.see_config(config, cx, out),
+            Err(e) => log::error!("Invalid configuration proposed by the leader: {e}"),
+        }
+    }
+
+    /// The leader says that a configuration is in force, and whom it appoints to lead. A change
+    /// of role or leader ends this server's role, when what is committed is applied.
+    pub(super) fn activate_text(
+        &mut self,
+        text: &str,
+        designated_leader: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        match self.read_config(text) {
+            Err(e) => {
+                self.step_down(&format!("invalid configuration committed by the leader: {e}"), out)
+            }
+            Ok(config) => {
+                self.as_observer_master(cx, out, |core, o| {
+                    core.activated(Arc::clone(&config), designated_leader, o);
+                });
+                if self.activate(config, Some(designated_leader), cx, out) {
+                    self.leave("changes proposed in reconfig", out);
+                }
+            }
+        }
+    }
+
+    /// A configuration is in force under this leader. If another is to lead, who follows leaves,
+    /// and then this server, too. One that nobody can take the place of listens for learners at its
+    /// new address when it begins to lead again. (Java's fails in its search for another.)
+    pub(super) fn lead_under(
+        &mut self,
+        config: Arc<QuorumConfig>,
+        designated_leader: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let my_id = self.settings.my_id;
+        let old = quorum_addresses(self.membership.committed(), my_id);
+        let moves =
+            designated_leader == my_id && old.is_some() && quorum_addresses(&config, my_id) != old;
+        self.activate(config, Some(designated_leader).filter(|_| !moves), cx, out);
+        if moves {
+            self.leave("changes proposed in reconfig", out);
+        }
+    }
+
+    /// Synchronised: the configuration that came with NEWLEADER is in force, if it is of nothing
+    /// later than `upto`. (A Java learner does not look: ours would spread, by its votes, what may
+    /// never be committed.) No transaction of this epoch makes one of a later epoch: that one has
+    /// outlived its data, and the leader put it in force when it was established.
+    ///
+    /// While NEWLEADER's is pending, the active one is `synced`: the last in the leader's history.
+    pub(super) fn activate_upto(
+        &mut self,
+        text: &str,
+        synced: Option<&str>,
+        upto: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let is_pending = |version| version > upto && epoch_of(version) <= epoch_of(upto);
+        let active = match self.read_config(text) {
+            Err(e) => return log::error!("Invalid configuration in NEWLEADER: {e}"),
+            Ok(config) if !is_pending(config.version) => Some(config),
+            Ok(_) => synced.and_then(|text| self.read_config(text).ok()),
+        };
+        if let Some(config) = active.filter(|config| !is_pending(config.version))
+            && self.activate(config, None, cx, out)
+        {
+            self.step_down("changes proposed in reconfig", out);
+        }
+    }
+
+    /// A configuration is in force. `appointed`: who is to lead by it. True if this server's role
+    /// or leader changes. Java: `processReconfig`.
+    pub(super) fn activate(
+        &mut self,
+        config: Arc<QuorumConfig>,
+        appointed: Option<i64>,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        let my_id = self.settings.my_id;
+        if !self.reconfig_enabled() || config.version <= self.membership.committed.version {
+            return false;
+        }
+        log::info!("Configuration committed: {}", one_line(&config));
+        let old = std::mem::replace(&mut self.membership.committed, Arc::clone(&config));
+        if config.version > self.membership.last_seen.version {
+            self.membership.last_seen = Arc::clone(&config);
+        }
+        let client = own_client_address(&config, my_id).cloned();
+        let goes_on =
+            matches!(self.role, Role::Following(_)) && !self.leader_changes(&old, appointed);
+        if goes_on || config.servers.contains_key(&my_id) {
+            self.keep_committed(out);
+        }
+        self.show_config(cx);
+        self.remember_voters();
+        self.tell_members(cx, out);
+        if config.has_members_of(&old) {
+            return false;
+        }
+        if client.is_some() && client != self.membership.client_address {
+            self.membership.client_address.clone_from(&client);
+            out.commands.extend(client.map(Command::ListenForClients));
+        }
+        let role_changes = config.role_of(my_id) != self.peer_role();
+        let changes = role_changes || self.leader_changes(&old, appointed);
+        self.membership.appointed = appointed.filter(|_| changes);
+        changes
+    }
+
+    /// Keeps what is in force, unless that is done. Who is no member any more cannot start with it,
+    /// so it does not keep it before it is sure that members do: its leader leads on, or it is
+    /// synchronised with another.
+    pub(super) fn keep_committed(&mut self, out: &mut Outputs) {
+        let config = Arc::clone(&self.membership.committed);
+        if !self.membership.is_kept() {
+            self.keep_in_force(&config, out);
+        }
+        if config.version == self.membership.last_seen.version {
+            self.keep(MemberOrder::Withdraw, out);
+        }
+    }
+
+    /// Keeps a configuration as the one in force, in which it comes before all that is said of it.
+    pub(super) fn keep_in_force(&mut self, config: &Arc<QuorumConfig>, out: &mut Outputs) {
+        let erase_client_address = own_client_address(config, self.settings.my_id).is_some();
+        let config = Arc::clone(config);
+        self.membership.kept = config.version;
+        self.log.mark_next_flush(LogMark::Config(config.version));
+        self.keep(MemberOrder::Activate { config, erase_client_address }, out);
+    }
+
+    /// Writes the configuration in force into its node, which it may have reached without a
+    /// transaction. Java: `initConfigInZKDatabase`.
+    pub(super) fn show_config(&mut self, cx: Cx<'_>) {
+        let config = Arc::clone(&self.membership.committed);
+        self.commits.push(Work::Config { config, time: cx.now.wall });
+    }
+
+    /// Whether the leader of the moment does not lead under the new configuration.
+    fn leader_changes(&self, old: &QuorumConfig, appointed: Option<i64>) -> bool {
+        let leader = match &self.role {
+            Role::Leading(_) => self.settings.my_id,
+            Role::Following(following) => following.leader,
+            Role::Standalone(_) | Role::Draining(_) | Role::Looking(_) => return false,
+        };
+        match appointed {
+            Some(appointed) => appointed != leader,
+            None => {
+                let new = quorum_addresses(&self.membership.committed, leader);
+                new.is_none() || new != quorum_addresses(old, leader)
+            }
+        }
+    }
+
+    pub(super) fn on_oracle(&mut self, answer: bool, cx: Cx<'_>, out: &mut Outputs) {
+        let answer = Some(answer);
+        self.membership.oracle = answer;
+        self.step_election(election::Event::Oracle { answer }, cx, out);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.core.set_oracle(answer, cx.now.mono, &mut leading.out);
+        }
+    }
+
+    /// What this server is at the moment.
+    fn peer_role(&self) -> PeerRole {
+        match &self.role {
+            Role::Following(following) if following.observer => PeerRole::Observer,
+            Role::Following(_) | Role::Leading(_) => PeerRole::Participant,
+            _ => self.membership.committed.role_of(self.settings.my_id),
+        }
+    }
+
+    fn keep(&mut self, order: MemberOrder, out: &mut Outputs) {
+        out.log.push(LogOrder::Do(LogCommand::Members(order)));
+    }
+
+    /// Election and links follow the configurations.
+    fn tell_members(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let Membership { committed, last_seen, .. } = &self.membership;
+        let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
+        let role = committed.role_of(self.settings.my_id);
+        out.commands.push(Command::SetMembers { committed, last_seen });
+        let verifier = self.membership.verifier();
+        self.step_election(election::Event::Reconfigured { verifier, role }, cx, out);
+    }
+
+    /// The next role after one has ended: the one that a reconfiguration appointed, or whatever an
+    /// election gives.
+    pub(super) fn take_next_role(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let Some(leader) = self.membership.appointed.take() else {
+            return self.look_soon(cx, out);
+        };
+        let state = match self.membership.committed.role_of(self.settings.my_id) {
+            _ if leader == self.settings.my_id => ServerState::Leading,
+            PeerRole::Participant => ServerState::Following,
+            PeerRole::Observer => ServerState::Observing,
+        };
+        log::info!(
+            "Leader designated by reconfiguration: server {leader}. This server is now {state:?}"
+        );
+        self.show_config(cx);
+        let event = election::Event::Appointed {
+            state,
+            leader,
+            current_epoch: self.epochs.current(),
+            last_logged_zxid: self.log.last_zxid(),
+        };
+        self.step_election(event, cx, out);
+        self.take_role(state, leader, cx, out);
+    }
+}
+
+/// Whether a server's history admits the reconfiguration `version`. A later epoch has decided it,
+/// unless that epoch has no transaction yet and continues a history that contains it.
+fn may_be_pending(version: i64, current_epoch: i64, last_logged: i64) -> bool {
+    let is_logged = epoch_of(version) == epoch_of(last_logged) && version <= last_logged;
+    is_logged || epoch_of(version) >= current_epoch.max(epoch_of(last_logged))
+}
+
+/// Where a server's line, not its own configuration file, says that its clients connect.
+fn own_client_address(config: &QuorumConfig, id: i64) -> Option<&Address> {
+    let spec = config.servers.get(&id).filter(|spec| !spec.client_from_static)?;
+    spec.client.as_ref()
+}
+
+/// Where learners find a voter when it leads.
+fn quorum_addresses(config: &QuorumConfig, id: i64) -> Option<Vec<Address>> {
+    let spec = config.participants().find(|server| server.id == id)?;
+    Some(spec.addresses.iter().map(PeerAddress::quorum).collect())
+}
+
+/// For the log.
+fn one_line(config: &QuorumConfig) -> String {
+    config.to_string().replace('\n', " ")
+}
