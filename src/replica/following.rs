@@ -13,10 +13,10 @@ use crate::quorum::leader::LinkId;
 use crate::quorum::learner::{
     LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
 };
-use crate::tree::CONFIG_NODE;
+use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::data_report::Condition;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, packet, write_touches};
-use crate::wire::{Txn, TxnRecord, time_of};
+use crate::wire::{Txn, TxnRecord, epoch_of, time_of};
 
 impl Replica {
     pub(super) fn start_following(
@@ -184,9 +184,7 @@ impl Replica {
                 following.doubts_memory = true;
                 self.step_down("an observer that becomes a voter needs a log", out);
             }
-            LearnerOutput::SetCurrentEpoch(epoch) => {
-                EpochTracker::write_current(epoch, &mut self.log, out)
-            }
+            LearnerOutput::SetCurrentEpoch(epoch) => self.join_epoch(epoch, cx, out),
             LearnerOutput::Truncate { zxid } => self.truncate(zxid, logs, out),
             LearnerOutput::InstallSnapshot { zxid } => self.install_snapshot(zxid, cx, out),
             LearnerOutput::UnknownToLeader { forgotten } => {
@@ -215,8 +213,9 @@ impl Replica {
                 self.activate_text(&config, designated_leader, cx, out);
             }
             LearnerOutput::ActivateUpTo { config, upto } => {
-                let synced = following.synced_config.take();
-                self.activate_upto(&config, synced.as_deref(), upto, cx, out);
+                if self.activate_synced(epoch_of(upto), cx, out) {
+                    self.activate_upto(&config, upto, cx, out);
+                }
             }
             LearnerOutput::Serve { epoch } => self.serve_as_learner(epoch, cx, out),
             LearnerOutput::Revalidated { session, valid } => {
@@ -229,6 +228,14 @@ impl Replica {
                 }
             }
             LearnerOutput::StepDown { reason } => self.step_down(&reason, out),
+        }
+    }
+
+    /// The configuration is saved first, so that a restart honours every proposal that this server
+    /// acknowledges: a server without a dynamic configuration file ignores a saved proposal.
+    fn join_epoch(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
+        if self.activate_synced(epoch, cx, out) {
+            EpochTracker::write_current(epoch, &mut self.log, out);
         }
     }
 
@@ -294,8 +301,7 @@ impl Replica {
     fn install_snapshot(&mut self, zxid: i64, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Following(following) = &mut self.role else { return };
         let Some(mut tree) = following.snapshot.take() else { return };
-        let config = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data());
-        following.synced_config = config.map(|data| String::from_utf8_lossy(data).into_owned());
+        following.synced_config = config_in(&tree);
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
         if !self.may_install(&tree, cx, out) {
@@ -377,5 +383,34 @@ impl Replica {
         self.tell_election(epoch, cx, out);
         self.report_role(mode, "broadcast", out);
         out.commands.push(Command::Serve { read_only: false });
+    }
+}
+
+/// The configuration in a snapshot, unless a client has overwritten it: servers write that znode
+/// with data version −1.
+fn config_in(tree: &DataTree) -> Option<String> {
+    let znode = tree.node(tree.lookup(CONFIG_NODE)?);
+    let data = znode.data().filter(|_| znode.stat().version == -1)?;
+    Some(String::from_utf8_lossy(data).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tree::TreeOptions;
+    use crate::wire::TxnHeader;
+    use crate::wire::txn::SetDataTxn;
+
+    #[test]
+    fn a_configuration_that_a_client_has_written_is_ignored() {
+        let mut tree = DataTree::new(TreeOptions::default());
+        tree.init_config("version=1", 1, 0, &mut |_| {});
+        assert_eq!(config_in(&tree).as_deref(), Some("version=1"));
+        let data = Some(b"version=2".as_slice().into());
+        let txn = Txn::SetData(SetDataTxn { path: CONFIG_NODE.into(), data, version: 0 });
+        let op = crate::wire::code::SET_DATA;
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid: 2, time: 0, op };
+        tree.apply_record(&TxnRecord { header, txn, digest: None }, &mut |_| {});
+        assert_eq!(config_in(&tree), None);
     }
 }

@@ -9,7 +9,7 @@ use crate::pipeline::commit::Work;
 use crate::quorum::election;
 use crate::storage::{LogCommand, MemberOrder};
 use crate::wire::election::ServerState;
-use crate::wire::epoch_of;
+use crate::wire::{epoch_of, epoch_start};
 
 /// An election takes some hundred ms when those are there that it needs.
 const IN_VAIN_MS: i64 = 5_000;
@@ -142,27 +142,33 @@ impl Replica {
     /// later than `upto`. (A Java learner does not look: ours would spread, by its votes, what may
     /// never be committed.) No transaction of this epoch makes one of a later epoch: that one has
     /// outlived its data, and the leader put it in force when it was established.
-    ///
-    /// While NEWLEADER's is pending, the active one is `synced`: the last in the leader's history.
-    pub(super) fn activate_upto(
-        &mut self,
-        text: &str,
-        synced: Option<&str>,
-        upto: i64,
-        cx: Cx<'_>,
-        out: &mut Outputs,
-    ) {
-        let is_pending = |version| version > upto && epoch_of(version) <= epoch_of(upto);
-        let active = match self.read_config(text) {
-            Err(e) => return log::error!("Invalid configuration in NEWLEADER: {e}"),
-            Ok(config) if !is_pending(config.version) => Some(config),
-            Ok(_) => synced.and_then(|text| self.read_config(text).ok()),
-        };
-        if let Some(config) = active.filter(|config| !is_pending(config.version))
+    pub(super) fn activate_upto(&mut self, text: &str, upto: i64, cx: Cx<'_>, out: &mut Outputs) {
+        match self.read_config(text) {
+            Err(e) => log::error!("Invalid configuration in NEWLEADER: {e}"),
+            Ok(config) if config.version > upto && epoch_of(config.version) <= epoch_of(upto) => {}
+            Ok(config) => {
+                if self.activate(config, None, cx, out) {
+                    self.step_down("changes proposed in reconfig", out);
+                }
+            }
+        }
+    }
+
+    /// Activates the last configuration that the leader has committed in `epoch`, as its SNAP or
+    /// DIFF shows: NEWLEADER names only the last proposed one. Earlier configurations arrive with
+    /// votes, and one in the data may belong to a restored backup. Returns whether this server is
+    /// still following.
+    pub(super) fn activate_synced(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) -> bool {
+        let Role::Following(following) = &mut self.role else { return false };
+        if let Some(text) = following.synced_config.take()
+            && let Ok(config) = self.read_config(&text)
+            && (epoch_start(epoch)..=self.log.last_zxid()).contains(&config.version)
             && self.activate(config, None, cx, out)
         {
             self.step_down("changes proposed in reconfig", out);
+            return false;
         }
+        true
     }
 
     /// A configuration is in force. `appointed`: who is to lead by it. True if this server's role

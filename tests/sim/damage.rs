@@ -64,6 +64,9 @@ pub struct DamageRecord {
     pub ever_damaged: BTreeSet<usize>,
     /// Running servers that have lost a file, and the step that each has to take next.
     pub repairing: BTreeMap<usize, RepairStep>,
+    /// Servers whose memory is no source for a repair: they restarted from damaged files, and have
+    /// not served since.
+    unsynced: BTreeSet<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +78,7 @@ pub enum RepairStep {
 
 impl DamageRecord {
     pub fn serves(&mut self, s: usize) {
+        self.unsynced.remove(&s);
         if !self.repairing.contains_key(&s) {
             self.intact.insert(s);
         }
@@ -87,7 +91,9 @@ impl DamageRecord {
             RepairStep::FreezeTree => *next = RepairStep::WriteSnapshot,
             RepairStep::WriteSnapshot => {
                 self.repairing.remove(&s);
-                self.intact.insert(s);
+                if !self.unsynced.contains(&s) {
+                    self.intact.insert(s);
+                }
             }
         }
     }
@@ -109,6 +115,7 @@ impl World {
             self.damaged.repairing.insert(s, RepairStep::RollLog);
             self.repair_files(s);
         } else {
+            self.damaged.unsynced.insert(s);
             self.crash(s, unsynced);
         }
         let disk = &self.servers[s].disk;

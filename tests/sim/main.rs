@@ -179,10 +179,11 @@ fn a_history_with_a_joiner_that_forgot_its_reconfiguration() {
     run(damage::SEEDS + 10_008_597, 1);
 }
 
-/// A learner misses one reconfiguration and syncs while the next is pending.
+/// A learner misses one reconfiguration and syncs while the next is pending. In the second, the
+/// missed one makes it a voter.
 #[test]
-fn a_history_with_a_sync_between_two_reconfigurations() {
-    run(damage::SEEDS + 10_011_409, 1);
+fn histories_with_a_sync_between_two_reconfigurations() {
+    [10_011_409, 13_025_397].into_iter().for_each(|seed| run(damage::SEEDS + seed, 1));
 }
 
 fn run(from: u64, count: u64) {
