@@ -189,7 +189,8 @@ impl Tokens<'_> {
                     let key = self.text(token, "an option or ';'")?;
                     self.expect('=')?;
                     let value = self.next_text("a value; quote it if it has special characters")?;
-                    options.insert(key, self.expand(&value)?);
+                    let value = self.expand(&key, &value)?;
+                    options.insert(key, value);
                 }
                 None => return Err(self.error("missing ';'")),
             }
@@ -273,8 +274,13 @@ impl Tokens<'_> {
         text
     }
 
-    fn expand(&self, value: &str) -> Result<String, String> {
-        let text = expand(value, self.property).map_err(|e| self.error(&e.to_string()))?;
+    fn expand(&self, key: &str, value: &str) -> Result<String, String> {
+        // The name of the property may be part of a password.
+        let is_secret = key == "password" || key.starts_with("user_");
+        let text = expand(value, self.property).map_err(|e| match is_secret {
+            true => self.error(&format!("Undefined system property in the value of {key}")),
+            false => self.error(&e.to_string()),
+        })?;
         match text.is_empty() && !value.is_empty() {
             true => Err(self.error("a system property expands to an empty value")),
             false => Ok(text),
@@ -402,6 +408,7 @@ mod tests {
             ("Server { D required; ", "line 1: missing '}'"),
             ("Server { /* };", "line 1: missing '}'"),
             ("Server { D required a=\"${undefined}\"; };", "line 1: Undefined system property"),
+            ("Server { D required user_a=\"${x}\"; };", "line 1: Undefined system property in the"),
             ("# users", "line 1: '#' must be quoted"),
         ] {
             let message = read(text).unwrap_err();
