@@ -33,7 +33,7 @@ pub(super) struct ForwardedRequests {
     by_session: IdMap<i64, VecDeque<Pending>>,
     /// Oldest first. The leader's SYNC packets name no request, so they are matched by order.
     syncs: VecDeque<SyncSender>,
-    /// Who waits for each `createSession`, by session id.
+    /// The origin of each pending `createSession`, by session id.
     new_sessions: IdMap<i64, Origin>,
     /// The connection and timeout of each session that the leader is asked to revalidate.
     revalidations: IdMap<i64, (ConnId, i32)>,

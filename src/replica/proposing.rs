@@ -11,7 +11,7 @@ use crate::pipeline::prep::{self, Context, Outcome, PrepRequest, Prepared};
 use crate::wire::{Put, TxnRecord, code};
 
 impl Replica {
-    /// Makes a transaction of a request and sends it on its way to log and learners.
+    /// Turns a request into a transaction, and sends that to the log and the learners.
     pub(super) fn decide(&mut self, request: PrepRequest<'_>, cx: Cx<'_>, out: &mut Outputs) {
         let (auth, metrics) = (Arc::clone(&self.settings.auth), Arc::clone(&self.metrics));
         let ensemble;
@@ -21,7 +21,7 @@ impl Replica {
                 let Leading { core, authority: sequencer, .. } = &mut **leading;
                 let Some(sequencer) = sequencer else { return };
                 if !core.may_propose() {
-                    // Answered by nobody: there is an election in a moment.
+                    // No reply: an election is imminent.
                     return;
                 }
                 ensemble = EnsembleView { membership: &self.membership, leader: core };
@@ -39,7 +39,7 @@ impl Replica {
             metrics: &metrics,
         };
         match (sequencer.prep.prepare(&request, &mut context), request.origin) {
-            // Nobody waits for it here.
+            // No local client waits for the reply.
             (Outcome::Txn(prepared), Origin::Elsewhere { .. }) => {
                 self.propose(prepared, Origin::Nobody, cx, out);
             }
@@ -47,7 +47,7 @@ impl Replica {
             (Outcome::NoTxn(Err(err)), Origin::Client(to)) => {
                 self.in_order(Work::Refuse { to, err })
             }
-            // `sync` on the server that orders the writes: due when all in flight is committed.
+            // A local `sync` completes when all outstanding proposals are committed.
             (Outcome::NoTxn(Ok(())), Origin::Client(to)) => {
                 self.in_order(Work::Sync { to, path: request.body.into() })
             }
@@ -79,7 +79,7 @@ impl Replica {
         }
     }
 
-    /// Gives work that is no transaction its place behind all that is in flight.
+    /// Queues work that is not a transaction after all outstanding proposals.
     pub(super) fn in_order(&mut self, work: Work) {
         match self.role.sequencer() {
             Some(sequencer) => self.commits.extend(sequencer.defer(work)),
@@ -87,7 +87,7 @@ impl Replica {
         }
     }
 
-    /// Closes the sessions whose time is up.
+    /// Closes expired sessions.
     pub(super) fn expire_sessions(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let sessions = self.role.sessions_mut();
         for session in sessions.map_or_else(Vec::new, |s| s.expire(cx.now.mono)) {

@@ -11,7 +11,7 @@ use crate::storage::{LogCommand, MemberOrder};
 use crate::wire::election::ServerState;
 use crate::wire::{epoch_of, epoch_start};
 
-/// An election takes some hundred ms when those are there that it needs.
+/// An election takes a few hundred milliseconds if a quorum is reachable.
 const IN_VAIN_MS: i64 = 5_000;
 
 impl Replica {
@@ -19,7 +19,7 @@ impl Replica {
         self.settings.quorum.as_ref().is_some_and(|quorum| quorum.election.reconfig_enabled)
     }
 
-    /// Reads the text of a configuration that a peer has sent.
+    /// Parses a configuration from a peer.
     fn read_config(&self, text: &str) -> Result<Arc<QuorumConfig>, String> {
         let multi_address = self.settings.prep.multi_address;
         match QuorumConfig::parse(text, multi_address) {
@@ -28,8 +28,8 @@ impl Replica {
         }
     }
 
-    /// A configuration is proposed: kept on disk before anything is acknowledged that came after
-    /// it. It may be older than the one seen last, if that was never committed.
+    /// Saves a proposed configuration before any later transaction is acknowledged. It may be older
+    /// than the previous proposal, if that was never committed.
     pub(super) fn see_config(&mut self, config: Arc<QuorumConfig>, cx: Cx<'_>, out: &mut Outputs) {
         let known = self.membership.last_seen.version;
         if !self.reconfig_enabled() || config.version == known {
@@ -45,11 +45,11 @@ impl Replica {
         self.tell_members(cx, out);
     }
 
-    /// Forgets a reconfiguration of which a crash has left the file, but not the transaction, when
-    /// nobody is elected under it: who has the latest log may be a joiner that other voters have
-    /// never heard of. (Java's servers go on for ever.) This server has not acknowledged it. If it
-    /// is committed, a quorum of the voters in force has logged it, and one of them is elected. A
-    /// single voter has no such others: it waits for the joiner, which may have what it has lost.
+    /// Withdraws a proposal whose file survived a crash but whose transaction did not, if no leader
+    /// is elected under it: the latest log may be a joiner's that other voters do not know. (Java
+    /// retries forever.) This is safe because this server has not acknowledged it. If it is
+    /// committed, a quorum of the current voters has logged it, and one of them is elected. A sole
+    /// voter keeps waiting for the joiner, which may have what it has lost.
     pub(super) fn withdraw_unlogged(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         if self.withdrawal_at().is_some_and(|at| at <= cx.now.mono) {
             let Membership { committed, last_seen, .. } = &mut self.membership;
@@ -86,7 +86,7 @@ impl Replica {
         }
     }
 
-    /// As [`Replica::see_config`], with what a leader has sent.
+    /// As [`Replica::see_config`], for a configuration from the leader.
     pub(super) fn see_config_text(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
         match self.read_config(text) {
             Ok(config) => self.see_config(config, cx, out),
@@ -94,8 +94,8 @@ impl Replica {
         }
     }
 
-    /// The leader says that a configuration is in force, and whom it appoints to lead. A change
-    /// of role or leader ends this server's role, when what is committed is applied.
+    /// Activates a configuration that the leader has committed. If the role or the leader changes,
+    /// this server steps down once the committed transactions are applied.
     pub(super) fn activate_text(
         &mut self,
         text: &str,
@@ -118,9 +118,9 @@ impl Replica {
         }
     }
 
-    /// A configuration is in force under this leader. If another is to lead, who follows leaves,
-    /// and then this server, too. One that nobody can take the place of listens for learners at its
-    /// new address when it begins to lead again. (Java's fails in its search for another.)
+    /// Activates a configuration that this leader has committed. If it designates another leader,
+    /// the followers disconnect and this server then steps down. A leader whose address changes and
+    /// that has no successor leads again at the new address. (Java fails to find a successor.)
     pub(super) fn lead_under(
         &mut self,
         config: Arc<QuorumConfig>,
@@ -138,10 +138,10 @@ impl Replica {
         }
     }
 
-    /// Synchronised: the configuration that came with NEWLEADER is in force, if it is of nothing
-    /// later than `upto`. (A Java learner does not look: ours would spread, by its votes, what may
-    /// never be committed.) No transaction of this epoch makes one of a later epoch: that one has
-    /// outlived its data, and the leader put it in force when it was established.
+    /// Activates NEWLEADER's configuration after a sync, unless its version is later than `upto`:
+    /// votes would otherwise spread an uncommitted configuration. (Java does not check.) A version
+    /// from a later epoch has outlived its data, and the leader activated it when it was
+    /// established.
     pub(super) fn activate_upto(&mut self, text: &str, upto: i64, cx: Cx<'_>, out: &mut Outputs) {
         match self.read_config(text) {
             Err(e) => log::error!("Invalid configuration in NEWLEADER: {e}"),
@@ -171,8 +171,8 @@ impl Replica {
         true
     }
 
-    /// A configuration is in force. `appointed`: who is to lead by it. True if this server's role
-    /// or leader changes. Java: `processReconfig`.
+    /// Activates a committed configuration; `appointed` is its designated leader. Returns whether
+    /// this server's role or leader changes. Java: `processReconfig`.
     pub(super) fn activate(
         &mut self,
         config: Arc<QuorumConfig>,
@@ -211,9 +211,9 @@ impl Replica {
         changes
     }
 
-    /// Keeps what is in force, unless that is done. Who is no member any more cannot start with it,
-    /// so it does not keep it before it is sure that members do: its leader leads on, or it is
-    /// synchronised with another.
+    /// Saves the committed configuration, if necessary. A removed server cannot start with it, so
+    /// it saves it only once the members have: when its leader continues, or after a sync with
+    /// another.
     pub(super) fn keep_committed(&mut self, out: &mut Outputs) {
         let config = Arc::clone(&self.membership.committed);
         if !self.membership.is_kept() {
@@ -224,7 +224,7 @@ impl Replica {
         }
     }
 
-    /// Keeps a configuration as the one in force, in which it comes before all that is said of it.
+    /// Saves a configuration as committed, ordered before any packet that announces it.
     pub(super) fn keep_in_force(&mut self, config: &Arc<QuorumConfig>, out: &mut Outputs) {
         let erase_client_address = own_client_address(config, self.settings.my_id).is_some();
         let config = Arc::clone(config);
@@ -233,14 +233,14 @@ impl Replica {
         self.keep(MemberOrder::Activate { config, erase_client_address }, out);
     }
 
-    /// Writes the configuration in force into its node, which it may have reached without a
+    /// Writes the committed configuration to its znode, since it may have arrived without a
     /// transaction. Java: `initConfigInZKDatabase`.
     pub(super) fn show_config(&mut self, cx: Cx<'_>) {
         let config = Arc::clone(&self.membership.committed);
         self.commits.push(Work::Config { config, time: cx.now.wall });
     }
 
-    /// Whether the leader of the moment does not lead under the new configuration.
+    /// Whether the new configuration replaces or moves the current leader.
     fn leader_changes(&self, old: &QuorumConfig, appointed: Option<i64>) -> bool {
         let leader = match &self.role {
             Role::Leading(_) => self.settings.my_id,
@@ -265,7 +265,7 @@ impl Replica {
         }
     }
 
-    /// What this server is at the moment.
+    /// This server's current role.
     fn peer_role(&self) -> PeerRole {
         match &self.role {
             Role::Following(following) if following.observer => PeerRole::Observer,
@@ -278,7 +278,7 @@ impl Replica {
         out.log.push(LogOrder::Do(LogCommand::Members(order)));
     }
 
-    /// Election and links follow the configurations.
+    /// Updates the election and the peer connections.
     fn tell_members(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let Membership { committed, last_seen, .. } = &self.membership;
         let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
@@ -288,8 +288,7 @@ impl Replica {
         self.step_election(election::Event::Reconfigured { verifier, role }, cx, out);
     }
 
-    /// The next role after one has ended: the one that a reconfiguration appointed, or whatever an
-    /// election gives.
+    /// Takes the role that a reconfiguration designated, or else starts an election.
     pub(super) fn take_next_role(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let Some(leader) = self.membership.appointed.take() else {
             return self.look_soon(cx, out);
@@ -321,19 +320,19 @@ fn may_be_pending(version: i64, current_epoch: i64, last_logged: i64) -> bool {
     is_logged || epoch_of(version) >= current_epoch.max(epoch_of(last_logged))
 }
 
-/// Where a server's line, not its own configuration file, says that its clients connect.
+/// The client address in a server's `server.N` line, unless it came from the static file.
 fn own_client_address(config: &QuorumConfig, id: i64) -> Option<&Address> {
     let spec = config.servers.get(&id).filter(|spec| !spec.client_from_static)?;
     spec.client.as_ref()
 }
 
-/// Where learners find a voter when it leads.
+/// A voter's quorum addresses.
 fn quorum_addresses(config: &QuorumConfig, id: i64) -> Option<Vec<Address>> {
     let spec = config.participants().find(|server| server.id == id)?;
     Some(spec.addresses.iter().map(PeerAddress::quorum).collect())
 }
 
-/// For the log.
+/// Formats a configuration for the log.
 fn one_line(config: &QuorumConfig) -> String {
     config.to_string().replace('\n', " ")
 }

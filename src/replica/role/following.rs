@@ -18,29 +18,29 @@ use crate::wire::{Record, code};
 pub struct Following {
     pub link: LinkId,
     pub leader: i64,
-    /// Whom this server learns from: the leader, or an observer master.
+    /// The server that this one syncs from: the leader, or an observer master.
     pub master: i64,
     pub observer: bool,
     /// False for an observer with `syncEnabled=false`, unless it is about to become a voter.
     pub(in crate::replica) logs: bool,
-    /// Where to connect, and when, ms; until that is done.
+    /// When (ms) and where to connect; `None` once the attempt has started.
     pub(in crate::replica) dial: Option<(i64, Vec<PeerAddress>)>,
-    /// There once the link is up.
+    /// Present once the link is up.
     pub core: Option<LearnerCore>,
     pub out: Vec<LearnerOutput>,
-    /// There once this server serves.
+    /// Present once this server serves.
     pub(in crate::replica) sessions: Option<LearnerSessionTracker>,
     pub(in crate::replica) forwarded: ForwardedRequests,
-    /// A snapshot that has come off the link, until the core asks for it.
+    /// A received snapshot, until the core installs it.
     pub(in crate::replica) snapshot: Option<Box<DataTree>>,
-    /// The tree that the leader has at a zxid, until the one here is there.
+    /// The leader's digest at a zxid, to compare when the local tree reaches it.
     pub(in crate::replica) expected: Option<TreeState>,
-    /// What a TRUNC leaves is the leader's, too, or a Java leader does not tell: else it might cut
-    /// off all that there is of something.
+    /// The history before a TRUNC matches the leader's, or a Java leader sent no digest. Otherwise
+    /// a TRUNC could destroy the last copy of a write.
     pub(in crate::replica) may_truncate: bool,
-    /// There while this server is an observer master.
+    /// Present while this server is an observer master.
     pub(in crate::replica) observers: Option<ObserverMasterCore>,
-    /// The tree in memory is not to be trusted when this role ends.
+    /// The tree must be reloaded when this role ends.
     pub(in crate::replica) doubts_memory: bool,
     /// The epoch in the votes by which the leader was found. If that is the leader's own epoch, a
     /// quorum had established it without this server.
@@ -53,7 +53,7 @@ pub struct Following {
     pub(in crate::replica) synced_config: Option<String>,
     pub(in crate::replica) leaving: Option<String>,
     pub(in crate::replica) started: i64,
-    /// When the core wants to see the clock next, ms.
+    /// When the core needs its next tick, ms.
     pub(in crate::replica) next_tick: i64,
 }
 
@@ -110,7 +110,7 @@ impl Following {
         self.dial.as_ref().map_or(self.next_tick, |(at, _)| self.next_tick.min(*at))
     }
 
-    /// The session is closed: nobody waits for its answers.
+    /// Drops the pending requests of a closed session.
     pub fn forget_requests(&mut self, session: i64) {
         self.forwarded.remove_session(session);
     }
@@ -123,14 +123,14 @@ impl Following {
         });
     }
 
-    /// Asks the leader whether the session lives.
+    /// Asks the leader whether the session is still valid.
     pub fn revalidate(&mut self, session_id: i64, conn: ConnId, timeout: i32) {
         self.forwarded.add_revalidation(session_id, conn, timeout);
         let data = write_touches([SessionTouch { session_id, timeout }]);
         self.send(QuorumPacket::new(packet::REVALIDATE, -1, data));
     }
 
-    /// Passes a client's request on. It comes back as a transaction, or as SYNC.
+    /// Forwards a client's request. It returns as a transaction, or as SYNC.
     pub fn forward(&mut self, session: i64, to: ReplyTo, body: &[u8]) {
         self.with_core(|core, out| {
             core.forward(session, to.xid, to.op, body, &to.caller.ids, out);
@@ -138,7 +138,7 @@ impl Following {
         self.forwarded.add(session, to, body);
     }
 
-    /// Lets the log acknowledge what the flush just ordered makes durable.
+    /// Has the log thread send the ACKs for the flush that was just requested.
     pub fn acknowledge_when_logged(&mut self, out: &mut Outputs) {
         let mut bytes = Vec::new();
         if let Some(core) = &mut self.core {
@@ -149,18 +149,18 @@ impl Following {
         }
     }
 
-    /// Gives the leader a packet, behind those that are on their way.
+    /// Queues a packet for the leader.
     pub fn send(&mut self, packet: QuorumPacket) {
         self.out.push(LearnerOutput::Send(packet));
     }
 
-    /// Passes an observer's `sync` on. It comes back as SYNC.
+    /// Forwards an observer's `sync`. It returns as SYNC.
     pub fn forward_sync(&mut self, link: LinkId, packet: QuorumPacket) {
         self.forwarded.add_observer_sync(link);
         self.send(packet);
     }
 
-    /// Waits for the writes that the session has sent before; given back when there are none.
+    /// Defers work until the session's earlier writes complete; returns it if there are none.
     pub fn behind_writes(&mut self, session: i64, work: Work) -> Option<Work> {
         self.forwarded.defer(session, work)
     }

@@ -6,7 +6,7 @@ use crate::replica::Sequencer;
 /// The leader's role.
 pub struct Leading {
     pub core: LeaderCore,
-    /// There once the leader is established.
+    /// Present once the leader is established.
     pub authority: Option<Sequencer>,
     pub out: Vec<LeaderOutput>,
     pub(in crate::replica) leaving: Option<String>,

@@ -160,5 +160,5 @@ def settle(ensemble, clients):
         reader.stop()
         reader.close()
         assert int(data) == stat.version >= max(won)
-        # Every version up to the last was somebody's: acknowledged, or in doubt.
+        # Every version up to the last comes from a write, acknowledged or indeterminate.
         assert set(range(1, stat.version + 1)) <= set(won) | doubtful
