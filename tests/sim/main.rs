@@ -186,6 +186,12 @@ fn histories_with_a_sync_between_two_reconfigurations() {
     [10_011_409, 13_025_397].into_iter().for_each(|seed| run(damage::SEEDS + seed, 1));
 }
 
+/// A joiner crashes before it saves its addition, and the ensemble then needs its vote.
+#[test]
+fn a_history_with_a_joiner_that_cannot_restart() {
+    run(damage::SEEDS + 14_028_127, 1);
+}
+
 fn run(from: u64, count: u64) {
     quiet_panics();
     trace::capture_logs();

@@ -103,7 +103,12 @@ impl World {
     /// it could be a quorum of a configuration of old (Java: likewise), so there must be none but
     /// those who cannot start before they are set up, too.
     fn may_set_up(&self, s: usize) -> bool {
-        self.members.servers.contains_key(&self.servers[s].id) || self.who_counts_on(s).is_empty()
+        let dependents = self.who_counts_on(s);
+        // A joiner that crashed before it saved its own addition has no removal to forget.
+        let is_ahead = |t: &usize| self.load_config(*t).quorum.version > self.version_kept(s);
+        self.members.servers.contains_key(&self.servers[s].id)
+            || dependents.is_empty()
+            || !self.chaos && dependents.iter().all(is_ahead)
     }
 
     /// Who would start with a configuration of old in which this server votes.
