@@ -9,6 +9,8 @@ use crate::wire::Acl;
 /// Bytes after which a run of replies is closed: offsets in it have 32 bits, and its memory is to
 /// be given back.
 const RUN_BYTES: usize = 1 << 20;
+/// See [`hand_over`].
+const COPIED_MAX: usize = 32 << 10;
 
 /// The messages for one I/O thread.
 #[derive(Debug, Default)]
@@ -22,15 +24,23 @@ impl Lane {
     /// Closes the run of replies, so that what follows it stays behind it.
     fn seal(&mut self) {
         if !self.entries.is_empty() {
-            // The next run is probably as long.
-            let bytes = Vec::with_capacity(self.bytes.len().min(RUN_BYTES));
-            let entries = Vec::with_capacity(self.entries.len());
-            self.messages.push(ToIo::Replies {
-                bytes: std::mem::replace(&mut self.bytes, bytes),
-                entries: std::mem::replace(&mut self.entries, entries),
-            });
+            let (bytes, entries) = (hand_over(&mut self.bytes), hand_over(&mut self.entries));
+            self.messages.push(ToIo::Replies { bytes, entries });
         }
     }
+}
+
+/// Empties `buffer`. A small one is copied and stays in this core's cache: filling new memory reply
+/// by reply would wait for a cache miss each time, while one copy overlaps them.
+fn hand_over<T: Copy>(buffer: &mut Vec<T>) -> Vec<T> {
+    if size_of_val(buffer.as_slice()) > COPIED_MAX {
+        // The next run is probably as long.
+        let next = Vec::with_capacity(buffer.len().min(RUN_BYTES));
+        return std::mem::replace(buffer, next);
+    }
+    let copy = buffer.clone();
+    buffer.clear();
+    copy
 }
 
 /// One lane an I/O thread.

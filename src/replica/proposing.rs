@@ -97,6 +97,9 @@ impl Replica {
             sequencer.untimed_closes += i64::from(is_close);
             sequencer.push_proposal(zxid, session, work);
         }
+        if !matches!(self.role, Role::Leading(_)) {
+            return self.append(zxid, bytes, out);
+        }
         self.append(zxid, Arc::clone(&bytes), out);
         if let Role::Leading(leading) = &mut self.role {
             self.metrics.proposal_count.add(1);

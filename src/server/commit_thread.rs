@@ -9,6 +9,7 @@ use super::boot::StorageSettings;
 use super::exit;
 use super::file_monitor::FileMonitor;
 use super::keepalive::Keepalive;
+use super::log_orders;
 use super::log_thread::Orders;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
@@ -179,12 +180,8 @@ impl CommitThread {
                 });
             }
         }
-        if !out.log.is_empty() {
-            // The next batch is probably as long.
-            let room = Vec::with_capacity(out.log.len());
-            if self.log.send(std::mem::replace(&mut out.log, room)).is_err() {
-                super::exit::on_bug("the transaction log thread has exited");
-            }
+        if !out.log.is_empty() && self.log.send(log_orders::pack(&mut out.log)).is_err() {
+            exit::on_bug("the transaction log thread has exited");
         }
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::boot::{self, StorageSettings};
 use super::exit;
 use super::file_monitor::FileMonitor;
+use super::log_orders::Packed;
 use super::peers::Links;
 use crate::base::background;
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
@@ -32,7 +33,7 @@ pub struct Reports {
 }
 
 /// The way to the log thread.
-pub type Orders = Sender<Vec<LogOrder>, Condvar>;
+pub type Orders = Sender<Vec<Packed>, Condvar>;
 
 /// Starts the thread. It ends when its orders' sender is dropped, everything done.
 ///
@@ -63,7 +64,7 @@ struct LogThread {
 /// What goes with one fsync.
 #[derive(Default)]
 struct Work {
-    commands: Vec<LogCommand>,
+    commands: Vec<Packed<LogCommand>>,
     /// To be sent when all is durable.
     packets: BTreeMap<LinkId, Vec<u8>>,
     /// Of so many of the commands the packets tell.
@@ -73,13 +74,19 @@ struct Work {
 impl Work {
     /// Transactions that others are told of: the node itself need not hear of them at once.
     fn is_for_others(&self) -> bool {
-        let plain = |c: &LogCommand| matches!(c, LogCommand::Append { .. } | LogCommand::Flush(_));
+        let plain = |command: &Packed<LogCommand>| {
+            matches!(
+                command,
+                Packed::Appends(_)
+                    | Packed::Other(LogCommand::Append { .. } | LogCommand::Flush(_))
+            )
+        };
         self.told == self.commands.len() && self.commands.iter().all(plain)
     }
 }
 
 impl LogThread {
-    fn run(&mut self, mut orders: Receiver<Vec<LogOrder>, Condvar>) {
+    fn run(&mut self, mut orders: Receiver<Vec<Packed>, Condvar>) {
         while let Ok(mut batch) = orders.recv() {
             // Whatever came while the disk was busy goes with one fsync.
             while let Some(more) = orders.try_recv() {
@@ -98,16 +105,17 @@ impl LogThread {
         }
     }
 
-    fn carry_out(&mut self, batch: Vec<LogOrder>) -> Result<(), StorageError> {
+    fn carry_out(&mut self, batch: Vec<Packed>) -> Result<(), StorageError> {
         let mut work = Work { commands: Vec::with_capacity(batch.len()), ..Work::default() };
         for order in batch {
             match order {
-                LogOrder::Do(command) => work.commands.push(command),
-                LogOrder::Send { link, bytes } => {
+                Packed::Appends(appends) => work.commands.push(Packed::Appends(appends)),
+                Packed::Other(LogOrder::Do(command)) => work.commands.push(Packed::Other(command)),
+                Packed::Other(LogOrder::Send { link, bytes }) => {
                     work.packets.entry(link).or_default().extend(bytes);
                     work.told = work.commands.len();
                 }
-                LogOrder::Reload => {
+                Packed::Other(LogOrder::Reload) => {
                     self.execute(std::mem::take(&mut work))?;
                     self.reload()?;
                 }
@@ -143,21 +151,42 @@ impl LogThread {
         Ok(())
     }
 
-    fn write(&mut self, commands: Vec<LogCommand>) -> Result<Vec<LogEvent>, StorageError> {
-        let is_append = |c: &&LogCommand| matches!(c, LogCommand::Append { .. });
-        let appended = commands.iter().filter(is_append).count() as i64;
-        let mut reports = Vec::new();
-        let installs = |c: &LogCommand| {
-            matches!(c, LogCommand::InstallSnapshot { .. } | LogCommand::ReplaceHistory { .. })
+    fn write(&mut self, commands: Vec<Packed<LogCommand>>) -> Result<Vec<LogEvent>, StorageError> {
+        let installs = |command: &Packed<LogCommand>| {
+            matches!(
+                command,
+                Packed::Other(
+                    LogCommand::InstallSnapshot { .. } | LogCommand::ReplaceHistory { .. }
+                )
+            )
         };
-        if commands.iter().any(installs) {
-            let install = || self.worker.execute(commands, &mut reports);
-            background::run("snapshot-log", install).unwrap_or_else(|e| {
-                exit::on_bug(&format!("cannot start a snapshot thread: {e}"))
-            })?;
-        } else {
-            self.worker.execute(commands, &mut reports)?;
+        if !commands.iter().any(installs) {
+            return self.write_here(commands);
         }
+        background::run("snapshot-log", || self.write_here(commands))
+            .unwrap_or_else(|e| exit::on_bug(&format!("cannot start a snapshot thread: {e}")))
+    }
+
+    fn write_here(
+        &mut self,
+        commands: Vec<Packed<LogCommand>>,
+    ) -> Result<Vec<LogEvent>, StorageError> {
+        let (mut reports, mut appended) = (Vec::new(), 0);
+        for command in commands {
+            match command {
+                Packed::Appends(appends) => {
+                    for (zxid, txn) in appends.iter() {
+                        self.worker.append(zxid, txn, &mut reports)?;
+                        appended += 1;
+                    }
+                }
+                Packed::Other(command) => {
+                    appended += i64::from(matches!(command, LogCommand::Append { .. }));
+                    self.worker.submit(command, &mut reports)?;
+                }
+            }
+        }
+        self.worker.end_batch(&mut reports)?;
         if appended > 0 {
             self.reports.metrics.sync_processor_request_queued.add(appended);
             self.reports.metrics.sync_processor_batch_size.add(appended);

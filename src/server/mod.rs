@@ -10,6 +10,7 @@ pub(crate) mod disk_space;
 mod exit;
 mod file_monitor;
 mod keepalive;
+mod log_orders;
 mod log_thread;
 pub mod logging;
 mod memory;

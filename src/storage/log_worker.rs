@@ -122,30 +122,43 @@ impl LogWorker {
         batch: impl IntoIterator<Item = LogCommand>,
         out: &mut Vec<LogEvent>,
     ) -> Result<()> {
-        for command in batch {
-            match command {
-                LogCommand::Append { zxid, txn } => {
-                    // What is longer takes more than one write.
-                    if self.log.waiting() + txn.len() as u64 > BATCH_LIMIT {
-                        self.commit(out)?;
-                    }
-                    self.watermark.appended(self.log.last_zxid(), zxid);
-                    self.log.append(zxid, &txn);
-                }
-                LogCommand::Flush(token) => self.waiting.push(token),
-                other => {
-                    self.commit(out)?;
-                    self.execute_alone(other, out)?;
-                }
+        batch.into_iter().try_for_each(|command| self.submit(command, out))?;
+        self.end_batch(out)
+    }
+
+    /// One step of [`Self::execute`]. A flush waits for [`Self::end_batch`].
+    pub(crate) fn submit(&mut self, command: LogCommand, out: &mut Vec<LogEvent>) -> Result<()> {
+        match command {
+            LogCommand::Append { zxid, txn } => self.append(zxid, &txn, out)?,
+            LogCommand::Flush(token) => self.waiting.push(token),
+            other => {
+                self.commit(out)?;
+                self.execute_alone(other, out)?;
             }
         }
+        Ok(())
+    }
+
+    /// Submits [`LogCommand::Append`], from borrowed bytes.
+    pub(crate) fn append(&mut self, zxid: i64, txn: &[u8], out: &mut Vec<LogEvent>) -> Result<()> {
+        // What is longer takes more than one write.
+        if self.log.waiting() + txn.len() as u64 > BATCH_LIMIT {
+            self.commit(out)?;
+        }
+        self.watermark.appended(self.log.last_zxid(), zxid);
+        self.log.append(zxid, txn);
+        Ok(())
+    }
+
+    /// Completes the submitted flushes.
+    pub(crate) fn end_batch(&mut self, out: &mut Vec<LogEvent>) -> Result<()> {
         if self.waiting.is_empty() { Ok(()) } else { self.commit(out) }
     }
 
     fn execute_alone(&mut self, command: LogCommand, out: &mut Vec<LogEvent>) -> Result<()> {
         let (disk, snap_dir) = (self.disk.clone(), self.layout.snap_dir());
         let token = match command {
-            // Execute() keeps these for itself.
+            // `submit` handles these.
             LogCommand::Append { .. } | LogCommand::Flush(_) => return Ok(()),
             LogCommand::Roll => {
                 self.log.roll()?;
