@@ -61,6 +61,27 @@ pub fn digest_with_stat(path: &str, content_crc: u32, stat: &StatPersisted) -> i
     i64::from(crc(content_crc, &[&stat_bytes(stat)]))
 }
 
+/// The [`node_digest`] of a znode after only its stat has changed. A CRC is linear, so this needs
+/// neither the data nor time that grows with it.
+pub(crate) fn digest_after_stat_change(
+    path: &str,
+    digest: i64,
+    old: &StatPersisted,
+    new: &StatPersisted,
+) -> i64 {
+    if is_exempt(path) {
+        return 0;
+    }
+    // Leading zeros have no effect here, and whole blocks of 16 bytes are hashed faster.
+    let mut difference = [0; 64];
+    let (old, new) = (stat_bytes(old), stat_bytes(new));
+    for (to, (old, new)) in difference[4..].iter_mut().zip(old.iter().zip(&new)) {
+        *to = old ^ new;
+    }
+    // Without the CRC's initial and final inversion.
+    digest ^ i64::from(!crc(!0, &[&difference]))
+}
+
 fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
     let mut bytes = [0; 60];
     let longs = [stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.mtime];
@@ -210,6 +231,35 @@ mod tests {
         let mut last = missed();
         last.replayed();
         assert_eq!((wrong.mismatches, last.mismatches), (1, 1));
+    }
+
+    #[test]
+    fn a_digest_follows_a_stat_change_without_the_data() {
+        let stat = |n: i64| {
+            let field = |i: u32| n.wrapping_mul(0x1e37_79b9_7f4a_7c15).rotate_left(7 * i);
+            let [czxid, mzxid, pzxid, ctime, mtime, ephemeral_owner] =
+                [0, 1, 2, 3, 4, 5].map(field);
+            let [version, cversion, aversion] = [6, 7, 8].map(|i| field(i) as i32);
+            StatPersisted {
+                czxid,
+                mzxid,
+                ctime,
+                mtime,
+                version,
+                cversion,
+                aversion,
+                ephemeral_owner,
+                pzxid,
+            }
+        };
+        for path in ["/", "/a/é", "/zookeeper", "/zookeeper/config"] {
+            for (n, data) in (0..).zip([None, Some(&b"x"[..]), Some(&[7; 5000])]) {
+                let (old, new) = (stat(n), stat(n + 1));
+                let changed =
+                    digest_after_stat_change(path, node_digest(path, data, &old), &old, &new);
+                assert_eq!(changed, node_digest(path, data, &new), "{path} {n}");
+            }
+        }
     }
 
     #[test]

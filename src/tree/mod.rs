@@ -28,6 +28,7 @@ pub use build::{BuildError, TreeBuilder};
 pub use data_tree::{CONFIG_NODE, DataTree, TreeOptions, split_path};
 pub use db::{Db, DbState};
 pub use descent::Descent;
+pub(crate) use digest::digest_after_stat_change;
 pub use digest::{DIGEST_VERSION, ZxidDigest, content_crc, digest_with_stat, node_digest};
 pub use frozen::{FrozenNode, FrozenTree, Walk};
 pub use node::{

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use crate::tree::{DataTree, NodeId, Seed, content_crc, digest_with_stat};
+use crate::tree::{DataTree, NodeId, Seed, digest_after_stat_change, node_digest};
 use crate::wire::{Acl, StatPersisted};
 
 /// What checks and digests need to know of a node.
@@ -15,31 +15,14 @@ pub(super) struct NodeState {
     pub(super) children: usize,
     pub(super) acl: Arc<[Acl]>,
     pub(super) data_len: usize,
-    content: Content,
-    /// The node's share in the tree's digest as of the last [`Changes::put`].
+    /// The node's share in the tree's digest, as it was looked up.
     digest: i64,
-}
-
-/// Path and data, as far as the digest needs them.
-#[derive(Debug, Clone, Copy)]
-enum Content {
-    /// As in the tree. Never kept: the tree may change before the next look.
-    InTree(NodeId),
-    Crc(u32),
 }
 
 impl NodeState {
     /// A node that is to be created.
-    pub(super) fn new(
-        path: &str,
-        data: Option<&[u8]>,
-        acl: Arc<[Acl]>,
-        stat: StatPersisted,
-    ) -> Self {
-        let mut state =
-            Self { stat, children: 0, acl, data_len: 0, content: Content::Crc(0), digest: 0 };
-        state.set_data(path, data);
-        state
+    pub(super) fn new(acl: Arc<[Acl]>, stat: StatPersisted) -> Self {
+        Self { stat, children: 0, acl, data_len: 0, digest: 0 }
     }
 
     fn in_tree(tree: &DataTree, id: NodeId) -> Self {
@@ -49,27 +32,8 @@ impl NodeState {
             children: node.num_children(),
             acl: tree.acl(node.acl_id()).clone(),
             data_len: node.data_len(),
-            content: Content::InTree(id),
             digest: node.digest(),
         }
-    }
-
-    pub(super) fn set_data(&mut self, path: &str, data: Option<&[u8]>) {
-        self.data_len = data.map_or(0, <[u8]>::len);
-        self.content = Content::Crc(content_crc(path, data));
-    }
-
-    fn refresh_digest(&mut self, tree: &DataTree, path: &str) {
-        if !tree.options().digest_enabled {
-            self.content = Content::Crc(0);
-            return;
-        }
-        let crc = match self.content {
-            Content::InTree(id) => content_crc(path, tree.node(id).data()),
-            Content::Crc(crc) => crc,
-        };
-        self.content = Content::Crc(crc);
-        self.digest = digest_with_stat(path, crc, &self.stat);
     }
 }
 
@@ -179,31 +143,53 @@ impl Changes {
         }
     }
 
-    /// The transaction leaves the node at `path` like this.
-    pub(super) fn put(&mut self, tree: &DataTree, zxid: i64, path: &str, mut state: NodeState) {
-        let before = state.digest;
-        state.refresh_digest(tree, path);
-        let difference = state.digest.wrapping_sub(before);
-        self.push(tree, zxid, path, difference, Some(state), 0);
-    }
-
-    /// As [`Changes::put`], for a new node that lives as long as `session`.
-    pub(super) fn put_ephemeral(
+    /// The transaction gives the node at `path` a new stat, and keeps its data. `state.stat` must
+    /// still be the old one.
+    pub(super) fn put_stat(
         &mut self,
         tree: &DataTree,
         zxid: i64,
         path: &str,
         mut state: NodeState,
-        session: i64,
+        stat: StatPersisted,
     ) {
-        state.refresh_digest(tree, path);
-        let difference = state.digest;
-        self.push(tree, zxid, path, difference, Some(state), session);
+        let before = state.digest;
+        if tree.options().digest_enabled {
+            state.digest = digest_after_stat_change(path, before, &state.stat, &stat);
+        }
+        state.stat = stat;
+        self.push(tree, zxid, path, state.digest - before, Some(state));
+    }
+
+    /// The transaction leaves the node at `path` with this state and data.
+    pub(super) fn put_data(
+        &mut self,
+        tree: &DataTree,
+        zxid: i64,
+        path: &str,
+        mut state: NodeState,
+        data: Option<&[u8]>,
+    ) {
+        let before = state.digest;
+        if tree.options().digest_enabled {
+            state.digest = node_digest(path, data, &state.stat);
+        }
+        state.data_len = data.map_or(0, <[u8]>::len);
+        self.push(tree, zxid, path, state.digest - before, Some(state));
+    }
+
+    /// Records that the last change creates an ephemeral of `session`.
+    pub(super) fn mark_ephemeral(&mut self, session: i64) {
+        let serial = self.first + self.queue.len() as Serial - 1;
+        if let Some(change) = self.queue.back_mut() {
+            change.created_for = session;
+            self.ephemerals.entry(session).or_default().push_back(serial);
+        }
     }
 
     /// The transaction deletes the node at `path`, which was `state`.
     pub(super) fn remove(&mut self, tree: &DataTree, zxid: i64, path: &str, state: &NodeState) {
-        self.push(tree, zxid, path, state.digest.wrapping_neg(), None, 0);
+        self.push(tree, zxid, path, state.digest.wrapping_neg(), None);
     }
 
     fn push(
@@ -213,21 +199,17 @@ impl Changes {
         path: &str,
         digest_difference: i64,
         state: Option<NodeState>,
-        created_for: i64,
     ) {
         self.digest = self.digest(tree).wrapping_add(digest_difference);
         if self.queue.len() * 2 == self.buckets.len() {
             self.grow();
         }
         let (path, serial) = (canonical(path), self.first + self.queue.len() as Serial);
-        if created_for != 0 {
-            self.ephemerals.entry(created_for).or_default().push_back(serial);
-        }
         let hash = self.seed.hash_one(path);
         let previous = self.replace_head(hash, serial);
         let mut owned = self.spare_paths.pop().unwrap_or_default();
         path.clone_into(&mut owned);
-        self.queue.push_back(Change { zxid, path: owned, hash, previous, state, created_for });
+        self.queue.push_back(Change { zxid, path: owned, hash, previous, state, created_for: 0 });
     }
 
     fn replace_head(&mut self, hash: u64, serial: Serial) -> Serial {
@@ -322,8 +304,8 @@ mod tests {
         let path = |zxid: i64| format!("/n{}", zxid % 700);
         let put = |changes: &mut Changes, zxid| {
             let stat = StatPersisted { mzxid: zxid, ..StatPersisted::default() };
-            let state = NodeState::new(&path(zxid), None, Arc::default(), stat);
-            changes.put(&tree, zxid, &path(zxid), state);
+            let state = NodeState::new(Arc::default(), stat);
+            changes.put_data(&tree, zxid, &path(zxid), state, None);
         };
         let visible = |changes: &Changes| {
             let states = (0..700).filter_map(|n| changes.get(&tree, &path(n)));

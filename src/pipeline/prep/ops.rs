@@ -158,12 +158,12 @@ impl Step<'_> {
 
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         // As applying does it: past the end of the numbers it stays.
-        if parent_cversion > parent.stat.cversion {
-            parent.stat.cversion = parent_cversion;
-            parent.stat.pzxid = self.zxid;
-        }
+        let stat = match parent_cversion > parent.stat.cversion {
+            true => StatPersisted { cversion: parent_cversion, pzxid: self.zxid, ..parent.stat },
+            false => parent.stat,
+        };
         parent.children += 1;
-        self.changes.put(self.tree, self.zxid, parent_path, parent);
+        self.changes.put_stat(self.tree, self.zxid, parent_path, parent, stat);
         self.put_new_node(op, mode, &path, Arc::clone(&acl));
         Ok(create_txn(op, mode, path, acl, parent_cversion))
     }
@@ -206,11 +206,9 @@ impl Step<'_> {
             pzxid: self.zxid,
             ..StatPersisted::default()
         };
-        let state = NodeState::new(path, op.data, acl, stat);
-        if owner == session {
-            self.changes.put_ephemeral(self.tree, self.zxid, path, state, session);
-        } else {
-            self.changes.put(self.tree, self.zxid, path, state);
+        self.changes.put_data(self.tree, self.zxid, path, NodeState::new(acl, stat), op.data);
+        if owner == session && session != 0 {
+            self.changes.mark_ephemeral(session);
         }
     }
 
@@ -255,8 +253,8 @@ impl Step<'_> {
 
     fn remove(&mut self, parent_path: &str, mut parent: NodeState, path: &str, node: &NodeState) {
         parent.children = parent.children.saturating_sub(1);
-        parent.stat.pzxid = self.zxid;
-        self.changes.put(self.tree, self.zxid, parent_path, parent);
+        let stat = StatPersisted { pzxid: self.zxid, ..parent.stat };
+        self.changes.put_stat(self.tree, self.zxid, parent_path, parent, stat);
         self.changes.remove(self.tree, self.zxid, path, node);
     }
 
@@ -276,8 +274,7 @@ impl Step<'_> {
         node.stat.version = version;
         node.stat.mtime = self.time;
         node.stat.mzxid = self.zxid;
-        node.set_data(path, data);
-        self.changes.put(self.tree, self.zxid, path, node);
+        self.changes.put_data(self.tree, self.zxid, path, node, data);
         let (path, data) = (buffer_pool::string(path), data.map(buffer_pool::boxed));
         Ok(Txn::SetData(SetDataTxn { path, data, version }))
     }
@@ -290,9 +287,9 @@ impl Step<'_> {
         let mut node = self.node(path)?;
         self.check_acl(&node.acl, perms::ADMIN)?;
         let version = next_version(node.stat.aversion, version)?;
-        node.stat.aversion = version;
+        let stat = StatPersisted { aversion: version, ..node.stat };
         node.acl = Arc::clone(&acl);
-        self.changes.put(self.tree, self.zxid, path, node);
+        self.changes.put_stat(self.tree, self.zxid, path, node, stat);
         Ok(Txn::SetAcl(SetAclTxn { path: path.into(), acl, version }))
     }
 

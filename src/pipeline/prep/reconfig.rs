@@ -86,8 +86,7 @@ impl Step<'_> {
         node.stat.version = -1;
         node.stat.mtime = self.time;
         node.stat.mzxid = self.zxid;
-        node.set_data(CONFIG_NODE, Some(&text));
-        self.changes.put(self.tree, self.zxid, CONFIG_NODE, node);
+        self.changes.put_data(self.tree, self.zxid, CONFIG_NODE, node, Some(&text));
         self.new_config = Some(Box::new(config));
         let data = Some(text.into_boxed_slice());
         Ok(Txn::Reconfig(SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 }))

@@ -4,7 +4,7 @@ use super::ops::split_unless_special;
 use super::{AROUND_TXN, Failure, Step};
 use crate::wire::path::split;
 use crate::wire::txn::{CloseSessionTxn, CreateSessionTxn};
-use crate::wire::{ErrorCode, Reader, Record, Txn};
+use crate::wire::{ErrorCode, Reader, Record, StatPersisted, Txn};
 
 impl Step<'_> {
     pub(super) fn create_session(&mut self, body: &mut Reader<'_>) -> Result<Txn, Failure> {
@@ -24,8 +24,8 @@ impl Step<'_> {
             // a delete right behind finds the parent not empty.
             let mut parent = self.node(parent_path)?;
             parent.children = parent.children.saturating_sub(siblings.len());
-            parent.stat.pzxid = self.zxid;
-            self.changes.put(self.tree, self.zxid, parent_path, parent);
+            let stat = StatPersisted { pzxid: self.zxid, ..parent.stat };
+            self.changes.put_stat(self.tree, self.zxid, parent_path, parent, stat);
             for (path, znode) in siblings {
                 self.changes.remove(self.tree, self.zxid, path, znode);
             }
