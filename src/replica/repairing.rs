@@ -34,9 +34,10 @@ impl Replica {
     /// log and take a snapshot.
     pub(super) fn begin_repair(&mut self, out: &mut Outputs) -> bool {
         // With a newer epoch on its way to the disk, the rewrite would move the epoch backwards.
-        if !self.log.is_only_appending() || !self.snapshots.take_repair() {
+        if !self.snapshots.needs_repair() || !self.log.is_only_appending() {
             return false;
         }
+        self.snapshots.repair_started();
         if self.settings.quorum.is_some() {
             self.recovery.save_again();
             self.epochs.rewrite_files(&mut self.log, out);

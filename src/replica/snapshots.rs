@@ -97,8 +97,8 @@ impl SnapshotScheduler {
     }
 
     /// Consumes [`Self::request_repair`].
-    pub fn take_repair(&mut self) -> bool {
-        std::mem::take(&mut self.needs_repair)
+    pub fn repair_started(&mut self) {
+        self.needs_repair = false;
     }
 
     /// Queues an operator's request, and drops any earlier one.

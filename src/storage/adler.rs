@@ -36,7 +36,7 @@ impl Adler32 {
         // Of each lane: the sum of its bytes, and the sum of what that was before each row.
         let (mut sum, mut before) = ([0u32; LANES], [0u32; LANES]);
         for rows in rows.chunks(SHORT_ROWS) {
-            let (short_sum, short_before) = short_sums(rows);
+            let (short_sum, short_before) = short_sums(&[0; LANES], rows);
             for lane in 0..LANES {
                 before[lane] += sum[lane] * rows.len() as u32 + u32::from(short_before[lane]);
                 sum[lane] += u32::from(short_sum[lane]);
@@ -57,9 +57,10 @@ impl Adler32 {
     }
 }
 
-/// As in [`Adler32::write_block`], of at most [`SHORT_ROWS`].
-fn short_sums(rows: &[[u8; LANES]]) -> ([u16; LANES], [u16; LANES]) {
-    let (mut sum, mut before) = ([0u16; LANES], [0u16; LANES]);
+/// As in [`Adler32::write_block`], of at most [`SHORT_ROWS`] including `first`, unless that is zero.
+#[inline(never)] // Inlined, it is no longer vectorized.
+fn short_sums(first: &[u8; LANES], rows: &[[u8; LANES]]) -> ([u16; LANES], [u16; LANES]) {
+    let (mut sum, mut before) = (first.map(u16::from), [0u16; LANES]);
     for row in rows {
         // Two loops, or the compiler does not see the vectors.
         for lane in 0..LANES {
@@ -72,8 +73,25 @@ fn short_sums(rows: &[[u8; LANES]]) -> ([u16; LANES], [u16; LANES]) {
     (sum, before)
 }
 
+/// The checksum of at least one and fewer than [`SHORT_ROWS`] whole rows, which needs no wide
+/// lanes. Leading zeros do not change the sums, so the bytes that fill no row become the first one.
+fn of_few_rows(bytes: &[u8]) -> u32 {
+    let (head, rows) = bytes.as_rchunks::<LANES>();
+    let first = u128::from_le_bytes(*bytes.first_chunk().expect("at least one row"));
+    let first = first.unbounded_shl(8 * (LANES - head.len()) as u32).to_le_bytes();
+    let (sum, before) = short_sums(&first, rows);
+    let add_up = |lanes: &[u16; LANES]| lanes.iter().map(|lane| u32::from(*lane)).sum::<u32>();
+    let in_own_row = (0..LANES).map(|lane| (LANES - lane) as u32 * u32::from(sum[lane]));
+    let weighted = bytes.len() as u32 + LANES as u32 * add_up(&before) + in_own_row.sum::<u32>();
+    let total = 1 + add_up(&sum);
+    (weighted % MODULUS as u32) << 16 | (total % MODULUS as u32)
+}
+
 /// The checksum of a record.
 pub fn adler32(bytes: &[u8]) -> u32 {
+    if (LANES..SHORT_ROWS * LANES).contains(&bytes.len()) {
+        return of_few_rows(bytes);
+    }
     let mut adler = Adler32::new();
     adler.write(bytes);
     adler.checksum()
@@ -101,7 +119,7 @@ mod tests {
             .collect();
         let ones = vec![0xff; 3 * BLOCK + 77];
         for bytes in [&noise, &ones] {
-            for len in (0..300).chain([BLOCK - 1, BLOCK, BLOCK + 1, bytes.len()]) {
+            for len in (0..400).chain([BLOCK - 1, BLOCK, BLOCK + 1, bytes.len()]) {
                 assert_eq!(adler32(&bytes[..len]), adler2::adler32_slice(&bytes[..len]), "{len}");
             }
             let mut pieces = Adler32::new();

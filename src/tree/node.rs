@@ -151,18 +151,24 @@ impl Blob {
     }
 
     /// The heading, and what follows it.
+    #[inline]
     fn split(&self) -> (usize, &[u8]) {
-        let bytes = self.content();
-        let (mut heading, mut shift) = (0, 0);
-        for (i, b) in bytes.iter().enumerate() {
-            heading |= usize::from(b & 0x7f) << shift;
-            shift += 7;
-            if b & 0x80 == 0 {
-                return (heading, &bytes[i + 1..]);
+        match self.content() {
+            [only @ ..0x80, rest @ ..] => (usize::from(*only), rest),
+            [low, high @ ..0x80, rest @ ..] => {
+                (usize::from(low & 0x7f) | usize::from(*high) << 7, rest)
             }
+            bytes => split_long_heading(bytes),
         }
-        (0, &[])
     }
+}
+
+/// [`Blob::split`] for a name of 2,048 bytes or more.
+#[cold]
+fn split_long_heading(bytes: &[u8]) -> (usize, &[u8]) {
+    let len = bytes.iter().position(|b| b & 0x80 == 0).map_or(0, |last| last + 1);
+    let (heading, rest) = bytes.split_at(len);
+    (heading.iter().rfold(0, |high, b| high << 7 | usize::from(b & 0x7f)), rest)
 }
 
 /// A znode. Links are kept by [`super::slab::Slab`].
@@ -330,9 +336,9 @@ mod tests {
     #[test]
     fn name_kind_and_data_come_back_out_of_the_blob() {
         use EphemeralKind::*;
-        let names = ["", "a", "fifteen-letters", "sixteen-letters!", &"x".repeat(70_000)];
+        let names = [0, 1, 15, 16, 2047, 2048, 70_000].map(|len| "x".repeat(len));
         let data: [Option<&[u8]>; 4] = [None, Some(b""), Some(b"data"), Some(&[7; 5000])];
-        for name in names {
+        for name in names.iter().map(String::as_str) {
             for kind in [Void, Normal, Container, Ttl] {
                 for data in data {
                     let stat = StatPersisted::default();

@@ -34,6 +34,9 @@ impl Packed {
         ];
         let (mut bytes, mut end, mut widths) = ([0; HEADER + 8 * FIELDS], HEADER, 0);
         for (i, field) in fields.into_iter().enumerate() {
+            if field == 0 {
+                continue;
+            }
             bytes[end..end + 8].copy_from_slice(&field.to_le_bytes());
             let width = 8 - field.leading_zeros() / 8;
             widths |= u64::from(width) << (4 * i);
@@ -60,8 +63,7 @@ pub(super) fn acl(bytes: &[u8]) -> AclId {
 }
 
 pub(super) fn stat(bytes: &[u8]) -> StatPersisted {
-    // A load of the eight bytes that end with a field needs no branch. The header keeps it
-    // within bounds.
+    // One load takes the eight bytes that end with a field. The header keeps it within bounds.
     let ending_at = |end: usize| {
         u64::from_le_bytes(bytes[end - 8..end].try_into().expect("a range of eight bytes"))
     };
@@ -70,7 +72,7 @@ pub(super) fn stat(bytes: &[u8]) -> StatPersisted {
         let width = widths as u32 & 0xf;
         widths >>= 4;
         end += width as usize;
-        ending_at(end).unbounded_shr(64 - 8 * width) as i64
+        if width == 0 { 0 } else { (ending_at(end) >> (64 - 8 * width)) as i64 }
     };
     let czxid = next();
     let (mzxid, pzxid) = (czxid.wrapping_add(next()), czxid.wrapping_add(next()));

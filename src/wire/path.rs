@@ -31,9 +31,18 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
 /// The usual case, byte by byte: printable ASCII without dots and without empty names. Saying no
 /// only means that a closer look is needed.
 fn is_plain(path: &[u8]) -> bool {
-    // Without a way out of the loop, so that many bytes are looked at at once.
+    // Blocks of a fixed size become vectors. Neighbours share a byte, the last two perhaps more.
+    const BLOCK: usize = 17;
+    let Some(last) = path.last_chunk::<BLOCK>() else { return is_plain_after_first(path) };
+    let mut blocks = path.windows(BLOCK).step_by(BLOCK - 1);
+    blocks.all(|block| is_plain_after_first(&block[..BLOCK])) && is_plain_after_first(last)
+}
+
+#[inline]
+fn is_plain_after_first(bytes: &[u8]) -> bool {
+    // Without an early exit, so that many bytes are compared at once.
     let plain = |b: u8| (0x20..0x7f).contains(&b) & (b != b'.');
-    let pairs = path.iter().zip(&path[1..]);
+    let pairs = bytes.iter().zip(&bytes[1..]);
     pairs.fold(true, |fine, (a, b)| fine & plain(*b) & !((*a == b'/') & (*b == b'/')))
 }
 
@@ -112,6 +121,18 @@ mod tests {
         for (path, want) in table {
             let got = validate(path).unwrap_err();
             assert!(got.ends_with(want), "{path:?}: {got}");
+        }
+    }
+
+    #[test]
+    fn a_fault_is_found_at_any_offset_of_a_path_of_any_length() {
+        for (before, after) in (1..40).flat_map(|before| (1..40).map(move |n| (before, n))) {
+            let path = |middle| format!("/{}{middle}{}", "a".repeat(before), "b".repeat(after));
+            assert_eq!(validate(&path("/")), Ok(()));
+            for fault in ["//", "/./", "\u{1f}", "\u{7f}", "\u{80}"] {
+                assert!(validate(&path(fault)).is_err(), "{:?}", path(fault));
+            }
+            assert!(validate(&(path("") + "\0")).is_err());
         }
     }
 
