@@ -165,7 +165,12 @@ impl Link {
         if state.closed {
             return;
         }
-        let len = if let LinkCommand::Bytes(bytes) = &item { bytes.len() } else { 0 };
+        let mut len = 0;
+        if let LinkCommand::Bytes(bytes) = &mut item {
+            // Only the length counts towards the limit.
+            bytes.shrink_to_fit();
+            len = bytes.len();
+        }
         state.bytes += len;
         let waiting = self.waiting.fetch_add(len, Relaxed) + len;
         let taken = self.outbox.taken.load(Relaxed);

@@ -16,7 +16,11 @@ use crate::wire::quorum::{
     LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, QuorumPacket, Revalidated, TreeState, packet,
     read_inform_and_activate,
 };
-use crate::wire::{Reader, Record, Txn, TxnRecord, code, epoch_of, epoch_start, follows};
+use crate::wire::{
+    Reader, Record, Txn, TxnHeader, TxnRecord, code, epoch_of, epoch_start, follows,
+};
+
+const SPARE_RECORDS: usize = 1024;
 
 /// What a learner is told once and for all.
 #[derive(Debug, Clone)]
@@ -172,6 +176,9 @@ pub struct LearnerCore {
     epoch: i64,
     /// Proposed and not committed, in zxid order.
     pending: VecDeque<Proposal>,
+    /// Emptied boxes of committed proposals, for reuse.
+    #[expect(clippy::vec_box, reason = "the allocations are what is kept")]
+    spare: Vec<Box<TxnRecord>>,
     /// Zxid appended last.
     appended: i64,
     /// Commits received up to here; applied as soon as the tree is ready.
@@ -216,6 +223,7 @@ impl LearnerCore {
             phase: Phase::AwaitsLeaderInfo,
             epoch: 0,
             pending: VecDeque::new(),
+            spare: Vec::new(),
             appended: log.last_logged,
             committed: 0,
             ack_from: 0,
@@ -477,9 +485,26 @@ impl LearnerCore {
         }
         // A proposal that came with the history may come once more with what is outstanding.
         if zxid > self.pending.back().map_or(self.committed, Proposal::zxid) {
-            self.pending.push_back(Proposal { record: Box::new(record), bytes });
+            let record = match self.spare.pop() {
+                Some(mut spare) => {
+                    *spare = record;
+                    spare
+                }
+                None => Box::new(record),
+            };
+            self.pending.push_back(Proposal { record, bytes });
         }
         Ok(())
+    }
+
+    /// Takes the record out of a [`LearnerOutput::Commit`], and keeps its box for a later proposal.
+    pub(crate) fn unbox(&mut self, mut boxed: Box<TxnRecord>) -> TxnRecord {
+        let empty = TxnRecord { header: TxnHeader::default(), txn: Txn::Error(0), digest: None };
+        let record = std::mem::replace(&mut *boxed, empty);
+        if self.spare.len() < SPARE_RECORDS {
+            self.spare.push(boxed);
+        }
+        record
     }
 
     /// A hole would be propagated by every later DIFF (ZOOKEEPER-4925). Java's leaders may send one

@@ -232,7 +232,10 @@ impl Replica {
                     self.log.append_unlogged(zxid);
                 }
             }
-            LearnerOutput::Commit(record, bytes) => self.on_committed(*record, bytes, cx, out),
+            LearnerOutput::Commit(record, bytes) => {
+                let record = following.unbox(record);
+                self.on_committed(record, bytes, cx, out);
+            }
             LearnerOutput::LastSeenConfig(text) => self.see_config_text(&text, cx, out),
             LearnerOutput::Activate { config, designated_leader } => {
                 self.activate_text(&config, designated_leader, cx, out);

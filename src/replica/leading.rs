@@ -8,7 +8,6 @@ use super::outputs::reuse;
 use super::{
     Command, Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer,
 };
-use crate::pipeline::Caller;
 use crate::pipeline::commit::Origin;
 use crate::pipeline::history::{CommittedLog, digest_after};
 use crate::pipeline::prep::PrepRequest;
@@ -204,7 +203,7 @@ impl Replica {
                     leading.core.sync(link, &mut leading.out);
                 } else {
                     let owner = leading.owner(link, observer);
-                    let origin = Origin::Elsewhere { owner, caller: Caller { ids: ids.into() } };
+                    let origin = Origin::Elsewhere { owner, caller: leading.caller(ids) };
                     let own = PrepRequest::own(session, op, &body);
                     self.decide(PrepRequest { cxid, origin, ..own }, cx, out);
                 }

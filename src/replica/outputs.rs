@@ -15,6 +15,9 @@ use crate::wire::Record;
 use crate::wire::election::Notification;
 use crate::wire::quorum::QuorumPacket;
 
+/// The initial capacity for the packets of one link and batch.
+const LINK_BUFFER: usize = 16 << 10;
+
 /// The outputs of a batch of events.
 #[derive(Debug)]
 pub struct Outputs {
@@ -49,7 +52,7 @@ impl Outputs {
     pub(super) fn encode(&mut self, link: LinkId, write: impl FnOnce(&mut Vec<u8>)) {
         let queue = self.links.entry(link).or_default();
         if !matches!(queue.last(), Some(LinkCommand::Bytes(_))) {
-            queue.push(LinkCommand::Bytes(Vec::new()));
+            queue.push(LinkCommand::Bytes(Vec::with_capacity(LINK_BUFFER)));
         }
         if let Some(LinkCommand::Bytes(bytes)) = queue.last_mut() {
             write(bytes);

@@ -139,6 +139,13 @@ impl Record for QuorumPacket {
     }
 
     fn write(&self, out: &mut Vec<u8>) {
+        if self.data.is_none() && self.authinfo.is_none() {
+            // An ACK or a COMMIT, of which there are four for each transaction, in one copy.
+            let mut bare = [0xff; 20];
+            bare[..4].copy_from_slice(&self.kind.to_be_bytes());
+            bare[4..12].copy_from_slice(&self.zxid.to_be_bytes());
+            return out.extend_from_slice(&bare);
+        }
         out.put_i32(self.kind);
         out.put_i64(self.zxid);
         out.put_buffer(self.data.as_deref());

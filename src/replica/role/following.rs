@@ -16,7 +16,7 @@ use crate::tree::DataTree;
 use crate::wire::quorum::{
     ForwardedRequest, QuorumPacket, SessionTouch, TreeState, packet, write_touches,
 };
-use crate::wire::{Record, code};
+use crate::wire::{Record, TxnRecord, code};
 
 /// The learner's role.
 pub struct Following {
@@ -117,6 +117,14 @@ impl Following {
     pub fn with_core(&mut self, f: impl FnOnce(&mut LearnerCore, &mut Vec<LearnerOutput>)) {
         if let Some(core) = &mut self.core {
             f(core, &mut self.out);
+        }
+    }
+
+    /// See [`LearnerCore::unbox`].
+    pub(in crate::replica) fn unbox(&mut self, record: Box<TxnRecord>) -> TxnRecord {
+        match &mut self.core {
+            Some(core) => core.unbox(record),
+            None => *record,
         }
     }
 

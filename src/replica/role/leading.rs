@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::pipeline::Caller;
 use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::{LeaderCore, LeaderOutput, LinkId};
 use crate::replica::Sequencer;
 use crate::replica::hold::Unfinished;
 use crate::replica::pending::PendingRequests;
 use crate::session::Owner;
+use crate::wire::Id;
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy)]
@@ -41,6 +43,8 @@ pub struct Leading {
     pub(in crate::replica) stalled: PendingRequests,
     /// The first link of each learner, by server id.
     first_links: BTreeMap<i64, LinkId>,
+    /// The sender of the last forwarded request.
+    last_caller: Caller,
 }
 
 impl Leading {
@@ -64,6 +68,7 @@ impl Leading {
             transfer: None,
             stalled: PendingRequests::default(),
             first_links: BTreeMap::new(),
+            last_caller: Caller::default(),
         }
     }
 
@@ -81,6 +86,14 @@ impl Leading {
     pub(in crate::replica) fn owner(&mut self, link: LinkId, observer: i64) -> Owner {
         let first = self.core.sid_of(link).map(|sid| *self.first_links.entry(sid).or_insert(link));
         Owner::Learner { link: first.unwrap_or(link), observer }
+    }
+
+    /// The sender of a forwarded request. Consecutive requests usually have the same one.
+    pub(in crate::replica) fn caller(&mut self, ids: Vec<Id>) -> Caller {
+        if *self.last_caller.ids != *ids {
+            self.last_caller.ids = ids.into();
+        }
+        self.last_caller.clone()
     }
 
     pub(in crate::replica) fn into_unfinished(self) -> Unfinished {
