@@ -8,6 +8,9 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::thread::LocalKey;
 
+use super::cache;
+
+const PREFETCH_GROUP: usize = 16;
 const MAX_LENGTH: usize = 2048;
 const BUCKETS: usize = 32;
 /// A bucket is full at either limit, so a pool holds about 4 MB at most.
@@ -23,14 +26,20 @@ thread_local! {
 /// Each bucket has a length, and buffers of exactly that length.
 struct Pool<T>([(usize, Vec<T>); BUCKETS]);
 
-impl<T> Pool<T> {
+impl<T: AsRef<[u8]>> Pool<T> {
     const fn new() -> Self {
         Self([const { (0, Vec::new()) }; BUCKETS])
     }
 
     fn take(&mut self, len: usize) -> Option<T> {
         let (bucket_len, buffers) = &mut self.0[len % BUCKETS];
-        if *bucket_len == len { buffers.pop() } else { None }
+        if *bucket_len != len {
+            return None;
+        }
+        if buffers.len() % PREFETCH_GROUP == 0 {
+            cache::prefetch(buffers.iter().rev().take(PREFETCH_GROUP).map(T::as_ref));
+        }
+        buffers.pop()
     }
 
     /// A buffer of another length evicts one from its bucket, so the most frequent length stays.
@@ -50,7 +59,7 @@ impl<T> Pool<T> {
 }
 
 /// The pools are gone while their thread exits, when a destructor may still decode a reply.
-fn take<T>(pool: &'static LocalKey<RefCell<Pool<T>>>, len: usize) -> Option<T> {
+fn take<T: AsRef<[u8]>>(pool: &'static LocalKey<RefCell<Pool<T>>>, len: usize) -> Option<T> {
     pool.try_with(|pool| pool.borrow_mut().take(len)).ok()?
 }
 
@@ -126,9 +135,9 @@ mod tests {
     fn a_pool_is_bounded_and_adapts_to_another_length() {
         let mut pool = Pool::new();
         for (len, kept) in [(BUCKETS, BUCKET_BUFFERS), (MAX_LENGTH, 64), (MAX_LENGTH + 1, 0)] {
-            (0..2_000).for_each(|_| pool.put(len, len));
+            (0..2_000).for_each(|_| pool.put(len, vec![0_u8; len]));
             let taken: Vec<_> = std::iter::from_fn(|| pool.take(len)).collect();
-            assert_eq!(taken, vec![len; kept]);
+            assert_eq!(taken, vec![vec![0; len]; kept]);
             taken.into_iter().for_each(|buffer| pool.put(len, buffer));
         }
     }

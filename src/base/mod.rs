@@ -3,6 +3,7 @@
 pub(crate) mod background;
 pub mod backoff;
 pub(crate) mod buffer_pool;
+pub(crate) mod cache;
 pub mod hash;
 pub(crate) mod log_limiter;
 pub mod mailbox;

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use super::connections::close_unserved;
 use super::pending::PendingRequests;
 use super::{Cx, Outputs, Replica, Role};
+use crate::base::cache;
 use crate::pipeline::audit::Audited;
 use crate::pipeline::commit::{OrderedRead, Origin, ReplyTo, Work};
 use crate::pipeline::prep::{PrepRequest, check_readable, eager_acl_check};
@@ -69,8 +70,9 @@ impl Replica {
     pub(super) fn on_io_batch(&mut self, events: Vec<IoEvent>, cx: Cx<'_>, out: &mut Outputs) {
         let mut events = events.into_iter();
         while events.len() > 0 {
+            let group = events.as_slice().iter().take(PREFETCH_GROUP);
+            cache::prefetch(group.clone().filter_map(body_of));
             if self.role.sequencer().is_some() {
-                let group = events.as_slice().iter().take(PREFETCH_GROUP);
                 cx.db.tree.prefetch(group.filter_map(path_of));
             }
             events.by_ref().take(PREFETCH_GROUP).for_each(|event| self.on_io(event, cx, out));
@@ -268,6 +270,10 @@ impl Replica {
             (Some(work), _) => self.in_order(session, work, 0),
         }
     }
+}
+
+fn body_of(event: &IoEvent) -> Option<&[u8]> {
+    if let IoEvent::Request(request) = event { Some(&request.body) } else { None }
 }
 
 /// The path of a common request, for prefetching.

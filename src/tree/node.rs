@@ -218,11 +218,9 @@ impl Znode {
         self.blob.stat().is_empty()
     }
 
-    /// Loads the first cache lines of the heap block, and returns an arbitrary number.
-    pub(super) fn touch(&self) -> u8 {
-        let bytes = self.blob.stat();
-        let last = bytes.len() - 1;
-        bytes[0] ^ bytes[last.min(64)] ^ bytes[last.min(128)] ^ bytes[last.min(192)]
+    /// The heap block, for prefetching.
+    pub(super) fn block(&self) -> &[u8] {
+        self.blob.stat()
     }
 
     /// The last part of the path; "" for the root.

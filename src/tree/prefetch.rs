@@ -8,6 +8,7 @@ use std::hint::black_box;
 use super::data_tree::DataTree;
 use super::index::hash_path;
 use super::node::{NodeId, Znode};
+use crate::base::cache;
 
 /// The number of znodes that are loaded together.
 pub(crate) const PREFETCH_GROUP: usize = 32;
@@ -27,7 +28,7 @@ impl DataTree {
             *id = self.index.find(*hash, |_| true).unwrap_or(self.root);
         }
         black_box(ids.iter().fold(0, |sum, id| sum ^ self.node(*id).digest));
-        black_box(ids.iter().fold(0, |sum, id| sum ^ self.node(*id).touch()));
+        cache::prefetch(ids.iter().map(|id| self.node(*id).block()));
     }
 
     /// Visits the children of a znode, oldest first, and prefetches their names.
