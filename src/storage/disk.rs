@@ -9,10 +9,11 @@
 //! * a sector (512 bytes) is written whole or not at all. Nothing is assumed about the order in
 //!   which unsynced sectors arrive.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::fs;
 use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -429,13 +430,16 @@ struct DirectFile {
     /// Room for aligned copies.
     buffer: Vec<u8>,
     identity: Option<(u64, u64)>,
+    identities: RefCell<Identities>,
 }
 
 impl DirectFile {
     /// Of a file without content.
     fn new(file: RealFile, direct: fs::File) -> Self {
-        let (direct, identity) = (Some(direct), identity(&file.0));
-        Self { file, direct, block: 0, tail: Vec::new(), buffer: Vec::new(), identity }
+        let mut identities = Identities::default();
+        let (direct, identity) = (Some(direct), identities.of(&file.0));
+        let (tail, buffer, identities) = (Vec::new(), Vec::new(), identities.into());
+        Self { file, direct, block: 0, tail, buffer, identity, identities }
     }
 
     /// Writes blocks that begin where the last write ended in one; `false` if that cannot be.
@@ -495,16 +499,27 @@ impl DirectFile {
     }
 }
 
-/// The mount id and the inode number of an open file, on Linux 5.14 and later. Unlike `stat`, this
-/// does not read the timestamps. Since Linux 6.13, reading them makes the next write update the
-/// inode, which can add a disk write to the next fdatasync.
-fn identity(file: &fs::File) -> Option<(u64, u64)> {
-    let mut info = [0; 256];
-    let path = format!("/proc/self/fdinfo/{}", file.as_raw_fd());
-    let len = fs::File::open(path).ok()?.read(&mut info).ok()?;
-    let info = std::str::from_utf8(&info[..len]).ok()?;
-    let field = |name| info.split_once(name)?.1.split_once('\n')?.0.trim().parse().ok();
-    field("\nmnt_id:").zip(field("\nino:"))
+/// Finds the mount id and the inode number of open files, on Linux 5.14 and later. Unlike `stat`,
+/// this does not read the timestamps. Since Linux 6.13, reading them makes the next write update
+/// the inode, which can add a disk write to the next fdatasync.
+#[derive(Default)]
+struct Identities {
+    /// The `fdinfo` file of the last descriptor number. Each read describes the file that has that
+    /// number then, and a number is usually reused.
+    last: Option<(RawFd, fs::File)>,
+}
+
+impl Identities {
+    fn of(&mut self, file: &fs::File) -> Option<(u64, u64)> {
+        let fd = file.as_raw_fd();
+        self.last = (self.last.take().filter(|(last, _)| *last == fd))
+            .or_else(|| Some((fd, fs::File::open(format!("/proc/self/fdinfo/{fd}")).ok()?)));
+        let mut info = [0; 256];
+        let len = self.last.as_ref()?.1.read_at(&mut info, 0).ok()?;
+        let info = std::str::from_utf8(&info[..len]).ok()?;
+        let field = |name| info.split_once(name)?.1.split_once('\n')?.0.trim().parse().ok();
+        field("\nmnt_id:").zip(field("\nino:"))
+    }
 }
 
 /// Whether the file system takes a direct write. One that does not fails it for how it is laid out.
@@ -561,7 +576,7 @@ impl DiskFile for DirectFile {
     fn is_at(&self, path: &Path, len: u64) -> bool {
         self.identity.is_some()
             && fs::File::open(path).is_ok_and(|mut named| {
-                identity(&named) == self.identity
+                self.identities.borrow_mut().of(&named) == self.identity
                     && named.seek(SeekFrom::End(0)).is_ok_and(|end| end >= len)
             })
     }
@@ -611,13 +626,17 @@ mod tests {
         let open = create(&path, Existing::Replace).unwrap();
         let mut file = DirectFile::new(open, fs::File::open(&path).unwrap());
         file.set_len(100).unwrap();
-        assert_eq!(file.is_at(&path, 100), file.identity.is_some());
-        assert!(!file.is_at(&path, 101));
-        fs::rename(&path, tmp_name(&path)).unwrap();
-        assert!(!file.is_at(&path, 100));
-        fs::copy(tmp_name(&path), &path).unwrap();
-        assert!(!file.is_at(&path, 100));
-        [tmp_name(&path), path].iter().for_each(|path| fs::remove_file(path).unwrap());
+        // Repeated, so that the two files get the same descriptor number.
+        for _ in 0..20 {
+            assert_eq!(file.is_at(&path, 100), file.identity.is_some());
+            assert!(!file.is_at(&path, 101));
+            fs::rename(&path, tmp_name(&path)).unwrap();
+            assert!(!file.is_at(&path, 100));
+            fs::copy(tmp_name(&path), &path).unwrap();
+            assert!(!file.is_at(&path, 100));
+            fs::rename(tmp_name(&path), &path).unwrap();
+        }
+        fs::remove_file(&path).unwrap();
     }
 
     /// Nor does that of `/proc`.
