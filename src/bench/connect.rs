@@ -10,8 +10,6 @@ use crate::transport::stream::Stream;
 
 /// The timeout of each step of opening a session.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Sessions opened concurrently. This is below Java's listen backlog of 50.
-pub const BATCH_SIZE: usize = 40;
 
 /// Connects, and starts the TLS handshake if TLS is enabled.
 fn dial(options: &Options, server: SocketAddr) -> io::Result<Stream> {
@@ -49,7 +47,7 @@ pub fn open_at_once(options: &Options, hellos: &[Hello]) -> io::Result<Vec<Conne
 pub fn open_sessions(options: &Options, count: usize) -> io::Result<Vec<Connection>> {
     let hellos = vec![Hello::new(options.session_timeout); count];
     let mut sessions = Vec::with_capacity(count);
-    for batch in hellos.chunks(BATCH_SIZE) {
+    for batch in hellos.chunks(options.concurrency) {
         sessions.extend(open_at_once(options, batch)?);
     }
     Ok(sessions)

@@ -38,6 +38,8 @@ pub struct Options {
     pub children: u32,
     /// Sessions of `watch`, `idle` and `reconnect`.
     pub sessions: usize,
+    /// Sessions that are opened concurrently.
+    pub concurrency: usize,
     pub rounds: usize,
     /// Milliseconds.
     pub session_timeout: i32,
@@ -75,6 +77,8 @@ pub const OPTIONS: &[Opt] = &[
     Opt::value("", "children", "N",
         "isolation: children of the listed znode; scales the other workloads (default: 200000)"),
     Opt::value("", "sessions", "N", "watch, idle, reconnect: sessions (default: 2000)"),
+    // The default is below Java's listen backlog of 50.
+    Opt::value("", "concurrency", "N", "watch, idle: sessions opened at a time (default: 40)"),
     Opt::value("", "rounds", "N", "watch, reconnect, disk: repetitions (default: 20)"),
     Opt::value("", "session-timeout", "MS", "requested session timeout (default: 30000)"),
     Opt::value("", "root", "PATH", "parent of all created znodes (default: /bench)"),
@@ -103,6 +107,7 @@ impl Options {
             heavy: get.or("heavy", "list", heavy)?,
             children: get.or("children", "200000", positive)?,
             sessions: get.or("sessions", "2000", positive)? as usize,
+            concurrency: get.or("concurrency", "40", positive)? as usize,
             rounds: get.or("rounds", "20", positive)? as usize,
             session_timeout: get.or("session-timeout", "30000", positive)?.min(i32::MAX as u32)
                 as i32,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::bounded;
 
-use super::connect::{BATCH_SIZE, open_sessions};
+use super::connect::open_sessions;
 use super::histogram::Histogram;
 use super::options::Options;
 use super::process;
@@ -30,7 +30,7 @@ pub fn idle(options: &Options) -> io::Result<Report> {
     let start = Instant::now();
     let (mut streams, mut pinged) = (Vec::with_capacity(options.sessions), start);
     while streams.len() < options.sessions {
-        let batch = (options.sessions - streams.len()).min(BATCH_SIZE);
+        let batch = (options.sessions - streams.len()).min(options.concurrency);
         streams.extend(open_sessions(options, batch)?.into_iter().map(Connection::into_stream));
         // The first sessions must not expire while the rest are opened.
         if pinged.elapsed() > interval {

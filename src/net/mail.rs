@@ -39,6 +39,10 @@ pub enum Mail {
 impl Mail {
     /// Whether it is for one request.
     pub fn is_lone_reply(&self) -> bool {
-        matches!(self, Self::Commit(ToIo::Replies { entries, .. }) if entries.len() == 1)
+        match self {
+            Self::Commit(ToIo::Replies { entries, .. }) => entries.len() == 1,
+            Self::Commit(ToIo::Session { .. }) => true,
+            _ => false,
+        }
     }
 }

@@ -324,7 +324,7 @@ fn every_benchmark_mode_runs_and_creates_only_the_documented_znodes() {
         ("isolation --heavy multi-read --children 50 -w 0 -t 0.1", "\"heavy_per_s\":"),
         ("fill --nodes=1001", "\"errors\":0,"),
         ("watch --sessions 3", "\"last event\":{\"count\":2,"),
-        ("idle --sessions 3 -t 0.1", "{\"sessions\":3,"),
+        ("idle --sessions 3 --concurrency 2 -t 0.1", "{\"sessions\":3,"),
         ("reconnect --sessions 3", "\"all back\":{\"count\":2,"),
         ("gap -t 0.2", "\"sessions_lost\":0,"),
         ("disk", "\"fdatasync\":{\"count\":2,"),
