@@ -121,7 +121,8 @@ impl LogThread {
                 }
             }
         }
-        self.execute(work)
+        self.execute(work)?;
+        self.worker.prepare_next_batch()
     }
 
     fn execute(&mut self, work: Work) -> Result<(), StorageError> {

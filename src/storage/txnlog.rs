@@ -169,6 +169,21 @@ impl TxnLog {
         Ok(committed)
     }
 
+    /// Writes more zeros if the next commit might have to. Called once a commit has been reported,
+    /// so that no reply waits for it. An error is as fatal as that of a commit.
+    pub(super) fn zero_ahead(&mut self) -> Result<()> {
+        let Some(open) = self.file.as_mut().filter(|_| !self.failed) else { return Ok(()) };
+        // Large writes pass the zeros, and get none.
+        if !(open.position..open.position + ZEROS_LEFT_MIN).contains(&open.zeroed) {
+            return Ok(());
+        }
+        let from = open.zeroed;
+        open.zeroed = zeroed_size(from, open.size);
+        let written = open.file.write_zeros(from, open.zeroed);
+        self.failed = written.is_err();
+        written.map_err(StorageError::io("appending to", &open.path))
+    }
+
     /// Commits; the next append begins a new file.
     pub fn roll(&mut self) -> Result<Committed> {
         let committed = self.commit()?;
@@ -300,6 +315,9 @@ pub(super) fn padded_size(end: u64, size: u64, preallocate: u64) -> u64 {
 /// Writes bigger than this do not pay for zeros behind them: writing everything twice takes longer
 /// than waiting for the file system to note where they went.
 const SMALL_WRITE: usize = 64 << 10;
+
+/// [`TxnLog::zero_ahead`] acts when fewer zeros are left. A new file begins with more.
+const ZEROS_LEFT_MIN: u64 = 48 << 10;
 
 /// How far a file is to be zeroed when what it holds, up to `end`, has passed the zeros written so
 /// far. A sync of what lay in a hole also waits until the file system has noted, in its journal if
