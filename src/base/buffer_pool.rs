@@ -13,7 +13,7 @@ use super::cache;
 const PREFETCH_GROUP: usize = 16;
 const MAX_LENGTH: usize = 2048;
 const BUCKETS: usize = 32;
-/// A bucket is full at either limit, so a pool holds about 4 MB at most.
+/// A bucket is full at either limit, so each of the three pools holds about 4 MB at most.
 const BUCKET_BUFFERS: usize = 512;
 const BUCKET_BYTES: usize = 128 << 10;
 
@@ -65,7 +65,10 @@ fn take<T: AsRef<[u8]>>(pool: &'static LocalKey<RefCell<Pool<T>>>, len: usize) -
 
 /// An empty string with exactly this capacity.
 pub(crate) fn empty_string(capacity: usize) -> String {
-    take(&STRINGS, capacity).unwrap_or_else(|| String::with_capacity(capacity))
+    let mut string = take(&STRINGS, capacity).unwrap_or_else(|| String::with_capacity(capacity));
+    // Only now, since an empty string would not have been prefetched.
+    string.clear();
+    string
 }
 
 pub(crate) fn string(text: &str) -> String {
@@ -93,8 +96,7 @@ pub(crate) fn shared(bytes: &[u8]) -> Arc<[u8]> {
     bytes.into()
 }
 
-pub(crate) fn recycle_string(mut string: String) {
-    string.clear();
+pub(crate) fn recycle_string(string: String) {
     STRINGS.with_borrow_mut(|pool| pool.put(string.capacity(), string));
 }
 

@@ -78,7 +78,7 @@ pub const OPTIONS: &[Opt] = &[
         "isolation: children of the listed znode; scales the other workloads (default: 200000)"),
     Opt::value("", "sessions", "N", "watch, idle, reconnect: sessions (default: 2000)"),
     // The default is below Java's listen backlog of 50.
-    Opt::value("", "concurrency", "N", "watch, idle: sessions opened at a time (default: 40)"),
+    Opt::value("", "concurrency", "N", "sessions opened at a time (default: 40)"),
     Opt::value("", "rounds", "N", "watch, reconnect, disk: repetitions (default: 20)"),
     Opt::value("", "session-timeout", "MS", "requested session timeout (default: 30000)"),
     Opt::value("", "root", "PATH", "parent of all created znodes (default: /bench)"),

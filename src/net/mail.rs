@@ -37,7 +37,7 @@ pub enum Mail {
 }
 
 impl Mail {
-    /// Whether it is for one request.
+    /// Whether it answers a single request, which may be a connect request.
     pub fn is_lone_reply(&self) -> bool {
         match self {
             Self::Commit(ToIo::Replies { entries, .. }) => entries.len() == 1,

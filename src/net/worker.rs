@@ -119,13 +119,16 @@ impl Worker {
     /// Delivers the mailbox on behalf of the sleeping I/O thread, and wakes it if work remains.
     pub fn answer(&mut self) {
         self.received = self.shared.now();
+        let sleeps_until = self.clients.next_due().unwrap_or(i64::MAX);
         self.execute(&[], false);
         self.write();
         self.tally.settle(&self.shared.stats[self.index], &self.metrics);
         let left = !self.batch.is_empty()
             || !self.control_messages.is_empty()
             || self.has_work()
-            || !self.clients.stalled.is_empty();
+            || !self.clients.stalled.is_empty()
+            // A new session's timeout replaces the sessionless one, and may be shorter.
+            || self.clients.next_due().is_some_and(|due| due < sleeps_until);
         if left || !self.mail.may_sleep() {
             self.shared.mailboxes[self.index].ring();
         }

@@ -167,8 +167,10 @@ impl Link {
         }
         let mut len = 0;
         if let LinkCommand::Bytes(bytes) = &mut item {
-            // Only the length counts towards the limit.
-            bytes.shrink_to_fit();
+            // Only the length counts towards the limit. Shrinking in place would fragment the heap.
+            if bytes.capacity() > 2 * bytes.len() {
+                *bytes = bytes.clone();
+            }
             len = bytes.len();
         }
         state.bytes += len;

@@ -40,6 +40,7 @@ fn hand_over<T: Copy>(buffer: &mut Vec<T>) -> Vec<T> {
     }
     let copy = buffer.clone();
     buffer.clear();
+    buffer.shrink_to(2 * COPIED_MAX / size_of::<T>());
     copy
 }
 

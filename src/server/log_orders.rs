@@ -25,9 +25,12 @@ pub struct Appends(Vec<u8>);
 
 impl Appends {
     /// The zxid and the bytes of each transaction.
-    pub fn iter(&self) -> impl Iterator<Item = (i64, &[u8])> {
+    pub fn iter<'a>(&'a self) -> impl Iterator<Item = (i64, &'a [u8])> {
         let mut reader = Reader::new(&self.0);
-        std::iter::from_fn(move || Some((reader.i64().ok()?, reader.buffer().ok()??)))
+        let read = |reader: &mut Reader<'a>| Some((reader.i64().ok()?, reader.buffer().ok()??));
+        std::iter::from_fn(move || {
+            (!reader.is_empty()).then(|| read(&mut reader).expect("`pack` writes whole entries"))
+        })
     }
 }
 

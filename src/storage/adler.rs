@@ -57,7 +57,7 @@ impl Adler32 {
     }
 }
 
-/// As in [`Adler32::write_block`], of at most [`SHORT_ROWS`] including `first`, unless that is zero.
+/// As in [`Adler32::write_block`], of at most [`SHORT_ROWS`]. A `first` of zeros does not count.
 #[inline(never)] // Inlined, it is no longer vectorized.
 fn short_sums(first: &[u8; LANES], rows: &[[u8; LANES]]) -> ([u16; LANES], [u16; LANES]) {
     let (mut sum, mut before) = (first.map(u16::from), [0u16; LANES]);

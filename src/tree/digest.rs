@@ -258,6 +258,7 @@ mod tests {
                 let changed =
                     digest_after_stat_change(path, node_digest(path, data, &old), &old, &new);
                 assert_eq!(changed, node_digest(path, data, &new), "{path} {n}");
+                assert_eq!(changed, digest_with_stat(path, content_crc(path, data), &new));
             }
         }
     }

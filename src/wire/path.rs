@@ -31,7 +31,7 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
 /// The usual case, byte by byte: printable ASCII without dots and without empty names. Saying no
 /// only means that a closer look is needed.
 fn is_plain(path: &[u8]) -> bool {
-    // Blocks of a fixed size become vectors. Neighbours share a byte, the last two perhaps more.
+    // Blocks of a fixed size are vectorized. They overlap by one byte; the last may overlap more.
     const BLOCK: usize = 17;
     let Some(last) = path.last_chunk::<BLOCK>() else { return is_plain_after_first(path) };
     let mut blocks = path.windows(BLOCK).step_by(BLOCK - 1);

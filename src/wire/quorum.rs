@@ -140,7 +140,7 @@ impl Record for QuorumPacket {
 
     fn write(&self, out: &mut Vec<u8>) {
         if self.data.is_none() && self.authinfo.is_none() {
-            // An ACK or a COMMIT, of which there are four for each transaction, in one copy.
+            // Most packets are ACKs and COMMITs, so these take one copy.
             let mut bare = [0xff; 20];
             bare[..4].copy_from_slice(&self.kind.to_be_bytes());
             bare[4..12].copy_from_slice(&self.zxid.to_be_bytes());

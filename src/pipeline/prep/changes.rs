@@ -15,7 +15,7 @@ pub(super) struct NodeState {
     pub(super) children: usize,
     pub(super) acl: Arc<[Acl]>,
     pub(super) data_len: usize,
-    /// The node's share in the tree's digest, as it was looked up.
+    /// The node's share in the tree's digest, as of the lookup or the last `Changes::put_*`.
     digest: i64,
 }
 

@@ -43,7 +43,7 @@ pub struct Leading {
     pub(in crate::replica) stalled: PendingRequests,
     /// The first link of each learner, by server id.
     first_links: BTreeMap<i64, LinkId>,
-    /// The sender of the last forwarded request.
+    /// The identities of the last forwarded request.
     last_caller: Caller,
 }
 
@@ -88,7 +88,7 @@ impl Leading {
         Owner::Learner { link: first.unwrap_or(link), observer }
     }
 
-    /// The sender of a forwarded request. Consecutive requests usually have the same one.
+    /// The caller of a forwarded request. Consecutive equal identity lists share one allocation.
     pub(in crate::replica) fn caller(&mut self, ids: Vec<Id>) -> Caller {
         if *self.last_caller.ids != *ids {
             self.last_caller.ids = ids.into();
