@@ -170,13 +170,14 @@ impl TxnLog {
     }
 
     /// Writes more zeros if the next commit might have to. Called once a commit has been reported,
-    /// so that no reply waits for it. An error is as fatal as that of a commit.
+    /// so that its replies do not wait. An error is as fatal as that of a commit.
     pub(super) fn zero_ahead(&mut self) -> Result<()> {
-        let Some(open) = self.file.as_mut().filter(|_| !self.failed) else { return Ok(()) };
-        // Large writes pass the zeros, and get none.
-        if !(open.position..open.position + ZEROS_LEFT_MIN).contains(&open.zeroed) {
+        if self.failed || !self.file.as_ref().is_some_and(OpenFile::has_few_zeros) {
             return Ok(());
         }
+        // The zeros would extend a shortened file, and hide the loss from later checks.
+        self.close_if_lost();
+        let Some(open) = &mut self.file else { return Ok(()) };
         let from = open.zeroed;
         open.zeroed = zeroed_size(from, open.size);
         let written = open.file.write_zeros(from, open.zeroed);
@@ -280,6 +281,12 @@ impl OpenFile {
         ExpectedLog { path: self.path.clone(), min_len: self.position, last, inode: self.inode }
     }
 
+    /// Not after a large commit that has passed the zeros: the next one would pass new ones too.
+    fn has_few_zeros(&self) -> bool {
+        const MIN_LEFT: u64 = 48 << 10;
+        (self.position..self.size.min(self.position + MIN_LEFT)).contains(&self.zeroed)
+    }
+
     /// Makes `bytes` durable, if that is wanted; says how long the fdatasync took.
     fn append(&mut self, bytes: &[u8], options: &LogOptions) -> io::Result<Duration> {
         let end = self.position + bytes.len() as u64;
@@ -315,9 +322,6 @@ pub(super) fn padded_size(end: u64, size: u64, preallocate: u64) -> u64 {
 /// Writes bigger than this do not pay for zeros behind them: writing everything twice takes longer
 /// than waiting for the file system to note where they went.
 const SMALL_WRITE: usize = 64 << 10;
-
-/// [`TxnLog::zero_ahead`] acts when fewer zeros are left. A new file begins with more.
-const ZEROS_LEFT_MIN: u64 = 48 << 10;
 
 /// How far a file is to be zeroed when what it holds, up to `end`, has passed the zeros written so
 /// far. A sync of what lay in a hole also waits until the file system has noted, in its journal if
