@@ -121,8 +121,7 @@ impl LogThread {
                 }
             }
         }
-        self.execute(work)?;
-        self.worker.prepare_next_batch()
+        self.execute(work)
     }
 
     fn execute(&mut self, work: Work) -> Result<(), StorageError> {

@@ -124,7 +124,7 @@ pub trait DiskFile: Send {
     fn data_from(&self, offset: u64) -> io::Result<Option<u64>>;
     /// Writes all of `bytes`, by one system call unless the medium is full.
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
-    /// Writes zeros where nothing was written before. `from` is not before the last data's end.
+    /// Writes zeros where nothing was written before, from where the last write ended on.
     fn write_zeros(&mut self, from: u64, to: u64) -> io::Result<()> {
         let mut at = from;
         while at < to {

@@ -99,55 +99,6 @@ fn preallocation_grows_by_multiples_and_can_be_off() {
 }
 
 #[test]
-fn zeros_written_between_commits_spare_them_the_work() {
-    let mem = disk();
-    let mut log = log(&mem, LogOptions::default(), 0);
-    // Returns the disk operations of the commit, and of what follows it.
-    let mut commit = |zxid, len| {
-        log.append(zxid, &txn(zxid, len));
-        let before = mem.ops();
-        log.commit().unwrap();
-        let committed = mem.ops();
-        log.zero_ahead().unwrap();
-        (committed - before, mem.ops() - committed)
-    };
-    assert_eq!(commit(1, 100).1, 0, "the first commit has written enough");
-    (2..60).for_each(|zxid| assert_eq!(commit(zxid, 20_000).0, 2, "a write and an fdatasync"));
-    (60..63).for_each(|zxid| assert_eq!(commit(zxid, 900_000), (2, 0), "no zeros"));
-}
-
-#[test]
-fn zeros_written_between_commits_never_cost_a_record() {
-    let tight = LogOptions { preallocate: 100_001, ..SMALL };
-    let unsynced = LogOptions { force_sync: false, ..SMALL };
-    for options in [SMALL, tight, LogOptions::default(), LogOptions { preallocate: 0, ..SMALL }] {
-        for (failing_op, fault) in (1..40).flat_map(|n| [(n, Fault::PowerCut), (n, Fault::NoSpace)])
-        {
-            let mem = disk();
-            let (mut log, mut durable) = (log(&mem, options, 0), 0);
-            mem.fail(failing_op, fault);
-            let failed = (1..=40).try_for_each(|zxid| {
-                log.append(zxid, &txn(zxid, 9_001 * (zxid as usize % 9)));
-                log.commit()?;
-                durable = zxid;
-                log.zero_ahead()
-            });
-            assert!(failed.is_err() && log.commit().is_err(), "an error is final");
-            mem.crash(Unsynced::Some(failing_op));
-            let found = read_after(&mem, None).unwrap();
-            assert!(found.starts_with(&Vec::from_iter(1..=durable)), "{options:?} {failing_op}");
-        }
-    }
-    let mem = disk();
-    let mut log = log(&mem, unsynced, 0);
-    log.append(1, &txn(1, 32));
-    log.commit().unwrap();
-    let before = mem.ops();
-    log.zero_ahead().unwrap();
-    assert_eq!(mem.ops(), before, "without fsync, zeros have no use");
-}
-
-#[test]
 fn zeros_are_written_ahead_in_growing_steps() {
     use crate::storage::txnlog::zeroed_size;
     const KIB: u64 = 1 << 10;

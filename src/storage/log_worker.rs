@@ -155,11 +155,6 @@ impl LogWorker {
         if self.waiting.is_empty() { Ok(()) } else { self.commit(out) }
     }
 
-    /// Does work that would otherwise delay the next batch's reports.
-    pub(crate) fn prepare_next_batch(&mut self) -> Result<()> {
-        self.log.zero_ahead()
-    }
-
     fn execute_alone(&mut self, command: LogCommand, out: &mut Vec<LogEvent>) -> Result<()> {
         let (disk, snap_dir) = (self.disk.clone(), self.layout.snap_dir());
         let token = match command {

@@ -36,13 +36,9 @@ struct Store {
 impl Store {
     /// `snapshot.0`, `log.1` with zxids 1 to 4, and an open `log.5` with 5 to 8.
     fn new() -> Self {
-        Self::preallocating(4096)
-    }
-
-    fn preallocating(preallocate: u64) -> Self {
         let mem = MemDisk::new();
         recover(&mem, &dirs(), &RecoveryOptions::default(), &|| 0).unwrap();
-        let log = LogOptions { preallocate, ..LogOptions::default() };
+        let log = LogOptions { preallocate: 4096, ..LogOptions::default() };
         let mut worker = LogWorker::new(mem.shared(), dirs(), log, SnapshotOptions::default(), 0);
         let manifest = Arc::new(Manifest::scan(&mem, &dirs(), 0, 0).unwrap());
         worker.report_to(Arc::clone(&manifest));
@@ -250,22 +246,6 @@ fn nothing_is_appended_to_a_lost_log() {
         store.append([9]);
         assert!(store.manifest.take_repair_request());
         assert_eq!(store.zxids("log.9"), [9]);
-    }
-}
-
-#[test]
-fn zeros_written_ahead_do_not_hide_a_shortened_log() {
-    for is_shortened in [false, true] {
-        let mut store = Store::preallocating(1 << 20);
-        store.append(9..=600);
-        if is_shortened {
-            store.mem.open_write(&path("log.5")).unwrap().set_len(100).unwrap();
-        }
-        let before = store.mem.ops();
-        store.worker.prepare_next_batch().unwrap();
-        assert_eq!(store.mem.ops() == before, is_shortened, "zeros were due");
-        store.append([601]);
-        assert_eq!(store.manifest.take_repair_request(), is_shortened);
     }
 }
 

@@ -169,22 +169,6 @@ impl TxnLog {
         Ok(committed)
     }
 
-    /// Writes more zeros if the next commit might have to. Called once a commit has been reported,
-    /// so that its replies do not wait. An error is as fatal as that of a commit.
-    pub(super) fn zero_ahead(&mut self) -> Result<()> {
-        if self.failed || !self.file.as_ref().is_some_and(OpenFile::has_few_zeros) {
-            return Ok(());
-        }
-        // The zeros would extend a shortened file, and hide the loss from later checks.
-        self.close_if_lost();
-        let Some(open) = &mut self.file else { return Ok(()) };
-        let from = open.zeroed;
-        open.zeroed = zeroed_size(from, open.size);
-        let written = open.file.write_zeros(from, open.zeroed);
-        self.failed = written.is_err();
-        written.map_err(StorageError::io("appending to", &open.path))
-    }
-
     /// Commits; the next append begins a new file.
     pub fn roll(&mut self) -> Result<Committed> {
         let committed = self.commit()?;
@@ -279,12 +263,6 @@ impl TxnLog {
 impl OpenFile {
     fn expected(&self, last: Option<i64>) -> ExpectedLog {
         ExpectedLog { path: self.path.clone(), min_len: self.position, last, inode: self.inode }
-    }
-
-    /// Not after a large commit that has passed the zeros: the next one would pass new ones too.
-    fn has_few_zeros(&self) -> bool {
-        const MIN_LEFT: u64 = 48 << 10;
-        (self.position..self.size.min(self.position + MIN_LEFT)).contains(&self.zeroed)
     }
 
     /// Makes `bytes` durable, if that is wanted; says how long the fdatasync took.
