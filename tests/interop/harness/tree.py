@@ -32,6 +32,18 @@ class Pinging(wire.Connection):
             body = super().read()
         return body
 
+    def end(self):
+        """The server drops the pings of a closing session, so another session sends the request."""
+        xid = self.send(wire.CLOSE_SESSION)
+        if not select.select([self.socket], [], [], 2)[0]:
+            host, port = self.socket.getpeername()
+            other = Pinging(f"{host}:{port}", "c", [])
+            assert other.connect() is not None
+            other.end()
+        while (reply := self.read()) is not None and not reply.startswith(i32(xid)):
+            pass
+        assert self.read() is None
+
 
 def client(server, timeout=LONG_LIVED):
     kind = Pinging if server.kind == zk.OLD_JAVA else wire.Connection

@@ -236,12 +236,16 @@ public final class Recipes {
 
     private static void doubleBarrier() throws Exception {
         AtomicInteger inside = new AtomicInteger();
+        CountDownLatch entered = new CountDownLatch(CLIENTS);
         together(CLIENTS, i -> () -> {
             DistributedDoubleBarrier barrier =
                     new DistributedDoubleBarrier(client(i), "/double", CLIENTS);
             inside.incrementAndGet();
             check(barrier.enter(SECONDS, TimeUnit.SECONDS), "entered");
             check(inside.get() == CLIENTS, "all inside");
+            // Curator 5.9 blocks forever in enter() if it is notified early and a member has left.
+            entered.countDown();
+            check(entered.await(SECONDS, TimeUnit.SECONDS), "all entered");
             check(barrier.leave(SECONDS, TimeUnit.SECONDS), "left");
         });
     }
