@@ -1,7 +1,7 @@
 //! Collects the state of a running server as typed values; other modules format them. Queries to
 //! the commit and I/O threads have timeouts.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -118,9 +118,13 @@ impl AdminContext {
     pub fn ephemerals(&self) -> PathsBySession {
         let (tree, owners) = {
             let tree = &self.db.read().tree;
-            let znodes = |session| (session, tree.ephemerals(session).collect::<Vec<_>>());
-            (tree.freeze(), tree.ephemeral_owners().map(znodes).collect::<Vec<_>>())
+            (tree.freeze(), tree.shared_ephemerals())
         };
+        // Release the sets first, before a write has to copy one.
+        let ids = |(session, owned): (_, Arc<BTreeSet<_>>)| {
+            (session, owned.iter().inspect(|_| background::step()).copied().collect::<Vec<_>>())
+        };
+        let owners: Vec<_> = owners.into_iter().map(ids).collect();
         sorted_paths(owners, |id| {
             background::step();
             tree.path_of(id)
@@ -149,6 +153,16 @@ impl AdminContext {
 pub fn ephemerals(tree: &DataTree) -> PathsBySession {
     let owners = tree.ephemeral_owners().map(|session| (session, tree.ephemerals(session)));
     sorted_paths(owners, |id| tree.path_of(id))
+}
+
+/// Formats a listing, and then frees its paths in steps.
+pub(crate) fn format_paths(
+    paths: PathsBySession,
+    format: impl FnOnce(&PathsBySession) -> String,
+) -> String {
+    let text = format(&paths);
+    paths.into_iter().flat_map(|(_, paths)| paths).for_each(|_| background::step());
+    text
 }
 
 fn sorted_paths(

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::facts::{AdminContext, State};
+use super::facts::{AdminContext, State, format_paths};
 use super::monitor::{self, mode};
 use super::{conf, environment, full_version, host, java_text};
 use crate::base::log_limiter::{KeyedLogLimiter, LogLimiter, Overflow};
@@ -105,7 +105,7 @@ impl Words {
             b"dump" => {
                 let tracker =
                     context.sessions().map(|dump| sessions::tracker(&dump, status.epoch()));
-                let ephemerals = sessions::ephemerals(&context.ephemerals());
+                let ephemerals = format_paths(context.ephemerals(), sessions::ephemerals);
                 dump(&tracker.unwrap_or_default(), &ephemerals, &context.connections())
             }
             b"hash" => {
@@ -117,8 +117,8 @@ impl Words {
             b"srvr" => stat(&context.state(), None),
             b"stat" => stat(&context.state(), Some(&context.connections())),
             b"wchs" => connections::watch_summary(db.read().watches().summary()),
-            b"wchc" => connections::watches_by_session(&context.watches()),
-            b"wchp" => connections::watches_by_path(&context.watches()),
+            b"wchc" => format_paths(context.watches(), connections::watches_by_session),
+            b"wchp" => format_paths(context.watches(), connections::watches_by_path),
             _ => String::new(),
         }
     }

@@ -7,6 +7,7 @@
 
 pub mod asked;
 mod changes;
+mod closes;
 mod eager;
 mod multi;
 mod ops;
@@ -63,8 +64,13 @@ const AROUND_TXN: usize = HEADER_BYTES + 12;
 impl PrepOptions {
     /// Whether a request must be measured once it is a transaction. Text that is mended, or written
     /// as Java does, takes three times the bytes at most; a sequence number adds ten to an op.
+    /// A closeSession limits its own size.
     fn may_be_too_large(&self, request: &PrepRequest<'_>) -> bool {
-        request.op == code::MULTI || request.body.len() > self.max_txn / 8
+        match request.op {
+            code::MULTI => true,
+            code::CLOSE_SESSION => false,
+            _ => request.body.len() > self.max_txn / 8,
+        }
     }
 
     /// Bytes of what `auth` may stand for in all lists of a request.

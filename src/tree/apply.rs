@@ -362,9 +362,14 @@ impl DataTree {
         triggers: OnTrigger<'_>,
     ) {
         self.sessions.remove(&session);
+        let owned = self.take_ephemerals(session);
         self.delete_all(paths.unwrap_or_default(), zxid, triggers);
-        let left: Vec<String> = self.ephemerals(session).map(|id| self.path_of(id)).collect();
-        self.delete_all(&left, zxid, triggers);
+        for group in owned.chunks(PREFETCH_GROUP) {
+            // Nothing is created meanwhile, so no id is reused.
+            let left = group.iter().filter(|id| !self.slab.get(**id).is_vacant());
+            let left: Vec<String> = left.map(|id| self.path_of(*id)).collect();
+            self.delete_all(&left, zxid, triggers);
+        }
     }
 
     fn delete_all(&mut self, paths: &[String], zxid: i64, triggers: OnTrigger<'_>) {

@@ -51,7 +51,8 @@ pub struct DataTree {
     pub(super) root: NodeId,
     pub(super) index: Index,
     pub(super) acls: AclTable,
-    ephemerals: BTreeMap<i64, BTreeSet<NodeId>>,
+    /// Copy-on-write, so that a long listing can read a set without the lock.
+    ephemerals: BTreeMap<i64, Arc<BTreeSet<NodeId>>>,
     ephemeral_count: usize,
     containers: BTreeSet<NodeId>,
     ttls: BTreeSet<NodeId>,
@@ -258,7 +259,13 @@ impl DataTree {
 
     /// The ephemeral nodes of a session.
     pub fn ephemerals(&self, session: i64) -> impl Iterator<Item = NodeId> {
-        self.ephemerals.get(&session).into_iter().flatten().copied()
+        self.ephemerals.get(&session).into_iter().flat_map(|owned| owned.iter()).copied()
+    }
+
+    /// The ephemerals of each session, in time that does not depend on their number. Changing a set
+    /// copies it while it is shared.
+    pub(crate) fn shared_ephemerals(&self) -> Vec<(i64, Arc<BTreeSet<NodeId>>)> {
+        self.ephemerals.iter().map(|(session, owned)| (*session, Arc::clone(owned))).collect()
     }
 
     /// The sessions that own ephemeral nodes.
@@ -425,7 +432,7 @@ impl DataTree {
             EphemeralKind::Container => _ = self.containers.insert(id),
             EphemeralKind::Ttl => _ = self.ttls.insert(id),
             EphemeralKind::Normal => {
-                self.ephemerals.entry(owner).or_default().insert(id);
+                Arc::make_mut(self.ephemerals.entry(owner).or_default()).insert(id);
                 self.ephemeral_count += 1;
             }
         }
@@ -450,9 +457,16 @@ impl DataTree {
         self.slab.free(id);
     }
 
+    /// Stops tracking the ephemerals of a session, all of which the caller then deletes.
+    pub(super) fn take_ephemerals(&mut self, session: i64) -> Vec<NodeId> {
+        let owned = self.ephemerals.remove(&session).unwrap_or_default();
+        self.ephemeral_count -= owned.len();
+        owned.iter().copied().collect()
+    }
+
     fn forget_ephemeral(&mut self, owner: i64, id: NodeId) {
         let Some(nodes) = self.ephemerals.get_mut(&owner) else { return };
-        self.ephemeral_count -= usize::from(nodes.remove(&id));
+        self.ephemeral_count -= usize::from(Arc::make_mut(nodes).remove(&id));
         if nodes.is_empty() {
             self.ephemerals.remove(&owner);
         }

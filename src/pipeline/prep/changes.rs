@@ -1,11 +1,12 @@
 //! The state of nodes as transactions will leave it that are decided and not yet applied.
 //! Java: `ZooKeeperServer.ChangeRecord`, `outstandingChanges`, `outstandingChangesForPath`.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use crate::tree::{DataTree, NodeId, Seed, digest_after_stat_change, node_digest};
+use super::closes::Closes;
+use crate::tree::{DataTree, EphemeralKind, NodeId, Seed, digest_after_stat_change, node_digest};
 use crate::wire::{Acl, StatPersisted};
 
 /// What checks and digests need to know of a node.
@@ -25,6 +26,12 @@ impl NodeState {
         Self { stat, children: 0, acl, data_len: 0, digest: 0 }
     }
 
+    /// The session whose close deletes the znode; 0 if there is none.
+    fn owner(&self, tree: &DataTree) -> i64 {
+        let owner = self.stat.ephemeral_owner;
+        if tree.kind_of_owner(owner) == EphemeralKind::Normal { owner } else { 0 }
+    }
+
     fn in_tree(tree: &DataTree, id: NodeId) -> Self {
         let node = tree.node(id);
         Self {
@@ -39,6 +46,8 @@ impl NodeState {
 
 /// Numbers the changes in their order, from 1.
 type Serial = u64;
+/// The state in the tree precedes all changes.
+const IN_TREE: Serial = 0;
 
 const MIN_BUCKETS: usize = 1024;
 const SPARE_PATHS: usize = 1024;
@@ -53,8 +62,8 @@ struct Change {
     previous: Serial,
     /// `None`: deleted.
     state: Option<NodeState>,
-    /// The session whose ephemeral was created; else 0.
-    created_for: i64,
+    /// The session that owns the znode, or owned it, if it is ephemeral; else 0.
+    owner: i64,
 }
 
 /// A queue of changes with a hash index by path. Each bucket is a chain from its newest change to
@@ -69,12 +78,31 @@ pub(super) struct Changes {
     /// The newest change of each bucket. The length is a power of two, at least twice the queue's.
     buckets: Vec<Serial>,
     seed: Seed,
-    /// Changes in the queue that create ephemerals, by session.
+    /// The changes in the queue that create, modify or delete ephemerals, by owner.
     ephemerals: BTreeMap<i64, VecDeque<Serial>>,
+    /// Each also changes a parent, so the queue is not empty while there is one.
+    closes: Closes,
     /// The path buffers of applied changes, for reuse.
     spare_paths: Vec<String>,
     /// Of the tree after the whole queue; says nothing while that is empty.
     digest: i64,
+}
+
+/// The ephemerals that a session will own once all changes are applied.
+#[derive(Debug, Default)]
+pub(super) struct Ephemerals {
+    /// Those without an outstanding change.
+    pub(super) unchanged: Vec<NodeId>,
+    /// The paths of the others.
+    pub(super) changed: Vec<String>,
+    /// The sum of their digests.
+    digest: i64,
+}
+
+impl Ephemerals {
+    pub(super) fn len(&self) -> usize {
+        self.unchanged.len() + self.changed.len()
+    }
 }
 
 /// Where a multi began.
@@ -91,19 +119,20 @@ impl Changes {
             buckets: vec![0; MIN_BUCKETS],
             seed,
             ephemerals: BTreeMap::new(),
+            closes: Closes::default(),
             spare_paths: Vec::new(),
             digest: 0,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.queue.len()
+        self.queue.len() + self.closes.znodes()
     }
 
     /// Whether nothing at all is kept.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty() && self.ephemerals.is_empty()
+        self.queue.is_empty() && self.ephemerals.is_empty() && self.closes.is_empty()
     }
 
     /// The digest of the tree once all changes are applied.
@@ -119,28 +148,26 @@ impl Changes {
         hash as usize & (self.buckets.len() - 1)
     }
 
-    /// The last outstanding change of a znode.
-    fn newest(&self, path: &str) -> Option<&Change> {
+    fn next_serial(&self) -> Serial {
+        self.first + self.queue.len() as Serial
+    }
+
+    /// The last outstanding change of a znode, other than the close of its session.
+    fn newest(&self, path: &str) -> Option<(Serial, &Change)> {
         let path = canonical(path);
         let hash = self.seed.hash_one(path);
-        let head = self.change(self.buckets[self.bucket(hash)]);
-        std::iter::successors(head, |change| self.change(change.previous))
-            .find(|change| change.hash == hash && *change.path == *path)
+        let entry = |serial| Some((serial, self.change(serial)?));
+        std::iter::successors(entry(self.buckets[self.bucket(hash)]), |(_, c)| entry(c.previous))
+            .find(|(_, change)| change.hash == hash && *change.path == *path)
     }
 
     /// The node at `path` as it will be, if it will be.
     pub(super) fn get(&self, tree: &DataTree, path: &str) -> Option<NodeState> {
-        match self.newest(path) {
-            Some(change) => change.state.clone(),
-            None => tree.lookup(path).map(|id| NodeState::in_tree(tree, id)),
-        }
-    }
-
-    pub(super) fn exists(&self, tree: &DataTree, path: &str) -> bool {
-        match self.newest(path) {
-            Some(change) => change.state.is_some(),
-            None => tree.lookup(path).is_some(),
-        }
+        let (serial, state) = match self.newest(path) {
+            Some((serial, change)) => (serial, change.state.clone()?),
+            None => (IN_TREE, NodeState::in_tree(tree, tree.lookup(path)?)),
+        };
+        (!self.closes.follows(state.stat.ephemeral_owner, serial)).then_some(state)
     }
 
     /// The transaction gives the node at `path` a new stat, and keeps its data. `state.stat` must
@@ -158,7 +185,7 @@ impl Changes {
             state.digest = digest_after_stat_change(path, before, &state.stat, &stat);
         }
         state.stat = stat;
-        self.push(tree, zxid, path, state.digest - before, Some(state));
+        self.push(tree, zxid, path, state.digest - before, state.owner(tree), Some(state));
     }
 
     /// The transaction leaves the node at `path` with this state and data.
@@ -175,21 +202,21 @@ impl Changes {
             state.digest = node_digest(path, data, &state.stat);
         }
         state.data_len = data.map_or(0, <[u8]>::len);
-        self.push(tree, zxid, path, state.digest - before, Some(state));
-    }
-
-    /// Records that the last change creates an ephemeral of `session`.
-    pub(super) fn mark_ephemeral(&mut self, session: i64) {
-        let serial = self.first + self.queue.len() as Serial - 1;
-        if let Some(change) = self.queue.back_mut() {
-            change.created_for = session;
-            self.ephemerals.entry(session).or_default().push_back(serial);
-        }
+        self.push(tree, zxid, path, state.digest - before, state.owner(tree), Some(state));
     }
 
     /// The transaction deletes the node at `path`, which was `state`.
     pub(super) fn remove(&mut self, tree: &DataTree, zxid: i64, path: &str, state: &NodeState) {
-        self.push(tree, zxid, path, state.digest.wrapping_neg(), None);
+        self.push(tree, zxid, path, state.digest.wrapping_neg(), state.owner(tree), None);
+    }
+
+    /// The transaction closes a session and deletes its ephemerals, whose parents it has already
+    /// changed. This cannot be rolled back.
+    pub(super) fn close(&mut self, zxid: i64, session: i64, ephemerals: &Ephemerals) {
+        if ephemerals.len() > 0 {
+            self.digest = self.digest.wrapping_sub(ephemerals.digest);
+            self.closes.push(zxid, session, self.next_serial(), ephemerals.len());
+        }
     }
 
     fn push(
@@ -198,18 +225,22 @@ impl Changes {
         zxid: i64,
         path: &str,
         digest_difference: i64,
+        owner: i64,
         state: Option<NodeState>,
     ) {
         self.digest = self.digest(tree).wrapping_add(digest_difference);
         if self.queue.len() * 2 == self.buckets.len() {
             self.grow();
         }
-        let (path, serial) = (canonical(path), self.first + self.queue.len() as Serial);
+        let (path, serial) = (canonical(path), self.next_serial());
         let hash = self.seed.hash_one(path);
         let previous = self.replace_head(hash, serial);
         let mut owned = self.spare_paths.pop().unwrap_or_default();
         path.clone_into(&mut owned);
-        self.queue.push_back(Change { zxid, path: owned, hash, previous, state, created_for: 0 });
+        self.queue.push_back(Change { zxid, path: owned, hash, previous, state, owner });
+        if owner != 0 {
+            self.ephemerals.entry(owner).or_default().push_back(serial);
+        }
     }
 
     fn replace_head(&mut self, hash: u64, serial: Serial) -> Serial {
@@ -225,23 +256,22 @@ impl Changes {
         }
     }
 
-    /// The ephemerals that `session` will own, sorted by path.
-    pub(super) fn ephemerals_of(&self, tree: &DataTree, session: i64) -> Vec<(String, NodeState)> {
-        let committed = tree.ephemerals(session).map(|id| (tree.path_of(id), Some(id)));
-        let created = self.ephemerals.get(&session).into_iter().flatten();
-        let created = created.filter_map(|serial| Some((self.change(*serial)?.path.clone(), None)));
-        let mut found: Vec<(String, Option<NodeId>)> = committed.chain(created).collect();
-        // A stable sort is faster on the sorted runs that sequential znodes form.
-        found.sort();
-        found.dedup_by(|a, b| a.0 == b.0);
-        let owned = found.into_iter().filter_map(|(path, id)| {
-            let state = match self.newest(&path) {
-                Some(change) => change.state.clone().filter(|s| s.stat.ephemeral_owner == session),
-                None => id.map(|id| NodeState::in_tree(tree, id)),
-            };
-            Some((path, state?))
-        });
-        owned.collect()
+    pub(super) fn ephemerals_of(&self, tree: &DataTree, session: i64) -> Ephemerals {
+        let serials = self.ephemerals.get(&session).into_iter().flatten();
+        let paths: BTreeSet<&str> = serials.filter_map(|s| Some(&*self.change(*s)?.path)).collect();
+        let mut found = Ephemerals::default();
+        if !self.closes.follows(session, IN_TREE) {
+            let changed: BTreeSet<NodeId> = paths.iter().filter_map(|p| tree.lookup(p)).collect();
+            found.unchanged.extend(tree.ephemerals(session).filter(|id| !changed.contains(id)));
+            found.digest = found.unchanged.iter().map(|id| tree.node(*id).digest()).sum();
+        }
+        for path in paths {
+            if let Some(state) = self.get(tree, path).filter(|state| state.owner(tree) == session) {
+                found.changed.push(path.to_owned());
+                found.digest += state.digest;
+            }
+        }
+        found
     }
 
     /// Starts what may have to be undone.
@@ -252,7 +282,7 @@ impl Changes {
     /// Nothing since [`Changes::begin`] has happened.
     pub(super) fn roll_back(&mut self, mark: &Mark) {
         for change in self.queue.split_off(mark.changes).iter().rev() {
-            self.forget_ephemeral(change.created_for, VecDeque::pop_back);
+            self.forget_ephemeral(change.owner, VecDeque::pop_back);
             self.replace_head(change.hash, change.previous);
         }
         self.digest = mark.digest;
@@ -264,11 +294,12 @@ impl Changes {
             if self.spare_paths.len() < SPARE_PATHS && change.path.capacity() <= SPARE_PATH_BYTES {
                 self.spare_paths.push(std::mem::take(&mut change.path));
             }
-            let session = change.created_for;
+            let session = change.owner;
             self.forget_ephemeral(session, VecDeque::pop_front);
             self.queue.pop_front();
             self.first += 1;
         }
+        self.closes.applied(zxid);
     }
 
     /// The change is the first or the last in the queue, and so among those of its session.

@@ -148,7 +148,7 @@ impl Step<'_> {
             false => buffer_pool::string(path),
         };
         validate(Some(&path))?;
-        if self.changes.exists(self.tree, &path) {
+        if self.changes.get(self.tree, &path).is_some() {
             return Err(ErrorCode::NodeExists);
         }
         if self.tree.kind_of_owner(parent.stat.ephemeral_owner) == EphemeralKind::Normal {
@@ -190,11 +190,10 @@ impl Step<'_> {
     /// The node as applying its transaction will make it: its kind comes from the kind of
     /// transaction, not from the flags.
     fn put_new_node(&mut self, op: &CreateOp<'_>, mode: CreateMode, path: &str, acl: Arc<[Acl]>) {
-        let session = self.request.session;
         let owner = match op.kind {
             code::CREATE_CONTAINER => CONTAINER_OWNER,
             code::CREATE_TTL => ttl_owner(op.ttl).unwrap_or_default(), // checked by check_mode
-            _ if mode.is_ephemeral() => session,
+            _ if mode.is_ephemeral() => self.request.session,
             _ => 0,
         };
         let stat = StatPersisted {
@@ -207,9 +206,6 @@ impl Step<'_> {
             ..StatPersisted::default()
         };
         self.changes.put_data(self.tree, self.zxid, path, NodeState::new(acl, stat), op.data);
-        if owner == session && session != 0 {
-            self.changes.mark_ephemeral(session);
-        }
     }
 
     fn delete(&mut self, path: Option<&str>, version: i32) -> Result<Txn, ErrorCode> {

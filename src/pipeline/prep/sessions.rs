@@ -1,7 +1,10 @@
 //! createSession and closeSession.
 
-use super::ops::split_unless_special;
+use std::collections::BTreeMap;
+
+use super::changes::Ephemerals;
 use super::{AROUND_TXN, Failure, Step};
+use crate::tree::DataTree;
 use crate::wire::path::split;
 use crate::wire::txn::{CloseSessionTxn, CreateSessionTxn};
 use crate::wire::{ErrorCode, Reader, Record, StatPersisted, Txn};
@@ -16,31 +19,57 @@ impl Step<'_> {
 
     /// Asks nobody for the session: expiry closes it without owning it.
     pub(super) fn close_session(&mut self) -> Result<Txn, ErrorCode> {
-        let znodes = self.changes.ephemerals_of(self.tree, self.request.session);
-        for siblings in znodes.chunk_by(|a, b| parent_of(&a.0) == parent_of(&b.0)) {
-            siblings.iter().try_for_each(|(path, _)| split_unless_special(path).map(drop))?;
-            let parent_path = parent_of(&siblings[0].0).ok_or(ErrorCode::BadArguments)?;
+        let (tree, session) = (self.tree, self.request.session);
+        let ephemerals = self.changes.ephemerals_of(tree, session);
+        let names = names_by_parent(tree, &ephemerals);
+        let parents = names.keys().map(|path| self.node(path)).collect::<Result<Vec<_>, _>>()?;
+        for ((path, children), mut parent) in names.iter().zip(parents) {
             // Java leaves the parent's count of children as it was until this is applied, so that
             // a delete right behind finds the parent not empty.
-            let mut parent = self.node(parent_path)?;
-            parent.children = parent.children.saturating_sub(siblings.len());
+            parent.children = parent.children.saturating_sub(children.len());
             let stat = StatPersisted { pzxid: self.zxid, ..parent.stat };
-            self.changes.put_stat(self.tree, self.zxid, parent_path, parent, stat);
-            for (path, znode) in siblings {
-                self.changes.remove(self.tree, self.zxid, path, znode);
-            }
+            self.changes.put_stat(tree, self.zxid, path, parent, stat);
         }
-        self.sessions.set_closing(self.request.session);
-        let paths = znodes.into_iter().map(|(path, _)| path).collect();
-        let mut txn = CloseSessionTxn { paths: Some(paths) };
-        if txn.to_bytes().len() + AROUND_TXN > self.options.max_txn {
-            // Every server deletes what the session owns then, which are the same nodes.
-            txn.paths = None;
-        }
-        Ok(Txn::CloseSession(self.options.close_session_txn.then_some(txn)))
+        self.changes.close(self.zxid, session, &ephemerals);
+        self.sessions.set_closing(session);
+        // Without paths, every server deletes what the session owns then: the same znodes.
+        let max_bytes = self.options.max_txn.saturating_sub(AROUND_TXN);
+        let txn = || CloseSessionTxn { paths: sorted_paths(&names, max_bytes) };
+        Ok(Txn::CloseSession(self.options.close_session_txn.then(txn)))
     }
 }
 
-fn parent_of(path: &str) -> Option<&str> {
-    split(path).map(|(parent, _)| parent)
+/// The UTF-8 names of znodes, by the path of their parent ("" for the root).
+type NamesByParent<'a> = BTreeMap<String, Vec<&'a [u8]>>;
+
+fn names_by_parent<'a>(tree: &'a DataTree, ephemerals: &'a Ephemerals) -> NamesByParent<'a> {
+    let mut by_id: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for znode in ephemerals.unchanged.iter().map(|id| tree.node(*id)) {
+        by_id.entry(znode.parent()).or_default().push(znode.name_bytes());
+    }
+    let path_of = |id: Option<_>| id.filter(|id| *id != tree.root()).map(|id| tree.path_of(id));
+    let mut names: NamesByParent<'_> =
+        by_id.into_iter().map(|(id, names)| (path_of(id).unwrap_or_default(), names)).collect();
+    for (parent, name) in ephemerals.changed.iter().filter_map(|path| split(path)) {
+        names.entry(parent.to_owned()).or_default().push(name.as_bytes());
+    }
+    names
+}
+
+/// The full paths, unless their encoded list exceeds `max_bytes`.
+fn sorted_paths(names: &NamesByParent<'_>, max_bytes: usize) -> Option<Vec<String>> {
+    let all = names.iter().flat_map(|(parent, names)| names.iter().map(move |n| (parent, *n)));
+    // Encoding never shortens a path, so most oversized lists need not be built.
+    if all.clone().map(|(parent, name)| 4 + parent.len() + 1 + name.len()).sum::<usize>()
+        > max_bytes
+    {
+        return None;
+    }
+    let path = |(parent, name): (&String, &[u8])| {
+        String::from_utf8([parent.as_bytes(), b"/", name].concat()).expect("names are UTF-8")
+    };
+    let mut paths: Vec<String> = all.map(path).collect();
+    // A stable sort is faster on the sorted runs that sequential znodes form.
+    paths.sort();
+    (paths.to_bytes().len() <= max_bytes).then_some(paths)
 }

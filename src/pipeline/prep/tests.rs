@@ -874,3 +874,43 @@ fn whatever_is_decided_can_be_applied_and_gives_the_digest_that_was_said() {
         assert!(w.prep.changes.is_empty(), "nothing is left of what was pending");
     }
 }
+
+/// The reference applies every transaction at once, so it never decides on outstanding changes.
+#[test]
+fn outstanding_closes_give_the_same_transactions_as_applied_ones() {
+    let mut unlisted = 0;
+    for seed in 0..60 {
+        let (mut random, mut waiting) = (Random(seed), VecDeque::new());
+        let [mut w, mut reference] = [World::new(), World::new()].map(|mut w| {
+            // The smaller limit allows a closeSession about two paths.
+            w.prep.options.max_txn = if seed % 2 == 0 { 2 << 20 } else { 105 };
+            w
+        });
+        for _ in 0..400 {
+            let session = if random.below(2) == 0 { ME } else { OTHER };
+            let request = match random.below(12) {
+                0 => close(),
+                1 | 2 => (code::CREATE_SESSION, CreateSessionTxn { timeout: 4000 }.to_bytes()),
+                3..6 => create(&random.path(), 1 + 2 * random.below(2) as i32),
+                _ => random.request(),
+            };
+            let prepared = w.prepare(session, request.clone());
+            let expected = reference.run(session, request);
+            assert_eq!((&prepared.txn, prepared.digest), (&expected.txn, expected.digest));
+            if let Txn::CloseSession(Some(txn)) = &prepared.txn {
+                unlisted += usize::from(txn.paths.is_none());
+                // The id can then be created again while this close is outstanding.
+                w.sessions.remove_session(session);
+                reference.sessions.remove_session(session);
+            }
+            waiting.push_back(prepared);
+            while random.below(30) < waiting.len() as u64 / 8 {
+                w.apply(&waiting.pop_front().unwrap());
+            }
+        }
+        waiting.iter().for_each(|prepared| w.apply(prepared));
+        assert_eq!(w.tree.ephemerals_count(), reference.tree.ephemerals_count());
+        assert!(w.prep.changes.is_empty());
+    }
+    assert!(unlisted > 0);
+}
