@@ -1,6 +1,7 @@
 //! Long jobs that give way to everything else: what a learner needs to be given all there is.
 
 use std::cell::Cell;
+use std::hint::black_box;
 use std::io;
 use std::thread;
 use std::time::Instant;
@@ -28,11 +29,18 @@ pub fn run<T: Send>(name: &str, job: impl FnOnce() -> T + Send) -> io::Result<T>
 /// A thread runs for at least as long as it last waited, so yielding at most halves its speed.
 pub(crate) fn yield_cpu() {
     thread_local!(static NOT_BEFORE: Cell<Option<Instant>> = const { Cell::new(None) });
+    merge_freed_blocks();
     let start = Instant::now();
     if NOT_BEFORE.get().is_none_or(|time| time <= start) {
         thread::yield_now();
         NOT_BEFORE.set(Some(start + 2 * start.elapsed()));
     }
+}
+
+/// glibc merges freed small blocks only at the next large allocation, all at once and under the lock
+/// of their arena. After a long job that takes milliseconds, unless each step allocates.
+fn merge_freed_blocks() {
+    black_box(Vec::<u8>::with_capacity(4096));
 }
 
 /// Marks a step of a long job, such as one path of a listing. Every few steps it calls

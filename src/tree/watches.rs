@@ -11,7 +11,8 @@ use crate::wire::proto::SetWatches2;
 use crate::wire::{Acl, EventType};
 
 use super::ancestors::{parent, self_and_ancestors};
-use super::{DataTree, Trigger};
+use super::{DataTree, PREFETCH_GROUP, Trigger};
+use crate::base::cache;
 use crate::base::hash::Seed;
 
 /// A connection that watches.
@@ -202,14 +203,18 @@ impl Table {
     }
 
     fn remove_detached(&mut self, watcher: WatcherId, paths: impl Iterator<Item = Arc<str>>) {
-        for path in paths {
+        let paths: Vec<Arc<str>> = paths.collect();
+        for (i, path) in paths.iter().enumerate() {
+            if i % PREFETCH_GROUP == 0 {
+                cache::prefetch(paths[i..].iter().take(PREFETCH_GROUP).map(|p| p.as_bytes()));
+            }
             // The watch may have fired since it was detached.
-            let Some(watchers) = self.by_path.get_mut(&path) else { continue };
+            let Some(watchers) = self.by_path.get_mut(path) else { continue };
             let Some(old) = watchers.get(watcher) else { continue };
             if !watchers.set(watcher, Modes(0)) {
-                self.by_path.remove(&path);
+                self.by_path.remove(path);
             }
-            self.taken(&path, old, Modes(0));
+            self.taken(path, old, Modes(0));
         }
     }
 
@@ -456,7 +461,10 @@ pub fn set_watches(
     let seen = request.relative_zxid;
     let mut check =
         |paths: &[String], kind: WatchKind, event: &dyn Fn(&str) -> Option<EventType>| {
-            for path in paths {
+            for (i, path) in paths.iter().enumerate() {
+                if i % PREFETCH_GROUP == 0 {
+                    tree.prefetch(paths[i..].iter().map(String::as_bytes));
+                }
                 match event(path) {
                     Some(event) => missed.push((event, path.clone())),
                     None => watches.add(path, watcher, kind),
