@@ -27,6 +27,12 @@ pub use crate::compat::disk::*;
 /// Bytes that the medium writes whole or not at all.
 pub const SECTOR: u64 = 512;
 
+/// The maximum size of a small write.
+pub(super) const SMALL_WRITE: usize = 64 << 10;
+/// A write buffer shrinks to this size at the next small write. Freeing it after every large write
+/// would cost more in page faults than the write itself.
+pub(super) const KEPT_BUFFER: usize = 1 << 20;
+
 /// A medium, as the parts of the storage layer hold it.
 pub type SharedDisk = Arc<dyn Disk>;
 
@@ -466,8 +472,7 @@ impl DirectFile {
         self.tail.clear();
         self.tail.extend_from_slice(&blocks[(end - self.block) as usize - kept..][..kept]);
         self.block = end - kept as u64;
-        if self.buffer.len() > 1 << 20 {
-            // One huge write must not hold on to its memory.
+        if self.buffer.len() > KEPT_BUFFER && bytes.len() <= SMALL_WRITE {
             self.buffer = Vec::new();
         }
         Ok(written)
@@ -636,6 +641,23 @@ mod tests {
             assert!(!file.is_at(&path, 100));
             fs::rename(tmp_name(&path), &path).unwrap();
         }
+        fs::remove_file(&path).unwrap();
+    }
+
+    #[test]
+    fn a_large_buffer_is_kept_until_the_next_small_write() {
+        let path = std::env::temp_dir().join(format!("ironkeeper-buffer-{}", std::process::id()));
+        let open = create(&path, Existing::Replace).unwrap();
+        let second = fs::OpenOptions::new().write(true).open(&path).unwrap();
+        let (mut file, mut expected) = (DirectFile::new(open, second), Vec::new());
+        let writes = [(2 * KEPT_BUFFER + 1, true), (SMALL_WRITE + 1, true), (SMALL_WRITE, false)];
+        for (byte, (len, is_kept)) in (1..).zip(writes) {
+            file.write_at(expected.len() as u64, &vec![byte; len]).unwrap();
+            expected.resize(expected.len() + len, byte);
+            assert_eq!(file.buffer.len() > KEPT_BUFFER, is_kept, "{len}");
+        }
+        expected.resize(expected.len().next_multiple_of(BLOCK), 0);
+        assert!(fs::read(&path).unwrap() == expected, "the content or its padding is wrong");
         fs::remove_file(&path).unwrap();
     }
 

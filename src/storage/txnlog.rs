@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::adler::adler32;
-use super::disk::{Disk, DiskFile, Existing, FileReader, SharedDisk};
+use super::disk::{Disk, DiskFile, Existing, FileReader, KEPT_BUFFER, SMALL_WRITE, SharedDisk};
 use super::error::{Result, StorageError};
 use super::layout;
 use super::log_reader::{BATCH_LIMIT, END_OF_RECORD, HEADER, LogFile, logs_and_copies};
@@ -254,8 +254,9 @@ impl TxnLog {
         }
         let committed = Committed { bytes: self.batch.len() as u64, sync, file_size: open.size };
         self.batch.clear();
-        // One huge batch must not hold on to its memory.
-        self.batch.shrink_to(1 << 20);
+        if committed.bytes <= SMALL_WRITE as u64 {
+            self.batch.shrink_to(KEPT_BUFFER);
+        }
         Ok(committed)
     }
 }
@@ -280,6 +281,7 @@ impl OpenFile {
         if !options.force_sync {
             return Ok(Duration::ZERO);
         }
+        // Writing a large batch twice takes longer than the file system's metadata update.
         if end > self.zeroed && bytes.len() <= SMALL_WRITE {
             self.zeroed = zeroed_size(end, self.size);
             self.file.write_zeros(end, self.zeroed)?;
@@ -296,10 +298,6 @@ pub(super) fn padded_size(end: u64, size: u64, preallocate: u64) -> u64 {
     }
     ((end + AHEAD) / preallocate + 1) * preallocate
 }
-
-/// Writes bigger than this do not pay for zeros behind them: writing everything twice takes longer
-/// than waiting for the file system to note where they went.
-const SMALL_WRITE: usize = 64 << 10;
 
 /// How far a file is to be zeroed when what it holds, up to `end`, has passed the zeros written so
 /// far. A sync of what lay in a hole also waits until the file system has noted, in its journal if
