@@ -13,9 +13,9 @@ use super::cache;
 const PREFETCH_GROUP: usize = 16;
 const MAX_LENGTH: usize = 2048;
 const BUCKETS: usize = 32;
-/// A bucket is full at either limit, so each of the three pools holds about 4 MB at most.
-const BUCKET_BUFFERS: usize = 512;
-const BUCKET_BYTES: usize = 128 << 10;
+/// A bucket is full at either limit, so each of the three pools holds about 8 MB at most.
+const BUCKET_BUFFERS: usize = 4096;
+const BUCKET_BYTES: usize = 256 << 10;
 
 thread_local! {
     static STRINGS: RefCell<Pool<String>> = const { RefCell::new(Pool::new()) };
@@ -136,8 +136,8 @@ mod tests {
     #[test]
     fn a_pool_is_bounded_and_adapts_to_another_length() {
         let mut pool = Pool::new();
-        for (len, kept) in [(BUCKETS, BUCKET_BUFFERS), (MAX_LENGTH, 64), (MAX_LENGTH + 1, 0)] {
-            (0..2_000).for_each(|_| pool.put(len, vec![0_u8; len]));
+        for (len, kept) in [(BUCKETS, BUCKET_BUFFERS), (MAX_LENGTH, 128), (MAX_LENGTH + 1, 0)] {
+            (0..5_000).for_each(|_| pool.put(len, vec![0_u8; len]));
             let taken: Vec<_> = std::iter::from_fn(|| pool.take(len)).collect();
             assert_eq!(taken, vec![vec![0; len]; kept]);
             taken.into_iter().for_each(|buffer| pool.put(len, buffer));
