@@ -43,6 +43,8 @@ impl Socket for Stream {
 pub struct Link<S> {
     pub stream: S,
     out: Vec<u8>,
+    /// How much of `out` the socket has accepted.
+    sent: usize,
     /// The start of an incomplete reply.
     partial: Vec<u8>,
     in_flight: VecDeque<(Kind, u64)>,
@@ -52,7 +54,7 @@ pub struct Link<S> {
 impl<S: Socket> Link<S> {
     pub fn new(stream: S) -> Self {
         let (out, partial, in_flight) = Default::default();
-        Self { stream, out, partial, in_flight, first_xid: 1 }
+        Self { stream, out, sent: 0, partial, in_flight, first_xid: 1 }
     }
 
     /// The number of unanswered requests.
@@ -78,14 +80,16 @@ impl<S: Socket> Link<S> {
 
     /// Writes as much as the socket accepts, and keeps the rest for the next call.
     pub fn flush(&mut self) -> io::Result<()> {
-        let mut done = 0;
-        while done < self.out.len() {
-            match self.stream.write_now(&self.out[done..])? {
+        while self.sent < self.out.len() {
+            match self.stream.write_now(&self.out[self.sent..])? {
                 0 => break,
-                n => done += n,
+                n => self.sent += n,
             }
         }
-        self.out.drain(..done);
+        // Moving the rest after every write would take quadratic time.
+        if self.sent >= self.out.len() / 2 {
+            self.out.drain(..std::mem::take(&mut self.sent));
+        }
         Ok(())
     }
 
