@@ -64,7 +64,7 @@ const AROUND_TXN: usize = HEADER_BYTES + 12;
 impl PrepOptions {
     /// Whether a request must be measured once it is a transaction. Text that is mended, or written
     /// as Java does, takes three times the bytes at most; a sequence number adds ten to an op.
-    /// A closeSession limits its own size.
+    /// A closeSession limits its own size, and could not be rolled back.
     fn may_be_too_large(&self, request: &PrepRequest<'_>) -> bool {
         match request.op {
             code::MULTI => true,

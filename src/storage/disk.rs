@@ -29,8 +29,8 @@ pub const SECTOR: u64 = 512;
 
 /// The maximum size of a small write.
 pub(super) const SMALL_WRITE: usize = 64 << 10;
-/// A write buffer shrinks to this size at the next small write. Freeing it after every large write
-/// would cost more in page faults than the write itself.
+/// A larger write buffer is shrunk or freed at the next small write. Doing so after every large
+/// write would cost more CPU time in page faults than the write itself.
 pub(super) const KEPT_BUFFER: usize = 1 << 20;
 
 /// A medium, as the parts of the storage layer hold it.

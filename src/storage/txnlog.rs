@@ -254,9 +254,8 @@ impl TxnLog {
         }
         let committed = Committed { bytes: self.batch.len() as u64, sync, file_size: open.size };
         self.batch.clear();
-        if committed.bytes <= SMALL_WRITE as u64 {
-            self.batch.shrink_to(KEPT_BUFFER);
-        }
+        let is_small = committed.bytes <= SMALL_WRITE as u64;
+        self.batch.shrink_to(if is_small { KEPT_BUFFER } else { 2 * BATCH_LIMIT as usize });
         Ok(committed)
     }
 }

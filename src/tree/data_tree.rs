@@ -262,8 +262,8 @@ impl DataTree {
         self.ephemerals.get(&session).into_iter().flat_map(|owned| owned.iter()).copied()
     }
 
-    /// The ephemerals of each session, in time that does not depend on their number. Changing a set
-    /// copies it while it is shared.
+    /// The ephemerals of each session, in constant time per session. Changing a set copies it while
+    /// it is shared.
     pub(crate) fn shared_ephemerals(&self) -> Vec<(i64, Arc<BTreeSet<NodeId>>)> {
         self.ephemerals.iter().map(|(session, owned)| (*session, Arc::clone(owned))).collect()
     }

@@ -80,7 +80,7 @@ pub(super) struct Changes {
     seed: Seed,
     /// The changes in the queue that create, modify or delete ephemerals, by owner.
     ephemerals: BTreeMap<i64, VecDeque<Serial>>,
-    /// Each also changes a parent, so the queue is not empty while there is one.
+    /// Each close also changes a parent, so `digest` is valid while one is outstanding.
     closes: Closes,
     /// The path buffers of applied changes, for reuse.
     spare_paths: Vec<String>,
