@@ -37,8 +37,8 @@ pub(crate) fn yield_cpu() {
     }
 }
 
-/// glibc merges freed small blocks only at the next large allocation, all at once and under the lock
-/// of their arena. After a long job that takes milliseconds, unless each step allocates.
+/// glibc merges freed small blocks at the next large allocation, under the lock of their arena. If
+/// that comes only after a long job, it takes milliseconds.
 fn merge_freed_blocks() {
     black_box(Vec::<u8>::with_capacity(4096));
 }
