@@ -413,6 +413,33 @@ pub fn free_space(dir: &std::path::Path) -> io::Result<u64> {
     }
 }
 
+/// The device and inode number of an open file, and its length; `None` without `statx`. Unlike
+/// `stat`, this does not ask for the timestamps. Since Linux 6.13, reading them makes the next
+/// write update the inode, which can add a disk write to the next fdatasync.
+pub(crate) fn identity_and_len(file: &impl AsRawFd) -> Option<((u64, u64), u64)> {
+    /// The kernel's `struct statx`, which older C libraries lack.
+    #[repr(C)]
+    #[derive(Default)]
+    struct Statx {
+        mask: u32,
+        _attributes: [u32; 7],
+        inode: u64,
+        len: u64,
+        _blocks_and_times: [u64; 11],
+        device: u64,
+        _reserved: [u64; 14],
+    }
+    const _: () = assert!(size_of::<Statx>() == 256);
+    /// `STATX_INO | STATX_SIZE`. The device is always returned.
+    const WANTED: u32 = 0x300;
+    let (fd, flags, mut found) = (file.as_raw_fd(), libc::AT_EMPTY_PATH, Statx::default());
+    // SAFETY: the path is NUL-terminated, and `found` has the size that the kernel writes.
+    let result =
+        unsafe { libc::syscall(libc::SYS_statx, fd, c"".as_ptr(), flags, WANTED, &raw mut found) };
+    let is_complete = result == 0 && found.mask & WANTED == WANTED;
+    is_complete.then_some(((found.device, found.inode), found.len))
+}
+
 /// Fails if this process may not create files in a directory. Tries nothing.
 pub fn check_access(dir: &std::path::Path) -> io::Result<()> {
     let dir = std::ffi::CString::new(dir.as_os_str().as_encoded_bytes())?;

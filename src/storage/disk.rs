@@ -9,11 +9,9 @@
 //! * a sector (512 bytes) is written whole or not at all. Nothing is assumed about the order in
 //!   which unsynced sectors arrive.
 
-use std::cell::RefCell;
 use std::fmt;
 use std::fs;
 use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
-use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -318,7 +316,9 @@ impl Disk for RealDisk {
     }
 
     fn stat(&self, path: &Path) -> io::Result<FileStat> {
-        fs::metadata(path).map(|meta| FileStat { inode: meta.ino(), len: meta.len() })
+        let meta = fs::metadata(path)?;
+        // A snapshot of a file system has the same inode numbers, on another device.
+        Ok(FileStat { inode: meta.ino() ^ meta.dev().reverse_bits(), len: meta.len() })
     }
 
     #[cfg(target_os = "linux")]
@@ -436,16 +436,14 @@ struct DirectFile {
     /// Room for aligned copies.
     buffer: Vec<u8>,
     identity: Option<(u64, u64)>,
-    identities: RefCell<Identities>,
 }
 
 impl DirectFile {
     /// Of a file without content.
     fn new(file: RealFile, direct: fs::File) -> Self {
-        let mut identities = Identities::default();
-        let (direct, identity) = (Some(direct), identities.of(&file.0));
-        let (tail, buffer, identities) = (Vec::new(), Vec::new(), identities.into());
-        Self { file, direct, block: 0, tail, buffer, identity, identities }
+        let identity = sys::identity_and_len(&file.0).map(|(identity, _)| identity);
+        let (tail, buffer) = (Vec::new(), Vec::new());
+        Self { file, direct: Some(direct), block: 0, tail, buffer, identity }
     }
 
     /// Writes blocks that begin where the last write ended in one; `false` if that cannot be.
@@ -504,29 +502,6 @@ impl DirectFile {
     }
 }
 
-/// Finds the mount id and the inode number of open files, on Linux 5.14 and later. Unlike `stat`,
-/// this does not read the timestamps. Since Linux 6.13, reading them makes the next write update
-/// the inode, which can add a disk write to the next fdatasync.
-#[derive(Default)]
-struct Identities {
-    /// The `fdinfo` file of the last descriptor number. Each read describes the file that has that
-    /// number then, and a number is usually reused.
-    last: Option<(RawFd, fs::File)>,
-}
-
-impl Identities {
-    fn of(&mut self, file: &fs::File) -> Option<(u64, u64)> {
-        let fd = file.as_raw_fd();
-        self.last = (self.last.take().filter(|(last, _)| *last == fd))
-            .or_else(|| Some((fd, fs::File::open(format!("/proc/self/fdinfo/{fd}")).ok()?)));
-        let mut info = [0; 256];
-        let len = self.last.as_ref()?.1.read_at(&mut info, 0).ok()?;
-        let info = std::str::from_utf8(&info[..len]).ok()?;
-        let field = |name| info.split_once(name)?.1.split_once('\n')?.0.trim().parse().ok();
-        field("\nmnt_id:").zip(field("\nino:"))
-    }
-}
-
 /// Whether the file system takes a direct write. One that does not fails it for how it is laid out.
 fn is_taken(written: io::Result<()>) -> io::Result<bool> {
     match written {
@@ -579,11 +554,9 @@ impl DiskFile for DirectFile {
     }
 
     fn is_at(&self, path: &Path, len: u64) -> bool {
-        self.identity.is_some()
-            && fs::File::open(path).is_ok_and(|mut named| {
-                self.identities.borrow_mut().of(&named) == self.identity
-                    && named.seek(SeekFrom::End(0)).is_ok_and(|end| end >= len)
-            })
+        // Opening the file makes NFS revalidate its name.
+        let named = self.identity.and_then(|_| sys::identity_and_len(&fs::File::open(path).ok()?));
+        named.is_some_and(|(identity, end)| Some(identity) == self.identity && end >= len)
     }
 
     fn sync_data(&mut self) -> io::Result<Duration> {
@@ -631,16 +604,13 @@ mod tests {
         let open = create(&path, Existing::Replace).unwrap();
         let mut file = DirectFile::new(open, fs::File::open(&path).unwrap());
         file.set_len(100).unwrap();
-        // Repeated, so that the two files get the same descriptor number.
-        for _ in 0..20 {
-            assert_eq!(file.is_at(&path, 100), file.identity.is_some());
-            assert!(!file.is_at(&path, 101));
-            fs::rename(&path, tmp_name(&path)).unwrap();
-            assert!(!file.is_at(&path, 100));
-            fs::copy(tmp_name(&path), &path).unwrap();
-            assert!(!file.is_at(&path, 100));
-            fs::rename(tmp_name(&path), &path).unwrap();
-        }
+        assert_eq!(file.is_at(&path, 100), file.identity.is_some());
+        assert!(!file.is_at(&path, 101));
+        fs::rename(&path, tmp_name(&path)).unwrap();
+        assert!(!file.is_at(&path, 100));
+        fs::copy(tmp_name(&path), &path).unwrap();
+        assert!(!file.is_at(&path, 100));
+        fs::rename(tmp_name(&path), &path).unwrap();
         fs::remove_file(&path).unwrap();
     }
 
