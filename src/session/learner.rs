@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::table::SessionTable;
-use super::{GlobalDump, SessionDump, Sessions};
+use super::{GlobalDump, SessionDump, Sessions, take_unused_id};
 
 /// See the module.
 #[derive(Debug)]
@@ -53,8 +53,7 @@ impl Sessions for LearnerSessionTracker {
 
     /// One that is not local is an id for a createSession request to the leader.
     fn create_session(&mut self, timeout: i32, now: i64) -> i64 {
-        let id = self.next_id;
-        self.next_id = id.wrapping_add(1);
+        let id = take_unused_id(&mut self.next_id, |id| self.committed.contains_key(&id));
         if let Some(local) = &mut self.local {
             local.track(id, timeout, now);
         }

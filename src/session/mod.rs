@@ -73,13 +73,33 @@ pub trait Sessions {
 
 /// First id that a server hands out: wall-clock time (ms) in the middle so that restarts do
 /// not meet old ids, the server's id in the top byte so that servers do not meet each other's.
+///
+/// Servers whose ids differ by a multiple of 256 share the top byte, and begin to serve in the same
+/// millisecond. The rest of the server's id therefore selects an offset for the other 56 bits.
 pub fn first_session_id(now: i64, server_id: i64) -> i64 {
-    let id = ((now << 24) as u64 >> 8) as i64 | server_id << 56;
-    // This value marks containers where an ephemeral's owner stands.
-    if id == i64::MIN { id + 1 } else { id }
+    /// 2^56 divided by the golden ratio: its multiples are spread evenly, so the ranges of
+    /// neighbouring ids are years apart. It is odd, so no two offsets are equal.
+    const STRIDE: i64 = 0x009e_3779_b97f_4a7d;
+    let serial = (now << 16).wrapping_add((server_id >> 8).wrapping_mul(STRIDE));
+    // As the owner of a znode, these values would mean a persistent, container or TTL znode.
+    match server_id << 56 | serial & ((1 << 56) - 1) {
+        id @ (0 | i64::MIN) => id + 1,
+        id if id as u64 >> 40 == 0xff_0000 => id + (1 << 40),
+        id => id,
+    }
 }
 
-/// The id of the server that created a session.
+/// Takes the next id that no session has. After a clock step, a range can overlap an earlier one.
+fn take_unused_id(next_id: &mut i64, is_used: impl Fn(i64) -> bool) -> i64 {
+    loop {
+        let id = std::mem::replace(next_id, next_id.wrapping_add(1));
+        if !is_used(id) {
+            return id;
+        }
+    }
+}
+
+/// The lowest byte of the id of the server that created a session.
 pub fn server_of(session: i64) -> i64 {
     (session as u64 >> 56) as i64
 }
@@ -120,6 +140,39 @@ mod tests {
         assert_eq!(valid, [Some(31), Some(31), Some(-2 << 56), Some(-5)]);
         for text in ["", "0x", "1f", "0x+1", "0x-1", "0x10000000000000000", " 1"] {
             assert_eq!(parse_session_id(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn servers_that_share_the_top_byte_have_distant_ranges() {
+        const DAY: i64 = 86_400_000 << 16;
+        let servers = (-500..500).chain((10..55).map(|bit| 1 << bit)).map(|high| high << 8 | 7);
+        let mut ids: Vec<_> = servers.map(|id| first_session_id(1_800_000_000_000, id)).collect();
+        ids.sort_unstable();
+        assert!(ids.iter().all(|id| server_of(*id) == 7));
+        assert!(ids.windows(2).all(|pair| pair[1] - pair[0] > DAY / 24));
+        assert!((first_session_id(0, 257) - first_session_id(0, 1)).abs() > 1_000 * DAY);
+    }
+
+    #[test]
+    fn an_id_never_reads_as_another_kind_of_owner() {
+        use crate::tree::{EphemeralKind, OwnerRules};
+        let rules = OwnerRules { extended_types: true, emulate_353: false };
+        for server in [0, 128, 255, 256, 511, -1, i64::MAX] {
+            for now in (0..1 << 16).map(|step| step << 24) {
+                let kind = rules.kind(first_session_id(now, server));
+                assert_eq!(kind, EphemeralKind::Normal, "{server} {now}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_id_of_a_live_session_is_skipped() {
+        let live = [(10, 100), (11, 100), (13, 100)].into();
+        let mut leader = SessionTracker::new(TrackerKind::Standalone, &live, 10, 10, 0);
+        let mut learner = LearnerSessionTracker::new(live, 10, 10, true);
+        for sessions in [&mut leader as &mut dyn Sessions, &mut learner] {
+            assert_eq!([(); 2].map(|()| sessions.create_session(100, 0)), [12, 14]);
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::table::SessionTable;
-use super::{GlobalDump, Owner, SessionDump, Sessions, server_of};
+use super::{GlobalDump, Owner, SessionDump, Sessions, server_of, take_unused_id};
 use crate::wire::ErrorCode;
 
 /// Which of Java's two trackers this one answers like.
@@ -89,18 +89,20 @@ impl SessionTracker {
             }
         }
         match self.global.check(id, owner) {
-            Err(ErrorCode::UnknownSession) => self.unknown_session(id),
+            Err(ErrorCode::UnknownSession) => self.unknown_session(id, owner),
             result => result,
         }
     }
 
     /// What to think of a session we do not know. With local sessions it may be another server's
     /// local one, whose owner has checked it.
-    fn unknown_session(&self, id: i64) -> Result<(), ErrorCode> {
+    fn unknown_session(&self, id: i64, owner: Owner) -> Result<(), ErrorCode> {
+        // The top byte alone does not show that: a learner's id may have the same lowest byte.
+        let is_foreign = owner != Owner::ThisServer || server_of(id) != self.server_id;
         match self.kind {
             TrackerKind::Standalone => Err(ErrorCode::UnknownSession),
             TrackerKind::Leader { local_sessions: true }
-                if server_of(id) != self.server_id && !self.closed.ids.contains(&id) =>
+                if is_foreign && !self.closed.ids.contains(&id) =>
             {
                 Ok(())
             }
@@ -140,8 +142,7 @@ impl Sessions for SessionTracker {
     }
 
     fn create_session(&mut self, timeout: i32, now: i64) -> i64 {
-        let id = self.next_id;
-        self.next_id = id.wrapping_add(1);
+        let id = take_unused_id(&mut self.next_id, |id| self.global.contains(id));
         self.local.as_mut().unwrap_or(&mut self.global).track(id, timeout, now);
         id
     }
