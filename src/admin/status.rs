@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded, unbounded};
 
 use crate::base::mailbox::Sender;
+use crate::base::sys;
 use crate::peer::link_stats::LearnerStats;
 use crate::replica::{
     Cx, Event, Inspection, Outputs, Replica, Restoration, RoleReport, SnapshotFor,
@@ -68,7 +69,7 @@ impl Status {
 
     /// The replica's monotonic clock, in milliseconds.
     pub fn now(&self) -> i64 {
-        self.started.elapsed().as_millis() as i64
+        sys::elapsed_ms_with_suspend(self.started)
     }
 
     /// The origin of the replica's clock, in milliseconds since the Unix epoch.

@@ -6,7 +6,7 @@ use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::LazyLock;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Bytes that nobody can foretell.
 pub fn random<const N: usize>() -> [u8; N] {
@@ -514,6 +514,25 @@ pub fn write_back(_: &impl AsRawFd, _: u64, _: u64) -> io::Result<()> {
 pub(crate) fn monotonic_ms() -> i64 {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     ORIGIN.elapsed().as_millis() as i64
+}
+
+/// Milliseconds since `start`, including the time that the host has spent in suspend since the
+/// first call. `Instant` omits that time, in which other servers go on and a lease can expire.
+pub(crate) fn elapsed_ms_with_suspend(start: Instant) -> i64 {
+    static ORIGIN: LazyLock<(Instant, Option<Duration>)> =
+        LazyLock::new(|| (Instant::now(), since_boot()));
+    let now = match (*ORIGIN, since_boot()) {
+        ((origin, Some(then)), Some(now)) => origin + now.saturating_sub(then),
+        _ => Instant::now(),
+    };
+    now.saturating_duration_since(start).as_millis() as i64
+}
+
+fn since_boot() -> Option<Duration> {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is live for the call.
+    let result = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &mut time) };
+    (result == 0).then(|| Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
 }
 
 /// What the process has used of the processors.

@@ -15,6 +15,7 @@ use super::peers::Peers;
 use super::snapshots::Snapshots;
 use crate::admin::Status;
 use crate::base::log_limiter::LogLimiter;
+use crate::base::sys;
 use crate::net::{Clients, ServerView, Serving};
 use crate::replica::{Command, Cx, Event, Now, Outputs, Replica};
 use crate::transport::Listener;
@@ -125,7 +126,7 @@ impl CommitThread {
         if self.node.next_deadline() <= now.mono {
             self.node.step(Event::Tick, cx, out);
         }
-        self.node.time_session_closes(self.started.elapsed().as_millis() as i64 - now.mono);
+        self.node.time_session_closes(sys::elapsed_ms_with_suspend(self.started) - now.mono);
         self.files.notify(&mut self.node, cx, out);
         self.node.end_batch(out);
         stop
@@ -226,7 +227,7 @@ impl CommitThread {
 
 pub fn now(started: Instant) -> Now {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Now { mono: started.elapsed().as_millis() as i64, wall: wall.as_millis() as i64 }
+    Now { mono: sys::elapsed_ms_with_suspend(started), wall: wall.as_millis() as i64 }
 }
 
 #[cfg(test)]
