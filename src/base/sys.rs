@@ -2,22 +2,49 @@
 #![allow(unsafe_code)]
 
 use std::fmt;
-use std::io::{self, IoSlice};
+use std::fs::File;
+use std::io::{self, IoSlice, Read};
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
+
+/// Repeats an operation that was interrupted. That needs no signal handler: it happens after
+/// SIGSTOP, `docker pause` or a suspend, and on FUSE and network file systems.
+pub(crate) fn retry<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match operation() {
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            done => return done,
+        }
+    }
+}
+
+/// As [`retry`], for a C function that returns a negative number and sets `errno` if it fails.
+fn call<T: TryInto<usize>>(mut function: impl FnMut() -> T) -> io::Result<usize> {
+    retry(|| function().try_into().map_err(|_| io::Error::last_os_error()))
+}
+
+/// Whether the kernel or the file system does not implement an operation.
+pub(crate) fn is_unsupported(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput)
+}
+
+/// Whether an operation is unsupported or denied, which says nothing about the disk's health.
+pub(crate) fn is_unavailable(error: &io::Error) -> bool {
+    is_unsupported(error) || error.kind() == io::ErrorKind::PermissionDenied
+}
 
 /// Bytes that nobody can foretell.
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     // By its number on Linux, where C libraries before 2017 have no function for it.
     // SAFETY: the buffer is live and as long as is said.
-    #[cfg(target_os = "linux")]
-    let is_full = unsafe { libc::syscall(libc::SYS_getrandom, bytes.as_mut_ptr(), N, 0) } == N as _;
-    #[cfg(not(target_os = "linux"))]
-    let is_full = unsafe { libc::getentropy(bytes.as_mut_ptr().cast(), N) } == 0;
-    assert!(is_full, "Failed to get random bytes from the system: {}", io::Error::last_os_error());
+    let filled = call(|| unsafe { libc::syscall(libc::SYS_getrandom, bytes.as_mut_ptr(), N, 0) });
+    if filled.ok() != Some(N) {
+        let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
+        read.expect("Failed to get random bytes from getrandom and from /dev/urandom");
+    }
     bytes
 }
 
@@ -200,8 +227,7 @@ pub fn local_time(unix_seconds: i64) -> Option<LocalTime> {
 pub fn send_now(socket: &impl AsRawFd, bytes: &[u8]) -> io::Result<usize> {
     const FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
     // SAFETY: `bytes` is readable for its length, the descriptor open as `socket` is borrowed.
-    let sent = unsafe { libc::send(socket.as_raw_fd(), bytes.as_ptr().cast(), bytes.len(), FLAGS) };
-    usize::try_from(sent).map_err(|_| io::Error::last_os_error())
+    call(|| unsafe { libc::send(socket.as_raw_fd(), bytes.as_ptr().cast(), bytes.len(), FLAGS) })
 }
 
 /// The same for bytes in several places.
@@ -213,8 +239,7 @@ pub fn send_all_now(socket: &impl AsRawFd, parts: &[IoSlice<'_>]) -> io::Result<
     message.msg_iovlen = parts.len() as _;
     // SAFETY: an `IoSlice` is an `iovec`; all are readable; the descriptor is open as `socket` is
     // borrowed.
-    let sent = unsafe { libc::sendmsg(socket.as_raw_fd(), &raw const message, FLAGS) };
-    usize::try_from(sent).map_err(|_| io::Error::last_os_error())
+    call(|| unsafe { libc::sendmsg(socket.as_raw_fd(), &raw const message, FLAGS) })
 }
 
 /// Receives what is there without waiting, whatever the socket's mode; 0 is the stream's end.
@@ -230,8 +255,7 @@ pub fn peek_now(socket: &impl AsRawFd, into: &mut [u8]) -> io::Result<usize> {
 fn recv(socket: &impl AsRawFd, into: &mut [u8], flags: libc::c_int) -> io::Result<usize> {
     let (fd, start, len) = (socket.as_raw_fd(), into.as_mut_ptr().cast(), into.len());
     // SAFETY: `into` is writable for its length, the descriptor open as `socket` is borrowed.
-    let received = unsafe { libc::recv(fd, start, len, flags) };
-    usize::try_from(received).map_err(|_| io::Error::last_os_error())
+    call(|| unsafe { libc::recv(fd, start, len, flags) })
 }
 
 /// At this signal a JVM prints what its threads do, and goes on.
@@ -396,19 +420,20 @@ pub fn lower_thread_priority() -> io::Result<()> {
 /// `WouldBlock` is the error if somebody has it.
 pub fn lock(file: &impl AsRawFd) -> io::Result<()> {
     // SAFETY: no memory is passed; the descriptor is open as long as `file` is borrowed.
-    let result = unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    call(|| unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }).map(drop)
 }
 
-/// Bytes that this process may still write to the file system that `dir` is on.
+/// Bytes that this process may still write to the file system that `dir` is on. Fails if it
+/// reports no size, as ramfs and some FUSE file systems do.
 pub fn free_space(dir: &std::path::Path) -> io::Result<u64> {
     let dir = std::ffi::CString::new(dir.as_os_str().as_encoded_bytes())?;
     // SAFETY: `dir` ends with a zero byte, and `found` is a live statvfs.
     unsafe {
         let mut found: libc::statvfs = std::mem::zeroed();
-        match libc::statvfs(dir.as_ptr(), &mut found) {
-            0 => Ok(found.f_bavail as u64 * found.f_frsize as u64),
-            _ => Err(io::Error::last_os_error()),
+        call(|| libc::statvfs(dir.as_ptr(), &mut found))?;
+        match found.f_blocks == 0 || found.f_frsize == 0 {
+            true => Err(io::ErrorKind::Unsupported.into()),
+            false => Ok((found.f_bavail as u64).saturating_mul(found.f_frsize as u64)),
         }
     }
 }
@@ -445,8 +470,14 @@ pub fn check_access(dir: &std::path::Path) -> io::Result<()> {
     let dir = std::ffi::CString::new(dir.as_os_str().as_encoded_bytes())?;
     let (here, rights) = (libc::AT_FDCWD, libc::W_OK | libc::X_OK);
     // SAFETY: `dir` ends with a zero byte.
-    let result = unsafe { libc::faccessat(here, dir.as_ptr(), rights, libc::AT_EACCESS) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    match call(|| unsafe { libc::faccessat(here, dir.as_ptr(), rights, libc::AT_EACCESS) }) {
+        // Older container runtimes deny `faccessat2`, which the C library tries first.
+        Err(e) if e.raw_os_error() == Some(libc::EPERM) => {
+            // SAFETY: as above.
+            call(|| unsafe { libc::access(dir.as_ptr(), rights) }).map(drop)
+        }
+        checked => checked.map(drop),
+    }
 }
 
 /// Where a file's first byte at or after `offset` is that is not in a hole, which reads as zeros.
@@ -457,12 +488,8 @@ pub fn data_from(file: &impl AsRawFd, offset: u64) -> io::Result<Option<u64>> {
     if found >= 0 {
         return Ok(Some(found as u64));
     }
-    let error = io::Error::last_os_error();
-    match error.raw_os_error() {
-        Some(libc::ENXIO) => Ok(None),
-        Some(libc::EINVAL) => Ok(Some(offset)),
-        _ => Err(error),
-    }
+    // After any other error the caller reads the bytes, which reveals a fault of the disk.
+    Ok((io::Error::last_os_error().raw_os_error() != Some(libc::ENXIO)).then_some(offset))
 }
 
 /// Opens a file for writes past the system's cache: of whole blocks, from memory that begins where
@@ -489,11 +516,14 @@ pub fn write_back(file: &impl AsRawFd, offset: u64, len: u64) -> io::Result<()> 
         | libc::SYNC_FILE_RANGE_WAIT_AFTER;
     let (offset, len) = (offset as libc::off64_t, len as libc::off64_t);
     // SAFETY: no memory is passed; the descriptor is open as long as `file` is borrowed.
-    let result = unsafe { libc::sync_file_range(file.as_raw_fd(), offset, len, FLAGS) };
-    match io::Error::last_os_error() {
-        // Not every file system and sandbox knows it, and nobody relies on it.
-        e if result != 0 && e.kind() != io::ErrorKind::Unsupported => Err(e),
-        _ => Ok(()),
+    let sync =
+        |flags| call(|| unsafe { libc::sync_file_range(file.as_raw_fd(), offset, len, flags) });
+    match sync(FLAGS) {
+        Err(e) if is_unsupported(&e) => Ok(()),
+        // A failed write is reported only once, so fdatasync would miss it, and on NFS it can be a
+        // permission error. Only a sandbox also denies the call without flags, which does nothing.
+        Err(e) if is_unavailable(&e) && sync(0).is_err() => Ok(()),
+        written => written.map(drop),
     }
 }
 
@@ -557,11 +587,10 @@ pub fn raise_file_limit() -> io::Result<u64> {
         if libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) != 0 {
             return Err(io::Error::last_os_error());
         }
-        limit.rlim_cur = limit.rlim_max;
-        if libc::setrlimit(libc::RLIMIT_NOFILE, &limit) != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        Ok(limit.rlim_cur)
+        let raised = libc::rlimit { rlim_cur: limit.rlim_max, ..limit };
+        // The caller needs the limit in either case, to reserve descriptors for the data files.
+        let is_raised = libc::setrlimit(libc::RLIMIT_NOFILE, &raised) == 0;
+        Ok(if is_raised { raised.rlim_cur } else { limit.rlim_cur })
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -431,7 +431,7 @@ impl Session {
     /// Reads until the connection ends, pinging meanwhile.
     fn serve(
         &self,
-        mut stream: &Stream,
+        stream: &Stream,
         timeout: i32,
         on_event: &dyn Fn(WatchedEvent),
     ) -> io::Result<()> {
@@ -439,7 +439,7 @@ impl Session {
         let (mut bytes, mut buf) = (Vec::new(), vec![0; 64 << 10]);
         let mut heard = Instant::now();
         loop {
-            match stream.read(&mut buf) {
+            match stream.read_interruptibly(&mut buf) {
                 Ok(0) => return Ok(()),
                 Ok(n) => {
                     heard = Instant::now();

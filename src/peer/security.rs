@@ -191,7 +191,7 @@ impl PeerAcceptor {
 fn detect_wrong_port(socket: &TcpStream, has_tls: bool) -> Option<&'static str> {
     let mut first = [0; 8];
     socket.set_read_timeout(Some(FIRST_BYTES_TIMEOUT)).ok()?;
-    let length = socket.peek(&mut first);
+    let length = sys::retry(|| socket.peek(&mut first));
     socket.set_read_timeout(None).ok()?;
     wrong_port_advice(&first[..length.ok()?], has_tls)
 }

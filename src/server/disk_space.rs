@@ -95,7 +95,8 @@ fn is_full(layout: &Layout, snapshot_bytes: u64) -> io::Result<bool> {
     let dir = layout.log_dir();
     let same_disk = fs::metadata(&dir)?.dev() == fs::metadata(layout.snap_dir())?.dev();
     let needed = if same_disk { snapshot_bytes } else { 0 };
-    Ok(sys::free_space(&dir)? < needed + HEADROOM.min(allocated_log_bytes(&dir)? / 4))
+    let needed = needed + HEADROOM.min(allocated_log_bytes(&dir)? / 4);
+    Ok(sys::free_space(&dir).is_ok_and(|free| free < needed))
 }
 
 /// Logs are sparse, so their lengths overstate the space that they use.

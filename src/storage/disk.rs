@@ -185,6 +185,11 @@ pub(super) fn replace_with(
     disk.sync_dir(parent(path))
 }
 
+/// Extends a file ahead of its writes, if the file system allows that.
+pub(super) fn preallocate(file: &mut dyn DiskFile, len: u64) -> io::Result<()> {
+    file.set_len(len).or_else(|e| if sys::is_unavailable(&e) { Ok(()) } else { Err(e) })
+}
+
 /// Whether an error says that there is no room, and nothing else about the medium.
 pub fn is_full(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -237,19 +242,19 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn is_dir(&self, dir: &Path) -> bool {
-        dir.is_dir()
+        metadata(dir).is_ok_and(|meta| meta.is_dir())
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        if dir.is_dir() {
+        if self.is_dir(dir) {
             return Ok(());
         }
         let above = parent(dir);
         if above != dir {
             self.create_dir_all(above)?;
         }
-        match fs::create_dir(dir) {
-            Err(e) if !dir.is_dir() => return Err(e),
+        match sys::retry(|| fs::create_dir(dir)) {
+            Err(e) if !self.is_dir(dir) => return Err(e),
             _ => {}
         }
         self.sync_dir(above)
@@ -257,10 +262,9 @@ impl Disk for RealDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
-        for item in fs::read_dir(dir)? {
-            let item = item?;
+        for item in read_dir(dir)? {
             // A file may vanish between the listing and this look at it: a purge, a rename.
-            let meta = match fs::metadata(item.path()) {
+            let meta = match metadata(&item.path()) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
                 meta => meta?,
             };
@@ -279,9 +283,8 @@ impl Disk for RealDisk {
 
     fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for item in fs::read_dir(dir)? {
-            let item = item?;
-            if let (true, Ok(name)) = (item.path().is_dir(), item.file_name().into_string()) {
+        for item in read_dir(dir)? {
+            if let (true, Ok(name)) = (self.is_dir(&item.path()), item.file_name().into_string()) {
                 names.push(name);
             }
         }
@@ -294,9 +297,9 @@ impl Disk for RealDisk {
     }
 
     fn create_like(&self, path: &Path, model: &Path) -> io::Result<Box<dyn DiskFile>> {
-        let model = fs::metadata(model)?;
+        let model = metadata(model)?;
         // An existing file would keep its mode. If it cannot be removed, creating it fails.
-        let _ = fs::remove_file(path);
+        let _ = self.remove(path);
         let mode = model.mode() & 0o666 | 0o600;
         let file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
         // Root may do this. Anyone else keeps the file, and so can still read it.
@@ -306,7 +309,8 @@ impl Disk for RealDisk {
 
     fn create_direct(&self, path: &Path, existing: Existing) -> io::Result<Box<dyn DiskFile>> {
         let file = create(path, existing)?;
-        match sys::open_direct(path) {
+        // Direct writes pad the file to whole blocks, which only truncation can undo.
+        match file.0.set_len(0).and_then(|()| sys::open_direct(path)) {
             Ok(direct) => Ok(Box::new(DirectFile::new(file, direct))),
             Err(e) => {
                 log::debug!("Direct I/O is unavailable for {}: {e}", path.display());
@@ -316,7 +320,7 @@ impl Disk for RealDisk {
     }
 
     fn stat(&self, path: &Path) -> io::Result<FileStat> {
-        let meta = fs::metadata(path)?;
+        let meta = metadata(path)?;
         // A snapshot of a file system has the same inode numbers, on another device.
         Ok(FileStat { inode: meta.ino() ^ meta.dev().reverse_bits(), len: meta.len() })
     }
@@ -335,17 +339,17 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        sys::retry(|| fs::rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        sys::retry(|| fs::remove_file(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         match fs::File::open(dir)?.sync_all() {
             // As the shared folders of VirtualBox answer. There is nothing else to be done.
-            Err(e) if e.kind() == io::ErrorKind::InvalidInput => {
+            Err(e) if sys::is_unsupported(&e) => {
                 log::debug!("Directory fsync is not supported for {}", dir.display());
                 Ok(())
             }
@@ -361,6 +365,14 @@ impl Disk for RealDisk {
             format!("{date}T{:02}{:02}{:02}", t.hour, t.minute, t.second)
         })
     }
+}
+
+fn metadata(path: &Path) -> io::Result<fs::Metadata> {
+    sys::retry(|| fs::metadata(path))
+}
+
+fn read_dir(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    sys::retry(|| fs::read_dir(dir)?.collect())
 }
 
 fn create(path: &Path, existing: Existing) -> io::Result<RealFile> {
@@ -384,16 +396,11 @@ struct RealFile(fs::File);
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(sys::retry(|| self.0.metadata())?.len())
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        loop {
-            match self.0.read_at(buf, offset) {
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                done => return done,
-            }
-        }
+        sys::retry(|| self.0.read_at(buf, offset))
     }
 
     fn data_from(&self, offset: u64) -> io::Result<Option<u64>> {
@@ -479,7 +486,9 @@ impl DirectFile {
     /// Writes zeros over whole blocks; `false` if that cannot be.
     fn append_zeros(&self, from: u64, to: u64) -> io::Result<bool> {
         let Some(mut direct) = self.direct.as_ref() else { return Ok(false) };
-        direct.seek(SeekFrom::Start(from))?;
+        if direct.seek(SeekFrom::Start(from)).is_err() {
+            return Ok(false);
+        }
         let mut left = (to - from) as usize;
         while left > 0 {
             let piece = |at| IoSlice::new(&ZEROS.0[..ZEROS.0.len().min(left - at)]);
@@ -506,9 +515,7 @@ impl DirectFile {
 fn is_taken(written: io::Result<()>) -> io::Result<bool> {
     match written {
         Ok(()) => Ok(true),
-        Err(e) if matches!(e.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
-            Ok(false)
-        }
+        Err(e) if sys::is_unavailable(&e) => Ok(false),
         Err(e) => Err(e),
     }
 }

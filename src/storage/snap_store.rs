@@ -216,7 +216,9 @@ pub(super) struct FileWriter {
 impl FileWriter {
     /// Makes the file durable; returns its length.
     fn close(mut self) -> io::Result<u64> {
-        self.file.set_len(self.position)?;
+        if self.file.size()? != self.position {
+            self.file.set_len(self.position)?;
+        }
         self.file.sync_data()?;
         Ok(self.position)
     }
@@ -227,7 +229,7 @@ impl Write for FileWriter {
         let end = self.position + bytes.len() as u64;
         if end > self.room {
             self.room = end.next_multiple_of(ROOM);
-            self.file.set_len(self.room)?;
+            super::disk::preallocate(&mut *self.file, self.room)?;
         }
         self.file.write_at(self.position, bytes)?;
         self.position = end;

@@ -274,7 +274,7 @@ impl OpenFile {
         // kill in between would leave.
         let padded = padded_size(end, self.size, options.preallocate);
         if padded != self.size {
-            self.file.set_len(padded)?;
+            super::disk::preallocate(&mut *self.file, padded)?;
         }
         self.size = padded.max(end);
         if !options.force_sync {

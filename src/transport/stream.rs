@@ -211,8 +211,22 @@ impl Stream {
         match read {
             Ok((0, _)) => Err(io::ErrorKind::UnexpectedEof.into()),
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok((0, true)),
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => Ok((0, false)),
             read => read,
+        }
+    }
+
+    /// A blocking read that fails with `Interrupted` instead of restarting its timeout.
+    pub(crate) fn read_interruptibly(&self, into: &mut [u8]) -> io::Result<usize> {
+        let mut socket = &self.socket;
+        match &self.encoding {
+            Encoding::Plain => socket.read(into),
+            Encoding::Tls(session) => {
+                session.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
+            }
+            #[cfg(test)]
+            Encoding::FakeTls(fake) => {
+                fake.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
+            }
         }
     }
 
@@ -228,7 +242,6 @@ impl Stream {
         };
         match written {
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => self.write_now(bytes),
             written => written,
         }
     }
@@ -286,17 +299,7 @@ impl Read for UntilDeadline<'_> {
 /// Blocks until input is available.
 impl Read for &Stream {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let mut socket = &self.socket;
-        match &self.encoding {
-            Encoding::Plain => socket.read(into),
-            Encoding::Tls(session) => {
-                session.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
-            }
-            #[cfg(test)]
-            Encoding::FakeTls(fake) => {
-                fake.read(&self.socket, into, |into| socket.read(into)).map(|(n, _)| n)
-            }
-        }
+        sys::retry(|| self.read_interruptibly(into))
     }
 }
 
@@ -305,7 +308,7 @@ impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut socket = &self.socket;
         match &self.encoding {
-            Encoding::Plain => socket.write(bytes),
+            Encoding::Plain => sys::retry(|| socket.write(bytes)),
             Encoding::Tls(session) => session.write(socket, bytes),
             #[cfg(test)]
             Encoding::FakeTls(fake) => fake.write(socket, bytes),

@@ -47,10 +47,12 @@ const PROBE_AFTER: i32 = 30;
 /// While a leader leads nothing is sent: probes show that a host has vanished, and keep firewalls
 /// from forgetting the link.
 pub(super) fn set_options(config: &MeshConfig, stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    sys::set_user_timeout(stream.as_fd(), config.silence_timeout)?;
+    // The link works without these options, which some sandboxes and emulators lack.
+    let _ = stream.set_nodelay(true);
+    let _ = sys::set_user_timeout(stream.as_fd(), config.silence_timeout);
+    let _ = sys::set_keepalive_after(stream.as_fd(), PROBE_AFTER);
     if !config.connect_timeout.is_zero() {
         stream.set_write_timeout(Some(config.connect_timeout))?;
     }
-    sys::set_keepalive_after(stream.as_fd(), PROBE_AFTER)
+    Ok(())
 }
