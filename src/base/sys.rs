@@ -4,8 +4,8 @@
 use std::fmt;
 use std::fs::File;
 use std::io::{self, IoSlice, Read};
-use std::net::IpAddr;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::net::{IpAddr, TcpListener};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -106,6 +106,28 @@ pub fn set_backlog(fd: BorrowedFd<'_>, backlog: i32) -> io::Result<()> {
     // SAFETY: no memory is passed.
     let result = unsafe { libc::listen(fd.as_raw_fd(), backlog) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// An unbound socket for both IPv6 and IPv4, regardless of `net.ipv6.bindv6only`.
+pub(crate) fn dual_stack_socket() -> io::Result<OwnedFd> {
+    let kind = libc::SOCK_STREAM | libc::SOCK_CLOEXEC;
+    // SAFETY: no memory is passed, and the new descriptor has no other owner.
+    let socket =
+        unsafe { OwnedFd::from_raw_fd(call(|| libc::socket(libc::AF_INET6, kind, 0))? as _) };
+    set_option::<libc::c_int>(socket.as_fd(), libc::IPPROTO_IPV6, libc::IPV6_V6ONLY, &0)?;
+    Ok(socket)
+}
+
+/// Binds an IPv6 socket to all interfaces. It listens after [`set_backlog`].
+pub(crate) fn bind_wildcard(socket: OwnedFd, port: u16) -> io::Result<TcpListener> {
+    set_option::<libc::c_int>(socket.as_fd(), libc::SOL_SOCKET, libc::SO_REUSEADDR, &1)?;
+    // SAFETY: all zeros is a valid value: the wildcard address.
+    let mut address: libc::sockaddr_in6 = unsafe { std::mem::zeroed() };
+    (address.sin6_family, address.sin6_port) = (libc::AF_INET6 as _, port.to_be());
+    let len = size_of_val(&address) as libc::socklen_t;
+    // SAFETY: `address` is live and has that length.
+    call(|| unsafe { libc::bind(socket.as_raw_fd(), (&raw const address).cast(), len) })?;
+    Ok(socket.into())
 }
 
 /// What the system's resolver calls an address; `None` if it knows that there is no name.

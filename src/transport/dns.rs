@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::bounded;
 
 use crate::base::sys;
-use crate::config::Address;
+use crate::config::{Address, Config};
 
 /// How long to wait before using the cached answer. A learner has at most two seconds in total to
 /// connect to the leader.
@@ -59,9 +59,22 @@ impl Order {
 }
 
 static ORDER: OnceLock<Order> = OnceLock::new();
+static IPV4_STACK: OnceLock<bool> = OnceLock::new();
 /// Cached with port 0.
 static ADDRESSES: Cache<Vec<SocketAddr>> = Cache::new("address");
 static NAMES: Cache<Option<String>> = Cache::new("name");
+
+/// Applies the `java.net` properties to the whole process. Only the first call has an effect.
+pub(crate) fn configure(config: &Config) {
+    Order::of(&config.prefer_ipv6).set();
+    let ipv4_stack = config.property("java.net.preferIPv4Stack");
+    let _ = IPV4_STACK.set(ipv4_stack.is_some_and(|value| value.eq_ignore_ascii_case("true")));
+}
+
+/// Whether `java.net.preferIPv4Stack` is set.
+pub(super) fn prefers_ipv4_stack() -> bool {
+    IPV4_STACK.get() == Some(&true)
+}
 
 /// Resolves a host to its addresses, in the order in which to try them.
 pub fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
@@ -69,6 +82,10 @@ pub fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
         Ok(ip) => vec![SocketAddr::new(ip, 0)],
         Err(_) => ADDRESSES.resolve(LOOKUP_TIMEOUT, &address.host, addresses_of)?,
     };
+    // Java cannot use a host that has only IPv6 addresses then, but earlier releases could.
+    if prefers_ipv4_stack() && found.iter().any(SocketAddr::is_ipv4) {
+        found.retain(SocketAddr::is_ipv4);
+    }
     found.iter_mut().for_each(|found| found.set_port(address.port));
     Ok(ORDER.get().copied().unwrap_or_default().apply(found))
 }

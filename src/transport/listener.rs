@@ -44,12 +44,12 @@ fn resolve(address: &Address) -> io::Result<SocketAddr> {
     found.into_iter().next().ok_or_else(|| unknown("the host has no address".into()))
 }
 
-/// The wildcard address covers IPv6 and IPv4, or only IPv4 on a host without IPv6.
 fn open(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
-    let listener = match TcpListener::bind(addr) {
-        Err(e) if addr.ip().is_unspecified() && lacks_ipv6(&e) => {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port()))?
-        }
+    let bound = match addr.ip() == Ipv6Addr::UNSPECIFIED {
+        true => bind_wildcard(addr.port()),
+        false => TcpListener::bind(addr),
+    };
+    let listener = match bound {
         Err(e) if e.kind() == io::ErrorKind::AddrNotAvailable => {
             return Err(io::Error::new(e.kind(), format!("{e}; {NOT_LOCAL_ADVICE}")));
         }
@@ -58,6 +58,19 @@ fn open(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     sys::set_backlog(listener.as_fd(), if backlog > 0 { backlog } else { DEFAULT_BACKLOG })?;
     listener.set_nonblocking(true)?;
     Ok(listener)
+}
+
+/// Covers IPv6 and IPv4, or only IPv4 if IPv6 is disabled, denied or unsupported.
+fn bind_wildcard(port: u16) -> io::Result<TcpListener> {
+    if !dns::prefers_ipv4_stack()
+        && let Ok(socket) = sys::dual_stack_socket()
+    {
+        match sys::bind_wildcard(socket, port) {
+            Err(e) if lacks_ipv6(&e) => {}
+            bound => return bound,
+        }
+    }
+    TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
 }
 
 /// Other errors, such as a port in use, must not cause the fallback to IPv4.
