@@ -514,6 +514,15 @@ pub fn data_from(file: &impl AsRawFd, offset: u64) -> io::Result<Option<u64>> {
     Ok((io::Error::last_os_error().raw_os_error() != Some(libc::ENXIO)).then_some(offset))
 }
 
+/// Creates a file that exists only in memory, until its last descriptor is closed.
+pub(crate) fn memory_file(name: &std::ffi::CStr) -> io::Result<OwnedFd> {
+    // SAFETY: the name is NUL-terminated, and the new descriptor has no other owner.
+    unsafe {
+        let fd = call(|| libc::syscall(libc::SYS_memfd_create, name.as_ptr(), libc::MFD_CLOEXEC))?;
+        Ok(OwnedFd::from_raw_fd(fd as _))
+    }
+}
+
 /// Opens a file for writes past the system's cache: of whole blocks, from memory that begins where
 /// a block of memory does.
 #[cfg(target_os = "linux")]

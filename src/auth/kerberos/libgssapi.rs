@@ -4,8 +4,12 @@
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use std::fs::File;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::ptr::{null, null_mut};
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
+
+use crate::base::sys;
 
 const LIBRARY: &CStr = c"libgssapi_krb5.so.2";
 const NAME: &str = "the system library libgssapi_krb5.so.2";
@@ -274,6 +278,20 @@ pub fn default_realm() -> String {
     }
 }
 
+/// The name of a replay cache in memory, where Java keeps it too. The library's default is a file
+/// in /var/tmp, which may be read-only or full. `None` if the environment selects a cache, or if
+/// the host does not allow this one.
+fn memory_replay_cache() -> Option<String> {
+    const VARIABLES: [&str; 3] = ["KRB5RCACHENAME", "KRB5RCACHETYPE", "KRB5RCACHEDIR"];
+    static FILE: LazyLock<Option<OwnedFd>> = LazyLock::new(|| sys::memory_file(c"rcache").ok());
+    if VARIABLES.iter().any(|name| std::env::var_os(name).is_some()) {
+        return None;
+    }
+    let path = format!("/proc/self/fd/{}", FILE.as_ref()?.as_raw_fd());
+    File::options().read(true).write(true).open(&path).ok()?;
+    Some(format!("file2:{path}"))
+}
+
 struct Name(Handle);
 
 impl Drop for Name {
@@ -297,7 +315,11 @@ unsafe impl Sync for Credentials {}
 impl Credentials {
     /// Acceptor credentials. The defaults are the system keytab and any principal in the keytab.
     pub fn to_accept(key_tab: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
-        Self::acquire(ACCEPT, principal, &[("keytab", key_tab)])
+        let acquire = |cache: Option<&str>| {
+            Self::acquire(ACCEPT, principal, &[("keytab", key_tab), ("rcache", cache)])
+        };
+        // MIT Kerberos before 1.18 rejects this type of cache.
+        acquire(memory_replay_cache().as_deref()).or_else(|_| acquire(None))
     }
 
     /// Initiator credentials. Their ticket expires, so acquire them again for each connection.
