@@ -96,6 +96,13 @@ impl<'a> Certificate<'a> {
         constraints.and_then(|mut v| v.body(BOOLEAN)).is_some_and(|value| value != [0])
     }
 
+    /// The `pathLenConstraint` of a CA.
+    pub(super) fn max_path_length(&self) -> Option<u32> {
+        let mut constraints = self.extension(BASIC_CONSTRAINTS)?.inside(SEQUENCE)?;
+        constraints.body(BOOLEAN)?;
+        constraints.number()
+    }
+
     /// Whether the key usage permits signing CRLs.
     pub fn may_sign_lists(&self) -> bool {
         self.allows_bit(KEY_USAGE, CRL_SIGN)

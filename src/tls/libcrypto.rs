@@ -79,6 +79,7 @@ impl PathError {
     pub const UNKNOWN_ISSUER: Self = Self(sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY);
     pub const SELF_SIGNED: Self = Self(sys::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT);
     pub const NAME_NOT_PERMITTED: Self = Self(sys::X509_V_ERR_PERMITTED_VIOLATION);
+    pub const TOO_LONG: Self = Self(sys::X509_V_ERR_PATH_LENGTH_EXCEEDED);
     const OUT_OF_MEMORY: Self = Self(sys::X509_V_ERR_OUT_OF_MEM);
 }
 

@@ -171,6 +171,11 @@ fn check_java_rules(path: &[Certificate<'_>]) -> Result<(), Rejection> {
         if !is_self_issued_ca && !intermediates.all(|ca| allow_common_name(ca, certificate)) {
             return Err(Rejection::Path(name(certificate), PathError::NAME_NOT_PERMITTED));
         }
+        // The library ignores the constraint of a self-issued CA (RFC 5280, section 6.1.4, step m).
+        let cas_below = path[..depth].iter().skip(1).filter(|ca| ca.subject != ca.issuer).count();
+        if certificate.max_path_length().is_some_and(|max| cas_below > max as usize) {
+            return Err(Rejection::Path(name(certificate), PathError::TOO_LONG));
+        }
         if !signatures::is_supported_key(issuer) {
             return Err(Rejection::UnsupportedKey(name(issuer)));
         }

@@ -220,6 +220,11 @@ class Matrix(Pki):
         for length, java in [(0, NEITHER), (1, BOTH)]:
             limited = self.issue(self.root, f"{CA},pathlen:{length}")
             self.add(f"pathlen {length} above a CA", java, self.issue(self.ca(limited)))
+            old = self.ca(self.root, subject="/CN=rekeyed")
+            new = self.issue(old, f"{CA},pathlen:{length}", subject="/CN=rekeyed")
+            self.add(f"self-issued pathlen {length} above a CA", java, self.issue(self.ca(new)))
+        newest = self.ca(new, subject="/CN=rekeyed")
+        self.add("pathlen does not count self-issued CAs", BOTH, self.issue(self.ca(newest)))
 
     def chains(self):
         upper = self.ca(self.root)
