@@ -9,3 +9,4 @@ pub(crate) mod log_limiter;
 pub mod mailbox;
 pub mod metrics;
 pub mod sys;
+pub(crate) mod text;

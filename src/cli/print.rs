@@ -6,6 +6,7 @@ use std::io::{IsTerminal, Write};
 
 use super::format;
 use crate::base::sys::local_time;
+use crate::base::text;
 use crate::wire::Stat;
 
 /// Prints a line to standard output.
@@ -39,12 +40,7 @@ pub fn to(mut out: impl Write + IsTerminal, text: fmt::Arguments) {
 
 /// Escapes control characters other than tab and newline.
 pub fn escaped(text: &str) -> Cow<'_, str> {
-    let is_unsafe = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
-    if !text.contains(is_unsafe) {
-        return text.into();
-    }
-    let escape = |c: char| if is_unsafe(c) { c.escape_default().to_string() } else { c.into() };
-    text.chars().map(escape).collect()
+    text::escape(text, &['\n', '\t'])
 }
 
 /// Prints a stat with its times in the local time zone.

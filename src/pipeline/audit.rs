@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::origin::ReplyTo;
 use super::prep::asked::{self, AuditedChange};
 use crate::auth::AuthSchemes;
+use crate::base::text;
 use crate::tree::Applied;
 use crate::wire::{CreateMode, code};
 
@@ -145,9 +146,10 @@ impl Event<'_> {
     }
 }
 
-/// Removes control characters, so that a value cannot forge another field or line.
+/// Removes control characters and escapes the other unprintable ones, so that a value cannot forge
+/// another field or line.
 fn sanitize(value: &str) -> String {
-    value.chars().filter(|c| !c.is_control()).collect()
+    text::escape(&value.replace(char::is_control, ""), &[]).into_owned()
 }
 
 fn mode_name(mode: CreateMode) -> &'static str {

@@ -26,7 +26,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
 use crate::base::log_limiter::KeyedLogLimiter;
-use crate::base::sys;
+use crate::base::{sys, text};
 use crate::config::Config;
 use crate::pipeline::audit;
 use destination::Destination;
@@ -244,14 +244,7 @@ fn message(record: &Record) -> String {
 
 /// A text without what would begin a line, or a colour: clients have their words in the log, too.
 pub fn one_line(text: String) -> String {
-    if !text.contains(char::is_control) {
-        return text;
-    }
-    let escape = |c: char| match c.is_control() {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
-    };
-    text.chars().map(escape).collect()
+    text::escape(&text, &[]).into_owned()
 }
 
 /// A point in time as `2026-11-23 00:41:03,123`, on the clock of the machine's time zone.

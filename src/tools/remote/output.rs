@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 use std::time::{Duration, Instant};
 
 use crate::admin::Json;
+use crate::base::text;
 use crate::cli::err;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -26,8 +27,7 @@ impl Report {
 /// Escapes control characters, so that text from a client can forge neither a line nor a terminal
 /// command.
 pub fn printable(text: &str) -> String {
-    let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
-    text.chars().map(escape).collect()
+    text::escape(text, &[]).into_owned()
 }
 
 /// The last step of all output, text or JSON: escapes the control characters other than line ends.
@@ -35,7 +35,7 @@ pub fn printable(text: &str) -> String {
 pub(super) fn without_controls(output: impl Display) -> String {
     let mut escaped = String::new();
     for c in output.to_string().chars() {
-        match c.is_control() && c != '\n' {
+        match text::is_unprintable(c) && c != '\n' {
             true => escaped += &format!("\\u{:04x}", u32::from(c)),
             false => escaped.push(c),
         }
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn no_output_contains_a_terminal_command() {
         assert_eq!(without_controls("a\x1b[2J\r\né"), "a\\u001b[2J\\u000d\né");
-        let json = Json::object([("user", "\u{9b}2J\x7f\\\n".into())]);
+        let json = Json::object([("user", "\u{9b}2J\u{202e}\x7f\\\n".into())]);
         let shown = without_controls(&json);
         assert!(shown.is_ascii() && !shown.contains('\x7f'), "{shown}");
         assert_eq!(Json::parse(&shown), Ok(json));
