@@ -12,8 +12,6 @@ use super::facts::AdminContext;
 use super::http::Request;
 use super::protection::{self, Protection, REQUIRE_IDENTITY};
 use crate::auth::Counts;
-use crate::config::TlsFamily;
-use crate::tls;
 use crate::tree::DataTree;
 use crate::wire::{Acl, Id, perms};
 
@@ -176,9 +174,7 @@ fn authenticate(
 /// The handshake verifies a certificate with the `ssl.quorum.` settings, but only the client
 /// truststore may vouch for an `x509` identity: another CA could issue the superuser's name.
 fn certificate_ids(context: &AdminContext, request: &Request) -> Result<Vec<Id>, Denied> {
-    let settings = context.config.tls_settings(TlsFamily::Clients).ok();
-    let subject = settings.and_then(|it| tls::Server::trusted_subject(&it, &request.certificates));
-    let ids = subject.map(|subject| context.auth.ids_of_certificate(&subject));
+    let ids = request.trusted_subject().map(|subject| context.auth.ids_of_certificate(&subject));
     ids.filter(|ids| !ids.is_empty()).ok_or(Denied::NotAuthenticated)
 }
 

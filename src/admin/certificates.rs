@@ -1,6 +1,8 @@
-//! The expiry dates of the server's own TLS certificates, for alerts and metrics.
+//! The server's own TLS certificates, for alerts and metrics, and its trust in those of clients.
 
-use crate::config::{Config, TlsFamily};
+use std::sync::Arc;
+
+use crate::config::{ClientAuth, Config, TlsFamily, TlsSettings};
 use crate::tls;
 
 /// A certificate that this server presents to clients or peers.
@@ -23,4 +25,22 @@ pub fn load(config: &Config) -> Vec<Certificate> {
         Some(Certificate { setting: format!("{}keyStore.location", settings.prefix), name, ends })
     };
     settings.filter_map(certificate).collect()
+}
+
+/// What verifies the AdminServer's `x509` identities: the client port's TLS server or, if that asks
+/// for no certificates, one with the same trust settings.
+pub(super) fn client_trust(
+    config: &Config,
+    client_port: Option<Arc<tls::Server>>,
+) -> Option<Arc<tls::Server>> {
+    let https = config.https().ok()?.filter(|https| https.client_auth == ClientAuth::Need)?;
+    client_port.filter(|server| server.verifies_clients()).or_else(|| {
+        let clients = config.tls_settings(TlsFamily::Clients).ok();
+        let clients = clients.filter(|clients| clients.trust_store.is_some())?;
+        let TlsSettings { key_store, client_auth, .. } = https;
+        tls::Server::new(&TlsSettings { key_store, client_auth, ..clients })
+            .inspect_err(|e| log::warn!("The AdminServer cannot verify x509 identities: {e}"))
+            .ok()
+            .map(Arc::new)
+    })
 }

@@ -89,6 +89,15 @@ pub fn start_http(
     context: &Arc<AdminContext>,
     https: Option<tls::Server>,
 ) -> io::Result<Option<Listener>> {
+    start_admin_server(context, https, None)
+}
+
+/// Like [`start_http`], sharing the truststore and the revocation caches of the client port.
+pub(crate) fn start_admin_server(
+    context: &Arc<AdminContext>,
+    https: Option<tls::Server>,
+    client_port: Option<Arc<tls::Server>>,
+) -> io::Result<Option<Listener>> {
     let config = &context.config;
     if !config.admin_enable_server {
         return Ok(None);
@@ -99,7 +108,8 @@ pub fn start_http(
         timeout: Duration::from_millis(config.admin_idle_timeout_ms.max(1).into()),
         https: https.map(|server| {
             let (required, metrics) = (config.admin_force_https, context.metrics.shard().into());
-            http::Https { server, required, metrics }.into()
+            let client_trust = certificates::client_trust(config, client_port);
+            http::Https { server, required, metrics, client_trust }.into()
         }),
     };
     let backup = Backup::new(config, context.metrics.shard());

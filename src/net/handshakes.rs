@@ -20,7 +20,7 @@ use crate::base::log_limiter::LogLimiter;
 use crate::base::mailbox::{Receiver, Sender};
 use crate::base::metrics::ServerMetrics;
 use crate::tls;
-use crate::transport::dns;
+use crate::transport::client_certificate;
 use crate::transport::stream::{Stream, TLS_HANDSHAKE};
 
 pub const WAKE: Token = Token(usize::MAX);
@@ -30,16 +30,13 @@ const HANDSHAKE_TIMEOUT_MS: i64 = 10_000;
 /// The limit on concurrent revocation and DNS lookups, per handshake thread.
 const MAX_LOOKUPS: usize = 1_000;
 
-/// The client's reverse DNS name, if one was needed and exists, or the reason for rejection.
-type LookupResult = Result<Option<String>, String>;
-
 /// A message to a handshake thread.
 #[derive(Debug)]
 pub enum Message {
     /// A new connection. The flag is set if its port also accepts plaintext.
     Accepted(Stream, SocketAddr, bool),
     /// The lookups for the connection with this id have finished.
-    LookupDone(usize, LookupResult),
+    LookupDone(usize, io::Result<()>),
     Shutdown,
 }
 
@@ -204,47 +201,23 @@ impl Handshakes {
         }
         match conn.stream.shake_hands_now() {
             Ok(false) => drop(self.pending.insert(id, conn)),
-            Ok(true) => match self.rejection_reason(&conn) {
-                Some(why) => self.reject(conn, why),
-                None => self.start_lookups(conn, id),
-            },
+            Ok(true) => self.start_lookups(conn, id),
             Err(e) => self.reject(conn, &e.to_string()),
         }
     }
 
-    /// Why to reject a certificate that has passed chain validation.
-    fn rejection_reason(&self, conn: &PendingHandshake) -> Option<&'static str> {
-        log::debug!(
-            "TLS handshake completed with {}, subject {:?}",
-            conn.peer,
-            conn.stream.peer_name()
-        );
-        (self.has_address_mismatch(conn) && !self.tls.looks_up_names())
-            .then_some("the certificate does not match the client's IP address")
-    }
-
-    /// Whether hostname verification applies and the certificate lacks the client's IP address.
-    fn has_address_mismatch(&self, conn: &PendingHandshake) -> bool {
-        self.tls.checks_hosts()
-            && !conn.stream.certificates().is_empty()
-            && !conn.stream.is_with(&conn.peer.ip().to_string())
-    }
-
     /// Starts a thread for the revocation check and the reverse DNS lookup, if either is needed.
     fn start_lookups(&mut self, conn: PendingHandshake, id: usize) {
-        let revocation = self.tls.examination(conn.stream.certificates());
-        let reverse_lookup = self.has_address_mismatch(&conn).then_some(conn.peer.ip());
-        if revocation.is_none() && reverse_lookup.is_none() {
-            return self.hand_over(conn, id);
-        }
+        let PendingHandshake { stream, peer, .. } = &conn;
+        log::debug!("TLS handshake completed with {peer}, subject {:?}", stream.peer_name());
+        let look_up = match client_certificate::check(&self.tls, stream.certificates(), peer.ip()) {
+            Ok(Some(look_up)) => look_up,
+            Ok(None) => return self.hand_over(conn, id),
+            Err(e) => return self.reject(conn, &e.to_string()),
+        };
         if self.running_lookups >= MAX_LOOKUPS {
             return self.reject(conn, "too many concurrent revocation and DNS lookups");
         }
-        let look_up = move || {
-            revocation.map_or(Ok(()), |check| check())?;
-            let name = reverse_lookup.map_or(Ok(None), dns::confirmed_name);
-            name.map_err(|e| format!("reverse DNS lookup failed: {e}"))
-        };
         let sender = self.sender.clone();
         let run = move || drop(sender.send(Message::LookupDone(id, look_up())));
         match thread::Builder::new().name("tls-lookup".into()).spawn(run) {
@@ -256,19 +229,13 @@ impl Handshakes {
         }
     }
 
-    fn finish_lookups(&mut self, id: usize, found: LookupResult) {
+    fn finish_lookups(&mut self, id: usize, found: io::Result<()>) {
         self.running_lookups -= 1;
         // The connection may have timed out meanwhile.
         let Some(conn) = self.pending.remove(&id) else { return };
         match found {
-            Ok(_) if !self.has_address_mismatch(&conn) => self.hand_over(conn, id),
-            Ok(Some(name)) if conn.stream.is_with(&name) => self.hand_over(conn, id),
-            Ok(_) => {
-                let why =
-                    "the certificate matches neither the client's IP address nor its hostname";
-                self.reject(conn, why);
-            }
-            Err(why) => self.reject(conn, &why),
+            Ok(()) => self.hand_over(conn, id),
+            Err(e) => self.reject(conn, &e.to_string()),
         }
     }
 

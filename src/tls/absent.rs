@@ -32,8 +32,16 @@ impl Server {
         None
     }
 
-    pub(crate) fn trusted_subject(_: &TlsSettings, _: &[Vec<u8>]) -> Option<String> {
-        None
+    pub(crate) fn verifies_clients(&self) -> bool {
+        match *self {}
+    }
+
+    pub(crate) fn trusted_subject(&self, _: &[Vec<u8>]) -> io::Result<String> {
+        match *self {}
+    }
+
+    pub(crate) fn allows_host(&self, _: &[Vec<u8>], _: &str) -> bool {
+        match *self {}
     }
 
     pub fn for_many(_: &TlsSettings) -> Result<Self, String> {

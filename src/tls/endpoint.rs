@@ -10,19 +10,21 @@ use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{
     ClientConfig, ClientConnection, ServerConfig, ServerConnection, SupportedProtocolVersion,
 };
 
 use super::certificate::Certificate;
+use super::host::is_for;
 use super::identity;
 use super::key_manager::KeyManager;
 use super::key_store::KeyStore;
 use super::p521::Secp521r1;
 use super::reload::Reloadable;
 use super::revocation::Revocation;
-use super::session::Session;
+use super::session::{Session, describe};
 use super::trust::TrustStore;
 use super::verifier::Verifier;
 use crate::base::log_limiter::LogLimiter;
@@ -128,15 +130,29 @@ impl Server {
         })
     }
 
-    /// The subject of a chain from another port's handshake, if a port with these settings would
-    /// accept it too. Reads the truststore, and may wait for revocation checks.
-    pub(crate) fn trusted_subject(settings: &TlsSettings, chain: &[Vec<u8>]) -> Option<String> {
+    /// Whether handshakes ask for a certificate.
+    pub(crate) fn verifies_clients(&self) -> bool {
+        self.settings.client_auth != ClientAuth::None
+    }
+
+    /// Validates a chain from another port as this server's handshake would, and returns its
+    /// subject.
+    pub(crate) fn trusted_subject(&self, chain: &[Vec<u8>]) -> io::Result<String> {
         let chain: Vec<_> = chain.iter().map(|der| CertificateDer::from(&der[..])).collect();
-        let (leaf, intermediates) = chain.split_first()?;
-        let verifier = verifier(settings, true).ok()?;
-        let checked = verifier.check_client(leaf, intermediates, UnixTime::now());
-        checked.inspect_err(|why| log::info!("Failed to trust certificate: {why}")).ok()?;
-        Certificate::read(leaf)?.name()
+        let (Some(verifier), [leaf, intermediates @ ..]) =
+            (self.context.get().verifier, &chain[..])
+        else {
+            return Err(describe(rustls::Error::NoCertificatesPresented));
+        };
+        verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(describe)?;
+        let subject = Certificate::read(leaf).and_then(|leaf| leaf.name());
+        subject.ok_or_else(|| io::Error::other("malformed certificate"))
+    }
+
+    /// Whether hostname verification lets a client at `host` use this chain, which may be empty.
+    pub(crate) fn allows_host(&self, chain: &[Vec<u8>], host: &str) -> bool {
+        let matches = |leaf: &Vec<u8>| Certificate::read(leaf).is_some_and(|it| is_for(&it, host));
+        !self.checks_hosts() || chain.first().is_none_or(matches)
     }
 
     /// The subject of the certificate that a server with these settings presents, and its expiry in

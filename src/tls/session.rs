@@ -290,7 +290,7 @@ impl State {
     }
 }
 
-fn describe(error: Error) -> io::Error {
+pub(super) fn describe(error: Error) -> io::Error {
     let why = match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "not an SSL/TLS record: the peer is not using TLS".into()

@@ -47,6 +47,8 @@ pub struct Https {
     pub required: bool,
     /// Counts plaintext connections in `insecure_admin_count`.
     pub metrics: Mutex<Arc<ServerMetrics>>,
+    /// Decides which certificates are `x509` identities.
+    pub client_trust: Option<Arc<tls::Server>>,
 }
 
 /// The limit on concurrent connections to one port.
@@ -62,7 +64,7 @@ pub fn open(config: &HttpConfig, handler: impl Handler) -> io::Result<Listener> 
         connections: Mutex::default(),
     });
     let listener = Listener::start(config.label, 0, Vec::new(), move |arrival| match arrival {
-        Ok((socket, peer)) => server.accept(socket, peer.ip()),
+        Ok((socket, peer)) => server.accept(socket, peer.ip().to_canonical()),
         Err(e) => log::debug!("Failed to accept HTTP connection: {e}"),
     })?;
     listener.move_to(vec![config.address.clone()], |_, _| {})?;
@@ -148,11 +150,12 @@ impl HttpServer {
         self.negotiate_tls(connection)?;
         let mut input = Input::new(connection, self.timeout);
         loop {
-            let request = match Request::read(&mut input, peer)? {
+            let mut request = match Request::read(&mut input, peer)? {
                 None => return Ok(()),
                 Some(Ok(request)) => request,
                 Some(Err(error)) => return error.write(connection, false, false),
             };
+            request.client_trust = self.https.as_ref().and_then(|it| it.client_trust.clone());
             let mut body = request.body(&mut input);
             let response = self.handler.handle(&request, &mut body);
             let keep_alive = request.wants_keep_alive() && body.may_skip();

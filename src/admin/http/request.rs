@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use httparse::{EMPTY_HEADER, Status};
 
 use super::connection::HttpConnection;
 use super::response::Response;
+use crate::tls;
+use crate::transport::client_certificate;
 use crate::transport::stream::Stream;
 
 /// Limits on the size of the request head and on its number of headers.
@@ -60,6 +63,7 @@ pub struct Request {
     pub peer: IpAddr,
     /// The chain that the client presented in the TLS handshake.
     pub certificates: Vec<Vec<u8>>,
+    pub(super) client_trust: Option<Arc<tls::Server>>,
     /// Every query parameter, in order.
     query: Vec<(String, String)>,
     headers: Vec<(String, String)>,
@@ -143,6 +147,7 @@ impl Request {
             parameters,
             peer,
             certificates: Vec::new(),
+            client_trust: None,
             query: pairs,
             headers: headers.collect(),
             length: Length::Bytes(0),
@@ -151,6 +156,15 @@ impl Request {
         };
         request.length = request.body_length()?;
         Ok(request)
+    }
+
+    /// The subject of the client's certificate, if the client port would accept it. This may block.
+    pub(crate) fn trusted_subject(&self) -> Option<String> {
+        let Self { certificates, peer, .. } = self;
+        let trust = self.client_trust.as_ref().filter(|_| !certificates.is_empty())?;
+        client_certificate::subject(trust, certificates, *peer)
+            .inspect_err(|e| log::info!("Failed to trust certificate from {peer}: {e}"))
+            .ok()
     }
 
     /// All values of a query parameter that may be repeated.
