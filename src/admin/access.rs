@@ -30,12 +30,17 @@ pub enum Denied {
     Unproven(Protection),
     /// Only `world:anyone` grants the permission to read a znode.
     CertificateRequired,
+    /// A page of another site may have made a browser send the request.
+    OtherSite,
 }
 
 impl Denied {
     pub fn status(self) -> u16 {
         match self {
-            Self::NotAuthorized | Self::Unproven(_) | Self::CertificateRequired => 403,
+            Self::NotAuthorized
+            | Self::Unproven(_)
+            | Self::CertificateRequired
+            | Self::OtherSite => 403,
             _ => 401,
         }
     }
@@ -50,6 +55,10 @@ impl fmt::Display for Denied {
                 f.write_str("Authentication required: use a scheme in enforce.auth.schemes")
             }
             Self::NotAuthorized => f.write_str("Not authorized"),
+            Self::OtherSite => f.write_str(
+                "Cross-site request refused: a browser may run this command only from this \
+                 server's own pages. Use curl or an ironkeeper command",
+            ),
             Self::Unproven(protection) => write!(
                 f,
                 "Proven identity required: this server is protected by {protection}. Authenticate \
@@ -161,9 +170,9 @@ fn authenticate(
         ["digest", data] => ("digest", data),
         _ => return Err(Denied::NotAuthenticated),
     };
-    let address = match request.header("X-Forwarded-For") {
+    let address = match request.header_values("X-Forwarded-For").last() {
         Some(forwarded_for) if context.config.ip_use_x_forwarded_for => {
-            original_client(forwarded_for).ok_or(Denied::NotAuthenticated)?
+            proxied_client(forwarded_for).ok_or(Denied::NotAuthenticated)?
         }
         _ => request.peer,
     };
@@ -178,7 +187,7 @@ fn certificate_ids(context: &AdminContext, request: &Request) -> Result<Vec<Id>,
     ids.filter(|ids| !ids.is_empty()).ok_or(Denied::NotAuthenticated)
 }
 
-/// The original client in an `X-Forwarded-For` header.
-fn original_client(forwarded_for: &str) -> Option<IpAddr> {
-    forwarded_for.split(',').map(str::trim).find(|address| !address.is_empty())?.parse().ok()
+/// The address that the proxy has appended to `X-Forwarded-For`. The caller controls the others.
+fn proxied_client(forwarded_for: &str) -> Option<IpAddr> {
+    forwarded_for.rsplit(',').next()?.trim().parse().ok()
 }

@@ -1,8 +1,10 @@
 //! The AdminServer's command table and request routing. The commands report the same state as the
 //! four-letter words. Java: `Commands`, `JettyAdminServer`.
 
+mod audit;
 mod backup;
 mod command;
+mod cross_site;
 mod fields;
 mod members;
 mod sessions;
@@ -58,7 +60,8 @@ const COMMANDS: &[Command] = &[
     serving(&["connection_stat_reset", "crst"], |it, _| {
         it.clients.reset_connection_stats();
         Vec::new()
-    }),
+    })
+    .changing_state(),
     serving(&["connections", "cons"], |it, _| fields::connections(it, false)),
     serving(&["dirs"], |it, _| fields::directories(it)),
     serving(&["dump"], |it, _| fields::dump(it)),
@@ -71,15 +74,17 @@ const COMMANDS: &[Command] = &[
     serving(&["last_snapshot", "lsnp"], |it, _| fields::last_snapshot(it)),
     serving(&["leader", "lead"], |it, _| fields::leader(it)),
     serving(&["monitor", "mntr"], |it, _| fields::monitor(it)),
-    serving(&["observer_connection_stat_reset", "orst"], |it, _| fields::reset_observer_stats(it)),
+    serving(&["observer_connection_stat_reset", "orst"], |it, _| fields::reset_observer_stats(it))
+        .changing_state(),
     serving(&["observers", "obsr"], |it, _| fields::observers(it)),
     serving(&["ruok"], |_, _| Vec::new()),
     serving(&["server_stats", "srvr"], |it, _| fields::server_stats(it)),
-    always(&["set_trace_mask", "stmk"], fields::set_trace_mask),
+    always(&["set_trace_mask", "stmk"], fields::set_trace_mask).changing_state(),
     serving(&["stat_reset", "srst"], |it, _| {
         it.reset_stats();
         Vec::new()
-    }),
+    })
+    .changing_state(),
     serving(&["stats", "stat"], |it, _| {
         let mut fields = fields::server_stats(it);
         fields.extend(fields::connections(it, true));

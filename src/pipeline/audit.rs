@@ -148,7 +148,7 @@ impl Event<'_> {
 
 /// Removes control characters and escapes the other unprintable ones, so that a value cannot forge
 /// another field or line.
-fn sanitize(value: &str) -> String {
+pub(crate) fn sanitize(value: &str) -> String {
     text::escape(&value.replace(char::is_control, ""), &[]).into_owned()
 }
 

@@ -3,6 +3,7 @@
 //! can omit it.
 
 use super::fields::Fields;
+use super::{audit, cross_site};
 use crate::admin::access::{self, Denied};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Request, Response};
@@ -18,6 +19,8 @@ pub(super) struct Command<S> {
     pub names: &'static [&'static str],
     /// The command fails while the server is not serving requests.
     requires_serving: bool,
+    /// No other site may run the command through a browser.
+    changes_state: bool,
     method: Method,
     action: Action<S>,
 }
@@ -67,42 +70,56 @@ impl<S> Call<'_, '_, '_, S> {
         failure(status, self.name, message.to_string())
     }
 
-    fn audit(&self, succeeded: bool) {
+    /// `status` is `None` if the request was rejected before the command ran.
+    fn audit(&self, status: Option<u16>) {
         if !self.context.config.audit_enable {
             return;
         }
         let names = self.ids.iter().map(|id| self.context.auth.user_name(id));
         let user = names.filter(|name| !name.trim().is_empty()).collect::<Vec<_>>().join(",");
         let ip = self.request.peer.to_string();
-        OperatorAction {
+        let action = OperatorAction {
             user: &user,
             ip: Some(&ip),
             operation: self.name,
             arguments: &self.audited,
+        };
+        match status {
+            None | Some(401 | 403) => audit::record_refusal(&action, self.request.peer),
+            Some(status) => audit::record(&action, status == 200),
         }
-        .log(succeeded);
     }
 }
 
 impl<S> Command<S> {
+    const fn new(names: &'static [&'static str], method: Method, action: Action<S>) -> Self {
+        Self { names, requires_serving: true, changes_state: false, method, action }
+    }
+
     /// A GET command for anyone who can connect.
     pub const fn query(names: &'static [&'static str], query: Query) -> Self {
-        Self { names, requires_serving: true, method: Method::Get, action: Action::Query(query) }
+        Self::new(names, Method::Get, Action::Query(query))
     }
 
     /// A GET command that must itself check [`Call::ids`] against the ACLs of what it shows.
     pub const fn reader(names: &'static [&'static str], run: Run<S>) -> Self {
-        Self { names, requires_serving: true, method: Method::Get, action: Action::Read(run) }
+        Self::new(names, Method::Get, Action::Read(run))
     }
 
     /// A command for callers that pass [`access::check`]. Every request for it is audited.
     pub const fn privileged(names: &'static [&'static str], method: Method, run: Run<S>) -> Self {
-        Self { names, requires_serving: true, method, action: Action::Privileged(run) }
+        Self::new(names, method, Action::Privileged(run)).changing_state()
     }
 
     /// Like [`Self::privileged`], but the command must itself authorize [`Call::ids`].
     pub const fn audited(names: &'static [&'static str], method: Method, run: Run<S>) -> Self {
-        Self { names, requires_serving: true, method, action: Action::Audited(run) }
+        Self::new(names, method, Action::Audited(run)).changing_state()
+    }
+
+    /// Marks a command that has an effect.
+    pub const fn changing_state(mut self) -> Self {
+        self.changes_state = true;
+        self
     }
 
     /// Makes the command available while the server is not serving requests.
@@ -124,7 +141,7 @@ impl<S> Command<S> {
         let mut call = Call { context, request, body, state, name, ids: Vec::new(), audited };
         let response = self.check_and_run(alias, &mut call);
         if matches!(self.action, Action::Audited(_) | Action::Privileged(_)) {
-            call.audit(response.as_ref().is_ok_and(|response| response.status == 200));
+            call.audit(response.as_ref().ok().map(|response| response.status));
         }
         response.unwrap_or_else(|rejection| rejection)
     }
@@ -158,6 +175,9 @@ impl<S> Command<S> {
 
     /// Sets the caller's identities even if they are not authorized, for the audit record.
     fn authorize(&self, call: &mut Call<'_, '_, '_, S>) -> Result<(), Denied> {
+        if self.changes_state && cross_site::is_suspected(&call.context.config, call.request) {
+            return Err(Denied::OtherSite);
+        }
         match self.action {
             Action::Query(_) => {}
             Action::Read(_) => call.ids = access::reader_ids(call.context, call.request)?,

@@ -63,6 +63,7 @@ pub struct Request {
     pub peer: IpAddr,
     /// The chain that the client presented in the TLS handshake.
     pub certificates: Vec<Vec<u8>>,
+    pub is_tls: bool,
     pub(super) client_trust: Option<Arc<tls::Server>>,
     /// Every query parameter, in order.
     query: Vec<(String, String)>,
@@ -97,6 +98,7 @@ impl Request {
                     let tls_stream = input.connection.tls_stream.get();
                     let request = Self::from_head(&parsed, peer).map(|request| Self {
                         certificates: tls_stream.map_or(Vec::new(), Stream::certificates),
+                        is_tls: tls_stream.is_some(),
                         has_bare_lf: has_bare_lf(&input.bytes[..len]),
                         ..request
                     });
@@ -147,6 +149,7 @@ impl Request {
             parameters,
             peer,
             certificates: Vec::new(),
+            is_tls: false,
             client_trust: None,
             query: pairs,
             headers: headers.collect(),
@@ -172,7 +175,7 @@ impl Request {
         self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    fn header_values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn header_values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let named = self.headers.iter().filter(move |(n, _)| n.eq_ignore_ascii_case(name));
         named.map(|(_, value)| value.as_str())
     }
