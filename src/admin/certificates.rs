@@ -16,10 +16,11 @@ pub struct Certificate {
     pub ends: i64,
 }
 
-/// Reads the client and quorum keystores, skipping one that is unset or unreadable.
+/// Reads the client, quorum and metrics keystores, skipping one that is unset or unreadable.
 pub fn load(config: &Config) -> Vec<Certificate> {
     let settings = [TlsFamily::Clients, TlsFamily::Servers].into_iter();
     let settings = settings.filter_map(|family| config.tls_settings(family).ok());
+    let settings = settings.chain(config.metrics_https().ok().flatten().map(|(_, tls)| tls));
     let certificate = |settings| {
         let (name, ends) = tls::Server::own_certificate(&settings)?;
         Some(Certificate { setting: format!("{}keyStore.location", settings.prefix), name, ends })

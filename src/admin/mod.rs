@@ -25,6 +25,7 @@ mod tree_scan;
 mod usage;
 pub(crate) mod words;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::thread;
@@ -32,11 +33,12 @@ use std::time::Duration;
 
 use crossbeam_channel::Receiver;
 
-use crate::config::{Address, ZOOKEEPER_RELEASE};
+use crate::config::{Address, Config, ConfigError, ZOOKEEPER_RELEASE};
 use crate::net::FourLetterWord;
 use crate::tls;
 use crate::transport::Listener;
 use commands::{Backup, Commands};
+use http::Plaintext;
 use prometheus::Metrics;
 
 pub use facts::{AdminContext, DEFAULT_TRACE_MASK};
@@ -69,17 +71,31 @@ pub fn start(context: Arc<AdminContext>, asked: Receiver<FourLetterWord>) -> io:
     thread::Builder::new().name("admin".into()).spawn(answer).map(drop)
 }
 
+/// Loads the keystore and truststore of `metricsProvider.httpsPort`, if that is set.
+pub(crate) fn metrics_https(config: &Config) -> Result<Option<(u16, tls::Server)>, ConfigError> {
+    let Some((port, settings)) = config.metrics_https()? else { return Ok(None) };
+    Ok(Some((port, tls::Server::new(&settings).map_err(ConfigError::other)?)))
+}
+
 /// Lets Prometheus scrape the metrics if the configuration says so.
 pub fn start_metrics(context: &Arc<AdminContext>) -> io::Result<Option<Listener>> {
     let config = &context.config;
-    if !config.metrics_provider.ends_with(".PrometheusMetricsProvider") {
+    let https = metrics_https(config).map_err(|e| io::Error::other(e.to_string()))?;
+    let open = config.metrics_plaintext_port();
+    let ports: BTreeSet<u16> = https.iter().map(|(port, _)| *port).chain(open).collect();
+    if ports.is_empty() {
         return Ok(None);
     }
+    let plaintext = open.map_or(Plaintext::Rejected, Plaintext::AcceptedOnPort);
     let http_config = http::HttpConfig {
         label: "Prometheus",
-        address: Address::new(&config.metrics_http_host, config.metrics_http_port),
+        addresses: ports
+            .iter()
+            .map(|port| Address::new(&config.metrics_http_host, *port))
+            .collect(),
         timeout: Duration::from_secs(30),
-        https: None,
+        https: https
+            .map(|(_, server)| http::Https { server, plaintext, client_trust: None }.into()),
     };
     http::open(&http_config, Metrics::new(Arc::clone(context))).map(Some)
 }
@@ -104,12 +120,15 @@ pub(crate) fn start_admin_server(
     }
     let http_config = http::HttpConfig {
         label: "AdminServer requests",
-        address: Address::new(&config.admin_server_address, config.admin_server_port),
+        addresses: vec![Address::new(&config.admin_server_address, config.admin_server_port)],
         timeout: Duration::from_millis(config.admin_idle_timeout_ms.max(1).into()),
         https: https.map(|server| {
-            let (required, metrics) = (config.admin_force_https, context.metrics.shard().into());
+            let plaintext = match config.admin_force_https {
+                true => Plaintext::Rejected,
+                false => Plaintext::Accepted(context.metrics.shard().into()),
+            };
             let client_trust = certificates::client_trust(config, client_port);
-            http::Https { server, required, metrics, client_trust }.into()
+            http::Https { server, plaintext, client_trust }.into()
         }),
     };
     let backup = Backup::new(config, context.metrics.shard());

@@ -6,7 +6,7 @@ use std::fmt;
 use super::jaas::SaslUsers;
 use super::jvm::Jvm;
 use super::table::Config;
-use super::tls::TlsFamily;
+use super::tls::{TlsFamily, TlsSettings};
 
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
@@ -58,6 +58,11 @@ impl Jvm {
         if quorum_tls || config.https().is_ok_and(|https| https.is_some()) {
             let more = self.tls_restrictions(config, TlsFamily::Servers, &["server", "client"]);
             let more: Vec<_> = more.into_iter().filter(|it| !found.contains(it)).collect();
+            found.extend(more);
+        }
+        if let Ok(Some((_, tls))) = config.metrics_https() {
+            let mut more = self.restrictions_on(config, &tls, &["server"]);
+            more.retain(|it| !found.contains(it));
             found.extend(more);
         }
         found
@@ -122,7 +127,16 @@ impl Jvm {
     ) -> Vec<Unenforceable> {
         // Invalid TLS settings are reported when the keystores are loaded.
         let Ok(tls) = config.tls_settings(family) else { return Vec::new() };
-        let prefix = family.prefix();
+        self.restrictions_on(config, &tls, sides)
+    }
+
+    fn restrictions_on(
+        &self,
+        config: &Config,
+        tls: &TlsSettings,
+        sides: &[&str],
+    ) -> Vec<Unenforceable> {
+        let prefix = tls.prefix;
         let mut found = Vec::new();
         for (name, value) in self.system.iter().filter(|(_, value)| !value.trim().is_empty()) {
             let jsse = name.strip_prefix("jdk.tls.").unwrap_or_default();
@@ -200,11 +214,6 @@ impl Jvm {
                 system("java.security.krb5.kdc").is_some(),
                 "java.security.krb5.kdc",
                 "Configure the KDC in krb5.conf",
-            ),
-            (
-                config.metrics_options.contains_key("httpsPort"),
-                "metricsProvider.httpsPort",
-                "Metrics are served over plain HTTP; restrict metricsProvider.httpHost",
             ),
         ];
         candidates.into_iter().filter(|it| it.0).map(|(_, name, action)| (name, action)).collect()

@@ -16,12 +16,14 @@ pub fn unsupported(config: &Config) -> Vec<String> {
     let port = config.secure_client_address.is_some() && !can_tls;
     let https = config.admin_enable_server && config.admin_force_https;
     let quorum_lacks_tls = config.distributed && !can_tls;
+    let metrics_https = config.metrics_https().is_ok_and(|https| https.is_some());
     let asked = [
         (port, "secureClientPort", no_tls),
         (config.client_port_unification && !can_tls, "client.portUnification=true", no_tls),
         (config.ssl_quorum && quorum_lacks_tls, "sslQuorum=true", no_tls),
         (config.port_unification && quorum_lacks_tls, "portUnification=true", no_tls),
         (https && !can_tls, "admin.forceHttps=true", no_tls),
+        (metrics_https && !can_tls, "metricsProvider.httpsPort", no_tls),
     ];
     let mut refusals: Vec<String> = asked
         .into_iter()

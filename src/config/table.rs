@@ -642,6 +642,16 @@ pub const FAMILIES: &[(&str, &str)] = &[
     ("weight.N", "Voting weight of server N within its group; 1 if not set"),
     ("metricsProvider.*", "Options of the metrics provider"),
     (
+        "metricsProvider.httpsPort",
+        "Port of the Prometheus endpoint over HTTPS. If it is set, metricsProvider.httpPort has no \
+         default",
+    ),
+    (
+        "metricsProvider.ssl.*",
+        "Keystore, truststore, protocols, cipher suites and client authentication for \
+         metricsProvider.httpsPort",
+    ),
+    (
         "admin.requireProvenIdentity",
         "If false, world:anyone can take and restore snapshots of a protected server, subject to \
          the ACL of the root znode. The default is true",

@@ -7,7 +7,10 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::error::ConfigError;
+use super::properties;
 use super::table::Config;
+
+const METRICS: &str = "metricsProvider.";
 
 /// The kind of connection that a group of TLS settings applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,7 +131,7 @@ pub enum RevocationMode {
 /// The TLS settings of one [`TlsFamily`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// `ssl.` or `ssl.quorum.`.
+    /// `ssl.`, `ssl.quorum.` or `metricsProvider.ssl.`.
     pub prefix: &'static str,
     pub key_store: Option<StoreSettings>,
     pub trust_store: Option<StoreSettings>,
@@ -172,7 +175,10 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// The value of a key, unless it is missing or blank.
     fn value(&self, key: &str) -> Option<&str> {
-        let value = self.config.property(&format!("zookeeper.{}{key}", self.prefix))?.trim();
+        let name = format!("{}{key}", self.prefix);
+        let option = name.strip_prefix(METRICS).and_then(|it| self.config.metrics_options.get(it));
+        let property = || self.config.property(&format!("zookeeper.{name}"));
+        let value = option.map(String::as_str).or_else(property)?.trim();
         (!value.is_empty()).then_some(value)
     }
 
@@ -289,6 +295,44 @@ impl Config {
         let reader = Reader { config: self, prefix: TlsFamily::Servers.prefix() };
         let wanted = if self.admin_need_client_auth { ClientAuth::Need } else { ClientAuth::None };
         self.tls_with(reader, wanted).map(Some)
+    }
+
+    /// The port and the settings of the Prometheus endpoint over HTTPS, if that is enabled.
+    pub(crate) fn metrics_https(&self) -> Result<Option<(u16, TlsSettings)>, ConfigError> {
+        let Some(port) = self.metrics_https_port() else { return Ok(None) };
+        let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(|| {
+            let reader = Reader { config: self, prefix: METRICS };
+            reader.invalid("httpsPort", port, "expected a port from 1 to 65535, or -1 for none")
+        })?;
+        let reader = Reader { config: self, prefix: "metricsProvider.ssl." };
+        // Java takes a typo for false, which would open the port to everyone.
+        let is_on = |key| match reader.value(key).map(str::to_ascii_lowercase).as_deref() {
+            None | Some("true") => Ok(true),
+            Some("false") => Ok(false),
+            Some(other) => Err(reader.invalid(key, other, "expected 'true' or 'false'")),
+        };
+        let client_auth = match (is_on("need.client.auth")?, is_on("want.client.auth")?) {
+            (true, _) => ClientAuth::Need,
+            (_, true) if reader.value("trustStore.location").is_some() => ClientAuth::Want,
+            _ => ClientAuth::None,
+        };
+        Ok(Some((port, self.tls_with(reader, client_auth)?)))
+    }
+
+    /// The plaintext port of the Prometheus endpoint. With HTTPS it has no default.
+    pub(crate) fn metrics_plaintext_port(&self) -> Option<u16> {
+        let (entries, _) = properties::parse_lines(&self.config_text);
+        let is_set = entries.iter().any(|entry| entry.key.trim() == "metricsProvider.httpPort");
+        let is_open = self.has_prometheus() && (is_set || self.metrics_https_port().is_none());
+        is_open.then_some(self.metrics_http_port)
+    }
+
+    fn metrics_https_port(&self) -> Option<&String> {
+        self.metrics_options.get("httpsPort").filter(|port| self.has_prometheus() && *port != "-1")
+    }
+
+    fn has_prometheus(&self) -> bool {
+        self.metrics_provider.ends_with(".PrometheusMetricsProvider")
     }
 
     fn tls_with(

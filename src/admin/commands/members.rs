@@ -61,6 +61,9 @@ fn settings(call: &mut Call<'_, '_, '_>) -> Response {
     let config = &call.context.config;
     let file = file_settings(config);
     let mut properties = config.properties.clone();
+    // These are not system properties on this server, but are accepted as such.
+    let options = config.metrics_options.iter().filter(|(key, _)| key.starts_with("ssl."));
+    properties.extend(options.map(|(k, v)| (format!("zookeeper.metricsProvider.{k}"), v.clone())));
     properties.retain(|name, _| {
         let is_in_file = name.strip_prefix("zookeeper.").is_some_and(|key| file.contains_key(key));
         !is_in_file && !SCRIPT_PROPERTIES.contains(&name.as_str())

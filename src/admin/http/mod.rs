@@ -27,12 +27,12 @@ pub trait Handler: Send + Sync + 'static {
     fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response;
 }
 
-/// The address, timeout and TLS settings of one port.
+/// The addresses, timeout and TLS settings of one server.
 #[derive(Debug, Clone)]
 pub struct HttpConfig {
     /// Names the listener in the log.
     pub label: &'static str,
-    pub address: Address,
+    pub addresses: Vec<Address>,
     /// How long to wait for a complete request head, or for progress on a body or response.
     pub timeout: Duration,
     /// `None` if the port is plaintext only.
@@ -43,12 +43,18 @@ pub struct HttpConfig {
 #[derive(Debug)]
 pub struct Https {
     pub server: tls::Server,
-    /// Rejects plaintext connections.
-    pub required: bool,
-    /// Counts plaintext connections in `insecure_admin_count`.
-    pub metrics: Mutex<Arc<ServerMetrics>>,
+    pub plaintext: Plaintext,
     /// Decides which certificates are `x509` identities.
     pub client_trust: Option<Arc<tls::Server>>,
+}
+
+/// Whether a server with TLS accepts plaintext connections too.
+#[derive(Debug)]
+pub enum Plaintext {
+    Rejected,
+    /// They are counted in `insecure_admin_count`.
+    Accepted(Mutex<Arc<ServerMetrics>>),
+    AcceptedOnPort(u16),
 }
 
 /// The limit on concurrent connections to one port.
@@ -67,7 +73,7 @@ pub fn open(config: &HttpConfig, handler: impl Handler) -> io::Result<Listener> 
         Ok((socket, peer)) => server.accept(socket, peer.ip().to_canonical()),
         Err(e) => log::debug!("Failed to accept HTTP connection: {e}"),
     })?;
-    listener.move_to(vec![config.address.clone()], |_, _| {})?;
+    listener.move_to(config.addresses.clone(), |_, _| {})?;
     Ok(listener)
 }
 
@@ -85,6 +91,7 @@ impl HttpServer {
     }
 
     fn accept(self: &Arc<Self>, socket: TcpStream, peer: IpAddr) {
+        let port = socket.local_addr().ok().map(|address| address.port());
         let Some(connection) = self.register(socket.into()) else {
             return log::warn!(
                 "Too many HTTP connections: rejected {peer}, all {MAX_CONNECTIONS} are busy"
@@ -92,7 +99,7 @@ impl HttpServer {
         };
         let (server, served) = (Arc::clone(self), Arc::clone(&connection));
         let serve = move || {
-            if let Err(e) = server.serve(&served, peer) {
+            if let Err(e) = server.serve(&served, peer, port) {
                 log::debug!("Closed HTTP connection from {peer}: {e}");
             }
             server.close(&served);
@@ -125,15 +132,18 @@ impl HttpServer {
 
     /// Performs the TLS handshake if the client starts one. Fails if TLS is required and it does
     /// not.
-    fn negotiate_tls(&self, connection: &HttpConnection) -> io::Result<()> {
+    fn negotiate_tls(&self, connection: &HttpConnection, port: Option<u16>) -> io::Result<()> {
         let Some(https) = &self.https else { return Ok(()) };
         let deadline = Instant::now() + self.timeout;
         if connection.wait_for_client(|stream| stream.peek_until(deadline))? != TLS_HANDSHAKE {
-            if https.required {
-                return Err(io::Error::other("plaintext HTTP is disabled by admin.forceHttps"));
+            match &https.plaintext {
+                Plaintext::Accepted(metrics) => {
+                    let metrics = metrics.lock().unwrap_or_else(PoisonError::into_inner);
+                    metrics.insecure_admin_count.add(1);
+                }
+                Plaintext::AcceptedOnPort(open) if port == Some(*open) => {}
+                _ => return Err(io::Error::other("this port requires HTTPS")),
             }
-            let metrics = https.metrics.lock().unwrap_or_else(PoisonError::into_inner);
-            metrics.insecure_admin_count.add(1);
             return Ok(());
         }
         let stream = connection.stream.also_by_tls(https.server.session()?)?;
@@ -145,9 +155,14 @@ impl HttpServer {
     }
 
     /// Handles requests in order until the connection closes.
-    fn serve(&self, connection: &HttpConnection, peer: IpAddr) -> io::Result<()> {
+    fn serve(
+        &self,
+        connection: &HttpConnection,
+        peer: IpAddr,
+        port: Option<u16>,
+    ) -> io::Result<()> {
         connection.stream.set_write_timeout(self.timeout)?;
-        self.negotiate_tls(connection)?;
+        self.negotiate_tls(connection, port)?;
         let mut input = Input::new(connection, self.timeout);
         loop {
             let mut request = match Request::read(&mut input, peer)? {

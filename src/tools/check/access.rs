@@ -5,6 +5,7 @@ use crate::config::{Address, ClientAuth, Config, PeerRole, TlsFamily, WILDCARD};
 use crate::tree::DataTree;
 use crate::wire::perms;
 
+const CERTIFIED: &str = "clients with a trusted certificate";
 const ANYONE: &str = "anyone who can connect";
 
 /// What the ACLs in the data directory mean for the AdminServer.
@@ -40,9 +41,14 @@ pub(super) fn ports(config: &Config, acls: Option<Acls>) -> Vec<String> {
         let address = Address::new(&config.admin_server_address, config.admin_server_port);
         ports.push(line("AdminServer", &address, &admin_access(config, acls)));
     }
-    if config.metrics_provider.ends_with(".PrometheusMetricsProvider") {
-        let address = Address::new(&config.metrics_http_host, config.metrics_http_port);
-        ports.push(line("Metrics", &address, &format!("{ANYONE} can read metrics")));
+    let metrics = |name, port, who| {
+        let address = Address::new(&config.metrics_http_host, port);
+        line(name, &address, &format!("{who} can read metrics"))
+    };
+    ports.extend(config.metrics_plaintext_port().map(|port| metrics("Metrics", port, ANYONE)));
+    if let Ok(Some((port, tls))) = config.metrics_https() {
+        let who = if tls.client_auth == ClientAuth::Need { CERTIFIED } else { ANYONE };
+        ports.push(metrics("Secure metrics", port, who));
     }
     ports
 }
@@ -77,7 +83,7 @@ fn line(name: &str, address: &Address, access: &str) -> String {
 fn client_access(config: &Config, is_tls: bool) -> String {
     let tls = config.tls_settings(TlsFamily::Clients);
     let needs_certificate = is_tls && tls.is_ok_and(|tls| tls.client_auth == ClientAuth::Need);
-    let who = if needs_certificate { "clients with a trusted certificate" } else { ANYONE };
+    let who = if needs_certificate { CERTIFIED } else { ANYONE };
     let schemes = match &config.enforce_auth_schemes {
         _ if config.session_require_client_sasl_auth => Some("sasl"),
         Some(schemes) if config.enforce_auth_enabled => Some(schemes.as_str()),
