@@ -18,7 +18,6 @@ use rustls::{
 
 use super::certificate::Certificate;
 use super::host::is_for;
-use super::identity;
 use super::key_manager::KeyManager;
 use super::key_store::KeyStore;
 use super::p521::Secp521r1;
@@ -27,6 +26,7 @@ use super::revocation::Revocation;
 use super::session::{Session, describe};
 use super::trust::TrustStore;
 use super::verifier::Verifier;
+use super::{identity, key_limit};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
@@ -103,6 +103,7 @@ impl Server {
                 Some(verifier) => config.with_client_cert_verifier(Arc::clone(verifier) as _),
             };
             let mut config = config.with_cert_resolver(Arc::clone(&own) as _);
+            config.ignore_client_order = true;
             // A resumed session would outlive a change of the truststore.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
@@ -241,6 +242,7 @@ impl Client {
 /// The key exchange groups and the configured cipher suites.
 fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
     let mut provider = aws_lc_rs::default_provider();
+    provider.cipher_suites = key_limit::cipher_suites();
     provider.kx_groups =
         vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1, &Secp521r1];
     if let Some(wanted) = &settings.cipher_suites {

@@ -12,6 +12,7 @@ mod extensions;
 pub mod host;
 pub mod identity;
 mod jks;
+mod key_limit;
 mod key_manager;
 pub mod key_store;
 mod libcrypto;

@@ -13,6 +13,7 @@ use rustls::{
 
 use super::certificate::Certificate;
 use super::host::is_for;
+use super::key_limit::{self, KeyLimit};
 use super::signatures::SUPPORTED_KEYS;
 use crate::base::sys;
 
@@ -37,6 +38,8 @@ struct State {
     /// Until a cipher suite is negotiated: the configuration for a client that shares no key
     /// exchange group with this connection, and the bytes to replay to it.
     fallback: Option<(Arc<ServerConfig>, Vec<u8>)>,
+    /// Set by the first write, if the cipher suite needs it.
+    key_limit: Option<KeyLimit>,
 }
 
 /// Writes to a socket without blocking.
@@ -60,12 +63,25 @@ impl Write for NonBlocking<'_> {
 impl Session {
     pub fn new(tls: Connection) -> Self {
         let ciphertext = Vec::new();
-        Self(Mutex::new(State { tls, ciphertext, pending: 0, sending: false, fallback: None }))
+        Self(Mutex::new(State {
+            tls,
+            ciphertext,
+            pending: 0,
+            sending: false,
+            fallback: None,
+            key_limit: None,
+        }))
     }
 
     pub(super) fn with_fallback(self, config: Arc<ServerConfig>) -> Self {
         self.lock().fallback = Some((config, Vec::new()));
         self
+    }
+
+    /// Pretends that so many more bytes have been written.
+    #[cfg(test)]
+    pub(super) fn count_as_written(&self, bytes: usize) {
+        self.lock().key_limit.get_or_insert_with(KeyLimit::new).add(bytes);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -235,7 +251,15 @@ impl State {
     /// Encrypts a prefix of `bytes`, unless an earlier prefix is still pending.
     fn encrypt(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.pending == 0 && !bytes.is_empty() {
+            if self
+                .tls
+                .negotiated_cipher_suite()
+                .is_some_and(|it| key_limit::applies_to(it.suite()))
+            {
+                self.key_limit.get_or_insert_with(KeyLimit::new).check()?;
+            }
             self.pending = self.tls.writer().write(bytes)?;
+            self.key_limit.iter_mut().for_each(|limit| limit.add(self.pending));
         }
         Ok(())
     }

@@ -66,8 +66,14 @@ fn settings(own: &Path, other: &Path) -> TlsSettings {
 }
 
 /// A server and a client with version 1 certificates, which many tutorials produce.
-pub static ENDPOINTS: LazyLock<(Server, Client)> = LazyLock::new(|| {
-    let dir = std::env::temp_dir().join(format!("ironkeeper-tls-{}", std::process::id()));
+pub static ENDPOINTS: LazyLock<(Server, Client)> = LazyLock::new(|| endpoints(None));
+
+/// `suites` are those of the client.
+fn endpoints(suites: Option<&str>) -> (Server, Client) {
+    let name = format!("ironkeeper-tls-{}{}", std::process::id(), suites.unwrap_or_default());
+    let dir = std::env::temp_dir().join(name);
+    let tls13 = suites.is_none_or(|suites| suites.starts_with("TLS_AES"));
+    let cipher_suites = suites.map(str::to_owned);
     fs::create_dir(&dir).unwrap();
     let [server, client]: [PathBuf; 2] = ["server", "client"].map(|name| {
         let path = dir.join(name);
@@ -76,11 +82,11 @@ pub static ENDPOINTS: LazyLock<(Server, Client)> = LazyLock::new(|| {
     });
     let endpoints = (
         Server::new(&settings(&server, &client)).unwrap(),
-        Client::new(&settings(&client, &server)).unwrap(),
+        Client::new(&TlsSettings { tls13, cipher_suites, ..settings(&client, &server) }).unwrap(),
     );
     fs::remove_dir_all(&dir).unwrap();
     endpoints
-});
+}
 
 /// Both ends of an established connection: the client's, then the server's.
 pub fn connected_pair() -> [Stream; 2] {
@@ -140,4 +146,21 @@ fn excessive_iteration_counts_are_rejected() {
         KeyStore::read(&file, "secret").unwrap_err().contains("corrupt or unsupported PKCS12 file")
     );
     assert_eq!(salt_and_rounds(&mut Der(&[salt, &rounds].concat())), None);
+}
+
+#[test]
+fn only_tls_1_2_with_aes_gcm_stops_writing_at_the_key_limit() {
+    let gcm = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+    let both = format!("{gcm},TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256");
+    for suites in [gcm, &both, "TLS_AES_128_GCM_SHA256"] {
+        let endpoints = endpoints(Some(suites));
+        let session = endpoints.0.session().unwrap();
+        (0..256).for_each(|_| session.count_as_written(1 << 30));
+        let [client, server] = fake_tls::connected_pair(Stream::from);
+        let client = client.by_tls(endpoints.1.session("server").unwrap());
+        let server = server.by_tls(session);
+        while !(client.shake_hands_now().unwrap() & server.shake_hands_now().unwrap()) {}
+        assert_eq!(client.write_now(b"a").unwrap(), 1);
+        assert_eq!(server.write_now(b"a").is_err(), suites == gcm, "{suites}");
+    }
 }
