@@ -25,6 +25,8 @@ pub use crate::compat::client_security::*;
 
 /// Environment variables that hold JVM options, in ascending order of precedence.
 const FLAG_VARIABLES: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
+/// The limit on the response to a four-letter word.
+const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 /// The TLS and SASL settings of a client. The default is plaintext without authentication.
 #[derive(Debug, Default)]
@@ -152,7 +154,10 @@ impl Security {
         let stream = self.connect(server, timeout)?;
         (&stream).write_all(request)?;
         let mut answer = Vec::new();
-        match (&stream).read_to_end(&mut answer) {
+        match (&stream).take(MAX_ANSWER_BYTES as u64).read_to_end(&mut answer) {
+            Ok(MAX_ANSWER_BYTES) => {
+                Err(invalid(format!("response exceeds {} MiB", MAX_ANSWER_BYTES >> 20)))
+            }
             // An error after the response, such as a reset, is harmless.
             Err(e) if answer.is_empty() => Err(e),
             _ => Ok(answer),

@@ -133,6 +133,7 @@ fn receive(socket: &mut TcpStream, deadline: Instant) -> io::Result<Vec<u8>> {
                 return Err(io::Error::other("HTTP response too large"));
             }
             Ok(n) => received.extend_from_slice(&buffer[..n]),
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             // Linux reports a read timeout as `WouldBlock`.
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
             Err(e) => return Err(e),

@@ -7,6 +7,8 @@ use crate::admin::Value;
 
 /// Bounds the recursion of the parser.
 const MAX_DEPTH: usize = 64;
+/// Bounds its memory: a value takes up to 100 bytes, however short its text is.
+const MAX_VALUES: usize = 4_000_000;
 
 /// Text that is not JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +27,7 @@ impl std::error::Error for InvalidJson {}
 
 impl Json {
     pub(crate) fn parse(text: &str) -> Result<Self, InvalidJson> {
-        let mut parser = Parser { length: text.len(), rest: text };
+        let mut parser = Parser { length: text.len(), rest: text, values: 0 };
         let value = parser.value(0)?;
         parser.skip_whitespace();
         if parser.rest.is_empty() { Ok(value) } else { Err(parser.expected("the end of the text")) }
@@ -35,6 +37,7 @@ impl Json {
 struct Parser<'a> {
     length: usize,
     rest: &'a str,
+    values: usize,
 }
 
 impl Parser<'_> {
@@ -53,7 +56,10 @@ impl Parser<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Json, InvalidJson> {
-        if depth > MAX_DEPTH {
+        self.values += 1;
+        if self.values > MAX_VALUES {
+            Err(self.expected("fewer values"))
+        } else if depth > MAX_DEPTH {
             Err(self.expected("less nesting"))
         } else if self.accept("{") {
             self.sequence("}", |parser| parser.field(depth + 1)).map(Json::Object)
@@ -84,6 +90,7 @@ impl Parser<'_> {
             }
             elements.push(element(self)?);
         }
+        elements.shrink_to_fit();
         Ok(elements)
     }
 
@@ -163,6 +170,13 @@ mod tests {
         ]);
         assert_eq!(Json::parse(&json.to_string()), Ok(json));
         assert_eq!(Json::parse(r#" "\ud842\udfb7\/\u00e9" "#), Ok("𠮷/é".into()));
+    }
+
+    #[test]
+    fn the_number_of_values_is_limited() {
+        let parse = |rest| Parser { length: 9, rest, values: MAX_VALUES - 3 }.value(0);
+        assert!(parse("[[],0]").is_ok());
+        assert_eq!(parse("[[0],0]").unwrap_err().expected, "fewer values");
     }
 
     #[test]

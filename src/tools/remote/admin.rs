@@ -10,10 +10,13 @@ use super::http::{self, Response};
 use super::options::Url;
 use super::output::printable;
 use crate::admin::{Json, NOT_SERVING};
+use crate::base::text::abbreviate;
 use crate::client::security::Security;
 
 /// The limit on a response that is held in memory.
-const MAX_JSON_BYTES: u64 = 256 << 20;
+const MAX_JSON_BYTES: u64 = 128 << 20;
+/// How much of a server's error message is shown.
+const MAX_ERROR_BYTES: usize = 4_096;
 
 /// Query parameters.
 type Parameters<'a> = &'a [(&'a str, &'a str)];
@@ -62,7 +65,7 @@ impl Admin {
         let response = self.authenticated("GET", &self.target(command, parameters), b"")?;
         let is_json = response.header("Content-Type").is_some_and(|it| it.contains("json"));
         if response.status == 200 && !is_json {
-            return Ok(response);
+            return Ok(response.without_time_limit());
         }
         self.json(response)?;
         Err(Error::failed(format!("AdminServer {}: {command} returned no data", self.url)))
@@ -125,7 +128,9 @@ impl Admin {
         }
         self.security
             .connect(&address, self.timeout)
-            .and_then(|stream| http::exchange(stream, &[head.as_bytes(), b"\r\n", body].concat()))
+            .and_then(|stream| {
+                http::exchange(stream, &[head.as_bytes(), b"\r\n", body].concat(), self.timeout)
+            })
             .map_err(|error| self.unreachable(&error))
     }
 
@@ -161,11 +166,21 @@ impl Admin {
             let (url, limit) = (&self.url, MAX_JSON_BYTES >> 20);
             return Err(Error::failed(format!("AdminServer {url}: response exceeds {limit} MiB")));
         }
-        interpret(status, &String::from_utf8_lossy(&bytes)).map_err(|mut error| {
+        interpret(status, &decode(bytes)).map_err(|mut error| {
             error.status = Some(status);
             error.context(format_args!("AdminServer {}", self.url))
         })
     }
+}
+
+/// Replaces invalid UTF-8 with `?`. The usual replacement character could triple the size.
+fn decode(bytes: Vec<u8>) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text += chunk.valid();
+        text.extend(chunk.invalid().first().map(|_| '?'));
+    }
+    text
 }
 
 /// The JSON of a successful response. Java reports several errors with status 200.
@@ -173,7 +188,7 @@ fn interpret(status: u16, body: &str) -> Result<Json> {
     let json = Json::parse(body);
     let reported = json.as_ref().ok().and_then(|json| json.at("error").as_str());
     let is_reported = reported.is_some();
-    let message = match (reported.map(printable), json) {
+    let message = match (reported.map(|it| printable(&abbreviate(it, MAX_ERROR_BYTES))), json) {
         (Some(message), _) => message,
         (None, Ok(json)) if status == 200 => return Ok(json),
         (None, Err(error)) if status == 200 => {

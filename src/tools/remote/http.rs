@@ -2,12 +2,14 @@
 //! response. Redirects are not followed, since they would carry credentials elsewhere.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
+use std::time::{Duration, Instant};
 
 use crate::client::conn::invalid;
 use crate::transport::stream::Stream;
 
 const MAX_HEAD_BYTES: u64 = 64 << 10;
 const MAX_HEADERS: usize = 100;
+const TIMEOUTS_PER_RESPONSE: u32 = 10;
 
 /// A response whose body is read on demand. Reading fails if the body is shorter than its
 /// `Content-Length`.
@@ -19,21 +21,38 @@ pub struct Response {
     remaining: Option<u64>,
 }
 
-struct Input(Stream);
+struct Input {
+    stream: Stream,
+    timeout: Duration,
+    /// How much longer reads may wait in total, so that a trickle of bytes cannot hang a command.
+    time_left: Duration,
+}
 
 impl Read for Input {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        (&self.0).read(buffer).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
-            _ => error,
-        })
+        while !self.time_left.is_zero() {
+            let started = Instant::now();
+            match (&self.stream).read(buffer) {
+                // After Ctrl-Z and fg, a read with a timeout is not restarted: see signal(7).
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                result => {
+                    // Any more time than that was spent suspended.
+                    let waited = started.elapsed().min(self.timeout);
+                    self.time_left = self.time_left.saturating_sub(waited);
+                    return result;
+                }
+            }
+        }
+        Err(io::ErrorKind::TimedOut.into())
     }
 }
 
-/// Sends a complete request and reads the head of the response.
-pub(super) fn exchange(stream: Stream, request: &[u8]) -> io::Result<Response> {
+/// Sends a complete request and reads the head of the response. `timeout` is that of the stream.
+pub(super) fn exchange(stream: Stream, request: &[u8], timeout: Duration) -> io::Result<Response> {
     (&stream).write_all(request)?;
-    let mut input = BufReader::new(Input(stream));
+    let time_left = timeout.saturating_mul(TIMEOUTS_PER_RESPONSE);
+    let mut input = BufReader::new(Input { stream, timeout, time_left });
     let mut head = Vec::new();
     loop {
         let limit = MAX_HEAD_BYTES - head.len() as u64;
@@ -68,6 +87,12 @@ impl Response {
         response
     }
 
+    /// For a download, which may take any time as long as it makes progress.
+    pub(super) fn without_time_limit(mut self) -> Self {
+        self.input.get_mut().time_left = Duration::MAX;
+        self
+    }
+
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, v)| v.as_str())
     }
@@ -98,7 +123,7 @@ mod tests {
         let (mut server, _) = listener.accept()?;
         server.write_all(response)?;
         server.shutdown(Shutdown::Write)?;
-        io::read_to_string(exchange(client.into(), b"GET / HTTP/1.0\r\n\r\n")?)
+        io::read_to_string(exchange(client.into(), b"GET / HTTP/1.0\r\n\r\n", Duration::MAX)?)
     }
 
     #[test]
