@@ -32,7 +32,7 @@ use startup::Startup;
 
 use crate::client::error::CONNECTION_LOSS;
 use crate::client::security::{self, Security};
-use crate::client::{Client, Error, KeeperState, State};
+use crate::client::{Client, Error, KeeperState, State, cleartext};
 
 pub(crate) use print::{err, out, out_part};
 
@@ -73,6 +73,7 @@ fn reject(command: &Subcommand, error: &UsageError) -> ExitCode {
 
 fn run_shell(startup: Startup) -> ExitCode {
     security::apply_system_properties();
+    cleartext::warn_with(|warning| err!("{warning}"));
     let command = startup.command.clone();
     let terminal = if command.is_empty() { Terminal::open() } else { None };
     out!("Connecting to {}", startup.server);

@@ -19,6 +19,7 @@
 // The integration tests run `example.rs` against a server.
 #![doc = concat!("```no_run\n", include_str!("example.rs"), "```")]
 
+pub(crate) mod cleartext;
 pub mod conn;
 mod diagnosis;
 pub mod error;

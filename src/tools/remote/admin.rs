@@ -11,6 +11,7 @@ use super::options::Url;
 use super::output::printable;
 use crate::admin::{Json, NOT_SERVING};
 use crate::base::text::abbreviate;
+use crate::client::cleartext::{self, Secret};
 use crate::client::security::Security;
 
 /// The limit on a response that is held in memory.
@@ -126,11 +127,17 @@ impl Admin {
             head +=
                 &format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
         }
-        self.security
-            .connect(&address, self.timeout)
-            .and_then(|stream| {
-                http::exchange(stream, &[head.as_bytes(), b"\r\n", body].concat(), self.timeout)
-            })
+        let stream =
+            self.security.connect(&address, self.timeout).map_err(|e| self.unreachable(&e))?;
+        if authorization.is_some_and(|it| it.starts_with("digest ")) {
+            cleartext::check(&stream, Secret::Password);
+        }
+        match target.split('?').next().and_then(|path| path.rsplit('/').next()) {
+            Some("member_settings") => cleartext::check(&stream, Secret::Settings),
+            Some("snapshot" | "transactions") => cleartext::check(&stream, Secret::Znodes),
+            _ => {}
+        }
+        http::exchange(stream, &[head.as_bytes(), b"\r\n", body].concat(), self.timeout)
             .map_err(|error| self.unreachable(&error))
     }
 

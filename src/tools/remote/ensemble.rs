@@ -11,11 +11,12 @@ use super::credentials::{self, Digest};
 use super::error::{Error, Kind, Result};
 use super::local::LocalServer;
 use super::options::Url;
+use super::output::progress;
 use super::settings::{Settings, listed_client_address, peer_host};
 use crate::admin::Json;
 use crate::cli::program::Arguments;
 use crate::client::error::CONNECTION_LOSS;
-use crate::client::{self, Client, security};
+use crate::client::{self, Client, cleartext, security};
 use crate::config::{Address, QuorumConfig, ServerSpec};
 use crate::wire::{ErrorCode, Put, code};
 
@@ -108,6 +109,7 @@ impl Remote {
 
     fn with_settings(arguments: &Arguments, settings: Settings) -> Result<Self> {
         security::apply_system_properties();
+        cleartext::warn_with(|warning| progress(warning));
         Ok(Self { settings, digest: credentials::read(arguments)?, identified: Mutex::default() })
     }
 
