@@ -4,6 +4,8 @@ pub(crate) mod background;
 pub mod backoff;
 pub(crate) mod buffer_pool;
 pub(crate) mod cache;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 pub mod hash;
 pub(crate) mod log_limiter;
 pub mod mailbox;

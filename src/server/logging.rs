@@ -258,6 +258,13 @@ fn timestamp(time: SystemTime) -> String {
     )
 }
 
+#[cfg(feature = "fuzzing")]
+impl crate::base::fuzzing::Parsers {
+    pub fn logback_xml(bytes: &[u8]) -> bool {
+        xml::parse(bytes).map(|root| logback::interpret(root, &|_| None, true)).is_ok()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

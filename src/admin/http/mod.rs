@@ -184,5 +184,21 @@ impl HttpServer {
     }
 }
 
+#[cfg(feature = "fuzzing")]
+impl crate::base::fuzzing::Parsers {
+    pub fn http_requests(bytes: &[u8]) -> bool {
+        let (socket, _peer) = crate::base::fuzzing::socket_with(bytes);
+        let connection = HttpConnection::new(socket.into(), Instant::now());
+        let (mut input, mut is_valid) = (Input::new(&connection, Duration::from_secs(60)), false);
+        while let Ok(Some(Ok(request))) = Request::read(&mut input, [127, 0, 0, 1].into()) {
+            is_valid = io::copy(&mut request.body(&mut input), &mut io::sink()).is_ok();
+            if !is_valid || !request.wants_keep_alive() {
+                break;
+            }
+        }
+        is_valid
+    }
+}
+
 #[cfg(test)]
 mod tests;

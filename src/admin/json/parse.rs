@@ -155,6 +155,14 @@ impl Parser<'_> {
     }
 }
 
+#[cfg(feature = "fuzzing")]
+impl crate::base::fuzzing::Parsers {
+    pub fn json(bytes: &[u8]) -> bool {
+        let parsed = Json::parse(&String::from_utf8_lossy(bytes));
+        parsed.map(|json| Json::parse(&json.to_string()).expect("printed JSON is valid")).is_ok()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,6 +14,7 @@ mod logins;
 mod packets;
 mod snapshot;
 mod stores;
+mod text;
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -35,7 +36,7 @@ struct Target {
     memory_ratio: usize,
 }
 
-const TARGETS: [Target; 8] = [
+const TARGETS: [Target; 11] = [
     Target { name: "client", run: client::run, seeds: client::seeds, memory_ratio: 4_000 },
     Target { name: "packets", run: packets::run, seeds: packets::seeds, memory_ratio: 1_000 },
     Target { name: "election", run: election::run, seeds: election::seeds, memory_ratio: 1_000 },
@@ -44,6 +45,9 @@ const TARGETS: [Target; 8] = [
     Target { name: "config", run: config::run, seeds: config::seeds, memory_ratio: 1_000 },
     Target { name: "logins", run: logins::run, seeds: logins::seeds, memory_ratio: 1_000 },
     Target { name: "stores", run: stores::run, seeds: stores::seeds, memory_ratio: 1_000 },
+    Target { name: "http", run: text::http, seeds: text::http_seeds, memory_ratio: 1_000 },
+    Target { name: "json", run: text::json, seeds: text::json_seeds, memory_ratio: 1_000 },
+    Target { name: "xml", run: text::xml, seeds: text::xml_seeds, memory_ratio: 1_000 },
 ];
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
