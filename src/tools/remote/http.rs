@@ -30,21 +30,17 @@ struct Input {
 
 impl Read for Input {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while !self.time_left.is_zero() {
-            let started = Instant::now();
-            match (&self.stream).read(buffer) {
-                // After Ctrl-Z and fg, a read with a timeout is not restarted: see signal(7).
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                result => {
-                    // Any more time than that was spent suspended.
-                    let waited = started.elapsed().min(self.timeout);
-                    self.time_left = self.time_left.saturating_sub(waited);
-                    return result;
-                }
-            }
+        if self.time_left.is_zero() {
+            return Err(io::ErrorKind::TimedOut.into());
         }
-        Err(io::ErrorKind::TimedOut.into())
+        let started = Instant::now();
+        let read = (&self.stream).read(buffer);
+        // A read takes longer than the timeout only if the process was suspended.
+        self.time_left = self.time_left.saturating_sub(started.elapsed().min(self.timeout));
+        read.map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
+            _ => error,
+        })
     }
 }
 
