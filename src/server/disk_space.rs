@@ -15,6 +15,7 @@ use super::boot::StorageSettings;
 use crate::base::sys;
 use crate::replica::Boot;
 use crate::storage::compaction;
+use crate::storage::disk::{Disk, Existing};
 use crate::storage::{Layout, RealDisk, layout, snap_store};
 use crate::tree::DataTree;
 
@@ -57,7 +58,7 @@ pub(crate) fn request_compaction(layout: &Layout) -> io::Result<bool> {
     let snapshots = snap_store::snapshots(&RealDisk, &layout.snap_dir()).unwrap_or_default();
     let marker = layout.log_dir().join(MARKER);
     if is_full(layout, snapshots.first().map_or(0, |file| file.size))? {
-        return fs::write(marker, []).map(|()| true);
+        return RealDisk.create(&marker, Existing::Replace).map(|_| true);
     }
     Ok(false)
 }

@@ -380,7 +380,7 @@ fn create(path: &Path, existing: Existing) -> io::Result<RealFile> {
     options.read(true).write(true);
     match existing {
         Existing::Refuse => options.create_new(true),
-        Existing::Replace => options.create(true).truncate(true),
+        Existing::Replace => options.create(true).truncate(true).custom_flags(libc::O_NOFOLLOW),
     };
     Ok(RealFile(options.open(path)?))
 }
@@ -592,6 +592,16 @@ mod tests {
             mem.fail(1, fault);
             assert!(mem.probe(Path::new("/d")).is_err(), "{fault:?}");
         }
+    }
+
+    #[test]
+    fn replacing_a_file_does_not_follow_a_link() {
+        let path = std::env::temp_dir().join(format!("ironkeeper-link-{}", std::process::id()));
+        fs::write(&path, "kept").unwrap();
+        std::os::unix::fs::symlink(&path, tmp_name(&path)).unwrap();
+        assert!(RealDisk.create(&tmp_name(&path), Existing::Replace).is_err());
+        assert_eq!(fs::read(&path).unwrap(), b"kept");
+        fs::remove_file(tmp_name(&path)).and_then(|()| fs::remove_file(&path)).unwrap();
     }
 
     #[test]
