@@ -34,7 +34,7 @@ impl Notify for Condvar {
 impl Notify for Waker {
     fn ring(&self) {
         // It needs no memory: only a descriptor that is not open could make it fail.
-        if let Err(e) = self.wake() {
+        if let Err(e) = super::sys::retry(|| self.wake()) {
             log::error!("Failed to wake a thread: {e}");
         }
     }

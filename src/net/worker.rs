@@ -355,19 +355,19 @@ impl Worker {
     pub(super) fn accept(&mut self, stream: Stream, peer: SocketAddr) {
         let options = &self.shared.options;
         let established = wall_clock();
-        let configured = if options.tcp_keep_alive { stream.set_keepalive() } else { Ok(()) };
-        let added = configured.and_then(|()| {
-            let name = stream.peer_name();
-            let ids = name.map(|name| self.shared.auth.ids_of_certificate(&name));
-            let make = |id| {
-                let mut conn = Connection::new(id, peer, established);
-                conn.defer_long_reads();
-                conn.add_ids(ids.unwrap_or_default());
-                conn
-            };
-            self.clients.add(stream, &self.registry, self.received, options, make)
-        });
-        match added {
+        if options.tcp_keep_alive {
+            // Without it, the session timeout still closes a dead connection.
+            let _ = stream.set_keepalive();
+        }
+        let name = stream.peer_name();
+        let ids = name.map(|name| self.shared.auth.ids_of_certificate(&name));
+        let make = |id| {
+            let mut conn = Connection::new(id, peer, established);
+            conn.defer_long_reads();
+            conn.add_ids(ids.unwrap_or_default());
+            conn
+        };
+        match self.clients.add(stream, &self.registry, self.received, options, make) {
             Ok(id) => self.clients.queue(id, options, self.shared.in_process(), self.received),
             Err(e) => {
                 log::warn!("Error accepting new connection from {peer}: {e}");

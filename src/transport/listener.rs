@@ -187,7 +187,7 @@ impl Listener {
             ports.sockets.clear();
         }
         self.shared.changed.notify_all();
-        if let Err(e) = self.shared.waker.wake() {
+        if let Err(e) = sys::retry(|| self.shared.waker.wake()) {
             return log::error!("Failed to stop the listener for {}: {e}", self.shared.role);
         }
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
