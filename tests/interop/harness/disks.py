@@ -32,11 +32,16 @@ class Disk:
         self.marker.unlink()
 
 
+def build_library(library: Path, code: str) -> Path:
+    """Compiles C code into a library for LD_PRELOAD."""
+    source = library.with_suffix(".c")
+    source.write_text(code)
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    return library
+
+
 def add_disks(ensemble: zk.Ensemble, directory: Path) -> None:
     """Gives each server a `disk`. The library is built in `directory`."""
-    library = directory / "hangs.so"
-    source = library.with_suffix(".c")
-    source.write_text(HANGING_FDATASYNC)
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    library = build_library(directory / "hangs.so", HANGING_FDATASYNC)
     for server in ensemble:
         server.disk = Disk(server, library)

@@ -1,5 +1,6 @@
 """Kerberos authentication of clients and between servers, against a real KDC."""
 
+import re
 import subprocess
 import time
 from pathlib import Path
@@ -10,7 +11,7 @@ from harness import javatools, tree, zk
 from harness.ensembles import CONFIG, assert_one_tree, put, said, synced, wait_leader_among
 from harness.kdc import REALM, Realm, section
 from harness.shells import java_shell, our_shell, run
-from wire import GET_DATA, flag, string
+from wire import GET_DATA, SASL, buffer, flag, i32, string
 
 SERVICE = f"zookeeper/localhost@{REALM}"
 PROVIDER = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
@@ -78,6 +79,23 @@ def test_clients(lab, kind, realm, keytabs):
     assert "secret" in shell(server, realm, keytabs, "bob", "get", "/b", version="3.8.0")
     assert "secret" not in shell(server, realm, keytabs, "hbase", "get", "/b")
     assert tree.client(server).call(GET_DATA, string("/b") + flag(False)) == -102
+
+
+def test_a_read_only_host_accepts_a_token_once(lab, only_ours, kind, realm, keytabs, monkeypatch):
+    """The replay cache needs no temporary directory."""
+    monkeypatch.setenv("TMPDIR", str(lab.directory / "missing"))
+    server = serve(lab, kind, realm, keytabs)
+    file, trace = lab.directory / "client.conf", lab.directory / "trace"
+    file.write_text(section("Client", keytabs["bob"], f"bob@{REALM}"))
+    args = [*flags(realm, file), f"-Dzookeeper.server.principal={SERVICE}"]
+    monkeypatch.setenv("CLIENT_JVMFLAGS", " ".join(args))
+    strace = ["strace", "-f", "-xx", "-s9999", "--trace=sendto", "-o", trace]
+    command = [*strace, zk.binary(), "cli", "-server", server.address, "whoami"]
+    assert f"sasl: bob@{REALM}" in subprocess.check_output(command, text=True, timeout=60)
+    sent = map(bytes.fromhex, re.findall(r'"(\w+)"', trace.read_text().replace("\\x", "")))
+    token = next(frame[16:] for frame in sent if frame[8:12] == i32(SASL))
+    assert tree.client(server).call(SASL, buffer(token)) != 0
+    server.wait_logged("Request is a replay")
 
 
 def test_our_own_shell(lab, kind, realm, keytabs, monkeypatch):
