@@ -41,7 +41,12 @@ write_config() {
   done
 }
 
-[[ -f $ZOO_CONF_DIR/zoo.cfg ]] || write_config > "$ZOO_CONF_DIR/zoo.cfg"
-[[ -f $ZOO_DATA_DIR/myid ]] || echo "${ZOO_MY_ID:-1}" > "$ZOO_DATA_DIR/myid"
+# Other commands stay root, so this must not follow a link that the server has left in a volume.
+create() { # FILE
+  if [[ $(id -u) == 0 ]]; then dd of="$1" conv=excl status=none; else cat > "$1"; fi
+}
+
+[[ -f $ZOO_CONF_DIR/zoo.cfg ]] || write_config | create "$ZOO_CONF_DIR/zoo.cfg"
+[[ -f $ZOO_DATA_DIR/myid ]] || echo "${ZOO_MY_ID:-1}" | create "$ZOO_DATA_DIR/myid"
 
 exec "$@"
