@@ -27,17 +27,142 @@ if [ -z "$ZOOCFGDIR" ]; then
   fi
 fi
 
-if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
-  . "$ZOOCFGDIR/zookeeper-env.sh"
-fi
+# For root, prints UID:GID of a user with no more privileges than those who can change PATH or what
+# it refers to. Prints nothing if only root can.
+other_writer() { # PATH...
+  # In a user namespace with a single user, root has no privileges to drop.
+  [ "$EUID" = 0 ] && ! [[ "$(cat /proc/self/uid_map 2>&1)" =~ ^\ *0\ +[0-9]+\ +1$ ]] || return 0
+  local named path paths=() uid gid mode user="" group=65534
+  for named; do
+    for path in "$(realpath -ms -- "$named")" "$(realpath -m -- "$named")"; do
+      while [ -n "$path" ]; do
+        paths=("$path" "${paths[@]}")
+        path="${path%/*}"
+      done
+    done
+  done
+  while read -r uid gid mode; do
+    case "$uid:$gid:$mode" in
+      # Only an entry's owner can replace it in a sticky directory. A link has no permissions.
+      0:*:l* | 0:*:d*[tT]) continue ;;
+      *:[d-]???????w[x-]) uid=65534 gid=0 ;;
+      0:[1-9]*:?????w????) uid=65534 ;;
+      0:*) continue ;;
+    esac
+    [ "${user:=$uid}" = "$uid" ] || user=65534
+    [ "$gid" = 0 ] || group=$gid
+  done <<< "$(stat -c '%u %g %A' -- / "${paths[@]}" 2> /dev/null)"
+  [ -z "$user" ] || echo "$user:$group"
+}
 
-case "${ZOOCFG:=zoo.cfg}" in
-  /*) ;;
-  *) ZOOCFG="$ZOOCFGDIR/$ZOOCFG" ;;
+# Runs a program as a user, without access to the terminal. An empty user is the caller.
+as_user() { # UID:GID PROGRAM [ARGUMENT...]
+  local uid="${1%:*}" gid="${1#*:}" groups
+  shift
+  if [ "${uid:-$EUID}" = "$EUID" ]; then
+    "$@"
+  else
+    [ "$gid" != 0 ] || gid=65534
+    groups="$(id -G "$uid" 2> /dev/null)" || groups=$gid
+    setsid -w setpriv --reuid="$uid" --regid="$gid" --groups="${groups// /,}" "$@"
+  fi
+}
+
+# Runs a program in a directory, or else in its nearest ancestor; root runs it as that directory's
+# owner. The way from there to DIRECTORY is appended to the arguments.
+as_owner() ( # DIRECTORY PROGRAM [ARGUMENT...]
+  local wanted="$1" base user=""
+  shift
+  [[ "$wanted" = /* ]] || wanted="$(pwd -P)/$wanted"
+  base="$wanted"
+  until [ -d "$base/" ]; do base="${base%/*}"; done
+  # Another user's link must not choose whom root becomes.
+  user="$(other_writer "$base/")"
+  cd -P "$base/" || exit 1
+  if [ -n "$user" ] && [ "$(pwd -P)" = "$(realpath -ms "$base/")" ]; then
+    user="$(stat -c %u:%g .)"
+  fi
+  as_user "$user" "$@" ".${wanted#"$base"}"
+)
+
+# Prints code that sources a file if it exists, without the byte order mark and line endings of
+# Windows editors. A function cannot do the sourcing: 'declare' would define local variables.
+source_code() { # FILE
+  if [ ! -f "$1" ]; then
+    return
+  elif LC_ALL=C grep -qsE $'^\xef\xbb\xbf|\r$' "$1"; then
+    printf '. <(LC_ALL=C sed %q %q)\n' $'1s/^\xef\xbb\xbf//; s/\r$//' "$1"
+  else
+    printf '. %q\n' "$1"
+  fi
+}
+
+locate_config() {
+  case "${ZOOCFG:=zoo.cfg}" in
+    /*) ;;
+    *) ZOOCFG="$ZOOCFGDIR/$ZOOCFG" ;;
+  esac
+}
+
+environment_code() { # DIRECTORY
+  source_code "$1/zookeeper-env.sh"
+  echo locate_config
+  source_code "$1/java.env"
+}
+
+# Runs as ZOO_ENV_WRITER, who may be unable to pass the ancestors of the configuration directory,
+# and so also gets it as descriptor 3.
+print_environment() {
+  local directory="$ZOOCFGDIR" file
+  [ -d "$directory" ] || directory=/dev/fd/3
+  for file in "$directory/"{zookeeper-env.sh,java.env}; do
+    [[ -x "$directory" && (-r "$file" || ! -e "$file") ]] || return
+  done
+  eval "$(environment_code "$directory")" >&2
+  export ZOOCFG ZOO_LOG_DIR ZOO_LOG_FILE ZOO_LOG4J_PROP ZOOPIDFILE ZOO_DATADIR_AUTOCREATE_DISABLE
+  export SERVER_JVMFLAGS CLIENT_JVMFLAGS JVMFLAGS
+  command -p env -0
+}
+
+# Sources the files as ZOO_ENV_WRITER, and takes only the variables that cannot name a program.
+import_environment() {
+  local entry complete="" script
+  script="$(
+    declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOOCFGDIR
+    declare -f source_code locate_config environment_code print_environment
+  ); print_environment"
+  while IFS= read -r -d '' entry; do
+    case "${entry%%=*}" in
+      ZOOCFG | ZOO_LOG_DIR | ZOO_LOG_FILE | ZOO_LOG4J_PROP | ZOOPIDFILE | JVMFLAGS | \
+        SERVER_JVMFLAGS | CLIENT_JVMFLAGS | JAVA_TOOL_OPTIONS | JDK_JAVA_OPTIONS | _JAVA_OPTIONS | \
+        ZOO_DATADIR_AUTOCREATE_DISABLE)
+        export "${entry?}"
+        complete=yes
+        ;;
+    esac
+  done < <(as_user "$ZOO_ENV_WRITER" bash -c "$script" 3< "$ZOOCFGDIR/." < /dev/null \
+    2> >(cat -v >&2))
+  [ -z "$complete" ] || return 0
+  echo "Error: cannot source java.env in $ZOOCFGDIR as UID ${ZOO_ENV_WRITER%:*}, who can change \
+it. Run this as that user, or make root its only writer." >&2
+  exit 1
+}
+
+# The files are code, so root runs them as whoever else can change them. A server that root starts
+# is the exception: it needs their limits and variables, and its configuration controls it anyway.
+ZOO_ENV_WRITER=""
+case "${0##*/} ${1:-}" in
+  "zkServer.sh start" | "zkServer.sh start-foreground" | "zkServer.sh restart") ;;
+  *) ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})" ;;
 esac
 
-if [ -f "$ZOOCFGDIR/java.env" ]; then
-  . "$ZOOCFGDIR/java.env"
+if [ ! -f "$ZOOCFGDIR/zookeeper-env.sh" ] && [ ! -f "$ZOOCFGDIR/java.env" ]; then
+  ZOO_ENV_WRITER=""
+  locate_config
+elif [ -n "$ZOO_ENV_WRITER" ]; then
+  import_environment
+else
+  eval "$(environment_code "$ZOOCFGDIR")"
 fi
 
 ZOO_LOG_DIR="${ZOO_LOG_DIR:-$ZOOKEEPER_PREFIX/logs}"
@@ -98,16 +223,18 @@ the sources and a Rust toolchain (cargo, see https://rustup.rs)." >&2
 # What the program lacks for a configuration, if anything.
 lack() { # CFG
   local asked
-  if ! asked="$("$IRONKEEPER" setting "$1" \
+  if ! asked="$(ZOO_ENV_SOURCED=1 "$IRONKEEPER" setting "$1" \
     secureClientPort client.portUnification sslQuorum portUnification \
     admin.portUnification admin.forceHttps 2> /dev/null)"; then
     echo "is older than these scripts"
-  elif grep -qE '^(true|[0-9])' <<< "$asked" && ! "$IRONKEEPER" version | grep -q TLS; then
+  elif { grep -qE '^(true|[0-9])' <<< "$asked" ||
+    grep -qE '^\s*metricsProvider\.httpsPort[ =:]+[0-9]' "$1"; } &&
+    ! "$IRONKEEPER" version | grep -q TLS; then
     echo "was built without TLS"
   fi
 }
 
 # A setting as the server reads it; empty if there is none.
 setting() { # KEY
-  "$IRONKEEPER" setting "$ZOOCFG" "$1"
+  ZOO_ENV_SOURCED=1 "$IRONKEEPER" setting "$ZOOCFG" "$1"
 }

@@ -65,15 +65,32 @@ refuse_running() { # DATADIR DATALOGDIR
   exit 1
 }
 
-# Takes out what a server left, and nothing else.
-empty() { # DIRECTORY
-  rm -rf "$1/myid" "$1/version-2" 2> /dev/null
-  mkdir -p "$1/version-2" || exit 1
+# Fails if another user's configuration points root to a directory that is not meant for data.
+refuse_unrelated() { # DIRECTORY
+  local writer owner
+  writer="$(other_writer "$ZOOCFG")"
+  [ -n "$writer" ] && [ ! -e "$1/version-2" ] && [ ! -e "$1/myid" ] || return 0
+  owner="$(as_owner "$1" sh -c 'id -u')"
+  [ "${writer%:*}" != "$owner" ] || return 0
+  [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found 2>&1)" ] || return 0
+  echo "Not a data directory: $1 is named in a configuration that UID ${writer%:*} can change. If \
+the path is right, create it as an empty directory of the server's user" >&2
+  exit 1
 }
 
-# Root may prepare what another user will run: whose the directory is.
-belong() { # DIRECTORY
-  chown -R --reference="$1" "$1/"{myid,version-2,initialize} 2> /dev/null || true
+# Runs shell code in a directory, which it creates, as the owner. The code gets MYID as $1.
+run_in() { # DIRECTORY CODE
+  as_owner "$1" sh -eCc "mkdir -p \"\$2\"; cd -P \"\$2\"; $2" sh "$MYID" || exit 1
+}
+
+# Takes out what a server left, and nothing else. version-2 may be a mount point, or belong to root.
+empty() { # DIRECTORY
+  if [ -d "$1/version-2" ] && [ ! -L "$1/version-2" ]; then
+    run_in "$1/version-2" 'find . -mindepth 1 -maxdepth 1 ! -name lost+found -exec rm -rf {} +'
+  fi
+  run_in "$1" 'rm -f myid initialize; rm -rf version-2 2> /dev/null || :; mkdir -p version-2'
+  # The server looks for the mark where its logs are.
+  run_in "$1" ': > initialize'
 }
 
 initialize() {
@@ -90,6 +107,8 @@ initialize() {
     exit 1
   fi
 
+  refuse_unrelated "$datadir"
+  refuse_unrelated "$datalogdir"
   if [ -n "$FORCE" ]; then
     refuse_running "$datadir" "$datalogdir"
     echo "Force enabled, data/txnlog directories will be re-initialized"
@@ -102,14 +121,13 @@ initialize() {
 
   if [ -n "$MYID" ]; then
     echo "Using myid of $MYID"
-    echo "$MYID" > "$datadir/myid"
+    run_in "$datadir" "echo \"\$1\" > myid"
   else
     echo "No myid provided, be sure to specify it in $datadir/myid if using non-standalone"
   fi
-  # The server looks for the mark where its logs are.
-  touch "$datadir/initialize" "$datalogdir/initialize"
-  belong "$datadir"
-  belong "$datalogdir"
+  if [[ "$datadir" != /* || "$datalogdir" != /* ]]; then
+    echo "Relative data directory: start the server in $PWD" >&2
+  fi
 }
 
 FORCE=

@@ -115,6 +115,9 @@ start() {
   fi
   # The server knows the file, and begins a new one when it is full.
   export ZOO_DAEMON_OUT
+  # The directories may belong to another user, whose links must not redirect root's output.
+  [ "$EUID" != 0 ] || find "$ZOO_DAEMON_OUT" "$ZOOPIDFILE" -prune -type l ! -uid 0 -exec rm {} + \
+    2> /dev/null
   nohup "$IRONKEEPER" "${SERVER_WORDS[@]}" >> "$ZOO_DAEMON_OUT" 2>&1 < /dev/null &
   local pid=$!
   if ! echo -n "$pid" > "$ZOOPIDFILE"; then
@@ -141,14 +144,17 @@ stop() {
   fi
   local pid tries
   pid="$(cat "$ZOOPIDFILE")"
-  rm "$ZOOPIDFILE"
-  if is_server "$pid"; then
-    kill "$pid"
-  elif runs "$pid"; then
+  if ! is_server "$pid"; then
+    # The writer of java.env may have named any file.
+    as_user "$ZOO_ENV_WRITER" rm -f "$ZOOPIDFILE"
     echo "STOPPED"
-    echo "Stale PID file: process $pid is not a ZooKeeper server and was left running." >&2
+    if runs "$pid"; then
+      echo "Stale PID file: process $pid is not a ZooKeeper server and was left running." >&2
+    fi
     return
   fi
+  rm "$ZOOPIDFILE"
+  kill "$pid"
   for ((tries = 0; tries < 200; tries++)); do
     if ! runs "$pid"; then
       echo "STOPPED"
@@ -190,14 +196,14 @@ case "$1" in
   status)
     require_config
     require_ironkeeper
-    export ZOOPIDFILE
+    export ZOOPIDFILE ZOO_ENV_SOURCED=1
     exec "$IRONKEEPER" status "$ZOOCFG"
     ;;
   check)
     require_config
     require_ironkeeper
     set_words
-    export ZOOPIDFILE
+    export ZOOPIDFILE ZOO_ENV_SOURCED=1
     # Without the words that make it look like a server.
     exec "$IRONKEEPER" check "${SERVER_WORDS[@]:2}"
     ;;

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::address::{Address, WILDCARD};
 use super::error::{ConfigError, Location, Note};
-use super::files::{CompanionFiles, Read};
+use super::files::{CompanionFiles, Read, encoding_warnings};
 use super::jaas::{self, SaslUsers, ServerUsers};
 use super::jvm::{Jaas, Jvm, Properties};
 use super::membership::{self, PeerRole, QuorumConfig, is_membership_key};
@@ -46,7 +46,8 @@ impl Draft {
         let mut draft = Draft::from_defines(defines);
         let entries = draft.parse_properties(path, bytes);
         draft.config.config_path = path.to_owned();
-        draft.config.config_text = String::from_utf8_lossy(bytes).into_owned();
+        draft.config.config_text =
+            String::from_utf8_lossy(&properties::without_bom(bytes)).into_owned();
         let last = properties::last_of_each(&entries);
         for entry in last.values() {
             let taken = draft.take_line(path, entry, last.contains_key("dynamicConfigFile"));
@@ -494,7 +495,7 @@ impl Draft {
         let Some(text) = &companions.my_id else {
             return Ok(());
         };
-        let line = text.lines().next().unwrap_or_default();
+        let line = text.trim_start().split(['\r', '\n']).next().unwrap_or_default().trim_end();
         let id = line.parse().map_err(|_| {
             let file = self.config.data_dir.join("myid").display().to_string();
             ConfigError::at(
@@ -629,7 +630,8 @@ impl Draft {
 
     /// The lines that can be read.
     fn parse_properties(&mut self, file: &str, bytes: &[u8]) -> Vec<Entry> {
-        let (entries, malformed) = properties::parse_lines(&properties::latin1(bytes));
+        let (entries, malformed) = properties::parse_lines(&properties::decode(bytes));
+        self.config.notes.extend(encoding_warnings(file, bytes, &entries).map(Note::warning));
         self.errors.extend(malformed.into_iter().map(|Malformed { line }| {
             let origin = Location::Line { file: file.to_owned(), line };
             ConfigError::at(&origin, "\\u must be followed by four hexadecimal digits")

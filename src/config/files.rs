@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use super::properties::{Entry, to_latin1, without_bom};
+
 /// Reads a whole file.
 pub(crate) type Read<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 
@@ -17,4 +19,27 @@ pub struct CompanionFiles {
     pub my_id: Option<String>,
     /// The JAAS file.
     pub jaas: Option<String>,
+}
+
+/// Names what an editor has put into a properties file without showing it.
+pub(super) fn encoding_warnings(
+    file: &str,
+    bytes: &[u8],
+    entries: &[Entry],
+) -> impl Iterator<Item = String> {
+    let whole = if *without_bom(bytes) != *bytes {
+        Some("starts with a byte order mark, so a Java server would misread it")
+    } else {
+        bytes.contains(&0).then_some("contains NUL bytes, as UTF-16 does")
+    };
+    let advice = "Save it as UTF-8 without a byte order mark";
+    let whole = whole.map(|problem| format!("File encoding: {file} {problem}. {advice}"));
+    let is_utf8 = |text: &str| str::from_utf8(&to_latin1(text)).is_ok_and(|it| !it.is_ascii());
+    let misread = entries.iter().filter(move |it| is_utf8(&it.key) || is_utf8(&it.value));
+    whole.into_iter().chain(misread.map(move |Entry { line, .. }| {
+        format!(
+            "File encoding: {file}:{line} has a non-ASCII character, possibly an invisible one, \
+             which is read as Latin-1, as in ZooKeeper. Remove it, or write it as \\uXXXX"
+        )
+    }))
 }

@@ -77,7 +77,7 @@ impl Jvm {
         let Some(location) = self.system.get(SECURITY_FILE) else { return Ok(()) };
         match self.read_location(location.strip_prefix('=').unwrap_or(location), read) {
             Ok((path, bytes)) => {
-                let entries = properties::parse(&properties::latin1(&bytes))
+                let entries = properties::parse(&properties::decode(&bytes))
                     .map_err(|why| JvmError::Malformed { path, reason: why.to_string() })?;
                 let pairs = entries.into_iter().map(|e| (e.key, e.value.trim().to_owned()));
                 self.security.extend(pairs);

@@ -7,6 +7,7 @@ use std::{fmt, io, mem};
 
 use super::files::Read;
 use super::launch::CommandLine;
+use super::properties::without_bom;
 
 const OPTIONS_FILE: &str = "-XX:VMOptionsFile=";
 
@@ -118,7 +119,7 @@ impl Collector<'_> {
             self.errors.push(OptionsError::Unreadable { source, path, error });
             Vec::new()
         });
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8_lossy(&without_bom(&bytes)).into_owned()
     }
 
     /// Splits at whitespace outside single or double quotes. There are no escapes.

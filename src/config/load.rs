@@ -12,6 +12,7 @@ use super::jvm::{Jvm, JvmError, Properties};
 use super::jvm_options::{self, OptionsError};
 use super::launch::CommandLine;
 use super::next_dynamic_file;
+use super::properties::without_bom;
 use super::table::Config;
 use crate::base::sys;
 
@@ -35,8 +36,42 @@ pub(crate) fn options(
     arguments: &[String],
     script_variables: &[&str],
 ) -> (CommandLine, Vec<OptionsError>) {
-    let variable = |name: &str| env::var_os(name).unwrap_or_default().to_string_lossy().into();
-    jvm_options::collect(arguments, script_variables, &variable, &|path| fs::read(path))
+    options_in(arguments, script_variables, &variable)
+}
+
+/// As [`options`], in another environment.
+pub(crate) fn options_in(
+    arguments: &[String],
+    script_variables: &[&str],
+    variable: &dyn Fn(&str) -> String,
+) -> (CommandLine, Vec<OptionsError>) {
+    jvm_options::collect(arguments, script_variables, variable, &|path| fs::read(path))
+}
+
+/// An environment variable of this process; empty if it is not set.
+pub(crate) fn variable(name: &str) -> String {
+    env::var_os(name).unwrap_or_default().to_string_lossy().into()
+}
+
+/// A server's configuration as far as it can be read, with all its errors.
+pub(crate) struct Loaded {
+    pub config: Config,
+    pub errors: Vec<ConfigError>,
+}
+
+impl Loaded {
+    pub fn valid(self) -> Result<Config, ConfigError> {
+        self.errors.into_iter().next().map_or(Ok(self.config), Err)
+    }
+}
+
+/// The loader of the server and of every command: reads the options in `arguments` and in the
+/// environment, then the files that they name.
+pub(crate) fn server(arguments: &[String], variable: &dyn Fn(&str) -> String) -> Loaded {
+    let (words, option_errors) = options_in(arguments, &FLAG_VARIABLES, variable);
+    let (config, errors) = examine(&words);
+    let errors = option_errors.iter().map(ConfigError::other).chain(errors).collect();
+    Loaded { config, errors }
 }
 
 /// The system properties that a JVM defines by itself, as far as they exist without one.
@@ -96,7 +131,7 @@ fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft,
     };
     draft.note_jvm_options(&words.jvm_options);
     draft.read_jvm_files(predefined, read);
-    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&without_bom(&bytes)).into_owned();
     let mut companions = CompanionFiles {
         dynamic: draft
             .dynamic_config_file()

@@ -37,7 +37,7 @@ pub fn point_to_dynamic_file(
         kept.push('\n');
     }
     kept.push_str("dynamicConfigFile=");
-    kept.push_str(dynamic_file);
+    kept.push_str(&dynamic_file.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r"));
     kept.push('\n');
     Ok(kept)
 }

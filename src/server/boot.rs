@@ -43,11 +43,7 @@ const SERVES_AFTER: Duration = Duration::from_millis(500);
 
 /// The configuration that the words behind `server` ask for.
 pub fn read_config(arguments: &[String]) -> Result<Config, ConfigError> {
-    let (words, errors) = load::server_options(arguments);
-    if let Some(error) = errors.first() {
-        return Err(ConfigError::other(error));
-    }
-    load::config(&words).and_then(config::refuse_unsupported)
+    load::server(arguments, &load::variable).valid().and_then(config::refuse_unsupported)
 }
 
 fn has_client_tls(config: &Config) -> bool {
@@ -163,8 +159,12 @@ pub fn is_own_name(config: &Config, name: &str) -> bool {
 /// The files that hold the ensemble's configurations. A configuration file that has the membership
 /// in itself is kept as it is before anything is taken out of it.
 pub fn member_files(config: &Config) -> Result<MemberFiles, String> {
+    open_member_files(storage::RealDisk::shared(), config)
+}
+
+pub(crate) fn open_member_files(disk: SharedDisk, config: &Config) -> Result<MemberFiles, String> {
     let path = config_file(config).map_err(|e| format!("{}: {e}", config.config_path))?;
-    member_files_on(storage::RealDisk::shared(), &path, config)
+    member_files_on(disk, &path, config)
 }
 
 /// The configuration file, from the root on.
@@ -201,7 +201,7 @@ pub fn lock_directories(
     layout.prepare(&**disk, recovery.create_dirs)?;
     let (mut locked, mut locks, mut at_once) = (None, Vec::new(), true);
     for dir in [layout.snap_dir(), layout.log_dir()] {
-        let opened = File::open(&dir).and_then(|file| Ok((file.metadata()?, file)));
+        let opened = File::open(&dir).and_then(|file| Ok((sys::retry(|| file.metadata())?, file)));
         let (meta, file) = opened.map_err(StorageError::io("opening", &dir))?;
         let identity = Some((meta.dev(), meta.ino()));
         // Both may be one, whatever they are called.

@@ -19,6 +19,7 @@ mod peers;
 #[cfg(test)]
 #[path = "../../tests/support/port.rs"]
 pub(crate) mod port;
+pub(crate) mod preflight;
 mod snapshots;
 mod watchdog;
 
@@ -34,7 +35,6 @@ use crossbeam_channel::{Receiver, bounded};
 pub use crate::compat::server::*;
 
 use crate::admin::{self, AdminContext, DEFAULT_TRACE_MASK, Status};
-use crate::auth::EnforceAuth;
 use crate::auth::kerberos::login;
 use crate::base::mailbox::Sender;
 use crate::base::metrics;
@@ -44,12 +44,12 @@ use crate::net::{self, Backend, NetHandle, ServerView, Submit};
 use crate::peer::link::{LinkSettings, MAX_WAITING};
 use crate::peer::security::PeerSecurity;
 use crate::pipeline::IoEvent;
-use crate::replica::{Event, Replica};
+use crate::replica::{Boot, Event, Replica};
 use crate::storage::recovery::RecoveryStats;
-use crate::storage::{StorageError, set_aside};
+use crate::storage::{MemberState, StorageError, set_aside};
 use crate::tls;
 use crate::transport::{Listener, dns, listener};
-use crate::tree::{Db, Seed, Watches};
+use crate::tree::{DataTree, Db, Seed, Watches};
 use arrivals::Arrivals;
 use boot::StorageSettings;
 use commit_thread::CommitThread;
@@ -57,6 +57,7 @@ use file_monitor::FileMonitor;
 use keepalive::Keepalive;
 use log_thread::Reports;
 use peers::{Links, Peers};
+use preflight::{ClientSecurity, Security, StartError};
 use snapshots::{PurgePlan, Snapshots};
 use watchdog::Watchdog;
 
@@ -97,6 +98,16 @@ impl From<ConfigError> for Failure {
     }
 }
 
+impl From<StartError> for Failure {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Config(error) => error.into(),
+            StartError::NotAMember(_) => Self::new(exit::UNEXPECTED_ERROR, error),
+            StartError::Authentication(_) => Self::new(exit::INVALID_INVOCATION, error),
+        }
+    }
+}
+
 /// Runs a server, with the words behind `server`, until it is told to end.
 pub fn run(arguments: &[String]) -> ! {
     exit::heed_panics();
@@ -106,7 +117,7 @@ pub fn run(arguments: &[String]) -> ! {
     let told_to_end = heed_signals();
     let config = boot::read_config(arguments);
     // The valid part of an invalid configuration says how the failed start is logged and audited.
-    let partial = config.is_err().then(|| load::examine(&load::words(arguments)).0);
+    let partial = config.is_err().then(|| load::server(arguments, &load::variable).config);
     let readable = config.as_ref().ok().or(partial.as_ref());
     logging::start(readable, config.is_ok());
     let audit = readable.and_then(boot::audit);
@@ -135,30 +146,14 @@ pub fn run(arguments: &[String]) -> ! {
 fn start(config: Config, arguments: &[String]) -> Result<Server, Failure> {
     let started = Instant::now();
     boot::announce(&config);
-    dns::Order::of(&config.prefer_ipv6).set();
-    let config = take_data(config, arguments)?;
+    dns::configure(&config);
+    let config = Arc::new(take_data(config, arguments)?);
     // What is wrong with keys is said before the data are read, which may take long.
-    let protection = Protection::read(&config)?;
-    let server = Server::start(Arc::new(config), protection, started)?;
+    let security = preflight::run(&config).map_err(|mut errors| errors.remove(0))?;
+    preflight::log_address_warnings(Arc::clone(&config));
+    let server = Server::start(config, security, started)?;
     log::info!("Server started in {} ms", started.elapsed().as_millis());
     Ok(server)
-}
-
-/// Keys and certificates of all ports, and who may come.
-struct Protection {
-    tls: Option<Arc<tls::Server>>,
-    https: Option<tls::Server>,
-    peer_security: PeerSecurity,
-}
-
-impl Protection {
-    fn read(config: &Config) -> Result<Self, ConfigError> {
-        Ok(Self {
-            tls: boot::client_tls(config)?,
-            https: boot::https(config)?,
-            peer_security: PeerSecurity::new(config)?,
-        })
-    }
 }
 
 /// Keeps other servers off the data. If one had them until now, it may have changed the
@@ -225,17 +220,11 @@ impl Submit for ToCommitThread {
 impl Server {
     fn start(
         config: Arc<Config>,
-        Protection { tls, https, peer_security }: Protection,
+        Security { clients, https, peers: peer_security }: Security,
         started: Instant,
     ) -> Result<Self, Failure> {
-        boot::check_own_id(&config).map_err(|e| Failure::new(exit::UNEXPECTED_ERROR, e))?;
         let storage = boot::storage_settings(&config);
-        let (tree, mut boot, stats, state) = boot::open(&storage, config.distributed)
-            .map_err(|e| Failure::data_dir("Unable to load database on disk", e))?;
-        snapshots::catch_up(&storage, &tree, &mut boot, stats.log_files)
-            .map_err(|e| Failure::new(exit::TXNLOG_ERROR, e))?;
-        let reminders = set_aside::reminders(&*storage.disk, &storage.layout);
-        reminders.iter().for_each(|reminder| log::warn!("{reminder}"));
+        let (tree, boot, stats, state) = load_data(&config, &storage)?;
         let last_logged = boot.last_logged;
         let mut policy = boot::snapshot_policy(&config);
         policy.logged(stats.txns, stats.txn_bytes);
@@ -247,7 +236,9 @@ impl Server {
         let status = Arc::new(Status::new(events.clone(), started));
         let view =
             Arc::new(ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms));
-        let (net, context) = open_front_end(&config, tls, &db, &metrics, &status, &view, &events)?;
+        let client_tls = clients.tls.clone();
+        let (net, context) =
+            open_front_end(&config, clients, &db, &metrics, &status, &view, &events)?;
 
         let members = config.distributed.then(|| boot::member_files(&config)).transpose();
         let members = members.map_err(|e| Failure::new(exit::INVALID_INVOCATION, e))?;
@@ -262,7 +253,8 @@ impl Server {
         let (orders, log) = log_thread::start(storage.clone(), members, last_logged, reports)?;
         let purge = purge_plan(&config);
         let snapshots = Snapshots::start(&storage, purge, &files, events.clone(), metrics.shard())?;
-        let http = [admin::start_http(&context, https)?, admin::start_metrics(&context)?];
+        let admin_server = admin::start_admin_server(&context, https, client_tls)?;
+        let http = [admin_server, admin::start_metrics(&context)?];
         let auth = Arc::clone(&context.auth);
         let settings = boot::node_settings(&config, auth, net.clients().io_threads());
         let node = Replica::new(settings, metrics.shard(), policy, boot).with_member_state(state);
@@ -307,6 +299,20 @@ impl Server {
     }
 }
 
+fn load_data(
+    config: &Config,
+    storage: &StorageSettings,
+) -> Result<(DataTree, Boot, RecoveryStats, MemberState), Failure> {
+    let (tree, mut boot, stats, state) = boot::open(storage, config.distributed)
+        .map_err(|e| Failure::data_dir("Unable to load database on disk", e))?;
+    preflight::warn_of_foreign_data(config, &tree);
+    snapshots::catch_up(storage, &tree, &mut boot, stats.log_files)
+        .map_err(|e| Failure::new(exit::TXNLOG_ERROR, e))?;
+    let reminders = set_aside::reminders(&*storage.disk, &storage.layout);
+    reminders.iter().for_each(|reminder| log::warn!("{reminder}"));
+    Ok((tree, boot, stats, state))
+}
+
 /// The server's metrics, with what the start took.
 fn metrics_after(stats: &RecoveryStats) -> Arc<metrics::Registry> {
     let registry = Arc::new(metrics::Registry::default());
@@ -329,22 +335,14 @@ fn spawn_commit_thread(
 /// Opens the client front end, and starts the admin thread.
 fn open_front_end(
     config: &Arc<Config>,
-    tls: Option<Arc<tls::Server>>,
+    ClientSecurity { tls, auth, enforce }: ClientSecurity,
     db: &Arc<Db>,
     metrics: &Arc<metrics::Registry>,
     status: &Arc<Status>,
     view: &Arc<ServerView>,
     events: &Sender<Event>,
 ) -> Result<(NetHandle, Arc<AdminContext>), Failure> {
-    let invalid = |e: String| Failure::new(exit::INVALID_INVOCATION, e);
-    let auth = Arc::new(boot::auth_registry(config).map_err(invalid)?);
-    let enforce = EnforceAuth::new(
-        config.session_require_client_sasl_auth,
-        config.enforce_auth_enabled,
-        config.enforce_auth_schemes.as_deref(),
-        &auth,
-    )
-    .map_err(invalid)?;
+    let auth = Arc::new(auth);
     let (words, asked) = bounded(admin::MAX_WAITING_WORDS);
     let backend = Backend {
         db: Arc::clone(db),

@@ -4,28 +4,27 @@
 
 mod access;
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::{fs, io, thread};
+use std::{fs, io};
 
 use super::dry_run_disk::DryRunDisk;
 use super::processes::{self, Process};
-use super::status;
-use crate::auth::EnforceAuth;
+use super::{data_dirs, environment, owner, status};
+use crate::auth::kerberos::login;
 use crate::base::sys;
 use crate::cli::out;
 use crate::cli::program::{Grammar, Subcommand};
-use crate::config::{self, Address, Config, QuorumConfig, Severity, WILDCARD, load};
-use crate::peer::security::PeerSecurity;
+use crate::config::load::Loaded;
+use crate::config::{self, Address, Config, Severity, WILDCARD};
 use crate::server::boot::{self, StorageSettings};
 use crate::server::logging::{self, one_line};
+use crate::server::preflight;
 use crate::storage::{Disk, layout};
 use crate::transport::{dns, listener};
-use crate::tree::{CONFIG_NODE, DataTree};
+use crate::tree::DataTree;
 use crate::wire::data_report::Condition;
 
 /// Less free disk space than this, in bytes, is low regardless of the size of the data.
@@ -66,29 +65,33 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn check(arguments: &[String]) -> ExitCode {
-    let (words, option_errors) = load::server_options(arguments);
-    let (config, errors) = load::examine(&words);
+    let Loaded { config, errors } = environment::load(arguments);
+    // A krb5.conf can load libraries, and the server's user may have chosen the file.
+    if owner::effective_uid() != 0 {
+        login::apply_system_properties(&Vec::from_iter(config.properties.clone()));
+    }
+    dns::configure(&config);
     let mut report = Report::default();
-    report.errors.extend(option_errors.iter().map(ToString::to_string));
     report.errors.extend(errors.iter().map(ToString::to_string));
     report.errors.extend(config::unsupported(&config));
     let notes = config.notes.iter().filter(|note| note.severity != Severity::Info);
     report.warnings.extend(notes.map(|note| note.text.clone()));
     LogCollector::start();
-    report.check_authentication(&config);
-    report.check_tls(&config);
+    report.check_startup(&config);
     report.check_logging(&config);
     if !config.data_dir.as_os_str().is_empty() {
         let storage = boot::storage_settings(&config);
         let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];
         let server = processes::working_on(&dirs[1], &status::pid_file(&config))
-            .or_else(|| processes::started_with(Path::new(words.rest.first()?)));
+            .or_else(|| processes::started_with(Path::new(&config.config_path)));
         report.facts.extend(server.iter().map(|it| format!("Data directory in use by {it}")));
-        report.check_permissions(&config, &dirs);
+        report
+            .warnings
+            .extend(data_dirs::check_working_directory(&config).err().map(|it| it.to_string()));
         report.check_data(&config, storage, &dirs, server.is_some());
         report.check_ports(&config, server.as_ref());
     }
-    report.check_members(&config);
+    report.warnings.extend(preflight::address_warnings(&config).iter().map(ToString::to_string));
     if errors.is_empty() {
         report.facts.extend(access::ports(&config, report.acls));
         report.warnings.extend(access::warning(&config, report.acls));
@@ -124,27 +127,16 @@ impl Report {
         self.warnings.append(&mut LOGGED.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Checks the server ID and the authentication settings.
-    fn check_authentication(&mut self, config: &Config) {
-        self.errors.extend(boot::check_own_id(config).err());
-        let enforced = boot::auth_registry(config).and_then(|registry| {
-            let schemes = config.enforce_auth_schemes.as_deref();
-            let requires_sasl = config.session_require_client_sasl_auth;
-            EnforceAuth::new(requires_sasl, config.enforce_auth_enabled, schemes, &registry)
-        });
-        self.errors.extend(enforced.err());
+    fn check_startup(&mut self, config: &Config) {
+        self.errors.extend(preflight::run(config).err().iter().flatten().map(ToString::to_string));
+        if config.distributed {
+            let disk = Arc::new(DryRunDisk::default());
+            self.errors.extend(boot::open_member_files(disk, config).err());
+        }
         self.collect_log();
     }
 
-    /// Loading the key stores also logs a warning for each certificate that expires soon.
-    fn check_tls(&mut self, config: &Config) {
-        let clients = boot::client_tls(config).err();
-        let errors = [clients, boot::https(config).err(), PeerSecurity::new(config).err()];
-        self.errors.extend(errors.iter().flatten().map(ToString::to_string));
-        self.collect_log();
-    }
-
-    /// No problem with the logging configuration prevents startup.
+    /// Only the log directory can prevent a start: `zkServer.sh start` redirects the output there.
     fn check_logging(&mut self, config: &Config) {
         let logging::Preview { source, files, warnings } = logging::preview(config);
         self.facts.extend(source.map(|file| format!("Logging configuration: {}", file.display())));
@@ -162,25 +154,10 @@ impl Report {
                 Err(e) => self.warnings.push(format!("Failed to open log file {file}: {e}")),
             }
         }
-    }
-
-    fn check_permissions(&mut self, config: &Config, dirs: &[PathBuf]) {
         if let Some(dir) = &config.log_dir
             && let Err(e) = DryRunDisk::default().check_writable(Path::new(dir))
         {
             self.errors.push(format!("Cannot write to log directory {dir}: {e}. Set ZOO_LOG_DIR"));
-        }
-        let owner = |path: &Path| fs::metadata(path).map(|meta| meta.uid());
-        let own_uid = owner(Path::new("/proc/self")).unwrap_or_default();
-        if let Some((dir, user)) = dirs.iter().find_map(|dir| Some((dir, owner(dir).ok()?)))
-            && own_uid == 0
-            && user != own_uid
-        {
-            let dir = dir.display();
-            self.warnings.push(format!(
-                "Running as root: {dir} is owned by UID {user}, and root bypasses permission \
-                 checks. Run this check and the server as that user"
-            ));
         }
     }
 
@@ -232,9 +209,10 @@ impl Report {
                     return self.errors.push(finding.unwrap_or("Data directory is corrupt".into()));
                 }
                 Ok((tree, ..)) => {
+                    preflight::warn_of_foreign_data(config, &tree);
                     self.collect_log();
                     self.acls = Some(access::Acls::of(config, &tree));
-                    return self.check_origin(config, &tree);
+                    return self.describe_data(config, &tree);
                 }
                 Err(error) if attempts_left == 0 => {
                     self.collect_log();
@@ -245,29 +223,13 @@ impl Report {
         }
     }
 
-    /// Compares the membership stored in the data with the configured one.
-    fn check_origin(&mut self, config: &Config, tree: &DataTree) {
+    fn describe_data(&mut self, config: &Config, tree: &DataTree) {
         let (zxid, nodes) = (tree.last_zxid(), tree.node_count());
         let dir = config.data_dir.display();
         self.facts.push(match zxid {
             ..=0 => format!("Data directory {dir} has no data yet"),
             _ => format!("Data directory {dir} has data up to zxid 0x{zxid:x}: {nodes} znodes"),
         });
-        let text = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data()).unwrap_or_default();
-        let old = QuorumConfig::parse(&String::from_utf8_lossy(text), true).unwrap_or_default();
-        let addresses = |members: &QuorumConfig| -> Vec<String> {
-            let servers = members.servers.values().flat_map(|server| &server.addresses);
-            servers.map(|address| address.election().to_string()).collect()
-        };
-        let (old, new) = (addresses(&old), addresses(&config.quorum));
-        if !old.is_empty() && !old.iter().any(|endpoint| new.contains(endpoint)) {
-            self.warnings.push(format!(
-                "Membership mismatch: the data in {dir} is from an ensemble of {}, but none of \
-                 these servers is configured. Unless their addresses have changed, correct \
-                 dataDir",
-                old.join(", ")
-            ));
-        }
     }
 
     /// `server` is the process that uses the data directory. It may hold the ports.
@@ -278,7 +240,7 @@ impl Report {
                 io::ErrorKind::AddrInUse if server.is_some_and(|it| it.has_port(address.port)) => {
                     continue;
                 }
-                // The hostname may resolve later, and `check_members` reports it.
+                // The hostname may resolve later, and `address_warnings` reports it.
                 io::ErrorKind::NotFound if setting.starts_with("server.") => continue,
                 io::ErrorKind::AddrInUse => format!(
                     "Address already in use: {address} ({setting}). Stop the process that listens \
@@ -288,57 +250,6 @@ impl Report {
             };
             if is_required { &mut self.errors } else { &mut self.warnings }.push(text);
         }
-    }
-
-    /// Checks how the members' hostnames resolve on this host.
-    fn check_members(&mut self, config: &Config) {
-        let members = config.quorum.servers.values();
-        let addresses =
-            members.flat_map(|server| server.addresses.iter().map(|it| (server.id, it)));
-        let lookups: Vec<_> = addresses
-            .flat_map(|(id, endpoint)| [(id, endpoint.quorum()), (id, endpoint.election())])
-            .map(|(id, endpoint)| {
-                (id, endpoint.clone(), thread::spawn(move || dns::resolve(&endpoint)))
-            })
-            .collect();
-        let (mut taken, mut unknown) = (BTreeMap::new(), Vec::new());
-        for (id, endpoint, lookup) in lookups {
-            let found = lookup.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()));
-            let Some(address) = found.ok().and_then(|found| found.into_iter().next()) else {
-                unknown.push((id, endpoint.host));
-                continue;
-            };
-            if let Some((other, at)) = taken.insert(address, (id, endpoint.clone()))
-                && other != id
-            {
-                self.warnings.push(format!(
-                    "Duplicate member address: server.{other} ({at}) and server.{id} ({endpoint}) \
-                     both resolve to {address}, so only one of them is reachable. Correct the \
-                     server lines or DNS"
-                ));
-            }
-        }
-        let is_own = |id: i64| Some(id) == config.server_id;
-        let is_loopback = |address: &SocketAddr| address.ip().is_loopback();
-        let own = taken.iter().find(|(address, (id, _))| is_own(*id) && is_loopback(address));
-        if let Some((address, (id, endpoint))) = own
-            && !config.quorum_listen_on_all_ips
-            && taken.iter().any(|(address, (id, _))| !is_own(*id) && !is_loopback(address))
-        {
-            self.warnings.push(format!(
-                "Own hostname resolves to a loopback address: {} (server.{id}) is {}, which other \
-                 hosts cannot reach. Correct /etc/hosts, or set quorumListenOnAllIPs=true",
-                endpoint.host,
-                address.ip()
-            ));
-        }
-        unknown.dedup();
-        self.warnings.extend(unknown.into_iter().map(|(id, host)| {
-            format!(
-                "Unable to resolve hostname {host} (server.{id}). Correct it, or add it to DNS or \
-                 /etc/hosts"
-            )
-        }));
     }
 }
 

@@ -83,6 +83,12 @@ impl Disk for DryRunDisk {
         self.open(path)
     }
 
+    /// Used next to the configuration file, in a directory that startup does not probe first.
+    fn create_like(&self, path: &Path, _: &Path) -> io::Result<Box<dyn DiskFile>> {
+        self.check_writable(parent(path))?;
+        self.create(path, Existing::Replace)
+    }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         Ok(Box::new(DryRunFile(RealDisk.open(&self.real_path(path)?)?)))
     }

@@ -1,13 +1,13 @@
 //! `ironkeeper install DIRECTORY`: writes a complete installation from files embedded in the
 //! program. This makes `cargo install` sufficient, and `conf/package/build` packages the result.
 
-use std::fs::{self, Permissions};
-use std::io;
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::reference;
+use super::{owner, reference};
 use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::cli::{err, out};
 
@@ -90,7 +90,7 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
 
 fn install(directory: &Path) -> io::Result<()> {
     for (name, text) in SCRIPTS {
-        replace_file(&directory.join(name), 0o755, |path| fs::write(path, text))?;
+        replace_file(&directory.join(name), 0o755, text.as_bytes())?;
     }
     for (name, text) in TEXTS {
         write_text(&directory.join(name), text)?;
@@ -108,10 +108,7 @@ fn install(directory: &Path) -> io::Result<()> {
     if config.symlink_metadata().is_err() {
         write_text(&config, CONFIG.1)?;
     }
-    let program = std::env::current_exe()?;
-    replace_file(&directory.join("bin/ironkeeper"), 0o755, |path| {
-        fs::copy(&program, path).map(drop)
-    })
+    replace_file(&directory.join("bin/ironkeeper"), 0o755, File::open(std::env::current_exe()?)?)
 }
 
 fn in_docs(page: &str) -> String {
@@ -125,22 +122,25 @@ fn write_text(path: &Path, text: &str) -> io::Result<()> {
     if fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }
-    replace_file(path, 0o644, |path| fs::write(path, text))
+    replace_file(path, 0o644, text.as_bytes())
 }
 
 /// Replaces the file by renaming, because the old one may be executing.
-fn replace_file(
-    path: &Path,
-    mode: u32,
-    write: impl FnOnce(&Path) -> io::Result<()>,
-) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    let new = path.with_extension("new");
-    write(&new)?;
-    fs::set_permissions(&new, Permissions::from_mode(mode))?;
-    fs::rename(&new, path)
+fn replace_file(path: &Path, mode: u32, mut content: impl Read) -> io::Result<()> {
+    owner::with_file(path, |path| {
+        if let Some(folder) = path.parent() {
+            fs::create_dir_all(folder)?;
+        }
+        let new = path.with_extension("new");
+        // If a leftover cannot be removed, creating the file fails.
+        let _ = fs::remove_file(&new);
+        let mut file = File::create_new(&new)?;
+        io::copy(&mut content, &mut file)?;
+        file.set_permissions(Permissions::from_mode(mode))?;
+        // A program cannot be executed while it is open for writing.
+        drop(file);
+        fs::rename(&new, path)
+    })
 }
 
 #[cfg(test)]

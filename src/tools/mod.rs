@@ -4,11 +4,14 @@ mod backup;
 pub mod check;
 mod commands;
 pub mod compare;
+mod data_dirs;
 pub mod digest;
 mod dry_run_disk;
+mod environment;
 pub mod four_letter_word;
 pub mod install;
 mod member;
+mod owner;
 mod processes;
 pub mod purge;
 pub mod recover;
@@ -22,7 +25,7 @@ pub mod status;
 pub mod txn_log;
 mod usage;
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::process::ExitCode;
 
 use crate::cli::err;
@@ -35,13 +38,32 @@ pub use crate::compat::tools::*;
 
 /// Runs `write` on buffered standard output. A closed pipe is not an error.
 fn print(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> ExitCode {
-    let mut out = BufWriter::new(io::stdout());
+    let mut out = stdout();
     match write(&mut out).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             err!("{error}");
             ExitCode::FAILURE
         }
         _ => ExitCode::SUCCESS,
+    }
+}
+
+/// Buffered standard output. A terminal gets it escaped, since clients choose znode names and data.
+fn stdout() -> BufWriter<Box<dyn Write>> {
+    let out = io::stdout();
+    BufWriter::new(if out.is_terminal() { Box::new(Escaping(out)) } else { Box::new(out) })
+}
+
+struct Escaping(io::Stdout);
+
+impl Write for Escaping {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(bytes);
+        self.0.write_all(crate::cli::print::escaped(&text).as_bytes()).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 

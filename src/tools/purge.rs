@@ -2,9 +2,12 @@
 //! COUNT`, which `zkCleanup.sh` runs. Knows no server; one may be running on the directories.
 //! Answers to Java's `PurgeTxnLog`.
 
+use std::error::Error;
 use std::path::Path;
 use std::process::ExitCode;
 
+use super::data_dirs;
+use super::owner::{self, Resolved};
 use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
@@ -84,29 +87,42 @@ fn parse(arguments: &Arguments) -> Result<(Layout, usize), UsageError> {
     Ok((Layout::new(snap_dir, Some(log_dir.into())), count))
 }
 
-fn purge(layout: &Layout, count: usize) -> Result<(), StorageError> {
+fn purge(layout: &Layout, count: usize) -> Result<(), Box<dyn Error>> {
     let (log_dir, snap_dir) = (layout.log_dir(), layout.snap_dir());
     if !RealDisk.is_dir(&log_dir) || !RealDisk.is_dir(&snap_dir) {
         return Ok(());
     }
     layout.check_contents(&RealDisk)?;
-    for file in old_files(&RealDisk, &log_dir, &snap_dir, count)? {
-        out!("{}", announcement(&file));
-        if let Err(error) = remove(&RealDisk, &file) {
-            err!("Failed to remove {}: {error}", file.path.display());
-            if file.is_log {
-                break;
-            }
-        }
-    }
+    let (logs, snapshots) = (Resolved::new(&log_dir)?, Resolved::new(&snap_dir)?);
+    let owner = data_dirs::common_owner([snapshots.owner, logs.owner])?;
+    owner::act_as(owner, || remove_old_files(&logs, &snapshots, count))??;
     let dir = log_dir.display();
-    match disk_space::request_compaction(layout) {
+    match owner::act_as(owner, || disk_space::request_compaction(layout))? {
         Ok(false) => {}
         Ok(true) => err!(
             "Disk still full: {dir}. Restart the server: it will replace all logs and snapshots \
              with one snapshot"
         ),
         Err(error) => err!("Cannot request a compaction of {dir}: {error}"),
+    }
+    Ok(())
+}
+
+fn remove_old_files(
+    logs: &Resolved,
+    snapshots: &Resolved,
+    count: usize,
+) -> Result<(), StorageError> {
+    for file in old_files(&RealDisk, logs.path(), snapshots.path(), count)? {
+        let path = if file.is_log { logs } else { snapshots }.name_of(&file.path);
+        let named = OldFile { path: path.unwrap_or_default(), ..file };
+        out!("{}", announcement(&named));
+        if let Err(error) = remove(&RealDisk, &file) {
+            err!("Failed to remove {}: {error}", named.path.display());
+            if file.is_log {
+                break;
+            }
+        }
     }
     Ok(())
 }

@@ -7,11 +7,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::{fmt, fs, io};
 
+use super::data_dirs::{DataDirError, DataDirs};
 use super::dry_run_disk::DryRunDisk;
-use super::{processes, status};
+use super::{environment, processes, status};
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
-use crate::config::Config;
+use crate::config::{self, Config};
 use crate::quorum::JointVerifier;
 use crate::server::boot::{self, StorageSettings};
 use crate::storage::data_dir::DataDir;
@@ -34,6 +35,7 @@ the data of the other members is permanently lost. Corrupt files are set aside."
 
 pub(super) enum RecoverError {
     Storage(StorageError),
+    DataDir(DataDirError),
     Running,
     NoData(PathBuf),
     CannotLead(i64),
@@ -45,10 +47,17 @@ impl From<StorageError> for RecoverError {
     }
 }
 
+impl From<DataDirError> for RecoverError {
+    fn from(error: DataDirError) -> Self {
+        Self::DataDir(error)
+    }
+}
+
 impl fmt::Display for RecoverError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Storage(error) => error.fmt(f),
+            Self::DataDir(error) => error.fmt(f),
             Self::Running => f.write_str("the server is running. Stop it first"),
             Self::NoData(dir) => write!(
                 f,
@@ -70,7 +79,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
-    let config = boot::read_config(&arguments.jvm_options_and(arguments.exactly(["CONFIG"])?));
+    let config = environment::load(&arguments.jvm_options_and(arguments.exactly(["CONFIG"])?));
+    let config = config.valid().and_then(config::refuse_unsupported);
     Ok(match config.map(|config| recover(&config, arguments.has("dry-run"))) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(error)) => {
@@ -85,13 +95,24 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
 }
 
 fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
-    let storage = boot::storage_settings(config);
+    let dirs = DataDirs::open(config)?;
+    if !dry_run {
+        dirs.hand_over()?;
+    }
+    dirs.as_owner(|storage| recover_in(storage, config, dry_run))?
+}
+
+fn recover_in(
+    storage: &StorageSettings,
+    config: &Config,
+    dry_run: bool,
+) -> Result<(), RecoverError> {
     let (layout, no_data) = (&storage.layout, RecoverError::NoData(config.data_dir.clone()));
     if !storage.disk.is_dir(&layout.snap_dir()) {
         return Err(no_data);
     }
     if !dry_run {
-        lock(&storage, config)?;
+        lock(storage, config)?;
     }
     let data_dir = storage.data_dir(&|| 0);
     let salvage = DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage()?;
@@ -109,10 +130,7 @@ fn recover(config: &Config, dry_run: bool) -> Result<(), RecoverError> {
         return Err(RecoverError::CannotLead(id));
     }
     drop(salvage);
-    boot::accept_loss(&storage, config.distributed)?;
-    if let Err(error) = restore_ownership(layout) {
-        err!("Failed to set the owner of the files in {}: {error}", layout.snap_dir().display());
-    }
+    boot::accept_loss(storage, config.distributed)?;
     out!("Recovered. Start this server.");
     if config.distributed {
         out!("It serves alone until a quorum of members is reachable; they resync automatically.");

@@ -4,9 +4,11 @@
 use std::fs;
 use std::process::ExitCode;
 
+use super::data_dirs::{self, DataDirError, DataDirs};
+use super::environment;
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Subcommand, UsageError};
 use crate::cli::{err, out};
-use crate::config::load;
+use crate::config::Config;
 use crate::server::boot;
 use crate::storage::{Layout, RealDisk, set_aside};
 
@@ -39,31 +41,46 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     Ok(apply(action, &arguments.jvm_options_and(&arguments.operands[1..])))
 }
 
-fn apply(action: fn(&Layout) -> ExitCode, config_arguments: &[String]) -> ExitCode {
-    let layout = match load::config(&load::words(config_arguments)) {
-        Ok(config) => boot::storage_settings(&config).layout,
+type Outcome = Result<ExitCode, DataDirError>;
+
+fn apply(action: fn(&Config) -> Outcome, config_arguments: &[String]) -> ExitCode {
+    let config = match environment::load(config_arguments).valid() {
+        Ok(config) => config,
         Err(error) => {
             err!("{error}");
             return ExitCode::from(INVALID_INVOCATION);
         }
     };
-    for dir in [&layout.data_dir, &layout.data_log_dir] {
+    for dir in [&config.data_dir, &config.data_log_dir] {
         if let Err(error) = fs::read_dir(dir) {
             err!("Cannot list {}: {error}", dir.display());
             return ExitCode::FAILURE;
         }
     }
-    action(&layout)
+    action(&config).unwrap_or_else(|error| {
+        err!("{error}");
+        ExitCode::FAILURE
+    })
 }
 
-fn list(layout: &Layout) -> ExitCode {
-    for (path, bytes) in set_aside::inventory(&RealDisk, layout) {
+fn list(config: &Config) -> Outcome {
+    match data_dirs::check_working_directory(config) {
+        // Next to its configuration, this is a server that has not run yet.
+        Err(DataDirError::Relative(_)) if !config.config_path.contains('/') => {}
+        checked => checked?,
+    }
+    for (path, bytes) in set_aside::inventory(&RealDisk, &boot::storage_settings(config).layout) {
         out!("{bytes}\t{}", path.display());
     }
-    ExitCode::SUCCESS
+    Ok(ExitCode::SUCCESS)
 }
 
-fn remove(layout: &Layout) -> ExitCode {
+fn remove(config: &Config) -> Outcome {
+    let dirs = DataDirs::open(config)?;
+    dirs.as_owner(|storage| remove_in(&dirs, &storage.layout))
+}
+
+fn remove_in(dirs: &DataDirs, layout: &Layout) -> ExitCode {
     let inventory = set_aside::inventory(&RealDisk, layout);
     if set_aside::is_in_progress(&RealDisk, layout) {
         err!("Files are still being set aside. Start the server if it is stopped, then retry");
@@ -72,9 +89,9 @@ fn remove(layout: &Layout) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for (path, bytes) in inventory {
         match if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) } {
-            Ok(()) => out!("Removed {} ({bytes} bytes)", path.display()),
+            Ok(()) => out!("Removed {} ({bytes} bytes)", dirs.name_of(&path).display()),
             Err(error) => {
-                err!("Failed to remove {}: {error}", path.display());
+                err!("Failed to remove {}: {error}", dirs.name_of(&path).display());
                 code = ExitCode::FAILURE;
             }
         }

@@ -3,9 +3,9 @@
 
 use std::process::ExitCode;
 
-use super::print;
+use super::{environment, print};
 use crate::cli::program::{Arguments, Grammar, Subcommand, UsageError};
-use crate::config::{load, table};
+use crate::config::table;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "setting",
@@ -37,6 +37,6 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
         row.ok_or_else(|| UsageError::Other(format!("unknown setting '{key}'")))
     };
     let rows = keys.iter().map(row).collect::<Result<Vec<_>, _>>()?;
-    let (config, _) = load::examine(&load::words(&arguments.jvm_options_and(file)));
+    let config = environment::load(&arguments.jvm_options_and(file)).config;
     Ok(print(|out| rows.iter().try_for_each(|row| writeln!(out, "{}", (row.show)(&config)))))
 }

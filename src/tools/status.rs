@@ -8,10 +8,11 @@ use std::{env, fs, io};
 
 use super::four_letter_word::ask;
 use super::processes::{self, Process};
+use super::{data_dirs, environment};
 use crate::admin::NOT_SERVING;
 use crate::cli::{err, out};
 use crate::client::security::Security;
-use crate::config::{Config, WILDCARD, load, properties};
+use crate::config::{Config, WILDCARD, properties};
 use crate::server::boot;
 use crate::server::logging::one_line;
 use crate::storage::{MemberState, set_aside};
@@ -26,14 +27,17 @@ struct ClientPort {
 
 /// Runs the command with the arguments that follow `status`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let (config, _) = load::examine(&load::words(arguments));
+    let config = environment::load(arguments).config;
+    if let Err(doubt) = data_dirs::check_working_directory(&config) {
+        err!("{}", one_line(doubt.to_string()));
+    }
     let storage = boot::storage_settings(&config);
     for reminder in set_aside::reminders(&*storage.disk, &storage.layout) {
         err!("{reminder}");
     }
     let dynamic = config.dynamic_config_file.as_ref();
     let dynamic = dynamic.and_then(|path| fs::read(path).ok()).unwrap_or_default();
-    let (messages, found) = find_client_port(&config, &properties::latin1(&dynamic));
+    let (messages, found) = find_client_port(&config, &properties::decode(&dynamic));
     messages.iter().for_each(|message| out!("{message}"));
     let Some(ClientPort { host, port, is_tls }) = found else {
         out!("Unable to find either secure or unsecure client port in any configs. Terminating.");

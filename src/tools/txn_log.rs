@@ -8,6 +8,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use super::owner;
 use crate::base::sys;
 use crate::cli::err;
 use crate::cli::program::{Arguments, Grammar, Opt, Subcommand, UsageError};
@@ -78,11 +79,11 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     })
 }
 
-/// Parses `0x1f` or `31`.
+/// Parses `0x1f`, `1f` or `31`.
 fn number(text: &str) -> Option<i64> {
     match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => i64::from_str_radix(digits, 16).ok(),
-        None => text.parse().ok(),
+        None => text.parse().or_else(|_| i64::from_str_radix(text, 16)).ok(),
     }
 }
 
@@ -93,7 +94,7 @@ fn process(options: &Options, path: &Path) -> io::Result<()> {
     if !header.starts_with(&HEADER[..4]) {
         return Err(io::Error::other("invalid magic number: not a transaction log"));
     }
-    let mut out = BufWriter::new(io::stdout());
+    let mut out = super::stdout();
     let (version, database) = (u32::from_be_bytes([header[4], header[5], header[6], header[7]]), {
         let id = header[8..].iter().fold(0, |id, byte| id << 8 | u64::from(*byte));
         id as i64
@@ -156,7 +157,7 @@ fn recover(
     out: &mut impl Write,
 ) -> io::Result<()> {
     let target = with_suffix(path, ".fixed");
-    let mut copy = BufWriter::new(File::create_new(&target)?);
+    let mut copy = BufWriter::new(owner::with_file(&target, |path| File::create_new(path))?);
     copy.write_all(header)?;
     let (mut count, mut fixed) = (0, 0);
     while let Some((mut frame, complete)) = next_record(log)? {
@@ -232,7 +233,7 @@ fn chop(
     if before != Some(last) {
         return Err(io::Error::other(format!("zxid {last:#x} not found")));
     }
-    let mut file = File::create(&target)?;
+    let mut file = owner::with_file(&target, |path| File::create(path))?;
     file.write_all(&copy)?;
     file.sync_all()?;
     writeln!(out, "Chopping at {last:x} new log has {count} records")

@@ -217,7 +217,12 @@ fn worldly(source: &Source) -> Vec<String> {
 
 #[test]
 fn unsafe_code_is_only_in_wrappers_of_c_libraries() {
-    let wrappers = ["src/base/sys.rs", "src/auth/kerberos/libgssapi.rs", "src/tls/libcrypto.rs"];
+    let wrappers = [
+        "src/base/sys.rs",
+        "src/auth/kerberos/libgssapi.rs",
+        "src/tls/libcrypto.rs",
+        "src/tools/owner/account.rs",
+    ];
     let others = sources().iter().filter(|s| !wrappers.contains(&s.path.as_str()));
     let found = complaints(others, |source| {
         let words = source.words().into_iter().filter(|(_, word)| *word == "unsafe");

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::config::properties::latin1;
+use crate::config::properties::{latin1, without_bom};
 
 /// Bounds the recursion of the parser, and of all code that walks the tree.
 const MAX_DEPTH: usize = 32;
@@ -68,7 +68,7 @@ impl fmt::Display for Malformed {
 /// Returns the root element of a document in UTF-8, UTF-16 with a byte order mark, or Latin-1.
 pub(super) fn parse(bytes: &[u8]) -> Result<Element, Malformed> {
     let text = decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
-    let mut parser = Parser { rest: text.trim_start_matches('\u{feff}'), line: 1 };
+    let mut parser = Parser { rest: &text, line: 1 };
     parser.skip_outside_root()?;
     let root = parser.element(1)?;
     parser.skip_outside_root()?;
@@ -79,15 +79,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Element, Malformed> {
 }
 
 fn decode(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes.as_chunks().0.iter().copied().map(unit);
-        String::from_utf16_lossy(&units.collect::<Vec<_>>())
-    };
-    match bytes {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => str::from_utf8(bytes).map_or_else(|_| latin1(bytes), str::to_owned),
-    }
+    let bytes = without_bom(bytes);
+    str::from_utf8(&bytes).map_or_else(|_| latin1(&bytes), str::to_owned)
 }
 
 struct Parser<'a> {

@@ -13,6 +13,7 @@ use std::{env, iter, thread};
 use super::survey::POLL_INTERVAL;
 use crate::base::sys;
 use crate::storage::disk;
+use crate::tools::owner::{self, Owner, Resolved};
 use crate::tools::processes;
 use crate::tools::remote::LocalServer;
 
@@ -51,7 +52,7 @@ pub(super) struct Host {
 
 impl Host {
     /// `None` if the scripts are not installed.
-    pub fn find(local: LocalServer) -> io::Result<Option<Self>> {
+    pub fn find(local: &LocalServer) -> io::Result<Option<Self>> {
         let program = env::current_exe()?;
         let beside = disk::parent(&program);
         let path = env::var_os("PATH").unwrap_or_default();
@@ -60,10 +61,10 @@ impl Host {
         let Some(script) = dirs.find_map(|dir| dir.join(SCRIPT).canonicalize().ok()) else {
             return Ok(None);
         };
-        let config_dir = fs::canonicalize(&local.directory).map_err(about(&local.directory))?;
+        let config_dir = fs::canonicalize(local.directory()).map_err(about(local.directory()))?;
         let service = systemd_service(&script).unwrap_or(Service::Script);
         let lock = File::open(&config_dir).map_err(about(&config_dir))?;
-        Ok(Some(Self { script, service, lock, config_dir, config: local.path }))
+        Ok(Some(Self { script, service, lock, config_dir, config: local.path.clone() }))
     }
 
     /// Excludes other joins. Returns `false` if one still has the lock after `timeout`.
@@ -84,10 +85,10 @@ impl Host {
 
     /// The service's user. Without a service, root defers to the owner of `data_dir`.
     pub fn user(&self, data_dir: &Path) -> io::Result<User> {
-        let key = match (&self.service, fs::metadata(data_dir)) {
+        let key = match (&self.service, Resolved::new(data_dir)?.owner) {
             (Service::Systemd { user, .. }, _) => user.clone(),
-            (Service::Script, Ok(dir)) if is_root() => dir.uid().to_string(),
-            (Service::Script, _) => return User::current(),
+            (Service::Script, Some(owner)) => owner.uid.to_string(),
+            (Service::Script, None) => return User::current(),
         };
         let unknown = || io::Error::other(format!("user {key} does not exist. Create it"));
         let entry = run(Command::new("getent").args(["passwd", &key])).map_err(|_| unknown())?;
@@ -244,6 +245,12 @@ impl User {
         run(self.command("mkdir").args(["-p", "-m", "750"]).arg(dir)).map(drop)
     }
 
+    /// Runs `work` with only this user's permissions.
+    pub fn act(&self, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let is_other = self.uid != owner::effective_uid();
+        owner::act_as(is_other.then_some(Owner { uid: self.uid, gid: self.gid }), work)?
+    }
+
     /// Atomically writes a file that belongs to this user.
     pub fn write(&self, path: &Path, text: &str, mode: u32) -> io::Result<()> {
         write_file(path, text, mode, Some((self.uid, self.gid)))
@@ -270,7 +277,7 @@ fn write_file(path: &Path, text: &str, mode: u32, owner: Option<(u32, u32)>) -> 
 }
 
 fn is_root() -> bool {
-    fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
+    owner::effective_uid() == 0
 }
 
 /// The standard output of a command that has succeeded.

@@ -15,6 +15,7 @@ use super::template::Template;
 use super::{change, ids, reconfig};
 use crate::admin::{self, Json};
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
+use crate::config::properties;
 use crate::config::{Address, Config, PeerAddress, PeerRole, QuorumConfig, ServerSpec, TlsFamily};
 use crate::tools::remote::{self, DRY_RUN, Error, Kind, Progress, Remote, Report, Result};
 use crate::tools::remote::{LocalServer, Session, printable, progress};
@@ -39,6 +40,7 @@ write permission on /zookeeper/config, and one IronKeeper AdminServer.",
         ),
         Opt::value("", "id", "ID", "server id (default: one that has never been used)"),
         Opt::value("", "group", "GROUP", "a voter's group, if the ensemble has groups"),
+        Opt::value("", "settings", "FILE", "read KEY=VALUE lines, such as secrets, from a file"),
         DRY_RUN,
     ],
     run: |arguments| remote::run(arguments, join),
@@ -75,6 +77,9 @@ impl Request {
             Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.trim().to_owned())),
             _ => Err(UsageError::UnexpectedOperand(operand.clone())),
         };
+        let file = arguments.value("settings").as_deref().map(read_settings).transpose()?;
+        let overrides =
+            file.into_iter().flatten().map(Ok).chain(arguments.operands.iter().map(setting));
         let (host, ports) =
             arguments.value("address").as_deref().map(parse_address).transpose()?.unzip();
         Ok(Self {
@@ -87,14 +92,19 @@ impl Request {
                 PeerRole::Participant
             },
             group: number("group")?,
-            overrides: arguments
-                .operands
-                .iter()
-                .map(setting)
-                .collect::<std::result::Result<_, _>>()?,
+            overrides: overrides.collect::<std::result::Result<_, _>>()?,
             is_dry_run: arguments.has(DRY_RUN.long),
         })
     }
+}
+
+/// Reads a file with the syntax of `zoo.cfg`.
+fn read_settings(path: &str) -> std::result::Result<Vec<(String, String)>, UsageError> {
+    let invalid = |reason: String| UsageError::invalid("--settings", path, reason);
+    let bytes = std::fs::read(path).map_err(|e| invalid(e.to_string()))?;
+    let entries =
+        properties::parse(&properties::decode(&bytes)).map_err(|e| invalid(e.to_string()))?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned())).collect())
 }
 
 fn parse_address(text: &str) -> std::result::Result<(String, Option<(u16, u16)>), UsageError> {
@@ -128,7 +138,7 @@ fn join(arguments: &Arguments) -> Result<Report> {
     let request = &Request::parse(arguments)?;
     // --config only says how to reach the ensemble.
     let local = LocalServer::at(None)?.ok_or(HostRefusal::NotInstalled)?;
-    let host = Host::find(local).map_err(Error::refused)?.ok_or(HostRefusal::NotInstalled)?;
+    let host = Host::find(&local).map_err(Error::refused)?.ok_or(HostRefusal::NotInstalled)?;
     let remote = &Remote::new(arguments)?;
     if !host.lock(remote.timeout()).map_err(Error::refused)? {
         return Err(HostRefusal::JoinInProgress.into());
@@ -142,7 +152,7 @@ fn join(arguments: &Arguments) -> Result<Report> {
     template.adopt_client_ports(model);
     template.move_to_host(&model.addresses[0].host, &peer.host);
     template.apply(&request.overrides)?;
-    let installed = Installed::examine(&host, &survey.membership);
+    let installed = Installed::examine(&local, &survey.membership);
     let join = Join { request, remote, survey, session, host, installed };
     match survey.membership.servers.values().find(|it| it.addresses.contains(&peer)) {
         Some(server) => join.as_listed_member(server, &template),
@@ -362,6 +372,18 @@ fn own_address(request: &Request, model: &PeerAddress) -> Result<PeerAddress> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_from_a_file_precede_the_operands() {
+        let file = std::env::temp_dir().join(format!("ironkeeper-join-{}", std::process::id()));
+        let words =
+            ["--server", "a", "--settings", file.to_str().unwrap(), "b=2"].map(String::from);
+        let parse = || Request::parse(&SUBCOMMAND.parse(&words)?).map(|it| it.overrides);
+        std::fs::write(&file, "\u{feff}# note\r\na = x=y \r\n").unwrap();
+        assert_eq!(parse(), Ok(vec![("a".into(), "x=y".into()), ("b".into(), "2".into())]));
+        std::fs::remove_file(&file).unwrap();
+        assert!(parse().is_err());
+    }
 
     #[test]
     fn an_address_is_a_host_with_both_ports_or_none() {

@@ -8,13 +8,13 @@ use super::host::{Host, User, about};
 use super::refusal::HostRefusal;
 use super::template::Template;
 use crate::config::launch::CommandLine;
-use crate::config::{self, Address, Config, ConfigError, QuorumConfig, load};
-use crate::peer::security::PeerSecurity;
+use crate::config::{self, Config, ConfigError, QuorumConfig, load};
 use crate::server::boot;
+use crate::server::preflight::{self, AddressWarning, election_addresses};
 use crate::storage::{epoch, layout};
-use crate::tools::remote::{Error, Result};
-use crate::tools::{check, processes};
-use crate::transport::{dns, listener};
+use crate::tools::remote::{Error, LocalServer, Result};
+use crate::tools::{check, data_dirs, owner, processes};
+use crate::transport::listener;
 
 /// In `dataDir` while a join is unfinished. It lists the ensemble's election addresses, and so
 /// shows that the data is only a copy of theirs.
@@ -28,15 +28,14 @@ pub(super) struct Installed {
 }
 
 impl Installed {
-    pub fn examine(host: &Host, membership: &QuorumConfig) -> Self {
-        let rest = vec![host.config.display().to_string()];
-        let (config, _) = load::examine(&CommandLine { rest, ..CommandLine::default() });
+    pub fn examine(local: &LocalServer, membership: &QuorumConfig) -> Self {
+        let (config, _) = local.examine();
         let marked = fs::read_to_string(config.data_dir.join(MARKER)).unwrap_or_default();
         let is_same =
             election_addresses(membership).any(|it| marked.lines().any(|line| line == it));
         // Until the join has selected its file, another server may write to the same directory.
         let is_joining =
-            is_same && config.distributed && host.config == config.data_dir.join("zoo.cfg");
+            is_same && config.distributed && local.path == config.data_dir.join("zoo.cfg");
         Self { config, is_joining }
     }
 
@@ -47,7 +46,7 @@ impl Installed {
 
 pub(super) fn finish(config: &Config) -> Result<()> {
     let marker = config.data_dir.join(MARKER);
-    match fs::remove_file(&marker) {
+    match owner::with_file(&marker, |path| fs::remove_file(path)) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             Err(Error::failed(about(&marker)(error)))
         }
@@ -75,6 +74,10 @@ impl Provision {
                 &"a data directory is relative. Give dataDir=PATH or dataLogDir=PATH",
             )
             .into());
+        }
+        // `java.env` names `dataDir`, and is edited line by line.
+        if data_dir.to_string_lossy().contains(char::is_control) {
+            return Err(invalid(&"dataDir contains a control character. Give dataDir=PATH").into());
         }
         if host.config_dir.to_string_lossy().contains(char::is_whitespace) {
             return Err(invalid(&"SERVER_JVMFLAGS cannot name a path with a space").into());
@@ -114,6 +117,7 @@ impl Provision {
 
     /// Refuses if the new server, or the one that it replaces, has data.
     pub fn check_data(&self, installed: &Installed) -> Result<()> {
+        data_dirs::check_working_directory(&installed.config).map_err(Error::refused)?;
         let old = directories(&installed.config);
         let mut dirs = [directories(&self.config), old.clone()].concat();
         dirs.retain(|dir| !(installed.is_joining && old.contains(dir)));
@@ -121,8 +125,11 @@ impl Provision {
     }
 
     pub fn check_ports(&self, host: &Host) -> Result<()> {
-        if let Some(own) = isolated_address(&self.config) {
-            return Err(HostRefusal::LoopbackAddress(own.host).into());
+        // Such a server could sync and become a voter, but nobody could follow it as the leader.
+        for warning in preflight::address_warnings(&self.config) {
+            if let AddressWarning::Loopback { host, .. } = warning {
+                return Err(HostRefusal::LoopbackAddress(host).into());
+            }
         }
         let replaced = processes::started_with(&host.config);
         for (setting, address, _) in check::ports(&self.config) {
@@ -148,18 +155,24 @@ impl Provision {
         for dir in [&config.data_dir, &config.data_log_dir, &layout.snap_dir(), &layout.log_dir()] {
             user.create_dir(dir)?;
         }
-        user.write(&config.data_dir.join(MARKER), &self.marker_text, 0o644)?;
-        let id = config.server_id.unwrap_or_default();
-        user.write(&config.data_dir.join("myid"), &format!("{id}\n"), 0o644)?;
         // The server rewrites zoo.cfg with the default mode, so secrets are kept out of it.
         let options = host.config_dir.join("jvm.options");
         if !installed.is_joining {
             // A link also keeps the owner and mode. It fails if there is no file, or has a backup.
-            let _ = fs::hard_link(self.config_path(), config.data_dir.join("zoo.cfg.before-join"));
             let _ = fs::hard_link(&options, options.with_extension("options.before-join"));
         }
         user.write(&options, &self.options_text, 0o600)?;
-        user.write(self.config_path(), &self.config_text, 0o644)?;
+        user.act(|| {
+            user.write(&config.data_dir.join(MARKER), &self.marker_text, 0o644)?;
+            let id = config.server_id.unwrap_or_default();
+            user.write(&config.data_dir.join("myid"), &format!("{id}\n"), 0o644)?;
+            // The user may not link a file of root, but can copy it.
+            let backup = config.data_dir.join("zoo.cfg.before-join");
+            if !installed.is_joining && !backup.exists() {
+                let _ = fs::copy(self.config_path(), backup);
+            }
+            user.write(self.config_path(), &self.config_text, 0o644)
+        })?;
         host.select_config(self.config_path(), &options)
     }
 }
@@ -184,29 +197,8 @@ fn load_config(
     let words =
         CommandLine { defines, rest: vec![path.display().to_string()], ..CommandLine::default() };
     let config = load::config_read_by(&words, &read).and_then(config::refuse_unsupported)?;
-    boot::client_tls(&config)?;
-    boot::https(&config)?;
-    boot::auth_registry(&config).map_err(ConfigError::other)?;
-    PeerSecurity::new(&config).map_err(ConfigError::other)?;
+    preflight::run(&config).map_err(|errors| ConfigError::other(&errors[0]))?;
     Ok(config)
-}
-
-/// The server's own address, if it would listen on loopback while other members are on other hosts.
-/// It could still sync and become a voter, but no server could follow it once it is elected.
-fn isolated_address(config: &Config) -> Option<Address> {
-    let is_loopback = |it: &Address| Some(dns::resolve(it).ok()?.first()?.ip().is_loopback());
-    let servers = &config.quorum.servers;
-    let own = servers.get(&config.server_id?)?.addresses[0].election();
-    let mut all = servers.values().map(|server| server.addresses[0].election());
-    let is_isolated = !config.quorum_listen_on_all_ips
-        && is_loopback(&own)?
-        && all.any(|it| is_loopback(&it) == Some(false));
-    is_isolated.then_some(own)
-}
-
-fn election_addresses(membership: &QuorumConfig) -> impl Iterator<Item = String> {
-    let addresses = membership.servers.values().flat_map(|server| &server.addresses);
-    addresses.map(|address| address.election().to_string())
 }
 
 fn directories(config: &Config) -> Vec<PathBuf> {
@@ -233,25 +225,4 @@ fn find_data(dirs: Vec<PathBuf>) -> Result<Option<PathBuf>> {
         }
     }
     Ok(None)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_loopback_address_suffices_only_if_all_members_have_one() {
-        let is_isolated = |own: &str, other: &str, quorum_listen_on_all_ips| {
-            let lines = format!("server.1={other}:1:2\nserver.4={own}:3:4");
-            let quorum = QuorumConfig::parse(&lines, false).unwrap();
-            let server_id = Some(4);
-            let config =
-                Config { quorum, server_id, quorum_listen_on_all_ips, ..Config::defaults() };
-            isolated_address(&config).is_some()
-        };
-        assert!(is_isolated("127.0.1.1", "192.0.2.1", false));
-        assert!(!is_isolated("127.0.1.1", "192.0.2.1", true));
-        assert!(!is_isolated("127.0.1.1", "127.0.0.1", false));
-        assert!(!is_isolated("192.0.2.4", "192.0.2.1", false));
-    }
 }

@@ -140,7 +140,7 @@ fn client_properties(arguments: &Arguments, defaults: &[(String, String)]) -> Re
     if let Some(file) = arguments.value("client-configuration") {
         let invalid = |error: String| Error::usage(format!("cannot read {file}: {error}"));
         let bytes = fs::read(&file).map_err(|error| invalid(error.to_string()))?;
-        let text = properties::latin1(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes));
+        let text = properties::decode(&bytes);
         let entries = properties::parse(&text).map_err(|error| invalid(error.to_string()))?;
         all.extend(entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned())));
     }

@@ -1,0 +1,219 @@
+//! The checks of a start. The server, `ironkeeper check` and `ironkeeper member join` all run
+//! these, so they agree on what starts and on what deserves a warning.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fmt, fs, thread};
+
+use super::boot;
+use crate::auth::{AuthSchemes, EnforceAuth};
+use crate::config::{Address, Config, ConfigError, QuorumConfig};
+use crate::peer::security::PeerSecurity;
+use crate::storage::Layout;
+use crate::transport::dns;
+use crate::tree::{CONFIG_NODE, DataTree};
+use crate::{admin, tls};
+
+/// Why a server with a well-formed configuration does not start.
+#[derive(Debug)]
+pub(crate) enum StartError {
+    Config(ConfigError),
+    NotAMember(String),
+    Authentication(String),
+}
+
+impl fmt::Display for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Config(error) => error.fmt(f),
+            Self::NotAMember(reason) | Self::Authentication(reason) => f.write_str(reason),
+        }
+    }
+}
+
+impl std::error::Error for StartError {}
+
+/// The keys, certificates and authentication of all ports.
+pub(crate) struct Security {
+    pub(super) clients: ClientSecurity,
+    pub(super) https: Option<tls::Server>,
+    pub(super) peers: PeerSecurity,
+}
+
+pub(super) struct ClientSecurity {
+    pub tls: Option<Arc<tls::Server>>,
+    pub auth: AuthSchemes,
+    pub enforce: Option<EnforceAuth>,
+}
+
+/// Runs every check that needs neither the data nor a port. A failure has at least one error.
+pub(crate) fn run(config: &Config) -> Result<Security, Vec<StartError>> {
+    warn_if_root(&boot::storage_settings(config).layout);
+    let mut errors = Vec::new();
+    let mut invalid = |error| errors.push(StartError::Config(error));
+    let tls = boot::client_tls(config).map_err(&mut invalid);
+    let https = boot::https(config).map_err(&mut invalid);
+    let peers = PeerSecurity::new(config).map_err(&mut invalid);
+    errors.extend(admin::metrics_https(config).err().map(StartError::Config));
+    errors.extend(boot::check_own_id(config).err().map(StartError::NotAMember));
+    let auth = authentication(config).map_err(|e| errors.push(StartError::Authentication(e)));
+    match (tls, https, peers, auth) {
+        (Ok(tls), Ok(https), Ok(peers), Ok((auth, enforce))) if errors.is_empty() => {
+            Ok(Security { clients: ClientSecurity { tls, auth, enforce }, https, peers })
+        }
+        _ => Err(errors),
+    }
+}
+
+fn authentication(config: &Config) -> Result<(AuthSchemes, Option<EnforceAuth>), String> {
+    let auth = boot::auth_registry(config)?;
+    let enforce = EnforceAuth::new(
+        config.session_require_client_sasl_auth,
+        config.enforce_auth_enabled,
+        config.enforce_auth_schemes.as_deref(),
+        &auth,
+    )?;
+    Ok((auth, enforce))
+}
+
+fn warn_if_root(layout: &Layout) {
+    let owner = |path: &Path| fs::metadata(path).map(|file| file.uid()).ok();
+    let mut dirs = [layout.snap_dir(), layout.log_dir(), layout.data_dir.clone()].into_iter();
+    if owner(Path::new("/proc/self")) == Some(0)
+        && let Some((user, dir)) = dirs.find_map(|it| Some((owner(&it).filter(|id| *id != 0)?, it)))
+    {
+        log::warn!(
+            "Running as root: {} is owned by UID {user}, and root bypasses permission checks. Run \
+             the server and 'zkServer.sh check' as that user",
+            dir.display()
+        );
+    }
+}
+
+/// Compares the membership stored in the data with the configured one.
+pub(crate) fn warn_of_foreign_data(config: &Config, tree: &DataTree) {
+    let text = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data()).unwrap_or_default();
+    let stored = QuorumConfig::parse(&String::from_utf8_lossy(text), true).unwrap_or_default();
+    let stored: Vec<String> = election_addresses(&stored).collect();
+    if !stored.is_empty() && !election_addresses(&config.quorum).any(|it| stored.contains(&it)) {
+        log::warn!(
+            "Membership mismatch: the data in {} is from an ensemble of {}, but none of these \
+             servers is configured. Unless their addresses have changed, correct dataDir",
+            config.data_dir.display(),
+            stored.join(", ")
+        );
+    }
+}
+
+pub(crate) fn election_addresses(members: &QuorumConfig) -> impl Iterator<Item = String> {
+    let addresses = members.servers.values().flat_map(|server| &server.addresses);
+    addresses.map(|address| address.election().to_string())
+}
+
+/// A problem with how the members' hostnames resolve on this host.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum AddressWarning {
+    Duplicate([(i64, Address); 2], Address),
+    /// The server listens on loopback, while other members are on other hosts.
+    Loopback {
+        id: i64,
+        host: String,
+        ip: IpAddr,
+    },
+    Unresolved {
+        id: i64,
+        host: String,
+    },
+}
+
+impl fmt::Display for AddressWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Duplicate([(one, first), (other, second)], address) => write!(
+                f,
+                "Duplicate member address: server.{one} ({first}) and server.{other} ({second}) \
+                 both resolve to {address}, so only one of them is reachable. Correct the server \
+                 lines or DNS"
+            ),
+            Self::Loopback { id, host, ip } => write!(
+                f,
+                "Own hostname resolves to a loopback address: {host} (server.{id}) is {ip}, which \
+                 other hosts cannot reach. Correct /etc/hosts, or set quorumListenOnAllIPs=true"
+            ),
+            Self::Unresolved { id, host } => write!(
+                f,
+                "Unable to resolve hostname {host} (server.{id}). Correct it, or add it to DNS or \
+                 /etc/hosts"
+            ),
+        }
+    }
+}
+
+/// Blocks for as long as the slowest lookup.
+pub(crate) fn address_warnings(config: &Config) -> Vec<AddressWarning> {
+    let mut lookups = Vec::new();
+    for server in config.quorum.servers.values() {
+        for peer in &server.addresses {
+            let address = peer.election();
+            let lookup = move || Some(dns::resolve(&address).ok()?.first()?.ip());
+            lookups.extend(thread::Builder::new().spawn(lookup).map(|it| (server.id, peer, it)));
+        }
+    }
+    let (mut warnings, mut taken) = (Vec::new(), BTreeMap::new());
+    let (mut loopback, mut has_remote_member) = (None, false);
+    for (id, peer, lookup) in lookups {
+        let host = peer.host.clone();
+        let Ok(Some(ip)) = lookup.join() else {
+            warnings.push(AddressWarning::Unresolved { id, host });
+            continue;
+        };
+        for named in [peer.quorum(), peer.election()] {
+            let earlier = taken.insert((ip, named.port), (id, named.clone()));
+            if let Some(other) = earlier.filter(|(other, _)| *other != id) {
+                let address = Address::new(&ip.to_string(), named.port);
+                warnings.push(AddressWarning::Duplicate([other, (id, named)], address));
+            }
+        }
+        if Some(id) != config.server_id {
+            has_remote_member |= !ip.is_loopback();
+        } else if ip.is_loopback() {
+            loopback = Some(AddressWarning::Loopback { id, host, ip });
+        }
+    }
+    warnings.extend(loopback.filter(|_| has_remote_member && !config.quorum_listen_on_all_ips));
+    warnings.dedup();
+    warnings
+}
+
+/// Logs in the background, so that DNS does not delay the start.
+pub(super) fn log_address_warnings(config: Arc<Config>) {
+    // Connecting to a member reports an unknown name, for as long as it stays unknown.
+    let is_news = |it: &AddressWarning| !matches!(it, AddressWarning::Unresolved { .. });
+    let _ = thread::Builder::new().name("resolve".into()).spawn(move || {
+        address_warnings(&config).into_iter().filter(is_news).for_each(|it| log::warn!("{it}"));
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loopback_address_suffices_only_if_all_members_have_one() {
+        let is_isolated = |own: &str, other: &str, quorum_listen_on_all_ips| {
+            let lines = format!("server.1={other}:1:2\nserver.4={own}:3:4");
+            let quorum = QuorumConfig::parse(&lines, false).unwrap();
+            let server_id = Some(4);
+            let config =
+                Config { quorum, server_id, quorum_listen_on_all_ips, ..Config::defaults() };
+            matches!(address_warnings(&config)[..], [AddressWarning::Loopback { id: 4, .. }])
+        };
+        assert!(is_isolated("127.0.1.1", "192.0.2.1", false));
+        assert!(!is_isolated("127.0.1.1", "192.0.2.1", true));
+        assert!(!is_isolated("127.0.1.1", "127.0.0.1", false));
+        assert!(!is_isolated("192.0.2.4", "192.0.2.1", false));
+    }
+}

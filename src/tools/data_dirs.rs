@@ -1,0 +1,158 @@
+//! How a command gets at a server's `dataDir` and `dataLogDir`: it makes sure that they are the
+//! server's, and works in them as their owner.
+
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{self, Path, PathBuf};
+use std::{fmt, fs, io};
+
+use super::owner::{self, Owner, Resolved};
+use crate::config::Config;
+use crate::server::boot::{self, StorageSettings};
+use crate::storage::Layout;
+use crate::storage::layout::VERSION_DIR;
+
+#[derive(Debug)]
+pub(super) enum DataDirError {
+    Relative(PathBuf),
+    Ambiguous { here: PathBuf, other: PathBuf },
+    Unconfirmed { dir: PathBuf, uid: u32 },
+    TwoOwners(u32, u32),
+    Io(io::Error),
+}
+
+impl From<io::Error> for DataDirError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}
+
+impl fmt::Display for DataDirError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Relative(dir) => write!(
+                f,
+                "Relative data directory: {} holds no server's files when seen from here. Run \
+                 this command in the server's working directory, or configure an absolute path",
+                dir.display()
+            ),
+            Self::Ambiguous { here, other } => write!(
+                f,
+                "Relative data directory: the server may use {} or {}. Run this command in the \
+                 server's working directory, or configure an absolute path",
+                here.display(),
+                other.display()
+            ),
+            Self::Unconfirmed { dir, uid } => write!(
+                f,
+                "Not a data directory: {} is named in a configuration that UID {uid} can change. \
+                 If the path is right, create {VERSION_DIR} in it for the server's user",
+                dir.display()
+            ),
+            Self::TwoOwners(one, other) => write!(
+                f,
+                "dataDir belongs to UID {one}, but dataLogDir to UID {other}. Run this command as \
+                 the server's user"
+            ),
+            Self::Io(error) => write!(f, "Unable to access the data directory: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for DataDirError {}
+
+fn has_server_files(dir: &Path) -> bool {
+    [VERSION_DIR, "myid"].iter().any(|name| dir.join(name).symlink_metadata().is_ok())
+}
+
+fn is_empty(dir: &Path) -> bool {
+    fs::read_dir(dir).is_ok_and(|files| files.flatten().all(|it| it.file_name() == "lost+found"))
+}
+
+/// A relative path depends on the server's working directory, which nothing records. The caller's
+/// is taken for it if it has the files, and the configuration's own installation has no others.
+pub(super) fn check_working_directory(config: &Config) -> Result<(), DataDirError> {
+    let is_relative = |dir: &&PathBuf| dir.is_relative() && !dir.as_os_str().is_empty();
+    let Some(dir) = [&config.data_dir, &config.data_log_dir].into_iter().find(is_relative) else {
+        return Ok(());
+    };
+    if !has_server_files(dir) {
+        return Err(DataDirError::Relative(dir.clone()));
+    }
+    let file = path::absolute(Path::new(".").join(&config.config_path))?;
+    let nearest = file.ancestors().map(|base| base.join(dir)).find(|it| has_server_files(it));
+    match (dir.canonicalize()?, nearest.map(fs::canonicalize).transpose()?) {
+        (here, Some(other)) if here != other => Err(DataDirError::Ambiguous { here, other }),
+        _ => Ok(()),
+    }
+}
+
+/// The one user that owns the snapshots and the logs, unless that is root.
+pub(super) fn common_owner(owners: [Option<Owner>; 2]) -> Result<Option<Owner>, DataDirError> {
+    match owners {
+        [Some(one), Some(other)] if one.uid != other.uid => {
+            Err(DataDirError::TwoOwners(one.uid, other.uid))
+        }
+        [one, other] => Ok(one.or(other)),
+    }
+}
+
+pub(super) struct DataDirs {
+    storage: StorageSettings,
+    /// `dataDir` and `dataLogDir`.
+    dirs: [Resolved; 2],
+    owner: Option<Owner>,
+}
+
+impl DataDirs {
+    pub fn open(config: &Config) -> Result<Self, DataDirError> {
+        check_working_directory(config)?;
+        let storage = boot::storage_settings(config);
+        let layout = &storage.layout;
+        let dirs = [Resolved::new(&layout.data_dir)?, Resolved::new(&layout.data_log_dir)?];
+        // The root of a volume often belongs to root, and only the files to the server's user.
+        let owner = common_owner([
+            Resolved::new(&layout.snap_dir())?.owner.or(dirs[0].owner),
+            Resolved::new(&layout.log_dir())?.owner.or(dirs[1].owner),
+        ])?;
+        let is_unrelated = |dir: &&PathBuf| !has_server_files(dir) && !is_empty(dir);
+        if let Some(Owner { uid, .. }) = Resolved::new(config.config_path.as_ref())?.controller
+            && owner.is_none_or(|owner| owner.uid != uid)
+            && let Some(dir) =
+                [&layout.data_dir, &layout.data_log_dir].into_iter().find(is_unrelated)
+        {
+            return Err(DataDirError::Unconfirmed { dir: dir.clone(), uid });
+        }
+        Ok(Self { storage, dirs, owner })
+    }
+
+    /// Runs `work` as the owner. It must use the settings that it is given.
+    pub fn as_owner<T>(&self, work: impl FnOnce(&StorageSettings) -> T) -> Result<T, DataDirError> {
+        Ok(owner::act_as(self.owner, || {
+            let is_separate = self.storage.layout.data_dir != self.storage.layout.data_log_dir;
+            let log_dir = is_separate.then(|| self.dirs[1].path().to_owned());
+            let layout = Layout::new(self.dirs[0].path(), log_dir);
+            work(&StorageSettings { layout, ..self.storage.clone() })
+        })?)
+    }
+
+    /// Gives the owner a `version-2` that root has created in the owner's directory. It must be
+    /// readable already, since the owner can give that name to any directory next to it.
+    pub fn hand_over(&self) -> Result<(), DataDirError> {
+        let mut options = fs::File::options();
+        options.read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW);
+        for dir in self.dirs.iter().filter(|dir| dir.is_complete) {
+            if let Some(Owner { uid, gid }) = dir.owner
+                && let Ok(files) = options.open(dir.path().join(VERSION_DIR))
+                && files.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o5 == 0o5)
+            {
+                fchown(&files, Some(uid), Some(gid))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The name that the operator knows for a path within [`Self::as_owner`].
+    pub fn name_of(&self, path: &Path) -> PathBuf {
+        self.dirs.iter().find_map(|dir| dir.name_of(path)).unwrap_or_else(|| path.into())
+    }
+}

@@ -1,0 +1,119 @@
+//! Root works in a directory as its owner, so links in it lead only where that user could write
+//! anyway. `bin/zkEnv.sh` does the same for the scripts.
+
+mod account;
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{self, Path, PathBuf};
+
+use account::Account;
+pub(super) use account::effective_uid;
+
+/// Linux's limit for one path.
+const MAX_LINKS: usize = 40;
+
+/// The owner of a file, other than root.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Owner {
+    pub uid: u32,
+    pub gid: u32,
+}
+
+impl Owner {
+    fn of(file: &Metadata) -> Option<Self> {
+        (file.uid() != 0 && is_mapped(file.uid()))
+            .then(|| Self { uid: file.uid(), gid: file.gid() })
+    }
+}
+
+/// In a user namespace, the files of the host's root belong to an ID that nobody can assume.
+fn is_mapped(uid: u32) -> bool {
+    let contains = |line: &str| {
+        let numbers: Vec<u32> = line.split_whitespace().flat_map(str::parse).collect();
+        matches!(numbers[..], [first, _, count] if uid >= first && uid - first < count)
+    };
+    fs::read_to_string("/proc/self/uid_map").map_or(true, |map| map.lines().any(contains))
+}
+
+/// A path that root has resolved as far as it exists, without following another user's link.
+/// For a caller other than root it is just the path.
+#[derive(Debug, Default)]
+pub(super) struct Resolved {
+    named: PathBuf,
+    /// The same place through `handle`, which no rename of an ancestor can redirect.
+    pinned: PathBuf,
+    handle: Option<File>,
+    /// Whether every component was resolved.
+    pub is_complete: bool,
+    /// The owner of the last component that was resolved.
+    pub owner: Option<Owner>,
+    /// The last owner on the way. This user can change what the path refers to.
+    pub controller: Option<Owner>,
+}
+
+impl Resolved {
+    pub fn new(path: &Path) -> io::Result<Self> {
+        let mut resolved = Self { named: path.into(), ..Self::default() };
+        if effective_uid() != 0 {
+            return Ok(resolved);
+        }
+        let mut rest = path::absolute(Path::new(".").join(path))?;
+        let (mut options, mut links) = (File::options(), 0);
+        options.read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW);
+        while let Some(name) = rest.iter().next() {
+            let (next, mut after) =
+                (resolved.pinned.join(name), PathBuf::from_iter(rest.iter().skip(1)));
+            let Ok(handle) = options.open(&next) else { break };
+            let file = handle.metadata()?;
+            resolved.owner = Owner::of(&file).or(resolved.owner.filter(|_| file.is_symlink()));
+            resolved.controller = resolved.owner.or(resolved.controller);
+            if !file.is_symlink() {
+                let by_handle = format!("/proc/self/fd/{}", handle.as_raw_fd());
+                resolved.pinned = resolved.controller.map_or(next, |_| by_handle.into());
+                resolved.handle = Some(handle);
+            } else if resolved.owner.is_some() || links == MAX_LINKS {
+                break;
+            } else {
+                (after, links) = (fs::read_link(next)?.join(after), links + 1);
+            }
+            rest = after;
+        }
+        resolved.is_complete = rest.as_os_str().is_empty();
+        resolved.pinned.extend(&rest);
+        Ok(resolved)
+    }
+
+    /// The path for the current user. It is pinned if another user could redirect root, or if the
+    /// owner cannot pass an ancestor, as with a container's volume on the host.
+    pub fn path(&self) -> &Path {
+        let is_denied = |error: io::Error| error.kind() == ErrorKind::PermissionDenied;
+        let is_pinned = self.controller.is_some()
+            && (effective_uid() == 0 || fs::metadata(&self.named).is_err_and(is_denied));
+        if is_pinned { &self.pinned } else { &self.named }
+    }
+
+    /// Translates a path below [`Self::path`] back to the name that the operator knows.
+    pub fn name_of(&self, path: &Path) -> Option<PathBuf> {
+        Some(self.named.join(path.strip_prefix(self.path()).ok()?))
+    }
+}
+
+/// Runs `work` as `owner`, or else as the caller.
+pub(super) fn act_as<T>(owner: Option<Owner>, work: impl FnOnce() -> T) -> io::Result<T> {
+    match owner {
+        Some(Owner { uid, gid }) => Account::of(uid, gid).act(work),
+        None => Ok(work()),
+    }
+}
+
+/// Runs `work` as the owner of the directory of `file`. It must use the path that it is given.
+pub(super) fn with_file<T>(
+    file: &Path,
+    work: impl FnOnce(&Path) -> io::Result<T>,
+) -> io::Result<T> {
+    let dir = Resolved::new(crate::storage::disk::parent(file))?;
+    act_as(dir.owner, || work(&dir.path().join(file.file_name().unwrap_or_default())))?
+}

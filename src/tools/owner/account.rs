@@ -1,0 +1,84 @@
+//! The system calls with which root acts as another user.
+#![allow(unsafe_code)]
+
+use std::mem::MaybeUninit;
+use std::{io, ptr};
+
+/// The ID of the unprivileged group.
+const NOGROUP: u32 = 65_534;
+/// Linux's `NGROUPS_MAX`.
+const MAX_GROUPS: i32 = 65_536;
+
+pub fn effective_uid() -> u32 {
+    // SAFETY: the call has no arguments and cannot fail.
+    unsafe { libc::geteuid() }
+}
+
+/// The IDs that decide about access to files.
+#[derive(Debug)]
+pub struct Account {
+    uid: u32,
+    gid: u32,
+    groups: Vec<u32>,
+}
+
+impl Account {
+    /// A user with its groups. One without an account, as in a container, gets `file_gid`, unless
+    /// that is root's group.
+    pub fn of(uid: u32, file_gid: u32) -> Self {
+        let mut entry = MaybeUninit::<libc::passwd>::zeroed();
+        let (mut strings, mut found) = (vec![0; 16 << 10], ptr::null_mut());
+        // SAFETY: all buffers outlive the call and have the stated size. After a success `found`
+        // points to `entry`, whose strings are in `strings`.
+        let entry = unsafe {
+            let (buffer, size) = (strings.as_mut_ptr(), strings.len());
+            libc::getpwuid_r(uid, entry.as_mut_ptr(), buffer, size, &mut found);
+            found.as_ref()
+        };
+        let Some(entry) = entry else {
+            let gid = if file_gid == 0 { NOGROUP } else { file_gid };
+            return Self { uid, gid, groups: Vec::new() };
+        };
+        let (gid, mut count) = (entry.pw_gid, MAX_GROUPS);
+        let mut groups = vec![gid; MAX_GROUPS as usize];
+        // SAFETY: the name is NUL-terminated, and `groups` has `count` elements.
+        unsafe { libc::getgrouplist(entry.pw_name, gid, groups.as_mut_ptr(), &mut count) };
+        groups.truncate(count as usize);
+        Self { uid, gid, groups }
+    }
+
+    fn current() -> io::Result<Self> {
+        let mut groups = vec![0; MAX_GROUPS as usize];
+        // SAFETY: `groups` has the stated number of elements.
+        let (gid, count) =
+            unsafe { (libc::getegid(), libc::getgroups(MAX_GROUPS, groups.as_mut_ptr())) };
+        groups.truncate(checked(count)?);
+        Ok(Self { uid: effective_uid(), gid, groups })
+    }
+
+    /// Runs `work` with only this user's permissions, in all threads. The real user remains root,
+    /// so this user can neither trace nor signal the process. For the same reason, `work` must not
+    /// start a program.
+    pub fn act<T>(&self, work: impl FnOnce() -> T) -> io::Result<T> {
+        let previous = Self::current()?;
+        let result = self.assume().map(|()| work());
+        previous.assume().and(result).map_err(|error| {
+            let text = format!("cannot act as UID {}: {error}. Run this as that user", self.uid);
+            io::Error::new(error.kind(), text)
+        })
+    }
+
+    fn assume(&self) -> io::Result<()> {
+        // SAFETY: the only pointer is to `groups`, which has the stated length.
+        unsafe {
+            checked(libc::seteuid(0))?;
+            checked(libc::setgroups(self.groups.len(), self.groups.as_ptr()))?;
+            checked(libc::setegid(self.gid))?;
+            checked(libc::seteuid(self.uid)).map(drop)
+        }
+    }
+}
+
+fn checked(result: i32) -> io::Result<usize> {
+    usize::try_from(result).map_err(|_| io::Error::last_os_error())
+}
