@@ -359,8 +359,8 @@ settings! {
         "Subject (distinguished name) of the client certificate that bypasses all ACL checks";
     ip_use_x_forwarded_for: bool = false, Property "IPAuthenticationProvider.usexforwardedfor",
         FLAG,
-        "Takes the IP address of an AdminServer client from the X-Forwarded-For header. Enable it \
-         only behind a trusted proxy";
+        "Takes the IP address of an AdminServer client from the last entry of X-Forwarded-For. \
+         Enable it only behind a trusted proxy";
     ensemble_auth_name: Option<String> = None, Property "ensembleAuthName", Maybe,
         "Comma-separated list of the names that the 'ensemble' scheme accepts for this ensemble";
     enforce_auth_enabled: bool = false, Property "enforce.auth.enabled", FLAG,
@@ -672,6 +672,11 @@ pub const FAMILIES: &[(&str, &str)] = &[
         "ssl.quorum.*",
         "Keystore, truststore, protocols and cipher suites for quorum connections and the \
          AdminServer",
+    ),
+    (
+        "java.net.preferIPv4Stack",
+        "System property only. If true, the wildcard address covers only IPv4, and a hostname that \
+         has an IPv4 address is not resolved to IPv6. The default is false",
     ),
 ];
 

@@ -153,7 +153,7 @@ impl fmt::Display for HostRefusal {
             Self::SecretsWithheld(keys) => write!(
                 f,
                 "Secret settings are copied only for a superuser: {}. Authenticate as one, or give \
-                 each as KEY=VALUE; a keystore password also as KEYPath=FILE",
+                 each as KEY=VALUE in a --settings file; a keystore password also as KEYPath=FILE",
                 keys.join(", ")
             ),
             Self::UnreadableFiles(files) => {

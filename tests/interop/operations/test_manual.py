@@ -15,7 +15,7 @@ ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
 PLAIN = (
     """
 cd /var/lib/zookeeper
-sed -i -E '/^(ssl|secure|clientPort|admin.(force|need)|metricsProvider.httpHost)/d' zoo.cfg
+sed -i -E '/^(ssl|secure|clientPort|admin.(force|need)|metricsProvider.(http|ssl))/d' zoo.cfg
 echo clientPort=2181 >> zoo.cfg
 cd
 systemctl restart zookeeper
@@ -224,14 +224,14 @@ def assert_ports_are_closed(members, lab):
     before = first.run(dump)
     assert "world" in before
     assert probes.CREATED not in before
-    assert {port for _, port in endpoints} == {2191, 2281, 2888, 3888, 8080}
+    assert {port for _, port in endpoints} == {2191, 2281, 2888, 3888, 7000, 8080}
     certificate = lab.directory / "client.pem"
     certificate.write_text(first.run("cat client.pem"))
     for endpoint in endpoints:
         assert probes.responses(endpoint) == {}, endpoint
         assert probes.responses(endpoint, probes.tls()) == {}, endpoint
         # A client certificate gives access to the client ports, but not to the quorum ports.
-        is_for_clients = endpoint[1] in (2281, 8080)
+        is_for_clients = endpoint[1] in (2281, 7000, 8080)
         as_client = probes.responses(
             endpoint, probes.tls(certificate), PROTOCOLS[endpoint[1]], writes=False
         )
