@@ -13,9 +13,9 @@ use crate::config::load;
 use crate::storage::disk;
 
 const SCRIPT: &str = concat!(
-    "load() {\n",
+    "{\n",
     include_str!("../../bin/zkEnv.sh"),
-    "}; load >&2; export ZOOCFG ZOO_LOG_DIR; command -p env -0"
+    "} >&2; export ZOOCFG ZOO_LOG_DIR; command -p env -0"
 );
 /// The files of the configuration directory that `zkEnv.sh` sources.
 const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
