@@ -91,7 +91,7 @@ source_code() { # FILE
   if [ ! -f "$1" ]; then
     return
   elif LC_ALL=C grep -qsE $'^\xef\xbb\xbf|\r$' "$1"; then
-    printf '. <(LC_ALL=C sed %q %q)\n' $'1s/^\xef\xbb\xbf//; s/\r$//' "$1"
+    printf '. <(LC_ALL=C sed %q %q)\n' $'1s/^\xef\xbb\xbf//; s/\r$//; s/\r/\\n/g' "$1"
   else
     printf '. %q\n' "$1"
   fi

@@ -131,6 +131,10 @@ impl Draft {
         let origin = Location::Line { file: path.to_owned(), line: entry.line };
         let (key, value) = (entry.key.trim(), entry.value.trim());
         let row = table::all().find(|row| row.name == key);
+        if ['"', '\''].iter().any(|quote| value.starts_with(*quote) && value.ends_with(*quote)) {
+            let text = format!("Quotes are part of the value: {origin}: {key}. Remove them");
+            self.config.notes.push(Note::warning(text));
+        }
         if row.is_some_and(|row| row.place.is_strict()) {
             if value.contains(" #") {
                 self.config.notes.push(Note::warning(format!(
