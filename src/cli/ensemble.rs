@@ -86,7 +86,7 @@ fn reconfig_request(args: &Args) -> Result<ReconfigRequest, Failure> {
     }
     let config_id = match args.value("v") {
         None => -1,
-        Some(text) => i64::from_str_radix(text, 16)
+        Some(text) => i64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16)
             .map_err(|_| Failure::new("-v must be followed by a long (configuration version)"))?,
     };
     if list && steps {

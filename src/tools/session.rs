@@ -76,8 +76,11 @@ fn list(arguments: &Arguments) -> Result<Report> {
 
 fn close(arguments: &Arguments) -> Result<Report> {
     let [text] = arguments.exactly(["ID"])?;
-    let expected = "expected a session id such as 0x1000a2b3c4d0001";
-    let id = parse_session_id(text).ok_or_else(|| UsageError::invalid("ID", text, expected))?;
+    let expected = "expected a session id such as 0x1000a2b3c4d0001, with 0x unless it is decimal";
+    let as_hexadecimal = parse_session_id(&format!("0x{}", text.trim()));
+    let unsigned = text.trim().parse().ok().map(u64::cast_signed);
+    let id = parse_session_id(text.trim()).or(unsigned);
+    let id = id.ok_or_else(|| UsageError::invalid("ID", text, expected))?;
     let is_dry_run = arguments.has(remote::DRY_RUN.long);
     let remote = Remote::new(arguments)?;
     let deadline = Instant::now() + remote.timeout();
@@ -90,6 +93,12 @@ fn close(arguments: &Arguments) -> Result<Report> {
             result => break result?,
         }
     };
+    if let Some(other) = as_hexadecimal.filter(|other| session.is_none() && *other != id)
+        && Inventory::collect(&remote)?.sessions.contains_key(&other)
+    {
+        let reason = format!("digits alone are decimal. Write {other:#x} for that session");
+        return Err(UsageError::invalid("ID", text, reason).into());
+    }
     let text = match &session {
         None => format!("Session {id:#x} does not exist: nothing to do"),
         Some(Session { client, ephemerals, .. }) => format!(

@@ -17,7 +17,8 @@ pub(super) fn translate(
 ) -> Result<Translated, UsageError> {
     let mut line = Translated::default();
     match grammar {
-        Grammar::Getopts | Grammar::Operator => line.options = arguments.to_vec(),
+        Grammar::Getopts => line.options = arguments.to_vec(),
+        Grammar::Operator => line.negative_operands(known, arguments),
         Grammar::Properties => {
             (line.unknown, line.options) =
                 arguments.iter().cloned().partition(|argument| argument.starts_with("-D"));
@@ -29,6 +30,19 @@ pub(super) fn translate(
 }
 
 impl Translated {
+    /// A negative number is no option. Java prints the session IDs of some servers that way.
+    fn negative_operands(&mut self, known: &[Opt], arguments: &[String]) {
+        let mut is_value = false;
+        for argument in arguments {
+            match !is_value && argument.parse().is_ok_and(i64::is_negative) {
+                true => self.operands.push(argument.clone()),
+                false => self.options.push(argument.clone()),
+            }
+            let option = argument.strip_prefix("--").and_then(|name| find(known, name));
+            is_value = !is_value && option.is_some_and(|option| option.takes_value());
+        }
+    }
+
     fn lenient(&mut self, grammar: Grammar, known: &[Opt], arguments: &[String]) {
         let mut rest = arguments.iter();
         while let Some(argument) = rest.next() {

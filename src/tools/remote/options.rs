@@ -1,6 +1,7 @@
 //! Parses the values of the options that all operator commands have. Pure.
 
 use std::fmt;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::cli::program::{Arguments, Opt, UsageError};
@@ -39,7 +40,17 @@ pub(super) fn timeout(arguments: &Arguments) -> Result<Duration, UsageError> {
 }
 
 pub(super) fn servers(arguments: &Arguments) -> Result<Vec<Address>, UsageError> {
-    list(arguments, "server", "expected HOST:PORT, without a chroot", |it| address(it, CLIENT_PORT))
+    list(arguments, "server", "expected HOST:PORT, without a chroot", server)
+}
+
+/// Logs and four-letter words print an address as Java does: `/IP:PORT` or `HOST/IP:PORT`.
+fn server(text: &str) -> Option<Address> {
+    let Some((host, resolved)) = text.split_once('/') else { return address(text, CLIENT_PORT) };
+    let port = resolved.parse::<SocketAddr>().ok()?.port();
+    match host {
+        "" => address(resolved, port),
+        _ => address(&format!("{host}:{port}"), port),
+    }
 }
 
 /// A URL without a scheme has HTTPS if `is_tls`.
@@ -58,7 +69,14 @@ fn list<T>(
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<Vec<T>, UsageError> {
     let Some(text) = arguments.value(option) else { return Ok(Vec::new()) };
-    let invalid = |item| UsageError::invalid(&format!("--{option}"), item, expected);
+    let invalid = |item: &str| {
+        let hosts = [item, item.rsplit_once(':').unwrap_or_default().0];
+        let reason = match hosts.iter().any(|host| host.parse::<Ipv6Addr>().is_ok()) {
+            true => "the end of an IPv6 address could be a port. Use brackets, as in [::1]:2181",
+            false => expected,
+        };
+        UsageError::invalid(&format!("--{option}"), item, reason)
+    };
     text.split(',').map(|item| parse(item.trim()).ok_or_else(|| invalid(item))).collect()
 }
 
@@ -102,6 +120,18 @@ mod tests {
         ] {
             let url = url(text, true).unwrap();
             assert_eq!(format!("{url}{}", url.command_path), expected);
+        }
+    }
+
+    #[test]
+    fn a_server_is_accepted_as_java_prints_it() {
+        for (text, host) in
+            [("/10.0.0.1:5", "10.0.0.1"), ("a/10.0.0.1:5", "a"), ("/[::1]:5", "::1")]
+        {
+            assert_eq!(server(text), Some(Address::new(host, 5)));
+        }
+        for text in ["a:5/chroot", "a/chroot", "a:5/10.0.0.1:5", "/10.0.0.1:0"] {
+            assert_eq!(server(text), None, "{text}");
         }
     }
 

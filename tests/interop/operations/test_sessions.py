@@ -130,6 +130,13 @@ def test_only_the_leader_closes_a_global_session(cluster):
         assert client.exists("/")
 
 
+def test_an_id_is_accepted_in_each_printed_form(cluster):
+    session = 0xFE << 56 | 5
+    for text in (hex(session), session, session - (1 << 64)):
+        done = cluster.run("session", "close", text, "--dry-run")
+        assert f"Session {session:#x} does not exist" in done.stdout
+
+
 @pytest.mark.parametrize("arguments", [[], ["1f"], ["0x"], ["0x1", "0x2"]])
 def test_an_invalid_id_is_a_usage_error(cluster, arguments):
     assert cluster.json("session", "close", *arguments, code=INVALID)["exit_code"] == INVALID
