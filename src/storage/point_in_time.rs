@@ -1,5 +1,5 @@
 //! Reconstructs the tree as of a past zxid or time from snapshots and logs. It only reads, so the
-//! files may belong to a running server. Unlike recovery, it never accepts an incomplete history.
+//! files may belong to a running server. Unlike recovery, it never accepts a broken history.
 
 use std::fmt;
 use std::io;
@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use super::disk::Disk;
 use super::error::StorageError;
 use super::layout::{self, Layout};
-use super::log_reader::{LogCursor, LogFile, RawTxn, files_after, log_files};
+use super::log_reader::{LogCursor, RawTxn, files_after, log_files};
 use super::snap_store::{self, SnapshotFile};
 use super::watermark::Watermark;
-use super::{disk, set_aside, snapshot};
+use super::{disk, recovery, set_aside, snapshot};
 use crate::tree::{DataTree, TreeOptions};
 use crate::wire::{DecodeError, Record, TxnRecord, counter_of, epoch_of, follows, time_of};
 
@@ -26,19 +26,13 @@ pub(crate) enum HistoryError {
         last: i64,
         next: i64,
     },
-    /// The history ends at `last`, but other files show that it reached `known`.
-    Truncated {
+    /// Nothing shows whether `next`, which starts an epoch, came right after `last`.
+    Unproven {
         last: i64,
-        known: i64,
+        next: i64,
     },
     /// The tree differs from the leader's since this zxid.
     DigestMismatch(i64),
-    /// The leaders' clocks went back: transaction `later` is after the requested time, but
-    /// precedes `earlier`, which is not.
-    AmbiguousTime {
-        later: i64,
-        earlier: i64,
-    },
     /// The files do not hold the requested point.
     NotHeld,
 }
@@ -65,15 +59,12 @@ impl fmt::Display for HistoryError {
             Self::Gap { last, next } => {
                 write!(f, "Missing transactions between {last:#x} and {next:#x}")
             }
-            Self::Truncated { last, known } => {
-                write!(f, "Missing transactions: the logs end at {last:#x} instead of {known:#x}")
-            }
-            Self::DigestMismatch(zxid) => write!(f, "Digest mismatch at zxid {zxid:#x}"),
-            Self::AmbiguousTime { later, earlier } => write!(
+            Self::Unproven { last, next } => write!(
                 f,
-                "Ambiguous time: the leader's clock went back across it between zxids {later:#x} \
-                 and {earlier:#x}. Use --to-zxid"
+                "Transactions may be missing between {last:#x} and {next:#x}: the logs have no \
+                 digests there"
             ),
+            Self::DigestMismatch(zxid) => write!(f, "Digest mismatch at zxid {zxid:#x}"),
             Self::NotHeld => f.write_str("The files do not hold the restore point"),
         }
     }
@@ -88,11 +79,15 @@ pub(crate) struct Replay {
     pub time: Option<i64>,
     /// The first digest mismatch since the last match. A fuzzy snapshot explains earlier ones.
     mismatch: Option<i64>,
+    /// The last digest in the log was compared, and has matched.
+    is_confirmed: bool,
+    /// The zxids around each change of epoch that may hide a gap, since the last match.
+    pub unproven: Vec<(i64, i64)>,
 }
 
 impl Replay {
     pub fn new(tree: DataTree) -> Self {
-        Self { tree, time: None, mismatch: None }
+        Self { tree, time: None, mismatch: None, is_confirmed: false, unproven: Vec::new() }
     }
 
     /// Applies the next transaction. Returns whether its digest, if it has one, agrees.
@@ -107,23 +102,31 @@ impl Replay {
         self.time = Some(record.header.time);
         let Some(digest) = record.digest else { return Ok(true) };
         let agrees = self.tree.compare_digest(zxid, &digest);
+        self.is_confirmed =
+            agrees && !self.tree.is_fuzzy() && digest.version == self.tree.zxid_digest().version;
         if !agrees {
             self.mismatch.get_or_insert(zxid);
-        } else if digest.digest == self.tree.digest() && self.mismatch.take().is_some() {
+        } else if self.is_confirmed {
+            self.mismatch = None;
+            self.unproven.clear();
             self.tree.forget_digest_mismatches();
         }
         Ok(agrees)
     }
 
     /// Checks the digests. Returns whether the tree is exactly the state at its zxid, which it is
-    /// not while it holds parts of later transactions from a fuzzy Java snapshot.
+    /// not while it holds parts of later transactions from a fuzzy Java snapshot. Nothing else
+    /// explains a mismatch.
     pub fn verify(&mut self) -> Result<bool> {
         self.tree.end_replay();
-        if self.tree.digest_mismatches() > 0 && self.tree.digest_is_conclusive() {
+        let has_mismatch = self.tree.digest_mismatches() > 0;
+        let is_exact =
+            self.is_confirmed && !has_mismatch || !self.tree.is_fuzzy() && !self.is_ahead();
+        if has_mismatch && is_exact {
             let zxid = self.mismatch.unwrap_or(self.tree.last_zxid());
             return Err(HistoryError::DigestMismatch(zxid));
         }
-        Ok(!self.tree.is_fuzzy() && !self.is_ahead())
+        Ok(is_exact)
     }
 
     fn is_ahead(&self) -> bool {
@@ -153,12 +156,14 @@ pub(crate) struct History {
     snapshots: Vec<SnapshotFile>,
     logs: Vec<(i64, PathBuf)>,
     watermark: Watermark,
+    /// Each log is known to continue the one before it.
+    is_unbroken: bool,
 }
 
 impl History {
-    /// `logs` are in order, each with its first zxid.
+    /// A history that is known to have no gap. `logs` are in order, each with its first zxid.
     pub fn new(snapshot: SnapshotFile, logs: Vec<(i64, PathBuf)>) -> Self {
-        Self { snapshots: vec![snapshot], logs, watermark: Watermark::default() }
+        Self { snapshots: vec![snapshot], logs, watermark: Watermark::default(), is_unbroken: true }
     }
 
     /// The history in two directories, which may be the same.
@@ -172,15 +177,20 @@ impl History {
             false => Ok(Watermark::default()),
         };
         let snapshots = snap_store::snapshots(disk, snap_dir)?;
-        Ok(Self { snapshots, logs: log_files(disk, log_dir)?, watermark: watermark? })
+        Ok(Self {
+            snapshots,
+            logs: log_files(disk, log_dir)?,
+            watermark: watermark?,
+            is_unbroken: false,
+        })
     }
 
-    pub fn has_logs(&self) -> bool {
-        !self.logs.is_empty()
+    pub fn logs(&self) -> &[(i64, PathBuf)] {
+        &self.logs
     }
 
-    pub fn oldest_snapshot(&self) -> Option<i64> {
-        self.snapshots.last().map(|file| file.zxid)
+    pub fn has_snapshots(&self) -> bool {
+        !self.snapshots.is_empty()
     }
 
     /// The last zxid that a file name or the watermark shows to have existed.
@@ -193,24 +203,39 @@ impl History {
         epoch_of(self.logs.last().map_or(0, |(first, _)| *first).max(self.known_zxid()))
     }
 
-    /// The state after the transaction `zxid`, or after the last one. Tries older snapshots if one
-    /// is corrupt, or fuzzy beyond that transaction.
+    /// The state after the transaction `zxid`, or after the last one in the files, which may be
+    /// before [`Self::known_zxid`]. `options` must have digests enabled.
     pub fn state_at(
         &self,
         disk: &dyn Disk,
         zxid: Option<i64>,
         options: TreeOptions,
     ) -> Result<State> {
-        let mut first = None;
-        for file in self.snapshots.iter().filter(|file| zxid.is_none_or(|z| file.zxid <= z)) {
-            match self.replay_from(disk, file, zxid, options) {
-                Ok(state) if state.is_exact => return Ok(state),
-                outcome @ (Ok(_) | Err(HistoryError::Snapshot(..))) => {
-                    _ = first.get_or_insert(outcome);
-                }
-                // An older snapshot would need the same transactions.
-                error => return first.unwrap_or(error),
+        let mut state = self.replay_to(disk, zxid, options)?;
+        for (last, next) in std::mem::take(&mut state.replay.unproven) {
+            match self.prove_adjacent(disk, (last, next), options) {
+                Err(HistoryError::Unproven { .. }) => state.replay.unproven.push((last, next)),
+                proof => proof?,
             }
+        }
+        Ok(state)
+    }
+
+    /// Tries older snapshots if one is corrupt, or fuzzy beyond the target.
+    fn replay_to(&self, disk: &dyn Disk, zxid: Option<i64>, options: TreeOptions) -> Result<State> {
+        let (mut first, mut unreadable) = (None, 0);
+        for file in self.snapshots.iter().filter(|file| zxid.is_none_or(|z| file.zxid <= z)) {
+            let outcome = self.replay_from(disk, file, zxid, options);
+            match &outcome {
+                // The logs do not make up for a snapshot that was skipped.
+                Ok(state) if state.replay.tree.last_zxid() < unreadable => break,
+                Ok(state) if state.is_exact => return outcome,
+                Ok(_) => {}
+                Err(HistoryError::Snapshot(..)) => unreadable = unreadable.max(file.zxid),
+                // An older snapshot would need the same transactions.
+                Err(_) => return first.unwrap_or(outcome),
+            }
+            first.get_or_insert(outcome);
         }
         first.unwrap_or(Err(HistoryError::NotHeld))
     }
@@ -222,14 +247,14 @@ impl History {
         target: Option<i64>,
         options: TreeOptions,
     ) -> Result<State> {
-        let tree = snap_store::load(disk, file, options)
-            .map_err(|error| HistoryError::Snapshot(file.path.clone(), error))?;
-        let mut replay = Replay::new(tree);
+        let mut replay = Replay::new(load(disk, file, options)?);
         let mut cursor = self.cursor_after(file.zxid);
         let mut is_reached = target == Some(file.zxid);
         while !is_reached && cursor.advance(disk)? {
-            let next = cursor.record().zxid;
-            self.check_joins(replay.tree.last_zxid(), next)?;
+            let (last, next) = (replay.tree.last_zxid(), cursor.record().zxid);
+            if !self.is_adjacent(last, next)? {
+                replay.unproven.push((last, next));
+            }
             match target {
                 // The zxid that starts an epoch is no transaction, but precedes one.
                 Some(target) if next - 1 == target => {}
@@ -237,10 +262,6 @@ impl History {
                 _ => _ = replay.apply(cursor.record())?,
             }
             is_reached = target.is_some_and(|target| next >= target);
-        }
-        let (last, known) = (replay.tree.last_zxid(), self.known_zxid());
-        if !is_reached && last < known {
-            return Err(HistoryError::Truncated { last, known });
         }
         if !is_reached && target.is_some() {
             return Err(HistoryError::NotHeld);
@@ -261,77 +282,144 @@ impl History {
         LogCursor::over(logs, Some(zxid))
     }
 
-    /// Zxids show a gap only within an epoch. A snapshot or the watermark shows one at its end.
-    fn check_joins(&self, last: i64, next: i64) -> Result<()> {
-        let is_between =
-            |file: &SnapshotFile| last < file.zxid && file.zxid < next && counter_of(file.zxid) > 0;
-        let has_gap = last + 1 != next
-            && (!follows(last, next)
-                || self.snapshots.iter().any(is_between)
-                || self.watermark.has_gap(last, next) == Some(true));
-        if has_gap { Err(HistoryError::Gap { last, next }) } else { Ok(()) }
+    fn snapshots_between(&self, last: i64, next: i64) -> impl Iterator<Item = &SnapshotFile> {
+        self.snapshots.iter().filter(move |file| last < file.zxid && file.zxid < next)
     }
 
-    /// Where `time` lies in the logs, by the leaders' clocks.
-    pub fn locate(&self, disk: &dyn Disk, time: i64) -> Result<Position> {
-        let mut start = None;
-        for (index, (_, path)) in self.logs.iter().enumerate().rev() {
-            let mut file = LogFile::open(disk, path)?;
-            if file.advance()? && time_of(file.record().bytes) <= Some(time) {
-                start = Some(index);
-                break;
+    /// Whether zxids, file names and the watermark prove that `next` came right after `last`.
+    /// Fails if they prove a gap.
+    fn is_adjacent(&self, last: i64, next: i64) -> Result<bool> {
+        if last.checked_add(1) == Some(next) {
+            return Ok(true);
+        }
+        let has_gap = self.watermark.has_gap(last, next);
+        if !follows(last, next)
+            || has_gap == Some(true)
+            || self.snapshots_between(last, next).any(|file| counter_of(file.zxid) > 0)
+        {
+            return Err(HistoryError::Gap { last, next });
+        }
+        Ok(self.is_unbroken || has_gap.is_some() || last == 0 && recovery::is_first(next))
+    }
+
+    /// Proves that no znode changed between the transactions `last` and `next`.
+    pub fn prove_adjacent(
+        &self,
+        disk: &dyn Disk,
+        (last, next): (i64, i64),
+        options: TreeOptions,
+    ) -> Result<()> {
+        if self.is_adjacent(last, next)? {
+            return Ok(());
+        }
+        let mut replay = self.replay_to(disk, Some(last), options)?.replay;
+        let verdict = |is_same: bool| is_same.then_some(()).ok_or(HistoryError::Gap { last, next });
+        // A new leader's snapshot is better evidence than a digest after `next`, which may
+        // overwrite what the missing transactions wrote.
+        if let Some(file) = self.snapshots_between(last, next).next() {
+            return verdict(load(disk, file, options)?.digest() == replay.tree.digest());
+        }
+        let mut cursor = self.cursor_after(last);
+        replay.is_confirmed = false;
+        while cursor.advance(disk)? && epoch_of(cursor.record().zxid) == epoch_of(next) {
+            if !replay.apply(cursor.record())? || replay.is_confirmed {
+                return verdict(replay.is_confirmed);
             }
         }
-        let Some(start) = start else { return Ok(Position::BeforeFirst) };
-        check_clock(disk, &self.logs[start.saturating_sub(1)..=start], time)?;
-        let (mut cursor, mut last) = (LogCursor::over(&self.logs[start..], None), (0, 0));
-        while cursor.advance(disk)? {
-            let RawTxn { zxid, bytes } = cursor.record();
-            let logged_at = time_of(bytes).unwrap_or_default();
-            if logged_at > time {
-                self.check_joins(last.0, zxid)?;
-                return Ok(Position::At(last.0));
-            }
-            last = (zxid, logged_at);
-        }
-        let (zxid, logged_at) = last;
-        Ok(if logged_at == time { Position::At(zxid) } else { Position::AfterLast })
+        Err(HistoryError::Unproven { last, next })
     }
 
-    /// The zxid and time of the first and last transaction that a snapshot precedes or holds.
-    pub fn logged_range(&self, disk: &dyn Disk) -> Option<[(i64, i64); 2]> {
-        let first = times(disk, self.cursor_after(self.oldest_snapshot()? - 1)).next()?;
-        let last_in = |file| times(disk, LogCursor::over(file, None)).last();
-        Some([first, self.logs.rchunks(1).find_map(last_in)?])
+    /// The last zxid up to `zxid`, and the first one after it, whose states can be verified.
+    pub fn nearest(&self, disk: &dyn Disk, zxid: i64, options: TreeOptions) -> [Option<i64>; 2] {
+        let is_exact =
+            |zxid: &i64| self.state_at(disk, Some(*zxid), options).is_ok_and(|it| it.is_exact);
+        let reached = |file| self.reached_from(disk, file, options).into_iter().flatten();
+        let (newer, older) =
+            self.snapshots.split_at(self.snapshots.partition_point(|file| file.zxid > zxid));
+        let last = |file| reached(file).take_while(|it| *it <= zxid).last().filter(is_exact);
+        let first = |file| reached(file).find(|it| *it > zxid).filter(is_exact);
+        let later = [older.first().and_then(first), newer.iter().rev().find_map(first)];
+        [older.iter().find_map(last), later.into_iter().flatten().min()]
+    }
+
+    /// The zxids that a replay from a snapshot passes without a sign of a wrong state.
+    fn reached_from(
+        &self,
+        disk: &dyn Disk,
+        file: &SnapshotFile,
+        options: TreeOptions,
+    ) -> Option<impl Iterator<Item = i64>> {
+        let mut replay = Replay::new(load(disk, file, options).ok()?);
+        let mut cursor = self.cursor_after(file.zxid);
+        let own = (!replay.tree.is_fuzzy() && !replay.is_ahead()).then_some(file.zxid);
+        let logged = std::iter::from_fn(move || {
+            cursor.advance(disk).ok()?.then_some(())?;
+            let zxid = cursor.record().zxid;
+            self.is_adjacent(replay.tree.last_zxid(), zxid).ok()?;
+            replay.apply(cursor.record()).ok()?;
+            Some((replay.mismatch.is_none() && !replay.tree.is_fuzzy()).then_some(zxid))
+        });
+        Some(own.into_iter().chain(logged.flatten()))
+    }
+
+    /// The time of a transaction, if the logs hold it.
+    pub fn time_at(&self, disk: &dyn Disk, zxid: i64) -> Option<i64> {
+        let log = files_after(&self.logs, zxid.saturating_sub(1)).get(..1)?;
+        stamps(disk, log).find(|it| it.zxid == zxid).map(|it| it.time)
     }
 }
 
-/// The zxid and time of each transaction, up to the first that cannot be read.
-fn times(disk: &dyn Disk, mut cursor: LogCursor) -> impl Iterator<Item = (i64, i64)> {
-    std::iter::from_fn(move || {
-        cursor.advance(disk).ok()?.then_some(())?;
-        Some((cursor.record().zxid, time_of(cursor.record().bytes)?))
-    })
-    .fuse()
+fn load(disk: &dyn Disk, file: &SnapshotFile, options: TreeOptions) -> Result<DataTree> {
+    snap_store::load(disk, file, options)
+        .map_err(|error| HistoryError::Snapshot(file.path.clone(), error))
 }
 
-/// Fails if the transactions in `logs` pass `time` and then return to it.
-fn check_clock(disk: &dyn Disk, logs: &[(i64, PathBuf)], time: i64) -> Result<()> {
-    let mut times = times(disk, LogCursor::over(logs, None));
-    let later = times.find(|(_, logged_at)| *logged_at > time);
-    match later.zip(times.find(|(_, logged_at)| *logged_at <= time)) {
-        Some(((later, _), (earlier, _))) => Err(HistoryError::AmbiguousTime { later, earlier }),
-        None => Ok(()),
-    }
-}
-
-/// A time, relative to the logged transactions.
+/// A transaction, and its leader's clock in ms since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Position {
-    BeforeFirst,
-    /// The zxid of the last transaction up to that time.
-    At(i64),
-    AfterLast,
+pub(crate) struct Stamp {
+    pub zxid: i64,
+    pub time: i64,
+}
+
+/// The transactions of each log, up to the first one that cannot be read.
+fn stamps(disk: &dyn Disk, logs: &[(i64, PathBuf)]) -> impl Iterator<Item = Stamp> {
+    logs.chunks(1).flat_map(move |log| {
+        let mut cursor = LogCursor::over(log, None);
+        std::iter::from_fn(move || {
+            cursor.advance(disk).ok()?.then_some(())?;
+            Some(Stamp { zxid: cursor.record().zxid, time: time_of(cursor.record().bytes)? })
+        })
+    })
+}
+
+/// A time, relative to the readable transactions. Others may be missing between them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// The transaction that precedes `after`, or else the last one.
+    pub before: Option<Stamp>,
+    /// The first transaction with a later time.
+    pub after: Option<Stamp>,
+    /// If a clock went back across the time: the last transaction up to it.
+    pub again: Option<Stamp>,
+}
+
+impl Position {
+    /// Reads all logs, because a clock can go back anywhere in them.
+    pub fn of(disk: &dyn Disk, logs: &[(i64, PathBuf)], time: i64) -> Self {
+        let (mut position, mut highest) = (Self::default(), -1);
+        for stamp in stamps(disk, logs) {
+            match (stamp.time > time, position.after) {
+                // Java can log a transaction twice.
+                _ if stamp.zxid <= highest => continue,
+                (false, None) => position.before = Some(stamp),
+                (true, None) => position.after = Some(stamp),
+                (false, Some(_)) => position.again = Some(stamp),
+                (true, Some(_)) => {}
+            }
+            highest = stamp.zxid;
+        }
+        position
+    }
 }
 
 /// Loads a single snapshot. If its name has no zxid, its trailer must have one.

@@ -23,7 +23,7 @@ fn save(disk: &MemDisk, tree: &DataTree) {
 fn append(log: &mut TxnLog, tree: &mut DataTree, zxids: impl Iterator<Item = i64>) {
     for zxid in zxids {
         let parent_cversion = created(tree) as i32 + 1;
-        let (path, acl) = (format!("/{zxid:x}"), Acl::open_unsafe().into());
+        let (path, acl) = (format!("/é{zxid:x}"), Acl::open_unsafe().into());
         let txn =
             Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion });
         let time = 10 * i64::from(parent_cversion);
@@ -79,34 +79,64 @@ fn every_point_is_read_without_a_change() {
     assert_eq!(disk.files(), files);
 }
 
-#[test]
-fn a_time_is_located_unless_it_is_in_a_gap() {
-    let disk = disk();
-    let locate = |time| history(&disk).locate(&disk, time);
-    assert_eq!(locate(9).unwrap(), Position::BeforeFirst);
-    for (time, zxid) in [(10, FIRST + 1), (29, FIRST + 2), (49, FIRST + 4), (60, SECOND + 2)] {
-        assert_eq!(locate(time).unwrap(), Position::At(zxid));
-    }
-    assert_eq!(locate(61).unwrap(), Position::AfterLast);
-    save(&disk, &tree_at(&disk, Some(FIRST + 4)).unwrap());
-    disk.remove(&dirs().log_dir().join(layout::log_name(FIRST + 3))).unwrap();
-    assert!(matches!(locate(35), Err(HistoryError::Gap { .. })));
+/// The zxids before and after a time, and the one at which it comes again.
+fn locate(disk: &MemDisk, time: i64) -> [Option<i64>; 3] {
+    let Position { before, after, again } = Position::of(disk, history(disk).logs(), time);
+    [before, after, again].map(|stamp| Some(stamp?.zxid))
 }
 
 #[test]
-fn a_time_that_the_clocks_passed_twice_is_refused() {
+fn a_time_is_located_between_two_transactions() {
     let disk = disk();
-    // The next leader's clock is slow: its transactions have the times 50 to 70.
-    let mut tree = tree_at(&disk, Some(FIRST + 4)).unwrap();
+    assert_eq!(locate(&disk, 9), [None, Some(FIRST + 1), None]);
+    assert_eq!(locate(&disk, 10), [Some(FIRST + 1), Some(FIRST + 2), None]);
+    assert_eq!(locate(&disk, 49), [Some(FIRST + 4), Some(SECOND + 1), None]);
+    assert_eq!(locate(&disk, 60), [Some(SECOND + 2), None, None]);
+}
+
+#[test]
+fn a_gap_at_the_end_of_an_epoch_is_found_and_its_neighbours_are_named() {
+    let options = TreeOptions::default();
+    for snapshot in [None, Some(FIRST + 4), Some(SECOND)] {
+        let disk = disk();
+        if let Some(zxid) = snapshot {
+            let mut tree = tree_at(&disk, Some(FIRST + 4)).unwrap();
+            tree.set_last_zxid(zxid);
+            save(&disk, &tree);
+        }
+        let prove = |last| history(&disk).prove_adjacent(&disk, (last, SECOND + 1), options);
+        prove(FIRST + 4).unwrap();
+        disk.remove(&dirs().log_dir().join(layout::log_name(FIRST + 3))).unwrap();
+        assert!(matches!(prove(FIRST + 2), Err(HistoryError::Gap { .. })), "{snapshot:?}");
+        assert_eq!(tree_at(&disk, Some(SECOND)).ok().map(|it| created(&it)), snapshot.and(Some(4)));
+        assert_eq!(history(&disk).nearest(&disk, FIRST + 3, options), [Some(FIRST + 2), snapshot]);
+    }
+}
+
+#[test]
+fn a_change_of_epoch_without_digests_is_not_proven() {
+    let (disk, options, zxid) = (disk(), TreeOptions::default(), epoch_start(3) + 1);
+    let log_options = LogOptions { preallocate: 0, ..LogOptions::default() };
+    let mut log = TxnLog::new(disk.shared(), dirs().log_dir(), log_options, SECOND + 2);
+    let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 70, op: code::ERROR };
+    log.append(zxid, &TxnRecord { header, txn: Txn::Error(-101), digest: None }.to_bytes());
+    log.roll().unwrap();
+    let proof = history(&disk).prove_adjacent(&disk, (SECOND + 2, zxid), options);
+    assert!(matches!(proof, Err(HistoryError::Unproven { .. })));
+    let state = history(&disk).state_at(&disk, None, options).unwrap();
+    assert_eq!(state.replay.unproven, [(SECOND + 2, zxid)]);
+}
+
+#[test]
+fn a_time_that_the_clocks_passed_twice_is_found_twice() {
+    let disk = disk();
+    // The next leader's clock is slow: its transactions have the times 10 to 30.
+    let mut tree = DataTree::new(TreeOptions::default());
     let options = LogOptions { preallocate: 0, ..LogOptions::default() };
     let mut log = TxnLog::new(disk.shared(), dirs().log_dir(), options, SECOND + 2);
     append(&mut log, &mut tree, (1..=3).map(|counter| epoch_start(3) + counter));
-    let locate = |time| history(&disk).locate(&disk, time);
-    assert!(
-        matches!(locate(55), Err(HistoryError::AmbiguousTime { later, .. }) if later == SECOND + 2)
-    );
-    assert_eq!(locate(45).unwrap(), Position::At(FIRST + 4));
-    assert_eq!(locate(65).unwrap(), Position::At(epoch_start(3) + 2));
+    assert_eq!(locate(&disk, 15), [FIRST + 1, FIRST + 2, epoch_start(3) + 1].map(Some));
+    assert_eq!(locate(&disk, 65), [Some(epoch_start(3) + 3), None, None]);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod store;
 mod subtree;
 mod take;
 mod time;
+mod timeline;
 mod whole;
 
 use std::path::PathBuf;
@@ -116,8 +117,9 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
     let policy = Policy {
         keeps_existing: arguments.has("keep-existing"),
         ignores_counters: arguments.has("ignore-counters"),
+        is_dry_run: dry_run,
     };
-    Ok(subtree::run(&Remote::new(arguments)?, &source, &path, policy, dry_run)?)
+    Ok(subtree::run(&Remote::new(arguments)?, &source, &path, policy)?)
 }
 
 fn directory(arguments: &Arguments) -> Result<PathBuf, UsageError> {
@@ -130,16 +132,44 @@ fn directory(arguments: &Arguments) -> Result<PathBuf, UsageError> {
 fn point(arguments: &Arguments) -> Result<Point, UsageError> {
     match (arguments.value("to-time"), arguments.value("to-zxid")) {
         (None, None) => Ok(Point::Latest),
-        (Some(text), None) => time::parse(&text, time::now(), time::local_offset)
+        (Some(text), None) => time::parse(&text, time::now(), time::local_zone)
             .map(Point::Time)
             .map_err(|error| UsageError::invalid("--to-time", &text, error)),
-        // File names have zxids in hexadecimal and JSON has them in decimal, so digits alone
-        // would be ambiguous.
-        (None, Some(text)) => source::parse_zxid(&text).map(Point::Zxid).ok_or_else(|| {
-            UsageError::invalid("--to-zxid", &text, "expected hexadecimal digits after 0x")
-        }),
+        (None, Some(text)) => zxid(&text).map(Point::Zxid),
         (Some(_), Some(_)) => {
             Err(UsageError::Other("--to-time and --to-zxid exclude each other".to_owned()))
         }
+    }
+}
+
+/// File names have zxids in hexadecimal and JSON has them in decimal, both without a prefix.
+fn zxid(text: &str) -> Result<i64, UsageError> {
+    let number = text.trim().to_lowercase();
+    let hexadecimal = source::parse_zxid(&number).or(source::parse_zxid(&format!("0x{number}")));
+    let reason = match (hexadecimal, number.parse().ok().filter(|zxid: &i64| *zxid >= 0)) {
+        (Some(hexadecimal), Some(decimal)) if hexadecimal != decimal => format!(
+            "digits alone are ambiguous. Write {hexadecimal:#x} if they are hexadecimal, as in a \
+             file name, or {decimal:#x} if they are decimal, as in JSON"
+        ),
+        (Some(zxid), _) | (_, Some(zxid)) => return Ok(zxid),
+        (None, None) => "expected a zxid such as 0x100000020".to_owned(),
+    };
+    Err(UsageError::invalid("--to-zxid", text, reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_zxid_is_accepted_if_it_has_one_reading() {
+        for (text, expected) in [("0x0020", 32), ("0X1F ", 31), ("1f", 31), ("7", 7)] {
+            assert_eq!(zxid(text).ok(), Some(expected), "{text}");
+        }
+        for text in ["", "0x", "-1", "0x-1", "0xffffffffffffffff", "log.1"] {
+            assert!(zxid(text).is_err(), "{text}");
+        }
+        let error = zxid("4294967328").unwrap_err().to_string();
+        assert!(error.contains("0x4294967328 if") && error.contains("0x100000020 if"), "{error}");
     }
 }

@@ -5,9 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::manifest::{ManifestError, Range};
+use super::time;
 use crate::storage::StorageError;
-use crate::storage::point_in_time::HistoryError;
-use crate::tools::remote::{self, Kind};
+use crate::storage::point_in_time::{HistoryError, Stamp};
+use crate::tools::remote::{self, Kind, printable};
 
 pub(super) type Result<T> = std::result::Result<T, Error>;
 
@@ -38,7 +39,14 @@ pub(super) enum Error {
     NotHeld(Vec<Range>),
     AmbiguousZxid(Vec<Range>),
     AmbiguousLatest(Vec<Range>),
+    AmbiguousHistory(Vec<Range>),
+    /// The last transaction up to the time, before and after a clock went back.
+    AmbiguousTime(Option<Stamp>, Stamp),
+    UnprovenTime,
     Fuzzy,
+    /// A refusal, with the zxids and times of the nearest states that can be restored.
+    Near(Box<Self>, Vec<(i64, Option<i64>)>),
+    Interrupted,
     NoSuchPath(String, i64),
     CounterLimit {
         path: String,
@@ -52,6 +60,19 @@ impl Error {
     pub fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |error| Self::Io(path, error)
+    }
+
+    /// Adds alternatives to a refusal. An I/O error stays as it is.
+    pub fn near(self, states: impl IntoIterator<Item = (i64, Option<i64>)>) -> Self {
+        match self {
+            Self::Io(..) => self,
+            _ => Self::Near(Box::new(self), states.into_iter().collect()),
+        }
+    }
+
+    pub fn is_disk_full(&self) -> bool {
+        let kinds = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+        matches!(self, Self::Io(_, error) if kinds.contains(&error.kind()))
     }
 
     /// Whether the content of a backup is wrong, as opposed to inaccessible.
@@ -87,68 +108,122 @@ impl From<Error> for remote::Error {
     }
 }
 
+/// A restore point, for a report.
+pub(super) fn describe_state(zxid: i64, time: Option<i64>) -> String {
+    let time = time.map_or(String::new(), |time| format!(" ({})", time::format(time)));
+    format!("zxid {zxid:#x}{time}")
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Self::Remote(error) = self {
+            return error.fmt(f);
+        }
+        // Names of files and znodes come from the source, and must not forge a line.
+        f.write_str(&printable(&self.headline()))?;
+        let states = match self {
+            Self::NotHeld(ranges)
+            | Self::AmbiguousZxid(ranges)
+            | Self::AmbiguousLatest(ranges)
+            | Self::AmbiguousHistory(ranges) => {
+                return write!(f, ". The source holds:\n{}", Range::list(ranges));
+            }
+            Self::AmbiguousTime(first, last) => {
+                &first.iter().chain([last]).map(|it| (it.zxid, Some(it.time))).collect()
+            }
+            Self::Near(_, states) if !states.is_empty() => states,
+            _ => return Ok(()),
+        };
+        f.write_str("\nNearest restore points, for --to-zxid:")?;
+        states.iter().try_for_each(|(zxid, time)| write!(f, "\n  {}", describe_state(*zxid, *time)))
+    }
+}
+
+impl Error {
+    fn headline(&self) -> String {
         const CORRUPT: &str = "Corrupt backup";
+        const UNAVAILABLE: &str = "Restore point not available";
         match self {
-            Self::Remote(error) => error.fmt(f),
-            Self::Io(path, error) => write!(f, "Cannot access {}: {error}", path.display()),
-            Self::Storage(error) => write!(f, "Restore failed: {}", error.finding()),
-            Self::Download(error) => write!(f, "Download failed: {error}. Run the backup again"),
-            Self::Locked(dir) => write!(f, "Another backup is running in {}", dir.display()),
+            Self::Remote(error) => error.to_string(),
+            Self::Near(error, _) => error.headline(),
+            Self::Io(path, error) if self.is_disk_full() => format!(
+                "Cannot write {}: {error}. Free disk space, or lower --keep",
+                path.display()
+            ),
+            Self::Io(path, error) => format!("Cannot access {}: {error}", path.display()),
+            Self::Storage(error) => format!("Restore failed: {}", error.finding()),
+            Self::Download(error) => format!("Download failed: {error}. Run the backup again"),
+            Self::Locked(dir) => format!("Another backup is running in {}", dir.display()),
             Self::IsDataDirectory(dir) => {
-                write!(f, "{} is a data directory. Give the backup its own", dir.display())
+                format!("{} is a data directory. Give the backup its own", dir.display())
             }
             Self::NoManifest(path) | Self::Missing(path) => {
-                write!(f, "{CORRUPT}: {} is missing", path.display())
+                format!("{CORRUPT}: {} is missing", path.display())
             }
-            Self::Manifest(path, error) => write!(f, "{CORRUPT}: {}: {error}", path.display()),
+            Self::Manifest(path, error) => format!("{CORRUPT}: {}: {error}", path.display()),
             Self::Size { path, size, expected } => {
-                write!(f, "{CORRUPT}: {} has {size} bytes instead of {expected}", path.display())
+                format!("{CORRUPT}: {} has {size} bytes instead of {expected}", path.display())
             }
-            Self::Checksum(path) => write!(f, "{CORRUPT}: {}: checksum mismatch", path.display()),
-            Self::History(error @ HistoryError::AmbiguousTime { .. }) => error.fmt(f),
-            Self::History(error) => write!(f, "Verification failed. {error}"),
-            Self::NoSource(path) => write!(f, "No backup or snapshot found in {}", path.display()),
-            Self::NoLogs(dir) => write!(
-                f,
+            Self::Checksum(path) => format!("{CORRUPT}: {}: checksum mismatch", path.display()),
+            Self::NotHeld(_) | Self::History(HistoryError::NotHeld) => UNAVAILABLE.into(),
+            Self::History(error) => format!("Verification failed. {error}"),
+            Self::NoSource(path) => format!("No backup or snapshot found in {}", path.display()),
+            Self::NoLogs(dir) => format!(
                 "No transaction logs found in {}. Pass the server's dataLogDir with --log-dir. To \
                  restore a snapshot alone, name its file",
                 dir.display()
             ),
-            Self::NotHeld(ranges) => {
-                write!(f, "Restore point not available. The source holds:\n{}", Range::list(ranges))
+            Self::AmbiguousZxid(_) => AMBIGUOUS_ZXID.into(),
+            Self::AmbiguousHistory(_) => AMBIGUOUS_HISTORY.into(),
+            Self::AmbiguousLatest(_) => AMBIGUOUS_LATEST.into(),
+            Self::AmbiguousTime(..) => {
+                "Ambiguous time: a leader's clock went back across it".into()
             }
-            Self::AmbiguousZxid(ranges) => write!(
-                f,
-                "Ambiguous zxid: several histories have it. Use --to-time. The source holds:\n{}",
-                Range::list(ranges)
+            Self::UnprovenTime => format!(
+                "{UNAVAILABLE}: that time is next to a gap in the backup, and no transaction shows \
+                 on which side"
             ),
-            Self::AmbiguousLatest(ranges) => write!(
-                f,
-                "Ambiguous restore point: the last backup has a lower zxid than an earlier one, so \
-                 the server may have lost its data. Use --to-zxid or --to-time. The source \
-                 holds:\n{}",
-                Range::list(ranges)
+            Self::Fuzzy => format!(
+                "{UNAVAILABLE}: Java was writing the only snapshot before it, which also holds \
+                 later changes. Choose another point, or name that file to restore it as it is"
             ),
-            Self::Fuzzy => f.write_str(
-                "Restore point not available: Java was writing the only snapshot before it, which \
-                 also holds later changes. Choose a later point",
-            ),
-            Self::NoSuchPath(path, zxid) => write!(
-                f,
+            Self::Interrupted => INTERRUPTED.into(),
+            Self::NoSuchPath(path, zxid) => format!(
                 "No persistent znode {path} existed at zxid {zxid:#x}. Choose another point with \
                  --to-time or --to-zxid"
             ),
-            Self::CounterLimit { path, total, limit } => write!(
-                f,
+            Self::CounterLimit { path, total, limit } => format!(
                 "Sequence counters are too far behind: {total} steps are needed, most of them for \
                  {path}, and the limit is {limit}. Restore a smaller subtree, or pass \
                  --ignore-counters if no client creates sequential znodes there"
             ),
-            Self::Running => f.write_str(
-                "The server is running. Stop it first, or restore a subtree with --path",
-            ),
+            Self::Running => {
+                "The server is running. Stop it first, or restore a subtree with --path".into()
+            }
+        }
+    }
+}
+
+const AMBIGUOUS_ZXID: &str = "Ambiguous zxid: several histories have it. Use --to-time";
+const AMBIGUOUS_HISTORY: &str = "Ambiguous time: several histories have it. Use --to-zxid";
+const AMBIGUOUS_LATEST: &str = "Ambiguous restore point: the last backup has a lower zxid than an \
+    earlier one, so the server may have lost its data. Use --to-zxid or --to-time";
+const INTERRUPTED: &str = "An interrupted restore to another point has set this directory's files \
+    aside. Complete it by omitting --to-time and --to-zxid, or restore from the directory that \
+    'ironkeeper set-aside list' shows";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_from_a_source_forges_no_line() {
+        let name = "/a\nRestored\x1b[2J";
+        let snapshot = HistoryError::Snapshot(name.into(), io::Error::other(name));
+        let counter = Error::CounterLimit { path: name.into(), total: 2, limit: 1 };
+        for error in [snapshot.into(), counter] {
+            let text = error.near([(1, None)]).to_string();
+            assert!(text.lines().count() == 3 && !text.contains('\x1b'), "{text}");
         }
     }
 }

@@ -2,6 +2,7 @@
 //! they hold. The manual describes the format.
 
 use std::fmt::{self, Write as _};
+use std::ops::RangeBounds;
 use std::path::PathBuf;
 
 use super::time;
@@ -106,15 +107,19 @@ impl fmt::Display for ManifestError {
 }
 
 impl Manifest {
+    /// The generations, split at the gaps.
+    pub fn runs(&self) -> impl DoubleEndedIterator<Item = &[Generation]> {
+        self.generations.chunk_by(|_, next| next.is_continuous)
+    }
+
     /// The restore points, oldest first. There is a gap between any two ranges.
     pub fn ranges(&self) -> Vec<Range> {
-        let runs = self.generations.chunk_by(|_, next| next.is_continuous);
-        runs.map(|run| {
+        let range = |run: &[Generation]| {
             let (first, last) = (&run[0], &run[run.len() - 1]);
             let times = Some((first.from, last.until));
             Range { zxids: (first.snapshot.zxid(), last.last_zxid), times }
-        })
-        .collect()
+        };
+        self.runs().map(range).collect()
     }
 
     /// Makes the generations obsolete that end before `time`, except for the newest two. Returns
@@ -122,11 +127,19 @@ impl Manifest {
     pub fn expire(&mut self, time: i64) -> usize {
         let older = &self.generations[..self.generations.len().saturating_sub(2)];
         let count = older.iter().take_while(|generation| generation.until < time).count();
-        for generation in self.generations.drain(..count) {
+        self.discard(..count);
+        count
+    }
+
+    pub fn discard_newest(&mut self) {
+        self.discard(self.generations.len().saturating_sub(1)..);
+    }
+
+    fn discard(&mut self, range: impl RangeBounds<usize>) {
+        for generation in self.generations.drain(range) {
             let names = generation.entries().map(|entry| (generation.number, entry.name.clone()));
             self.obsolete.extend(names);
         }
-        count
     }
 
     pub fn to_text(&self) -> String {
@@ -195,6 +208,16 @@ fn parse_entry(line: &str, zxid_of: fn(&str) -> Option<i64>) -> Option<Entry> {
 /// A name must not lead out of its generation's directory.
 fn is_plain(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.')
+}
+
+#[cfg(feature = "fuzzing")]
+impl crate::base::fuzzing::Parsers {
+    /// Appends the checksum, which a fuzzer cannot guess.
+    pub fn manifest(body: &[u8]) -> bool {
+        let checksum = format!("crc32 {}\n", crc32fast::hash(body));
+        let parsed = Manifest::parse(&[body, checksum.as_bytes()].concat());
+        parsed.map(|manifest| (manifest.to_text(), Range::list(&manifest.ranges()))).is_ok()
+    }
 }
 
 #[cfg(test)]

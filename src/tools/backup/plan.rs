@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::auth::mask_digests;
 use crate::tree::{DataTree, EphemeralKind, NodeId};
-use crate::wire::{Acl, Record, Stat};
+use crate::wire::{Acl, Record, Stat, perms};
 
 /// The default `jute.maxbuffer`, which limits a request.
 const MAX_REQUEST: usize = 0xf_ffff;
@@ -29,6 +30,11 @@ impl Live {
     fn counter(&self) -> u32 {
         self.stat.cversion.wrapping_add(self.stat.num_children) as u32 / 2
     }
+
+    /// See [`Write::CreateMarked`].
+    fn is_marked(&self) -> bool {
+        self.stat.version == 1 && self.stat.mzxid == self.stat.czxid
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +43,9 @@ pub(super) enum Write {
     Create {
         has_data: bool,
     },
+    /// Creates a sequential znode and sets its data in one multi. That marks it as a restored copy,
+    /// since a client does not know the name of such a znode until it exists.
+    CreateMarked,
     SetData {
         version: i32,
     },
@@ -54,6 +63,8 @@ pub(super) enum Exception {
     Ttl,
     Counter,
     Kept,
+    /// The ACL may differ in a password hash, which only a caller with ADMIN permission sees.
+    HiddenAcl,
     /// The path now belongs to an ephemeral znode, or to another one with the same sequence number.
     Conflict,
 }
@@ -78,6 +89,7 @@ impl Tally {
 pub(super) struct Policy {
     pub keeps_existing: bool,
     pub ignores_counters: bool,
+    pub is_dry_run: bool,
 }
 
 /// The writes for the znodes visited so far.
@@ -146,13 +158,32 @@ impl<'a> Plan<'a> {
 
     fn create(&mut self, id: NodeId) {
         let has_data = self.fits_create(id);
-        self.writes.push((id, Write::Create { has_data }));
+        let create =
+            if self.needs_mark(id) { Write::CreateMarked } else { Write::Create { has_data } };
+        self.writes.push((id, create));
         if !has_data {
             self.writes.push((id, Write::SetData { version: 0 }));
         }
         if self.tree.node(id).kind() == EphemeralKind::Ttl {
             self.except(Exception::Ttl, id);
         }
+    }
+
+    /// Marking must neither exceed the request size, nor need a permission that the caller may
+    /// lack although it can create the subtree.
+    fn needs_mark(&self, id: NodeId) -> bool {
+        let node = self.tree.node(id);
+        let acl = self.tree.acl(node.acl_id());
+        let writes = |entry: &Acl| entry.perms & perms::WRITE != 0;
+        let is_open = || acl.iter().any(|entry| entry.id.scheme == "world" && writes(entry));
+        let creators_write = || acl.iter().filter(|it| it.perms & perms::CREATE != 0).all(writes);
+        self.is_sequential(id)
+            && node.data_len() < MAX_REQUEST / 2
+            && (is_open() || self.has_persistent_children(id) && creators_write())
+    }
+
+    fn has_persistent_children(&self, id: NodeId) -> bool {
+        self.tree.child_ids(id).any(|child| self.tree.node(child).kind() != EphemeralKind::Normal)
     }
 
     fn fits_create(&self, id: NodeId) -> bool {
@@ -170,18 +201,52 @@ impl<'a> Plan<'a> {
         live.data.is_none() && live.stat.version == 0 && !self.fits_create(id)
     }
 
+    /// Whether the live znode is the source's, and not another one at its path. Another ensemble
+    /// has the same zxids, so the time counts too.
+    fn is_original(&self, id: NodeId, live: &Live) -> bool {
+        let stat = self.tree.node(id).stat();
+        (live.stat.czxid, live.stat.ctime) == (stat.czxid, stat.ctime)
+    }
+
+    /// Whether an earlier run has created this sequential znode. One that cannot be marked
+    /// qualifies only if there are no children to merge.
+    fn is_restored_copy(&self, id: NodeId, live: &Live) -> bool {
+        let has_same_data = live.data.as_deref() == self.tree.node(id).data();
+        if self.needs_mark(id) {
+            return live.is_marked() && (has_same_data || self.is_ancestor(id));
+        }
+        let acl = self.tree.acl(self.tree.node(id).acl_id());
+        (has_same_data || self.awaits_data(id, live))
+            && mask_digests(&live.acl) == mask_digests(acl)
+            && live.stat.num_children == 0
+            && !self.has_persistent_children(id)
+    }
+
     fn conflicts(&self, id: NodeId, live: &Live) -> bool {
-        let (node, stat) = (self.tree.node(id), &live.stat);
-        let is_same = (stat.czxid, stat.ctime) == (node.stat().czxid, node.stat().ctime);
-        let is_reused = !is_same && self.is_sequential(id) && live.data.as_deref() != node.data();
-        stat.ephemeral_owner != 0
-            || is_reused && !self.is_ancestor(id) && !self.awaits_data(id, live)
+        let is_reused = self.is_sequential(id) && !self.is_original(id, live);
+        live.stat.ephemeral_owner != 0 || is_reused && !self.is_restored_copy(id, live)
+    }
+
+    /// `None` if the ACLs differ at most in the password hashes that the server has masked.
+    fn has_other_acl(&self, id: NodeId, live: &Live) -> Option<bool> {
+        let node = self.tree.node(id);
+        let acl = &self.tree.acl(node.acl_id())[..];
+        if live.acl == acl || live.acl != *mask_digests(acl) {
+            return Some(live.acl != acl);
+        }
+        (self.is_original(id, live) && live.stat.aversion == node.stat().aversion).then_some(false)
     }
 
     fn overwrite(&mut self, id: NodeId, live: &Live) {
-        let node = self.tree.node(id);
-        let has_other_data = live.data.as_deref() != node.data();
-        let has_other_acl = live.acl[..] != self.tree.acl(node.acl_id())[..];
+        let has_other_data = live.data.as_deref() != self.tree.node(id).data();
+        let has_other_acl = match self.has_other_acl(id, live) {
+            None if self.policy.is_dry_run || self.policy.keeps_existing => {
+                self.except(Exception::HiddenAcl, id);
+                false
+            }
+            // Success must mean that the ACL is the source's.
+            differs => differs.unwrap_or(true),
+        };
         if (has_other_data || has_other_acl) && !self.awaits_data(id, live) {
             if self.policy.keeps_existing {
                 return self.except(Exception::Kept, id);

@@ -4,17 +4,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::error::{Error, Result};
+use super::error::{Error, Result, describe_state};
 use super::manifest::{Generation, Range};
 use super::store::Store;
 use super::time::{self, Time};
+use super::timeline;
 use crate::admin::Json;
-use crate::server::boot;
 use crate::storage::layout::VERSION_DIR;
 use crate::storage::point_in_time::{self, History, HistoryError, Position, State};
 use crate::storage::{Disk, RealDisk};
-use crate::tools::remote::progress;
-use crate::tree::{DataTree, Seed, TreeOptions};
+use crate::tools::remote::{printable, progress};
+use crate::tree::{DataTree, TreeOptions};
 use crate::wire::epoch_of;
 
 pub(super) const FUZZY: &str = "Warning: fuzzy snapshot. Java wrote it under load, so it holds \
@@ -42,41 +42,79 @@ pub(super) struct Source {
 pub(super) struct Loaded {
     pub tree: DataTree,
     zxid: i64,
-    /// The time of the last transaction, unless that is in the snapshot.
+    /// The time of the last transaction, or else that at which a backup saved the snapshot.
     time: Option<i64>,
     /// The highest epoch in the source, after the restore point too.
     pub highest_epoch: i64,
+    source: PathBuf,
+    /// How far the server had logged, if the files end before that.
+    logged_zxid: Option<i64>,
 }
 
 impl Loaded {
-    pub fn new(State { replay, is_exact }: State, highest_epoch: i64) -> Self {
+    pub fn new(source: &Source, State { replay, is_exact }: State, highest_epoch: i64) -> Self {
         if !is_exact {
             progress(FUZZY);
         }
-        let (zxid, time) = (replay.tree.last_zxid(), replay.time);
-        Self { tree: replay.tree, zxid, time, highest_epoch: highest_epoch.max(epoch_of(zxid)) }
+        for (last, next) in replay.unproven {
+            progress(format_args!("Warning: {}", HistoryError::Unproven { last, next }));
+        }
+        let (zxid, time, source) = (replay.tree.last_zxid(), replay.time, absolute(&source.path));
+        let highest_epoch = highest_epoch.max(epoch_of(zxid));
+        Self { tree: replay.tree, zxid, time, highest_epoch, source, logged_zxid: None }
     }
 
     /// The restore point, for a report.
     pub fn describe(&self) -> String {
-        let time = self.time.map_or(String::new(), |time| format!(" ({})", time::format(time)));
-        format!("zxid {:#x}{time}", self.zxid)
+        let point = describe_state(self.zxid, self.time);
+        match self.time.is_none().then(|| newest_mtime(&self.tree)).flatten() {
+            Some(time) => format!("{point} (newest mtime: {})", time::format(time)),
+            None => point,
+        }
     }
 
-    pub fn json_fields(&self) -> [(&'static str, Json); 2] {
-        let time = Json::optional(self.time.map(time::format));
-        [("zxid", format!("{:#x}", self.zxid).into()), ("time", time)]
+    /// The lines of a report that say where the tree comes from.
+    pub fn describe_source(&self) -> String {
+        let end = self.logged_zxid.map_or(String::new(), |logged| {
+            format!(
+                "The source is valid up to zxid {:#x}, but its server had reached {logged:#x}. It \
+                 was copied from a running server, or has lost the end of its log.\n",
+                self.zxid
+            )
+        });
+        format!("Source: {}\n{end}", printable(&self.source.to_string_lossy()))
     }
+
+    pub fn json_fields(&self) -> [(&'static str, Json); 4] {
+        let time = self.time.or_else(|| newest_mtime(&self.tree));
+        [
+            ("zxid", format!("{:#x}", self.zxid).into()),
+            ("time", Json::optional(time.map(time::format))),
+            ("source", self.source.display().to_string().into()),
+            ("logged_zxid", Json::optional(self.logged_zxid.map(|zxid| format!("{zxid:#x}")))),
+        ]
+    }
+}
+
+pub(super) fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.into())
+}
+
+/// All that a snapshot shows of its time. Each server stamps `/zookeeper/config` itself.
+fn newest_mtime(tree: &DataTree) -> Option<i64> {
+    let frozen = tree.freeze();
+    let (mut walk, mut newest) = (frozen.walk(), 0);
+    while let Some(node) = walk.next_node() {
+        if !node.path.starts_with(b"/zookeeper/") {
+            newest = newest.max(node.stat.mtime);
+        }
+    }
+    (newest > 0).then_some(newest)
 }
 
 pub(super) fn parse_zxid(text: &str) -> Option<i64> {
     let digits = text.strip_prefix("0x").filter(|it| it.bytes().all(|b| b.is_ascii_hexdigit()))?;
     i64::from_str_radix(digits, 16).ok()
-}
-
-/// For a tree that no server's configuration applies to.
-pub(super) fn tree_options() -> TreeOptions {
-    TreeOptions { seed: Seed(boot::random(), boot::random()), ..TreeOptions::default() }
 }
 
 /// Warns of generations with a missing or truncated file.
@@ -90,7 +128,12 @@ pub(super) fn warn_of_damage(store: &Store) {
 }
 
 impl Source {
+    /// Compares digests even if `options` disable them.
     pub fn load(&self, options: TreeOptions) -> Result<Loaded> {
+        self.read(TreeOptions { digest_enabled: true, ..options })
+    }
+
+    fn read(&self, options: TreeOptions) -> Result<Loaded> {
         progress(format_args!("Reading and verifying {}", self.path.display()));
         let metadata = fs::metadata(&self.path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => Error::NoSource(self.path.clone()),
@@ -107,7 +150,7 @@ impl Source {
         for _ in 1..ATTEMPTS {
             let before = list();
             match self.load_data_directory(options) {
-                Err(Error::History(_)) if list() != before => {}
+                Err(Error::History(_) | Error::Near(..)) if list() != before => {}
                 loaded => return loaded,
             }
         }
@@ -127,101 +170,124 @@ impl Source {
         if ![Point::Latest, Point::Zxid(zxid)].contains(&self.point) {
             return Err(Error::NotHeld(vec![Range { zxids: (zxid, zxid), times: None }]));
         }
-        Ok(Loaded::new(state, 0))
+        Ok(Loaded::new(self, state, 0))
     }
 
     fn load_data_directory(&self, options: TreeOptions) -> Result<Loaded> {
         let (snap_dir, log_dir) = self.directories();
         let history = History::in_directories(&RealDisk, &snap_dir, &log_dir)?;
-        let oldest = history.oldest_snapshot().ok_or_else(|| Error::NoSource(snap_dir.clone()))?;
+        if !history.has_snapshots() {
+            return Err(Error::NoSource(snap_dir));
+        }
+        let has_logs = !history.logs().is_empty();
         // Without the logs of a separate dataLogDir, the result would silently be an older state.
-        if !history.has_logs() && (snap_dir.ends_with(VERSION_DIR) || self.log_dir.is_some()) {
+        if !has_logs && (snap_dir.ends_with(VERSION_DIR) || self.log_dir.is_some()) {
             return Err(Error::NoLogs(log_dir));
         }
-        let not_held = || {
-            let logged = history.logged_range(&RealDisk);
-            let last = logged.map_or(0, |[_, (zxid, _)]| zxid).max(history.known_zxid());
-            let times = logged.map(|[(_, from), (_, until)]| (from, until));
-            Error::NotHeld(vec![Range { zxids: (oldest, last), times }])
+        let refusal = |error: Error, zxid: Option<i64>| {
+            let nearest = history.nearest(&RealDisk, zxid.unwrap_or(i64::MAX), options);
+            error.near(nearest.into_iter().flatten().map(|it| (it, history.time_at(&RealDisk, it))))
         };
         let zxid = match self.point {
             Point::Latest => None,
             Point::Zxid(zxid) => Some(zxid),
-            Point::Time(time) => match history.locate(&RealDisk, time.ms)? {
-                Position::At(zxid) => Some(zxid),
-                Position::BeforeFirst | Position::AfterLast => return Err(not_held()),
+            Point::Time(time) => match Position::of(&RealDisk, history.logs(), time.ms) {
+                Position { before, again: Some(again), .. } => {
+                    return Err(Error::AmbiguousTime(before, again));
+                }
+                Position { before: Some(last), after: None, .. } if last.time == time.ms => {
+                    Some(last.zxid)
+                }
+                Position { before: Some(last), after: Some(next), .. } => {
+                    let proof = history.prove_adjacent(&RealDisk, (last.zxid, next.zxid), options);
+                    proof.map_err(|error| refusal(error.into(), Some(last.zxid)))?;
+                    Some(last.zxid)
+                }
+                Position { before, .. } => {
+                    let zxid = before.map_or(-1, |it| it.zxid);
+                    return Err(refusal(HistoryError::NotHeld.into(), Some(zxid)));
+                }
             },
         };
-        match history.state_at(&RealDisk, zxid, options) {
-            Err(HistoryError::NotHeld) => Err(not_held()),
-            Ok(state) if !state.is_exact && zxid.is_some() => Err(Error::Fuzzy),
-            state => Ok(Loaded::new(state?, history.highest_epoch())),
+        let state = history.state_at(&RealDisk, zxid, options);
+        let state = state.map_err(|error| refusal(error.into(), zxid))?;
+        if !state.is_exact && (has_logs || zxid.is_some()) {
+            return Err(refusal(Error::Fuzzy, zxid));
         }
+        let mut loaded = Loaded::new(self, state, history.highest_epoch());
+        loaded.time = loaded.time.or_else(|| history.time_at(&RealDisk, loaded.zxid));
+        loaded.logged_zxid =
+            Some(history.known_zxid()).filter(|known| zxid.is_none() && *known > loaded.zxid);
+        Ok(loaded)
     }
 
     fn load_backup(&self, store: &Store, options: TreeOptions) -> Result<Loaded> {
-        let generation = self.select(store)?;
-        store.check(generation.number, &generation.snapshot)?;
-        // A corrupt log loses only the restore points from its first transaction on.
-        let check = |(index, log)| Some((index, store.check(generation.number, log).err()?));
-        let damage = generation.logs.iter().enumerate().find_map(check);
-        let intact = damage.as_ref().map_or(generation.logs.len(), |(index, _)| *index);
-        let history = store.history(generation, intact);
-        let zxid = match self.point {
-            Point::Latest => generation.last_zxid,
-            Point::Zxid(zxid) => zxid,
-            Point::Time(time) => match history.locate(&RealDisk, time.ms)? {
-                Position::BeforeFirst if history.has_logs() => generation.snapshot.zxid(),
-                Position::At(zxid) => zxid,
-                Position::BeforeFirst | Position::AfterLast => generation.last_zxid,
-            },
-        };
-        match damage {
-            Some((index, error)) if zxid >= generation.logs[index].zxid() => return Err(error),
-            Some((_, error)) => progress(format_args!("Warning: later points are lost. {error}")),
-            None => warn_of_damage(store),
+        if store.manifest.generations.is_empty() {
+            return Err(Error::NoSource(self.path.clone()));
         }
-        let state = match history.state_at(&RealDisk, Some(zxid), options) {
-            Err(HistoryError::NotHeld) => return Err(Error::NotHeld(store.manifest.ranges())),
-            state => state?,
+        let (generation, zxid) = match self.point {
+            Point::Latest => select(store, None).map(|it| (it, it.last_zxid))?,
+            Point::Zxid(zxid) => (select(store, Some(zxid))?, zxid),
+            Point::Time(time) => timeline::locate(store, time.ms)?,
         };
-        let digest = state.replay.tree.known_digest().filter(|_| zxid == generation.last_zxid);
-        if digest.is_some_and(|it| it.digest != generation.digest) {
-            return Err(HistoryError::DigestMismatch(zxid).into());
-        }
+        let state = state_in(store, generation, zxid, options)
+            .map_err(|error| error.near(store.nearest(generation, zxid)))?;
         let epochs = store.manifest.generations.iter().map(|it| epoch_of(it.last_zxid));
-        Ok(Loaded::new(state, epochs.max().unwrap_or(0)))
-    }
-
-    /// The newest generation that holds the restore point.
-    fn select<'a>(&self, store: &'a Store) -> Result<&'a Generation> {
-        let (generations, ranges) = (&store.manifest.generations, store.manifest.ranges());
-        let holds = |generation: &&Generation| match self.point {
-            Point::Latest => true,
-            Point::Zxid(zxid) => {
-                (generation.snapshot.zxid()..=generation.last_zxid).contains(&zxid)
-            }
-            Point::Time(time) => (generation.from..=generation.until).contains(&time.ms),
-        };
-        let mut holding = generations.iter().rev().filter(holds);
-        let Some(newest) = holding.next() else {
-            return Err(match ranges.is_empty() {
-                true => Error::NoSource(self.path.clone()),
-                false => Error::NotHeld(ranges),
-            });
-        };
-        let is_same_state = |older: &Generation| {
-            older.last_zxid == newest.snapshot.zxid()
-                && (newest.is_continuous || older.digest == newest.digest)
-        };
-        // A timer also backs up an ensemble that has lost its data and started empty.
-        let is_ahead = |older: &Generation| {
-            older.last_zxid > newest.last_zxid && older.digest != newest.digest
-        };
-        match self.point {
-            Point::Zxid(_) if !holding.all(is_same_state) => Err(Error::AmbiguousZxid(ranges)),
-            Point::Latest if holding.any(is_ahead) => Err(Error::AmbiguousLatest(ranges)),
-            _ => Ok(newest),
+        let mut loaded = Loaded::new(self, state, epochs.max().unwrap_or(0));
+        loaded.time = loaded.time.or_else(|| timeline::logged_time(store, generation));
+        // A slow clock may have dated the snapshot before the changes in it.
+        if let (Point::Time(time), None) = (self.point, loaded.time)
+            && time.ms != generation.from
+            && newest_mtime(&loaded.tree) > Some(time.ms)
+        {
+            return Err(Error::UnprovenTime.near([(zxid, Some(generation.from))]));
         }
+        loaded.time.get_or_insert(generation.from);
+        Ok(loaded)
+    }
+}
+
+fn state_in(
+    store: &Store,
+    generation: &Generation,
+    zxid: i64,
+    options: TreeOptions,
+) -> Result<State> {
+    // A corrupt log loses only the restore points from its first transaction on.
+    let (history, damage) = store.intact_history(generation)?;
+    match damage {
+        Some(error) if zxid >= generation.logs[history.logs().len()].zxid() => return Err(error),
+        Some(error) => progress(format_args!("Warning: later points are lost. {error}")),
+        None => warn_of_damage(store),
+    }
+    let state = history.state_at(&RealDisk, Some(zxid), options)?;
+    if zxid == generation.last_zxid && state.replay.tree.digest() != generation.digest {
+        return Err(HistoryError::DigestMismatch(zxid).into());
+    }
+    // The last state has the digest that the server reported.
+    let is_usable =
+        state.is_exact || [generation.snapshot.zxid(), generation.last_zxid].contains(&zxid);
+    if is_usable { Ok(state) } else { Err(Error::Fuzzy) }
+}
+
+/// The newest generation that holds a zxid, or the latest state.
+fn select(store: &Store, zxid: Option<i64>) -> Result<&Generation> {
+    let (generations, ranges) = (&store.manifest.generations, store.manifest.ranges());
+    let holds = |generation: &&Generation| {
+        zxid.is_none_or(|zxid| (generation.snapshot.zxid()..=generation.last_zxid).contains(&zxid))
+    };
+    let mut holding = generations.iter().rev().filter(holds);
+    let Some(newest) = holding.next() else { return Err(Error::NotHeld(ranges)) };
+    let is_same_state = |older: &Generation| {
+        older.last_zxid == newest.snapshot.zxid()
+            && (newest.is_continuous || older.digest == newest.digest)
+    };
+    // A timer also backs up an ensemble that has lost its data and started empty.
+    let is_ahead =
+        |older: &Generation| older.last_zxid > newest.last_zxid && older.digest != newest.digest;
+    match zxid {
+        Some(_) if !holding.all(is_same_state) => Err(Error::AmbiguousZxid(ranges)),
+        None if holding.any(is_ahead) => Err(Error::AmbiguousLatest(ranges)),
+        _ => Ok(newest),
     }
 }

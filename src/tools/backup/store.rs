@@ -5,20 +5,27 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::error::{Error, Result};
 use super::manifest::{self, Entry, GENERATION_PREFIX, Generation, Manifest};
 use crate::base::sys;
+use crate::server::boot;
 use crate::storage::compress::Finish;
 use crate::storage::layout::VERSION_DIR;
 use crate::storage::point_in_time::History;
 use crate::storage::{Disk, RealDisk, SnapshotFile, disk};
+use crate::tree::{Seed, TreeOptions};
 
 const LOCK_NAME: &str = "backup.lock";
 const INCOMING_NAME: &str = "backup.incoming.tmp";
 const BUFFER: usize = 256 << 10;
+
+/// For a tree that no server's configuration applies to.
+pub(super) fn tree_options() -> TreeOptions {
+    TreeOptions { seed: Seed(boot::random(), boot::random()), ..TreeOptions::default() }
+}
 
 /// A backup directory, as of when its manifest was read.
 pub(super) struct Store {
@@ -71,6 +78,14 @@ impl Store {
         Ok((store, lock))
     }
 
+    /// Earlier releases wrote root's files into another user's directory. Such a backup continues.
+    pub fn belongs_to_root(dir: &Path) -> bool {
+        let is_lock = |it: fs::Metadata| {
+            it.is_file() && it.len() == 0 && it.mode() & 0o077 == 0 && it.uid() == 0
+        };
+        fs::symlink_metadata(dir.join(LOCK_NAME)).is_ok_and(is_lock)
+    }
+
     pub fn path(&self, generation: u32, name: &str) -> PathBuf {
         self.dir.join(manifest::directory(generation)).join(name)
     }
@@ -97,13 +112,39 @@ impl Store {
         if sink.get_ref().crc32() == entry.crc32 { Ok(()) } else { Err(Error::Checksum(path)) }
     }
 
+    /// The first zxid and the path of each log.
+    pub fn logs(&self, generation: &Generation) -> impl Iterator<Item = (i64, PathBuf)> {
+        generation.logs.iter().map(|log| (log.zxid(), self.path(generation.number, &log.name)))
+    }
+
     /// The history of a generation's snapshot and its first `logs` logs.
     pub fn history(&self, generation: &Generation, logs: usize) -> History {
-        let path = |entry: &Entry| self.path(generation.number, &entry.name);
         let file = &generation.snapshot;
-        let snapshot = SnapshotFile { zxid: file.zxid(), path: path(file), size: file.size };
-        let logs = generation.logs[..logs].iter().map(|log| (log.zxid(), path(log)));
-        History::new(snapshot, logs.collect())
+        let path = self.path(generation.number, &file.name);
+        let snapshot = SnapshotFile { zxid: file.zxid(), path, size: file.size };
+        History::new(snapshot, self.logs(generation).take(logs).collect())
+    }
+
+    /// A generation's history up to its first corrupt log, and what is wrong with that.
+    pub fn intact_history(&self, generation: &Generation) -> Result<(History, Option<Error>)> {
+        self.check(generation.number, &generation.snapshot)?;
+        let check = |(index, log)| Some((index, self.check(generation.number, log).err()?));
+        let (intact, damage) = generation.logs.iter().enumerate().find_map(check).unzip();
+        Ok((self.history(generation, intact.unwrap_or(generation.logs.len())), damage))
+    }
+
+    /// The verified states on either side of a zxid of a generation, with their times.
+    pub fn nearest(&self, generation: &Generation, zxid: i64) -> Vec<(i64, Option<i64>)> {
+        let up_to = |generation: &Generation, zxid| {
+            let (history, _) = self.intact_history(generation).ok()?;
+            let zxid = history.nearest(&RealDisk, zxid, tree_options())[0]?;
+            Some((zxid, history.time_at(&RealDisk, zxid).or(Some(generation.from))))
+        };
+        let all = self.manifest.generations.iter();
+        let mut older = all.clone().rev().filter(|it| it.number < generation.number);
+        let mut newer = all.filter(|it| it.number > generation.number);
+        let before = up_to(generation, zxid).or_else(|| older.find_map(|it| up_to(it, i64::MAX)));
+        before.into_iter().chain(newer.find_map(|it| up_to(it, it.snapshot.zxid()))).collect()
     }
 
     /// Starts a file that gets its name from [`Store::add`].
@@ -143,8 +184,22 @@ impl Store {
         write().map_err(Error::io(&path))
     }
 
-    /// Deletes the files that the committed manifest lists as obsolete.
-    pub fn remove_obsolete(&mut self) -> Result<()> {
+    /// Commits the manifest, and deletes the files that it lists as obsolete.
+    pub fn commit_and_prune(&mut self) -> Result<()> {
+        if !self.manifest.obsolete.is_empty() {
+            match self.commit() {
+                // Only deleting frees the space for a manifest. After a crash the old one lists
+                // files that are gone, until the next run expires them again.
+                Err(error) if error.is_disk_full() => {}
+                committed => committed?,
+            }
+            self.remove_obsolete()?;
+        }
+        self.commit()
+    }
+
+    /// Needs no disk space. The manifest on disk lists the files until the next commit.
+    fn remove_obsolete(&mut self) -> Result<()> {
         let incoming = self.dir.join(INCOMING_NAME);
         unless_missing(fs::remove_file(&incoming)).map_err(Error::io(&incoming))?;
         let obsolete = std::mem::take(&mut self.manifest.obsolete);
@@ -157,14 +212,14 @@ impl Store {
             // A directory that holds other files stays.
             dir.ancestors().take(2).for_each(|dir| _ = fs::remove_dir(dir));
         }
-        if obsolete.is_empty() { Ok(()) } else { self.commit() }
+        Ok(())
     }
 }
 
 /// A backup holds all data and ACLs, so only its owner may read it.
 fn private() -> fs::OpenOptions {
     let mut options = File::options();
-    options.write(true).mode(0o600);
+    options.write(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);
     options
 }
 

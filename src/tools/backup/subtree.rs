@@ -1,14 +1,15 @@
 //! `ironkeeper restore --path`: reads the live subtree, plans the writes that differ from the
 //! source, and pipelines them through one session, which keeps their order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::time::Duration;
 use std::{iter, thread};
 
 use super::error::{Error, Result};
 use super::plan::{Exception, Live, Plan, Policy, Tally, Write};
-use super::source::{self, Loaded, Source};
+use super::source::{Loaded, Source};
+use super::store::tree_options;
 use crate::admin::Json;
 use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
 use crate::client::multi::{self, Op, OpResult};
@@ -16,8 +17,8 @@ use crate::client::{self, Client, Reply, Ticket};
 use crate::tools::remote::{self, Kind, Progress, Remote, Report, printable, progress};
 use crate::tree::{DataTree, EphemeralKind, NodeId, ttl_of};
 use crate::wire::proto::{
-    AclResponse, CreateRequest, CreateTtlRequest, GetDataResponse, PathRequest, ReadRequest,
-    SetAclRequest, SetDataRequest,
+    AclResponse, CreateRequest, CreateTtlRequest, GetDataResponse, MultiHeader, PathRequest,
+    ReadRequest, SetAclRequest, SetDataRequest,
 };
 use crate::wire::{Acl, CreateMode, ErrorCode, Record, code};
 
@@ -47,7 +48,7 @@ struct Counts {
 impl Counts {
     fn add(&mut self, write: Write) {
         match write {
-            Write::Create { .. } => self.created += 1,
+            Write::Create { .. } | Write::CreateMarked => self.created += 1,
             Write::SetData { .. } => self.data += 1,
             Write::SetAcl { .. } => self.acls += 1,
             Write::Advance(steps) => self.steps += steps as usize,
@@ -58,14 +59,8 @@ impl Counts {
 /// The znodes whose request has failed, by error code.
 type Failures = BTreeMap<i32, Tally>;
 
-pub(super) fn run(
-    remote: &Remote,
-    source: &Source,
-    path: &str,
-    policy: Policy,
-    dry_run: bool,
-) -> Result<Report> {
-    let loaded = source.load(source::tree_options())?;
+pub(super) fn run(remote: &Remote, source: &Source, path: &str, policy: Policy) -> Result<Report> {
+    let (loaded, dry_run) = (source.load(tree_options())?, policy.is_dry_run);
     let tree = &loaded.tree;
     let top = tree.lookup(path).filter(|id| tree.node(*id).kind() != EphemeralKind::Normal);
     let top = top.ok_or_else(|| Error::NoSuchPath(path.into(), tree.last_zxid()))?;
@@ -256,16 +251,36 @@ impl Writer<'_> {
             let (op, body) = self.request(id, write);
             (self.client.submit(op, |out| out.extend_from_slice(&body)), body.len())
         };
-        self.pipeline(writes(), submit, |id, write, ticket| {
-            let code = error_of(write, &self.wait(ticket));
-            match code {
-                0 => counts.add(write),
-                _ => failures.entry(code).or_default().add(|| self.tree.path_of(id)),
+        let mut writes = writes().peekable();
+        let must_plan_again =
+            |code: &i32| is_disconnection(*code) || *code == ErrorCode::NodeExists.code();
+        while writes.peek().is_some() && !failures.keys().any(must_plan_again) {
+            let mut created = BTreeSet::new();
+            let batch = iter::from_fn(|| writes.next_if(|it| self.joins_batch(&mut created, *it)));
+            self.pipeline(batch, submit, |id, write, ticket| {
+                let code = error_of(write, &self.wait(ticket));
+                match code {
+                    0 => counts.add(write),
+                    _ => failures.entry(code).or_default().add(|| self.tree.path_of(id)),
+                }
+                done += 1;
+                writing.update(format_args!("Sent {done} of {total} writes"));
+                !is_disconnection(code)
+            });
+        }
+    }
+
+    /// Children and data wait until their znode's creation has succeeded: a client may have taken
+    /// the path since it was read. `created` collects the znodes that the batch creates.
+    fn joins_batch(&self, created: &mut BTreeSet<NodeId>, (id, write): (NodeId, Write)) -> bool {
+        match write {
+            Write::Create { .. } | Write::CreateMarked => {
+                created.insert(id);
+                self.tree.node(id).parent().is_none_or(|parent| !created.contains(&parent))
             }
-            done += 1;
-            writing.update(format_args!("Sent {done} of {total} writes"));
-            !is_disconnection(code)
-        });
+            Write::SetData { .. } => !created.contains(&id),
+            Write::SetAcl { .. } | Write::Advance(_) => true,
+        }
     }
 
     /// Splits an advance into multis of a bounded size.
@@ -310,6 +325,16 @@ impl Writer<'_> {
                 };
                 (op, CreateRequest { path, data, acl, flags: mode as i32 }.to_bytes())
             }
+            Write::CreateMarked => {
+                let mut body = Vec::new();
+                for part in [Write::Create { has_data: false }, Write::SetData { version: 0 }] {
+                    let (op, request) = self.request(id, part);
+                    MultiHeader { op, done: false, err: -1 }.write(&mut body);
+                    body.extend(request);
+                }
+                multi::put(&[], &mut body);
+                (code::MULTI, body)
+            }
             Write::SetData { version } => {
                 (code::SET_DATA, SetDataRequest { path, data: data(), version }.to_bytes())
             }
@@ -333,7 +358,7 @@ impl Writer<'_> {
 
 /// A multi reports its error in the result of the operation that has failed.
 fn error_of(write: Write, reply: &Reply) -> i32 {
-    if reply.err != 0 || !matches!(write, Write::Advance(_)) {
+    if reply.err != 0 || !matches!(write, Write::Advance(_) | Write::CreateMarked) {
         return reply.err;
     }
     let Ok(results) = multi::read(&reply.body) else { return ErrorCode::MarshallingError.code() };
@@ -359,8 +384,9 @@ impl Outcome<'_> {
         let verb = if dry_run { "Dry run: would restore" } else { "Restored" };
         let mut text = format!(
             "{verb} {path} as of {}\nZnodes created: {created}, data set: {data}, \
-             ACLs set: {acls}, sequence counter steps: {steps}\n",
-            loaded.describe()
+             ACLs set: {acls}, sequence counter steps: {steps}\n{}",
+            loaded.describe(),
+            loaded.describe_source()
         );
         if created + data + acls > 0 {
             text += "Not preserved: the zxids, times and versions of the written znodes\n";
@@ -401,6 +427,9 @@ fn names(exception: Exception) -> (&'static str, &'static str) {
         Exception::Ttl => ("ttl", "TTL znodes, whose lifetime starts again"),
         Exception::Counter => ("counter", "Sequence counters, lower than before"),
         Exception::Kept => ("kept", "Existing znodes that differ, unchanged"),
+        Exception::HiddenAcl => {
+            ("hidden_acl", "ACLs that cannot be compared without ADMIN permission")
+        }
         Exception::Conflict => {
             ("conflict", "Conflicts with an ephemeral or a new sequential znode, not restored")
         }

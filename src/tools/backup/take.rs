@@ -12,13 +12,14 @@ use std::{mem, thread};
 use super::error::{Error, Result};
 use super::manifest::{Generation, Manifest, Range};
 use super::source::{self, parse_zxid};
-use super::store::{Incoming, Store};
+use super::store::{Incoming, Store, tree_options};
 use super::time;
 use crate::admin::Json;
 use crate::storage::compress::{GZIP_MAGIC, GzipReader, SNAPPY_MAGIC, SnappyReader};
 use crate::storage::log_reader::{HEADER, LogFile};
-use crate::storage::point_in_time::{HistoryError, Replay};
+use crate::storage::point_in_time::{HistoryError, Replay, Stamp};
 use crate::storage::{Compression, RealDisk, layout, snapshot};
+use crate::tools::owner::{self, Resolved};
 use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response, progress};
 use crate::tree::DataTree;
 
@@ -67,6 +68,9 @@ struct Transactions {
     /// The server's clock, and when it was read.
     time: i64,
     received: Instant,
+    /// A time up to which the response has all transactions, even if one of the two hosts has a
+    /// fast clock.
+    until: i64,
     size: u64,
     body: Response,
 }
@@ -77,16 +81,19 @@ impl Transactions {
         let (started, text) = (Instant::now(), after.map(|zxid| format!("{zxid:#x}")));
         let parameters = Vec::from_iter(text.as_deref().map(|text| ("after", text)));
         loop {
+            let requested = time::now();
             let body = match admin.download("transactions", &parameters) {
                 Err(error) if error.kind == Kind::Unsupported => return Ok(None),
                 body => body?,
             };
             let last_zxid = header(&body, "last_zxid", parse_zxid)?;
             if Some(last_zxid) >= after || started.elapsed() > LAG_TIMEOUT {
+                let time = header(&body, "time", |text| text.parse().ok())?;
                 return Ok(Some(Self {
                     last_zxid,
                     digest: header(&body, "digest", |text| text.parse().ok())?,
-                    time: header(&body, "time", |text| text.parse().ok())?,
+                    time,
+                    until: requested.min(time),
                     received: Instant::now(),
                     size: header(&body, "Content-Length", |text| text.parse().ok())?,
                     body,
@@ -141,20 +148,39 @@ struct Backup {
 }
 
 pub(super) fn run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> {
+    // This reads the keystore, which the directory's owner may not be allowed to.
     let admin = remote.any_admin()?;
+    let target = Resolved::new(dir).map_err(Error::io(dir))?;
+    let owner =
+        target.owner.filter(|_| !(target.is_complete && Store::belongs_to_root(target.path())));
+    if let (None, Some(other)) = (owner, target.owner) {
+        progress(format_args!(
+            "Warning: the backup belongs to root, but its directory to UID {}. Give both one \
+             owner with chown -R",
+            other.uid
+        ));
+    }
+    owner::act_as(owner, || take(&admin, target.path(), keep)).map_err(Error::io(dir))?
+}
+
+fn take(admin: &Admin, dir: &Path, keep: i64) -> Result<Report> {
     let (store, _lock) = Store::lock(dir)?;
-    let mut backup = Backup::new(&admin, store, keep);
-    let step = match backup.next_step()? {
+    let mut backup = Backup::new(admin, store, keep);
+    let step = backup.next_step()?;
+    // First, since the disk may be full.
+    let mut expired = backup.expire();
+    if expired > 0 {
+        backup.store.commit_and_prune()?;
+    }
+    let step = match step {
         Step::Continue(transactions) => backup.continue_generation(*transactions)?,
         step => step,
     };
     if let Step::Snapshot(gap) = step {
-        backup.note_gap(gap);
-        backup.download_generation()?;
+        backup.download_generation(gap)?;
     }
-    let expired = backup.expire();
-    backup.store.commit()?;
-    backup.store.remove_obsolete()?;
+    expired += backup.expire();
+    backup.store.commit_and_prune()?;
     let summary = match (backup.znodes, backup.transactions) {
         (None, 0) => "Backup is up to date".to_owned(),
         (None, count) => format!("Backup complete: {count} transactions"),
@@ -191,9 +217,11 @@ impl Backup {
         self.store.manifest.generations.last()
     }
 
-    /// The time on the server's clock, which transactions carry too.
+    /// The time on the server's clock.
     fn now(&self) -> i64 {
-        self.clock.map_or_else(time::now, |(time, at)| time + at.elapsed().as_millis() as i64)
+        self.clock.map_or_else(time::now, |(time, at)| {
+            time.saturating_add(at.elapsed().as_millis() as i64)
+        })
     }
 
     fn next_step(&mut self) -> Result<Step> {
@@ -213,14 +241,7 @@ impl Backup {
             checked => checked?,
         }
         let Some(transactions) = response else {
-            let stats = self.admin.query("server_stats")?;
-            let zxid = stats.at("server_stats").at("last_processed_zxid").as_i64();
-            let is_idle = zxid == Some(newest.last_zxid);
-            return Ok(if is_idle {
-                Step::Nothing
-            } else {
-                Step::Snapshot(Some(Gap::NoTransactions))
-            });
+            return Ok(Step::Snapshot(Some(Gap::NoTransactions)));
         };
         Ok(match transactions.gap_after(newest) {
             None => Step::Continue(Box::new(transactions)),
@@ -235,11 +256,10 @@ impl Backup {
     /// Whether a state is part of the backup's latest history. A snapshot of it would make an
     /// older state the latest restore point.
     fn has_passed(&self, zxid: i64, digest: i64) -> bool {
-        let generations = &self.store.manifest.generations;
-        let latest = generations.chunk_by(|_, next| next.is_continuous).next_back();
+        let latest = self.store.manifest.runs().next_back();
         let holds = |generation: &Generation| {
             let history = self.store.history(generation, generation.logs.len());
-            let state = history.state_at(&RealDisk, Some(zxid), source::tree_options());
+            let state = history.state_at(&RealDisk, Some(zxid), tree_options());
             state.is_ok_and(|state| state.replay.tree.digest() == digest)
         };
         // After a resync from Java, a member's zxid may be the start of an epoch.
@@ -260,13 +280,13 @@ impl Backup {
     fn continue_generation(&mut self, mut transactions: Transactions) -> Result<Step> {
         let Some(newest) = self.newest().cloned() else { return Ok(Step::Snapshot(None)) };
         if transactions.is_empty() {
-            self.update_newest(|it| it.until = it.until.max(transactions.time));
+            self.update_newest(|it| it.until = it.until.max(transactions.until));
             return Ok(Step::Nothing);
         }
         // The server closes a connection that stalls, so the download comes before the replay.
         let file = self.download_log(&mut transactions)?;
         let history = self.store.history(&newest, newest.logs.len());
-        let mut replay = match history.state_at(&RealDisk, None, source::tree_options()) {
+        let mut replay = match history.state_at(&RealDisk, None, tree_options()) {
             Ok(state) => state.replay,
             Err(error) => return Ok(Step::Snapshot(Some(Gap::Corrupt(error.into())))),
         };
@@ -312,11 +332,13 @@ impl Backup {
             Err(error) => return Ok(Some(Gap::Diverged(error))),
         };
         let number = self.newest().map_or(0, |newest| newest.number);
-        let entry = self.store.add(number, layout::log_name(first), file)?;
+        let entry = self.store.add(number, layout::log_name(first.zxid), file)?;
         self.update_newest(|newest| {
             newest.logs.push(entry);
             (newest.last_zxid, newest.digest) = (replay.tree.last_zxid(), replay.tree.digest());
-            newest.until = newest.until.max(transactions.time).max(replay.time.unwrap_or(0));
+            // This also corrects what an earlier run has read from a fast clock.
+            newest.from = newest.from.min(first.time);
+            newest.until = transactions.until.max(replay.time.unwrap_or(0));
         });
         self.transactions += count;
         self.store.commit().map(|()| None)
@@ -331,9 +353,11 @@ impl Backup {
     }
 
     /// Starts a generation from a snapshot of the server.
-    fn download_generation(&mut self) -> Result<()> {
+    fn download_generation(&mut self, gap: Option<Gap>) -> Result<()> {
         let response = self.request_snapshot()?;
-        let (time, zxid) = (self.now(), header(&response, "last_zxid", parse_zxid)?);
+        // The snapshot is no later than this, even if one of the two hosts has a slow clock.
+        let time = self.now().max(time::now());
+        let zxid = header(&response, "last_zxid", parse_zxid)?;
         let mut file = self.store.incoming()?;
         let mut tee = file.tee(Transfer::new(response, "the snapshot"));
         let read = read_snapshot(&mut tee, zxid);
@@ -343,22 +367,34 @@ impl Backup {
         if !replay.verify()? {
             progress(source::FUZZY);
         }
+        // Java reports no digest, so only its snapshot shows that nothing has changed.
+        let is_same = |it: &Generation| (it.last_zxid, it.digest) == (zxid, replay.tree.digest());
+        if matches!(gap, Some(Gap::NoTransactions)) && self.newest().is_some_and(is_same) {
+            return Ok(());
+        }
+        self.note_gap(gap);
         self.add_generation(&replay.tree, (file, compression), time, false)?;
-        // What was committed during the download, which also proves the snapshot's digest.
-        if self.clock.is_some()
-            && let Some(mut transactions) = Transactions::request(&self.admin, Some(zxid))?
-            && self.newest().is_some_and(|newest| transactions.gap_after(newest).is_none())
-        {
-            if transactions.is_empty() {
-                self.continue_generation(transactions)?;
-            } else {
-                let file = self.download_log(&mut transactions)?;
-                let gap = self.add_log(&mut replay, file, &transactions)?;
-                self.note_gap(gap);
-            }
+        if let Some(Gap::Diverged(error)) = self.catch_up(&mut replay)? {
+            self.store.manifest.discard_newest();
+            self.store.commit_and_prune()?;
+            return Err(error.into());
         }
         mem::forget(replay);
         Ok(())
+    }
+
+    /// Adds what was committed during a snapshot's download, which also proves its digest.
+    fn catch_up(&mut self, replay: &mut Replay) -> Result<Option<Gap>> {
+        let request = |_| Transactions::request(&self.admin, Some(replay.tree.last_zxid()));
+        let Some(mut transactions) = self.clock.map_or(Ok(None), request)? else { return Ok(None) };
+        match self.newest().and_then(|newest| transactions.gap_after(newest)) {
+            None if transactions.is_empty() => self.continue_generation(transactions).map(|_| None),
+            None => {
+                let file = self.download_log(&mut transactions)?;
+                self.add_log(replay, file, &transactions)
+            }
+            gap => Ok(gap),
+        }
     }
 
     fn request_snapshot(&self) -> Result<Response> {
@@ -442,26 +478,26 @@ fn restore_points(manifest: &Manifest) -> String {
 fn is_full(generation: &Generation, keep: i64) -> bool {
     generation.log_bytes() > generation.snapshot.size.max(MIN_LOG_BYTES)
         || generation.logs.len() >= MAX_LOGS
-        || generation.until - generation.from > keep
+        || generation.until.saturating_sub(generation.from) > keep
 }
 
 fn is_busy(error: &remote::Error) -> bool {
     error.status == Some(429) || error.to_string().contains("in progress")
 }
 
-/// Replays a log that must lead to `digest`. Returns its first zxid and its number of records.
+/// Replays a log that must lead to `digest`. Returns its first record and the number of all.
 fn replay_log(
     replay: &mut Replay,
     path: &Path,
     digest: i64,
-) -> std::result::Result<(i64, usize), HistoryError> {
+) -> std::result::Result<(Stamp, usize), HistoryError> {
     let (mut log, mut first, mut count) = (LogFile::open(&RealDisk, path)?, None, 0);
     while log.advance()? {
         let zxid = log.record().zxid;
         if !replay.apply(log.record())? {
             return Err(HistoryError::DigestMismatch(zxid));
         }
-        (first, count) = (first.or(Some(zxid)), count + 1);
+        (first, count) = (first.or(replay.time.map(|time| Stamp { zxid, time })), count + 1);
     }
     let is_complete = log.position() == log.size() && replay.tree.digest() == digest;
     let first = first.filter(|_| is_complete);
@@ -470,7 +506,7 @@ fn replay_log(
 
 /// Reads a snapshot to its end. Java does not say how it is compressed, but its first byte does.
 fn read_snapshot(input: impl Read, zxid: i64) -> io::Result<(DataTree, Compression)> {
-    let (mut input, options) = (BufReader::new(input), source::tree_options());
+    let (mut input, options) = (BufReader::new(input), tree_options());
     let read = |input: &mut dyn Read| snapshot::read_file(input, zxid, options);
     let loaded = match input.fill_buf()?.first() {
         Some(byte) if *byte == GZIP_MAGIC[0] => {

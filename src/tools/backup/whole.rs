@@ -1,26 +1,29 @@
 //! `ironkeeper restore` without `--path`: replaces the data of the stopped server on this host.
 
 use std::net::{TcpStream, ToSocketAddrs};
-use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, io, mem};
+use std::{fs, mem};
 
 use super::error::{Error, Result};
-use super::source::{Loaded, Point, Source};
+use super::source::{Loaded, Point, Source, absolute};
 use crate::admin::Json;
 use crate::config::Config;
 use crate::server::boot::{self, StorageSettings};
 use crate::storage::point_in_time::History;
 use crate::storage::restore::Restore;
-use crate::storage::{Layout, RealDisk};
+use crate::storage::{self, RealDisk, set_aside};
+use crate::tools::data_dirs::DataDirs;
 use crate::tools::recover::{self, RecoverError};
-use crate::tools::remote::{self, LocalServer, Member, Remote, Report, progress};
+use crate::tools::remote::{self, LocalServer, Member, Remote, Report, printable, progress};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Result<Report> {
     let config = server.config()?;
+    let dirs = DataDirs::open(&config).map_err(remote::Error::refused)?;
+    // Only for reading. Writes go through `dirs`.
     let storage = boot::storage_settings(&config);
     let is_relative = matches!(source.point, Point::Time(time) if time.is_relative);
     if is_relative && config.distributed && !dry_run {
@@ -30,10 +33,13 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
         )));
     }
     // The lock creates the directories, which must wait until the source is verified.
-    let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];
-    let locks_first = !dry_run && dirs.iter().all(|dir| dir.is_dir());
+    let files = [storage.layout.snap_dir(), storage.layout.log_dir()];
+    let locks_first = !dry_run && files.iter().all(|dir| dir.is_dir());
     if locks_first {
-        lock(&storage, &config)?;
+        lock(&dirs, &config)?;
+        if storage.data_dir(&|| 0).interrupted_restore().is_some() {
+            as_owner(&dirs, |it| set_aside::finish(&RealDisk, &it.layout))?;
+        }
     }
     let mut loaded = load(&storage, &mut source)?;
     let restore = Restore { is_member: config.distributed, source_epoch: loaded.highest_epoch };
@@ -47,12 +53,10 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
         return Ok(report(&config, &loaded, dry_run));
     }
     if !locks_first {
-        lock(&storage, &config)?;
+        lock(&dirs, &config)?;
     }
-    let restored = data_dir.restore(&mut loaded.tree, restore).map_err(Error::Storage);
-    let owned = transfer_ownership(&storage.layout).map_err(Error::io(&config.data_dir));
+    let outcome = as_owner(&dirs, |it| it.data_dir(&|| 0).restore(&mut loaded.tree, restore));
     let (path, point) = (source.path.display().to_string(), loaded.describe());
-    let outcome = restored.and(owned);
     server.audit("restore", &[("source", &path), ("point", &point)], outcome.is_ok());
     let report = outcome.map(|()| report(&config, &loaded, dry_run));
     // Freeing a large tree takes a while, and the process is about to exit.
@@ -60,8 +64,16 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
     report
 }
 
-fn lock(storage: &StorageSettings, config: &Config) -> Result<()> {
-    recover::lock(storage, config).map_err(|error| match error {
+fn as_owner<T>(
+    dirs: &DataDirs,
+    work: impl FnOnce(&StorageSettings) -> storage::Result<T>,
+) -> Result<T> {
+    dirs.as_owner(work).map_err(remote::Error::failed)?.map_err(Error::Storage)
+}
+
+fn lock(dirs: &DataDirs, config: &Config) -> Result<()> {
+    let locked = dirs.hand_over().and_then(|()| dirs.as_owner(|it| recover::lock(it, config)));
+    locked.map_err(remote::Error::refused)?.map_err(|error| match error {
         RecoverError::Storage(error) => Error::Storage(error),
         _ => Error::Running,
     })
@@ -78,10 +90,26 @@ fn load(storage: &StorageSettings, source: &mut Source) -> Result<Loaded> {
     if let Some(snapshot) = storage.data_dir(&|| 0).interrupted_restore() {
         progress("Completing an interrupted restore. It has set the earlier files aside already");
         let state = History::new(snapshot, Vec::new()).state_at(&RealDisk, None, options)?;
-        return Ok(Loaded::new(state, 0));
+        if source.point == Point::Latest {
+            return Ok(Loaded::new(source, state, 0));
+        }
+        return load_set_aside(storage, source.point, state.replay.tree.digest());
     }
     source.log_dir.get_or_insert_with(|| storage.layout.data_log_dir.clone());
     source.load(options)
+}
+
+/// Proves from the files that an interrupted restore has set aside that `point` was its target,
+/// which has this digest.
+fn load_set_aside(storage: &StorageSettings, point: Point, digest: i64) -> Result<Loaded> {
+    let inventory = set_aside::inventory(&RealDisk, &storage.layout);
+    let folders = || inventory.keys().rev().filter(|path| path.is_dir());
+    let sources = folders().map(|path| {
+        let log_dir = folders().find(|it| it != &path && it.file_name() == path.file_name());
+        Source { path: path.clone(), log_dir: log_dir.cloned(), point }
+    });
+    let mut states = sources.filter_map(|source| source.load(storage.recovery.tree).ok());
+    states.find(|loaded| loaded.tree.digest() == digest).ok_or(Error::Interrupted)
 }
 
 /// Whether running peers have been restored cannot be told from outside, so this only warns.
@@ -107,34 +135,21 @@ fn warn_of_running_peers(config: &Config) {
     }
 }
 
-/// Transfers what root has created to the user that runs the server. On an empty host, only the
-/// owner of `dataDir` shows who that is.
-fn transfer_ownership(layout: &Layout) -> io::Result<()> {
-    let (files, root) = (fs::metadata(layout.snap_dir())?, fs::metadata(&layout.data_dir)?);
-    let owner = if files.uid() == 0 { root } else { files };
-    if owner.uid() == 0 {
-        return Ok(());
-    }
-    for path in [layout.snap_dir(), layout.data_dir.join("epochFloor")] {
-        let is_own =
-            |it: fs::Metadata| it.uid() == 0 && (it.is_dir() || it.is_file() && it.nlink() == 1);
-        if fs::symlink_metadata(&path).is_ok_and(is_own) {
-            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
-        }
-    }
-    recover::restore_ownership(layout)
-}
-
 fn report(config: &Config, loaded: &Loaded, dry_run: bool) -> Report {
     let (znodes, point) = (loaded.tree.node_count(), loaded.describe());
-    let text = match (dry_run, config.distributed) {
-        (true, _) => format!("Dry run: would restore {znodes} znodes as of {point}"),
-        (false, false) => format!("Restored {znodes} znodes as of {point}\nStart the server."),
-        (false, true) => format!(
-            "Restored {znodes} znodes as of {point}\n\
-             Restore the same zxid on every other server, then start all of them."
-        ),
+    let (verb, next_step) = match (dry_run, config.distributed) {
+        (true, _) => ("Dry run: would restore", ""),
+        (false, false) => ("Restored", "Start the server."),
+        (false, true) => {
+            ("Restored", "Restore the same zxid on every other server, then start all of them.")
+        }
     };
-    let fields = [("dry_run", dry_run.into()), ("znodes", znodes.into())];
+    let dir = absolute(&config.data_dir).display().to_string();
+    let text = format!(
+        "{verb} {znodes} znodes as of {point}\n{}Data directory: {}\n{next_step}",
+        loaded.describe_source(),
+        printable(&dir)
+    );
+    let fields = [("dry_run", dry_run.into()), ("znodes", znodes.into()), ("data_dir", dir.into())];
     Report::new(text, Json::object(fields.into_iter().chain(loaded.json_fields())))
 }

@@ -57,6 +57,10 @@ def top_level(client: KazooClient) -> set[str]:
     return {f"/{child}" for child in client.get_children("/")}
 
 
+def standalone(lab: zk.Lab, kind: str = zk.OURS, **config: object) -> Cluster:
+    return Cluster(lab, [kind], config=config, flags=FLAGS)
+
+
 def files(directory: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 

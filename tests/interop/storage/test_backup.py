@@ -18,6 +18,7 @@ from harness.backups import (
     moment,
     restore,
     stalled,
+    standalone,
     superuser,
     top_level,
 )
@@ -38,14 +39,11 @@ pytestmark = pytest.mark.usefixtures("only_ours")
 NOBODY = 65534
 
 
-def standalone(lab, kind=zk.OURS, **config):
-    return Cluster(lab, [kind], config=config, flags=FLAGS)
-
-
 def write(cluster, parent, count=3, size=10, via=()):
     """Returns the whole tree afterwards."""
     with superuser(cluster, *via) as client:
         fill(client, parent, count, size)
+        client.create(f"{parent}/café")
         return contents(client)
 
 
@@ -190,6 +188,7 @@ def test_a_corrupt_or_incomplete_backup_is_refused(lab):
 
     # Points before the damage remain, and the next backup does not build on it.
     corruption.flip_bit(max(backup.rglob("log.*"), key=corruption.zxid_of), 40)
+    assert f"zxid {points[1]} (" in restore(empty, backup, code=REFUSED)["error"]
     assert restored(lab, backup, "--to-zxid", points[1]) == trees[1]
     assert "checksum mismatch" in cluster.start().json("backup", backup)["gap"]
     assert restored(lab, backup) == trees[2]
@@ -278,6 +277,28 @@ def test_retention_keeps_what_is_needed_and_what_is_foreign(lab):
     assert served(java.start())["/big"][0] == bytes([2]) * 600_000
 
 
+def test_retention_frees_a_full_disk(lab):
+    cluster, backup = standalone(lab).start(), lab.directory / "backup"
+    backup.mkdir()
+    mount = ["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", backup]
+    if subprocess.run(mount, check=False).returncode:
+        unavailable("cannot mount a tmpfs")
+    try:
+        # Each corrupt generation is followed by a new one.
+        for _ in range(5):
+            cluster.run("backup", backup)
+            corruption.flip_bit(max(backup.rglob("snapshot.*")), 40)
+        with pytest.raises(OSError, match="No space"):
+            (backup / "other").write_bytes(bytes(1 << 20))
+        tree = write(cluster, "/a")
+        assert "lower --keep" in cluster.run("backup", backup, code=FAILED).stderr
+        assert len(list(backup.rglob("snapshot.*"))) == 5
+        assert cluster.json("backup", backup, "--keep", "0s")["expired_generations"] == 4
+        assert restored(lab, backup) == tree
+    finally:
+        subprocess.run(["umount", backup], check=True)
+
+
 def test_java_as_the_source(lab):
     logs, backup = lab.directory / "logs", lab.directory / "backup"
     java = standalone(lab, zk.JAVA, dataLogDir=logs, snapCount=100)
@@ -333,6 +354,8 @@ def test_a_server_is_restored_from_its_own_directory_despite_interruptions(lab):
     restore(server, server.data, "--to-time", point, code=FAILED)
     assert server.start(wait=False).process.wait(30) != 0
     (server.version_2 / "currentEpoch.tmp").rmdir()
+    error = restore(server, server.data, "--to-zxid", "0x1", code=REFUSED)["error"]
+    assert "another point" in error
     assert "interrupted" in restore(server, server.data, "--to-time", point)["warnings"]
     assert served(cluster.start()) == tree
     assert corruption.last_zxid(server) > seen

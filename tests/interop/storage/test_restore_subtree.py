@@ -135,6 +135,49 @@ def test_a_reused_sequence_number_is_not_overwritten(cluster):
         assert client.create("/q/", sequence=True) > old[-1]
 
 
+@pytest.mark.parametrize("fields", ({}, {"command": b"old"}, {"command": b"new"}))
+def test_a_new_sequential_znode_is_not_merged_but_a_restored_one_is_completed(cluster, fields):
+    def submit(**children):
+        job = client.create("/jobs/job-", sequence=True, makepath=True)
+        for name, data in children.items():
+            client.create(f"{job}/{name}", data)
+        return job
+
+    with superuser(cluster) as client:
+        job, leaf = submit(command=b"old", done=b"yes"), submit()
+        client.create("/jobs/job-", b"read-only", READ_ACL_UNSAFE, sequence=True)
+        old, point = contents(client, "/jobs"), moment()
+        client.delete("/jobs", recursive=True)
+        assert (submit(**fields), submit()) == (job, leaf)
+        new = contents(client, job)
+        for path, conflicts in [("/jobs", [job, leaf]), (f"{job}/done", [job])]:
+            error = restore(cluster, point, path, code=FAILED)["error"].split("Conflicts")[1]
+            assert [it for it in (job, leaf) if it in error] == conflicts
+            assert contents(client, job) == new
+
+        client.delete("/jobs", recursive=True)
+        restore(cluster, point, f"{job}/command", superuser=False)
+        for created in (3, 0):
+            assert restore(cluster, point, "/jobs", superuser=False)["created"] == created
+        assert contents(client, "/jobs") == old
+
+
+def test_masked_password_hashes_are_not_reported_as_changes(cluster):
+    with superuser(cluster) as client:
+        client.create("/a", b"", PRIVATE + READ_ACL_UNSAFE)
+        point = moment()
+        client.create("/later")
+        for options in (["--dry-run"], []):
+            report = restore(cluster, point, "/a", *options, superuser=False)
+            assert (report["acls_set"], report["exceptions"]) == (0, {})
+
+        client.set_acls("/a", [make_digest_acl("app", "other", all=True), *READ_ACL_UNSAFE])
+        report = restore(cluster, point, "/a", "--dry-run", superuser=False)
+        assert (report["acls_set"], report["exceptions"]["hidden_acl"]["paths"]) == (0, ["/a"])
+        restore(cluster, point, "/a", superuser=False, code=NOT_AUTHORIZED)
+        assert restore(cluster, point, "/a")["acls_set"] == 1
+
+
 def test_a_counter_beyond_the_limit_is_refused(lab, cluster):
     with superuser(cluster) as client:
         path = client.create("/q/", b"item", sequence=True, makepath=True)
