@@ -103,6 +103,17 @@ impl Divergence {
         self.requested_snapshot
     }
 
+    /// Whether a mismatch is unexplained, so that the next snapshot must not overwrite any file.
+    pub(crate) fn is_unexplained(&self) -> bool {
+        self.requested_snapshot
+    }
+
+    /// Whether no remedy has been tried against this leadership.
+    pub(crate) fn is_first_mismatch(&self, leadership: Leadership) -> bool {
+        !self.has_differed_from(leadership.leader)
+            && self.tried.is_none_or(|(_, last)| last != leadership)
+    }
+
     /// The leader's snapshot replaces the tree.
     pub(crate) fn snapshot_installed(&mut self, leadership: Leadership) {
         if std::mem::take(&mut self.requested_snapshot) || self.replaces_history {
@@ -112,7 +123,7 @@ impl Divergence {
 
     /// Records that the local tree matches the leader's.
     pub fn agrees(&mut self) {
-        self.tried = None;
+        (self.tried, self.requested_snapshot) = (None, false);
         self.shunned.clear();
     }
 

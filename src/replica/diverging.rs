@@ -52,19 +52,55 @@ impl Replica {
         following.may_truncate |= ours == Some(digest);
         match ours {
             Some(ours) if ours == digest => self.divergence.agrees(),
-            Some(ours) if ours.version == digest.version => self.on_digest_mismatch(tree, now, out),
+            Some(ours) if ours.version == digest.version => {
+                self.on_digest_mismatch(false, tree, now, out);
+            }
             _ => {}
         }
     }
 
-    /// Handles a digest that differs from the leader's at the same zxid.
-    pub(super) fn on_digest_mismatch(&mut self, tree: &DataTree, now: Now, out: &mut Outputs) {
+    /// Acts on the digests of the transactions just applied, of which `mismatches` differed.
+    pub(super) fn review_digests(
+        &mut self,
+        mismatches: u64,
+        tree: &DataTree,
+        now: Now,
+        out: &mut Outputs,
+    ) {
+        // Java's LEADERINFO has no previous epoch.
+        let is_ours = matches!(&self.role, Role::Following(f) if f.epoch_before.is_some());
+        let is_current = self.leadership().is_some_and(|l| l.epoch == epoch_of(tree.last_zxid()));
+        if tree.is_verified() {
+            if is_ours && is_current {
+                self.divergence.agrees();
+            }
+        } else if mismatches > 0 {
+            self.metrics.digest_mismatches_count.add(mismatches as i64);
+            let may_be_charset = tree.has_non_ascii_paths() && !(is_ours && is_current);
+            // Java may have led an earlier epoch. For those, our leader sends a digest of its own.
+            if !(may_be_charset && is_ours) {
+                self.on_digest_mismatch(may_be_charset, tree, now, out);
+            }
+        }
+    }
+
+    /// Handles a digest that differs from the leader's at the same zxid. `may_be_charset`: Java may
+    /// have computed it in a charset that cannot be verified.
+    fn on_digest_mismatch(
+        &mut self,
+        may_be_charset: bool,
+        tree: &DataTree,
+        now: Now,
+        out: &mut Outputs,
+    ) {
         let Some(leadership) = self.leadership().filter(|l| !self.divergence.cannot_compare(*l))
         else {
             return;
         };
         let leader = leadership.leader;
-        let remedy = if tree.digest_is_conclusive() {
+        // The first remedy changes no data, and lets a quorum depose a diverged leader.
+        let acts = !may_be_charset || self.divergence.is_first_mismatch(leadership);
+        let remedy = if acts && tree.digest_is_conclusive() {
             // The first mismatch may be in memory only.
             let has_quorum = self.prevails(leadership) && self.divergence.has_differed_from(leader);
             self.divergence.differs(leadership, has_quorum, now.mono)
@@ -98,7 +134,7 @@ impl Replica {
     pub(super) fn may_install(&mut self, theirs: &DataTree, cx: Cx<'_>, out: &mut Outputs) -> bool {
         let is_rolled_back =
             self.sets_history_aside() || theirs.last_zxid() < self.snapshots.newest();
-        let refusal = if !self.sets_history_aside()
+        let refusal = if !self.gives_up_history()
             && let Some(reason) = self.rejection_reason(theirs, cx)
         {
             reason
@@ -146,6 +182,10 @@ impl Replica {
 
     /// Whether the local files are set aside when a leader's snapshot replaces them.
     pub(super) fn sets_history_aside(&self) -> bool {
+        self.gives_up_history() || self.divergence.is_unexplained()
+    }
+
+    fn gives_up_history(&self) -> bool {
         let is_overruled =
             self.log.last_zxid() > 0 && self.leadership().is_some_and(|l| self.is_chosen(l));
         is_overruled || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)

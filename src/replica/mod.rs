@@ -409,11 +409,7 @@ impl Replica {
         let mismatches = db.tree.digest_mismatches();
         self.apply_ready(db, now, out);
         let mismatches = db.tree.digest_mismatches() - mismatches;
-        // A later match proves the tree right, for example once a non-ASCII path is deleted again.
-        if mismatches > 0 && !db.tree.trusts_logged_digest(db.tree.last_zxid()) {
-            self.metrics.digest_mismatches_count.add(mismatches as i64);
-            self.on_digest_mismatch(&db.tree, now, out);
-        }
+        self.review_digests(mismatches, &db.tree, now, out);
         if matches!(&self.role, Role::Following(following) if following.serves()) {
             // Whatever the leader committed while it wrote its snapshot precedes UPTODATE.
             db.tree.set_fuzzy(false);

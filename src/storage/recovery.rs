@@ -269,8 +269,12 @@ impl Replay<'_> {
     /// A matching digest proves the tree right: earlier mismatches came from a fuzzy snapshot.
     fn check_digest(&mut self, zxid: i64, digest: &TxnDigest) {
         if !self.tree.compare_digest(zxid, digest) {
+            if self.stats.flaw.is_none() && self.tree.may_have_unknown_charset() {
+                // The digests may have differed before the boundary too.
+                self.suspect = None;
+            }
             self.stats.flaw.get_or_insert(Flaw::Digest { zxid });
-        } else if digest.digest == self.tree.digest() {
+        } else if self.tree.is_verified() {
             self.suspect = None;
             if self.stats.flaw.take_if(|flaw| matches!(flaw, Flaw::Digest { .. })).is_some() {
                 self.tree.forget_digest_mismatches();
@@ -295,7 +299,9 @@ impl Replay<'_> {
             if zxid < *logged {
                 return Err(StorageError::Epoch(format!(
                     "Missing transactions: the log in {} ends at {zxid:#x}, but this server \
-                     had logged {logged:#x}",
+                     had logged {logged:#x}. This may be a live copy of a running server's \
+                     files: to start an ensemble from one, stop one member, run 'ironkeeper \
+                     recover CONFIG' there and start it again",
                     log_dir.display()
                 )));
             }

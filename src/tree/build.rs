@@ -90,7 +90,7 @@ impl TreeBuilder {
             let digest = node.digest();
             let id = bulk.add(&mut self.tree, path, node);
             self.tree.acls.retain(acl);
-            self.tree.count_in(id, path, data, stat.ephemeral_owner, digest);
+            self.tree.count_in(id, path, data, stat, digest);
             return Ok(());
         }
         // Neither Java nor this server writes nodes in such an order, but Java reads them.
@@ -160,6 +160,8 @@ impl TreeBuilder {
         if tree.options.digest_enabled {
             tree.history.awaited = digest.filter(|d| d.zxid > 0 && d.zxid >= zxid);
             tree.history.compare_awaited(tree.zxid_digest());
+            let matches = digest.is_some_and(|d| d.digest == tree.digest());
+            tree.history.knows_charset = matches && tree.has_non_ascii_paths();
         }
         Ok(self.tree)
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::wire::{Acl, StatPersisted, path as paths, perms};
 
 use super::acl::{AclId, AclTable};
+use super::charsets::{CharsetOffsets, depends_on_charset};
 use super::digest::{DIGEST_VERSION, DigestHistory, ZxidDigest, node_digest};
 use super::index::{Index, SEGMENTS, hash_path};
 use super::node::{EphemeralKind, NodeId, OwnerRules, Znode, ttl_of};
@@ -61,6 +62,9 @@ pub struct DataTree {
     pub(super) last_zxid: i64,
     digest: i64,
     pub(super) history: DigestHistory,
+    non_ascii_paths: usize,
+    /// Maintained while the digests of transactions do not match in UTF-8.
+    pub(super) charsets: Option<CharsetOffsets>,
     data_size: i64,
 }
 
@@ -92,6 +96,8 @@ impl DataTree {
             last_zxid: 0,
             digest: 0,
             history: DigestHistory::default(),
+            non_ascii_paths: 0,
+            charsets: None,
             data_size: 1, // Java keeps the root under two keys, "" and "/".
         };
         let stat = StatPersisted::default();
@@ -307,6 +313,21 @@ impl DataTree {
         self.history.mismatches = 0;
     }
 
+    /// Whether the last digest that came with a transaction has matched.
+    pub(crate) fn is_verified(&self) -> bool {
+        self.history.is_verified
+    }
+
+    /// Whether a Java server's digest of this tree depends on its charset.
+    pub(crate) fn has_non_ascii_paths(&self) -> bool {
+        self.non_ascii_paths > 0
+    }
+
+    /// Whether the digests in this tree's files may be in a charset that cannot be verified.
+    pub(crate) fn may_have_unknown_charset(&self) -> bool {
+        self.has_non_ascii_paths() && !self.history.knows_charset
+    }
+
     /// Whether the tree may hold parts of transactions after its last zxid.
     pub(crate) fn is_fuzzy(&self) -> bool {
         self.history.fuzzy || self.history.awaited.is_some()
@@ -324,6 +345,8 @@ impl DataTree {
 
     /// The logs behind the snapshot are replayed; see [`DigestHistory::replayed`].
     pub fn end_replay(&mut self) {
+        let missed = self.history.awaited_missed;
+        self.history.awaited_missed = missed.filter(|missed| !self.has_digest(missed.digest));
         self.history.replayed();
     }
 
@@ -396,7 +419,7 @@ impl DataTree {
             return None;
         }
         self.slab.link(parent, id);
-        self.count_in(id, path, data, stat.ephemeral_owner, digest);
+        self.count_in(id, path, data, stat, digest);
         Some(id)
     }
 
@@ -422,9 +445,12 @@ impl DataTree {
         id: NodeId,
         path: &str,
         data: Option<&[u8]>,
-        owner: i64,
+        stat: &StatPersisted,
         digest: i64,
     ) {
+        let owner = stat.ephemeral_owner;
+        self.non_ascii_paths += usize::from(depends_on_charset(path));
+        self.charsets.iter_mut().for_each(|charsets| charsets.count(1, path, data, stat));
         self.digest = self.digest.wrapping_add(digest);
         self.data_size += node_size(path, data);
         match self.kind_of_owner(owner) {
@@ -442,7 +468,10 @@ impl DataTree {
     pub(super) fn remove_node(&mut self, id: NodeId, path: &str) {
         let node = self.slab.get(id);
         let (acl, kind) = (node.acl_id(), node.kind());
-        let owner = node.persisted().ephemeral_owner;
+        let stat = node.persisted();
+        let owner = stat.ephemeral_owner;
+        self.non_ascii_paths -= usize::from(depends_on_charset(path));
+        self.charsets.iter_mut().for_each(|charsets| charsets.count(-1, path, node.data(), &stat));
         self.digest = self.digest.wrapping_sub(node.digest());
         self.data_size -= node_size(path, node.data());
         match kind {
@@ -487,7 +516,9 @@ impl DataTree {
     ) {
         // One `get_mut` for both: each is an atomic operation.
         let node = self.slab.get_mut(id);
+        self.charsets.iter_mut().for_each(|c| c.count(-1, path, node.data(), &node.persisted()));
         change(node);
+        self.charsets.iter_mut().for_each(|charsets| charsets.count(1, path, node.data(), stat));
         if self.options.digest_enabled {
             let digest = node_digest(path, node.data(), stat);
             self.digest = self.digest.wrapping_add(digest - node.digest());

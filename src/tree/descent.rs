@@ -3,15 +3,15 @@
 
 use super::data_tree::DataTree;
 use crate::base::hash::{IdMap, Seed};
-use crate::wire::{counter_of, epoch_of, epoch_start};
+use crate::wire::{StatPersisted, counter_of, epoch_of, epoch_start};
 
 /// The result of comparing the histories of two trees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Descent {
     /// There is no evidence of divergence.
     Possible,
-    /// Proof of divergence: one zxid denotes two transactions, or a znode is missing although
-    /// its parent shows that it was not deleted.
+    /// Proof of divergence: one zxid denotes two transactions, a committed update is missing, or a
+    /// znode is missing although its parent shows that it was not deleted.
     Impossible,
     /// The trees share no znode. That proves nothing: all may have been deleted.
     NothingLeft,
@@ -24,15 +24,19 @@ const SAMPLE: usize = 100_000;
 type Creations = IdMap<i64, i64>;
 
 impl DataTree {
-    /// Whether `later` can be a later state of this tree. Relies on the czxid and ctime of each
+    /// Whether `later` can be a later state of this tree. Relies on the zxids and times of each
     /// znode, and on pzxid, which records the last creation or deletion of a child.
     pub fn descent_of(&self, later: &DataTree) -> Descent {
         let largest = self.node_count().max(later.node_count());
         let step = (largest / SAMPLE + 1) as i64;
         let committed = self.committed_under(later.last_zxid());
         let (Some(ours), Some(theirs)) = (
-            self.creations(step, committed, |path, czxid| later.has_lost(path, czxid, czxid - 1)),
-            later.creations(step, committed, |path, czxid| self.has_lost(path, czxid, committed)),
+            self.creations(step, committed, |path, stat| {
+                later.has_lost(path, stat, committed, stat.czxid - 1)
+            }),
+            later.creations(step, committed, |path, stat| {
+                self.has_lost(path, stat, committed, committed)
+            }),
         ) else {
             return Descent::Impossible;
         };
@@ -61,11 +65,13 @@ impl DataTree {
         }
     }
 
-    /// Whether the znode created at `czxid` is missing, although its parent's children have not
-    /// changed after the zxid `untouched`.
-    fn has_lost(&self, path: &str, czxid: i64, untouched: i64) -> bool {
-        if self.lookup(path).is_some_and(|id| self.node(id).persisted().czxid == czxid) {
-            return false;
+    /// Whether a znode of the other tree lacks a `committed` update here, or is missing although
+    /// its parent's children have not changed after the zxid `untouched`.
+    fn has_lost(&self, path: &str, other: &StatPersisted, committed: i64, untouched: i64) -> bool {
+        let own = self.lookup(path).map(|id| self.node(id).persisted());
+        if let Some(own) = own.filter(|own| own.czxid == other.czxid) {
+            let is_same = (own.mzxid, own.mtime) == (other.mzxid, other.mtime);
+            return other.mzxid <= committed && own.mzxid <= other.mzxid && !is_same;
         }
         let parent = path.rsplit_once('/').map_or("/", |(parent, _)| parent);
         self.lookup(if parent.is_empty() { "/" } else { parent })
@@ -78,7 +84,7 @@ impl DataTree {
         &self,
         step: i64,
         committed: i64,
-        impossible: impl Fn(&str, i64) -> bool,
+        impossible: impl Fn(&str, &StatPersisted) -> bool,
     ) -> Option<Creations> {
         let frozen = self.freeze();
         let mut walk = frozen.walk();
@@ -87,7 +93,7 @@ impl DataTree {
             let czxid = node.stat.czxid;
             if czxid > 0 && czxid % step == 0 {
                 let path = std::str::from_utf8(node.path).unwrap_or_default();
-                if czxid <= committed && impossible(path, czxid) {
+                if czxid <= committed && impossible(path, &node.stat) {
                     return None;
                 }
                 creations.insert(czxid, node.stat.ctime);
@@ -101,7 +107,7 @@ impl DataTree {
 mod tests {
     use super::*;
     use crate::tree::TreeOptions;
-    use crate::wire::txn::CreateTxn;
+    use crate::wire::txn::{CreateTxn, SetDataTxn};
     use crate::wire::{Txn, TxnHeader};
 
     fn apply(tree: &mut DataTree, zxid: i64, time: i64, txn: &Txn) {
@@ -152,6 +158,23 @@ mod tests {
     fn one_missing_znode_proves_divergence() {
         let (ours, theirs) = (tree([1, 3], 0), tree([1, 2, 3, 4], 0));
         assert_eq!(ours.descent_of(&theirs), Descent::Impossible, "/n2 was never deleted");
+    }
+
+    #[test]
+    fn one_missing_update_proves_divergence() {
+        let updated = |updates: &[(i64, &str)]| {
+            let mut tree = tree([1, 2], 0);
+            for (zxid, path) in updates {
+                let txn = SetDataTxn { path: (*path).into(), data: None, version: 1 };
+                apply(&mut tree, *zxid, 0, &Txn::SetData(txn));
+            }
+            tree
+        };
+        let descent = |theirs: &[(i64, &str)]| updated(&[(3, "/n1")]).descent_of(&updated(theirs));
+        assert_eq!(descent(&[(3, "/n2"), (4, "/n2")]), Descent::Impossible);
+        assert_eq!(descent(&[(3, "/n1"), (4, "/n2")]), Descent::Possible);
+        assert_eq!(descent(&[(3, "/n1"), (4, "/n1")]), Descent::Possible);
+        assert_eq!(descent(&[(1 << 32 | 1, "/n2")]), Descent::Possible, "it was not committed");
     }
 
     /// A leader's uncommitted transactions can replace every znode of a small tree.

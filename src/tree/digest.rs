@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::wire::{StatPersisted, epoch_of};
+use crate::wire::StatPersisted;
 
 /// The way digests are computed; another version cannot be compared.
 pub const DIGEST_VERSION: i32 = 2;
@@ -96,13 +96,8 @@ fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
     bytes
 }
 
-fn is_exempt(path: &str) -> bool {
+pub(super) fn is_exempt(path: &str) -> bool {
     path.starts_with("/zookeeper/")
-}
-
-/// A path as Java's servers hash it that run without a locale.
-pub(super) fn path_without_locale(path: &str) -> String {
-    path.chars().map(|c| if c.is_ascii() { c } else { '?' }).collect()
 }
 
 /// The digest of the tree after a transaction.
@@ -121,11 +116,13 @@ pub(super) struct DigestHistory {
     /// Replay has reached it, and the tree has another digest. Java takes it down while
     /// transactions go on, so the snapshot may hold a part of the next one: with that one the tree
     /// is right again.
-    awaited_missed: bool,
+    pub awaited_missed: Option<ZxidDigest>,
     pub log: VecDeque<ZxidDigest>,
     pub mismatches: u64,
-    /// The epoch whose leader runs without a locale: its digests say nothing.
-    without_locale: Option<i64>,
+    /// The last digest that came with a transaction has matched.
+    pub is_verified: bool,
+    /// A digest that depends on the charset has matched.
+    pub knows_charset: bool,
     /// A leader's snapshot may hold parts of later transactions, until a digest matches.
     pub fuzzy: bool,
     /// Every digest that came with a transaction from this zxid on has matched.
@@ -135,7 +132,7 @@ pub(super) struct DigestHistory {
 impl DigestHistory {
     /// A transaction has been applied, and this is the digest now.
     pub fn applied(&mut self, now: ZxidDigest) {
-        self.awaited_missed = false;
+        self.awaited_missed = None;
         if self.awaited.is_some() {
             return self.compare_awaited(now);
         }
@@ -149,44 +146,31 @@ impl DigestHistory {
 
     /// Compares with the digest of the loaded snapshot if `now` is what it was taken of.
     pub fn compare_awaited(&mut self, now: ZxidDigest) {
-        let Some(awaited) = self.awaited.take_if(|a| a.zxid == now.zxid) else { return };
-        self.awaited_missed = differ(awaited, now);
+        let Some(awaited) = self.awaited.take_if(|a| a.zxid <= now.zxid) else { return };
+        self.awaited_missed = Some(awaited).filter(|a| a.zxid == now.zxid && differ(*a, now));
     }
 
     /// Replay is at its end: no part of a next transaction explains a digest that was missed.
     pub fn replayed(&mut self) {
-        self.mismatches += u64::from(std::mem::take(&mut self.awaited_missed));
+        self.mismatches += u64::from(self.awaited_missed.take().is_some());
     }
 
     /// Whether a digest that came with a transaction agrees with the tree's own.
     pub fn compare(&mut self, theirs: ZxidDigest, ours: ZxidDigest) -> bool {
         let differs = self.differs(theirs, ours);
         self.mismatches += u64::from(differs);
-        if differ(theirs, ours) {
-            self.verified_from = i64::MAX;
-        } else {
+        self.is_verified = (theirs.version, theirs.digest) == (ours.version, ours.digest);
+        if self.is_verified {
             (self.fuzzy, self.verified_from) = (false, self.verified_from.min(theirs.zxid));
+        } else {
+            self.verified_from = i64::MAX;
         }
         !differs
     }
 
     fn differs(&self, theirs: ZxidDigest, ours: ZxidDigest) -> bool {
-        let exact = self.awaited.is_none() && !self.awaited_missed && !self.fuzzy;
-        exact && differ(theirs, ours) && self.without_locale != Some(epoch_of(theirs.zxid))
-    }
-
-    /// The first time that digests differ, it may be for another reason than the tree.
-    pub fn needs_explanation(&self, theirs: ZxidDigest, ours: ZxidDigest) -> bool {
-        self.mismatches == 0 && self.differs(theirs, ours)
-    }
-
-    /// A Java server without a locale writes the transactions, and hashes other paths.
-    pub fn stop_comparing(&mut self, zxid: i64) {
-        log::warn!(
-            "Digest checks suspended for this epoch: the Java leader hashes non-ASCII characters \
-             in paths as question marks (ZOOKEEPER-3915). Start it with LC_ALL=C.UTF-8"
-        );
-        self.without_locale = Some(epoch_of(zxid));
+        let exact = self.awaited.is_none() && self.awaited_missed.is_none() && !self.fuzzy;
+        exact && differ(theirs, ours)
     }
 }
 
@@ -231,6 +215,14 @@ mod tests {
         let mut last = missed();
         last.replayed();
         assert_eq!((wrong.mismatches, last.mismatches), (1, 1));
+    }
+
+    #[test]
+    fn a_snapshot_digest_whose_zxid_was_truncated_does_not_suspend_the_checks() {
+        let at = |zxid, digest| ZxidDigest { zxid, version: DIGEST_VERSION, digest };
+        let mut history = DigestHistory { awaited: Some(at(5, 50)), ..Default::default() };
+        history.applied(at(1 << 32 | 1, 61));
+        assert!(!history.compare(at(1 << 32 | 1, 60), at(1 << 32 | 1, 61)));
     }
 
     #[test]

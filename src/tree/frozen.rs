@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use crate::wire::{Acl, StatPersisted};
 
+use super::charsets::CharsetOffsets;
 use super::data_tree::DataTree;
-use super::digest::{ZxidDigest, node_digest, path_without_locale};
+use super::digest::ZxidDigest;
 use super::node::{NodeId, Znode};
 use super::slab::Slab;
 
@@ -39,18 +40,31 @@ impl DataTree {
         FrozenTree::new(self)
     }
 
-    /// Whether a digest mismatch proves that two trees differ. It does not if this one is fuzzy, or
-    /// has a non-ASCII path, which Java hashes in the charset of its locale. Walks the whole tree.
+    /// Whether a digest mismatch proves that two trees differ. It does not if this one is fuzzy.
+    /// Walks the whole tree.
     pub(crate) fn digest_is_conclusive(&self) -> bool {
         let frozen = self.freeze();
         let mut walk = frozen.walk();
         while let Some(node) = walk.next_node() {
             let is_ahead = node.stat.mzxid.max(node.stat.pzxid) > self.last_zxid;
-            if (is_ahead || !node.path.is_ascii()) && !node.path.starts_with(b"/zookeeper/") {
+            if is_ahead && !node.path.starts_with(b"/zookeeper/") {
                 return false;
             }
         }
         !self.is_fuzzy()
+    }
+
+    /// Whether `digest` is this tree's, in UTF-8 or in a charset that Java may have used. The first
+    /// use of such a charset walks the whole tree.
+    pub(super) fn has_digest(&mut self, digest: i64) -> bool {
+        let mut matches = digest == self.digest();
+        if self.has_non_ascii_paths() {
+            let offsets = || self.charsets.unwrap_or_else(|| self.freeze().charset_offsets());
+            self.charsets = (!matches).then(offsets);
+            matches |= self.charsets.is_some_and(|it| it.explain(digest, self.digest()));
+            self.history.knows_charset |= matches;
+        }
+        matches
     }
 }
 
@@ -86,19 +100,12 @@ impl FrozenTree {
         self.digest
     }
 
-    /// The digest as a Java server without a locale has it.
-    pub(super) fn digest_without_locale(&self) -> i64 {
-        let mut digest = self.digest.map_or(0, |digest| digest.digest);
-        let mut walk = self.walk();
+    fn charset_offsets(&self) -> CharsetOffsets {
+        let (mut offsets, mut walk) = (CharsetOffsets::default(), self.walk());
         while let Some(node) = walk.next_node() {
-            if !node.path.is_ascii()
-                && let Ok(path) = std::str::from_utf8(node.path)
-            {
-                let of = |path: &str| node_digest(path, node.data, &node.stat);
-                digest = digest.wrapping_add(of(&path_without_locale(path)) - of(path));
-            }
+            offsets.count(1, str::from_utf8(node.path).unwrap_or_default(), node.data, &node.stat);
         }
-        digest
+        offsets
     }
 
     /// Sessions and their time-outs in ms, by id.

@@ -8,6 +8,7 @@ mod ancestors;
 mod apply;
 mod build;
 mod bulk;
+mod charsets;
 mod data_tree;
 mod db;
 mod descent;

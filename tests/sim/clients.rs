@@ -225,7 +225,7 @@ impl World {
 
     fn ask_something(&mut self, c: usize) {
         let xid = self.clients[c].next_xid;
-        let key = format!("/k{}", self.rng.below(4));
+        let key = format!("/ké{}", self.rng.below(4));
         let data = Some(format!("{c}.{xid}").into_bytes().into_boxed_slice());
         let acl = Some(Acl::open_unsafe());
         let create = |path: &str, flags| CreateRequest {
