@@ -21,6 +21,7 @@ pub mod learner;
 mod learners;
 pub mod observer_master;
 pub(crate) mod recovery;
+pub(crate) mod stored_membership;
 pub mod sync_plan;
 pub mod verifier;
 pub mod vote;

@@ -9,6 +9,7 @@
 //! New ── a peer remembers this voter ──→ Replaced ─┐
 //! any ── corruption, gap, divergence ──→ Damaged ──┴─ resynced ───────────────────→ Intact
 //! New ── joined an epoch ─────────────────────────────────────────────────────────→ Intact
+//! Replaced ── every voter is reachable and empty ──→ New
 //! any ── `recover` ──→ Survivor ── quorum reachable ──→ LossAccepted ── serving ──→ Intact
 //! ```
 //!
@@ -50,12 +51,21 @@ pub(crate) struct Recovery {
     peers: BTreeMap<i64, Peer>,
     /// When the last review began, monotonic ms.
     reviewed_at: i64,
+    /// The last epoch in which the history may have a reconfiguration.
+    reconfig_epoch: i64,
 }
 
 impl Recovery {
     pub fn new(my_id: i64, saved: MemberState) -> Self {
         let state = MemberState { alert: String::new(), ..saved.clone() };
-        Self { my_id, state, saved: Some(saved), peers: BTreeMap::new(), reviewed_at: 0 }
+        Self {
+            my_id,
+            state,
+            saved: Some(saved),
+            peers: BTreeMap::new(),
+            reviewed_at: 0,
+            reconfig_epoch: -1,
+        }
     }
 
     pub fn state(&self) -> &MemberState {
@@ -70,8 +80,10 @@ impl Recovery {
         self.state.is_recovering()
     }
 
-    /// The state, if it has changed since the last call.
-    pub fn take_change(&mut self) -> Option<&MemberState> {
+    /// The state, if it has changed since the last call. This member joins no epoch before it has
+    /// accepted it, so its own progress never makes the saved state obsolete.
+    pub fn take_change(&mut self, accepted_epoch: i64) -> Option<&MemberState> {
+        self.state.extend_to(accepted_epoch);
         (!self.is_saved()).then(|| &*self.saved.insert(self.state.clone()))
     }
 
@@ -99,6 +111,22 @@ impl Recovery {
         Some(witness)
     }
 
+    /// Ends the recovery of an empty disk if no voter has any data that it could endanger.
+    pub fn start_over_if_all_empty(&mut self, last_logged: i64, verifier: &JointVerifier) -> bool {
+        let is_empty = |sid| match self.peers.get(&sid) {
+            Some(Peer { report: Some(report), is_looking: true }) => {
+                matches!(report.condition, Condition::New | Condition::Replaced) && report.zxid <= 0
+            }
+            _ => sid == self.my_id && last_logged <= 0,
+        };
+        let starts_over =
+            self.is(Condition::Replaced) && verifier.voters().into_iter().all(is_empty);
+        if starts_over {
+            self.state.condition = Condition::New;
+        }
+        starts_over
+    }
+
     /// Called when `currentEpoch` is durable.
     pub fn joined_epoch(&mut self) {
         if self.is(Condition::New) {
@@ -109,21 +137,41 @@ impl Recovery {
     /// Called when a leader's snapshot and epoch are durable.
     pub fn resynced(&mut self, config: &QuorumConfig) {
         assert!(self.is_recovering(), "resynced while {:?}", self.state.condition);
-        self.state = MemberState::default();
         self.remember(config);
     }
 
-    /// A quorum of `config` has established a leader, and this member serves under it.
-    pub fn serving(&mut self, config: &QuorumConfig) {
+    /// A quorum of `config` has established a leader, and this member serves under it in `epoch`.
+    pub fn serving(&mut self, config: &QuorumConfig, epoch: i64) {
         assert!(!self.is_recovering(), "serving while {:?}", self.state.condition);
-        self.state = MemberState::default();
         self.remember(config);
+        // Only when it matters, so that an ordinary election does not wait for this file.
+        if self.state.config_epoch <= self.reconfig_epoch {
+            self.state.config_epoch = epoch;
+        }
         self.peers.clear();
     }
 
     fn remember(&mut self, config: &QuorumConfig) {
-        self.state.voters = config.participants().map(|server| server.id).collect();
-        self.state.config_version = config.version;
+        self.state = MemberState {
+            voters: config.participants().map(|server| server.id).collect(),
+            committed: config.to_string(),
+            proposed: std::mem::take(&mut self.state.proposed),
+            config_version: config.version,
+            config_epoch: self.state.config_epoch,
+            ..MemberState::default()
+        };
+    }
+
+    /// Keeps a copy with the data, since the configuration files may not outlive a container.
+    pub fn copy_configs(&mut self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
+        let is_pending = last_seen.version > committed.version;
+        self.state.committed = committed.to_string();
+        self.state.proposed = if is_pending { last_seen.to_string() } else { String::new() };
+        self.may_have_logged_reconfig(last_seen.version);
+    }
+
+    pub fn may_have_logged_reconfig(&mut self, zxid: i64) {
+        self.reconfig_epoch = self.reconfig_epoch.max(epoch_of(zxid));
     }
 
     /// Ends a survivor's right to lead alone once a quorum of voters is reachable. No peer gets its
@@ -302,7 +350,8 @@ impl Recovery {
             false => {
                 "If the missing data is permanently lost, stop the server with the most recent \
                  data, run 'ironkeeper recover CONFIG' there and start it again: writes that it \
-                 lacks are lost"
+                 lacks are lost. If no server has usable data, stop all servers and restore a \
+                 backup on each, or restart them with empty version-2 directories"
             }
         };
         let holdings = holdings.collect::<Vec<_>>().join("; ");

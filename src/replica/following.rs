@@ -18,7 +18,6 @@ use crate::quorum::leader::LinkId;
 use crate::quorum::learner::{
     LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
 };
-use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::data_report::Condition;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, packet, write_touches};
 use crate::wire::{Txn, TxnRecord, epoch_of, time_of};
@@ -331,6 +330,7 @@ impl Replica {
         let reconfig = matches!(record.txn, Txn::Reconfig(_));
         if reconfig && !following.serves() {
             following.synced_config = proposed_config(&record);
+            self.recovery.may_have_logged_reconfig(zxid);
         }
         if let Some(hold) = &mut self.hold {
             hold.apply((record, Arc::clone(&bytes)), &mut self.commits, &mut self.connections, out);
@@ -363,7 +363,7 @@ impl Replica {
     fn install_snapshot(&mut self, zxid: i64, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Following(following) = &mut self.role else { return };
         let Some(mut tree) = following.snapshot.take() else { return };
-        following.synced_config = config_in(&tree);
+        following.synced_config = tree.config().map(String::from);
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
         if !self.may_install(&tree, cx, out) {
@@ -450,18 +450,10 @@ impl Replica {
     }
 }
 
-/// The configuration in a snapshot, unless a client has overwritten it: servers write that znode
-/// with data version −1.
-fn config_in(tree: &DataTree) -> Option<String> {
-    let znode = tree.node(tree.lookup(CONFIG_NODE)?);
-    let data = znode.data().filter(|_| znode.stat().version == -1)?;
-    Some(String::from_utf8_lossy(data).into_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tree::TreeOptions;
+    use crate::tree::{CONFIG_NODE, DataTree, TreeOptions};
     use crate::wire::TxnHeader;
     use crate::wire::txn::SetDataTxn;
 
@@ -469,12 +461,12 @@ mod tests {
     fn a_configuration_that_a_client_has_written_is_ignored() {
         let mut tree = DataTree::new(TreeOptions::default());
         tree.init_config("version=1", 1, 0, &mut |_| {});
-        assert_eq!(config_in(&tree).as_deref(), Some("version=1"));
+        assert_eq!(tree.config(), Some("version=1"));
         let data = Some(b"version=2".as_slice().into());
         let txn = Txn::SetData(SetDataTxn { path: CONFIG_NODE.into(), data, version: 0 });
         let op = crate::wire::code::SET_DATA;
         let header = TxnHeader { client_id: 1, cxid: 1, zxid: 2, time: 0, op };
         tree.apply_record(&TxnRecord { header, txn, digest: None }, &mut |_| {});
-        assert_eq!(config_in(&tree), None);
+        assert_eq!(tree.config(), None);
     }
 }

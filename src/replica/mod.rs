@@ -178,7 +178,10 @@ impl Replica {
                 self.report_role("standalone", "broadcast", out);
                 out.commands.push(Command::Serve { read_only: false });
             }
-            Some(_) => self.start_looking(cx, out),
+            Some(_) => {
+                self.adopt_stored_membership(cx, out);
+                self.start_looking(cx, out);
+            }
         }
         // A single voter has elected itself.
         self.run_role(cx, out);

@@ -7,6 +7,7 @@ use super::{Command, Cx, LogMark, LogOrder, Membership, Outputs, Replica, Role};
 use crate::config::{Address, PeerAddress, PeerRole, QuorumConfig};
 use crate::pipeline::commit::Work;
 use crate::quorum::election;
+use crate::quorum::stored_membership::StoredMembership;
 use crate::storage::{LogCommand, MemberOrder};
 use crate::wire::election::ServerState;
 use crate::wire::{epoch_of, epoch_start};
@@ -25,6 +26,27 @@ impl Replica {
         match QuorumConfig::parse(text, multi_address) {
             Ok(config) => Ok(Arc::new(config)),
             Err(e) => Err(format!("{e} in {text:?}")),
+        }
+    }
+
+    /// Before the first vote, catches up with reconfigurations that the configuration files lack.
+    pub(super) fn adopt_stored_membership(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if cx.db.tree.config().is_some() {
+            self.recovery.may_have_logged_reconfig(self.log.last_zxid());
+        }
+        if !self.reconfig_enabled() {
+            return;
+        }
+        let files = (&*self.membership.committed, Some(&*self.membership.last_seen));
+        let (my_id, state) = (self.settings.my_id, self.recovery.state());
+        // The startup checks have rejected an unrelated membership.
+        let StoredMembership { committed, pending } =
+            StoredMembership::find(my_id, files, state, &cx.db.tree).unwrap_or_default();
+        if let Some(config) = committed {
+            self.activate(Arc::new(config), None, cx, out);
+        }
+        if let Some(config) = pending {
+            self.see_config(Arc::new(config), cx, out);
         }
     }
 
@@ -283,6 +305,7 @@ impl Replica {
     fn tell_members(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let Membership { committed, last_seen, .. } = &self.membership;
         let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
+        self.recovery.copy_configs(&committed, &last_seen);
         let role = committed.role_of(self.settings.my_id);
         out.commands.push(Command::SetMembers { committed, last_seen });
         let verifier = self.membership.verifier();

@@ -21,7 +21,7 @@ impl Replica {
 
     /// The member state, if it has changed. The driver must save it before it delivers any output.
     pub fn take_member_state(&mut self) -> Option<&MemberState> {
-        self.recovery.take_change()
+        self.recovery.take_change(self.epochs.accepted())
     }
 
     pub(crate) fn member_state(&self) -> &MemberState {
@@ -81,6 +81,9 @@ impl Replica {
                  joined an epoch. This server is recovering until it has synced from a leader"
             );
         }
+        if self.recovery.start_over_if_all_empty(self.log.last_zxid(), &verifier) {
+            log::warn!("All voters have empty disks: forming a new ensemble");
+        }
         if self.recovery.rejoin_if_reachable(&verifier) {
             self.vote_again("a quorum of voters is reachable again", cx, out);
         } else if self.recovery.candidacy(&verifier) != candidacy {
@@ -131,7 +134,7 @@ impl Replica {
     /// Call when this server begins to serve, and when the committed configuration changes.
     pub(super) fn remember_voters(&mut self) {
         if self.serves_with_quorum() {
-            self.recovery.serving(self.membership.committed());
+            self.recovery.serving(self.membership.committed(), self.epochs.current());
         }
     }
 

@@ -10,7 +10,7 @@ use super::epoch::{self, Epochs};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
 use super::log_reader::log_files;
-use super::member_state::{self, MemberState};
+use super::member_state::{self, MemberState, Scope};
 use super::recovery::{Recovered, RecoveryOptions, recover_verified};
 use super::watermark::{self, Watermark};
 use super::{epoch_floor, set_aside, snap_store};
@@ -30,7 +30,7 @@ pub(crate) struct DataDir<'a> {
 impl DataDir<'_> {
     /// Loads the database; fails if a transaction is known to be missing.
     pub fn load(&self) -> Result<Recovered> {
-        self.load_with(&Watermark::load(self.disk, self.layout)?)
+        self.load_with(&Watermark::load_for_replay(self.disk, self.layout)?)
     }
 
     pub(super) fn load_with(&self, watermark: &Watermark) -> Result<Recovered> {
@@ -40,6 +40,7 @@ impl DataDir<'_> {
     /// A standalone server has no peer to resync from, so damage is an error. Its history now
     /// continues outside any ensemble, so it forgets its former peers.
     pub fn open_standalone(&self) -> Result<Recovered> {
+        self.discard_obsolete_state()?;
         let path = self.layout.snap_dir().join(member_state::FILE_NAME);
         if MemberState::load(self.disk, self.layout)?.condition == Condition::Damaged {
             return Err(StorageError::corrupt(&path, 0, "it marks this server as recovering"));
@@ -47,6 +48,23 @@ impl DataDir<'_> {
         let recovered = self.load()?;
         self.forget_membership()?;
         Ok(recovered)
+    }
+
+    /// If another program has moved on, leaves the directory as if only that program had used it.
+    /// This precedes every other step, since it decides which history is current.
+    pub(super) fn discard_obsolete_state(&self) -> Result<()> {
+        let (disk, layout) = (self.disk, self.layout);
+        let state = MemberState::read(disk, layout).unwrap_or_default();
+        if !state.is_obsolete(disk, layout) {
+            return Ok(());
+        }
+        log::info!(
+            "Discarding obsolete member state '{}': another server program has used {} since",
+            state.condition.name(),
+            layout.data_dir.display()
+        );
+        set_aside::cancel(disk, layout)?;
+        self.forget_membership()
     }
 
     /// Removes `highWatermark` and `memberState`, ordered so that a crash cannot look like damage.
@@ -69,6 +87,7 @@ impl DataDir<'_> {
     pub fn open_member(&self, force_sync: bool) -> Result<(Recovered, Epochs, MemberState)> {
         let (disk, layout) = (self.disk, self.layout);
         layout.prepare(disk, self.options.create_dirs)?;
+        self.discard_obsolete_state()?;
         set_aside::finish(disk, layout)?;
         let has_epochs = self.has(epoch::CURRENT) || self.has(epoch::ACCEPTED);
         if !has_epochs && log_files(disk, &layout.log_dir())?.is_empty() {
@@ -81,11 +100,18 @@ impl DataDir<'_> {
             Ok(None) => self.recovering("found before the last restart"),
             Err(error) if self.is_damage(&error) => {
                 (state.condition, state.damaged_at) = (Condition::Damaged, watermark.zxid);
+                state.scope = Some(Scope::UNLIMITED);
                 state.save(disk, layout)?;
                 self.recovering(&error.finding())
             }
             Err(error) => return Err(error),
         };
+        state.scope.take_if(|scope| *scope == Scope::UNLIMITED);
+        let joined = watermark.current_epoch.max(self.readable_epoch(epoch::CURRENT));
+        state.extend_to(self.highest_epoch()?.max(joined));
+        if state.has_order() {
+            log::warn!("{}", member_state::ORDER_PENDING);
+        }
         if !force_sync {
             watermark = Watermark::default();
         }
@@ -105,7 +131,7 @@ impl DataDir<'_> {
         state: &mut MemberState,
     ) -> Result<Option<(Recovered, Epochs)>> {
         let (disk, dir) = (self.disk, self.layout.snap_dir());
-        *mark = Watermark::load(disk, self.layout)?;
+        *mark = Watermark::load_for_replay(disk, self.layout)?;
         *state = MemberState::load(disk, self.layout)?;
         if state.condition == Condition::Damaged {
             // An upgrade from ZooKeeper 3.4 that was first tried without `snapshot.trust.empty`.
@@ -128,6 +154,7 @@ impl DataDir<'_> {
             let condition = if state.is_recovering() { state.condition } else { Condition::New };
             let epoch_floor = epoch_floor::after_rollback(disk, self.layout, known);
             *state = MemberState { condition, epoch_floor, ..MemberState::default() };
+            state.extend_to(known);
             state.save(disk, self.layout)?;
         }
         let epochs = epoch::load(disk, &dir, recovered.last_zxid)?;
@@ -211,4 +238,27 @@ impl DataDir<'_> {
     pub(super) fn readable_epoch(&self, name: &str) -> i64 {
         self.epoch(name).ok().flatten().unwrap_or(0)
     }
+
+    /// The state of a directory whose history a command is replacing, up to `epoch`.
+    pub(super) fn state_during_replacement(&self, epoch: i64) -> Result<MemberState> {
+        let zxid = log_files(self.disk, &self.layout.log_dir())?.last().map_or(0, |log| log.0);
+        Ok(MemberState { scope: Some(Scope { epoch, zxid }), ..MemberState::damaged() })
+    }
+
+    pub(super) fn readable_watermark(&self) -> Watermark {
+        Watermark::load_for_replay(self.disk, self.layout).unwrap_or_default()
+    }
+
+    /// The highest epoch that any file mentions.
+    pub(super) fn highest_epoch(&self) -> Result<i64> {
+        let logs = log_files(self.disk, &self.layout.log_dir())?.into_iter().map(|(zxid, _)| zxid);
+        let snapshots = snap_store::snapshots(self.disk, &self.layout.snap_dir())?;
+        let zxids =
+            logs.chain(snapshots.iter().map(|f| f.zxid)).chain([self.readable_watermark().zxid]);
+        Ok(zxids.map(epoch_of).fold(self.readable_epoch(epoch::ACCEPTED), i64::max))
+    }
 }
+
+#[cfg(test)]
+#[path = "data_dir_tests.rs"]
+mod tests;

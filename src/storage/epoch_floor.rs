@@ -9,7 +9,7 @@ use super::epoch;
 use super::layout::Layout;
 
 const FILE_NAME: &str = "epochFloor";
-const JUMP: i64 = 1 << 16;
+pub(super) const JUMP: i64 = 1 << 16;
 
 /// An epoch beyond the discarded history. `known` is the highest epoch in the remaining files.
 pub(super) fn after_rollback(disk: &dyn Disk, layout: &Layout, known: i64) -> i64 {

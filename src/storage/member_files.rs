@@ -105,7 +105,7 @@ impl MemberFiles {
     fn activate(&self, config: &QuorumConfig, erase_client_address: bool) -> Result<()> {
         let dynamic = self.beside(&format!(".dynamic.{:x}", config.version));
         self.write(&dynamic, config.dynamic_file_text(false).as_bytes())?;
-        let text = properties::latin1(&self.read_config_file()?);
+        let text = properties::decode(&self.read_config_file()?);
         let pointer = dynamic.to_string_lossy();
         let text = point_to_dynamic_file(&text, &pointer, erase_client_address).map_err(|_| {
             let why = "\\u must be followed by four hexadecimal digits";

@@ -1,22 +1,57 @@
 //! The `memberState` file: whether an ensemble member can trust its data, and which of its
 //! peers may have acknowledged writes. The format is in `FORMATS.md`.
+//!
+//! Java ignores the file. So every condition but `Intact` has a [`Scope`], and is obsolete once
+//! another program has taken the directory beyond it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
+use super::watermark::Watermark;
+use super::{epoch, epoch_floor};
 use crate::wire::data_report::Condition;
 
 pub(crate) const FILE_NAME: &str = "memberState";
+
+pub(super) const ORDER_PENDING: &str = "Recovery order pending: after 'ironkeeper recover', this \
+    server's history can replace that of the other members. If they still have their data, start \
+    this server only once they are serving, or empty its version-2 directories";
+
+/// The files that a condition was recorded for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Scope {
+    /// `currentEpoch` is at most this.
+    pub epoch: i64,
+    /// No log begins after this zxid. It applies until the server accepts a later epoch.
+    pub zxid: i64,
+}
+
+impl Scope {
+    /// Until the next start, which narrows it.
+    pub(super) const UNLIMITED: Self = Self::up_to(i64::MAX);
+
+    pub(super) const fn up_to(epoch: i64) -> Self {
+        Self { epoch, zxid: i64::MAX }
+    }
+}
 
 /// The durable state of the recovery protocol.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberState {
     pub(crate) condition: Condition,
+    /// `None` for an intact member.
+    pub(crate) scope: Option<Scope>,
     /// The voters of the configuration under which this member last served, and its version.
     pub(crate) voters: BTreeSet<i64>,
     pub(crate) config_version: i64,
+    /// An epoch in which it served under that configuration, which supersedes all earlier ones.
+    pub(crate) config_epoch: i64,
+    /// Copies of the dynamic configuration and of a pending one; empty if there is none.
+    pub(crate) committed: String,
+    pub(crate) proposed: String,
     /// The next epoch must be greater than this; 0 unless history was rolled back on purpose.
     pub(crate) epoch_floor: i64,
     /// The last zxid that a damaged member is known to have logged. Only for display.
@@ -27,7 +62,22 @@ pub struct MemberState {
 
 impl MemberState {
     pub(crate) fn damaged() -> Self {
-        Self { condition: Condition::Damaged, ..Self::default() }
+        Self { condition: Condition::Damaged, scope: Some(Scope::UNLIMITED), ..Self::default() }
+    }
+
+    /// Keeps the condition valid when this server joins `epoch`.
+    pub(crate) fn extend_to(&mut self, epoch: i64) {
+        let scope = self.scope.filter(|scope| scope.epoch >= epoch);
+        self.scope = match self.condition {
+            Condition::Intact => None,
+            _ if self.has_order() => scope.or(Some(Scope::up_to(epoch))),
+            _ => Some(Scope::up_to(scope.map_or(epoch, |scope| scope.epoch))),
+        };
+    }
+
+    /// Whether `ironkeeper recover` was run, and no quorum has served since.
+    pub(super) fn has_order(&self) -> bool {
+        matches!(self.condition, Condition::Survivor | Condition::LossAccepted)
     }
 
     /// Whether the member has to resync from a leader before it votes or serves.
@@ -39,16 +89,41 @@ impl MemberState {
     pub(crate) fn alert(&self) -> Option<String> {
         let waiting = "Recovering: this server serves again once it has resynced from a leader";
         match self.alert.as_str() {
+            "" if self.has_order() => Some(ORDER_PENDING.into()),
             "" => self.is_recovering().then(|| waiting.into()),
             alert => Some(alert.into()),
         }
     }
 
-    /// Reads the state. Directories written by Java or an earlier release yield the default.
+    /// Reads the state. A missing or obsolete file yields the default.
     pub(crate) fn load(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
+        let state = Self::read(disk, layout)?;
+        Ok(if state.is_obsolete(disk, layout) { Self::default() } else { state })
+    }
+
+    pub(super) fn read(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
         let path = layout.snap_dir().join(FILE_NAME);
         let Some(bytes) = layout::read_if_present(disk, &path)? else { return Ok(Self::default()) };
-        Self::parse(&bytes).ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
+        let joined = || Watermark::load(disk, layout).map_or(0, |mark| mark.current_epoch);
+        Self::parse(&bytes, joined)
+            .ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
+    }
+
+    /// Whether another program has joined a later epoch, or has continued the log. A leader has
+    /// then given it a complete history.
+    pub(super) fn is_obsolete(&self, disk: &dyn Disk, layout: &Layout) -> bool {
+        let Some(scope) = self.scope else { return false };
+        let is_later = |name| {
+            epoch::read(disk, &layout.snap_dir(), name).is_ok_and(|it| it > Some(scope.epoch))
+        };
+        let has_later = |dir: &Path, zxid_of: fn(&str) -> Option<i64>| {
+            disk.list(dir).iter().flatten().any(|file| zxid_of(&file.name) > Some(scope.zxid))
+        };
+        let (log_dir, snap_dir) = (layout.log_dir(), layout.snap_dir());
+        // One epoch file alone may be corrupt.
+        is_later(epoch::CURRENT) && is_later(epoch::ACCEPTED)
+            || has_later(&log_dir, layout::log_zxid)
+            || self.has_order() && has_later(&snap_dir, layout::snapshot_zxid)
     }
 
     /// Whether the member is damaged, so that `ironkeeper recover` may need any of its files.
@@ -58,13 +133,18 @@ impl MemberState {
 
     /// Replaces the file atomically and durably.
     pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
-        let Self { condition, voters, config_version, epoch_floor, damaged_at, alert } = self;
+        let Self { condition, voters, config_version, epoch_floor, damaged_at, alert, .. } = self;
+        let scope = self.scope.map_or(String::new(), |it| format!("{},{}", it.epoch, it.zxid));
         let voters: Vec<String> = voters.iter().map(i64::to_string).collect();
         let body = format!(
             "condition={}\nvoters={}\nconfigVersion={config_version}\nepochFloor={epoch_floor}\n\
-             damagedAt={damaged_at}\nalert={alert}\n",
+             damagedAt={damaged_at}\nalert={alert}\nscope={scope}\nconfigEpoch={}\n\
+             committed={}\nproposed={}\n",
             condition.name(),
-            voters.join(",")
+            voters.join(","),
+            self.config_epoch,
+            self.committed.replace('\n', "\t"),
+            self.proposed.replace('\n', "\t")
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
         let path = layout.snap_dir().join(FILE_NAME);
@@ -74,20 +154,40 @@ impl MemberState {
         })
     }
 
-    fn parse(bytes: &[u8]) -> Option<Self> {
+    /// `joined` returns the epoch in the watermark, which stands in for the keys that an earlier
+    /// release did not write.
+    fn parse(bytes: &[u8], joined: impl Fn() -> i64) -> Option<Self> {
         let (body, crc) = str::from_utf8(bytes).ok()?.rsplit_once("crc32=")?;
         if crc.trim_end().parse() != Ok(crc32fast::hash(body.as_bytes())) {
             return None;
         }
         let field = |key| body.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         let voters = field("voters")?.split_terminator(',').map(|id| id.parse().ok());
-        Some(Self {
+        let mut state = Self {
             condition: Condition::parse(field("condition")?)?,
             voters: voters.collect::<Option<_>>()?,
             config_version: field("configVersion")?.parse().ok()?,
             epoch_floor: field("epochFloor")?.parse().ok()?,
             damaged_at: field("damagedAt")?.parse().ok()?,
             alert: field("alert")?.into(),
-        })
+            committed: field("committed").unwrap_or_default().replace('\t', "\n"),
+            proposed: field("proposed").unwrap_or_default().replace('\t', "\n"),
+            ..Self::default()
+        };
+        let Some(scope) = field("scope") else { return Some(state.upgraded(joined())) };
+        if let Some((epoch, zxid)) = scope.split_once(',') {
+            state.scope = Some(Scope { epoch: epoch.parse().ok()?, zxid: zxid.parse().ok()? });
+        }
+        state.config_epoch = field("configEpoch")?.parse().ok()?;
+        Some(state)
+    }
+
+    fn upgraded(self, joined: i64) -> Self {
+        let scope = match self.condition {
+            Condition::Intact => None,
+            Condition::Damaged if joined == 0 => Some(Scope::UNLIMITED),
+            _ => Some(Scope::up_to(joined.max(self.epoch_floor - epoch_floor::JUMP))),
+        };
+        Self { scope, config_epoch: if self.voters.is_empty() { 0 } else { joined }, ..self }
     }
 }

@@ -9,7 +9,7 @@ use std::io;
 use super::data_dir::DataDir;
 use super::error::{Result, StorageError};
 use super::log_reader::log_files;
-use super::member_state::MemberState;
+use super::member_state::{MemberState, Scope};
 use super::snap_store::{self, SnapshotFile};
 use super::{epoch, epoch_floor, layout, set_aside, watermark};
 use crate::tree::DataTree;
@@ -54,6 +54,7 @@ impl DataDir<'_> {
     /// Makes `tree` the server's data, and sets the previous logs and snapshots aside.
     pub fn restore(&self, tree: &mut DataTree, restore: Restore) -> Result<()> {
         let (disk, layout, dir) = (self.disk, self.layout, self.layout.snap_dir());
+        self.discard_obsolete_state()?;
         set_aside::finish(disk, layout)?;
         let source_epoch = restore.source_epoch.max(epoch_of(tree.last_zxid()));
         let (known, floor) = self.epochs_of_restore(Restore { source_epoch, ..restore })?;
@@ -68,8 +69,8 @@ impl DataDir<'_> {
         let has_epochs = restore.is_member || self.readable_epoch(epoch::ACCEPTED) > 0;
         let current = epoch_of(tree.last_zxid());
         let mark = || {
-            MemberState { alert: INTERRUPTED.into(), ..MemberState::damaged() }
-                .save(disk, layout)?;
+            let state = self.state_during_replacement(known.max(current))?;
+            MemberState { alert: INTERRUPTED.into(), ..state }.save(disk, layout)?;
             // Before the files that show the highest epoch are moved.
             match has_epochs {
                 true => epoch::write(disk, &dir, epoch::ACCEPTED, known.max(current)),
@@ -87,6 +88,7 @@ impl DataDir<'_> {
         let state = match restore.is_member {
             true => MemberState {
                 condition: Condition::New,
+                scope: Some(Scope::up_to(known)),
                 epoch_floor: floor,
                 ..MemberState::default()
             },

@@ -38,8 +38,12 @@ pub(crate) fn original_name(name: &str) -> Option<&str> {
 
 /// Renames a log or snapshot out of the history, if it exists. The caller syncs the directory.
 pub(super) fn retain(disk: &dyn Disk, path: &Path, reason: Reason) -> Result<()> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let target = unused_path(disk, parent(path), reason, &name)?;
+    retain_as(disk, path, &path.file_name().unwrap_or_default().to_string_lossy(), reason)
+}
+
+/// As [`retain`], for a file whose original name is `name`.
+pub(super) fn retain_as(disk: &dyn Disk, path: &Path, name: &str, reason: Reason) -> Result<()> {
+    let target = unused_path(disk, parent(path), reason, name)?;
     match disk.rename(path, &target) {
         Ok(()) => log::info!("Retaining file: {} as {}", path.display(), target.display()),
         Err(e) if e.kind() == ErrorKind::NotFound => {}

@@ -4,7 +4,7 @@
 use super::data_dir::DataDir;
 use super::error::{Result, StorageError};
 use super::log_reader::{LogCursor, files_after, log_files};
-use super::member_state::MemberState;
+use super::member_state::Scope;
 use super::recovery::is_first;
 use super::watermark::{self, Watermark};
 use super::{epoch, epoch_floor, layout, set_aside, snap_store};
@@ -22,6 +22,7 @@ pub(crate) struct Salvage {
 impl DataDir<'_> {
     /// Reads as much of the history as is consistent.
     pub fn salvage(&self) -> Result<Salvage> {
+        self.discard_obsolete_state()?;
         match self.load_with(&self.readable_watermark()) {
             Ok(recovered) => Ok(Salvage { tree: recovered.tree, damage: None }),
             Err(error) if self.is_damage(&error) => {
@@ -78,7 +79,7 @@ impl DataDir<'_> {
         let (disk, layout, dir) = (self.disk, self.layout, self.layout.snap_dir());
         let Salvage { mut tree, damage } = self.salvage()?;
         let known = self.highest_epoch()?.max(epoch_of(tree.last_zxid()));
-        let mut state = MemberState::damaged();
+        let mut state = self.state_during_replacement(known)?;
         state.save(disk, layout)?;
         if !is_member {
             // No election will move the zxids past those that clients have seen. Intact files may
@@ -91,7 +92,7 @@ impl DataDir<'_> {
             set_aside::replace(disk, layout, &tree.freeze(), self.options.snapshot)?;
         }
         layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;
-        state.condition = Condition::Intact;
+        (state.condition, state.scope) = (Condition::Intact, None);
         // A standalone server with epoch files was a member, and may become one again.
         if is_member || self.readable_epoch(epoch::ACCEPTED) > 0 {
             let current = epoch_of(tree.last_zxid());
@@ -101,21 +102,12 @@ impl DataDir<'_> {
         }
         if is_member {
             state.condition = Condition::Survivor;
+            // A half-written snapshot can have a later zxid than the history.
+            let snapshots = snap_store::snapshots(disk, &dir)?;
+            let zxid = snapshots.iter().map(|file| file.zxid).fold(tree.last_zxid(), i64::max);
+            state.scope = Some(Scope { epoch: known, zxid });
             state.epoch_floor = epoch_floor::after_rollback(disk, layout, known);
         }
         state.save(disk, layout)
-    }
-
-    fn readable_watermark(&self) -> Watermark {
-        Watermark::load(self.disk, self.layout).unwrap_or_default()
-    }
-
-    /// The highest epoch that any file mentions.
-    pub(super) fn highest_epoch(&self) -> Result<i64> {
-        let logs = log_files(self.disk, &self.layout.log_dir())?.into_iter().map(|(zxid, _)| zxid);
-        let snapshots = snap_store::snapshots(self.disk, &self.layout.snap_dir())?;
-        let zxids =
-            logs.chain(snapshots.iter().map(|f| f.zxid)).chain([self.readable_watermark().zxid]);
-        Ok(zxids.map(epoch_of).fold(self.readable_epoch(epoch::ACCEPTED), i64::max))
     }
 }

@@ -102,6 +102,18 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
     Ok(Some(path))
 }
 
+/// Cancels a committed [`replace`] whose files another program has continued meanwhile. Its snapshot
+/// is set aside instead.
+pub(super) fn cancel(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    let dir = layout.snap_dir();
+    for file in layout::list(disk, &dir)? {
+        if let Some((_, name)) = parse_marker(&file.name) {
+            retained::retain_as(disk, &dir.join(&file.name), name, retained::Reason::Truncated)?;
+        }
+    }
+    disk.sync_dir(&dir).map_err(StorageError::io("syncing", &dir))
+}
+
 fn history_files(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     let names = disk.list(dir)?.into_iter().map(|file| file.name);
     Ok(names.filter(|name| layout::is_log_or_snapshot(name)).collect())
@@ -178,7 +190,8 @@ fn reminder(disk: &dyn Disk, root: &Path, name: &str) -> Option<String> {
     Some(format!(
         "Set-aside data found: {folder} ({megabytes} MB) holds this server's data until {date}, \
          when its history was replaced. Delete it with `ironkeeper set-aside remove`. To restore \
-         it: stop this server, {steps}"
+         it: stop this server, {steps}. On an ensemble member, then run 'ironkeeper recover \
+         CONFIG', and start the other members with empty version-2 directories"
     ))
 }
 

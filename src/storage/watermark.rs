@@ -39,6 +39,19 @@ impl Watermark {
         Self::parse(&bytes).ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
     }
 
+    /// Reads the watermark of a stopped server. A log that begins in an epoch which is not on record
+    /// is another program's, which may have replaced the history that the boundaries describe.
+    pub fn load_for_replay(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
+        let mut mark = Self::load(disk, layout)?;
+        let known = mark.boundaries.keys().copied().fold(mark.current_epoch, i64::max);
+        let known = known.max(epoch_of(mark.zxid));
+        let logs = disk.list(&layout.log_dir()).unwrap_or_default();
+        if logs.iter().any(|file| layout::log_zxid(&file.name).map(epoch_of) > Some(known)) {
+            mark.boundaries.clear();
+        }
+        Ok(mark)
+    }
+
     /// Creates or replaces the file, durably.
     pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
         let path = layout.snap_dir().join(FILE_NAME);

@@ -196,6 +196,9 @@ impl DataTree {
                 (Some(path), self.delete(path, header.zxid, triggers).map(|()| None))
             }
             Txn::SetData(t) | Txn::Reconfig(t) => {
+                if matches!(txn, Txn::Reconfig(_)) {
+                    self.previous_config = Some(self.config().unwrap_or_default().into());
+                }
                 (Some(&t.path), self.set_data(t, header.zxid, header.time, triggers))
             }
             Txn::SetAcl(t) => (Some(&t.path), self.set_acl(t)),

@@ -65,6 +65,7 @@ pub struct DataTree {
     non_ascii_paths: usize,
     /// Maintained while the digests of transactions do not match in UTF-8.
     pub(super) charsets: Option<CharsetOffsets>,
+    pub(super) previous_config: Option<String>,
     data_size: i64,
 }
 
@@ -98,6 +99,7 @@ impl DataTree {
             history: DigestHistory::default(),
             non_ascii_paths: 0,
             charsets: None,
+            previous_config: None,
             data_size: 1, // Java keeps the root under two keys, "" and "/".
         };
         let stat = StatPersisted::default();
@@ -121,6 +123,7 @@ impl DataTree {
             sessions: BTreeMap::new(),
             quota_paths: QuotaPaths::default(),
             history: DigestHistory::default(),
+            previous_config: None,
             ..*self
         }
     }
@@ -282,6 +285,23 @@ impl DataTree {
     /// The sessions that exist: id and negotiated time-out in ms.
     pub fn sessions(&self) -> &BTreeMap<i64, i32> {
         &self.sessions
+    }
+
+    /// Turns digests off, so that snapshots of this tree have none.
+    pub(crate) fn disable_digest(&mut self) {
+        self.options.digest_enabled = false;
+    }
+
+    /// The text of `/zookeeper/config`, unless a client has overwritten it: servers write that
+    /// znode with data version −1.
+    pub(crate) fn config(&self) -> Option<&str> {
+        let znode = self.node(self.lookup(CONFIG_NODE)?);
+        str::from_utf8(znode.data().filter(|_| znode.stat().version == -1)?).ok()
+    }
+
+    /// The text that the last reconfig transaction replaced; `None` if none has been applied.
+    pub(crate) fn previous_config(&self) -> Option<&str> {
+        self.previous_config.as_deref()
     }
 
     /// The sum of all nodes' digests; 0 when digests are off.

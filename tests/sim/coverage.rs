@@ -47,6 +47,7 @@ coverage! {
     diffs_from_disk: 50,
     snaps: 50,
     observer_masters: 20,
+    recreated_containers: 5,
     kills: 50,
     power_cuts: 50,
     crashes_in_disk_op: 20,

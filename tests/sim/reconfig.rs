@@ -89,6 +89,8 @@ impl World {
             }
             self.coverage.locked_out += 1;
             self.set_up(s);
+        } else if self.chaos && self.knobs.damages.is_empty() && self.rng.chance(200) {
+            self.recreate_container(s);
         }
         let config = self.load_config(s);
         let disk = self.servers[s].disk.shared();
@@ -97,6 +99,20 @@ impl World {
         let quorum = boot::quorum_settings(&config);
         let quorum = QuorumSettings { election: settings.election, ..quorum };
         Some(Start { quorum, files: Some(files) })
+    }
+
+    /// Resets the configuration files of one of the first members. Its data stays.
+    fn recreate_container(&mut self, s: usize) {
+        let first = Arc::new(first_members(&self.knobs));
+        if first.servers.contains_key(&self.servers[s].id) {
+            self.coverage.recreated_containers += 1;
+            self.servers[s].version_before_recreation = self.version_kept(s);
+            let next = format!("{CONFIG_FILE}.dynamic.next");
+            let _ = self.servers[s].disk.shared().remove(Path::new(&next));
+            let members = std::mem::replace(&mut self.members, first);
+            self.set_up(s);
+            self.members = members;
+        }
     }
 
     /// Who is set up as a joiner forgets that it was removed. With others who never heard of that
@@ -269,7 +285,7 @@ impl World {
     fn version_kept(&self, s: usize) -> i64 {
         let config = self.load_config(s);
         let last_seen = config.last_seen_quorum.map_or(0, |config| config.version);
-        config.quorum.version.max(last_seen)
+        config.quorum.version.max(last_seen).max(self.servers[s].version_before_recreation)
     }
 
     /// The version that a server has on disk as a proposal, whether or not it would look there.

@@ -54,6 +54,8 @@ pub struct Server {
     wall_offset: i64,
     /// The power is off: nobody answers for it.
     pub silent: bool,
+    /// The configuration version that the data must have kept when the files were last reset.
+    pub version_before_recreation: i64,
 }
 
 /// What a crash ends.
@@ -141,6 +143,7 @@ impl Server {
             clock_rate: 1_000 - knobs.skew + rng.below(2 * knobs.skew + 1),
             wall_offset: knobs.later + rng.below(20 * knobs.skew + 1) as i64,
             silent: false,
+            version_before_recreation: 0,
         }
     }
 

@@ -19,16 +19,26 @@ fn member(id: i64, condition: Condition) -> Recovery {
 
 fn has_served(id: i64, under: &JointVerifier) -> Recovery {
     let mut member = member(id, Condition::Intact);
-    member.serving(under.current().config());
+    member.serving(under.current().config(), 1);
     member
 }
 
 fn send(from: &Recovery, to: &mut Recovery, state: ServerState, verifier: &JointVerifier) {
-    let (leader, report) = (from.my_id, from.report_for(to.my_id, 9, verifier));
+    send_zxid(9, from, to, state, verifier);
+}
+
+fn send_zxid(
+    zxid: i64,
+    from: &Recovery,
+    to: &mut Recovery,
+    state: ServerState,
+    verifier: &JointVerifier,
+) {
+    let (leader, report) = (from.my_id, from.report_for(to.my_id, zxid, verifier));
     let vote = Notification {
         state,
         leader,
-        zxid: 9,
+        zxid,
         election_epoch: 1,
         peer_epoch: 1,
         version: 2,
@@ -101,5 +111,27 @@ fn a_peer_cannot_exhaust_the_epochs() {
         peer.state.epoch_floor = sent;
         send(&peer, &mut leader, ServerState::Looking, &three);
         assert_eq!(leader.epoch_floor(&three), expected);
+    }
+}
+
+#[test]
+fn an_ensemble_starts_over_only_if_every_voter_is_known_to_be_empty() {
+    use Condition::{Damaged, Intact, New, Replaced};
+    use ServerState::{Following, Looking};
+    let three = voters(3, 0);
+    let starts_over = |own_zxid, third: Option<_>| {
+        let mut first = member(1, Replaced);
+        send_zxid(0, &member(2, Replaced), &mut first, Looking, &three);
+        if let Some((condition, zxid, state)) = third {
+            send_zxid(zxid, &member(3, condition), &mut first, state, &three);
+        }
+        first.start_over_if_all_empty(own_zxid, &three) && first.candidacy(&three).is_none()
+    };
+    assert!(starts_over(0, Some((New, 0, Looking))));
+    assert!(!starts_over(9, Some((New, 0, Looking))) && !starts_over(0, None));
+    for third in
+        [(New, 9, Looking), (New, 0, Following), (Damaged, 0, Looking), (Intact, 0, Looking)]
+    {
+        assert!(!starts_over(0, Some(third)), "{third:?}");
     }
 }

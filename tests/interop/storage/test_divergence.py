@@ -28,7 +28,7 @@ from harness.histories import (
     wipe_disk,
     write,
 )  # fmt: skip
-from harness.reconfig import reconfigure
+from harness.reconfig import make_standalone, reconfigure
 
 ORDERS = list(itertools.permutations((1, 2, 3)))
 
@@ -391,7 +391,7 @@ def test_rolling_upgrade_and_rollback(lab, before, long):
 
 def test_a_java_leader_with_an_ascii_locale(lab):
     """Java then hashes each non-ASCII character as a question mark in digests (ZOOKEEPER-3915).
-    This causes one warning and no resync."""
+    Such digests are verified, and cause no resync."""
     ensemble = new_ensemble(lab, [zk.OURS, zk.OURS, zk.JAVA])
     ensemble[3].flags.append("-Dfile.encoding=US-ASCII")
     ensemble.start_led_by_last()
@@ -400,6 +400,37 @@ def test_a_java_leader_with_an_ascii_locale(lab):
     assert_no_alarm(ensemble, kept)
     assert ensemble[3].mntr()["snap_count"] == snapshots
     for server in (ensemble[1], ensemble[2]):
-        server.wait_logged("LC_ALL")
-        log = server.log.read_text()
-        assert log.count("LC_ALL") == 1, "the remedy must be logged exactly once"
+        assert server.mntr()["digest_mismatches_count"] == "0"
+
+
+def test_a_java_leader_with_an_unknown_charset(lab):
+    """The mismatch cannot be explained, so the follower keeps its files. It still serves."""
+    ensemble = new_ensemble(lab, [zk.OURS, zk.JAVA, zk.JAVA], ["-Dfile.encoding=GBK"])
+    follower, _, leader = ensemble.start_led_by_last()
+    kept = write([leader], "\u4e16")
+
+    def is_suspended():
+        kept.extend(write([leader], f"more-{len(kept)}", 1))
+        return "LC_ALL" in follower.log.read_text()
+
+    zk.wait_for("the remedy", is_suspended)
+    assert_healthy(ensemble, kept)
+    assert len(list(follower.data.glob("set-aside.*"))) == 1
+
+
+@pytest.mark.parametrize("program", (zk.OURS, zk.JAVA))
+def test_a_diverged_leader_does_not_win_despite_non_ascii_paths(lab, program):
+    """The stray server has the longest log, since it ran standalone."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3, config=SLOW_DETECTION).start_led_by_last()
+    stray, *others = ensemble
+    kept = write(ensemble, "caf\u00e9")
+    stray.stop()
+    rejoin = make_standalone(stray)
+    own = write([stray.start()], "stray", 40)
+    kept += write(others, "quorum")
+    kill(*ensemble)
+    rejoin()
+    launch(stray.become(program))
+    launch(*others)
+    unprotected = stray if program == zk.JAVA else None
+    eventually(lambda: assert_safe(ensemble, kept, {1: own}, unprotected=unprotected))

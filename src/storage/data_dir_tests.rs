@@ -1,0 +1,119 @@
+//! Tests what a start makes of a directory that another program has used, on an in-memory disk.
+
+use super::*;
+use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
+use crate::storage::restore::Restore;
+use crate::storage::{LogCommand, LogOptions, LogWorker, SnapshotOptions, TxnLog};
+use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions};
+use crate::wire::txn::CreateTxn;
+use crate::wire::{Record, Txn, TxnDigest, TxnHeader, TxnRecord, epoch_start};
+
+struct Member {
+    disk: MemDisk,
+    layout: Layout,
+    options: RecoveryOptions,
+    tree: DataTree,
+}
+
+fn log_options() -> LogOptions {
+    LogOptions { preallocate: 0, ..LogOptions::default() }
+}
+
+impl Member {
+    fn new() -> Self {
+        let (disk, layout) = (MemDisk::new(), Layout::new("/d", None));
+        let tree = DataTree::new(TreeOptions::default());
+        let member = Self { disk, layout, options: RecoveryOptions::default(), tree };
+        assert_eq!(member.open(), (Condition::New, 0));
+        member
+    }
+
+    fn dir(&self) -> DataDir<'_> {
+        DataDir { disk: &self.disk, layout: &self.layout, options: &self.options, clock: &|| 0 }
+    }
+
+    fn open(&self) -> (Condition, i64) {
+        let (recovered, _, state) = self.dir().open_member(true).unwrap();
+        (state.condition, recovered.last_zxid)
+    }
+
+    /// Applies and encodes a create. `offset` is added to the digest, as an unknown charset would.
+    fn create(&mut self, zxid: i64, offset: i64) -> Vec<u8> {
+        let (path, acl) = (format!("/café-{zxid}"), Vec::new().into());
+        let txn =
+            Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 });
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: txn.op() };
+        self.tree.apply(&header, &txn, &mut |_| {});
+        let digest =
+            Some(TxnDigest { version: DIGEST_VERSION, digest: self.tree.digest() + offset });
+        TxnRecord { header, txn, digest }.to_bytes()
+    }
+
+    /// Joins an epoch and logs its first transaction, using only Java's files.
+    fn run_java(&mut self, epoch: i64, offset: i64) {
+        let (dir, zxid) = (self.layout.snap_dir(), epoch_start(epoch) + 1);
+        for name in [epoch::ACCEPTED, epoch::CURRENT] {
+            epoch::write(&self.disk, &dir, name, epoch).unwrap();
+        }
+        let mut log = TxnLog::new(self.disk.shared(), dir, log_options(), self.tree.last_zxid());
+        log.append(zxid, &self.create(zxid, offset));
+        log.commit().unwrap();
+    }
+
+    fn remove_log(&self, epoch: i64) {
+        let name = layout::log_name(epoch_start(epoch) + 1);
+        self.disk.remove(&self.layout.log_dir().join(name)).unwrap();
+    }
+}
+
+#[test]
+fn a_lost_epoch_is_detected_despite_non_ascii_paths() {
+    let mut member = Member::new();
+    (1..=3).for_each(|epoch| member.run_java(epoch, 0));
+    member.remove_log(2);
+    assert_eq!(member.open(), (Condition::Damaged, -1));
+}
+
+#[test]
+fn digests_in_an_unknown_charset_are_no_gap() {
+    let mut member = Member::new();
+    (1..=3).for_each(|epoch| member.run_java(epoch, 7));
+    assert_eq!(member.open(), (Condition::Intact, 0x3_0000_0001));
+}
+
+#[test]
+fn the_boundaries_of_a_history_that_java_has_replaced_are_ignored() {
+    let mut member = Member::new();
+    let (disk, layout) = (member.disk.shared(), member.layout.clone());
+    let mut worker = LogWorker::new(disk, layout, log_options(), SnapshotOptions::default(), 0);
+    for zxid in [0x1_0000_0001, 0x1_0000_0002, 0x2_0000_0001] {
+        let append = LogCommand::Append { zxid, txn: member.create(zxid, 0).into() };
+        worker.execute([append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
+    }
+    MemberState::default().save(&member.disk, &member.layout).unwrap();
+    member.remove_log(1);
+    member.tree = DataTree::new(TreeOptions::default());
+    (1..=3).for_each(|epoch| member.run_java(epoch, 0));
+    assert_eq!(member.open(), (Condition::Intact, 0x3_0000_0001));
+}
+
+#[test]
+fn an_interrupted_restore_never_replaces_what_java_has_written_since() {
+    let mut unfinished = 0;
+    for operations in 1.. {
+        let mut member = Member::new();
+        member.run_java(1, 0);
+        member.disk.fail(operations, Fault::PowerCut);
+        let restore = Restore { is_member: true, source_epoch: 0 };
+        if member.dir().restore(&mut DataTree::new(TreeOptions::default()), restore).is_ok() {
+            break;
+        }
+        member.disk.crash(Unsynced::Kept);
+        if member.dir().has("snapshot.0") && member.dir().has("log.100000001") {
+            unfinished += u32::from(set_aside::is_in_progress(&member.disk, &member.layout));
+            member.run_java(2, 0);
+            assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001), "{operations}");
+        }
+    }
+    assert!(unfinished > 0);
+}

@@ -1,0 +1,237 @@
+"""The member state applies only to the data that it was written for, and its remedies work."""
+
+import subprocess
+import zlib
+
+import pytest
+
+from harness import backups, corruption, histories, zk
+from harness.corruption import assert_all_serve, assert_no_intact_quorum, recover, wait_logged
+from harness.histories import kill, launch, run_epochs, start, write
+from harness.reconfig import membership, reconfigure
+
+pytestmark = corruption.ours_only
+
+PENDING = "Recovery order pending"
+OBSOLETE = "Discarding obsolete member state"
+
+
+def check(server):
+    command = [zk.binary(), "check", server.config_file()]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    return done.stdout + done.stderr
+
+
+def to_format_2(server):
+    """Removes the keys of memberState that release 793a6fb does not write."""
+    file = server.version_2 / "memberState"
+    body = file.read_bytes().partition(b"scope=")[0]
+    file.write_bytes(body + b"crc32=%d\n" % zlib.crc32(body))
+
+
+def become(kind, servers):
+    for server in servers:
+        server.stop()
+    return [server.become(kind) for server in servers]
+
+
+def stopped_ensemble(lab):
+    ensemble = corruption.new_ensemble(lab)
+    return ensemble, run_epochs(ensemble, "café")
+
+
+# ---- another program has moved on --------------------------------------------------------------
+
+
+@pytest.mark.parametrize("history", ("later-epoch", "format-2", "same-epoch"))
+def test_java_ends_a_recovery_order(lab, history):
+    ensemble = corruption.new_ensemble(lab).start_led_by_last()
+    (ordered, *others), paths = ensemble, write(ensemble, "café")
+    stopped = [] if history == "same-epoch" else others
+    kill(ordered, *stopped)
+    recover(ordered)
+    if history == "format-2":
+        to_format_2(ordered)
+    assert PENDING in check(ordered)
+    start(ordered.become(zk.JAVA), *stopped)
+    paths += write(ensemble, "under-java")
+    become(zk.OURS, [ordered])
+    assert PENDING not in check(ordered)
+    kill(*others)
+    paths += run_epochs(others, "missed")
+    launch(ordered)
+    wait_logged(ordered, OBSOLETE)
+    launch(*others)
+    assert_all_serve(ensemble, paths)
+
+
+def test_members_that_java_has_resynced_are_no_longer_recovering(lab):
+    ensemble, paths = stopped_ensemble(lab)
+    damaged, replaced, intact = ensemble
+    corruption.shortened_log(damaged)
+    corruption.wiped(replaced)
+    launch(*ensemble)
+    assert_no_intact_quorum(*ensemble)
+    start(*become(zk.JAVA, [intact, damaged, replaced])[:2])
+    start(replaced)
+    paths += write(ensemble, "under-java")
+    start(*become(zk.OURS, ensemble)[:2])
+    assert_all_serve([damaged, replaced], paths)
+
+
+def test_a_java_server_that_joins_no_quorum_leaves_the_member_recovering(lab):
+    ensemble, _ = stopped_ensemble(lab)
+    corruption.shortened_log(ensemble[1])
+    for kind in (zk.OURS, zk.JAVA, zk.OURS):
+        launch(*become(kind, [ensemble[1]]))
+    wait_logged(ensemble[1], "found before the last restart")
+
+
+# ---- remedies ----------------------------------------------------------------------------------
+
+
+def recover_the_first(ensemble, _):
+    ensemble[1].stop()
+    recover(ensemble[1])
+    launch(ensemble[1])
+
+
+def restore_all(ensemble, volume):
+    ensemble.stop()
+    for server in ensemble:
+        backups.restore(server, volume)
+    launch(*ensemble)
+
+
+def empty_one_at_a_time(ensemble, _):
+    for server in ensemble:
+        server.stop()
+        corruption.wiped(server)
+        launch(server)
+
+
+def intact(_):
+    pass
+
+
+def restored(server):
+    histories.restore(histories.backup_with(server, ["/café-0000"]), server)
+
+
+WIPED, UNUSABLE = corruption.wiped, corruption.epochs_without_data
+RECOVER = "run 'ironkeeper recover CONFIG' there"
+
+
+@pytest.mark.parametrize(
+    ("faults", "advice", "remedy"),
+    [
+        ((intact, WIPED, WIPED), RECOVER, recover_the_first),
+        ((restored, UNUSABLE, WIPED), RECOVER, recover_the_first),
+        ((corruption.corrupt_current_epoch, WIPED, UNUSABLE), RECOVER, recover_the_first),
+        ((UNUSABLE, WIPED, WIPED), "stop all servers and restore a backup", restore_all),
+        ((WIPED, WIPED, UNUSABLE), "empty version-2", empty_one_at_a_time),
+    ],
+    ids=("intact", "replaced", "damaged", "no-data", "no-backup"),
+)
+def test_the_remedy_for_a_missing_quorum_works(lab, faults, advice, remedy):
+    ensemble, paths = stopped_ensemble(lab)
+    volume = histories.backup(ensemble[1])
+    # A member that remembers the others starts first, or two new disks would form an ensemble.
+    for server, fault in sorted(zip(ensemble, faults), key=lambda it: it[1] in (WIPED, restored)):
+        fault(server)
+        launch(server)
+        if fault in (WIPED, restored):
+            wait_logged(server, "Joining an existing ensemble")
+    for server in ensemble:
+        wait_logged(server, advice)
+    remedy(ensemble, volume)
+    expected = [] if remedy is empty_one_at_a_time else paths
+    assert_all_serve(ensemble, expected)
+    assert corruption.paths_on(ensemble[1]) == set(expected)
+
+
+@pytest.mark.parametrize("remedy", ("start-last", "empty"))
+def test_the_remedy_for_a_needless_recovery_order_works(lab, remedy):
+    ensemble, paths = stopped_ensemble(lab)
+    ordered, *others = ensemble
+    recover(ordered)
+    paths += run_epochs(others, "missed")
+    if remedy == "empty":
+        corruption.wiped(ordered)
+        launch(*ensemble)
+    else:
+        start(*others)
+        launch(ordered)
+        wait_logged(ordered, PENDING)
+    assert_all_serve(ensemble, paths)
+    assert PENDING not in check(ordered)
+
+
+def test_empty_members_form_no_ensemble_without_autocreate(lab):
+    ensemble, _ = stopped_ensemble(lab)
+    start(*ensemble)
+    kill(ensemble[1], ensemble[2])
+    for server in ensemble:
+        server.flags.append("-Dzookeeper.db.autocreate=false")
+    empty_one_at_a_time(ensemble, None)
+    corruption.assert_idle_for(ensemble, 2)
+    for server in ensemble:
+        server.stop()
+        (server.data / "initialize").touch()
+    start(*ensemble)
+
+
+# ---- membership --------------------------------------------------------------------------------
+
+
+def grown_to_five(lab):
+    """A stopped ensemble whose first three servers list only each other, and the paths written.
+    The last of those are missing on servers 1 and 2."""
+    ensemble = corruption.new_ensemble(lab, [zk.OURS] * 5, config={"reconfigEnabled": "true"})
+    for number, server in enumerate(ensemble, 1):
+        server.config |= {f"server.{later}": None for later in range(max(number, 3) + 1, 6)}
+    start(*ensemble.servers[:3])
+    for number in (4, 5):
+        start(ensemble[number])
+        key = f"server.{number}"
+        reconfigure(ensemble, f"{key}={ensemble[number].config[key]}", None)
+    assert_all_serve(ensemble, [])
+    kill(*ensemble)
+    return ensemble, run_epochs(ensemble.servers[2:], "missed")
+
+
+def without_member_state(server):
+    corruption.remove(server.version_2 / name for name in ("memberState", "highWatermark"))
+
+
+@pytest.mark.parametrize("convert", (intact, to_format_2, without_member_state))
+def test_a_reset_configuration_does_not_bring_back_the_old_quorum(lab, convert):
+    ensemble, paths = grown_to_five(lab)
+    pair = ensemble.servers[:2]
+    for server in pair:
+        convert(server)
+        corruption.remove(server.directory.glob("zoo.cfg*"))
+    launch(*pair)
+    corruption.assert_idle_for(pair, 1)
+    wait_logged(pair[0], "Outdated membership")
+    launch(ensemble[4])
+    assert_all_serve([*pair, ensemble[4]], paths)
+    assert membership(pair[0]).count("server.") == 5
+
+
+@pytest.mark.parametrize("copied", ("history", "directory"))
+def test_a_new_ensemble_starts_from_the_data_of_a_reconfigured_one(lab, copied):
+    source, paths = grown_to_five(lab)
+    ensemble = corruption.new_ensemble(lab, config={"reconfigEnabled": "true"})
+    if copied == "history":
+        histories.restore(histories.backup_with(source[3], paths), *ensemble)
+    else:
+        histories.restore(histories.backup(source[3]), *ensemble)
+        assert ensemble[1].start(wait=False).process.wait(30) == 2
+        assert "once with reconfigEnabled=false" in ensemble[1].tail()
+    for enabled in ("true" if copied == "history" else "false", "true", "true"):
+        for server in ensemble:
+            server.config["reconfigEnabled"] = enabled
+        assert_all_serve(ensemble.start(), paths)
+        assert membership(ensemble[1]).count("server.") == 3
+        ensemble.stop()
