@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+import wire
 from harness import tree, zk
 from harness.ensembles import SLOW_DETECTION, Loads, lead_without_followers, wait_leader_among
 from harness.histories import (
@@ -418,19 +419,29 @@ def test_a_java_leader_with_an_unknown_charset(lab):
     assert len(list(follower.data.glob("set-aside.*"))) == 1
 
 
+def overwrite(server, path, value, times):
+    client = tree.client(server)
+    for _ in range(times):
+        tree.must(client, wire.SET_DATA, wire.string(path) + wire.buffer(value) + wire.i32(-1))
+    client.end()
+
+
 @pytest.mark.parametrize("program", (zk.OURS, zk.JAVA))
 def test_a_diverged_leader_does_not_win_despite_non_ascii_paths(lab, program):
-    """The stray server has the longest log, since it ran standalone."""
-    ensemble = new_ensemble(lab, [zk.OURS] * 3, config=SLOW_DETECTION).start_led_by_last()
+    """The stray server has the longest log, since it ran standalone. Only digests show that."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3, flags=[SLOW_DETECTION]).start_led_by_last()
     stray, *others = ensemble
     kept = write(ensemble, "caf\u00e9")
     stray.stop()
     rejoin = make_standalone(stray)
-    own = write([stray.start()], "stray", 40)
-    kept += write(others, "quorum")
+    overwrite(stray.start(), kept[0], b"of the stray server", 20)
+    overwrite(others[1], kept[0], b"of the quorum", 1)
     kill(*ensemble)
     rejoin()
     launch(stray.become(program))
     launch(*others)
     unprotected = stray if program == zk.JAVA else None
-    eventually(lambda: assert_safe(ensemble, kept, {1: own}, unprotected=unprotected))
+    eventually(lambda: assert_safe(ensemble, kept, {}, unprotected=unprotected))
+    read = wire.string(kept[0]) + wire.flag(False)
+    value = eventually(lambda: tree.answer(tree.client(others[0]), wire.GET_DATA, read).text())
+    assert value == b"of the quorum"

@@ -168,7 +168,7 @@ def test_a_non_ascii_znode_is_created_and_deleted_within_one_batch(lab):
         tree.must(client, wire.CREATE, wire.create(path, b""))
         tree.must(client, wire.DELETE, wire.string(path) + wire.i32(-1))
         paused.resume()
-        paths += write([leader], f"after-{attempt}", 2)
+        paths += write([leader], f"after-{attempt}", 1)
         assert_all_serve(ensemble, paths)
     assert_quiet([paused])
 
