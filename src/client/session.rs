@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
+use super::cleartext::{self, Secret};
 use super::conn::{Connection, Hello, invalid, is_timeout, put_request};
 use super::diagnosis::explain;
 use super::error::CONNECTION_LOSS;
@@ -225,7 +226,8 @@ impl Session {
     /// Adds credentials to this and every later connection.
     pub fn add_auth(&self, packet: AuthPacket) {
         let mut outgoing = lock(&self.outgoing);
-        if outgoing.stream.is_some() {
+        if let Some(stream) = &outgoing.stream {
+            cleartext::check(stream, Secret::Password);
             outgoing.send(&auth_frame(&packet));
         }
         outgoing.auth.push(packet);
@@ -414,6 +416,9 @@ impl Session {
         // Closing is no reason: what waits may be the request to close the session.
         if outgoing.stopped {
             return Err(io::ErrorKind::NotConnected.into());
+        }
+        if !outgoing.auth.is_empty() {
+            cleartext::check(&stream, Secret::Password);
         }
         let mut first: Vec<u8> = outgoing.auth.iter().flat_map(auth_frame).collect();
         let shared = lock(&self.shared);
