@@ -75,6 +75,8 @@ def test_a_data_directory_swapped_for_its_btrfs_snapshot(lab, only_ours, kind, m
     shell(server, "cd data; btrfs subvolume snapshot live new; mv live old; mv new live")
     server.resume()
     put(client, "/after")
+    # The scrub would find the loss too, but only after the write was acknowledged.
+    shell(server, "grep -q /after data/live/version-2/log.*")
     server.wait_logged("Data files repaired")
     server.kill()
     assert sessions.sees(server.start(), "/before") and sessions.sees(server, "/after")
