@@ -1,11 +1,10 @@
 //! `ironkeeper recover [--dry-run] CONFIG`: accepts data loss, so that a corrupt standalone server,
 //! or an ensemble without an intact quorum, serves again.
 
-use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use super::data_dirs::{DataDirError, DataDirs};
 use super::dry_run_disk::DryRunDisk;
@@ -15,8 +14,8 @@ use crate::cli::{err, out};
 use crate::config::{self, Config};
 use crate::quorum::JointVerifier;
 use crate::server::boot::{self, StorageSettings};
+use crate::storage::StorageError;
 use crate::storage::data_dir::DataDir;
-use crate::storage::{Layout, RealDisk, StorageError, set_aside};
 use crate::transport::listener;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -157,25 +156,4 @@ pub(super) fn is_java_running(storage: &StorageSettings, config: &Config) -> boo
     let is_bound = |a| listener::bind(a, -1).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse);
     config.client_address.iter().chain(&config.secure_client_address).any(is_bound)
         || processes::working_on(&storage.layout.log_dir(), &status::pid_file(config)).is_some()
-}
-
-/// Transfers the files that root created to the owner of the data, which runs the server.
-pub(super) fn restore_ownership(layout: &Layout) -> io::Result<()> {
-    let owner = fs::metadata(layout.snap_dir())?;
-    if owner.uid() == 0 {
-        return Ok(());
-    }
-    let mut paths = vec![layout.snap_dir(), layout.log_dir()];
-    paths.extend(set_aside::inventory(&RealDisk, layout).into_keys());
-    while let Some(path) = paths.pop() {
-        // Links are neither followed nor changed: they could point to any file that root owns.
-        let file = fs::symlink_metadata(&path)?;
-        if file.uid() == 0 && (file.is_dir() || file.is_file() && file.nlink() == 1) {
-            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
-        }
-        if file.is_dir() {
-            paths.extend(fs::read_dir(&path)?.flatten().map(|entry| entry.path()));
-        }
-    }
-    Ok(())
 }
