@@ -305,7 +305,8 @@ fn load_data(
 ) -> Result<(DataTree, Boot, RecoveryStats, MemberState), Failure> {
     let (tree, mut boot, stats, state) = boot::open(storage, config.distributed)
         .map_err(|e| Failure::data_dir("Unable to load database on disk", e))?;
-    preflight::warn_of_foreign_data(config, &tree);
+    preflight::check_membership(config, &tree, &state)
+        .map_err(|e| Failure::new(exit::INVALID_INVOCATION, e))?;
     snapshots::catch_up(storage, &tree, &mut boot, stats.log_files)
         .map_err(|e| Failure::new(exit::TXNLOG_ERROR, e))?;
     let reminders = set_aside::reminders(&*storage.disk, &storage.layout);

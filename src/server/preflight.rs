@@ -12,7 +12,8 @@ use super::boot;
 use crate::auth::{AuthSchemes, EnforceAuth};
 use crate::config::{Address, Config, ConfigError, QuorumConfig};
 use crate::peer::security::PeerSecurity;
-use crate::storage::Layout;
+use crate::quorum::stored_membership::{StoredMembership, UnrelatedMembership};
+use crate::storage::{Layout, MemberState};
 use crate::transport::dns;
 use crate::tree::{CONFIG_NODE, DataTree};
 use crate::{admin, tls};
@@ -94,7 +95,29 @@ fn warn_if_root(layout: &Layout) {
 }
 
 /// Compares the membership stored in the data with the configured one.
-pub(crate) fn warn_of_foreign_data(config: &Config, tree: &DataTree) {
+pub(crate) fn check_membership(
+    config: &Config,
+    tree: &DataTree,
+    state: &MemberState,
+) -> Result<(), UnrelatedMembership> {
+    if let Some(id) = config.server_id.filter(|_| config.distributed && config.reconfig_enabled) {
+        let files = (&config.quorum, config.last_seen_quorum.as_ref());
+        let stored = StoredMembership::find(id, files, state, tree)?;
+        if let Some(later) = stored.pending.or(stored.committed) {
+            log::warn!(
+                "Outdated membership in {}: using version {:x} from the data directory. To \
+                 override it, start all members once with reconfigEnabled=false",
+                config.config_path,
+                later.version
+            );
+            return Ok(());
+        }
+    }
+    warn_of_foreign_data(config, tree);
+    Ok(())
+}
+
+fn warn_of_foreign_data(config: &Config, tree: &DataTree) {
     let text = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data()).unwrap_or_default();
     let stored = QuorumConfig::parse(&String::from_utf8_lossy(text), true).unwrap_or_default();
     let stored: Vec<String> = election_addresses(&stored).collect();

@@ -208,8 +208,9 @@ impl Report {
                     self.would_recover = true;
                     return self.errors.push(finding.unwrap_or("Data directory is corrupt".into()));
                 }
-                Ok((tree, ..)) => {
-                    preflight::warn_of_foreign_data(config, &tree);
+                Ok((tree, .., state)) => {
+                    let conflict = preflight::check_membership(config, &tree, &state).err();
+                    self.errors.extend(conflict.map(|it| it.to_string()));
                     self.collect_log();
                     self.acls = Some(access::Acls::of(config, &tree));
                     return self.describe_data(config, &tree);
