@@ -434,7 +434,8 @@ def test_a_diverged_leader_does_not_win_despite_non_ascii_paths(lab, program):
     kept = write(ensemble, "caf\u00e9")
     stray.stop()
     rejoin = make_standalone(stray)
-    overwrite(stray.start(), kept[0], b"of the stray server", 20)
+    # Java's first digest follows a transaction, which would make the same znode equal again.
+    overwrite(stray.start(), kept[program == zk.JAVA], b"of the stray server", 20)
     overwrite(others[1], kept[0], b"of the quorum", 1)
     kill(*ensemble)
     rejoin()
