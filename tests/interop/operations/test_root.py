@@ -1,0 +1,154 @@
+"""Commands and scripts that root runs on the files of the server's user."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from harness import zk
+from harness.operator_commands import REFUSED, Cluster, run
+from harness.prerequisites import unavailable
+
+USER, OTHER = 54321, 54322
+GOLDEN = zk.REPO / "tests/golden/disk/plain/version-2"
+
+
+@pytest.fixture(params=[0o755, 0o700], ids=["reachable", "below a private directory"])
+def server(lab, request):
+    """A stopped server whose data belongs to USER."""
+    if os.geteuid() != 0:
+        unavailable("root is required")
+    lab.directory.chmod(request.param)
+    server = lab.server(zk.OURS)
+    shutil.copytree(GOLDEN, server.version_2)
+    give(server.data)
+    return server
+
+
+@pytest.fixture
+def outside(lab):
+    """A directory of root that looks like data, and must not change."""
+    directory = lab.directory / "outside"
+    (directory / "set-aside.20260101T000000").mkdir(parents=True)
+    for name in ["file", "myid", *(f"snapshot.{n}" for n in range(5))]:
+        shutil.copy(GOLDEN / "snapshot.0", directory / name)
+
+    def state():
+        return {it: it.stat().st_ctime_ns for it in [directory, *directory.rglob("*")]}
+
+    before = state()
+    yield directory
+    assert state() == before
+
+
+def give(path, uid=USER):
+    subprocess.run(["chown", "-hR", f"{uid}:{uid}", path], check=True)
+
+
+def plant(link, target):
+    link.symlink_to(target)
+    give(link)
+
+
+def owners(directory):
+    return {path.lstat().st_uid for path in directory.rglob("*")}
+
+
+def script(server, name, *arguments):
+    variables = {"ZOOCFGDIR": server.config_file().parent, "IRONKEEPER": zk.binary()}
+    variables |= {"ZOO_LOG_DIR": server.directory}
+    options = {"env": os.environ | variables, "capture_output": True, "text": True, "timeout": 60}
+    return subprocess.run([zk.REPO / "bin" / name, *arguments], check=False, **options)
+
+
+def restore(server, code=0):
+    return run("restore", GOLDEN, "--config", server.config_file(), code=code)
+
+
+def test_new_files_belong_to_the_owner(server):
+    run("txnlog", "-c", "-z", "1", server.version_2 / "log.1")
+    run("recover", server.config_file())
+    os.chown(server.version_2, 0, 0)
+    restore(server)
+    assert owners(server.data) == {USER}
+    removed = run("set-aside", "remove", server.config_file()).stdout
+    assert f"Removed {server.data}/set-aside." in removed
+    assert script(server, "zkServer-initialize.sh", "--force", "--myid=3").returncode == 0
+    assert (server.data / "myid").read_text() == "3\n"
+    assert owners(server.data) == {USER} and not list(server.version_2.iterdir())
+
+
+def test_links_to_files_are_not_followed(server, outside):
+    for name in ("version-2/.writable", "version-2/log.1.chopped1", "epochFloor.tmp", "initialize"):
+        plant(server.data / name, outside / "file")
+    chop = run("txnlog", "-c", "-z", "1", server.version_2 / "log.1", code=1)
+    assert "Permission denied" in chop.stderr
+    run("recover", server.config_file(), code=None)
+    restore(server, code=None)
+    assert script(server, "zkServer-initialize.sh", "--force").returncode == 0
+    plant(server.data / "zookeeper_server.pid", outside / "file")
+    try:
+        assert "STARTED" in script(server, "zkServer.sh", "start").stdout
+    finally:
+        script(server, "zkServer.sh", "stop")
+
+
+def test_links_to_directories_are_not_followed(server, outside):
+    shutil.rmtree(server.version_2)
+    for name in ("version-2", "bin", "inner"):
+        plant(server.data / name, outside)
+    script(server, "zkCleanup.sh", "-n", "3")
+    assert restore(server, code=None).returncode != 0
+    run("install", server.data, code=1)
+    server.config["dataDir"] = server.data / "inner"
+    assert script(server, "zkServer-initialize.sh", "--force").returncode == 1
+
+
+def test_a_backup_is_written_as_the_owner(lab, server, outside):
+    cluster = Cluster(lab, [zk.OURS]).start()
+    cluster.run("backup", server.data / "backup")
+    assert owners(server.data) == {USER}
+    plant(server.data / "link", outside)
+    cluster.run("backup", server.data / "link", code=1)
+
+
+def test_the_files_of_a_root_server_are_purged_in_another_users_directory(server):
+    give(server.version_2, 0)
+    for zxid in range(0xF000, 0xF003):
+        shutil.copy(GOLDEN / "snapshot.0", server.version_2 / f"snapshot.{zxid:x}")
+    assert f"\t{server.version_2}/snapshot.0\n" in script(server, "zkCleanup.sh", "-n", "3").stdout
+    assert len(list(server.version_2.glob("snapshot.*"))) == 3
+
+
+def test_the_configuration_cannot_point_root_elsewhere(server, outside):
+    give(server.config_file())
+    server.config["dataDir"] = outside / "new"
+    assert "Not a data directory" in restore(server, REFUSED).stderr
+    assert "Not a data directory" in script(server, "zkServer-initialize.sh").stderr
+    logs = server.directory / "logs"
+    logs.mkdir()
+    give(logs, OTHER)
+    server.config |= {"dataDir": server.data, "dataLogDir": logs}
+    assert f"dataLogDir to UID {OTHER}" in restore(server, REFUSED).stderr
+
+
+def test_java_env_runs_with_the_privileges_of_its_writers(server):
+    file = server.directory / "java.env"
+    file.write_text('JVMFLAGS="-Dzookeeper.superUser=$UID:$(id -g)"\n')
+    for owner, mode, expected in [
+        ((0, 0), 0o664, "0:0"),
+        ((0, OTHER), 0o640, "0:0"),
+        ((0, OTHER), 0o664, f"65534:{OTHER}"),
+        ((0, 0), 0o666, "65534:65534"),
+        ((USER, OTHER), 0o600, f"{USER}:{OTHER}"),
+        ((USER, 0), 0o644, f"{USER}:65534"),
+    ]:
+        os.chown(file, *owner)
+        file.chmod(mode)
+        assert run("setting", server.config_file(), "superUser").stdout == f"{expected}\n"
+        assert f'={expected}"' in script(server, "zkServer.sh", "print-cmd").stdout
+    file.write_text("export IRONKEEPER=/bin/false\n")
+    assert "IronKeeper" in script(server, "zkServer.sh", "version").stdout
+    file.chmod(0)
+    assert "cannot source java.env" in run("recover", server.config_file(), code=2).stderr
