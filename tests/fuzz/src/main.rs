@@ -36,7 +36,7 @@ struct Target {
     memory_ratio: usize,
 }
 
-const TARGETS: [Target; 11] = [
+const TARGETS: [Target; 12] = [
     Target { name: "client", run: client::run, seeds: client::seeds, memory_ratio: 4_000 },
     Target { name: "packets", run: packets::run, seeds: packets::seeds, memory_ratio: 1_000 },
     Target { name: "election", run: election::run, seeds: election::seeds, memory_ratio: 1_000 },
@@ -48,6 +48,12 @@ const TARGETS: [Target; 11] = [
     Target { name: "http", run: text::http, seeds: text::http_seeds, memory_ratio: 1_000 },
     Target { name: "json", run: text::json, seeds: text::json_seeds, memory_ratio: 1_000 },
     Target { name: "xml", run: text::xml, seeds: text::xml_seeds, memory_ratio: 1_000 },
+    Target {
+        name: "backup",
+        run: text::manifest,
+        seeds: text::manifest_seeds,
+        memory_ratio: 1_000,
+    },
 ];
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {

@@ -51,3 +51,14 @@ pub fn xml_seeds() -> Vec<Vec<u8>> {
         <root level="INFO"><appender-ref ref="F"/></root></configuration>"#;
     valid(Parsers::logback_xml, &[logback])
 }
+
+pub fn manifest(bytes: &[u8]) {
+    Parsers::manifest(bytes);
+}
+
+pub fn manifest_seeds() -> Vec<Vec<u8>> {
+    let manifest = "ironkeeper-backup 1\ngeneration 2 gap 1000 2000 1f -7\nfile snapshot.a 10 1\n\
+                    file log.b 20 2\ngeneration 3 continuous 2000 9223372036854775807 20 8\n\
+                    file snapshot.1f.gz 30 3\nobsolete 1 log.1\n";
+    valid(Parsers::manifest, &[manifest])
+}
