@@ -102,8 +102,7 @@ impl Replay {
         self.time = Some(record.header.time);
         let Some(digest) = record.digest else { return Ok(true) };
         let agrees = self.tree.compare_digest(zxid, &digest);
-        self.is_confirmed =
-            agrees && !self.tree.is_fuzzy() && digest.version == self.tree.zxid_digest().version;
+        self.is_confirmed = self.tree.is_verified() && !self.tree.is_fuzzy();
         if !agrees {
             self.mismatch.get_or_insert(zxid);
         } else if self.is_confirmed {

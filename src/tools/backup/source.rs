@@ -130,7 +130,11 @@ pub(super) fn warn_of_damage(store: &Store) {
 impl Source {
     /// Compares digests even if `options` disable them.
     pub fn load(&self, options: TreeOptions) -> Result<Loaded> {
-        self.read(TreeOptions { digest_enabled: true, ..options })
+        let mut loaded = self.read(TreeOptions { digest_enabled: true, ..options })?;
+        if !options.digest_enabled {
+            loaded.tree.disable_digest();
+        }
+        Ok(loaded)
     }
 
     fn read(&self, options: TreeOptions) -> Result<Loaded> {

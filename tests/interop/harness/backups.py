@@ -33,7 +33,8 @@ def fill(client: KazooClient, parent: str, count: int, size: int = 10) -> None:
     for first in range(0, count, 200):
         transaction = client.transaction()
         for n in range(first, min(first + 200, count)):
-            transaction.create(f"{parent}/n{n}", str(n).encode().ljust(size))
+            name = "é世" if n == 4 else f"n{n}"
+            transaction.create(f"{parent}/{name}", str(n).encode().ljust(size))
         assert all(isinstance(result, str) for result in transaction.commit())
 
 

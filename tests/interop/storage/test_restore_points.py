@@ -158,6 +158,47 @@ def test_a_digest_mismatch_is_refused_despite_non_ascii_names(lab, cluster, dige
     assert nearest(target, cluster[1].data) == [good]
 
 
+def test_a_server_without_digests_gets_a_snapshot_without_one(lab, cluster):
+    """Java could not read it otherwise."""
+    sizes = []
+    for digests in ("true", "false"):
+        target = standalone(lab, **{"digest.enabled": digests})[1]
+        restore(target, cluster[1].version_2 / "snapshot.0")
+        sizes += [file.stat().st_size for file in log_files.files(target, "snapshot")]
+    assert sizes[1] < sizes[0]
+
+
+def test_a_relative_data_directory_is_the_servers_or_refused(lab, monkeypatch):
+    cluster, elsewhere = standalone(lab, dataDir="./data").start(), lab.directory / "elsewhere"
+    with superuser(cluster) as client:
+        (zxid, _), _ = create(client, "/kept"), create(client, "/undone")
+    server = cluster[1]
+    server.stop()
+    elsewhere.mkdir()
+    with monkeypatch.context() as patch:
+        patch.chdir(elsewhere)
+        assert "Relative data directory" in restore(server, server.data, code=REFUSED)["error"]
+        assert not list(elsewhere.iterdir())
+        patch.chdir(server.directory)
+        report = restore(server, "data", "--to-zxid", zxid)
+    assert report["data_dir"] == report["source"] == str(server.data.resolve())
+    with superuser(cluster.start()) as client:
+        assert top_level(client) == {"/zookeeper", "/kept"}
+
+
+def test_java_in_another_charset_is_verified_too(lab):
+    java, backup = standalone(lab, zk.JAVA), lab.directory / "backup"
+    java[1].flags.append("-Dfile.encoding=US-ASCII")
+    with superuser(java.start()) as client:
+        (good, _), (bad, _) = create(client, "/café"), create(client, "/数据", b"right")
+    java.run("backup", backup)
+    java[1].kill()
+    assert dry_run(java, backup)["zxid"] == dry_run(java, java[1].data)["zxid"]
+    corruption.remove(log_files.files(java[1], "snapshot")[1:])
+    rewrite(java[1].version_2 / "log.1", bad, lambda it: it.replace(b"right", b"wrong"))
+    assert nearest(java, java[1].data) == [good]
+
+
 def test_a_copy_of_a_running_member_is_valid_up_to_the_end_of_its_log(lab):
     cluster, copy = Cluster(lab, flags=FLAGS).start(), lab.directory / "copy"
     with superuser(cluster, cluster[3]) as client:
@@ -175,7 +216,9 @@ def test_a_copy_of_a_running_member_is_valid_up_to_the_end_of_its_log(lab):
     corruption.wait_logged(cluster[1], "Missing transactions")
     cluster[1].stop()
     for server in cluster.servers:
-        text = operator_commands.run("restore", server.data, "--config", server.config_file()).stdout
+        text = operator_commands.run(
+            "restore", server.data, "--config", server.config_file()
+        ).stdout
         assert f"valid up to zxid {valid}" in text and f"Data directory: {server.data}\n" in text
     with superuser(cluster.start()) as client:
         assert top_level(client) == {"/zookeeper", "/café"}
