@@ -13,7 +13,9 @@ use super::snap_store::{self, SnapshotFile};
 use super::watermark::Watermark;
 use super::{disk, recovery, set_aside, snapshot};
 use crate::tree::{DataTree, TreeOptions};
-use crate::wire::{DecodeError, Record, TxnRecord, counter_of, epoch_of, follows, time_of};
+use crate::wire::{
+    DecodeError, Record, Txn, TxnRecord, counter_of, epoch_of, follows, path, time_of,
+};
 
 /// Why the files do not yield a tree.
 #[derive(Debug)]
@@ -61,8 +63,8 @@ impl fmt::Display for HistoryError {
             }
             Self::Unproven { last, next } => write!(
                 f,
-                "Transactions may be missing between {last:#x} and {next:#x}: the logs have no \
-                 digests there"
+                "Transactions may be missing between {last:#x} and {next:#x}: no digest rules \
+                 that out"
             ),
             Self::DigestMismatch(zxid) => write!(f, "Digest mismatch at zxid {zxid:#x}"),
             Self::NotHeld => f.write_str("The files do not hold the restore point"),
@@ -71,6 +73,16 @@ impl fmt::Display for HistoryError {
 }
 
 type Result<T> = std::result::Result<T, HistoryError>;
+
+/// Whether the digests may be Java's, in a charset in which the tree cannot compute them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Charset {
+    Undecided,
+    /// The snapshot has non-ASCII paths, and its digest gives no sign of another charset.
+    Known,
+    /// The digests differ since the first one that depends on the charset.
+    Unknown,
+}
 
 /// A tree, and what the transactions applied to it have shown.
 pub(crate) struct Replay {
@@ -83,14 +95,36 @@ pub(crate) struct Replay {
     is_confirmed: bool,
     /// The zxids around each change of epoch that may hide a gap, since the last match.
     pub unproven: Vec<(i64, i64)>,
+    charset: Charset,
 }
 
 impl Replay {
-    pub fn new(tree: DataTree) -> Self {
-        Self { tree, time: None, mismatch: None, is_confirmed: false, unproven: Vec::new() }
+    pub fn new(mut tree: DataTree) -> Self {
+        let mut charset = Charset::Undecided;
+        if tree.has_non_ascii_paths() && !tree.is_fuzzy() {
+            // Only a snapshot that Java has written can differ from its own digest.
+            tree.end_replay();
+            charset = if tree.digest_mismatches() > 0 { Charset::Unknown } else { Charset::Known };
+            tree.forget_digest_mismatches();
+        }
+        Self {
+            tree,
+            time: None,
+            mismatch: None,
+            is_confirmed: false,
+            unproven: Vec::new(),
+            charset,
+        }
     }
 
-    /// Applies the next transaction. Returns whether its digest, if it has one, agrees.
+    fn charset_explains_mismatch(&self) -> bool {
+        let is_contiguous = self.charset == Charset::Undecided && self.unproven.is_empty();
+        (is_contiguous || self.charset == Charset::Unknown)
+            && self.mismatch.is_none()
+            && self.tree.may_have_unknown_charset()
+    }
+
+    /// Applies the next transaction. Returns `false` for a digest mismatch that is unexplained.
     pub fn apply(&mut self, RawTxn { zxid, bytes }: RawTxn<'_>) -> Result<bool> {
         let last = self.tree.last_zxid();
         if !follows(last, zxid) {
@@ -103,6 +137,11 @@ impl Replay {
         let Some(digest) = record.digest else { return Ok(true) };
         let agrees = self.tree.compare_digest(zxid, &digest);
         self.is_confirmed = self.tree.is_verified() && !self.tree.is_fuzzy();
+        if !agrees && self.charset_explains_mismatch() {
+            self.charset = Charset::Unknown;
+            self.tree.forget_digest_mismatches();
+            return Ok(true);
+        }
         if !agrees {
             self.mismatch.get_or_insert(zxid);
         } else if self.is_confirmed {
@@ -113,9 +152,13 @@ impl Replay {
         Ok(agrees)
     }
 
+    /// Whether the state is unverified because of the charset.
+    pub fn has_unknown_charset(&self) -> bool {
+        self.charset == Charset::Unknown && !self.is_confirmed
+    }
+
     /// Checks the digests. Returns whether the tree is exactly the state at its zxid, which it is
-    /// not while it holds parts of later transactions from a fuzzy Java snapshot. Nothing else
-    /// explains a mismatch.
+    /// not while it holds parts of later transactions from a fuzzy Java snapshot.
     pub fn verify(&mut self) -> Result<bool> {
         self.tree.end_replay();
         let has_mismatch = self.tree.digest_mismatches() > 0;
@@ -172,7 +215,7 @@ impl History {
         }
         // In this order, a running server's logs hold all that the other files claim.
         let watermark = match snap_dir.ends_with(layout::VERSION_DIR) {
-            true => Watermark::load(disk, &Layout::new(disk::parent(snap_dir), None)),
+            true => Watermark::load_for_replay(disk, &Layout::new(disk::parent(snap_dir), None)),
             false => Ok(Watermark::default()),
         };
         let snapshots = snap_store::snapshots(disk, snap_dir)?;
@@ -212,8 +255,12 @@ impl History {
     ) -> Result<State> {
         let mut state = self.replay_to(disk, zxid, options)?;
         for (last, next) in std::mem::take(&mut state.replay.unproven) {
+            // Without digests, any election would otherwise make the later states unrestorable.
+            let is_tolerated = next <= state.replay.tree.last_zxid() && !skips_epoch(&(last, next));
             match self.prove_adjacent(disk, (last, next), options) {
-                Err(HistoryError::Unproven { .. }) => state.replay.unproven.push((last, next)),
+                Err(HistoryError::Unproven { .. }) if is_tolerated => {
+                    state.replay.unproven.push((last, next))
+                }
                 proof => proof?,
             }
         }
@@ -321,8 +368,14 @@ impl History {
         let mut cursor = self.cursor_after(last);
         replay.is_confirmed = false;
         while cursor.advance(disk)? && epoch_of(cursor.record().zxid) == epoch_of(next) {
-            if !replay.apply(cursor.record())? || replay.is_confirmed {
-                return verdict(replay.is_confirmed);
+            let record = TxnRecord::from_bytes(cursor.record().bytes);
+            let is_evidence = record.is_ok_and(|it| hides_nothing(&replay.tree, &it.txn));
+            verdict(replay.apply(cursor.record())?)?;
+            if !is_evidence {
+                break;
+            }
+            if replay.is_confirmed {
+                return Ok(());
             }
         }
         Err(HistoryError::Unproven { last, next })
@@ -354,9 +407,12 @@ impl History {
         let logged = std::iter::from_fn(move || {
             cursor.advance(disk).ok()?.then_some(())?;
             let zxid = cursor.record().zxid;
-            self.is_adjacent(replay.tree.last_zxid(), zxid).ok()?;
+            if !self.is_adjacent(replay.tree.last_zxid(), zxid).ok()? {
+                replay.unproven.push((replay.tree.last_zxid(), zxid));
+            }
             replay.apply(cursor.record()).ok()?;
-            Some((replay.mismatch.is_none() && !replay.tree.is_fuzzy()).then_some(zxid))
+            let is_suspect = replay.mismatch.is_some() || replay.unproven.iter().any(skips_epoch);
+            Some((!is_suspect && !replay.tree.is_fuzzy()).then_some(zxid))
         });
         Some(own.into_iter().chain(logged.flatten()))
     }
@@ -365,6 +421,27 @@ impl History {
     pub fn time_at(&self, disk: &dyn Disk, zxid: i64) -> Option<i64> {
         let log = files_after(&self.logs, zxid.saturating_sub(1)).get(..1)?;
         stamps(disk, log).find(|it| it.zxid == zxid).map(|it| it.time)
+    }
+}
+
+fn skips_epoch((last, next): &(i64, i64)) -> bool {
+    epoch_of(*next) > epoch_of(*last) + 1
+}
+
+/// Whether a digest after `txn` proves the state before it. It does not if `txn` can overwrite or
+/// delete what missing transactions have written.
+fn hides_nothing(tree: &DataTree, txn: &Txn) -> bool {
+    let stat = |path: &str| tree.lookup(path).map(|id| tree.node(id).persisted());
+    let is_next = |old: i32, new: i32| old.wrapping_add(1) == new;
+    match txn {
+        Txn::Error(_) | Txn::CreateSession(_) => true,
+        Txn::CloseSession(Some(close)) => close.paths.as_ref().is_some_and(Vec::is_empty),
+        Txn::SetData(set) => stat(&set.path).is_some_and(|it| is_next(it.version, set.version)),
+        Txn::SetAcl(set) => stat(&set.path).is_some_and(|it| is_next(it.aversion, set.version)),
+        Txn::Create(create) | Txn::Create2(create) => path::split(&create.path)
+            .and_then(|(parent, _)| stat(if parent.is_empty() { "/" } else { parent }))
+            .is_some_and(|it| is_next(it.cversion, create.parent_cversion)),
+        _ => false,
     }
 }
 

@@ -5,7 +5,7 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::restore::Restore;
 use crate::storage::{LogOptions, RecoveryOptions, SnapshotOptions, TxnLog, epoch};
-use crate::wire::txn::CreateTxn;
+use crate::wire::txn::{CreateTxn, SetDataTxn};
 use crate::wire::{Acl, Txn, TxnDigest, TxnHeader, code, epoch_start};
 
 const FIRST: i64 = 1 << 32;
@@ -113,18 +113,50 @@ fn a_gap_at_the_end_of_an_epoch_is_found_and_its_neighbours_are_named() {
     }
 }
 
-#[test]
-fn a_change_of_epoch_without_digests_is_not_proven() {
-    let (disk, options, zxid) = (disk(), TreeOptions::default(), epoch_start(3) + 1);
-    let log_options = LogOptions { preallocate: 0, ..LogOptions::default() };
-    let mut log = TxnLog::new(disk.shared(), dirs().log_dir(), log_options, SECOND + 2);
-    let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 70, op: code::ERROR };
-    log.append(zxid, &TxnRecord { header, txn: Txn::Error(-101), digest: None }.to_bytes());
+/// Appends a log with the first transaction of an epoch. Its digest, if any, matches the files.
+fn start_epoch(disk: &MemDisk, epoch: i64, txn: Txn, has_digest: bool) -> (i64, i64) {
+    let (mut tree, zxid) = (tree_at(disk, None).unwrap(), epoch_start(epoch) + 1);
+    let options = LogOptions { preallocate: 0, ..LogOptions::default() };
+    let last = tree.last_zxid();
+    let mut log = TxnLog::new(disk.shared(), dirs().log_dir(), options, last);
+    let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 70, op: txn.op() };
+    tree.apply(&header, &txn, &mut |_| {});
+    let digest = has_digest.then(|| TxnDigest { version: 2, digest: tree.digest() });
+    log.append(zxid, &TxnRecord { header, txn, digest }.to_bytes());
     log.roll().unwrap();
-    let proof = history(&disk).prove_adjacent(&disk, (SECOND + 2, zxid), options);
-    assert!(matches!(proof, Err(HistoryError::Unproven { .. })));
-    let state = history(&disk).state_at(&disk, None, options).unwrap();
-    assert_eq!(state.replay.unproven, [(SECOND + 2, zxid)]);
+    (last, zxid)
+}
+
+#[test]
+fn without_digests_a_new_epoch_is_unproven_and_a_skipped_one_is_refused() {
+    let (disk, options) = (disk(), TreeOptions::default());
+    let boundary = start_epoch(&disk, 3, Txn::Error(-101), false);
+    assert!(matches!(tree_at(&disk, Some(epoch_start(3))), Err(HistoryError::Unproven { .. })));
+    assert_eq!(history(&disk).state_at(&disk, None, options).unwrap().replay.unproven, [boundary]);
+    start_epoch(&disk, 5, Txn::Error(-101), false);
+    assert!(matches!(tree_at(&disk, None), Err(HistoryError::Unproven { .. })));
+    assert_eq!(history(&disk).nearest(&disk, i64::MAX, options), [Some(boundary.1), None]);
+}
+
+#[test]
+fn a_transaction_that_can_hide_a_gap_proves_nothing() {
+    let path = || String::from("/é100000001");
+    let set = |version| Txn::SetData(SetDataTxn { path: path(), data: None, version });
+    for (txn, is_proof) in [(set(1), true), (set(2), false), (Txn::Delete(path()), false)] {
+        let disk = disk();
+        let boundary = start_epoch(&disk, 3, txn, true);
+        let proof = history(&disk).prove_adjacent(&disk, boundary, TreeOptions::default());
+        assert_eq!(proof.is_ok(), is_proof);
+    }
+}
+
+#[test]
+fn no_charset_explains_the_snapshot_of_another_history() {
+    let disk = disk();
+    let mut other = tree_at(&disk, Some(FIRST + 1)).unwrap();
+    other.set_last_zxid(SECOND + 1);
+    save(&disk, &other);
+    assert!(matches!(tree_at(&disk, None), Err(HistoryError::DigestMismatch(_))));
 }
 
 #[test]

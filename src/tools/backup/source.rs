@@ -12,13 +12,16 @@ use super::timeline;
 use crate::admin::Json;
 use crate::storage::layout::VERSION_DIR;
 use crate::storage::point_in_time::{self, History, HistoryError, Position, State};
-use crate::storage::{Disk, RealDisk};
+use crate::storage::{Disk, RealDisk, epoch};
 use crate::tools::remote::{printable, progress};
 use crate::tree::{DataTree, TreeOptions};
 use crate::wire::epoch_of;
 
 pub(super) const FUZZY: &str = "Warning: fuzzy snapshot. Java wrote it under load, so it holds \
     some of the changes made meanwhile, and may hold a part of a multi";
+
+pub(super) const UNKNOWN_CHARSET: &str = "Warning: digests not verified. They differ wherever \
+    there are non-ASCII paths, as when Java runs in a charset other than UTF-8, ASCII or Latin-1";
 
 /// How often to read the directory of a running server, which writes and purges meanwhile.
 const ATTEMPTS: usize = 3;
@@ -55,6 +58,8 @@ impl Loaded {
     pub fn new(source: &Source, State { replay, is_exact }: State, highest_epoch: i64) -> Self {
         if !is_exact {
             progress(FUZZY);
+        } else if replay.has_unknown_charset() {
+            progress(UNKNOWN_CHARSET);
         }
         for (last, next) in replay.unproven {
             progress(format_args!("Warning: {}", HistoryError::Unproven { last, next }));
@@ -222,6 +227,14 @@ impl Source {
         loaded.time = loaded.time.or_else(|| history.time_at(&RealDisk, loaded.zxid));
         loaded.logged_zxid =
             Some(history.known_zxid()).filter(|known| zxid.is_none() && *known > loaded.zxid);
+        let current = epoch::read(&RealDisk, &snap_dir, epoch::CURRENT).ok().flatten().unwrap_or(0);
+        if zxid.is_none() && current > epoch_of(loaded.zxid) {
+            progress(format_args!(
+                "Warning: the source's currentEpoch is {current}, but its logs end in epoch {}. \
+                 Unless nothing was written since, its newest log is missing",
+                epoch_of(loaded.zxid)
+            ));
+        }
         Ok(loaded)
     }
 

@@ -366,6 +366,11 @@ impl Backup {
         let mut replay = Replay::new(tree);
         if !replay.verify()? {
             progress(source::FUZZY);
+        } else if replay.has_unknown_charset() {
+            if self.clock.is_some() {
+                return Err(HistoryError::DigestMismatch(zxid).into());
+            }
+            progress(source::UNKNOWN_CHARSET);
         }
         // Java reports no digest, so only its snapshot shows that nothing has changed.
         let is_same = |it: &Generation| (it.last_zxid, it.digest) == (zxid, replay.tree.digest());

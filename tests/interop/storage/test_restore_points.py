@@ -126,6 +126,9 @@ def test_a_time_in_a_gap_before_a_leaders_snapshot_is_refused(lab):
     cluster.ensemble.stop()
     with superuser(cluster.start(), cluster[3]) as client:
         zxid, later = create(client, "/later")
+    assert "newest log is missing" not in dry_run(cluster, source)["warnings"]
+    shutil.copy(cluster[3].version_2 / "currentEpoch", source)
+    assert "newest log is missing" in dry_run(cluster, source)["warnings"]
     shutil.copy(log_files.files(cluster[3], "log")[-1], source)
     assert nearest(cluster, source, "--to-time", missed) == [last]
     # A Java leader names its snapshot after the start of its epoch.
@@ -197,6 +200,17 @@ def test_java_in_another_charset_is_verified_too(lab):
     corruption.remove(log_files.files(java[1], "snapshot")[1:])
     rewrite(java[1].version_2 / "log.1", bad, lambda it: it.replace(b"right", b"wrong"))
     assert nearest(java, java[1].data) == [good]
+
+
+def test_java_in_an_unknown_charset_gets_a_warning(lab):
+    java, backup = standalone(lab, zk.JAVA), lab.directory / "backup"
+    java[1].flags.append("-Dfile.encoding=GBK")
+    with superuser(java.start()) as client:
+        create(client, "/数据")
+        assert "digests not verified" in dry_run(java, java[1].data)["warnings"]
+        assert "digests not verified" in java.run("backup", backup).stderr
+    for source in (backup, java[1].data):
+        assert "digests not verified" in dry_run(java, source)["warnings"]
 
 
 def test_a_copy_of_a_running_member_is_valid_up_to_the_end_of_its_log(lab):
