@@ -63,6 +63,13 @@ impl StoredMembership {
             let has_moved = has_same_quorums(&last, configured);
             return if has_moved { Ok(Self::default()) } else { Err(UnrelatedMembership(last)) };
         }
+        // Under Java, the operator may since have edited the server lines, which logs nothing.
+        if configured.version == 0
+            && epoch_of(version) < state.foreign_epoch
+            && !has_same_quorums(&last, configured)
+        {
+            return Ok(Self { committed: None, pending: Some(last) });
+        }
         let proposed = proposed.map_or(0, |config| config.version);
         if is_committed && version != proposed {
             return Ok(Self { committed: Some(last), pending: None });
@@ -158,6 +165,13 @@ mod tests {
         tree.set_last_zxid(0x2_0000_0001);
         assert_eq!(find(&stale, &of_java, &tree), [FIVE, 0]);
         assert_eq!(find(&config("h", 4, FOUR), &of_java, &tree), [FIVE, 0]);
+    }
+
+    #[test]
+    fn server_lines_that_java_may_have_used_need_a_quorum_too() {
+        let state = MemberState { foreign_epoch: 2, ..served(&config("h", 5, FIVE), 1) };
+        assert_eq!(find(&config("h", 7, 0), &state, &grown()), [0, FIVE]);
+        assert_eq!(find(&config("h", 5, 0), &state, &grown()), [FIVE, 0]);
     }
 
     #[test]

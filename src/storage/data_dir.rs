@@ -11,9 +11,10 @@ use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
 use super::log_reader::log_files;
 use super::member_state::{self, MemberState, Scope};
-use super::recovery::{Recovered, RecoveryOptions, recover_verified};
+use super::recovery::{Flaw, Recovered, RecoveryOptions, recover_verified};
 use super::watermark::{self, Watermark};
 use super::{epoch_floor, set_aside, snap_store};
+use crate::config::QuorumConfig;
 use crate::wire::data_report::Condition;
 use crate::wire::epoch_of;
 
@@ -58,13 +59,25 @@ impl DataDir<'_> {
         if !state.is_obsolete(disk, layout) {
             return Ok(());
         }
+        set_aside::cancel(disk, layout)?;
+        // Java starts despite a gap, and its snapshots then hide it from all but the digests.
+        let is_sound =
+            || self.load_with(&Watermark::default()).is_ok_and(|it| it.stats.flaw.is_none());
+        if state.condition == Condition::Damaged && !is_sound() {
+            return MemberState { scope: Some(Scope::UNLIMITED), ..state }.save(disk, layout);
+        }
         log::info!(
             "Discarding obsolete member state '{}': another server program has used {} since",
             state.condition.name(),
             layout.data_dir.display()
         );
-        set_aside::cancel(disk, layout)?;
         self.forget_membership()
+    }
+
+    /// Records the dynamic configuration under which `recover` or a restore has run.
+    pub fn keep_membership(&self, config: &QuorumConfig) -> Result<()> {
+        let state = MemberState::load(self.disk, self.layout)?;
+        MemberState { committed: config.to_string(), ..state }.save(self.disk, self.layout)
     }
 
     /// Removes `highWatermark` and `memberState`, ordered so that a crash cannot look like damage.
@@ -161,6 +174,15 @@ impl DataDir<'_> {
         if epochs.current == 0 && state.condition == Condition::Intact {
             *state = MemberState { condition: Condition::New, ..MemberState::default() };
         }
+        if epochs.current > mark.current_epoch && self.newest_log()? > mark.zxid {
+            state.foreign_epoch = epochs.current;
+        }
+        if let Some(Flaw::Digest { zxid }) = recovered.stats.flaw
+            && epoch_of(zxid) > epoch_of(mark.zxid)
+        {
+            // The next start must not take for a gap what this one has put down to Java's charset.
+            mark.add_boundary(mark.zxid, zxid);
+        }
         (mark.zxid, mark.current_epoch) = (recovered.last_zxid, epochs.current);
         Ok(Some((recovered, epochs)))
     }
@@ -241,8 +263,13 @@ impl DataDir<'_> {
 
     /// The state of a directory whose history a command is replacing, up to `epoch`.
     pub(super) fn state_during_replacement(&self, epoch: i64) -> Result<MemberState> {
-        let zxid = log_files(self.disk, &self.layout.log_dir())?.last().map_or(0, |log| log.0);
+        let zxid = self.newest_log()?;
         Ok(MemberState { scope: Some(Scope { epoch, zxid }), ..MemberState::damaged() })
+    }
+
+    /// The first zxid of the newest log; 0 if there is none.
+    fn newest_log(&self) -> Result<i64> {
+        Ok(log_files(self.disk, &self.layout.log_dir())?.last().map_or(0, |(zxid, _)| *zxid))
     }
 
     pub(super) fn readable_watermark(&self) -> Watermark {

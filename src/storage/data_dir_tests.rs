@@ -117,3 +117,37 @@ fn an_interrupted_restore_never_replaces_what_java_has_written_since() {
     }
     assert!(unfinished > 0);
 }
+
+#[test]
+fn a_rollback_to_java_with_an_unknown_charset_is_no_gap() {
+    let mut member = Member::new();
+    member.run_java(1, 0);
+    member.open();
+    member.run_java(2, 7);
+    assert_eq!([member.open(), member.open()], [(Condition::Intact, 0x2_0000_0001); 2]);
+    assert_eq!(MemberState::load(&member.disk, &member.layout).unwrap().foreign_epoch, 2);
+}
+
+#[test]
+fn damage_persists_unless_the_digests_show_that_java_has_repaired_it() {
+    for (offset, expected) in [(0, Condition::Intact), (7, Condition::Damaged)] {
+        let mut member = Member::new();
+        member.run_java(1, 0);
+        MemberState::damaged().save(&member.disk, &member.layout).unwrap();
+        assert_eq!(member.open().0, Condition::Damaged);
+        member.run_java(2, offset);
+        assert_eq!([member.open().0, member.open().0], [expected; 2]);
+    }
+}
+
+#[test]
+fn a_recovery_order_does_not_apply_to_an_earlier_backup() {
+    let mut member = Member::new();
+    member.run_java(4, 0);
+    member.dir().accept_loss(true).unwrap();
+    assert_eq!(member.open().0, Condition::Survivor);
+    member.remove_log(4);
+    member.tree = DataTree::new(TreeOptions::default());
+    member.run_java(2, 0);
+    assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001));
+}

@@ -210,6 +210,11 @@ pub fn parent(path: &Path) -> &Path {
     }
 }
 
+/// When a file of the real file system was last written.
+pub(super) fn modified(path: &Path) -> Option<SystemTime> {
+    fs::metadata(path).and_then(|file| file.modified()).ok()
+}
+
 /// Reads a file front to back.
 pub struct FileReader {
     file: Box<dyn DiskFile>,

@@ -49,6 +49,8 @@ pub struct MemberState {
     pub(crate) config_version: i64,
     /// An epoch in which it served under that configuration, which supersedes all earlier ones.
     pub(crate) config_epoch: i64,
+    /// The last epoch that another program has joined since; 0 if there is none.
+    pub(crate) foreign_epoch: i64,
     /// Copies of the dynamic configuration and of a pending one; empty if there is none.
     pub(crate) committed: String,
     pub(crate) proposed: String,
@@ -104,24 +106,24 @@ impl MemberState {
     pub(super) fn read(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
         let path = layout.snap_dir().join(FILE_NAME);
         let Some(bytes) = layout::read_if_present(disk, &path)? else { return Ok(Self::default()) };
-        let joined = || Watermark::load(disk, layout).map_or(0, |mark| mark.current_epoch);
-        Self::parse(&bytes, joined)
+
+        Self::parse(&bytes, |state| state.upgraded(disk, layout))
             .ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
     }
 
-    /// Whether another program has joined a later epoch, or has continued the log. A leader has
-    /// then given it a complete history.
+    /// Whether another program has joined a later epoch, or has continued the log. An order is also
+    /// obsolete if the files have been replaced with earlier ones.
     pub(super) fn is_obsolete(&self, disk: &dyn Disk, layout: &Layout) -> bool {
         let Some(scope) = self.scope else { return false };
-        let is_later = |name| {
-            epoch::read(disk, &layout.snap_dir(), name).is_ok_and(|it| it > Some(scope.epoch))
-        };
+        let [current, accepted] = [epoch::CURRENT, epoch::ACCEPTED]
+            .map(|name| epoch::read(disk, &layout.snap_dir(), name).ok().flatten());
         let has_later = |dir: &Path, zxid_of: fn(&str) -> Option<i64>| {
             disk.list(dir).iter().flatten().any(|file| zxid_of(&file.name) > Some(scope.zxid))
         };
         let (log_dir, snap_dir) = (layout.log_dir(), layout.snap_dir());
         // One epoch file alone may be corrupt.
-        is_later(epoch::CURRENT) && is_later(epoch::ACCEPTED)
+        current.min(accepted) > Some(scope.epoch)
+            || self.has_order() && accepted.is_some_and(|epoch| epoch < scope.epoch)
             || has_later(&log_dir, layout::log_zxid)
             || self.has_order() && has_later(&snap_dir, layout::snapshot_zxid)
     }
@@ -139,10 +141,11 @@ impl MemberState {
         let body = format!(
             "condition={}\nvoters={}\nconfigVersion={config_version}\nepochFloor={epoch_floor}\n\
              damagedAt={damaged_at}\nalert={alert}\nscope={scope}\nconfigEpoch={}\n\
-             committed={}\nproposed={}\n",
+             foreignEpoch={}\ncommitted={}\nproposed={}\n",
             condition.name(),
             voters.join(","),
             self.config_epoch,
+            self.foreign_epoch,
             self.committed.replace('\n', "\t"),
             self.proposed.replace('\n', "\t")
         );
@@ -154,9 +157,7 @@ impl MemberState {
         })
     }
 
-    /// `joined` returns the epoch in the watermark, which stands in for the keys that an earlier
-    /// release did not write.
-    fn parse(bytes: &[u8], joined: impl Fn() -> i64) -> Option<Self> {
+    fn parse(bytes: &[u8], upgrade: impl Fn(Self) -> Self) -> Option<Self> {
         let (body, crc) = str::from_utf8(bytes).ok()?.rsplit_once("crc32=")?;
         if crc.trim_end().parse() != Ok(crc32fast::hash(body.as_bytes())) {
             return None;
@@ -174,19 +175,34 @@ impl MemberState {
             proposed: field("proposed").unwrap_or_default().replace('\t', "\n"),
             ..Self::default()
         };
-        let Some(scope) = field("scope") else { return Some(state.upgraded(joined())) };
+        let Some(scope) = field("scope") else { return Some(upgrade(state)) };
         if let Some((epoch, zxid)) = scope.split_once(',') {
             state.scope = Some(Scope { epoch: epoch.parse().ok()?, zxid: zxid.parse().ok()? });
         }
         state.config_epoch = field("configEpoch")?.parse().ok()?;
+        state.foreign_epoch = field("foreignEpoch")?.parse().ok()?;
         Some(state)
     }
 
-    fn upgraded(self, joined: i64) -> Self {
+    /// Derives the keys that release 793a6fb does not write.
+    fn upgraded(self, disk: &dyn Disk, layout: &Layout) -> Self {
+        let (mark, dir) = (Watermark::load(disk, layout).unwrap_or_default(), layout.snap_dir());
+        let joined = mark.current_epoch;
         let scope = match self.condition {
             Condition::Intact => None,
             Condition::Damaged if joined == 0 => Some(Scope::UNLIMITED),
-            _ => Some(Scope::up_to(joined.max(self.epoch_floor - epoch_floor::JUMP))),
+            _ if self.has_order() && joined > 0 => Some(Scope { epoch: joined, zxid: mark.zxid }),
+            // `recover` writes this file last, and Java rewrites `currentEpoch` whenever it syncs.
+            _ if self.has_order()
+                && disk::modified(&dir.join(epoch::CURRENT))
+                    > disk::modified(&dir.join(FILE_NAME)) =>
+            {
+                Some(Scope::up_to(-1))
+            }
+            _ => {
+                let accepted = epoch::read(disk, &dir, epoch::ACCEPTED).ok().flatten().unwrap_or(0);
+                Some(Scope::up_to(joined.max(accepted.min(self.epoch_floor - epoch_floor::JUMP))))
+            }
         };
         Self { scope, config_epoch: if self.voters.is_empty() { 0 } else { joined }, ..self }
     }

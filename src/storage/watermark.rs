@@ -65,6 +65,14 @@ impl Watermark {
         self.boundaries.get(&epoch_of(next)).map(|predecessor| last < *predecessor)
     }
 
+    /// Records that `next` is the first transaction of its epoch, and follows `last`.
+    pub(super) fn add_boundary(&mut self, last: i64, next: i64) {
+        self.boundaries.insert(epoch_of(next), last);
+        if self.boundaries.len() > MAX_BOUNDARIES {
+            self.boundaries.pop_first();
+        }
+    }
+
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(SECTOR as usize);
         bytes.put_i64(self.zxid);
@@ -113,11 +121,7 @@ impl WatermarkWriter {
     /// Records that `next` is appended after `last`.
     pub fn appended(&mut self, last: i64, next: i64) {
         if self.force_sync && epoch_of(last) != epoch_of(next) {
-            let boundaries = &mut self.mark.boundaries;
-            boundaries.insert(epoch_of(next), last);
-            if boundaries.len() > MAX_BOUNDARIES {
-                boundaries.pop_first();
-            }
+            self.mark.add_boundary(last, next);
             self.has_new_boundary = true;
         }
     }

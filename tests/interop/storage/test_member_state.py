@@ -43,14 +43,15 @@ def stopped_ensemble(lab):
 # ---- another program has moved on --------------------------------------------------------------
 
 
-@pytest.mark.parametrize("history", ("later-epoch", "format-2", "same-epoch"))
-def test_java_ends_a_recovery_order(lab, history):
+@pytest.mark.parametrize("history", ("later-epoch", "same-epoch"))
+@pytest.mark.parametrize("written_by", ("current", "format-2"))
+def test_java_ends_a_recovery_order(lab, history, written_by):
     ensemble = corruption.new_ensemble(lab).start_led_by_last()
     (ordered, *others), paths = ensemble, write(ensemble, "café")
     stopped = [] if history == "same-epoch" else others
     kill(ordered, *stopped)
     recover(ordered)
-    if history == "format-2":
+    if written_by == "format-2":
         to_format_2(ordered)
     assert PENDING in check(ordered)
     start(ordered.become(zk.JAVA), *stopped)
@@ -217,6 +218,20 @@ def test_a_reset_configuration_does_not_bring_back_the_old_quorum(lab, convert):
     launch(ensemble[4])
     assert_all_serve([*pair, ensemble[4]], paths)
     assert membership(pair[0]).count("server.") == 5
+
+
+def test_a_restore_keeps_the_membership_that_it_ran_under(lab):
+    ensemble, paths = grown_to_five(lab)
+    volume, pair = histories.backup(ensemble[5]), ensemble.servers[:2]
+    for server in ensemble:
+        server.keeps_config = True
+        backups.restore(server, volume)
+    for server in pair:
+        corruption.remove(server.directory.glob("zoo.cfg*"))
+    launch(*pair)
+    corruption.assert_idle_for(pair, 1)
+    launch(ensemble[4])
+    assert_all_serve([*pair, ensemble[4]], paths)
 
 
 @pytest.mark.parametrize("copied", ("history", "directory"))
