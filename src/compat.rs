@@ -1,6 +1,6 @@
 //! Released public paths whose items have moved or been renamed. Each module here is re-exported,
 //! hidden, from the module that had the names. Code in this crate uses the current paths.
-//! `tests/documents/released_api.rs` lists every path that must keep compiling.
+//! `tests/golden/public-api.txt` lists everything that must keep compiling.
 
 pub mod root {
     pub use crate::auth::kerberos::{libgssapi as gssapi, login as kerberos};

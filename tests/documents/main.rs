@@ -2,8 +2,6 @@
 //! settings and identifiers in backticks or code blocks must exist; write anything else without
 //! backticks. Every code block in the manual must be run or parsed by a test.
 
-mod released_api;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
