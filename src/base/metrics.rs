@@ -427,8 +427,10 @@ macro_rules! metrics {
             fn add_to(&self, totals: &mut Totals) {
                 let mut n = 0;
                 $(totals.counters[n].1 += self.$counter.get(); n += 1;)*
+                let _ = n;
                 n = 0;
                 $(self.$basic.add_to(&mut totals.basic[n].1); n += 1;)*
+                let _ = n;
                 n = 0;
                 $(self.$advanced.add_to(&mut totals.advanced[n].1); n += 1;)*
                 let _ = n;
