@@ -3,14 +3,28 @@
 //! `tests/golden/public-api.txt` lists everything that must keep compiling.
 
 pub mod root {
+    #[doc(hidden)]
     pub use crate::auth::kerberos::{libgssapi as gssapi, login as kerberos};
+    #[doc(hidden)]
     pub use crate::base::{backoff, hash, mailbox, metrics, sys};
+    #[doc(hidden)]
     pub use crate::transport::stream;
 }
 
 pub mod admin {
     pub use crate::admin::AdminContext as Insight;
     pub use crate::admin::words::Words;
+    use crate::net::{Clients, FourLetter, FourLetterWord};
+
+    pub fn answerer(insight: Insight) -> Box<dyn FourLetter> {
+        Box::new(Words::new(insight.into()))
+    }
+
+    impl FourLetter for Words {
+        fn answer(&mut self, asked: &FourLetterWord, _: &Clients) -> Vec<u8> {
+            self.reply(asked)
+        }
+    }
 }
 
 pub mod auth {
@@ -36,6 +50,7 @@ pub mod backoff {
 }
 
 pub mod client_security {
+    #[doc(hidden)]
     pub use crate::client::security::apply_system_properties as heed_flags;
 }
 
@@ -159,9 +174,31 @@ pub mod monitor {
 }
 
 pub mod net {
+    use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+
     pub use crate::net::FourLetterWord as Word;
     pub use crate::transport::Listener as Door;
     pub use crate::transport::{Listener, dns as names, listener};
+
+    pub trait FourLetter: Send {
+        fn answer(&mut self, asked: &Word, clients: &crate::net::Clients) -> Vec<u8>;
+    }
+
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct ListenAddress {
+        pub addr: SocketAddr,
+        pub backlog: Option<i32>,
+    }
+
+    impl ListenAddress {
+        pub fn any_loopback() -> Self {
+            Self { addr: (Ipv4Addr::LOCALHOST, 0).into(), backlog: None }
+        }
+    }
+
+    pub fn bind(listen: ListenAddress) -> std::io::Result<TcpListener> {
+        listener::open(listen.addr, listen.backlog.unwrap_or(0))
+    }
 
     impl crate::net::NetHandle {
         #[doc(hidden)]
@@ -201,6 +238,8 @@ pub mod reply {
 pub mod server {
     pub use crate::admin::{AdminContext as Insight, host, status};
     pub use crate::peer::{link, mesh, security as peer_security};
+
+    pub type Answerer = fn(Insight) -> Box<dyn crate::net::FourLetter>;
 }
 
 pub mod session {
@@ -252,6 +291,15 @@ mod tests {
 
     use super::backoff::Seldom;
     use super::divergence::Reminder;
+    use super::net::{ListenAddress, bind};
+
+    #[test]
+    fn a_bound_socket_listens_until_it_is_shut_down() {
+        let listener = bind(ListenAddress::any_loopback()).unwrap();
+        assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+        crate::base::sys::shutdown_socket(&listener).unwrap();
+        assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::InvalidInput);
+    }
 
     #[test]
     fn seldom_is_due_once_a_minute() {

@@ -41,6 +41,11 @@ impl Words {
 
     /// Sends the text for a word, or nothing to close at once.
     pub fn answer(&mut self, asked: &FourLetterWord) {
+        let reply = self.reply(asked);
+        self.context.clients.answer(asked.conn, reply);
+    }
+
+    pub(crate) fn reply(&mut self, asked: &FourLetterWord) -> Vec<u8> {
         // What telnet sends when it hangs up is no text.
         let text = std::str::from_utf8(&asked.word).map(|name| {
             if !self.context.config.allows_four_letter_word(name) {
@@ -49,7 +54,7 @@ impl Words {
             log::debug!("Processing {name} command from {}", asked.peer);
             self.text(asked)
         });
-        self.context.clients.answer(asked.conn, text.unwrap_or_default().into_bytes());
+        text.unwrap_or_default().into_bytes()
     }
 
     fn refuse(&mut self, name: &str, asked: &FourLetterWord) -> String {

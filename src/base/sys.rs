@@ -245,6 +245,12 @@ pub fn local_time(unix_seconds: i64) -> Option<LocalTime> {
     })
 }
 
+/// Shuts a socket down in both directions. On a listening socket, this interrupts `accept`.
+pub fn shutdown_socket(socket: &impl AsRawFd) -> io::Result<()> {
+    // SAFETY: no memory is passed, and the descriptor is open while `socket` is borrowed.
+    call(|| unsafe { libc::shutdown(socket.as_raw_fd(), libc::SHUT_RDWR) }).map(drop)
+}
+
 /// Sends what the socket takes without waiting, whatever its mode; the number of bytes taken.
 pub fn send_now(socket: &impl AsRawFd, bytes: &[u8]) -> io::Result<usize> {
     const FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;

@@ -44,7 +44,7 @@ fn resolve(address: &Address) -> io::Result<SocketAddr> {
     found.into_iter().next().ok_or_else(|| unknown("the host has no address".into()))
 }
 
-fn open(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
+pub(crate) fn open(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     let bound = match addr.ip() == Ipv6Addr::UNSPECIFIED {
         true => bind_wildcard(addr.port()),
         false => TcpListener::bind(addr),

@@ -2,19 +2,24 @@
 //! Pure: knows bytes and numbers, no socket, no file, no state.
 
 pub(crate) mod data_report;
+#[doc(hidden)]
 pub mod election;
 pub(crate) mod heartbeat;
 pub mod jute;
 pub mod op;
 pub mod path;
 pub mod proto;
+#[doc(hidden)]
 pub mod quorum;
+#[doc(hidden)]
 pub mod txn;
 
 pub use jute::{DecodeError, Put, Reader, Record};
 pub use op::{CreateMode, ErrorCode, EventType, code, perms};
 pub use proto::{Acl, Id, Stat, StatPersisted};
+#[doc(hidden)]
 pub use quorum::QuorumPacket;
+#[doc(hidden)]
 pub use txn::{Txn, TxnDigest, TxnHeader, TxnRecord, time_of};
 
 /// The epoch half of a zxid (its high 32 bits).
