@@ -80,8 +80,8 @@ impl StoredMembership {
     }
 }
 
-/// The configurations in the member state and the later ones in the history, by version, and whether
-/// each is known to be committed. `recover` and a restore leave the membership to the operator.
+/// The configurations in the member state and the later ones in the history, by version, and
+/// whether each is committed. `recover` and a restore leave the membership to the operator.
 fn stored_configs(
     state: &MemberState,
     tree: &DataTree,

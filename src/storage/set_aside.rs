@@ -102,8 +102,8 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
     Ok(Some(path))
 }
 
-/// Cancels a committed [`replace`] whose files another program has continued meanwhile. Its snapshot
-/// is set aside instead.
+/// Cancels a committed [`replace`] whose files another program has continued meanwhile. Its
+/// snapshot is set aside instead.
 pub(super) fn cancel(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     let dir = layout.snap_dir();
     for file in layout::list(disk, &dir)? {

@@ -39,8 +39,8 @@ impl Watermark {
         Self::parse(&bytes).ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
     }
 
-    /// Reads the watermark of a stopped server. A log that begins in an epoch which is not on record
-    /// is another program's, which may have replaced the history that the boundaries describe.
+    /// Reads the watermark of a stopped server. A log that begins in an epoch which is not on
+    /// record is another program's, which may have replaced the history of the boundaries.
     pub fn load_for_replay(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
         let mut mark = Self::load(disk, layout)?;
         let known = mark.boundaries.keys().copied().fold(mark.current_epoch, i64::max);
