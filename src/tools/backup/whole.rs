@@ -55,7 +55,11 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
     if !locks_first {
         lock(&dirs, &config)?;
     }
-    let outcome = as_owner(&dirs, |it| it.data_dir(&|| 0).restore(&mut loaded.tree, restore));
+    let outcome = as_owner(&dirs, |it| {
+        let data_dir = it.data_dir(&|| 0);
+        data_dir.restore(&mut loaded.tree, restore)?;
+        if restore.is_member { data_dir.keep_membership(&config.quorum) } else { Ok(()) }
+    });
     let (path, point) = (source.path.display().to_string(), loaded.describe());
     server.audit("restore", &[("source", &path), ("point", &point)], outcome.is_ok());
     let report = outcome.map(|()| report(&config, &loaded, dry_run));
