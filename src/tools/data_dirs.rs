@@ -31,7 +31,7 @@ impl fmt::Display for DataDirError {
         match self {
             Self::Relative(dir) => write!(
                 f,
-                "Relative data directory: {} holds no server's files when seen from here. Run \
+                "Relative data directory: {} holds no usable data when seen from here. Run \
                  this command in the server's working directory, or configure an absolute path",
                 dir.display()
             ),
