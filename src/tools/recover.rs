@@ -130,6 +130,7 @@ fn recover_in(
     }
     drop(salvage);
     boot::accept_loss(storage, config.distributed)?;
+    data_dir.keep_membership(&config.quorum)?;
     out!("Recovered. Start this server.");
     if config.distributed {
         out!("It serves alone until a quorum of members is reachable; they resync automatically.");
