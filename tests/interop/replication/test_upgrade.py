@@ -1,37 +1,18 @@
 """Rolling upgrade from the last release without fast failover, and rollback, under load."""
 
-import shutil
-import subprocess
-
 import pytest
 
-from harness import tree, zk
+from harness import releases, tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, wait_leader_among
-from harness.prerequisites import unavailable
 
 RELEASE = "a0c898d"
 
 
 @pytest.fixture
-def release(only_ours, long, tmp_path):
-    """The release's binary, built without optimization on first use."""
+def release(only_ours, long):
     if not long:
         pytest.skip("only with --long")
-    program = zk.cache() / f"ironkeeper-{RELEASE}"
-    if program.exists():
-        return program
-    archive = subprocess.run(
-        ["git", "archive", RELEASE], cwd=zk.REPO, capture_output=True, check=False
-    )
-    if archive.returncode != 0:
-        unavailable(f"commit {RELEASE} is not in this clone: {archive.stderr.decode()}")
-    subprocess.run(["tar", "x"], cwd=tmp_path, input=archive.stdout, check=True)
-    profile = ["--config", "profile.dev.opt-level=0", "--config", "profile.dev.debug=false"]
-    build = ["cargo", "build", "--quiet", "--locked", "--target-dir", "target", *profile]
-    subprocess.run(build, cwd=tmp_path, check=True)
-    shutil.move(tmp_path / "target/debug/ironkeeper", program)
-    shutil.rmtree(tmp_path / "target")
-    return program
+    return releases.binary(RELEASE)
 
 
 @pytest.mark.parametrize("leader_first", [False, True], ids=["leader-last", "leader-first"])
