@@ -31,6 +31,14 @@ def pytest_addoption(parser):
         help="the server under test; a Java one proves the tests themselves",
     )
     parser.addoption("--long", action="store_true", help="the long forms of the tests")
+    parser.addoption(
+        "--seeds", type=seeds, help="the histories of storage/test_model.py, such as 7,100-120"
+    )
+
+
+def seeds(text):
+    ranges = (part.partition("-") for part in text.split(","))
+    return [n for first, _, last in ranges for n in range(int(first), int(last or first) + 1)]
 
 
 @pytest.hookimpl(tryfirst=True)
