@@ -121,7 +121,7 @@ class Load(threading.Thread):
     def run(self):
         number, last = 0, time.monotonic()
         while not self.stopping:
-            path = f"/{self.name}-{number}"
+            path = f"/{self.name}-{number}{tree.suffix(number)}"
             try:
                 self.client.create(path, path.encode())
             except NodeExistsError:

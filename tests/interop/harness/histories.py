@@ -22,7 +22,7 @@ def new_ensemble(lab, kinds, flags=(), config=None, **options):
 def write(servers, name, count=10):
     """Creates `count` znodes and waits until every serving server has them. Returns the paths."""
     serving = [server for server in servers if server.alive and server.mode()]
-    paths = [f"/{name}-{n:04}" for n in range(count)]
+    paths = [f"/{name}-{n:04}{tree.suffix(n)}" for n in range(count)]
     writer = tree.client(serving[0])
     put(writer, *paths)
     writer.end()

@@ -45,6 +45,12 @@ class Pinging(wire.Connection):
         assert self.read() is None
 
 
+def suffix(number):
+    """Makes every second name non-ASCII, since digests treat such paths specially. Java hashes them
+    in its default charset, which zk.java() sets to UTF-8."""
+    return "-é世" if number % 2 else ""
+
+
 def client(server, timeout=LONG_LIVED):
     kind = Pinging if server.kind == zk.OLD_JAVA else wire.Connection
     connection = kind(server.address, "c", [])
