@@ -36,9 +36,7 @@ def populate(server, flags=0):
 
 def receive(connection):
     """The next frame: its xid, its error code and a reader of its body."""
-    frame = connection.read()
-    assert frame is not None, "the server is silent or has closed the connection"
-    body = tree.Answer(frame)
+    body = tree.Answer(failover.next_frame(connection))
     xid, _zxid, error = body.int(), body.int(8), body.int()
     return xid, error, body
 
@@ -51,7 +49,7 @@ def reply(connection, xid):
 
 @contextlib.contextmanager
 def repeating(action):
-    """Calls action(0), action(1) and so on in a thread, while the block runs."""
+    """Calls action(0), action(1) and so on in a thread, while the block runs. Yields its future."""
     stop = threading.Event()
 
     def run():
@@ -61,18 +59,19 @@ def repeating(action):
     with ThreadPoolExecutor(1) as pool:
         done = pool.submit(run)
         try:
-            yield
+            yield done
         finally:
             stop.set()
-        done.result()
+            done.result()
 
 
 def changing_children(server):
     writer = tree.client(server)
 
     def change(number):
-        put(writer, f"/wide/other-{number}")
-        tree.must(writer, wire.DELETE, string(f"/wide/other-{number}") + i32(-1))
+        path = f"/wide/other-{number}"
+        reply(writer, writer.send(wire.CREATE, create(path)))
+        reply(writer, writer.send(wire.DELETE, string(path) + i32(-1)))
 
     return repeating(change)
 
@@ -113,9 +112,11 @@ class Lister:
         assert (got, error) == (xid, 0)
         return body
 
-    def wait_for_progress(self):
+    def wait_for_progress(self, listing):
         goal = self.rounds + 2
-        zk.wait_for("more long reads", lambda: self.rounds >= goal)
+        zk.wait_for(
+            "more long reads", lambda: listing.result() if listing.done() else self.rounds >= goal
+        )
 
 
 def test_pipelined_long_reads_over_tls_with_a_slow_reader(lab, authority):
@@ -182,11 +183,14 @@ def test_long_reads_continue_across_a_leader_failure(failure):
     def scenario(lab):
         ensemble = failover.start(lab, [zk.OURS] * 3, failover.LONG_SYNC_LIMIT)
         lister = Lister(populate(ensemble[1]))
-        with changing_children(ensemble[2]), repeating(lambda _: lister.check(lister.send(4))):
-            lister.wait_for_progress()
+        with (
+            changing_children(ensemble[2]),
+            repeating(lambda _: lister.check(lister.send(4))) as listing,
+        ):
+            lister.wait_for_progress(listing)
             failure(ensemble[3])
             wait_leader_among([ensemble[1], ensemble[2]])
-            lister.wait_for_progress()
+            lister.wait_for_progress(listing)
 
     failover.tolerating_stalls(scenario)
 

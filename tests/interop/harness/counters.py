@@ -10,16 +10,20 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kazoo.client import KazooClient
+from kazoo.client import KazooClient, KazooState
+from kazoo.exceptions import ConnectionLoss
 
 import wire
 from harness import javatools, tree, zk
+from harness.ensembles import synced
+from harness.failover import DISCONNECTS, next_frame
 from wire import buffer, create, i32, string
 
 BATCH = 16
 SESSION_SECONDS = 40
 WAIT_SECONDS = 60
 DATA_CHANGED = 3
+CURATOR_DISCONNECTED = 4
 
 
 class Counter(threading.Thread):
@@ -29,7 +33,7 @@ class Counter(threading.Thread):
         super().__init__(daemon=True)
         self.server, self.path = server, f"/{type(self).__name__}-{server.port}"
         self.count, self.stopped = 0, threading.Event()
-        self.faults: list[str] = []
+        self.faults: list[Exception] = []
         client = tree.client(server)
         tree.must(client, wire.CREATE, create(self.path))
         client.end()
@@ -47,20 +51,26 @@ class Counter(threading.Thread):
                 self.write(range(self.count, self.count + BATCH))
                 self.count += BATCH
         except Exception as error:
-            self.faults.append(f"after {self.count} writes: {error!r}")
+            self.faults.append(error)
 
     def check(self) -> None:
-        assert not self.faults, f"{self.path}: {self.faults}"
+        if self.faults:
+            print(f"{self.path} after {self.count} writes: {self.faults}")
+            raise self.faults[0]
 
     def finish(self) -> None:
+        """Stops and checks the writes. A disconnect leaves only the last batch in doubt."""
         self.stopped.set()
         self.join(WAIT_SECONDS)
-        self.check()
         assert not self.is_alive()
-        reader = tree.client(self.server)
+        assert all(isinstance(fault, DISCONNECTS) for fault in self.faults), self.faults
+        self.server.wait_serving()
+        reader = synced(self.server)
         stat = tree.answer(reader, wire.EXISTS, string(self.path) + b"\0").fields()
         reader.end()
-        assert f" version={self.count} " in stat
+        in_doubt = BATCH if self.faults else 0
+        possible = range(self.count, self.count + in_doubt + 1)
+        assert any(f" version={n} " in stat for n in possible), f"{self.count} writes, but {stat}"
 
 
 class RawCounter(Counter):
@@ -87,9 +97,7 @@ class RawCounter(Counter):
         self.connection.log.clear()
 
     def read(self) -> tuple[int, int, int]:
-        frame = self.connection.read()
-        assert frame is not None, "connection lost"
-        header = wire.Reader(frame)
+        header = wire.Reader(next_frame(self.connection))
         return header.int(), header.int(8), header.int()
 
     def close(self) -> None:
@@ -101,8 +109,12 @@ class KazooCounter(Counter):
         super().__init__(server)
         self.client = KazooClient(server.address, timeout=SESSION_SECONDS)
         self.client.start(WAIT_SECONDS)
-        self.client.add_listener(self.faults.append)
+        self.client.add_listener(self.state_changed)
         self.events: queue.Queue[Any] = queue.Queue()
+
+    def state_changed(self, state: str) -> None:
+        kind = AssertionError if state == KazooState.LOST else ConnectionLoss
+        self.faults.append(kind(state))
 
     def write(self, versions: range) -> None:
         before = self.client.exists_async(self.path, self.events.put)
@@ -110,7 +122,10 @@ class KazooCounter(Counter):
         assert before.get(timeout=WAIT_SECONDS).version == versions[0]
         for version, result in zip(versions, results):
             assert result.get(timeout=WAIT_SECONDS).version == version + 1
-        assert self.events.get(timeout=WAIT_SECONDS).type == "CHANGED"
+        event = self.events.get(timeout=WAIT_SECONDS)
+        if event.type == "NONE":
+            raise ConnectionLoss(event)
+        assert event.type == "CHANGED"
 
     def close(self) -> None:
         self.client.stop()
@@ -120,7 +135,7 @@ class KazooCounter(Counter):
 _POINTER, _INT, _TEXT = ctypes.c_void_p, ctypes.c_int, ctypes.c_char_p
 _WATCHER = ctypes.CFUNCTYPE(None, _POINTER, _INT, _INT, _TEXT, _POINTER)
 _COMPLETION = ctypes.CFUNCTYPE(None, _INT, _POINTER, _POINTER)
-_SESSION_EVENT, _CONNECTED, _LOG_ERRORS = -1, 3, 1
+_SESSION_EVENT, _CONNECTING, _CONNECTED, _CONNECTION_LOSS, _LOG_ERRORS = -1, 1, 3, -4, 1
 
 
 @functools.cache
@@ -145,7 +160,10 @@ class CCounter(Counter):
         self.expect("event", _SESSION_EVENT, _CONNECTED)
 
     def expect(self, *call: object) -> None:
-        assert self.calls.get(timeout=WAIT_SECONDS) == call
+        got = self.calls.get(timeout=WAIT_SECONDS)
+        if got == ("event", _SESSION_EVENT, _CONNECTING) or got[2] == _CONNECTION_LOSS:
+            raise ConnectionLoss(got)
+        assert got == call
 
     def write(self, versions: range) -> None:
         library, path = c_library(), self.path.encode()
@@ -190,7 +208,13 @@ def counting(
         advance()
         for counter in counters:
             counter.finish()
+            counter.check()
         print(f"{sum(counter.count for counter in counters)} writes by {len(counters)} counters")
+    except DISCONNECTS:
+        # The scenario may be repeated, so a lost write has to be found now.
+        for counter in counters:
+            counter.finish()
+        raise
     finally:
         for counter in counters:
             counter.stopped.set()
@@ -204,16 +228,24 @@ def curator(servers: list[zk.Server]) -> Iterator[Callable[[], None]]:
     """As `counting`, with the recipes of java/Failover.java."""
     addresses = [server.address for server in servers]
     command = javatools.command("Failover", *addresses, classpath=javatools.compiled())
-    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
     with subprocess.Popen(command, **pipes, preexec_fn=zk.die_with_parent) as process:
 
         def request(line: str) -> None:
-            print(line, file=process.stdin, flush=True)
-            assert process.stdout and process.stdout.readline() == "ok\n", "see Curator's stderr"
+            assert process.stdin and process.stdout
+            with contextlib.suppress(BrokenPipeError):
+                process.stdin.write(f"{line}\n".encode())
+            reply = process.stdout.readline()
+            if not reply and process.wait() == CURATOR_DISCONNECTED:
+                raise ConnectionLoss("Curator")
+            assert reply == b"ok\n", "see Curator's stderr"
 
         try:
             request("advance")
             yield lambda: request("advance")
             request("finish")
+        except DISCONNECTS:
+            assert process.poll() in (None, CURATOR_DISCONNECTED), "see Curator's stderr"
+            raise
         finally:
             process.kill()

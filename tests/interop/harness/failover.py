@@ -1,15 +1,20 @@
 """Helpers for the tests of fast failover and leadership transfer."""
 
+import ssl
 import time
 from collections.abc import Callable
 from typing import Any
 
+from kazoo.exceptions import ConnectionLoss
+
+import wire
 from harness import tree, zk
 from harness.admin_server import SUPER, admin_command, wait_for_http
 
 # Far longer than any test waits, so only fast failover can replace an unresponsive leader.
 LONG_SYNC_LIMIT = {"tickTime": 2000, "syncLimit": 100}
 HOLD_EXPIRED = "held client connections: no leader for"
+DISCONNECTS = (ConnectionLoss, BrokenPipeError, ConnectionResetError, ssl.SSLEOFError)
 
 
 def start(lab: zk.Lab, kinds: list[str], config: dict[str, Any], **options: Any) -> zk.Ensemble:
@@ -45,17 +50,32 @@ def assert_stays(seconds: float, condition: Callable[[], bool]) -> None:
         time.sleep(0.05)
 
 
+def next_frame(connection: wire.Connection) -> bytes:
+    """Tells a closed connection from a reply that never comes."""
+    frame = connection.read()
+    if frame is None:
+        assert connection.log[-1][1] == "-", "the server is silent"
+        raise ConnectionLoss("the server closed the connection")
+    return frame
+
+
+def only_disconnects(error: BaseException | None) -> bool:
+    """A disconnect during cleanup must not hide the failure that preceded it."""
+    return error is None or (isinstance(error, DISCONNECTS) and only_disconnects(error.__context__))
+
+
 def tolerating_stalls(scenario: Callable[[zk.Lab], None], attempts: int = 3) -> None:
     """Runs a scenario in which no client may be disconnected.
 
     Servers hold connections for two seconds at most, and a stalled machine can exceed that. The
-    scenario is repeated only if a server has logged this cause."""
+    scenario is repeated only after a disconnect, and only if a server has logged this cause."""
     for remaining in reversed(range(attempts)):
         with zk.Lab() as lab:
             try:
                 return scenario(lab)
-            except Exception as error:
+            except DISCONNECTS as error:
                 logs = (server.log.read_text() for server in lab.servers if server.log.exists())
-                if not remaining or not any(HOLD_EXPIRED in log for log in logs):
+                expired = any(HOLD_EXPIRED in log for log in logs)
+                if not (remaining and expired and only_disconnects(error)):
                     raise
                 print(f"Repeating the scenario because a hold expired: {error!r}")

@@ -15,12 +15,14 @@ import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryNTimes;
 import org.apache.zookeeper.AddWatchMode;
+import org.apache.zookeeper.KeeperException.Code;
+import org.apache.zookeeper.KeeperException.ConnectionLossException;
 import org.apache.zookeeper.Watcher;
 
 /**
  * Curator clients that must not notice a failover: one for each address in the arguments, without
  * retries. The input line `advance` waits for progress, and `finish` checks the totals. Both print
- * `ok`. Any error or change of connection state exits the process.
+ * `ok`. Any error or change of connection state exits the process: with 4 for a disconnect.
  */
 public final class Failover {
     private static final int SECONDS = 60;
@@ -102,8 +104,12 @@ public final class Failover {
             // The ensemble tracker would move the client to other servers.
             curator = CuratorFrameworkFactory.builder().connectString(address).ensembleTracker(false)
                     .sessionTimeoutMs(40000).retryPolicy(new RetryNTimes(0, 0)).build();
-            curator.getConnectionStateListenable().addListener((c, state) ->
-                    check(state == ConnectionState.CONNECTED, address + " is not " + state));
+            curator.getConnectionStateListenable().addListener((c, state) -> {
+                if (state == ConnectionState.SUSPENDED) {
+                    fail(new ConnectionLossException());
+                }
+                check(state == ConnectionState.CONNECTED, address + " is not " + state);
+            });
             curator.getUnhandledErrorListenable().addListener((message, error) -> fail(error));
             curator.start();
             check(curator.blockUntilConnected(SECONDS, TimeUnit.SECONDS), "connected");
@@ -167,6 +173,9 @@ public final class Failover {
             }
             for (int i = 0; i < BATCH; i++) {
                 CuratorEvent reply = replies.poll(SECONDS, TimeUnit.SECONDS);
+                if (reply != null && reply.getResultCode() == Code.CONNECTIONLOSS.intValue()) {
+                    throw new ConnectionLossException();
+                }
                 check(reply != null && reply.getResultCode() == 0, "success: " + reply);
                 check(reply.getStat().getVersion() == written.incrementAndGet(), "writes in order");
             }
@@ -189,8 +198,8 @@ public final class Failover {
     }
 
     /** Curator would catch an exception that a listener throws. */
-    private static void fail(Throwable error) {
+    private static synchronized void fail(Throwable error) {
         error.printStackTrace();
-        Runtime.getRuntime().halt(1);
+        Runtime.getRuntime().halt(error instanceof ConnectionLossException ? 4 : 1);
     }
 }

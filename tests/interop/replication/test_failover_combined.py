@@ -1,6 +1,5 @@
 """Fast failover combined with TLS, reconfiguration, `ironkeeper recover` and a restore."""
 
-import re
 import shutil
 
 import pytest
@@ -10,20 +9,17 @@ from kazoo.exceptions import ConnectionLoss
 import wire
 from harness import client_tls, corruption, failover, tree, zk
 from harness.admin_server import SUPER
-from harness.counters import BATCH, WAIT_SECONDS, RawCounter, counting
-from harness.ensembles import assert_one_tree, is_logged, synced, wait_leader_among
+from harness.counters import WAIT_SECONDS, RawCounter, counting
+from harness.ensembles import assert_one_tree, is_logged, wait_leader_among
 from harness.failover import LONG_SYNC_LIMIT, tolerating_stalls
 from harness.quorum_tls import TLS_ONLY, stores
 from harness.reconfig import membership, reconfigure
-from wire import flag, string
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
 # The leaders here are killed, which needs no timeout, and a stall must not cause an election.
 CONFIG = LONG_SYNC_LIMIT | {"failoverTimeoutMs": 30_000}
 DYNAMIC = CONFIG | {"reconfigEnabled": "true"}
-# A counter notices a closed connection when it reads, or when it writes.
-DISCONNECTED = re.compile("connection lost|BrokenPipeError|ConnectionResetError")
 
 
 def kill_leader_unnoticed(ensemble, **options):
@@ -116,13 +112,9 @@ def test_the_leader_fails_during_a_reconfiguration(lab):
     ensemble[3].start()
     zk.wait_for("the promotion", lambda: ensemble[4].mode() in ("follower", "leader"))
     ensemble.wait_serving()
-    reader = synced(ensemble[3])
     for counter in counters:
-        assert all(DISCONNECTED.search(fault) for fault in counter.faults), counter.faults
-        stat = tree.answer(reader, wire.EXISTS, string(counter.path) + flag(False)).fields()
-        possible = range(counter.count, counter.count + BATCH + 1)
-        assert any(f" version={version} " in stat for version in possible), stat
-    reader.end()
+        counter.server = ensemble[3]
+        counter.finish()
     assert all(promotion in membership(server) for server in ensemble)
     assert_one_tree(ensemble)
 

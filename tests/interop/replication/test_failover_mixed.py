@@ -98,9 +98,7 @@ def assert_held_while_killed(leader, client):
     xids = [client.send(wire.SET_DATA, body + i32(version)) for version in range(10)]
     leader.kill()
     for xid in [wire.NOTIFICATION_XID, *xids]:
-        frame = client.read()
-        assert frame is not None, "connection lost"
-        header = wire.Reader(frame)
+        header = wire.Reader(failover.next_frame(client))
         replied, _zxid, error = header.int(), header.int(8), header.int()
         assert (replied, error) == (xid, 0)
     assert (
