@@ -9,6 +9,5 @@ mod golden;
 mod mutate;
 
 mod fuzz_decoders;
-mod net_load;
 mod prep_golden;
 mod write_golden;

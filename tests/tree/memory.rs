@@ -1,4 +1,4 @@
-//! What a million nodes cost. Slow without optimisation, so run by hand:
+//! What a million nodes cost. To see the measurements:
 //! `cargo test --release --test tree memory -- --ignored --nocapture`
 
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ impl Writer {
 }
 
 #[test]
-#[ignore = "takes a while, and wants an optimised build"]
+#[ignore = "measures the whole process; tests/run runs it alone"]
 fn a_million_nodes_fit_into_250_megabytes() {
     let before = resident_bytes();
     let tree = DataTree::new(TreeOptions::default());
