@@ -881,11 +881,10 @@ fn outstanding_closes_give_the_same_transactions_as_applied_ones() {
     let mut unlisted = 0;
     for seed in 0..60 {
         let (mut random, mut waiting) = (Random(seed), VecDeque::new());
-        let [mut w, mut reference] = [World::new(), World::new()].map(|mut w| {
-            // The smaller limit allows a closeSession about two paths.
-            w.prep.options.max_txn = if seed % 2 == 0 { 2 << 20 } else { 105 };
-            w
-        });
+        let (mut w, mut reference) = (World::new(), World::new());
+        // The smaller limit allows a closeSession about two paths.
+        w.prep.options.max_txn = if seed % 2 == 0 { 2 << 20 } else { 105 };
+        reference.prep.options.max_txn = w.prep.options.max_txn;
         for _ in 0..400 {
             let session = if random.below(2) == 0 { ME } else { OTHER };
             let request = match random.below(12) {
