@@ -2,12 +2,13 @@
 //! in one thread over a simulated network, disk and clock, with everything going wrong that can.
 //! One number, the seed, is one history: it happens again in exactly the same way.
 //!
-//! `cargo test --test sim`                       as many histories as CI has time for
+//! `cargo test --test sim`                       500 histories; `tests/run` asks for 5,000
 //! `SIM_SEED=17 cargo test --test sim`           one history, with its trace
 //! `SIM_SEEDS=5000 SIM_FROM=1000000 cargo test --test sim`
 //! `SIM_FROM=1000000000 …`                       histories in which disks are replaced (`disks.rs`)
 //! `SIM_FROM=2000000000 …`                       histories with file damage (`damage.rs`)
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories: before a release
+//! `SIM_OFFSET=123456 …`                         other seeds of each kind, as `tests/run --long`
 //!
 //! README.md describes what it detects.
 
@@ -37,9 +38,10 @@ use coverage::Coverage;
 use knobs::Knobs;
 use world::World;
 
-/// Finds a bug that 0.14 % of histories show with 99.9 % probability (ln 0.001 / ln 0.9986).
-const HISTORIES: u64 = 5_000;
+const HISTORIES: u64 = 500;
 const HISTORIES_LONG: u64 = 50_000;
+/// Fewer histories can miss the expected rate of a rare event by chance.
+const REPRESENTATIVE: u64 = 1_000;
 
 /// Lines of a failed history's trace that are shown.
 const TRACE_LINES: usize = 250;
@@ -127,6 +129,10 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
+fn offset() -> u64 {
+    number("SIM_OFFSET").unwrap_or(0)
+}
+
 /// As many histories as were asked for.
 fn most() -> u64 {
     if std::env::var("SIM_LONG").is_ok() { HISTORIES_LONG } else { HISTORIES }
@@ -135,7 +141,7 @@ fn most() -> u64 {
 #[test]
 fn histories() {
     let one = number("SIM_SEED");
-    let from = one.or(number("SIM_FROM")).unwrap_or(0);
+    let from = one.or(number("SIM_FROM")).unwrap_or_else(offset);
     let count = one.map_or_else(|| number("SIM_SEEDS").unwrap_or_else(most), |_| 1);
     run(from, count);
 }
@@ -144,14 +150,14 @@ fn histories() {
 fn histories_with_replaced_disks() {
     // Else the other test has them.
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
-        run(disks::SEEDS, number("SIM_SEEDS").unwrap_or_else(most) / 25);
+        run(disks::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 25);
     }
 }
 
 #[test]
 fn histories_with_damaged_files() {
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
-        run(damage::SEEDS, number("SIM_SEEDS").unwrap_or_else(most) / 3);
+        run(damage::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 3);
     }
 }
 
@@ -199,10 +205,10 @@ fn run(from: u64, count: u64) {
         panic!("{explanation}");
     }
     // Disks that are replaced take away the time for some of it.
-    if count >= 100 && from < disks::SEEDS {
+    if count >= REPRESENTATIVE && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
     }
-    if count >= 100 && from >= damage::SEEDS {
+    if count >= REPRESENTATIVE && from >= damage::SEEDS {
         assert!(coverage.started_recovering > count / 2, "too little damage was detected");
         assert!(coverage.no_intact_quorum < count / 20, "too many histories ended early");
     }

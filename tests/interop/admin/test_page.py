@@ -93,7 +93,6 @@ def test_the_status_page_tracks_failures_and_restarts(lab, page):
     assert_no_browser_errors(page)
 
 
-@pytest.mark.waits
 def test_the_status_page_shows_current_load_and_elections(lab, page):
     cluster = Cluster(lab, config={"failoverTimeoutMs": 10_000}, apart=True)
     port = cluster[1].config["admin.serverPort"]

@@ -311,7 +311,6 @@ def write_snapshot(server, znodes):
     (server.version_2 / "snapshot.0").write_bytes(body + i64(zlib.adler32(body)) + string("/"))
 
 
-@pytest.mark.waits
 def test_alerts_before_a_counter_overflows_or_a_child_list_outgrows_the_buffer(lab):
     port = zk.free_port()
     provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"

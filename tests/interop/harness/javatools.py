@@ -1,5 +1,6 @@
 """Apache's own programs, run in a JVM: the formatters of files, the shell, and our test clients."""
 
+import fcntl
 import functools
 import os
 import re
@@ -61,13 +62,13 @@ def compiled():
     newest = max(s.stat().st_mtime for s in sources)
     stamp = classes / ".stamp"
     names = "\n".join(str(s) for s in sources)
-    if not stamp.exists() or stamp.stat().st_mtime < newest or stamp.read_text() != names:
-        classes.mkdir(parents=True, exist_ok=True)
-        subprocess.run(
-            ["javac", "-nowarn", "-d", str(classes), "-cp", zk.classpath("3.9.5"), *sources],
-            check=True,
-        )
-        stamp.write_text(names)
+    classes.mkdir(parents=True, exist_ok=True)
+    with open(classes / ".lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not stamp.exists() or stamp.stat().st_mtime < newest or stamp.read_text() != names:
+            javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-nowarn", "-d", classes]
+            subprocess.run([*javac, "-cp", zk.classpath("3.9.5"), *sources], check=True)
+            stamp.write_text(names)
     return f"{zk.classpath('3.9.5')}:{classes}"
 
 

@@ -99,7 +99,7 @@ def free_port(count=1):
     kernel gives to clients."""
     # A claim lasts as long as the process, so single ports would leave no block in their range.
     candidates = range(21000, 31000) if count == 1 else range(12000, 20000, count)
-    for first in random.sample(candidates, len(candidates)):
+    for first in (random.choice(candidates) for _ in range(10 * len(candidates))):
         ports = range(first, first + count)
         if _taken_ports.isdisjoint(ports) and all(claim(port) for port in ports):
             _taken_ports.update(ports)

@@ -126,7 +126,6 @@ def test_each_command_can_be_killed_and_run_again(cluster):
     assert_fails(cluster, REFUSED, "claimed for another address", *join(5, "--id", new), on=5)
 
 
-@pytest.mark.waits
 def test_recovering_from_a_lost_quorum(cluster):
     survivor = cluster.servers[1]
     with cluster.loads(1) as loads:
@@ -272,7 +271,6 @@ def test_a_standalone_server_is_listed_but_not_changed(lab):
     assert (removal.returncode, "Standalone server" in removal.stderr) == (REFUSED, True)
 
 
-@pytest.mark.waits
 def test_a_java_ensemble_is_listed(lab):
     ensemble = lab.ensemble([zk.JAVA] * 3, {"4lw.commands.whitelist": None}, observers=[3]).start()
 

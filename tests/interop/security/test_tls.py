@@ -242,10 +242,10 @@ def test_passwords_in_files(lab, kind, authority):
 def test_a_build_without_tls_says_how_to_get_one(lab, kind, authority, monkeypatch):
     if kind != zk.OURS:
         pytest.skip("Java always has TLS")
-    binary = zk.REPO / "target/no-tls/debug/ironkeeper"
+    binary = zk.REPO / "target/debug/ironkeeper"
     if not binary.exists():
-        unavailable(f"{binary} does not exist: run `cargo build --target-dir target/no-tls`")
-    assert not zk.has_tls(binary)
+        unavailable(f"{binary} does not exist: run `cargo build`")
+    assert not zk.has_tls(binary), "run `cargo build`, without features"
     monkeypatch.setenv("IRONKEEPER_BIN", str(binary))
     server = lab.server(kind, {"secureClientPort": zk.free_port()} | settings(authority))
     assert server.start(wait=False).process.wait(30) == 2
