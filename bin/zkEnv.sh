@@ -32,13 +32,20 @@ fi
 other_writer() { # PATH...
   # In a user namespace with a single user, root has no privileges to drop.
   [ "$EUID" = 0 ] && ! [[ "$(cat /proc/self/uid_map 2>&1)" =~ ^\ *0\ +[0-9]+\ +1$ ]] || return 0
-  local named path paths=() uid gid mode user="" group=65534
-  for named; do
-    for path in "$(realpath -ms -- "$named")" "$(realpath -m -- "$named")"; do
-      while [ -n "$path" ]; do
-        paths=("$path" "${paths[@]}")
-        path="${path%/*}"
-      done
+  local path target links=0 paths=() uid gid mode user="" group=65534
+  # Every link on the way counts, also one that is neither in PATH nor in its resolved form.
+  while [ $# -gt 0 ]; do
+    path="$1"
+    shift
+    [[ "$path" = /* ]] || path="$(pwd -P)/$path"
+    while [ -n "$path" ]; do
+      paths=("$path" "${paths[@]}")
+      if [ -L "$path" ] && ((links++ < 100)); then
+        target="$(readlink -- "$path")"
+        [[ "$target" = /* ]] || target="${path%/*}/$target"
+        set -- "$@" "$target"
+      fi
+      path="${path%/*}"
     done
   done
   while read -r uid gid mode; do
@@ -104,44 +111,51 @@ locate_config() {
   esac
 }
 
-environment_code() { # DIRECTORY
-  source_code "$1/zookeeper-env.sh"
-  echo locate_config
-  source_code "$1/java.env"
-}
-
 # Runs as ZOO_ENV_WRITER, who may be unable to pass the ancestors of the configuration directory,
 # and so also gets it as descriptor 3.
-print_environment() {
-  local directory="$ZOOCFGDIR" file
-  [ -d "$directory" ] || directory=/dev/fd/3
-  for file in "$directory/"{zookeeper-env.sh,java.env}; do
-    [[ -x "$directory" && (-r "$file" || ! -e "$file") ]] || return
+print_environment() { # NAME...
+  local zoo_opened="$ZOOCFGDIR" zoo_dir zoo_file
+  for zoo_file; do
+    zoo_dir="$ZOOCFGDIR"
+    [[ -d "$zoo_dir" || "$zoo_dir" != "$zoo_opened" ]] || zoo_dir=/dev/fd/3
+    [[ -x "$zoo_dir" && (-r "$zoo_dir/$zoo_file" || ! -e "$zoo_dir/$zoo_file") ]] || return
+    eval "$(source_code "$zoo_dir/$zoo_file")" >&2
+    [ "$zoo_file" = java.env ] || locate_config
   done
-  eval "$(environment_code "$directory")" >&2
   export ZOOCFG ZOO_LOG_DIR ZOO_LOG_FILE ZOO_LOG4J_PROP ZOOPIDFILE ZOO_DATADIR_AUTOCREATE_DISABLE
-  export SERVER_JVMFLAGS CLIENT_JVMFLAGS JVMFLAGS
+  export ZOOCFGDIR SERVER_JVMFLAGS CLIENT_JVMFLAGS JVMFLAGS
   command -p env -0
 }
 
+# Closes the files that the caller has passed on, as in --password-file <(...).
+close_descriptors() {
+  local fd
+  for fd in /dev/fd/*; do
+    fd="${fd##*/}"
+    [[ "$fd" = [012*] ]] || exec {fd}<&-
+  done
+}
+
 # Sources the files as ZOO_ENV_WRITER, and takes only the variables that cannot name a program.
-import_environment() {
+import_environment() { # NAME...
   local entry complete="" script
   script="$(
-    declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOOCFGDIR
-    declare -f source_code locate_config environment_code print_environment
-  ); print_environment"
+    declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOOCFGDIR ${ZOOCFG:+ZOOCFG}
+    declare -f source_code locate_config print_environment
+  ); print_environment $*"
   while IFS= read -r -d '' entry; do
     case "${entry%%=*}" in
       ZOOCFG | ZOO_LOG_DIR | ZOO_LOG_FILE | ZOO_LOG4J_PROP | ZOOPIDFILE | JVMFLAGS | \
         SERVER_JVMFLAGS | CLIENT_JVMFLAGS | JAVA_TOOL_OPTIONS | JDK_JAVA_OPTIONS | _JAVA_OPTIONS | \
-        ZOO_DATADIR_AUTOCREATE_DISABLE)
+        ZOO_DATADIR_AUTOCREATE_DISABLE | ZOOCFGDIR)
         export "${entry?}"
         complete=yes
         ;;
     esac
-  done < <(as_user "$ZOO_ENV_WRITER" bash -c "$script" 3< "$ZOOCFGDIR/." < /dev/null \
-    2> >(cat -v >&2))
+  done < <(
+    close_descriptors
+    as_user "$ZOO_ENV_WRITER" bash -c "$script" 3< "$ZOOCFGDIR/." < /dev/null 2> >(cat -v >&2)
+  )
   [ -z "$complete" ] || return 0
   echo "Error: cannot source java.env in $ZOOCFGDIR as UID ${ZOO_ENV_WRITER%:*}, who can change \
 it. Run this as that user, or make root its only writer." >&2
@@ -150,19 +164,25 @@ it. Run this as that user, or make root its only writer." >&2
 
 # The files are code, so root runs them as whoever else can change them. A server that root starts
 # is the exception: it needs their limits and variables, and its configuration controls it anyway.
-ZOO_ENV_WRITER=""
-case "${0##*/} ${1:-}" in
-  "zkServer.sh start" | "zkServer.sh start-foreground" | "zkServer.sh restart") ;;
-  *) ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})" ;;
-esac
+environment_writer() { # ACTION FILE...
+  [[ "${0##*/} $1" =~ ^zkServer\.sh\ (start|start-foreground|restart)$ ]] || other_writer "${@:2}"
+}
 
-if [ ! -f "$ZOOCFGDIR/zookeeper-env.sh" ] && [ ! -f "$ZOOCFGDIR/java.env" ]; then
-  ZOO_ENV_WRITER=""
-  locate_config
-elif [ -n "$ZOO_ENV_WRITER" ]; then
-  import_environment
+ZOO_ENV_WRITER=""
+if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
+  ZOO_ENV_WRITER="$(environment_writer "${1:-}" "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})"
+  [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$ZOOCFGDIR/zookeeper-env.sh")"
+fi
+if [ -n "$ZOO_ENV_WRITER" ]; then
+  import_environment zookeeper-env.sh java.env
 else
-  eval "$(environment_code "$ZOOCFGDIR")"
+  # zookeeper-env.sh may have changed ZOOCFGDIR.
+  locate_config
+  if [ -f "$ZOOCFGDIR/java.env" ]; then
+    ZOO_ENV_WRITER="$(environment_writer "${1:-}" "$ZOOCFGDIR/java.env")"
+    [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$ZOOCFGDIR/java.env")"
+    [ -z "$ZOO_ENV_WRITER" ] || import_environment java.env
+  fi
 fi
 
 ZOO_LOG_DIR="${ZOO_LOG_DIR:-$ZOOKEEPER_PREFIX/logs}"

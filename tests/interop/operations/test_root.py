@@ -152,3 +152,38 @@ def test_java_env_runs_with_the_privileges_of_its_writers(server):
     assert "IronKeeper" in script(server, "zkServer.sh", "version").stdout
     file.chmod(0)
     assert "cannot source java.env" in run("recover", server.config_file(), code=2).stderr
+
+
+def test_a_link_between_two_paths_of_root_is_not_followed(server, outside):
+    plant(server.data / "inner", outside)
+    (server.directory / "alias").symlink_to(server.data / "inner")
+    server.config["dataDir"] = server.directory / "alias"
+    done = script(server, "zkServer-initialize.sh", "--force")
+    assert done.returncode == 1 and "Permission denied" in done.stderr
+
+
+@pytest.mark.parametrize("server", [0o755], indirect=True)
+@pytest.mark.parametrize(("first", "second"), [(0, 0), (0, USER), (USER, USER)])
+def test_zookeeper_env_can_select_the_directory_of_java_env(server, first, second):
+    selected = server.directory / "sélection"
+    selected.mkdir()
+    shutil.copy(server.config_file(), selected / "other.cfg")
+    (selected / "java.env").write_text("JVMFLAGS=-Duid=$UID\n")
+    (server.directory / "zookeeper-env.sh").write_text(f"ZOOCFGDIR={selected}\n")
+    give(server.directory / "zookeeper-env.sh", first)
+    give(selected, second)
+    done = script(server, "zkServer.sh", "print-cmd", "other.cfg")
+    assert f"-Duid={second}" in done.stdout and f"{selected}/other.cfg" in done.stderr
+
+
+def test_java_env_of_another_user_gets_no_open_files_of_root(server):
+    file, secret = server.directory / "java.env", server.directory / "password"
+    secret.touch(0o600)
+    secret.write_text("secret")
+    file.write_text('JVMFLAGS="-Dseen=$POD:$(cat <&9):"\n')
+    give(file)
+    variables = {"ZOOCFGDIR": server.directory, "POD": "a"}
+    code = 'exec 9< "$1"; . "$0"; echo "$JVMFLAGS $(cat <&9)"'
+    line = ["bash", "-c", code, zk.REPO / "bin/zkEnv.sh", secret]
+    output = subprocess.check_output(line, env=os.environ | variables, text=True, timeout=60)
+    assert output == "-Dseen=a:: secret\n"
