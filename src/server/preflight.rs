@@ -178,7 +178,9 @@ impl fmt::Display for AddressWarning {
 /// Blocks for as long as the slowest lookup.
 pub(crate) fn address_warnings(config: &Config) -> Vec<AddressWarning> {
     let mut lookups = Vec::new();
-    for server in config.quorum.servers.values() {
+    // A server that listens on all addresses never uses its own name.
+    let unused = config.server_id.filter(|_| config.quorum_listen_on_all_ips);
+    for server in config.quorum.servers.values().filter(|server| Some(server.id) != unused) {
         for peer in &server.addresses {
             let address = peer.election();
             let lookup = move || Some(dns::resolve(&address).ok()?.first()?.ip());
@@ -206,7 +208,7 @@ pub(crate) fn address_warnings(config: &Config) -> Vec<AddressWarning> {
             loopback = Some(AddressWarning::Loopback { id, host, ip });
         }
     }
-    warnings.extend(loopback.filter(|_| has_remote_member && !config.quorum_listen_on_all_ips));
+    warnings.extend(loopback.filter(|_| has_remote_member));
     warnings.dedup();
     warnings
 }
