@@ -30,6 +30,7 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
+        assert!(self.role.is_vacant(), "following before the last role has ended");
         let master = self.masters.find_master(
             leader,
             observer,
@@ -56,7 +57,7 @@ impl Replica {
     }
 
     fn dial(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         let link = following.link;
         if let Some((_, addresses)) = following.dial.take_if(|(at, _)| *at <= cx.now.mono) {
             out.commands.push(Command::ConnectLeader { link, addresses });
@@ -65,7 +66,7 @@ impl Replica {
 
     pub(super) fn tick_following(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         self.dial(cx, out);
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         let now = cx.now.mono;
         if now >= following.next_tick {
             following.next_tick = now + self.settings.tick_ms / 4;
@@ -126,7 +127,7 @@ impl Replica {
     }
 
     pub(super) fn on_leader_event(&mut self, event: LinkEvent, cx: Cx<'_>, out: &mut Outputs) {
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         match event {
             LinkEvent::Packets(packets) => self.on_leader_packets(packets, cx, out),
             LinkEvent::Snapshot { zxid, tree } => {
@@ -183,6 +184,7 @@ impl Replica {
         }
     }
 
+    /// The outputs that follow one that ends the role are dropped.
     fn on_learner_output(&mut self, output: LearnerOutput, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Following(following) = &mut self.role else { return };
         let link = following.link;
@@ -263,7 +265,7 @@ impl Replica {
     }
 
     fn on_sync_done(&mut self, out: &mut Outputs) {
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         match following.forwarded.syncs.pop_front() {
             // The request is missing if the session was closed in the meantime.
             Some(SyncSender::Client(session)) => {
@@ -278,8 +280,7 @@ impl Replica {
     }
 
     fn truncate(&mut self, zxid: i64, logs: bool, cx: Cx<'_>, out: &mut Outputs) {
-        let Role::Following(following) = &self.role else { return };
-        let is_shared = following.may_truncate;
+        let is_shared = self.role.following().may_truncate;
         if zxid >= self.snapshots.newest() && logs && is_shared {
             log::warn!("Truncating log to get in sync with the leader {zxid:#x}");
             self.snapshots.force();
@@ -306,9 +307,7 @@ impl Replica {
             return self.log.reload(out);
         }
         self.apply_uncommitted(zxid, out);
-        if let Role::Following(following) = &mut self.role {
-            following.with_core(|core, core_out| core.tree_ready(core_out));
-        }
+        self.role.following().with_core(|core, core_out| core.tree_ready(core_out));
     }
 
     /// An observer gets what is committed, and no proposals.
@@ -322,7 +321,7 @@ impl Replica {
 
     /// A transaction is committed: it is to be applied, and passed on to observers.
     fn on_committed(&mut self, record: TxnRecord, bytes: Arc<[u8]>, cx: Cx<'_>, out: &mut Outputs) {
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         self.metrics.learner_commit_received_count.add(1);
         let latency = &self.metrics.commit_propagation_latency;
         count_latency(latency, record.header.time, cx.now);
@@ -347,7 +346,7 @@ impl Replica {
 
     /// The leader's word on a session that came to this server, or to an observer of it.
     fn on_revalidated(&mut self, session: i64, valid: bool, cx: Cx<'_>, out: &mut Outputs) {
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         match following.forwarded.revalidations.pop_front() {
             Some(Revalidator::Observer) => {
                 self.as_observer_master(cx, out, |core, o| core.revalidated(session, valid, o));
@@ -361,7 +360,7 @@ impl Replica {
     }
 
     fn install_snapshot(&mut self, zxid: i64, cx: Cx<'_>, out: &mut Outputs) {
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         let Some(mut tree) = following.snapshot.take() else { return };
         following.synced_config = tree.config().map(String::from);
         tree.set_last_zxid(zxid);
@@ -417,7 +416,8 @@ impl Replica {
         }
         // What is committed and not applied yet will tell the tracker itself.
         let sessions = self.learner_sessions(self.settings.local_sessions, cx);
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
+        assert!(!following.serves(), "epoch {epoch:#x} is joined twice");
         (following.sessions, following.synced_at) = (Some(sessions), cx.now.mono);
         let epoch_before = following.epoch_before;
         self.divergence.known();
@@ -427,7 +427,7 @@ impl Replica {
         if !self.membership.is_kept() {
             self.keep_committed(out);
         }
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         let took = cx.now.mono - following.started;
         let state = if following.observer { "observing" } else { "following" };
         log::info!(

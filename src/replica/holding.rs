@@ -35,10 +35,12 @@ impl Replica {
     /// Holds the connections that can outlive the current role, and closes the others. Call before
     /// the role ends, and [`Replica::keep_unfinished`] after.
     pub(super) fn begin_hold(&mut self, out: &mut Outputs) {
+        // A role that never served has no clients, and an earlier hold keeps its own tenure.
         let (Some(failover), Some(tenure), None) = (&self.failover, self.tenure(), &self.hold)
         else {
             return;
         };
+        assert!(tenure.logs_moves || tenure.lease.is_none(), "a lease from a legacy leader");
         let sessions = self.connections.list().into_keys();
         let mut local_sessions: Vec<i64> = sessions.collect();
         local_sessions.retain(|session| self.is_local_session(*session));
@@ -62,6 +64,7 @@ impl Replica {
 
     /// Hands what an ended role has left to the hold, or gives up all connections.
     pub(super) fn keep_unfinished(&mut self, unfinished: Unfinished, out: &mut Outputs) {
+        assert!(self.role.is_vacant(), "requests are taken from a role that continues");
         let Unfinished { requests, uncommitted } = unfinished;
         let Some(hold) = &mut self.hold else {
             self.connections.stop_serving(out);
@@ -121,9 +124,11 @@ impl Replica {
         epoch_before: Option<i64>,
         out: &mut Outputs,
     ) {
+        assert!(self.role_serves(), "clients are admitted without an established leader");
         let Some(hold) = &self.hold else {
             return out.commands.push(Command::Serve { read_only: false });
         };
+        assert!(!hold.is_confirmed, "a hold is confirmed by an earlier leader");
         let is_direct = !matches!(&self.role, Role::Following(f) if f.master != f.leader);
         if !hold.tenure.may_resume_in(epoch, epoch_before, is_direct) {
             return self.abandon_hold("the outcome of their requests is unknown", out);
@@ -136,7 +141,7 @@ impl Replica {
             Role::Leading(leading) => {
                 leading.hold_round = Some(leading.core.request_confirmation(&mut leading.out));
             }
-            _ => {}
+            _ => unreachable!("a standalone server holds no connections"),
         }
     }
 
@@ -150,6 +155,8 @@ impl Replica {
         let (Some(mut hold), Some(sessions)) = (self.hold.take(), self.role.sessions_mut()) else {
             unreachable!("a hold is confirmed only by a role that serves");
         };
+        assert!(hold.is_confirmed && self.commits.is_empty(), "resuming ahead of the new history");
+        assert!(hold.uncommitted.is_empty(), "resuming with undecided transactions");
         hold.io.drain(|io_thread, message| {
             out.io.push(ConnId::new(io_thread, 0), message);
         });

@@ -26,6 +26,7 @@ use crate::wire::{Record, TxnDigest, code, counter_of, epoch_of, epoch_start};
 
 impl Replica {
     pub(super) fn start_leading(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        assert!(self.role.is_vacant(), "leading before the last role has ended");
         assert!(!self.recovery.is_recovering(), "a recovering member leads");
         let epoch_floor = self.recovery.epoch_floor(&self.membership.verifier());
         let settings = LeaderSettings {
@@ -171,6 +172,7 @@ impl Replica {
         }
     }
 
+    /// An earlier output may have ended the role. Those that need a leader then do nothing.
     fn on_leader_output(&mut self, output: LeaderOutput, cx: Cx<'_>, out: &mut Outputs) {
         match output {
             LeaderOutput::Send { link, packet } => self.send_to_learner(link, &packet, out),
@@ -227,6 +229,7 @@ impl Replica {
         self.divergence = Divergence::default();
         self.snapshots.force();
         let Role::Leading(leading) = &mut self.role else { return };
+        assert!(leading.authority.is_none(), "epoch {epoch:#x} is established twice");
         let tree = &cx.db.tree;
         let start = epoch_start(epoch);
         let mut sequencer = Sequencer::leader(&self.settings, start, tree, cx.now);

@@ -23,6 +23,7 @@ impl Replica {
     /// left to do, an election starts. Nothing of the old role can arrive late: links have new
     /// numbers, and the log is drained first (ZOOKEEPER-4712).
     pub(super) fn step_down(&mut self, reason: &str, out: &mut Outputs) {
+        assert!(self.settings.quorum.is_some(), "a standalone server steps down: {reason}");
         self.election.history.role_ended(reason);
         self.begin_hold(out);
         if matches!(self.role, Role::Leading(_)) || self.role.observers().is_some() {
@@ -78,6 +79,7 @@ impl Replica {
     }
 
     fn drain(&mut self, draining: Draining, out: &mut Outputs) {
+        assert!(self.role.is_vacant(), "draining before the last role has ended");
         self.end_read_only(out);
         self.election.end_role();
         let reload = draining.reload;
@@ -123,6 +125,7 @@ impl Replica {
 
     /// Starts an election with what the log has.
     pub(super) fn start_looking(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        assert!(self.role.is_vacant(), "an election before the last role has ended");
         if !matches!(self.role, Role::Looking(_)) {
             log::info!("Peer state changed: looking");
         }
@@ -169,7 +172,7 @@ impl Replica {
                 self.as_waiting_leader(|core, out| core.supporter_unreachable(sid, out));
                 election::Event::Disconnected { sid }
             }
-            _ => return,
+            other => unreachable!("not an election event: {other:?}"),
         };
         self.step_election(event, cx, out);
     }
@@ -187,6 +190,7 @@ impl Replica {
     /// Leader or follower of an established epoch, and about to serve: votes say so from now on
     /// (ZOOKEEPER-1732).
     pub(super) fn tell_election(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
+        assert!(self.role_serves(), "epoch {epoch:#x} is announced before it is established");
         let leader = match &self.role {
             Role::Following(following) => following.leader,
             _ => self.settings.my_id,
@@ -260,6 +264,7 @@ impl Replica {
 
     fn on_decided(&mut self, state: ServerState, vote: Vote, cx: Cx<'_>, out: &mut Outputs) {
         let leader = vote.leader;
+        // An earlier output of the same election step may have begun a reload.
         let Role::Looking(looking) = &mut self.role else { return };
         let took = cx.now.mono - looking.since;
         self.end_read_only(out);

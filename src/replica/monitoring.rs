@@ -135,9 +135,11 @@ impl Replica {
     /// Renews the leader's lease, or steps down if no quorum is responsive.
     fn check_quorum(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let (is_detecting, now) = (self.lease().is_some(), cx.now.mono);
+        // An observer master sends heartbeats too, but has no quorum.
         let (Role::Leading(leading), Some(failover)) = (&mut self.role, &mut self.failover) else {
             return;
         };
+        assert!(leading.authority.is_some(), "a lease before the leader is established");
         let (core, monitor) = (&leading.core, &leading.monitor);
         let confirmed_at = core.confirmed_by_quorum(now, |link| monitor.confirmed_at(link));
         leading.confirmed_at = leading.confirmed_at.max(confirmed_at.unwrap_or_default());
@@ -214,6 +216,7 @@ impl Replica {
     fn limit_lease(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let age = self.lease().map(|lease| cx.now.mono - lease);
         let Some(age) = age.filter(|age| *age >= LEASE_MS) else { return };
+        assert!(self.role_serves(), "a lease outlives its role");
         let reason = format!("no quorum has confirmed the leader for {age} ms");
         let count = self.connections.len();
         self.connections.retain(out, |session, connection| {

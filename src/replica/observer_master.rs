@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::forwarded::Revalidator;
 use super::leading::close_learner;
-use super::{Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role};
+use super::{Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica};
 use crate::quorum::leader::LinkId;
 use crate::quorum::observer_master::{
     ObserverMasterCore, ObserverMasterOutput, ObserverMasterSettings,
@@ -27,10 +27,8 @@ impl Replica {
         let committed = unapplied.map_or(cx.db.tree.last_zxid(), |(zxid, _)| zxid);
         let config = Arc::clone(self.membership.committed());
         let core = ObserverMasterCore::new(settings, epoch, config, committed, cx.now.mono);
-        if let Role::Following(following) = &mut self.role {
-            following.observers = Some(core);
-            out.commands.push(Command::ListenForLearners(Some(LearnerPort::ObserverMaster(port))));
-        }
+        self.role.following().observers = Some(core);
+        out.commands.push(Command::ListenForLearners(Some(LearnerPort::ObserverMaster(port))));
     }
 
     /// Lets the core do something and carries out at once what it puts out: what an observer is
@@ -56,7 +54,7 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        let Role::Following(following) = &mut self.role else { return };
+        let following = self.role.following();
         match output {
             ObserverMasterOutput::Send { link, packet } => self.send_to_learner(link, &packet, out),
             ObserverMasterOutput::Close { link, reason } => close_learner(link, &reason, out),

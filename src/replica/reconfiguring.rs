@@ -181,7 +181,7 @@ impl Replica {
     /// votes, and one in the data may belong to a restored backup. Returns whether this server is
     /// still following.
     pub(super) fn activate_synced(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) -> bool {
-        let Role::Following(following) = &mut self.role else { return false };
+        let following = self.role.following();
         let unapplied = following.core.as_ref().and_then(|core| core.unapplied_config());
         if let Some(text) = unapplied.or(following.synced_config.take())
             && let Ok(config) = self.read_config(&text)
@@ -314,6 +314,7 @@ impl Replica {
 
     /// Takes the role that a reconfiguration or a transfer designated, or else starts an election.
     pub(super) fn take_next_role(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        assert!(matches!(self.role, Role::Draining(_)), "a new role without draining the log");
         let Some(leader) = self.membership.appointed.take() else {
             return self.look_soon(cx, out);
         };

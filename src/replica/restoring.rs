@@ -34,7 +34,7 @@ impl Replica {
     /// Installs the restored tree in memory, now that it is durable.
     pub(super) fn on_restored(&mut self) {
         let Role::Draining(Draining { restored: Some(restoration), .. }) = &mut self.role else {
-            return;
+            unreachable!("only this ends a restore");
         };
         if let Some(tree) = restoration.tree.take() {
             self.commits.replace_tree(tree, CommittedLog::new(self.settings.commit_log_count));

@@ -48,6 +48,18 @@ pub(super) struct Looking {
 }
 
 impl Role {
+    /// For code that only a learner reaches.
+    #[track_caller]
+    pub fn following(&mut self) -> &mut Following {
+        let Self::Following(following) = self else { panic!("this server is not a learner") };
+        following
+    }
+
+    /// Whether the last role has ended, and the next has not begun.
+    pub fn is_vacant(&self) -> bool {
+        matches!(self, Self::Draining(_) | Self::Looking(_))
+    }
+
     /// Present on a standalone server and on an established leader.
     pub fn sequencer(&mut self) -> Option<&mut Sequencer> {
         match self {

@@ -140,7 +140,7 @@ impl Replica {
     }
 
     fn appoint(&mut self, successor: i64) {
-        let Some(failover) = &mut self.failover else { return };
+        let failover = self.failover.as_mut().expect("transfers need fast failover");
         self.membership.appointed = Some(successor);
         let timeouts = &failover.timeouts;
         failover.successor_deadline = Some(timeouts.clock().now + 2 * timeouts.timeout(0));
