@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 pub type Result<T> = std::result::Result<T, StorageError>;
 
+pub(super) const WATERMARK_FILE: &str = "highWatermark";
+
 #[derive(Debug)]
 pub enum StorageError {
     /// The system refused an operation. After a failed write or fsync nobody knows what the
@@ -16,7 +18,8 @@ pub enum StorageError {
     Datadir(String),
     /// Bytes that were once written whole are now wrong.
     Corrupt { path: PathBuf, offset: u64, why: String },
-    /// Transactions between these two are missing, in a file or behind its damaged end.
+    /// Transactions between these two are missing, in a file or behind its damaged end. If the end
+    /// of the log is missing, `path` is the high watermark, which proves that.
     Gap { path: PathBuf, last: i64, next: i64 },
     /// Logs without any snapshot (ZOOKEEPER-2325, 3056).
     NoSnapshot { dir: PathBuf, last_logged: i64 },
@@ -65,6 +68,15 @@ impl fmt::Display for StorageError {
             Self::Corrupt { path, offset, why } => {
                 write!(f, "Corrupt file {} at byte {offset}: {why}{ADVICE}{RESYNC}", path.display())
             }
+            Self::Gap { path, last, next } if path.ends_with(WATERMARK_FILE) => write!(
+                f,
+                "Missing transactions: the log in dataLogDir ends at {last:#x}, but this server \
+                 had logged {:#x} according to {}. This may be a live copy of a running server's \
+                 files: to start an ensemble from one, stop one member, run 'ironkeeper recover \
+                 CONFIG' there and start it again{ADVICE}{RESYNC}",
+                next.saturating_sub(1),
+                path.display()
+            ),
             Self::Gap { path, last, next } => write!(
                 f,
                 "Missing transactions: 0x{last:x} is followed by 0x{next:x} in {}{ADVICE}if a log \

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::disk::{self, Disk};
-use super::error::{Result, StorageError};
+use super::error::{Result, StorageError, WATERMARK_FILE};
 use super::layout::{self, Layout};
 use super::log_reader::{END_OF_RECORD, End, FinishedFile, LogCursor, RawTxn};
 use super::set_aside;
@@ -142,7 +142,7 @@ pub(super) fn recover_verified(
     if snapshot.is_none() {
         check_logs_make_up(disk, layout, replay.tree.last_zxid())?;
     }
-    replay.finish(&log_dir)?;
+    replay.finish(&log_dir, &snap_dir)?;
     settle(disk, &log_dir, cursor.finished())?;
     let Replay { tree, committed, stats: replayed, .. } = replay;
     stats = RecoveryStats { log_files: cursor.finished().len(), ..replayed };
@@ -284,7 +284,7 @@ impl Replay<'_> {
 
     /// A digest mismatch proves a gap only where it begins at an epoch boundary. Elsewhere the
     /// checksums and zxids show that the files hold exactly what was written.
-    fn finish(&mut self, log_dir: &Path) -> Result<()> {
+    fn finish(&mut self, log_dir: &Path, snap_dir: &Path) -> Result<()> {
         self.tree.end_replay();
         let zxid = self.tree.last_zxid();
         if self.tree.digest_mismatches() > 0 {
@@ -297,13 +297,8 @@ impl Replay<'_> {
                 return Err(StorageError::Gap { path: log_dir.into(), last, next });
             }
             if zxid < *logged {
-                return Err(StorageError::Epoch(format!(
-                    "Missing transactions: the log in {} ends at {zxid:#x}, but this server \
-                     had logged {logged:#x}. This may be a live copy of a running server's \
-                     files: to start an ensemble from one, stop one member, run 'ironkeeper \
-                     recover CONFIG' there and start it again",
-                    log_dir.display()
-                )));
+                let path = snap_dir.join(WATERMARK_FILE);
+                return Err(StorageError::Gap { path, last: zxid, next: logged.saturating_add(1) });
             }
         }
         self.stats.flaw.iter().for_each(|flaw| log::warn!("{flaw}, in {}", log_dir.display()));
