@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use super::election::Shunned;
 use crate::base::log_limiter::LogLimiter;
+use crate::wire::election::Abstention;
 
 #[doc(hidden)]
 pub use crate::compat::divergence::*;
@@ -150,14 +151,15 @@ impl Divergence {
         shunned.map(|(sid, shunned)| (*sid, *shunned)).collect()
     }
 
-    /// The epoch and zxid of this server's initial vote. It abstains with `(0, -1)`, like a server
-    /// that has lost its log, while it must resync, refuses to join, or may have diverged.
+    /// This server abstains while it must resync, refuses to join, or may have diverged.
+    pub(crate) fn abstention(&self, now: i64) -> Option<Abstention> {
+        let is_in_doubt = self.conflict.as_ref().is_some_and(|c| now < c.abstains_until);
+        (self.stays_out() || self.replaces_history || is_in_doubt).then_some(Abstention::Total)
+    }
+
+    /// The epoch and zxid of this server's initial vote.
     pub fn candidacy(&mut self, epoch: i64, last_zxid: i64, now: i64) -> (i64, i64) {
-        match self {
-            _ if self.stays_out() || self.replaces_history => (0, -1),
-            Self { conflict: Some(conflict), .. } if now < conflict.abstains_until => (0, -1),
-            _ => (epoch, last_zxid),
-        }
+        self.abstention(now).map_or((epoch, last_zxid), Abstention::vote)
     }
 
     /// Records that a leadership does not know an epoch in this server's log. If that persists for

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::verifier::JointVerifier;
 use super::vote::{Ballot, Vote};
 use crate::config::{PeerRole, QuorumConfig};
-use crate::wire::election::{Notification, ServerState};
+use crate::wire::election::{Abstention, Notification, ServerState};
 
 /// Upper bound in ms on the time between two repetitions of our vote while links to a quorum are
 /// up. Java doubles up to a minute, even when everybody needed is there.
@@ -271,7 +271,7 @@ impl Election {
     /// A voter whose log is gone (`db.autocreate=false`) elects nobody: it may have been needed for
     /// what others are not sure to have. It waits for a leader that the others elect.
     fn has_no_data(&self) -> bool {
-        self.role == PeerRole::Participant && self.last_logged_zxid == -1
+        self.role == PeerRole::Participant && Abstention::is_total(self.last_logged_zxid)
     }
 
     /// Our own candidacy. Who may not lead names nobody; who only observes brings nothing.
@@ -435,7 +435,7 @@ impl Election {
         match (state, n.state) {
             (_, Observing) => {}
             // A server that has no data at all: the other one, or we.
-            (Looking, Looking) if n.zxid == -1 || self.has_no_data() => {}
+            (Looking, Looking) if Abstention::is_total(n.zxid) || self.has_no_data() => {}
             (Looking, Looking) if n.leader == i64::MIN => self.meet_in(n.election_epoch, now, out),
             // Somebody outside the ensemble.
             (Looking, _) if !self.verifier.is_voter(n.leader) => {}

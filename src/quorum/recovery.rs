@@ -26,7 +26,7 @@ use super::verifier::{JointVerifier, QuorumVerifier};
 use crate::config::QuorumConfig;
 use crate::storage::MemberState;
 use crate::wire::data_report::{Condition, DataReport, MAX_EPOCH_FLOOR};
-use crate::wire::election::{Notification, ServerState};
+use crate::wire::election::{Abstention, Notification, ServerState};
 use crate::wire::{counter_of, epoch_of};
 
 /// How often an unresolved recovery is reviewed, ms.
@@ -200,7 +200,8 @@ impl Recovery {
             if !is_looking || vote.leader != from {
                 return self.peers.get(&from)?.report;
             }
-            let condition = match vote.peer_epoch == 0 || vote.zxid == -1 {
+            let has_no_epoch = vote.peer_epoch == Abstention::NO_EPOCH;
+            let condition = match has_no_epoch || Abstention::is_total(vote.zxid) {
                 true if self.expects_data_of(from, verifier) => Condition::Replaced,
                 true => Condition::New,
                 false => Condition::Intact,
@@ -267,10 +268,12 @@ impl Recovery {
         self.waives(verifier) || self.reports().any(|(_, report)| report.waives)
     }
 
-    /// The epoch and zxid of a recovering member's vote. Every server ignores a zxid of −1; under
-    /// a waiver, every other candidate beats an epoch of −1.
-    pub fn candidacy(&self, verifier: &JointVerifier) -> Option<(i64, i64)> {
-        self.is_recovering().then(|| if self.is_waived(verifier) { (-1, 0) } else { (0, -1) })
+    /// How this member abstains, if it is recovering.
+    pub fn abstention(&self, verifier: &JointVerifier) -> Option<Abstention> {
+        self.is_recovering().then(|| match self.is_waived(verifier) {
+            true => Abstention::AsCandidate,
+            false => Abstention::Total,
+        })
     }
 
     /// A survivor does not lead alone if any reachable voter has a leader.

@@ -19,6 +19,7 @@ use crate::quorum::learner::{
     LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
 };
 use crate::wire::data_report::Condition;
+use crate::wire::election::Abstention;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, packet, write_touches};
 use crate::wire::{Txn, TxnRecord, epoch_of, time_of};
 
@@ -100,17 +101,17 @@ impl Replica {
     /// What this server tells a leader about its log.
     fn log_state(&self) -> LogState {
         let elected_with = self.election.voted_for();
-        let recovering = self.recovery.candidacy(&self.membership.verifier());
+        let recovering = self.recovery.abstention(&self.membership.verifier());
         let gives_up = self.divergence.takes_over() || self.recovery.is(Condition::Damaged);
         LogState {
             accepted_epoch: self.epochs.accepted(),
-            current_epoch: if recovering.is_some() { 0 } else { self.epochs.current() },
+            current_epoch: recovering.map_or(self.epochs.current(), |_| Abstention::NO_EPOCH),
             last_logged: match recovering {
-                Some((_, zxid)) => zxid,
+                Some(abstention) => abstention.zxid(),
                 None if !self.sync.needs_snapshot() => self.log.last_zxid(),
                 // The leader has all that is here, and its epoch may need this server.
                 None if elected_with >= Some((self.epochs.current(), self.log.last_zxid())) => 0,
-                None => -1,
+                None => Abstention::Total.zxid(),
             },
             // What is given up holds this server back no more.
             last_zxid: if gives_up { 0 } else { self.log.last_zxid() },

@@ -16,7 +16,7 @@ use crate::quorum::Vote;
 use crate::quorum::election::{self, Election};
 use crate::quorum::leader::{LeaderCore, LeaderOutput};
 use crate::wire::data_report;
-use crate::wire::election::ServerState;
+use crate::wire::election::{Abstention, ServerState};
 
 impl Replica {
     /// Leaves the role: peers are let go, clients are held or let go, and when the log has nothing
@@ -137,10 +137,10 @@ impl Replica {
         self.show_config(cx);
         let shunned = self.divergence.shunned(cx.now.mono);
         self.step_election(election::Event::Shun(shunned), cx, out);
-        let (current_epoch, last_logged_zxid) =
-            self.recovery.candidacy(&self.membership.verifier()).unwrap_or_else(|| {
-                self.divergence.candidacy(self.epochs.current(), self.log.last_zxid(), cx.now.mono)
-            });
+        let abstention = self.recovery.abstention(&self.membership.verifier());
+        let (current_epoch, last_logged_zxid) = abstention
+            .or(self.divergence.abstention(cx.now.mono))
+            .map_or((self.epochs.current(), self.log.last_zxid()), Abstention::vote);
         let start = election::Event::Start { current_epoch, last_logged_zxid };
         self.step_election(start, cx, out);
     }
@@ -157,7 +157,7 @@ impl Replica {
                     && notification.leader == from
                 {
                     leading.core.stands(from, notification.zxid);
-                    if notification.zxid == -1 {
+                    if Abstention::is_total(notification.zxid) {
                         leading.core.discard_epoch_ack(from);
                     }
                 }

@@ -70,7 +70,7 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let verifier = self.membership.verifier();
-        let candidacy = self.recovery.candidacy(&verifier);
+        let abstention = self.recovery.abstention(&verifier);
         update(&mut self.recovery);
         if !matches!(self.role, Role::Looking(_) | Role::Leading(_)) {
             return;
@@ -86,7 +86,7 @@ impl Replica {
         }
         if self.recovery.rejoin_if_reachable(&verifier) {
             self.vote_again("a quorum of voters is reachable again", cx, out);
-        } else if self.recovery.candidacy(&verifier) != candidacy {
+        } else if self.recovery.abstention(&verifier) != abstention {
             self.vote_again("this server is recovering", cx, out);
         }
     }

@@ -208,6 +208,39 @@ impl Notification {
     }
 }
 
+/// How a server says that its data must not count. Java has no field for that, so votes and
+/// ACKEPOCH carry an epoch and a zxid that no history has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Abstention {
+    /// No server counts this one towards a quorum.
+    Total,
+    /// It counts towards a quorum, but every other candidate beats it.
+    AsCandidate,
+}
+
+impl Abstention {
+    /// The `currentEpoch` of a server that has joined none, or does not vouch for it.
+    pub const NO_EPOCH: i64 = 0;
+
+    /// The zxid in a vote and in ACKEPOCH.
+    pub fn zxid(self) -> i64 {
+        self.vote().1
+    }
+
+    /// The epoch and zxid in a vote.
+    pub fn vote(self) -> (i64, i64) {
+        match self {
+            Self::Total => (Self::NO_EPOCH, -1),
+            Self::AsCandidate => (-1, 0),
+        }
+    }
+
+    /// Whether a vote or an ACKEPOCH with this zxid means [`Self::Total`].
+    pub fn is_total(zxid: i64) -> bool {
+        zxid == Self::Total.zxid()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

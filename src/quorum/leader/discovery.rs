@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{LeaderCore, LeaderOutput, Learner, LinkId, Phase, Stage, StateSummary, learners};
 use crate::base::log_limiter::LogLimiter;
+use crate::wire::election::Abstention;
 use crate::wire::quorum::QuorumPacket;
 use crate::wire::{epoch_of, epoch_start};
 
@@ -169,9 +170,10 @@ impl LeaderCore {
         let sid = learner.sid;
         match self.phase {
             Phase::EpochAcks => {
-                let is_replaced = epoch == 0 && self.voters_with_history.contains(&sid);
+                let is_replaced = theirs.current_epoch == Abstention::NO_EPOCH
+                    && self.voters_with_history.contains(&sid);
                 self.supported_by_replaced |= is_replaced;
-                if counts && ack.zxid != -1 && !is_replaced && self.is_voter(sid) {
+                if counts && !Abstention::is_total(ack.zxid) && !is_replaced && self.is_voter(sid) {
                     self.epoch_acks.insert(sid);
                 }
                 self.try_finish_epoch(now, out);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::*;
 
-const ABSTAINS: Option<(i64, i64)> = Some((0, -1));
-const SUPPORTS_OTHERS: Option<(i64, i64)> = Some((-1, 0));
+const ABSTAINS: Option<Abstention> = Some(Abstention::Total);
+const SUPPORTS_OTHERS: Option<Abstention> = Some(Abstention::AsCandidate);
 
 fn voters(count: i64, version: i64) -> JointVerifier {
     let lines: String = (1..=count).map(|n| format!("server.{n}=h{n}:1:2\n")).collect();
@@ -49,10 +49,10 @@ fn send_zxid(
 }
 
 /// The vote of a new disk after it has heard `peer`; `None` if it votes normally.
-fn new_disk(id: i64, peer: &Recovery, verifier: &JointVerifier) -> Option<(i64, i64)> {
+fn new_disk(id: i64, peer: &Recovery, verifier: &JointVerifier) -> Option<Abstention> {
     let mut new = member(id, Condition::New);
     send(peer, &mut new, ServerState::Looking, verifier);
-    new.candidacy(verifier)
+    new.abstention(verifier)
 }
 
 #[test]
@@ -91,9 +91,9 @@ fn a_survivor_shares_its_data_only_after_it_stops_leading_alone() {
     send(&member(3, Condition::New), &mut survivor, ServerState::Looking, &five);
     assert!(survivor.rejoin_if_reachable(&five) && !survivor.may_lead_alone());
     send(&survivor, &mut damaged, ServerState::Looking, &five);
-    assert_eq!(damaged.candidacy(&five), SUPPORTS_OTHERS);
+    assert_eq!(damaged.abstention(&five), SUPPORTS_OTHERS);
     damaged.disconnected(1);
-    assert_eq!(damaged.candidacy(&five), ABSTAINS, "the waiver needs the survivor");
+    assert_eq!(damaged.abstention(&five), ABSTAINS, "the waiver needs the survivor");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn an_ensemble_starts_over_only_if_every_voter_is_known_to_be_empty() {
         if let Some((condition, zxid, state)) = third {
             send_zxid(zxid, &member(3, condition), &mut first, state, &three);
         }
-        first.start_over_if_all_empty(own_zxid, &three) && first.candidacy(&three).is_none()
+        first.start_over_if_all_empty(own_zxid, &three) && first.abstention(&three).is_none()
     };
     assert!(starts_over(0, Some((New, 0, Looking))));
     assert!(!starts_over(9, Some((New, 0, Looking))) && !starts_over(0, None));
