@@ -269,8 +269,11 @@ impl Replay<'_> {
     /// A matching digest proves the tree right: earlier mismatches came from a fuzzy snapshot.
     fn check_digest(&mut self, zxid: i64, digest: &TxnDigest) {
         if !self.tree.compare_digest(zxid, digest) {
-            if self.stats.flaw.is_none() && self.tree.may_have_unknown_charset() {
-                // The digests may have differed before the boundary too.
+            // Java may have used another charset all along, or since this server last ran.
+            let is_beyond = self.watermark.is_some_and(|mark| (1..zxid).contains(&mark.zxid));
+            let may_be_charset = self.tree.may_have_unknown_charset()
+                || is_beyond && self.tree.has_non_ascii_paths();
+            if self.stats.flaw.is_none() && may_be_charset {
                 self.suspect = None;
             }
             self.stats.flaw.get_or_insert(Flaw::Digest { zxid });
