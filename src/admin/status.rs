@@ -1,25 +1,36 @@
 //! Access to the replica from other threads.
 
+use std::fmt;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, bounded, unbounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 
 use crate::base::mailbox::Sender;
 use crate::base::sys;
 use crate::peer::link_stats::LearnerStats;
-use crate::replica::{
-    Cx, Event, Inspection, Outputs, Replica, Restoration, RoleReport, SnapshotFor,
-};
+use crate::replica::driver::{Input, Reply};
+use crate::replica::{Event, Inspection, Replica, Restoration, RoleReport, SnapshotFor};
 use crate::storage::SnapshotFile;
 use crate::tree::DataTree;
 
 /// How long a query waits for the commit thread.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A change cannot be withdrawn, so its caller waits for as long as the server can stay up.
-const MODIFY_TIMEOUT: Duration = Duration::from_secs(3_600);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-type Modification = Box<dyn FnOnce(&mut Replica, Cx<'_>, &mut Outputs) + Send>;
+/// The commit thread's mailbox.
+enum Mailbox {
+    Inputs(Sender<Input>),
+    /// Of a program that drives a replica through the released interface.
+    Events(Sender<Event>),
+}
+
+impl fmt::Debug for Mailbox {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Mailbox")
+    }
+}
 
 /// Holds the role and the learners' statistics, which the commit thread publishes, and forwards all
 /// other queries to that thread.
@@ -28,22 +39,22 @@ pub struct Status {
     started: Instant,
     role: Mutex<(RoleReport, Instant)>,
     learners: LearnerStats,
-    events: Sender<Event>,
-    /// At most one for each HTTP connection, since the caller waits.
-    modifications: (crossbeam_channel::Sender<Modification>, Receiver<Modification>),
+    mailbox: Mailbox,
 }
 
 impl Status {
     /// `events` is the commit thread's mailbox; `started` is the origin of its clock.
     pub fn new(events: Sender<Event>, started: Instant) -> Self {
+        Self::with(Mailbox::Events(events), started)
+    }
+
+    pub(crate) fn of_server(inputs: Sender<Input>, started: Instant) -> Self {
+        Self::with(Mailbox::Inputs(inputs), started)
+    }
+
+    fn with(mailbox: Mailbox, started: Instant) -> Self {
         let role = Mutex::new((RoleReport::default(), started));
-        Self {
-            started,
-            role,
-            learners: LearnerStats::default(),
-            events,
-            modifications: unbounded(),
-        }
+        Self { started, role, learners: LearnerStats::default(), mailbox }
     }
 
     pub fn set_role(&self, role: RoleReport) {
@@ -91,62 +102,50 @@ impl Status {
         timeout: Duration,
         query: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<T, RecvTimeoutError> {
-        let (sender, receiver) = bounded(1);
         let start = Instant::now();
-        let query = Inspection(Box::new(move |node| {
-            // The caller may have timed out.
-            let _ = sender.send(query(node));
-        }));
-        // A failed send drops `sender`, which disconnects the channel.
-        let _ = self.events.send_timeout(Event::Inspect(query), timeout);
+        let receiver = self.post(timeout, |reply| {
+            Event::Inspect(Inspection(Box::new(move |node| reply(query(node))))).into()
+        });
         receiver.recv_timeout(timeout.saturating_sub(start.elapsed()))
     }
 
-    /// Changes the replica on the commit thread. Returns `None` if that thread has exited.
-    pub(crate) fn modify<T: Send + 'static>(
+    /// Waits for the reply to an input. `None` if it is refused, or the commit thread has exited.
+    pub(crate) fn request<T: Send + 'static>(
         &self,
-        change: impl FnOnce(&mut Replica, Cx<'_>, &mut Outputs) -> T + Send + 'static,
+        input: impl FnOnce(Reply<T>) -> Input,
     ) -> Option<T> {
-        let (sender, receiver) = bounded(1);
-        let modification: Modification = Box::new(move |node, cx, out| {
-            let _ = sender.send(change(node, cx, out));
-        });
-        self.modifications.0.send(modification).ok()?;
-        self.events.send(Event::Tick).ok()?;
-        // Events are handled in order, so the change is made once this query is answered.
-        self.try_inspect(MODIFY_TIMEOUT, |_| ()).ok()?;
-        receiver.try_recv().ok()
+        self.post(REQUEST_TIMEOUT, input).recv().ok()
     }
 
-    /// The commit thread calls this for each [`Event::Tick`] in its mailbox.
-    pub(crate) fn run_modifications(&self, node: &mut Replica, cx: Cx<'_>, out: &mut Outputs) {
-        self.modifications.1.try_iter().for_each(|change| change(node, cx, out));
+    /// An input that finds no room within `timeout` is dropped, which disconnects the receiver.
+    fn post<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        input: impl FnOnce(Reply<T>) -> Input,
+    ) -> Receiver<T> {
+        let (sender, receiver) = bounded(1);
+        match (&self.mailbox, input(Box::new(move |reply| _ = sender.send(reply)))) {
+            (Mailbox::Inputs(to), input) => _ = to.send_timeout(input, timeout),
+            (Mailbox::Events(to), Input::Event(event)) => _ = to.send_timeout(event, timeout),
+            (Mailbox::Events(_), _) => {}
+        }
+        receiver
     }
 
     /// Takes a snapshot of the committed state, and blocks until it is on disk or has failed.
     pub fn snapshot(&self) -> Result<SnapshotFile, String> {
-        let (sender, receiver) = bounded(1);
-        let callback = SnapshotFor(Box::new(move |saved| {
-            // Cannot fail: the caller waits without a timeout.
-            let _ = sender.send(saved);
-        }));
-        let _ = self.events.send(Event::SnapshotWanted(callback));
-        let saved = receiver.recv().map_err(
-            |_| "the server has no leader, keeps no transaction log, or is shutting down",
-        )?;
-        saved.ok_or_else(|| "no disk space left in dataDir".to_owned())
+        self.request(|reply| Event::SnapshotWanted(SnapshotFor(reply)).into())
+            .ok_or("the server has no leader, keeps no transaction log, or is shutting down")?
+            .ok_or_else(|| "no disk space left in dataDir".to_owned())
     }
 
     /// Replaces the data tree of a standalone server. Blocks, and returns whether it succeeded.
     pub fn restore(&self, tree: DataTree) -> bool {
-        let (sender, receiver) = bounded(1);
-        let done = Inspection(Box::new(move |_| {
-            // Cannot fail: the caller waits without a timeout.
-            let _ = sender.send(());
-        }));
-        let restoration = Restoration { tree: Some(Box::new(tree)), done };
-        // No timeout, since the duration depends on the data. A refusal drops the sender.
-        self.events.send(Event::Restore(restoration)).is_ok() && receiver.recv().is_ok()
+        let restored = self.request(|reply| {
+            let done = Inspection(Box::new(move |_| reply(())));
+            Event::Restore(Restoration { tree: Some(Box::new(tree)), done }).into()
+        });
+        restored.is_some()
     }
 
     fn lock(&self) -> MutexGuard<'_, (RoleReport, Instant)> {

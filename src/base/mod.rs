@@ -4,7 +4,7 @@ pub(crate) mod background;
 pub mod backoff;
 pub(crate) mod buffer_pool;
 pub(crate) mod cache;
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "internals")]
 pub mod fuzzing;
 pub mod hash;
 pub(crate) mod log_limiter;

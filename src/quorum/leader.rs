@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::learners::{self, Learner, LearnerMessage, Learners, Stage};
+use super::observation::violation;
 use super::sync_plan::{LearnerLog, OnDisk};
 use super::verifier::QuorumVerifier;
 use crate::base::buffer_pool;
@@ -444,7 +445,7 @@ impl LeaderCore {
             (Stage::Syncing, packet::ACK) => self.on_newleader_ack(link, now, out),
             (Stage::Active | Stage::Synced, _) => self.on_active(link, packet, now, out),
             (stage, kind) => {
-                Err(format!("unexpected {} packet in stage {stage:?}", packet::name(kind)))
+                Err(violation!("unexpected {} packet in stage {stage:?}", packet::name(kind)))
             }
         };
         if let Err(reason) = result {

@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::observation::violation;
 use crate::wire::quorum::{
     LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, QuorumPacket, Revalidated, TreeState, packet,
     read_inform_and_activate,
@@ -272,7 +273,9 @@ impl LearnerCore {
             Phase::Ended => return,
             Phase::AwaitsLeaderInfo => self.on_leader_info(&packet, out),
             Phase::AwaitsSync => self.on_sync_start(&packet, out),
-            Phase::AcceptingEpoch => Err(format!("premature {} packet", packet::name(packet.kind))),
+            Phase::AcceptingEpoch => {
+                Err(violation!("premature {} packet", packet::name(packet.kind)))
+            }
             _ => self.on_stream(packet, out),
         };
         if let Err(reason) = result {
@@ -315,7 +318,7 @@ impl LearnerCore {
         out: &mut Vec<LearnerOutput>,
     ) -> Result<(), String> {
         if packet.kind != packet::LEADERINFO {
-            return Err(format!("expected LEADERINFO, got {}", packet::name(packet.kind)));
+            return Err(violation!("expected LEADERINFO, got {}", packet::name(packet.kind)));
         }
         self.epoch = epoch_of(packet.zxid);
         let info: Option<LeaderInfo> = packet.decode().ok();
@@ -400,7 +403,10 @@ impl LearnerCore {
                 out.push(LearnerOutput::InstallSnapshot { zxid: packet.zxid });
             }
             other => {
-                return Err(format!("expected DIFF, TRUNC or SNAP, got {}", packet::name(other)));
+                return Err(violation!(
+                    "expected DIFF, TRUNC or SNAP, got {}",
+                    packet::name(other)
+                ));
             }
         }
         self.phase = Phase::Syncing;
@@ -431,13 +437,13 @@ impl LearnerCore {
             packet::COMMIT => self.on_commit(packet.zxid, out),
             packet::COMMIT_AND_ACTIVATE => {
                 let designated_leader: i64 =
-                    packet.decode().map_err(|e| format!("malformed COMMITANDACTIVATE: {e}"))?;
+                    packet.decode().map_err(|e| violation!("malformed COMMITANDACTIVATE: {e}"))?;
                 self.on_commit_and_activate(packet.zxid, designated_leader, out)
             }
             packet::INFORM => self.on_inform(packet.data.unwrap_or_default(), out),
             packet::INFORM_AND_ACTIVATE => {
                 let (designated_leader, txn) = read_inform_and_activate(packet.payload())
-                    .map_err(|e| format!("malformed INFORMANDACTIVATE: {e}"))?;
+                    .map_err(|e| violation!("malformed INFORMANDACTIVATE: {e}"))?;
                 self.on_proposal(txn.into(), out)?;
                 self.on_commit_and_activate(packet.zxid, designated_leader, out)
             }
@@ -452,7 +458,7 @@ impl LearnerCore {
             }
             packet::REVALIDATE => {
                 let answer: Revalidated =
-                    packet.decode().map_err(|e| format!("malformed REVALIDATE: {e}"))?;
+                    packet.decode().map_err(|e| violation!("malformed REVALIDATE: {e}"))?;
                 let (session, valid) = (answer.session_id, answer.valid);
                 out.push(LearnerOutput::Revalidated { session, valid });
                 Ok(())
@@ -461,7 +467,7 @@ impl LearnerCore {
                 out.push(LearnerOutput::SyncDone);
                 Ok(())
             }
-            other => Err(format!("unexpected {} from the leader", packet::name(other))),
+            other => Err(violation!("unexpected {} from the leader", packet::name(other))),
         }
     }
 
@@ -471,7 +477,7 @@ impl LearnerCore {
         out: &mut Vec<LearnerOutput>,
     ) -> Result<(), String> {
         let record = TxnRecord::read(&mut Reader::new(&bytes))
-            .map_err(|e| format!("malformed proposal: {e}"))?;
+            .map_err(|e| violation!("malformed proposal: {e}"))?;
         let zxid = record.header.zxid;
         if zxid > self.appended {
             if !self.is_next(zxid) {
@@ -525,7 +531,7 @@ impl LearnerCore {
         };
         let expected = self.pending.get(next).map(Proposal::zxid);
         if expected != Some(zxid) {
-            return Err(format!("Committing {zxid:#x}, but next proposal is {expected:#x?}"));
+            return Err(violation!("Committing {zxid:#x}, but next proposal is {expected:#x?}"));
         }
         assert!(zxid <= self.appended, "{zxid:#x} committed, {:#x} appended", self.appended);
         self.committed = zxid;
@@ -581,9 +587,10 @@ impl LearnerCore {
         out: &mut Vec<LearnerOutput>,
     ) -> Result<(), String> {
         if self.phase != Phase::Syncing || epoch_of(packet.zxid) != self.epoch {
-            return Err(format!(
+            return Err(violation!(
                 "unexpected NEWLEADER {:#x} in phase {:?}",
-                packet.zxid, self.phase
+                packet.zxid,
+                self.phase
             ));
         }
         if packet.payload().len() > 1 {
@@ -619,7 +626,7 @@ impl LearnerCore {
 
     fn on_uptodate(&mut self, out: &mut Vec<LearnerOutput>) -> Result<(), String> {
         if self.phase != Phase::AwaitsUpToDate {
-            return Err(format!("unexpected UPTODATE in phase {:?}", self.phase));
+            return Err(violation!("unexpected UPTODATE in phase {:?}", self.phase));
         }
         assert!(self.epoch_durable && self.tree_ready, "serving before the sync is complete");
         self.phase = Phase::Serving;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::observation::violation;
 use super::sync_plan::LearnerLog;
 use crate::wire::quorum::{
     ForwardedRequest, LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, PROTOCOL_VERSION, QuorumPacket,
@@ -182,7 +183,7 @@ pub(super) enum LearnerMessage<'a> {
 
 impl<'a> LearnerMessage<'a> {
     pub fn read(packet: &'a QuorumPacket) -> Result<Self, String> {
-        let bad = |e| format!("malformed {}: {e}", packet::name(packet.kind));
+        let bad = |e| violation!("malformed {}: {e}", packet::name(packet.kind));
         match packet.kind {
             packet::ACK => Ok(Self::Ack),
             packet::PING => {
@@ -193,7 +194,7 @@ impl<'a> LearnerMessage<'a> {
             packet::REQUEST => {
                 ForwardedRequest::read(packet.payload()).map(Self::Request).map_err(bad)
             }
-            other => Err(format!("unexpected {} packet", packet::name(other))),
+            other => Err(violation!("unexpected {} packet", packet::name(other))),
         }
     }
 }
@@ -206,7 +207,7 @@ pub(super) fn introduce(
     info: &QuorumPacket,
     config_version: i64,
 ) -> Result<Vec<LinkId>, String> {
-    let who: LearnerInfo = info.decode().map_err(|e| format!("malformed LearnerInfo: {e}"))?;
+    let who: LearnerInfo = info.decode().map_err(|e| violation!("malformed LearnerInfo: {e}"))?;
     if who.protocol_version < PROTOCOL_VERSION {
         return Err(format!("unsupported protocol {:#x} (before 3.4)", who.protocol_version));
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::learners::{
     self, Learner, LearnerMessage, Learners, LinkId, Stage, SyncKind, SyncLimits,
 };
+use super::observation::violation;
 use super::sync_plan::{LearnerLog, OnDisk};
 use crate::config::QuorumConfig;
 use crate::wire::quorum::{
@@ -181,7 +182,7 @@ impl ObserverMasterCore {
             }
             (Stage::Active, _) => self.on_active(link, packet, out),
             (stage, kind) => {
-                Err(format!("unexpected {} packet in stage {stage:?}", packet::name(kind)))
+                Err(violation!("unexpected {} packet in stage {stage:?}", packet::name(kind)))
             }
         };
         if let Err(reason) = result {

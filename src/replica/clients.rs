@@ -20,7 +20,7 @@ use crate::wire::{ErrorCode, Put, Reader, code};
 
 /// Why this server cannot close a session for an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CloseSessionError {
+pub enum CloseSessionError {
     /// The session is not local to this server, whose leader has this id.
     NotLeader(i64),
     NoLeader,
@@ -42,7 +42,7 @@ impl std::error::Error for CloseSessionError {}
 impl Replica {
     /// Ends a session as its expiry would: a local one at once, and a global one by proposing its
     /// closeSession transaction. Returns whether the session exists.
-    pub(crate) fn close_session(
+    pub(super) fn close_session(
         &mut self,
         session: i64,
         cx: Cx<'_>,

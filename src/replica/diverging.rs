@@ -5,6 +5,7 @@
 
 use super::{Cx, Draining, Now, Outputs, Replica, Role};
 use crate::quorum::divergence::{Leadership, Remedy};
+use crate::quorum::observation::Observation;
 use crate::tree::{DataTree, Descent};
 use crate::wire::data_report::Condition;
 use crate::wire::quorum::TreeState;
@@ -106,6 +107,7 @@ impl Replica {
             self.divergence.differs(leadership, has_quorum, now.mono)
         } else if self.divergence.may_differ(leadership) {
             self.sync.require_snapshot();
+            Observation::Divergence.report();
             return self.step_down("digests cannot be compared: requesting a snapshot", out);
         } else {
             Remedy::GoOn
@@ -119,6 +121,7 @@ impl Replica {
             }
             Remedy::TakeOver => {
                 self.mark_damaged();
+                Observation::Divergence.report();
                 self.step_down(&format!("Data diverged from server {leader}: resyncing"), out);
             }
             Remedy::GoOn => log::warn!(
@@ -285,6 +288,7 @@ impl Replica {
 }
 
 fn unresolved_divergence(leader: i64) -> String {
+    Observation::Divergence.report();
     format!(
         "Data diverged from server {leader}: waiting for a quorum to agree on one history. If this \
          repeats, start the members that are down, or run 'ironkeeper recover CONFIG' on the \

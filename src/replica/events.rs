@@ -1,4 +1,4 @@
-//! The inputs of a replica. Its outputs are in `outputs.rs`.
+//! The released part of a replica's inputs. `driver.rs` has the whole.
 
 use std::{fmt, io};
 

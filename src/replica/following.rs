@@ -18,6 +18,7 @@ use crate::quorum::leader::LinkId;
 use crate::quorum::learner::{
     LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
 };
+use crate::quorum::observation::violation;
 use crate::wire::data_report::Condition;
 use crate::wire::election::Abstention;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, packet, write_touches};
@@ -356,7 +357,7 @@ impl Replica {
                 self.connections.close(session, CloseReason::ClientReconnected, out);
                 self.connections.finish_reopen(conn, session, timeout_ms, valid, out);
             }
-            _ => self.step_down(&format!("unexpected REVALIDATE of session {session:#x}"), out),
+            _ => self.step_down(&violation!("unexpected REVALIDATE of session {session:#x}"), out),
         }
     }
 

@@ -15,6 +15,7 @@ use crate::quorum::divergence::Divergence;
 use crate::quorum::leader::{
     LeaderCore, LeaderOutput, LeaderSettings, LinkId, StateSummary, SyncKind,
 };
+use crate::quorum::observation::{Observation, violation};
 use crate::quorum::sync_plan::{
     History, LearnerLog, OnDisk, RingView, Source, SyncPlan, needs_disk, sync_plan,
 };
@@ -107,7 +108,7 @@ impl Replica {
                     LinkEvent::Snapshot { .. } => {
                         core_out.push(LeaderOutput::Close {
                             link,
-                            reason: "unexpected SNAP packet".into(),
+                            reason: violation!("unexpected SNAP packet"),
                         });
                         core.disconnected(link, core_out);
                     }
@@ -344,7 +345,10 @@ impl Replica {
             peer.last
         );
         let kind = match plan {
-            SyncPlan::Snap => SyncKind::Snapshot,
+            SyncPlan::Snap => {
+                Observation::SnapshotSync { learner: sid }.report();
+                SyncKind::Snapshot
+            }
             _ => SyncKind::Transactions,
         };
         if !self.role.begin_sync(link, kind, out) {

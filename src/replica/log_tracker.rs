@@ -95,6 +95,13 @@ impl LogTracker {
         self.reloads > 0
     }
 
+    #[cfg(feature = "internals")]
+    pub fn check_invariants(&self) {
+        assert!(self.pending.iter().is_sorted_by_key(|(token, _)| token), "unordered log marks");
+        let is_issued = self.pending.back().is_none_or(|(token, _)| *token < self.next_token);
+        assert!(is_issued || self.needs_flush, "a log mark waits for a flush that never comes");
+    }
+
     fn marks(&self) -> impl Iterator<Item = &LogMark> {
         self.pending.iter().map(|(_, mark)| mark)
     }

@@ -1,6 +1,5 @@
-//! A server without its threads: its roles, and the state that they share. Every input is an
-//! [`Event`], and every effect is returned as data in [`Outputs`]. Pure: the commit thread drives
-//! it in production, the simulator in tests.
+//! A server without its threads: its roles, and the state that they share. Pure. Start at
+//! `driver.rs`: it has the one input type, the one output type, and the loop between them.
 //! Java: `QuorumPeer`, and `ZooKeeperServer` with its per-role subclasses.
 
 // Components.
@@ -21,6 +20,7 @@ mod snapshots;
 mod sync_state;
 
 // Inputs and outputs.
+pub(crate) mod driver;
 mod events;
 mod outputs;
 mod settings;
@@ -30,6 +30,8 @@ mod clients;
 mod diverging;
 mod following;
 mod holding;
+#[cfg(feature = "internals")]
+mod invariants;
 mod leading;
 mod local;
 mod looking;
@@ -81,6 +83,13 @@ pub use role::{Following, Leading};
 pub use sequencer::Sequencer;
 pub use settings::{ObserverSettings, QuorumSettings, ReplicaSettings};
 pub use transferring::TransferError;
+
+/// Private items for this repository's tests. They can change in any release.
+#[cfg(feature = "internals")]
+pub mod internals {
+    pub use super::driver::{Driver, Host, Input, Output};
+    pub use crate::quorum::observation::{OBSERVER, Observation};
+}
 
 /// The time, given with every event. Both in ms.
 #[derive(Debug, Clone, Copy)]
@@ -188,9 +197,7 @@ impl Replica {
         self.maybe_snapshot(&cx.db.tree, out);
     }
 
-    /// Takes one event. What has become ready by it is applied by [`Replica::commit`].
-    pub fn step(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
-        self.failover.iter_mut().for_each(|failover| failover.timeouts.advance(cx.now.mono));
+    fn on_event(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
         match event {
             Event::Io(events) => self.on_io_batch(events, cx, out),
             Event::LogDone { token } => self.on_log_done(token, cx, out),
@@ -236,11 +243,6 @@ impl Replica {
             Event::Restore(restoration) => self.restore(restoration, out),
             Event::Stop => {}
         }
-        self.run_role(cx, out);
-        if self.may_resume() {
-            self.resume(cx, out);
-        }
-        self.maybe_snapshot(&cx.db.tree, out);
     }
 
     /// Call after the last event of a batch: tells the log where to report.

@@ -122,7 +122,7 @@ impl Replica {
 
     /// Attributes the duration of a batch to the session closes that it prepared. The caller
     /// measures it, since the replica has no clock; other requests add only microseconds each.
-    pub(crate) fn time_session_closes(&mut self, batch_ms: i64) {
+    pub(super) fn time_session_closes(&mut self, batch_ms: i64) {
         let closes = self.role.sequencer().map_or(0, |s| std::mem::take(&mut s.untimed_closes));
         self.metrics.close_session_prep_time.add_shared(batch_ms, closes);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Cx, Outputs, Replica, Role};
 use crate::quorum::election;
+use crate::quorum::observation::Observation;
 use crate::quorum::recovery::Recovery;
 use crate::storage::MemberState;
 use crate::wire::data_report::{self, DataReport};
@@ -157,7 +158,10 @@ impl Replica {
         if !self.recovery.may_lead_alone() {
             let alert =
                 self.recovery.update_alert(self.log.last_zxid(), &self.membership.verifier());
-            alert.into_iter().for_each(|alert| log::warn!("{alert}"));
+            if let Some(alert) = alert {
+                log::warn!("{alert}");
+                Observation::NoIntactQuorum.report();
+            }
         } else if matches!(self.role, Role::Looking(_)) {
             self.lead_alone(cx, out);
         }

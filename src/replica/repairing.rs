@@ -56,7 +56,7 @@ impl Replica {
     }
 
     /// Takes an early snapshot if the log disk, which has `free` bytes left, is filling up.
-    pub(crate) fn on_free_log_space(&mut self, free: u64, cx: Cx<'_>, out: &mut Outputs) {
+    pub(super) fn on_free_log_space(&mut self, free: u64, cx: Cx<'_>, out: &mut Outputs) {
         if self.snapshots.is_due_for_space(free, &cx.db.tree) {
             self.snapshots.force();
             self.maybe_snapshot(&cx.db.tree, out);

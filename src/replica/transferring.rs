@@ -91,7 +91,7 @@ impl Replica {
     }
 
     /// Transfers leadership before a shutdown, if the other voters are a quorum by themselves.
-    pub(crate) fn transfer_before_shutdown(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+    pub(super) fn transfer_before_shutdown(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let voters = self.responsive_voters();
         if self.membership.verifier().is_quorum(|sid| voters.iter().any(|(s, _)| *s == sid)) {
             self.transfer_if_possible(cx, out);

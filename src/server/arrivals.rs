@@ -9,7 +9,7 @@ use super::peers::Peers;
 use crate::base::mailbox::{Receiver, Sender, mailbox};
 use crate::peer::packets::CATCHING_UP;
 use crate::quorum::leader::LinkId;
-use crate::replica::Event;
+use crate::replica::driver::Input;
 
 /// Batches of events that may wait for the commit thread; who sends more waits.
 const EVENTS_MAX: usize = 4_096;
@@ -18,7 +18,7 @@ const WAKE: Token = Token(usize::MAX);
 
 /// See the module.
 pub struct Arrivals {
-    letters: Receiver<Event>,
+    letters: Receiver<Input>,
     poll: Poll,
     ready: Events,
     /// Links of which not all has been read, and whether they are at their end.
@@ -26,7 +26,7 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
-    pub fn new() -> io::Result<(Sender<Event>, Self)> {
+    pub fn new() -> io::Result<(Sender<Input>, Self)> {
         let poll = Poll::new()?;
         let (sender, letters) = mailbox(EVENTS_MAX, Waker::new(poll.registry(), WAKE)?);
         let ready = Events::with_capacity(256);
@@ -63,13 +63,13 @@ impl Arrivals {
         self.unread.retain(|&(link, closing)| {
             letters.is_full()
                 || peers.holds_back(link, closing)
-                || !peers.read(link, closing, |event| letters.put(event))
+                || !peers.read(link, closing, |event| letters.put(event.into()))
         });
         Ok(())
     }
 
     /// The next event that is here, in the order of their arrival.
-    pub fn next(&mut self) -> Option<Event> {
+    pub fn next(&mut self) -> Option<Input> {
         self.letters.try_recv()
     }
 

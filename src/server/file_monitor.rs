@@ -12,7 +12,8 @@ use super::boot::StorageSettings;
 use super::disk_space::FreeSpace;
 use crate::admin::Status;
 use crate::base::sys;
-use crate::replica::{Boot, Cx, Outputs, Replica};
+use crate::replica::driver::Input;
+use crate::replica::{Boot, Replica};
 use crate::storage::epoch::Epochs;
 use crate::storage::manifest::{self, Expected, Finding, Manifest};
 use crate::storage::{Layout, SharedDisk};
@@ -61,14 +62,10 @@ impl FileMonitor {
         Ok(monitor)
     }
 
-    /// Passes repair requests and disk space samples to the replica. Called for every batch.
-    pub(crate) fn notify(&self, replica: &mut Replica, cx: Cx<'_>, out: &mut Outputs) {
-        if self.manifest.take_repair_request() {
-            replica.repair_files(cx, out);
-        }
-        if let Some(free) = self.free_space.take_sample() {
-            replica.on_free_log_space(free, cx, out);
-        }
+    /// Takes a repair request or a disk space sample. Called at the end of every batch.
+    pub(crate) fn next_input(&self) -> Option<Input> {
+        let repair = self.manifest.take_repair_request().then_some(Input::RepairFiles);
+        repair.or_else(|| self.free_space.take_sample().map(Input::FreeLogSpace))
     }
 
     /// Checks once more and waits for the repair, while memory still has the data.
@@ -145,7 +142,7 @@ impl FileMonitor {
         if !findings.is_empty() {
             ask().filter(|now| *now == epochs)?;
             self.manifest.confirm(&expected, findings);
-            // Any event wakes the commit thread, which then calls `notify`.
+            // Any event wakes the commit thread, which then calls `next_input`.
             ask();
         }
         Some(())

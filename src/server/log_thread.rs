@@ -16,6 +16,7 @@ use crate::base::background;
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
 use crate::base::metrics::ServerMetrics;
 use crate::quorum::leader::LinkId;
+use crate::replica::driver::Input;
 use crate::replica::{Event, LinkCommand, LogOrder};
 use crate::storage::log_worker::is_slow;
 use crate::storage::{
@@ -24,7 +25,7 @@ use crate::storage::{
 
 /// To whom the log thread reports, and what it finds slow.
 pub struct Reports {
-    pub events: Sender<Event>,
+    pub events: Sender<Input>,
     pub links: Links,
     pub files: Arc<FileMonitor>,
     pub metrics: Arc<ServerMetrics>,
@@ -143,9 +144,9 @@ impl LogThread {
             }
         }
         match done {
-            Some(token) if quietly => self.reports.events.leave(Event::LogDone { token }),
+            Some(token) if quietly => self.reports.events.leave(Event::LogDone { token }.into()),
             // The commit thread is gone only when the server ends.
-            Some(token) => drop(self.reports.events.send(Event::LogDone { token })),
+            Some(token) => drop(self.reports.events.send(Event::LogDone { token }.into())),
             None => {}
         }
         Ok(())
@@ -211,7 +212,7 @@ impl LogThread {
     }
 
     fn reload(&mut self) -> Result<(), StorageError> {
-        let _ = self.reports.events.send(boot::reload(&self.settings)?);
+        let _ = self.reports.events.send(boot::reload(&self.settings)?.into());
         Ok(())
     }
 }

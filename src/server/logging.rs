@@ -258,7 +258,7 @@ fn timestamp(time: SystemTime) -> String {
     )
 }
 
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "internals")]
 impl crate::base::fuzzing::Parsers {
     pub fn logback_xml(bytes: &[u8]) -> bool {
         xml::parse(bytes).map(|root| logback::interpret(root, &|_| None, true)).is_ok()

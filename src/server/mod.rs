@@ -44,6 +44,7 @@ use crate::net::{self, Backend, NetHandle, ServerView, Submit};
 use crate::peer::link::{LinkSettings, MAX_WAITING};
 use crate::peer::security::PeerSecurity;
 use crate::pipeline::IoEvent;
+use crate::replica::driver::Input;
 use crate::replica::{Boot, Event, Replica};
 use crate::storage::recovery::RecoveryStats;
 use crate::storage::{MemberState, StorageError, set_aside};
@@ -200,7 +201,7 @@ struct Server {
     /// Of commands by HTTP, and of metrics.
     http: [Option<Listener>; 2],
     net: NetHandle,
-    events: Sender<Event>,
+    events: Sender<Input>,
     commit: thread::JoinHandle<()>,
     log: thread::JoinHandle<()>,
     watchdog: Watchdog,
@@ -208,12 +209,12 @@ struct Server {
 }
 
 /// I/O threads hand their batches straight to the commit thread's queue.
-struct ToCommitThread(Sender<Event>);
+struct ToCommitThread(Sender<Input>);
 
 impl Submit for ToCommitThread {
     fn submit(&self, batch: Vec<IoEvent>) {
         // It is gone only when the process ends.
-        let _ = self.0.send(Event::Io(batch));
+        let _ = self.0.send(Event::Io(batch).into());
     }
 }
 
@@ -233,7 +234,7 @@ impl Server {
         let watches = Watches::new(Seed(boot::random(), boot::random()));
         let db = Arc::new(Db::new(tree, watches));
         let ((events, arrivals), links) = (Arrivals::new()?, Links::default());
-        let status = Arc::new(Status::new(events.clone(), started));
+        let status = Arc::new(Status::of_server(events.clone(), started));
         let view =
             Arc::new(ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms));
         let client_tls = clients.tls.clone();
@@ -265,8 +266,6 @@ impl Server {
         });
         let peers = peers.transpose()?;
         let commit = CommitThread {
-            node,
-            db: Arc::clone(&db),
             clients: net.clients().clone(),
             listener: Arc::clone(net.listener()),
             view,
@@ -278,9 +277,9 @@ impl Server {
             keepalive,
             status,
             started,
-            last_look: commit_thread::now(started).mono,
         };
-        let commit = spawn_commit_thread(commit, arrivals)?;
+        let (builder, data) = (thread::Builder::new().name("commit".into()), Arc::clone(&db));
+        let commit = builder.spawn(move || commit.run(node, data, arrivals))?;
         memory::start(Arc::clone(&db))?;
         let watchdog = Watchdog::start(events.clone(), net.clients().clone())?;
         Ok(Self { db, http, net, events, commit, log, watchdog, files })
@@ -291,7 +290,7 @@ impl Server {
         drop((self.watchdog, self.http));
         self.net.shutdown();
         self.files.before_shutdown();
-        let _ = self.events.send(Event::Stop);
+        let _ = self.events.send(Event::Stop.into());
         let _ = self.commit.join();
         let _ = self.log.join();
         // The process ends: there is no need to take the tree to pieces, which takes its time.
@@ -326,13 +325,6 @@ fn metrics_after(stats: &RecoveryStats) -> Arc<metrics::Registry> {
     registry
 }
 
-fn spawn_commit_thread(
-    commit: CommitThread,
-    arrivals: Arrivals,
-) -> io::Result<thread::JoinHandle<()>> {
-    thread::Builder::new().name("commit".into()).spawn(move || commit.run(arrivals))
-}
-
 /// Opens the client front end, and starts the admin thread.
 fn open_front_end(
     config: &Arc<Config>,
@@ -341,7 +333,7 @@ fn open_front_end(
     metrics: &Arc<metrics::Registry>,
     status: &Arc<Status>,
     view: &Arc<ServerView>,
-    events: &Sender<Event>,
+    events: &Sender<Input>,
 ) -> Result<(NetHandle, Arc<AdminContext>), Failure> {
     let auth = Arc::new(auth);
     let (words, asked) = bounded(admin::MAX_WAITING_WORDS);
@@ -450,7 +442,7 @@ fn start_peers(
     security: PeerSecurity,
     storage: &StorageSettings,
     links: Links,
-    events: &Sender<Event>,
+    events: &Sender<Input>,
     arrivals: &Arrivals,
     view: &Arc<ServerView>,
 ) -> io::Result<Peers> {

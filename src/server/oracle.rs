@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use crate::base::mailbox::Sender;
 use crate::replica::Event;
+use crate::replica::driver::Input;
 
 /// An answer is at most so old.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts the thread that asks. It ends when nobody takes its answers any more.
-pub fn start(path: String, events: Sender<Event>) -> io::Result<()> {
+pub fn start(path: String, events: Sender<Input>) -> io::Result<()> {
     log::info!("Oracle is set to {path}");
     let ask = move || {
         let mut last = None;
@@ -23,7 +24,7 @@ pub fn start(path: String, events: Sender<Event>) -> io::Result<()> {
             if last.replace(answer) != Some(answer) {
                 log::info!("Oracle says: {}", if answer { "yes" } else { "no" });
             }
-            if events.send(Event::Oracle { answer }).is_err() {
+            if events.send(Event::Oracle { answer }.into()).is_err() {
                 return;
             }
             thread::sleep(INTERVAL);

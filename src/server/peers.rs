@@ -23,6 +23,7 @@ use crate::peer::link_stats::LinkStats;
 use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
 use crate::peer::security::{PeerAcceptor, PeerSecurity};
 use crate::quorum::leader::LinkId;
+use crate::replica::driver::Input;
 use crate::replica::{Command, Event, LearnerPort, LinkCommand};
 use crate::transport::Listener;
 use crate::transport::connect;
@@ -53,7 +54,7 @@ impl Links {
 #[derive(Clone)]
 struct Shared {
     settings: LinkSettings,
-    events: Sender<Event>,
+    events: Sender<Input>,
     links: Links,
     /// How long the leader may be out of reach before the election starts again.
     patience: Duration,
@@ -79,7 +80,7 @@ impl Peers {
         config: &Config,
         settings: LinkSettings,
         links: Links,
-        events: Sender<Event>,
+        events: Sender<Input>,
         security: PeerSecurity,
     ) -> io::Result<Self> {
         let my_id = config.server_id.unwrap_or_default();
@@ -245,7 +246,7 @@ impl Peers {
             let events = shared.events.clone();
             if let Err(e) = shared.connect(id, &addresses) {
                 let reason = e.to_string();
-                let _ = events.send(Event::LeaderUnreachable { link: id, reason });
+                let _ = events.send(Event::LeaderUnreachable { link: id, reason }.into());
             }
         });
         if let Err(e) = spawned {
@@ -271,7 +272,7 @@ fn mesh_config(config: &Config, my_id: i64, security: Arc<PeerSecurity>) -> Mesh
 }
 
 /// Turns the mesh's news into events of the commit thread.
-fn forward_mesh_events(events: Sender<Event>) -> io::Result<crossbeam_channel::Sender<MeshEvent>> {
+fn forward_mesh_events(events: Sender<Input>) -> io::Result<crossbeam_channel::Sender<MeshEvent>> {
     let (sender, receiver) = bounded(MESH_EVENTS_MAX);
     thread::Builder::new().name("mesh-events".into()).spawn(move || {
         for event in receiver {
@@ -288,7 +289,7 @@ fn forward_mesh_events(events: Sender<Event>) -> io::Result<crossbeam_channel::S
                     exit::with(exit::UNABLE_TO_BIND_QUORUM_PORT);
                 }
             };
-            if events.send(event).is_err() {
+            if events.send(event.into()).is_err() {
                 return;
             }
         }
@@ -307,10 +308,10 @@ impl Shared {
     ) -> io::Result<()> {
         let (events, first) = (self.events.clone(), self.events.clone());
         let report = move |link, event| {
-            let _ = events.send(Event::Link { link, event });
+            let _ = events.send(Event::Link { link, event }.into());
         };
         let up = move || {
-            let _ = first.send(up);
+            let _ = first.send(up.into());
         };
         // Held until the link can be found: its first event may be answered at once.
         let mut links = self.links.lock();

@@ -16,6 +16,7 @@ use super::{disk_space, exit};
 use crate::base::mailbox;
 use crate::base::metrics::ServerMetrics;
 use crate::base::sys;
+use crate::replica::driver::Input;
 use crate::replica::{Boot, Event, SnapshotFor};
 use crate::storage::disk::is_full;
 use crate::storage::manifest::Manifest;
@@ -47,7 +48,7 @@ impl Snapshots {
         settings: &StorageSettings,
         purge: Option<PurgePlan>,
         files: &FileMonitor,
-        events: mailbox::Sender<Event>,
+        events: mailbox::Sender<Input>,
         metrics: Arc<ServerMetrics>,
     ) -> io::Result<Self> {
         let (settings, manifest) = (settings.clone(), Arc::clone(&files.manifest));
@@ -75,7 +76,7 @@ fn run(
     plan: Option<PurgePlan>,
     manifest: &Manifest,
     jobs: &Receiver<Job>,
-    events: &mailbox::Sender<Event>,
+    events: &mailbox::Sender<Input>,
     metrics: &ServerMetrics,
 ) {
     if let Err(e) = sys::lower_thread_priority() {
@@ -108,7 +109,7 @@ fn run(
                 if let Some(whom) = whom {
                     (whom.0)(saved);
                 }
-                let _ = events.send(Event::SnapshotDone { zxid });
+                let _ = events.send(Event::SnapshotDone { zxid }.into());
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,

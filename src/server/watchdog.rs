@@ -17,6 +17,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounde
 use super::exit;
 use crate::base::mailbox;
 use crate::net::Clients;
+use crate::replica::driver::Input;
 use crate::replica::{Event, Inspection};
 
 const BEAT: Duration = Duration::from_secs(1);
@@ -31,7 +32,7 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    pub fn start(events: mailbox::Sender<Event>, clients: Clients) -> std::io::Result<Self> {
+    pub fn start(events: mailbox::Sender<Input>, clients: Clients) -> std::io::Result<Self> {
         let (alive, ended) = bounded(0);
         let mut watched = vec![
             Watched::new("commit", BEATS, ask_commit(events.clone())),
@@ -55,11 +56,11 @@ impl Watchdog {
     }
 }
 
-fn ask_commit(events: mailbox::Sender<Event>) -> impl Fn(Sender<()>) {
+fn ask_commit(events: mailbox::Sender<Input>) -> impl Fn(Sender<()>) {
     move |answer| post(&events, Event::Inspect(no_op(answer)))
 }
 
-fn ask_log(events: mailbox::Sender<Event>) -> impl Fn(Sender<()>) {
+fn ask_log(events: mailbox::Sender<Input>) -> impl Fn(Sender<()>) {
     move |answer| post(&events, Event::ProbeLog(no_op(answer)))
 }
 
@@ -71,8 +72,8 @@ fn no_op(answer: Sender<()>) -> Inspection {
 
 /// A full queue is waited for, as by everybody, but for a beat only: who could not be asked has
 /// not answered. Without a commit thread the server is ending.
-fn post(events: &mailbox::Sender<Event>, event: Event) {
-    let _ = events.send_timeout(event, BEAT);
+fn post(events: &mailbox::Sender<Input>, event: Event) {
+    let _ = events.send_timeout(event.into(), BEAT);
 }
 
 /// A thread, and the no-op that it has been given.

@@ -112,6 +112,11 @@ impl MemDisk {
         self.lock().ops
     }
 
+    #[cfg(feature = "internals")]
+    pub fn is_powered_off(&self) -> bool {
+        self.lock().power_off
+    }
+
     /// Makes the `nth` changing operation from now (1 is the next) fail.
     pub fn fail(&self, nth: u64, fault: Fault) {
         let mut state = self.lock();

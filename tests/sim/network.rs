@@ -127,8 +127,8 @@ impl World {
                 Ok(items) => items,
                 Err(error) => {
                     trace!(self.now, "[{}] link {link:#x}: {error}", s + 1);
-                    return match error.contains("power") {
-                        true => self.disk_failed(s, &error),
+                    return match self.servers[s].disk.is_powered_off() {
+                        true => self.power_failed(s),
                         false => self.cut_wire(wire),
                     };
                 }
@@ -174,9 +174,7 @@ impl World {
                 upto: wanted.upto,
                 digest,
             }),
-            Err(error) if error.to_string().contains("power") => {
-                return self.disk_failed(s, &error.to_string());
-            }
+            Err(_) if self.servers[s].disk.is_powered_off() => return self.power_failed(s),
             Err(error) => {
                 trace!(self.now, "[{}] link {link:#x}: {error}", s + 1);
                 None

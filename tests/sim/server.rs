@@ -1,8 +1,8 @@
-//! One simulated server: the production `Replica`, `LogWorker` and recovery, in a shell that
+//! One simulated server: the production `Driver`, `LogWorker` and recovery, in a shell that
 //! does what the threads of `src/server` do.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes};
 use ironkeeper::base::metrics::ServerMetrics;
@@ -11,15 +11,16 @@ use ironkeeper::peer::mesh::Members;
 use ironkeeper::pipeline::ToIo;
 use ironkeeper::quorum::election;
 use ironkeeper::quorum::leader::LinkId;
+use ironkeeper::replica::internals::{Driver, Host, Input, Output};
 use ironkeeper::replica::{
     Command, Cx, Event, LearnerPort, LinkCommand, LogOrder, NodeSettings, Now, ObserverSettings,
-    Outputs, QuorumSettings, Replica,
+    QuorumSettings, Replica,
 };
 use ironkeeper::server::boot::{self, StorageSettings};
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, MemDisk, Unsynced};
 use ironkeeper::storage::{
-    Layout, LogCommand, LogEvent, LogOptions, LogWorker, RecoveryOptions, SnapshotOptions,
-    SnapshotPolicy, StorageError, purge, quarantine, snap_store,
+    Layout, LogCommand, LogEvent, LogOptions, LogWorker, MemberState, RecoveryOptions,
+    SnapshotOptions, SnapshotPolicy, StorageError, purge, quarantine, snap_store,
 };
 use ironkeeper::tree::{DataTree, Db, FrozenTree, OwnerRules, Seed, TreeOptions, Watches};
 
@@ -62,10 +63,10 @@ pub struct Server {
 pub struct Process {
     pub inc: u64,
     started: Time,
-    node: Replica,
+    /// Absent during a batch.
+    driver: Option<Driver>,
     pub db: Arc<Db>,
-    out: Outputs,
-    inbox: VecDeque<Event>,
+    inbox: VecDeque<Input>,
     wake_at: Time,
     wake_token: u64,
     worker: LogWorker,
@@ -96,12 +97,104 @@ impl Process {
     }
 }
 
-/// One output, in the order in which the commit thread delivers them.
-enum Effect {
-    Log(LogOrder),
-    Link(LinkId, LinkCommand),
-    Io(ToIo),
-    Do(Command),
+/// The environment of one server during one batch. The server can crash between any two outputs.
+struct Batch<'a> {
+    world: &'a mut World,
+    s: usize,
+    now: Now,
+    /// How many more outputs are executed before a crash.
+    fuse: Option<u64>,
+    to_clients: Vec<ToIo>,
+    /// As [`Process::leads_since`] at the last step, if the server was alive then.
+    leads_since: Option<Time>,
+}
+
+impl Batch<'_> {
+    /// Executes outputs for as long as the server lives.
+    fn each<T>(
+        &mut self,
+        outputs: impl IntoIterator<Item = T>,
+        run: impl Fn(&mut World, usize, T),
+    ) {
+        let Self { world, s, fuse, .. } = self;
+        for output in outputs {
+            if world.servers[*s].process.is_none() {
+                return;
+            }
+            if *fuse == Some(0) {
+                world.coverage.crashes_between_outputs += 1;
+                let unsynced =
+                    if world.rng.chance(500) { Unsynced::Kept } else { world.some_unsynced() };
+                return world.crash(*s, unsynced);
+            }
+            *fuse = fuse.map(|left| left - 1);
+            run(world, *s, output);
+        }
+    }
+}
+
+impl Host for Batch<'_> {
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn random(&mut self) -> u64 {
+        self.world.rng.next()
+    }
+
+    fn execute(&mut self, output: Output<'_>, _: &Replica) {
+        match output {
+            Output::SaveMemberState(state) => self.each([state], World::save_member_state),
+            Output::Link(link, commands) => {
+                self.each(commands, |w, s, c| w.link_command(s, link, c))
+            }
+            Output::Log(orders) => {
+                // Proposals reach the links first, so they exist even if their leader has crashed.
+                let process = self.world.servers[self.s].process.as_ref();
+                let leads = process.map_or(self.leads_since.take(), |p| p.leads_since);
+                if process.is_some() || leads.is_some() {
+                    orders.iter().for_each(|order| self.world.check_order(self.s, order, leads));
+                }
+                self.each(orders.drain(..), World::order);
+            }
+            Output::RefuseClients => self.each([Command::StopServing], World::command),
+            Output::Client(_, message) => self.to_clients.push(message),
+            Output::WakeClients => {
+                let messages = std::mem::take(&mut self.to_clients);
+                self.each(messages, World::deliver_to_client);
+            }
+            Output::Command(command) => self.each([command], World::command),
+        }
+    }
+
+    fn applied(&mut self, tree: &DataTree) {
+        let Some(p) = &self.world.servers[self.s].process else { return };
+        self.world.checks.applied(self.s, tree);
+        if p.in_step {
+            self.world.checks.serves(self.s, tree);
+        }
+    }
+
+    fn stepped(&mut self, replica: &Replica, cx: Cx<'_>, commands: &[Command]) {
+        let World { servers, checks, coverage, now, .. } = self.world;
+        self.leads_since = None;
+        let Some(p) = &mut servers[self.s].process else { return };
+        replica.check_invariants(cx);
+        for command in commands {
+            let Command::Report(report) = command else { continue };
+            let was_in_step = std::mem::replace(&mut p.in_step, !report.mode.is_empty());
+            if report.mode == "leader" && !was_in_step {
+                checks.established(self.s, p.inc, &cx.db.tree);
+                // It proposes the writes of held connections before this report is carried out.
+                p.leads_since = Some(*now);
+                coverage.leaders += 1;
+            }
+        }
+        self.leads_since = p.leads_since;
+        if p.in_step && !commands.is_empty() && !replica.has_ready() {
+            checks.serves(self.s, &cx.db.tree);
+        }
+    }
 }
 
 impl Server {
@@ -273,13 +366,11 @@ impl World {
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
         files.into_iter().for_each(|files| worker.keep_members(files));
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));
-        let out = Outputs::new(1);
         server.process = Some(Process {
             inc: server.inc,
             started: now,
-            node,
-            db,
-            out,
+            driver: None,
+            db: Arc::clone(&db),
             inbox: VecDeque::new(),
             wake_at: Time::MAX,
             wake_token: 0,
@@ -299,39 +390,25 @@ impl World {
         });
         self.reset_stale_wires(s);
         self.reset_stale_pairs(s);
-        self.first_step(s);
-    }
-
-    fn first_step(&mut self, s: usize) {
-        let now = self.servers[s].now(self.now);
-        let Some(p) = &mut self.servers[s].process else { return };
-        {
-            let db = Arc::clone(&p.db);
-            let db = db.read();
-            p.node.start(Cx { db: &db, now }, &mut p.out);
-        }
-        if self.deliver(s) {
-            self.plan_wake(s);
-        }
+        let driver = Driver::start(node, db, &mut self.batch(s));
+        self.sleep(s, driver);
     }
 
     /// Reports a lost file to the node, as the file monitor does.
     pub fn repair_files(&mut self, s: usize) {
-        let now = self.servers[s].now(self.now);
         let Some(p) = &mut self.servers[s].process else { return };
-        p.node.repair_files(Cx { db: &p.db.read(), now }, &mut p.out);
+        p.inbox.push_front(Input::RepairFiles);
         self.wake_before(s, self.now + MS);
     }
 
     /// The operator asks a server to transfer its leadership. Returns whether a transfer began.
     pub fn transfer_leadership(&mut self, s: usize, target: Option<i64>) -> bool {
-        let (now, is_paused) = (self.servers[s].now(self.now), self.is_paused(s));
+        let (is_paused, (sender, successor)) = (self.is_paused(s), mpsc::channel());
         let Some(p) = self.servers[s].process.as_mut().filter(|_| !is_paused) else { return false };
-        trace::turn(self.now, s + 1);
-        let successor =
-            p.node.transfer_leadership(target, Cx { db: &p.db.read(), now }, &mut p.out);
-        self.wake_before(s, self.now);
-        successor.is_ok_and(|sid| sid != s as i64 + 1)
+        let reply = Box::new(move |result| sender.send(result).expect("a receiver"));
+        p.inbox.push_front(Input::TransferLeadership(target, reply));
+        self.run_batch(s);
+        successor.try_recv().expect("a reply").is_ok_and(|sid| sid != s as i64 + 1)
     }
 
     pub fn is_paused(&self, s: usize) -> bool {
@@ -380,7 +457,7 @@ impl World {
     pub fn post(&mut self, s: usize, inc: u64, event: Event) {
         let at = self.now + self.rng.range(5, 200);
         let Some(process) = self.servers[s].process(inc) else { return };
-        process.inbox.push_back(event);
+        process.inbox.push_back(event.into());
         self.wake_before(s, at);
     }
 
@@ -405,144 +482,52 @@ impl World {
             let at = server.paused_until;
             return self.wake_before(s, at);
         }
-        self.take_batch(s);
-        if self.deliver(s) {
-            self.plan_wake(s);
+        self.run_batch(s);
+    }
+
+    fn batch(&mut self, s: usize) -> Batch<'_> {
+        let dies = self.chaos && self.knobs.faults.contains(&Fault::CrashPoint);
+        let fuse = (dies && self.rng.below(500) == 0).then(|| self.rng.below(8));
+        Batch {
+            now: self.servers[s].now(self.now),
+            world: self,
+            s,
+            fuse,
+            to_clients: Vec::new(),
+            leads_since: None,
         }
     }
 
-    fn plan_wake(&mut self, s: usize) {
-        let now = self.servers[s].now(self.now);
-        let rate = self.servers[s].clock_rate;
+    fn run_batch(&mut self, s: usize) {
+        trace::turn(self.now, s + 1);
+        let (now, most) = (self.now, self.rng.range(1, self.knobs.batch) as usize);
         let Some(p) = &mut self.servers[s].process else { return };
-        let sleep = match p.inbox.is_empty() {
-            false => 20,
-            true => {
-                let ms = (p.node.next_deadline() - now.mono).clamp(0, 1_000) as u64;
-                ms * MS * 1_000 / rate + MS
+        let mut driver = p.driver.take().expect("one batch at a time");
+        let inputs = Vec::from_iter(p.inbox.drain(..most.min(p.inbox.len())));
+        let inputs = inputs.into_iter().inspect(|input| {
+            if let Input::Event(event) = input {
+                trace!(now, "[{}] < {:.300}", s + 1, format!("{event:?}"));
             }
-        };
+        });
+        assert!(driver.run_batch(inputs, &mut self.batch(s)).is_continue());
+        self.sleep(s, driver);
+    }
+
+    /// Plans the next batch, unless the server has crashed.
+    fn sleep(&mut self, s: usize, driver: Driver) {
+        let server = &mut self.servers[s];
+        let ms = driver.sleep_ms(server.now(self.now)) as u64;
+        let Some(p) = &mut server.process else { return };
+        p.driver = Some(driver);
+        let sleep = if p.inbox.is_empty() { ms * MS * 1_000 / server.clock_rate + MS } else { 20 };
         self.wake_before(s, self.now + sleep);
     }
 
-    fn take_batch(&mut self, s: usize) {
-        trace::turn(self.now, s + 1);
-        let now = self.servers[s].now(self.now);
-        let most = self.rng.range(1, self.knobs.batch) as usize;
-        let random = self.rng.next();
-        let Some(p) = &mut self.servers[s].process else { return };
-        p.out.random = random;
-        let db = Arc::clone(&p.db);
-        let db = db.read();
-        let cx = Cx { db: &db, now };
-        for _ in 0..most {
-            let Some(event) = p.inbox.pop_front() else { break };
-            trace!(self.now, "[{}] < {}", s + 1, brief(&event));
-            p.node.step(event, cx, &mut p.out);
+    fn save_member_state(&mut self, s: usize, state: &MemberState) {
+        let storage = &self.servers[s].storage;
+        if let Err(error) = state.save(&*storage.disk, &storage.layout) {
+            self.disk_failed(s, &error);
         }
-        if p.node.next_deadline() <= now.mono {
-            p.node.step(Event::Tick, cx, &mut p.out);
-        }
-        p.node.end_batch(&mut p.out);
-    }
-
-    /// Delivers a batch's outputs; false if the server dies meanwhile.
-    fn deliver(&mut self, s: usize) -> bool {
-        let dies = self.chaos && self.knobs.faults.contains(&Fault::CrashPoint);
-        let mut fuse = match dies && self.rng.below(500) == 0 {
-            true => Some(self.rng.below(8)),
-            false => None,
-        };
-        let noted = self.note_roles(s, 0);
-        if !self.save_member_state(s) {
-            return false;
-        }
-        let orders = self.take_orders(s);
-        if !self.carry_out_all(s, orders, &mut fuse) {
-            return false;
-        }
-        let now = self.servers[s].now(self.now);
-        let Some(p) = &mut self.servers[s].process else { return false };
-        let mut effects = Vec::new();
-        if p.node.has_ready() {
-            let db = Arc::clone(&p.db);
-            let mut db = db.write();
-            p.node.commit(&mut db, now, &mut p.out);
-            self.checks.applied(s, &db.tree);
-            if p.in_step {
-                self.checks.serves(s, &db.tree);
-            }
-            p.out.io.drain(|_, message| effects.push(Effect::Io(message)));
-            drop(db);
-            p.node.end_batch(&mut p.out);
-            effects.extend(self.take_orders(s));
-        }
-        self.note_roles(s, noted);
-        if !self.save_member_state(s) {
-            return false;
-        }
-        let Some(p) = &mut self.servers[s].process else { return false };
-        p.out.io.drain(|_, message| effects.push(Effect::Io(message)));
-        effects.extend(p.out.commands.drain(..).map(Effect::Do));
-        self.carry_out_all(s, effects, &mut fuse)
-    }
-
-    /// Returns false if the power fails meanwhile.
-    fn save_member_state(&mut self, s: usize) -> bool {
-        let Server { process, storage, .. } = &mut self.servers[s];
-        let state = process.as_mut().and_then(|p| p.node.take_member_state());
-        let saved = state.map_or(Ok(()), |state| state.save(&*storage.disk, &storage.layout));
-        saved.map_err(|error| self.disk_failed(s, &error.to_string())).is_ok()
-    }
-
-    /// Notes the roles that the node has ended and begun by the commands from the `from`th on.
-    /// Gives the number of the next one.
-    fn note_roles(&mut self, s: usize, from: usize) -> usize {
-        let Some(p) = &mut self.servers[s].process else { return 0 };
-        for command in &p.out.commands[from..] {
-            let Command::Report(report) = command else { continue };
-            let was_in_step = std::mem::replace(&mut p.in_step, !report.mode.is_empty());
-            if report.mode == "leader" && !was_in_step {
-                self.checks.established(s, p.inc, &p.db.read().tree);
-                // It proposes the writes of held connections before this report is carried out.
-                p.leads_since = Some(self.now);
-                self.coverage.leaders += 1;
-            }
-        }
-        if p.in_step && p.out.commands.len() > from && !p.node.has_ready() {
-            self.checks.serves(s, &p.db.read().tree);
-        }
-        p.out.commands.len()
-    }
-
-    fn take_orders(&mut self, s: usize) -> Vec<Effect> {
-        let Some(p) = &mut self.servers[s].process else { return Vec::new() };
-        let log = std::mem::take(&mut p.out.log).into_iter().map(Effect::Log);
-        let links = std::mem::take(&mut p.out.links).into_iter();
-        let links = links.flat_map(|(link, commands)| {
-            commands.into_iter().map(move |command| Effect::Link(link, command))
-        });
-        log.chain(links).collect()
-    }
-
-    fn carry_out_all(&mut self, s: usize, effects: Vec<Effect>, fuse: &mut Option<u64>) -> bool {
-        for effect in effects {
-            if *fuse == Some(0) {
-                self.coverage.crashes_between_outputs += 1;
-                let unsynced =
-                    if self.rng.chance(500) { Unsynced::Kept } else { self.some_unsynced() };
-                self.crash(s, unsynced);
-                return false;
-            }
-            *fuse = fuse.map(|left| left - 1);
-            match effect {
-                Effect::Log(order) => self.order(s, order),
-                Effect::Link(link, command) => self.link_command(s, link, command),
-                Effect::Io(message) => self.deliver_to_client(s, message),
-                Effect::Do(command) => self.command(s, command),
-            }
-        }
-        true
     }
 
     fn command(&mut self, s: usize, command: Command) {
@@ -600,15 +585,17 @@ impl World {
 
     // ---- the log thread and the snapshot thread --------------------------------------------
 
+    fn check_order(&mut self, s: usize, order: &LogOrder, leads: Option<Time>) {
+        let (LogOrder::Do(command), inc) = (order, self.servers[s].inc) else { return };
+        if let Some((session, zxid)) = self.checks.ordered(s, inc, command, self.now, leads) {
+            self.check_expiry(s, session, zxid);
+        }
+    }
+
     fn order(&mut self, s: usize, order: LogOrder) {
-        let server = &self.servers[s];
-        let inc = server.inc;
-        let leads = server.process.as_ref().and_then(|p| p.leads_since);
+        let inc = self.servers[s].inc;
         trace!(self.now, "[{}] log {}", s + 1, brief_order(&order));
         if let LogOrder::Do(command) = &order {
-            if let Some((session, zxid)) = self.checks.ordered(s, inc, command, self.now, leads) {
-                self.check_expiry(s, session, zxid);
-            }
             match command {
                 LogCommand::Members(order) => self.members_ordered(s, order),
                 LogCommand::Roll => self.damaged.took_step(s, RepairStep::RollLog),
@@ -659,7 +646,7 @@ impl World {
         }
         let mut reports = Vec::new();
         if let Err(error) = p.worker.execute(commands, &mut reports) {
-            return self.disk_failed(s, &error.to_string());
+            return self.disk_failed(s, &error);
         }
         let done = reports.iter().rev().find_map(|report| match report {
             LogEvent::Durable(token) => Some(*token),
@@ -682,7 +669,7 @@ impl World {
                     }
                     self.after(delay + 1, Action::Post { s, inc, event });
                 }
-                Err(error) => return self.disk_failed(s, &error.to_string()),
+                Err(error) => return self.disk_failed(s, &error),
             }
         }
         self.after(delay + 2, Action::Log { s, inc });
@@ -718,22 +705,27 @@ impl World {
                 if self.knobs.purge
                     && let Err(error) = purge_old(&storage)
                 {
-                    return self.disk_failed(s, &error.to_string());
+                    return self.disk_failed(s, &error);
                 }
                 self.post(s, inc, Event::SnapshotDone { zxid });
             }
-            Err(error) => self.disk_failed(s, &error.to_string()),
+            Err(error) => self.disk_failed(s, &error),
         }
     }
 
     /// The power fails in the midst of an operation, or a TRUNC needs a log that was removed under
     /// the running server. That server exits, and its service manager restarts it.
-    pub fn disk_failed(&mut self, s: usize, error: &str) {
-        if error.starts_with("Not able to truncate") && self.damaged.repairing.contains_key(&s) {
+    fn disk_failed(&mut self, s: usize, error: &StorageError) {
+        if matches!(error, StorageError::Truncate { .. }) && self.damaged.repairing.contains_key(&s)
+        {
             self.crash(s, Unsynced::Kept);
             return self.after(SECOND, Action::Restart { s });
         }
-        assert!(error.contains("power"), "server {}: {error}", s + 1);
+        assert!(self.servers[s].disk.is_powered_off(), "server {}: {error}", s + 1);
+        self.power_failed(s);
+    }
+
+    pub fn power_failed(&mut self, s: usize) {
         self.coverage.crashes_in_disk_op += 1;
         let unsynced = self.some_unsynced();
         self.crash(s, unsynced);
@@ -752,14 +744,6 @@ fn purge_old(storage: &StorageSettings) -> Result<(), StorageError> {
         purge::remove(&*storage.disk, &file)?;
     }
     Ok(())
-}
-
-fn brief(event: &Event) -> String {
-    let mut text = format!("{event:?}");
-    if text.len() > 300 {
-        text = text.chars().take(300).collect();
-    }
-    text
 }
 
 fn brief_order(order: &LogOrder) -> String {

@@ -5,6 +5,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Arguments;
 
+use ironkeeper::replica::internals::{OBSERVER, Observation};
+
 thread_local! {
     /// What servers logged at level ERROR, or about a divergence.
     static ALARMS: RefCell<Vec<(usize, String)>> = const { RefCell::new(Vec::new()) };
@@ -75,10 +77,20 @@ macro_rules! trace {
 }
 pub(crate) use trace;
 
-/// How a server complains of a packet that its peer may not send in that state: no fault of network
-/// or disk explains one among our own, though it costs an election at most.
-const ILLEGAL: [&str; 5] =
-    [": unexpected ", ": premature ", ": expected ", ": Committing ", ": malformed "];
+fn alarm(text: String) {
+    ALARMS.with_borrow_mut(|alarms| alarms.push((NOW.with_borrow(|turn| turn.1), text)));
+}
+
+fn observe(observation: Observation<'_>) {
+    match observation {
+        Observation::ProtocolViolation(reason) => panic!("protocol violation: {reason}"),
+        Observation::Divergence => alarm("divergence".into()),
+        Observation::NoIntactQuorum => NO_INTACT_QUORUM.set(true),
+        Observation::SnapshotSync { learner } => {
+            REPLACED.with_borrow_mut(|replaced| replaced.insert(learner as usize));
+        }
+    }
+}
 
 struct ToTrace;
 
@@ -93,37 +105,16 @@ impl log::Log for ToTrace {
             line(now, format_args!("  [{server}] {}: {}", record.level(), record.args()));
         }
         if record.level() == log::Level::Error {
-            let (_, server) = NOW.with(|turn| *turn.borrow());
-            let text = record.args().to_string();
-            ALARMS.with(|alarms| alarms.borrow_mut().push((server, text)));
-        }
-        if record.level() == log::Level::Info && record.target().ends_with("::leading") {
-            let text = record.args().to_string();
-            if let Some(peer) = text.strip_suffix("plan=Snap").and_then(|t| t.split(' ').nth(4)) {
-                let peer = peer.parse().expect("a server's number");
-                REPLACED.with(|replaced| replaced.borrow_mut().insert(peer));
-            }
-        }
-        if record.level() == log::Level::Warn
-            && record.target().starts_with("ironkeeper::replica::")
-        {
-            let text = record.args().to_string();
-            if text.starts_with("No intact quorum") {
-                NO_INTACT_QUORUM.set(true);
-            }
-            if ["Data diverged", "digests cannot be compared"].iter().any(|t| text.contains(t)) {
-                let (_, server) = NOW.with(|turn| *turn.borrow());
-                ALARMS.with(|alarms| alarms.borrow_mut().push((server, text.clone())));
-            }
-            assert!(!ILLEGAL.iter().any(|word| text.contains(word)), "illegal: {text}");
+            alarm(record.args().to_string());
         }
     }
 
     fn flush(&self) {}
 }
 
-/// Sends the servers' log lines here.
+/// Sends the servers' log lines and observations here.
 pub fn capture_logs() {
+    OBSERVER.get_or_init(|| observe);
     if log::set_logger(&ToTrace).is_ok() {
         log::set_max_level(log::LevelFilter::Debug);
     }

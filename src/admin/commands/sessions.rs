@@ -13,6 +13,7 @@ use crate::admin::json::Json;
 use crate::admin::{NOT_SERVING, Value, access};
 use crate::base::sys;
 use crate::pipeline::{CloseReason, ToIo};
+use crate::replica::driver::Input;
 use crate::session::parse_session_id;
 use crate::wire::Id;
 
@@ -106,8 +107,7 @@ fn close_session(call: &mut Call<'_, '_, '_>) -> Response {
         return call.failure(400, "Invalid session id. Set id to a session id such as 0x1000a2b");
     };
     let context = call.context;
-    let existed = match context.status.modify(move |node, cx, out| node.close_session(id, cx, out))
-    {
+    let existed = match context.status.request(|reply| Input::CloseSession(id, reply)) {
         Some(Ok(existed)) => existed,
         Some(Err(error)) => {
             return call.failure(409, format!("Cannot close session {id:#x}: {error}"));

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::{Command, Method, failure, respond};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Request, Response};
+use crate::replica::driver::Input;
 
 pub(super) const COMMANDS: &[Command] = &[Command::privileged(&[NAME], Method::Post, |call| {
     transfer_leadership(call.context, call.request)
@@ -25,8 +26,7 @@ fn transfer_leadership(context: &AdminContext, request: &Request) -> Response {
         }
         target => target.and_then(Result::ok),
     };
-    let begun =
-        context.status.modify(move |node, cx, out| node.transfer_leadership(target, cx, out));
+    let begun = context.status.request(|reply| Input::TransferLeadership(target, reply));
     let successor = match begun {
         Some(Ok(successor)) => successor,
         Some(Err(error)) => {

@@ -184,7 +184,7 @@ impl HttpServer {
     }
 }
 
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "internals")]
 impl crate::base::fuzzing::Parsers {
     pub fn http_requests(bytes: &[u8]) -> bool {
         let (socket, _peer) = crate::base::fuzzing::socket_with(bytes);

@@ -155,7 +155,7 @@ impl Parser<'_> {
     }
 }
 
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "internals")]
 impl crate::base::fuzzing::Parsers {
     pub fn json(bytes: &[u8]) -> bool {
         let parsed = Json::parse(&String::from_utf8_lossy(bytes));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{LeaderCore, LeaderOutput, Learner, LinkId, Phase, Stage, StateSummary, learners};
 use crate::base::log_limiter::LogLimiter;
+use crate::quorum::observation::violation;
 use crate::wire::election::Abstention;
 use crate::wire::quorum::QuorumPacket;
 use crate::wire::{epoch_of, epoch_start};
@@ -148,7 +149,7 @@ impl LeaderCore {
         now: i64,
         out: &mut Vec<LeaderOutput>,
     ) -> Result<(), String> {
-        let epoch: i32 = ack.decode().map_err(|e| format!("malformed ACKEPOCH: {e}"))?;
+        let epoch: i32 = ack.decode().map_err(|e| violation!("malformed ACKEPOCH: {e}"))?;
         let theirs = StateSummary { current_epoch: i64::from(epoch), last_zxid: ack.zxid };
         // −1: it had accepted this very epoch before, so this is no vote for it.
         let counts = epoch != -1;

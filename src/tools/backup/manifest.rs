@@ -210,7 +210,7 @@ fn is_plain(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.')
 }
 
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "internals")]
 impl crate::base::fuzzing::Parsers {
     /// Appends the checksum, which a fuzzer cannot guess.
     pub fn manifest(body: &[u8]) -> bool {

@@ -107,7 +107,7 @@ impl Read for Response {
     }
 }
 
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "internals")]
 impl crate::base::fuzzing::Parsers {
     pub fn http_response(bytes: &[u8]) -> bool {
         let ((socket, _peer), mut body) = (crate::base::fuzzing::socket_with(bytes), Vec::new());

@@ -11,9 +11,10 @@ use ironkeeper::config::{Config, QuorumConfig};
 use ironkeeper::pipeline::ConnId;
 use ironkeeper::quorum::election;
 use ironkeeper::quorum::leader::LinkId;
+use ironkeeper::replica::internals::{self, Driver, Input, Output};
 use ironkeeper::replica::{
     Command, Cx, Event, LinkCommand, LinkEvent, LogOrder, NodeSettings, Now, ObserverSettings,
-    Outputs, QuorumSettings, Replica,
+    QuorumSettings, Replica,
 };
 use ironkeeper::server::boot::{self, StorageSettings};
 use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
@@ -21,7 +22,7 @@ use ironkeeper::storage::{
     Layout, LogEvent, LogOptions, LogWorker, RecoveryOptions, SnapshotOptions, SnapshotPolicy,
     snapshot,
 };
-use ironkeeper::tree::{Db, Seed, TreeOptions, Watches};
+use ironkeeper::tree::{DataTree, Db, Seed, TreeOptions, Watches};
 use ironkeeper::wire::election::Notification;
 use ironkeeper::wire::quorum::packet;
 use ironkeeper::wire::{QuorumPacket, Reader, Record};
@@ -148,9 +149,8 @@ enum ElectionMessage {
 }
 
 struct Process {
-    replica: Replica,
-    db: Arc<Db>,
-    out: Outputs,
+    /// Absent during a batch.
+    driver: Option<Driver>,
     worker: LogWorker,
     log_queue: VecDeque<LogOrder>,
     is_listening: bool,
@@ -571,9 +571,8 @@ impl Ensemble {
             Step::Heal => self.partition = None,
             Step::Transfer { from, to } => {
                 self.may_lose_leader = false;
-                self.drive(from, |replica, cx, out| {
-                    replica.transfer_leadership(Some(to as i64 + 1), cx, out).expect("a transfer");
-                });
+                let reply = Box::new(|result: Result<_, _>| _ = result.expect("a transfer"));
+                self.run_batch(from, Some(Input::TransferLeadership(Some(to as i64 + 1), reply)));
             }
         }
         self.checks.check();
@@ -583,7 +582,7 @@ impl Ensemble {
 
     fn start(&mut self, s: usize) {
         let server = &mut self.servers[s];
-        let (tree, boot, _) = boot::recover(&server.storage, true).expect("recovery");
+        let (tree, boot, _, state) = boot::open(&server.storage, true).expect("recovery");
         let last = boot.last_logged;
         self.checks.on_start(s, last);
         server.incarnation += 1;
@@ -591,11 +590,9 @@ impl Ensemble {
         let policy = SnapshotPolicy::new(1 << 40, 0, 0);
         let metrics = Arc::clone(&SHARED.metrics);
         let timeout = if self.scenario.has_fast_failover() { FAILOVER_TIMEOUT_MS } else { 0 };
+        let replica = Replica::new(settings(s), metrics, policy, boot).with_member_state(state);
         server.process = Some(Process {
-            replica: Replica::new(settings(s), metrics, policy, boot)
-                .with_failover_timeout(timeout),
-            db: Arc::new(Db::new(tree, Watches::new(Seed::default()))),
-            out: Outputs::new(1),
+            driver: None,
             worker: LogWorker::new(disk, layout, log, snapshot, last),
             log_queue: VecDeque::new(),
             is_listening: false,
@@ -607,7 +604,9 @@ impl Ensemble {
             client: None,
             is_paused: false,
         });
-        self.drive(s, |replica, cx, out| replica.start(cx, out));
+        let db = Arc::new(Db::new(tree, Watches::new(Seed::default())));
+        let driver = Driver::start(replica.with_failover_timeout(timeout), db, &mut Batch(self, s));
+        self.end_batch(s, driver);
         for other in (0..SERVERS).filter(|other| *other != s) {
             if self.servers[other].process.is_some() {
                 // A new election link replaces the old one.
@@ -639,8 +638,10 @@ impl Ensemble {
     }
 
     fn advance_clock(&mut self) {
-        let due =
-            |p: &Process| p.replica.next_deadline().min(p.connecting.map_or(i64::MAX, |l| l.2));
+        let due = |p: &Process| {
+            let replica = p.driver.as_ref().expect("no batch").replica();
+            replica.next_deadline().min(p.connecting.map_or(i64::MAX, |l| l.2))
+        };
         let due = self.running().filter(|p| !p.is_paused).map(due).min().unwrap_or_default();
         self.now = self.now.max(due) + 1;
         for s in 0..SERVERS {
@@ -651,7 +652,7 @@ impl Ensemble {
                 let reason = "connection refused".into();
                 self.event(s, Event::LeaderUnreachable { link, reason });
             }
-            self.event(s, Event::Tick);
+            self.run_batch(s, None);
         }
     }
 
@@ -739,9 +740,7 @@ impl Ensemble {
                 }
                 LogOrder::Send { link, bytes } => packets.push((link, bytes)),
                 LogOrder::Reload => {
-                    let recovered = boot::recover(&self.servers[s].storage, true);
-                    let (tree, boot, _) = recovered.expect("recovery");
-                    done = Some(Event::Reloaded { tree: Box::new(tree), recent: boot.recent });
+                    done = Some(boot::reload(&self.servers[s].storage).expect("recovery"));
                     break;
                 }
             }
@@ -755,58 +754,33 @@ impl Ensemble {
     // ---- the commit thread -----------------------------------------------------------------
 
     fn event(&mut self, s: usize, event: Event) {
-        self.drive(s, |replica, cx, out| replica.step(event, cx, out));
+        self.run_batch(s, Some(event.into()));
     }
 
-    fn drive(&mut self, s: usize, action: impl FnOnce(&mut Replica, Cx<'_>, &mut Outputs)) {
-        let now = Now { mono: self.now, wall: WALL_START + self.now };
+    fn run_batch(&mut self, s: usize, input: Option<Input>) {
         let Some(p) = &mut self.servers[s].process else { return };
-        let db = Arc::clone(&p.db);
-        action(&mut p.replica, Cx { db: &db.read(), now }, &mut p.out);
-        p.replica.end_batch(&mut p.out);
-        self.deliver(s);
-        while let Some(p) = self.servers[s].process.as_mut().filter(|p| p.replica.has_ready()) {
-            p.replica.commit(&mut db.write(), now, &mut p.out);
-            p.replica.end_batch(&mut p.out);
-            if p.is_serving {
-                self.checks.on_serve(s, &db.read().tree);
-            }
-            self.deliver(s);
-        }
-        let process = self.servers[s].process.as_mut();
-        if let Some(event) = process.and_then(|p| p.inbox.pop_front()) {
+        let mut driver = p.driver.take().expect("one batch at a time");
+        assert!(driver.run_batch(input, &mut Batch(self, s)).is_continue());
+        self.end_batch(s, driver);
+    }
+
+    fn end_batch(&mut self, s: usize, driver: Driver) {
+        self.process(s).driver = Some(driver);
+        if let Some(event) = self.process(s).inbox.pop_front() {
             self.event(s, event);
         }
     }
 
-    fn deliver(&mut self, s: usize) {
-        let Some(p) = &mut self.servers[s].process else { return };
-        p.out.io.drain(|_, message| {
-            p.client.take_if(|c| !c.receive(&message, &mut self.checks, &mut self.coverage));
-        });
-        let orders = std::mem::take(&mut p.out.log);
-        let links = std::mem::take(&mut p.out.links);
-        let commands = std::mem::take(&mut p.out.commands);
-        for order in &orders {
-            if let LogOrder::Do(command) = order {
-                self.checks.on_submit(s, command);
-            }
+    fn order(&mut self, s: usize, order: LogOrder) {
+        if let LogOrder::Do(command) = &order {
+            self.checks.on_submit(s, command);
         }
-        if self.scenario == Scenario::AcknowledgesTooEarly {
-            let is_send = |order: &LogOrder| matches!(order, LogOrder::Send { .. });
-            let (early, orders): (Vec<_>, Vec<_>) = orders.into_iter().partition(is_send);
-            p.log_queue.extend(orders);
-            for order in early {
-                let LogOrder::Send { link, bytes } = order else { continue };
+        match order {
+            LogOrder::Send { link, bytes } if self.scenario == Scenario::AcknowledgesTooEarly => {
                 self.send(s, link, Message::Packets(bytes));
             }
-        } else {
-            p.log_queue.extend(orders);
+            order => self.process(s).log_queue.push_back(order),
         }
-        for (link, commands) in links {
-            commands.into_iter().for_each(|command| self.link_command(s, link, command));
-        }
-        commands.into_iter().for_each(|command| self.command(s, command));
     }
 
     fn post(&mut self, s: usize, event: Event) {
@@ -867,7 +841,6 @@ impl Ensemble {
     }
 
     fn command(&mut self, s: usize, command: Command) {
-        let incarnation = self.servers[s].incarnation;
         let Some(p) = &mut self.servers[s].process else { return };
         match command {
             Command::ListenForLearners(port) => {
@@ -887,19 +860,61 @@ impl Ensemble {
                     link.push_back(ElectionMessage::Vote(notification));
                 }
             }
-            Command::Report(report) => {
-                p.is_serving = !report.mode.is_empty();
-                let was_leader = std::mem::replace(&mut p.is_leader, report.mode == "leader");
-                if p.is_leader && !was_leader {
-                    let db = Arc::clone(&p.db);
-                    self.checks.on_lead(s, incarnation, &db.read().tree);
-                }
-            }
             Command::TakeSnapshot(tree) => {
                 let zxid = tree.last_zxid();
                 self.post(s, Event::SnapshotDone { zxid });
             }
             _ => {}
+        }
+    }
+}
+
+/// The environment of the server with this index during one batch.
+struct Batch<'a>(&'a mut Ensemble, usize);
+
+impl internals::Host for Batch<'_> {
+    fn now(&self) -> Now {
+        Now { mono: self.0.now, wall: WALL_START + self.0.now }
+    }
+
+    fn random(&mut self) -> u64 {
+        0
+    }
+
+    fn execute(&mut self, output: Output<'_>, _: &Replica) {
+        let (model, s) = (&mut *self.0, self.1);
+        let Server { storage, process, .. } = &mut model.servers[s];
+        match output {
+            Output::SaveMemberState(state) => {
+                state.save(&*storage.disk, &storage.layout).expect("a working disk");
+            }
+            Output::Link(link, all) => all.into_iter().for_each(|c| model.link_command(s, link, c)),
+            Output::Log(orders) => orders.drain(..).for_each(|order| model.order(s, order)),
+            Output::Client(_, message) => {
+                let client = &mut process.as_mut().expect("a process").client;
+                client.take_if(|c| !c.receive(&message, &mut model.checks, &mut model.coverage));
+            }
+            Output::RefuseClients | Output::WakeClients => {}
+            Output::Command(command) => model.command(s, command),
+        }
+    }
+
+    fn applied(&mut self, tree: &DataTree) {
+        if self.0.process(self.1).is_serving {
+            self.0.checks.on_serve(self.1, tree);
+        }
+    }
+
+    fn stepped(&mut self, replica: &Replica, cx: Cx<'_>, commands: &[Command]) {
+        replica.check_invariants(cx);
+        let (model, s) = (&mut *self.0, self.1);
+        for command in commands {
+            let (Command::Report(report), p) = (command, model.process(s)) else { continue };
+            p.is_serving = !report.mode.is_empty();
+            let was_leader = std::mem::replace(&mut p.is_leader, report.mode == "leader");
+            if p.is_leader && !was_leader {
+                model.checks.on_lead(s, model.servers[s].incarnation, &cx.db.tree);
+            }
         }
     }
 }

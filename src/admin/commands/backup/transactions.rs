@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Content, Response};
 use crate::admin::words::NOT_SERVING;
+use crate::replica::driver::Input;
 use crate::storage::log_range::LogRange;
 use crate::storage::log_reader::{HEADER, RawTxn};
 use crate::storage::{Layout, RealDisk, StorageError, snap_store};
@@ -60,10 +61,12 @@ fn parse_zxid(text: &str) -> Option<i64> {
 
 /// The zxid and digest of the tree and the time, if the tree holds only committed transactions.
 fn committed_state(context: &AdminContext) -> Option<(i64, i64, i64)> {
-    let (zxid, digest, time) = context.status.modify(|replica, cx, _| {
-        let tree = &cx.db.tree;
-        let digest = tree.known_digest().map(|it| it.digest).ok_or_else(|| tree.freeze());
-        replica.has_committed_tree().then(|| (tree.last_zxid(), digest, cx.now.wall))
+    let (zxid, digest, time) = context.status.request(|reply| {
+        Input::Query(Box::new(move |replica, cx| {
+            let tree = &cx.db.tree;
+            let digest = tree.known_digest().map(|it| it.digest).ok_or_else(|| tree.freeze());
+            reply(replica.has_committed_tree().then(|| (tree.last_zxid(), digest, cx.now.wall)));
+        }))
     })??;
     Some((zxid, digest.unwrap_or_else(|tree| compute_digest(&tree)), time))
 }

@@ -1,0 +1,37 @@
+//! Typed counterparts of the log messages that the simulator's checks depend on. Without the
+//! `internals` feature, they compile to nothing.
+
+#[derive(Debug, Clone, Copy)]
+#[cfg_attr(not(feature = "internals"), expect(dead_code))]
+pub enum Observation<'a> {
+    /// A peer has sent a packet that no fault of a network or a disk explains.
+    ProtocolViolation(&'a str),
+    /// This server has warned that its data may differ from its leader's.
+    Divergence,
+    /// This server has told the operator that too few voters can vouch for their data.
+    NoIntactQuorum,
+    SnapshotSync {
+        learner: i64,
+    },
+}
+
+/// Receives the observations of all threads, as a logger would.
+#[cfg(feature = "internals")]
+pub static OBSERVER: std::sync::OnceLock<fn(Observation<'_>)> = std::sync::OnceLock::new();
+
+impl Observation<'_> {
+    pub(crate) fn report(self) {
+        #[cfg(feature = "internals")]
+        OBSERVER.get().into_iter().for_each(|observer| observer(self));
+    }
+}
+
+/// Formats the reason to close a link, and reports it as a protocol violation.
+macro_rules! violation {
+    ($($reason:tt)*) => {{
+        let reason = format!($($reason)*);
+        $crate::quorum::observation::Observation::ProtocolViolation(&reason).report();
+        reason
+    }};
+}
+pub(crate) use violation;

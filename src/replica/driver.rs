@@ -1,0 +1,248 @@
+//! The commit loop. Everything enters the replica as an [`Input`] and leaves it as an [`Output`].
+//! The commit thread, the simulator and the model checker differ only in their [`Host`].
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use super::clients::CloseSessionError;
+use super::{Command, Cx, Event, LinkCommand, LogOrder, Now, Outputs, Replica, TransferError};
+use crate::pipeline::ToIo;
+use crate::quorum::leader::LinkId;
+use crate::storage::MemberState;
+use crate::tree::{DataTree, Db};
+
+/// The longest time between two batches of a process that is not paused, ms.
+const MAX_SLEEP_MS: i64 = 1_000;
+
+/// Receives the result of an operator's request.
+pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
+pub type Query = Box<dyn FnOnce(&Replica, Cx<'_>) + Send>;
+
+/// Every input of a replica. New ones belong here: [`Event`] is released, so it cannot grow.
+pub enum Input {
+    Event(Event),
+    /// Reads the replica, the tree and the time at one instant.
+    Query(Query),
+    /// Names the successor, or leaves that to the leader. The reply is the successor.
+    TransferLeadership(Option<i64>, Reply<Result<i64, TransferError>>),
+    /// The reply says whether the session exists.
+    CloseSession(i64, Reply<Result<bool, CloseSessionError>>),
+    /// A file that a restart needs is lost or corrupt.
+    RepairFiles,
+    /// The bytes that are left on the log's disk.
+    FreeLogSpace(u64),
+}
+
+impl From<Event> for Input {
+    fn from(event: Event) -> Self {
+        Self::Event(event)
+    }
+}
+
+/// Every effect of a replica. A host executes them in order.
+pub enum Output<'a> {
+    /// Must be durable before the next output: votes and acknowledgements depend on it.
+    SaveMemberState(&'a MemberState),
+    Link(LinkId, Vec<LinkCommand>),
+    /// The host drains these.
+    Log(&'a mut Vec<LogOrder>),
+    /// Precedes the closing of connections, since their clients reconnect at once.
+    RefuseClients,
+    /// Queues a message for an I/O thread. The tree may be locked for this and `RefuseClients`.
+    Client(usize, ToIo),
+    /// Lets the I/O threads take their messages.
+    WakeClients,
+    Command(Command),
+}
+
+/// A replica's environment.
+pub trait Host {
+    fn now(&self) -> Now;
+
+    fn random(&mut self) -> u64;
+
+    fn execute(&mut self, output: Output<'_>, replica: &Replica);
+
+    /// For checks: transactions have been applied. [`Host::stepped`] follows.
+    fn applied(&mut self, _tree: &DataTree) {}
+
+    /// For checks: the replica has taken a step, which has added these commands.
+    fn stepped(&mut self, _replica: &Replica, _cx: Cx<'_>, _commands: &[Command]) {}
+}
+
+/// Owns a replica, so that nothing else can change it.
+pub struct Driver {
+    replica: Replica,
+    db: Arc<Db>,
+    out: Outputs,
+    /// When the last batch began, monotonic ms.
+    last_batch: i64,
+}
+
+impl Driver {
+    /// Lets the replica take its first role.
+    pub fn start(mut replica: Replica, db: Arc<Db>, host: &mut impl Host) -> Self {
+        let (mut out, now) = (Outputs::new(replica.settings.io_threads), host.now());
+        replica.start(Cx { db: &db.read(), now }, &mut out);
+        host.stepped(&replica, Cx { db: &db.read(), now }, &out.commands);
+        let mut driver = Self { replica, db, out, last_batch: now.mono };
+        driver.deliver(host);
+        driver
+    }
+
+    pub fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// When to run the next batch even without inputs, in ms from `now`.
+    pub fn sleep_ms(&self, now: Now) -> i64 {
+        (self.replica.next_deadline() - now.mono).clamp(0, MAX_SLEEP_MS)
+    }
+
+    /// Handles the inputs and the timeouts that are due. Breaks after [`Event::Stop`].
+    pub fn run_batch(
+        &mut self,
+        inputs: impl IntoIterator<Item = Input>,
+        host: &mut impl Host,
+    ) -> ControlFlow<()> {
+        let flow = self.decide(inputs, host);
+        if flow.is_continue() {
+            self.deliver(host);
+        } else {
+            host.execute(Output::RefuseClients, &self.replica);
+            let now = host.now();
+            self.replica.transfer_before_shutdown(Cx { db: &self.db.read(), now }, &mut self.out);
+            self.deliver_orders(host);
+        }
+        flow
+    }
+
+    fn decide(
+        &mut self,
+        inputs: impl IntoIterator<Item = Input>,
+        host: &mut impl Host,
+    ) -> ControlFlow<()> {
+        let Self { replica, db, out, last_batch } = self;
+        out.random = host.random();
+        let now = host.now();
+        let cx = Cx { db: &db.read(), now };
+        let mut step = |replica: &mut Replica, input| {
+            let known = out.commands.len();
+            replica.handle(input, cx, out);
+            host.stepped(replica, cx, &out.commands[known..]);
+        };
+        if let Some(ms) = pause(std::mem::replace(last_batch, now.mono), now.mono) {
+            log::warn!(
+                "Detected pause in process or host machine of approximately {ms} ms. Session \
+                 deadlines were extended by that amount"
+            );
+            step(replica, Event::StoodStill { ms }.into());
+        }
+        let mut flow = ControlFlow::Continue(());
+        for input in inputs {
+            match input {
+                Input::Event(Event::Stop) => flow = ControlFlow::Break(()),
+                input => step(replica, input),
+            }
+        }
+        if replica.next_deadline() <= now.mono {
+            step(replica, Event::Tick.into());
+        }
+        replica.time_session_closes(host.now().mono - now.mono);
+        replica.end_batch(out);
+        flow
+    }
+
+    /// The disk and the peers come first, so that they work while transactions are applied.
+    fn deliver(&mut self, host: &mut impl Host) {
+        self.deliver_orders(host);
+        if self.replica.has_ready() {
+            self.commit(host);
+            self.deliver_orders(host);
+        }
+        let Self { replica, out, .. } = self;
+        send_to_clients(replica, out, host);
+        host.execute(Output::WakeClients, replica);
+        // Held connections must not be served, however briefly, by a role that has already ended.
+        let last_stop = out.commands.iter().rposition(|c| matches!(c, Command::StopServing));
+        for (index, command) in out.commands.drain(..).enumerate() {
+            if Some(index) >= last_stop || !matches!(command, Command::Serve { .. }) {
+                host.execute(Output::Command(command), replica);
+            }
+        }
+    }
+
+    /// Watch events are queued under the write lock, so no read sees a change before them.
+    fn commit(&mut self, host: &mut impl Host) {
+        let Self { replica, db, out, .. } = self;
+        let (mut db, now, known) = (db.write(), host.now(), out.commands.len());
+        replica.commit(&mut db, now, out);
+        host.applied(&db.tree);
+        host.stepped(replica, Cx { db: &db, now }, &out.commands[known..]);
+        send_to_clients(replica, out, host);
+        drop(db);
+        host.execute(Output::WakeClients, replica);
+        replica.end_batch(out);
+    }
+
+    /// Links precede the log: the ACKs that the log sends must not overtake that of NEWLEADER.
+    fn deliver_orders(&mut self, host: &mut impl Host) {
+        let Self { replica, out, .. } = self;
+        if replica.take_member_state().is_some() {
+            host.execute(Output::SaveMemberState(replica.member_state()), replica);
+        }
+        for (link, commands) in std::mem::take(&mut out.links) {
+            host.execute(Output::Link(link, commands), replica);
+        }
+        if !out.log.is_empty() {
+            host.execute(Output::Log(&mut out.log), replica);
+        }
+    }
+}
+
+impl Replica {
+    fn handle(&mut self, input: Input, cx: Cx<'_>, out: &mut Outputs) {
+        self.failover.iter_mut().for_each(|failover| failover.timeouts.advance(cx.now.mono));
+        match input {
+            Input::Event(event) => self.on_event(event, cx, out),
+            Input::Query(query) => query(self, cx),
+            Input::TransferLeadership(to, reply) => reply(self.transfer_leadership(to, cx, out)),
+            Input::CloseSession(session, reply) => reply(self.close_session(session, cx, out)),
+            Input::RepairFiles => self.repair_files(cx, out),
+            Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),
+        }
+        self.run_role(cx, out);
+        if self.may_resume() {
+            self.resume(cx, out);
+        }
+        self.maybe_snapshot(&cx.db.tree, out);
+    }
+
+    /// Takes one event. What has become ready by it is applied by [`Replica::commit`].
+    pub fn step(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
+        self.handle(event.into(), cx, out);
+    }
+}
+
+fn send_to_clients(replica: &Replica, out: &mut Outputs, host: &mut impl Host) {
+    if out.commands.iter().any(|command| matches!(command, Command::StopServing)) {
+        host.execute(Output::RefuseClients, replica);
+    }
+    out.io.drain(|io_thread, message| host.execute(Output::Client(io_thread, message), replica));
+}
+
+/// How long the process must have been paused between two batches. Some of that time still counts,
+/// so that sessions also expire on a server that is always this slow.
+fn pause(last: i64, now: i64) -> Option<i64> {
+    let passed = now - last;
+    (passed > 2 * MAX_SLEEP_MS).then_some(passed - MAX_SLEEP_MS)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_sleep_is_no_pause() {
+        let pauses = [5_000, 7_000, 7_001, 65_000].map(|now| super::pause(5_000, now));
+        assert_eq!(pauses, [None, None, Some(1_001), Some(59_000)]);
+    }
+}
