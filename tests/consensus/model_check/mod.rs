@@ -1,6 +1,6 @@
 //! Bounded model checking of three real servers (replica, log worker and recovery): every
 //! interleaving of packet deliveries, disk completions, two writes, one crash and one link failure,
-//! up to a fixed number of states. The simulator samples long histories; this exhausts short ones.
+//! to the depth in a test's name. The simulator samples long histories; this exhausts short ones.
 //!
 //! The search is breadth-first. A server's state is a function of the sequence of steps that
 //! affected it, so two executions that differ only in the order of steps on different servers
@@ -9,8 +9,8 @@
 //! A failover takes more steps than such a search reaches. The scenarios with fast failover
 //! therefore start at different stages of it, and run on from each state to the end in one order.
 //!
-//! `cargo test --test consensus model_check`              about 90 s of CPU time
-//! `SIM_LONG=1 cargo test --test consensus model_check`   ten times as many states
+//! `cargo test --test consensus model_check`
+//! `SIM_LONG=1 cargo test --test consensus model_check`   two steps deeper
 
 mod checks;
 mod clients;
@@ -22,14 +22,8 @@ use std::panic::{self, AssertUnwindSafe};
 use clients::{Coverage, Host, Resumed};
 use ensemble::{Ensemble, Scenario, Step};
 
-/// How many states a search visits. A count, so that coverage does not depend on the machine.
-const STATES: usize = 30_000;
-/// The same for a scenario with fast failover, in which each state costs a whole execution.
-const FAILOVER_STATES: usize = 5_000;
 /// An execution that is longer than this makes no progress.
 const MAX_STEPS: usize = 2_000;
-/// Every search must cover all interleavings of at least this many steps.
-const MIN_DEPTH: usize = 3;
 
 /// A discovered state. Servers cannot be cloned, so it is rebuilt by replaying its steps.
 struct State {
@@ -74,15 +68,13 @@ fn finish(ensemble: &mut Ensemble, steps: &mut Vec<Step>) {
     assert!(!ensemble.has_waiting_client(), "a request is unanswered after {} steps", steps.len());
 }
 
-fn search(scenario: Scenario) -> Outcome {
-    let limit = if scenario.has_fast_failover() { FAILOVER_STATES } else { STATES };
-    let limit = if std::env::var_os("SIM_LONG").is_some() { 10 * limit } else { limit };
+fn search(scenario: Scenario, max_depth: usize) -> Outcome {
     let mut coverage = Coverage::new();
     let mut states = vec![State { parent: 0, step: Step::Timeout }];
     let mut seen = HashSet::new();
     // `level_end` is the index of the first state that is deeper than `depth`.
     let (mut next, mut depth, mut level_end) = (0, 0, 1);
-    while next < states.len() && (next < limit || depth <= MIN_DEPTH) {
+    while next < states.len() && (next < level_end || depth < max_depth) {
         if next == level_end {
             (depth, level_end) = (depth + 1, states.len());
         }
@@ -105,64 +97,66 @@ fn search(scenario: Scenario) -> Outcome {
         }
         next += 1;
     }
-    Outcome { states: next, depth: depth.saturating_sub(1), violation: None, coverage }
+    Outcome { states: next, depth, violation: None, coverage }
 }
 
 #[track_caller]
-fn assert_safe(scenario: Scenario) -> Coverage {
-    let Outcome { states, depth, violation, coverage } = search(scenario);
+fn assert_safe(scenario: Scenario, steps: usize) -> Coverage {
+    let wanted = if std::env::var_os("SIM_LONG").is_some() { steps + 2 } else { steps };
+    let Outcome { states, depth, violation, coverage } = search(scenario, wanted);
     if let Some((message, steps)) = violation {
         panic!("{scenario:?}: {message}\nafter {steps:#?}");
     }
+    assert_eq!(depth, wanted, "{scenario:?} has run out of steps");
     println!("{scenario:?}: {states} states, all interleavings of {depth} steps");
     coverage
 }
 
 /// Also asserts that the clients of both the leader and the follower have resumed in these ways.
 #[track_caller]
-fn assert_resumes_safely(scenario: Scenario, ways: &[Resumed]) {
+fn assert_resumes_safely(scenario: Scenario, steps: usize, ways: &[Resumed]) {
     let on = |host| ways.iter().map(move |way| (host, *way));
     let expected: Coverage = on(Host::Leader).chain(on(Host::Follower)).collect();
-    assert_eq!(assert_safe(scenario), expected);
+    assert_eq!(assert_safe(scenario, steps), expected);
 }
 
 #[test]
-fn broadcast_is_safe_in_every_interleaving() {
-    assert_safe(Scenario::Broadcast);
+fn broadcast_is_safe_to_depth_6() {
+    assert_safe(Scenario::Broadcast, 6);
 }
 
 #[test]
-fn synchronization_is_safe_in_every_interleaving() {
-    assert_safe(Scenario::Synchronization);
+fn synchronization_is_safe_to_depth_7() {
+    assert_safe(Scenario::Synchronization, 7);
 }
 
 const EVERY_WAY: [Resumed; 3] = [Resumed::Answered, Resumed::Resubmitted, Resumed::Synced];
 
 #[test]
-fn requests_survive_a_partition_of_the_leader() {
-    assert_resumes_safely(Scenario::Partition, &EVERY_WAY);
+fn requests_survive_a_partition_of_the_leader_to_depth_5() {
+    assert_resumes_safely(Scenario::Partition, 5, &EVERY_WAY);
 }
 
 #[test]
-fn requests_survive_a_leadership_transfer() {
-    assert_resumes_safely(Scenario::Transfer, &EVERY_WAY);
+fn requests_survive_a_leadership_transfer_to_depth_5() {
+    assert_resumes_safely(Scenario::Transfer, 5, &EVERY_WAY);
 }
 
 #[test]
-fn resumption_is_safe_in_every_interleaving() {
-    assert_resumes_safely(Scenario::Resumption, &EVERY_WAY);
+fn resumption_is_safe_to_depth_5() {
+    assert_resumes_safely(Scenario::Resumption, 5, &EVERY_WAY);
 }
 
 #[test]
-fn a_deposed_leader_answers_no_sync_from_its_own_history() {
-    let coverage = assert_safe(Scenario::DeposedLeader);
+fn a_deposed_leader_answers_no_sync_from_its_own_history_to_depth_5() {
+    let coverage = assert_safe(Scenario::DeposedLeader, 5);
     assert!(coverage.contains(&(Host::Leader, Resumed::Synced)), "{coverage:?}");
 }
 
 /// Tests the checker itself by injecting ZOOKEEPER-4646: an ACK before the log is durable.
 #[test]
 fn an_injected_bug_is_found() {
-    let outcome = search(Scenario::AcknowledgesTooEarly);
+    let outcome = search(Scenario::AcknowledgesTooEarly, 4);
     let (message, steps) = outcome.violation.expect("the injected bug was not found");
     println!("found after {} states: {message}\n{steps:?}", outcome.states);
     assert!(message.contains("durable on only"), "{message}");
