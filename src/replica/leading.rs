@@ -344,13 +344,8 @@ impl Replica {
              plan={plan:x?}",
             peer.last
         );
-        let kind = match plan {
-            SyncPlan::Snap => {
-                Observation::SnapshotSync { learner: sid }.report();
-                SyncKind::Snapshot
-            }
-            _ => SyncKind::Transactions,
-        };
+        let is_snap = matches!(plan, SyncPlan::Snap);
+        let kind = if is_snap { SyncKind::Snapshot } else { SyncKind::Transactions };
         if !self.role.begin_sync(link, kind, out) {
             return;
         }
@@ -372,6 +367,7 @@ impl Replica {
             SyncPlan::Trunc { zxid, from } => transactions(packet::TRUNC, zxid, from),
             SyncPlan::Snap => {
                 self.metrics.snap_count.add(1);
+                Observation::SnapshotSync { learner: sid }.report();
                 let mut tree = cx.db.tree.freeze();
                 if !peer.undoes {
                     // A Java learner keeps its log, and replays at its next start what in it is

@@ -87,8 +87,8 @@ pub use transferring::TransferError;
 /// Private items for this repository's tests. They can change in any release.
 #[cfg(feature = "internals")]
 pub mod internals {
-    pub use super::driver::{Driver, Host, Input, Output};
     pub use crate::quorum::observation::{OBSERVER, Observation};
+    pub use crate::replica::driver::{Driver, Host, Input, Output};
 }
 
 /// The time, given with every event. Both in ms.
