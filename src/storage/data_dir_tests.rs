@@ -81,6 +81,33 @@ fn digests_in_an_unknown_charset_are_no_gap() {
     assert_eq!(member.open(), (Condition::Intact, 0x3_0000_0001));
 }
 
+/// A member that has logged the first transaction of epoch 1 itself.
+fn with_own_log() -> Member {
+    let mut member = Member::new();
+    MemberState::default().save(&member.disk, &member.layout).unwrap();
+    let (disk, layout, zxid) = (member.disk.shared(), member.layout.clone(), epoch_start(1) + 1);
+    let mut worker = LogWorker::new(disk, layout, log_options(), SnapshotOptions::default(), 0);
+    let append = LogCommand::Append { zxid, txn: member.create(zxid, 0).into() };
+    worker.execute(vec![append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
+    member
+}
+
+#[test]
+fn java_may_continue_the_history_in_an_unknown_charset() {
+    let mut member = with_own_log();
+    member.run_java(2, 7);
+    assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001));
+}
+
+#[test]
+fn a_missing_end_of_the_log_is_a_gap() {
+    let member = with_own_log();
+    member.remove_log(1);
+    let error = member.dir().load().err().unwrap();
+    assert!(matches!(error, StorageError::Gap { last: 0, next: 0x1_0000_0002, .. }), "{error:?}");
+    assert!(error.finding().contains("ends at 0x0, but this server had logged 0x100000001"));
+}
+
 #[test]
 fn the_boundaries_of_a_history_that_java_has_replaced_are_ignored() {
     let mut member = Member::new();

@@ -16,7 +16,7 @@ use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
 use crate::wire::{Put, Reader, epoch_of};
 
-pub(crate) const FILE_NAME: &str = "highWatermark";
+pub(crate) const FILE_NAME: &str = super::error::WATERMARK_FILE;
 
 /// The content and its checksum fill one sector, so an overwrite is atomic.
 const CONTENT_LEN: usize = SECTOR as usize - 4;
