@@ -26,10 +26,12 @@ mod outputs;
 mod settings;
 
 // Roles, and the methods of `Replica` that coordinate the components.
+mod admin_restore;
+mod client_handover;
 mod clients;
 mod diverging;
+mod file_rewrite;
 mod following;
-mod holding;
 #[cfg(feature = "internals")]
 mod invariants;
 mod leading;
@@ -39,12 +41,10 @@ mod monitoring;
 mod observer_master;
 mod proposing;
 mod reconfiguring;
-mod recovering;
-mod repairing;
 mod report;
-mod restoring;
 mod role;
 mod transferring;
+mod vote_eligibility;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

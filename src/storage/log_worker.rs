@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use super::disk::SharedDisk;
 use super::error::{Result, StorageError};
+use super::excluded_files::{self, Reason};
 use super::layout::Layout;
 use super::log_reader::{BATCH_LIMIT, LogCursor};
 use super::manifest::Manifest;
 use super::member_files::{MemberFiles, MemberOrder};
-use super::retained::{self, Reason};
 use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::txnlog::{Committed, LogOptions, TxnLog};
@@ -257,7 +257,7 @@ impl LogWorker {
         let dir = self.layout.snap_dir();
         for snapshot in snap_store::snapshots(&*self.disk, &dir)? {
             if snapshot.zxid > zxid {
-                retained::retain(&*self.disk, &snapshot.path, Reason::Truncated)?;
+                excluded_files::retain(&*self.disk, &snapshot.path, Reason::Truncated)?;
             }
         }
         self.disk.sync_dir(&dir).map_err(StorageError::io("syncing", &dir))

@@ -21,6 +21,7 @@
 //! Assertions guard what depends on this code alone. File contents and the state of the disk
 //! produce a [`StorageError`] or a repair, never a panic.
 
+mod accept_loss;
 pub(crate) mod adler;
 pub(crate) mod compaction;
 pub mod compress;
@@ -29,6 +30,7 @@ pub mod disk;
 pub mod epoch;
 mod epoch_floor;
 pub mod error;
+pub(crate) mod excluded_files;
 pub mod layout;
 pub mod log_range;
 pub mod log_reader;
@@ -42,8 +44,6 @@ pub mod purge;
 pub mod quarantine;
 pub mod recovery;
 pub(crate) mod restore;
-pub(crate) mod retained;
-mod salvage;
 pub mod set_aside;
 pub mod snap_store;
 pub mod snapshot;

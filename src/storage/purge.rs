@@ -6,7 +6,7 @@ use super::disk::{DirEntry, Disk};
 use super::error::{Result, StorageError};
 use super::layout;
 use super::snap_store::{self, SnapshotFile};
-use super::{retained, verify};
+use super::{excluded_files, verify};
 
 /// A file that is not needed any more.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ fn is_valid(disk: &dyn Disk, snapshot: &SnapshotFile) -> bool {
 /// writing there.
 pub fn remove_unfinished(disk: &dyn Disk, log_dir: &Path, snap_dir: &Path) -> Result<()> {
     fn finished(name: &str) -> Option<&str> {
-        retained::original_name(name).unwrap_or(name).strip_suffix(".tmp")
+        excluded_files::original_name(name).unwrap_or(name).strip_suffix(".tmp")
     }
     let logs = named(disk, log_dir, |name| layout::log_zxid(finished(name)?))?;
     let snapshots = named(disk, snap_dir, |name| layout::snapshot_zxid(finished(name)?))?;

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use super::disk::{Disk, parent};
 use super::error::{Result, StorageError};
+use super::excluded_files::{Reason, retain};
 use super::layout::{self, Layout};
 use super::log_reader::logs_and_copies;
-use super::retained::{Reason, retain};
 use super::snap_store::SnapshotFile;
 use super::verify::{self, Defect};
 use crate::wire::epoch_of;

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 use super::disk::{Disk, Existing};
 use super::error::{Result, StorageError};
+use super::excluded_files;
 use super::layout::{self, Layout, VERSION_DIR};
-use super::retained;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use crate::tree::FrozenTree;
 
@@ -108,7 +108,12 @@ pub(super) fn cancel(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     let dir = layout.snap_dir();
     for file in layout::list(disk, &dir)? {
         if let Some((_, name)) = parse_marker(&file.name) {
-            retained::retain_as(disk, &dir.join(&file.name), name, retained::Reason::Truncated)?;
+            excluded_files::retain_as(
+                disk,
+                &dir.join(&file.name),
+                name,
+                excluded_files::Reason::Truncated,
+            )?;
         }
     }
     disk.sync_dir(&dir).map_err(StorageError::io("syncing", &dir))
@@ -144,7 +149,8 @@ pub(crate) fn inventory(disk: &dyn Disk, layout: &Layout) -> BTreeMap<PathBuf, u
     }
     for dir in [layout.log_dir(), layout.snap_dir()] {
         for file in disk.list(&dir).unwrap_or_default() {
-            if retained::original_name(&file.name).is_some_and(|name| !name.ends_with(".tmp")) {
+            if excluded_files::original_name(&file.name).is_some_and(|name| !name.ends_with(".tmp"))
+            {
                 found.insert(dir.join(file.name), file.len);
             }
         }

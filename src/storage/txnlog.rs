@@ -13,11 +13,11 @@ use std::time::Duration;
 use super::adler::adler32;
 use super::disk::{Disk, DiskFile, Existing, FileReader, KEPT_BUFFER, SMALL_WRITE, SharedDisk};
 use super::error::{Result, StorageError};
+use super::excluded_files::{self, Reason};
 use super::layout;
 use super::log_reader::{BATCH_LIMIT, END_OF_RECORD, HEADER, LogFile, logs_and_copies};
 use super::manifest::{ExpectedLog, Manifest, finding};
 use super::quarantine;
-use super::retained::{self, Reason};
 use super::snap_store::{self, SnapshotFile};
 use crate::wire::follows;
 
@@ -331,7 +331,7 @@ pub fn truncate(disk: &dyn Disk, dir: &Path, zxid: i64) -> Result<()> {
     retain_whole(disk, dir, gone)?;
     if let Some((path, (first, bytes))) = cut {
         let offset = bytes.start;
-        retained::retain_tail(disk, path, first, bytes)?;
+        excluded_files::retain_tail(disk, path, first, bytes)?;
         log::info!("Truncating to 0x{zxid:x}: {} now ends at byte {offset}", path.display());
         match cut_file(disk, path, offset) {
             Err(StorageError::Io { source, .. })
@@ -349,7 +349,7 @@ pub fn truncate(disk: &dyn Disk, dir: &Path, zxid: i64) -> Result<()> {
 /// Durably takes sorted logs out of the history, newest first.
 fn retain_whole(disk: &dyn Disk, dir: &Path, logs: &[(i64, PathBuf)]) -> Result<()> {
     for (_, path) in logs.iter().rev() {
-        retained::retain(disk, path, Reason::Truncated)?;
+        excluded_files::retain(disk, path, Reason::Truncated)?;
     }
     disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
 }

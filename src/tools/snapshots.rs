@@ -13,7 +13,7 @@ use crate::auth::base64;
 use crate::base::sys;
 use crate::cli::err;
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError};
-use crate::storage::retained::original_name;
+use crate::storage::excluded_files::original_name;
 use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::{RealDisk, layout};
 use crate::tree::{DataTree, NodeId, TreeOptions, Znode};
