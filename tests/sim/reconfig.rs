@@ -249,7 +249,12 @@ impl World {
 
     fn activated(&mut self, s: usize, config: &Arc<QuorumConfig>) {
         self.checks.activated(s, config);
-        if config.version <= self.members.version {
+        // Recreated containers give the static members a new version, which a crash can lose.
+        let last = self.members.version;
+        let is_lost = config.version < last
+            && [config.version, last].map(counter_of) == [0; 2]
+            && (0..self.servers.len()).all(|s| self.load_config(s).quorum.version < last);
+        if config.version <= last && !is_lost {
             return;
         }
         self.check_kept_by_quorums(config);
