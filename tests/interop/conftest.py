@@ -12,15 +12,8 @@ from harness import certificates, zk
 from harness.network import NameServer, Network
 from harness.prerequisites import unavailable
 
-# These spend most of their time waiting for timeouts. tests/run runs them beside the others.
-WAITING = {
-    "test_bounds",
-    "test_divergence",
-    "test_recovery",
-    "test_recovery_command",
-    "test_revocation",
-    "test_roles",
-}
+# Each of these can keep two cores busy, so they do not run at the same time.
+HEAVY = {"test_failover", "test_handshakes", "test_kazoo", "test_manual", "test_stability"}
 
 
 def pytest_addoption(parser):
@@ -46,10 +39,16 @@ def pytest_collection_modifyitems(items):
     """Tests that share servers of their module stay with one worker; all others go to any."""
     for item in items:
         fixtures = item._fixtureinfo.name2fixturedefs.values()
-        if any(each[-1].scope == "module" for each in fixtures):
+        if item.path.stem in HEAVY:
+            item.add_marker(pytest.mark.xdist_group("heavy"))
+        elif any(each[-1].scope == "module" for each in fixtures):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
-        if item.path.stem in WAITING:
-            item.add_marker(pytest.mark.waits)
+
+
+def pytest_runtest_logreport(report):
+    """Shows a worker's failure at once. The summary at the end adds the servers' logs."""
+    if report.failed and hasattr(report, "node"):
+        print(f"\nFAILED {report.nodeid} ({report.when})\n{report.longreprtext}", flush=True)
 
 
 @pytest.fixture(scope="session")

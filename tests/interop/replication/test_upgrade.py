@@ -1,18 +1,18 @@
-"""Rolling upgrade from the last release without fast failover, and rollback, under load."""
+"""Rolling upgrade from earlier releases, and rollback, under load."""
 
 import pytest
 
 from harness import releases, tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, wait_leader_among
 
-RELEASE = "a0c898d"
+WITHOUT_FAST_FAILOVER = "a0c898d"
 
 
-@pytest.fixture
-def release(only_ours, long):
+@pytest.fixture(params=[WITHOUT_FAST_FAILOVER, releases.LAST])
+def release(only_ours, long, request):
     if not long:
         pytest.skip("only with --long")
-    return releases.binary(RELEASE)
+    return releases.binary(request.param)
 
 
 @pytest.mark.parametrize("leader_first", [False, True], ids=["leader-last", "leader-first"])

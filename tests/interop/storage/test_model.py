@@ -1,5 +1,7 @@
 """Generated histories of operator actions lose no acknowledged write: see harness/model."""
 
+import os
+
 import pytest
 
 from harness.ensembles import Loads, assert_equal_trees
@@ -11,7 +13,8 @@ pytestmark = pytest.mark.usefixtures("only_ours")
 # On commit 793a6fb these find a forgotten membership, a diverged leader that wins, and a stale
 # recovery order. Choose them again after changing the generator.
 SAMPLE = (65, 118, 603)
-LONG = range(100)
+OFFSET = int(os.environ.get("SIM_OFFSET", "0"))
+LONG = range(OFFSET, OFFSET + 100)
 
 
 def pytest_generate_tests(metafunc):
