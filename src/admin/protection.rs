@@ -55,12 +55,6 @@ impl Protection {
     }
 }
 
-/// Any value but `false` keeps the requirement, so that a typo does not disable it.
-pub(crate) fn requires_identity(config: &Config) -> bool {
-    let value = config.property(&format!("zookeeper.{REQUIRE_IDENTITY}"));
-    !value.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))
-}
-
 /// Whether no client can connect without a certificate.
 pub(crate) fn clients_need_certificates(config: &Config) -> bool {
     config.client_address.is_none()
@@ -164,8 +158,8 @@ mod tests {
     fn only_false_turns_the_requirement_off() {
         for (value, expected) in [("false", false), ("FALSE", false), ("no", true), ("", true)] {
             let config = config(&format!("{REQUIRE_IDENTITY}={value}"));
-            assert_eq!(requires_identity(&config), expected, "{value}");
+            assert_eq!(config.admin_require_proven_identity(), expected, "{value}");
         }
-        assert!(requires_identity(&config("")));
+        assert!(config("").admin_require_proven_identity());
     }
 }

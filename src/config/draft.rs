@@ -17,7 +17,6 @@ use super::properties::{self, Entry, Malformed};
 use super::rule::Place;
 use super::table::{self, Config, IGNORED, Setting};
 use super::tls::{TLS_KEYS, TlsFamily};
-use super::{failover, multi_read};
 
 /// A configuration file that was read, and checked line by line.
 #[derive(Debug)]
@@ -201,15 +200,14 @@ impl Draft {
     /// Sets the rows that are system properties, wherever these came from.
     fn take_properties(&mut self) {
         for row in table::all() {
-            let full = format!("{PREFIX}{}", row.name);
+            let full = row.place.property(row.name);
             let names = match row.place {
                 Place::File => continue,
-                Place::Property => vec![full],
+                Place::Property | Place::Bare => vec![full],
                 // The file has set the row already if it names it.
                 Place::FileOrProperty if self.file_has(row.name) => continue,
                 Place::FileOrProperty => vec![full],
                 Place::PropertyOrBare => vec![full, row.name.to_owned()],
-                Place::Bare => vec![row.name.to_owned()],
             };
             let Some(name) = names.into_iter().find(|n| self.config.properties.contains_key(n))
             else {
@@ -226,8 +224,6 @@ impl Draft {
             }
         }
         self.jvm = Jvm::new(self.config.properties.clone());
-        self.config.notes.extend(multi_read::warnings(&self.config));
-        self.config.notes.extend(failover::warning(&self.config));
     }
 
     /// Reads the security properties and the JAAS files. `predefined` are the system properties
@@ -296,7 +292,9 @@ impl Draft {
     fn settle_deferred(&mut self) {
         for (key, error) in std::mem::take(&mut self.deferred) {
             let is_used = match key.as_str() {
-                "metricsProvider.httpPort" => self.config.metrics_provider.contains("Prometheus"),
+                "metricsProvider.httpPort" | "metricsProvider.httpsPort" => {
+                    self.config.has_prometheus()
+                }
                 // Java takes any other word for false.
                 "metricsProvider.exportJvmInfo" => {
                     self.config.metrics_export_jvm_info = false;
@@ -675,7 +673,9 @@ fn option_name(option: &str) -> Option<&str> {
 /// Whether Java accepts this value, which our table rejects, when its feature is not in use.
 fn may_be_unused(key: &str, value: &str) -> bool {
     match key {
-        "metricsProvider.httpPort" | "metricsProvider.exportJvmInfo" => true,
+        "metricsProvider.httpPort"
+        | "metricsProvider.httpsPort"
+        | "metricsProvider.exportJvmInfo" => true,
         "initLimit" | "syncLimit" | "connectToLearnerMasterLimit" => value.parse::<i32>().is_ok(),
         _ => false,
     }

@@ -158,7 +158,7 @@ fn settings_without_effect_are_warnings() {
     assert_warns(load("requireClientAuthScheme=sasl", "", &[]), "sessionRequireClientSASLAuth");
     assert_warns(load(TLS, "-Dcom.sun.net.ssl.checkRevocation=true", &[]), "Set ssl.crl=true");
     assert_warns(load(TLS, SECURITY, &[("/security", "ocsp.enable=true")]), "Set ssl.ocsp=true");
-    assert_warns(load("multiRead.maxOps=many", "", &[]), "Invalid limit multiRead.maxOps=many");
+    assert_warns(load("multiRead.maxOps=many", "", &[]), "multiRead.maxOps=many: invalid value");
 }
 
 #[test]

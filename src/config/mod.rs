@@ -10,7 +10,6 @@ mod address;
 mod draft;
 mod error;
 mod expand;
-mod failover;
 mod files;
 mod jaas;
 pub(crate) mod jvm;

@@ -16,21 +16,6 @@ precedence. Changes take effect when the server restarts.
 `ironkeeper config-reference` prints this page.
 ";
 
-const FAILOVER: &str = "
-## Fast failover
-
-Set this in `zoo.cfg`, or as a system property (`-Dzookeeper.failoverTimeoutMs`).
-
-";
-
-const MULTI_READ: &str = "
-## multiRead limits
-
-A request that exceeds a limit fails with BadArguments. The default, 0, means no limit. Set these in
-`zoo.cfg`, or as system properties (`-Dzookeeper.multiRead.…`).
-
-";
-
 const TLS: &str = "
 ## TLS keystores, truststores and protocols
 
@@ -57,12 +42,9 @@ pub fn reference() -> String {
             describe(&mut out, setting, &defaults);
         }
     }
-    for (heading, settings) in [
-        (FAILOVER, &super::failover::SETTINGS[..]),
-        (MULTI_READ, &super::multi_read::SETTINGS[..]),
-        (TLS, TLS_KEYS),
-        ("\n## Membership and other settings\n\n", FAMILIES),
-    ] {
+    for (heading, settings) in
+        [(TLS, TLS_KEYS), ("\n## Membership and other settings\n\n", FAMILIES)]
+    {
         out.push_str(heading);
         for (name, meaning) in settings {
             out.push_str(&format!("- **{name}** – {meaning}.\n"));

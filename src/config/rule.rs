@@ -28,6 +28,11 @@ impl Place {
     pub fn is_strict(self) -> bool {
         matches!(self, Place::File | Place::FileOrProperty)
     }
+
+    /// The system property of the setting `name`.
+    pub(super) fn property(self, name: &str) -> String {
+        if self == Place::Bare { name.to_owned() } else { format!("zookeeper.{name}") }
+    }
 }
 
 /// A way to read one type of value.
@@ -92,6 +97,25 @@ impl Rule for Word {
     }
 }
 
+/// A boolean for which any other word is invalid, so that a typo cannot disable a protection.
+pub(super) struct Strict(pub Word);
+
+impl Rule for Strict {
+    type Value = bool;
+
+    fn read(&self, text: &str, _: Place) -> Option<bool> {
+        self.0.read(text, Place::File)
+    }
+
+    fn allowed(&self) -> String {
+        self.0.allowed()
+    }
+
+    fn show(&self, value: &bool) -> String {
+        self.0.show(value)
+    }
+}
+
 /// A whole number in a range.
 pub struct Whole<T>(pub RangeInclusive<T>);
 
@@ -105,6 +129,25 @@ impl<T: TryFrom<i64> + Copy + PartialOrd + Display> Rule for Whole<T> {
 
     fn allowed(&self) -> String {
         format!("an integer from {} to {}", self.0.start(), self.0.end())
+    }
+
+    fn show(&self, value: &T) -> String {
+        value.to_string()
+    }
+}
+
+/// One special number, or a number in a range.
+pub(super) struct Or<T>(pub T, pub Whole<T>);
+
+impl<T: TryFrom<i64> + Copy + PartialOrd + Display> Rule for Or<T> {
+    type Value = T;
+
+    fn read(&self, text: &str, place: Place) -> Option<T> {
+        Whole(self.0..=self.0).read(text, place).or_else(|| self.1.read(text, place))
+    }
+
+    fn allowed(&self) -> String {
+        format!("{}, or {}", self.0, self.1.allowed())
     }
 
     fn show(&self, value: &T) -> String {

@@ -3,6 +3,9 @@
 //! parsing, defaults, range checks, error messages and the printed reference; there is no
 //! second place to change.
 //!
+//! A new field would break programs that construct a `Config`. So a new setting goes among the
+//! `methods` of its section: its text is stored, and a method of that name reads it.
+//!
 //! Pure. Facts are those of Java's `QuorumPeerConfig` and of the classes that read a
 //! `zookeeper.*` system property, release 3.9.5.
 
@@ -13,8 +16,8 @@ use super::address::Address;
 use super::jaas::{SaslUsers, ServerUsers};
 use super::membership::{PeerRole, QuorumConfig};
 use super::rule::{
-    FLAG, FilePath, Hours, Maybe, NOT_FALSE, NOT_NO, OneOf, Optional, PORT, Place, Real, RoleName,
-    Rule, Text, Whole, YES,
+    FLAG, FilePath, Hours, Maybe, NOT_FALSE, NOT_NO, OneOf, Optional, Or, PORT, Place, Real,
+    RoleName, Rule, Strict, Text, Whole, YES,
 };
 
 /// One setting of the table.
@@ -50,7 +53,10 @@ macro_rules! settings {
     ($( $title:literal {
         $( $field:ident : $type:ty = $default:expr, $place:ident $name:literal, $rule:expr,
            $meaning:literal; )*
-    } )*) => {
+    } $( methods {
+        $( $method:ident : $m_type:ty = $m_default:expr, $m_place:ident $m_name:literal,
+           $m_rule:expr, $m_meaning:literal; )*
+    } )? )*) => {
         /// Everything a server is configured with: one field a row of the table, and what
         /// follows from several of them. Read-only once [`super::Draft::finish`] has made it.
         #[derive(Debug, Clone)]
@@ -106,6 +112,11 @@ macro_rules! settings {
                     notes: Vec::new(),
                 }
             }
+
+            $($($( pub(crate) fn $method(&self) -> $m_type {
+                let text = self.stored(Place::$m_place, $m_name);
+                text.and_then(|text| $m_rule.read(text, Place::$m_place)).unwrap_or($m_default)
+            } )*)?)*
         }
 
         /// The table, in the order of its sections.
@@ -122,9 +133,37 @@ macro_rules! settings {
                     None => false,
                 },
                 show: |config| $rule.show(&config.$field),
-            }, )* ],
+            }, )* $($( Setting {
+                name: $m_name,
+                place: Place::$m_place,
+                meaning: $m_meaning,
+                allowed: || $m_rule.allowed(),
+                is_documented: |text| $m_rule.is_documented(text),
+                set: |config, text| match $m_rule.read(text, Place::$m_place) {
+                    Some(_) => { config.store(Place::$m_place, $m_name, text); true }
+                    None => false,
+                },
+                show: |config| $m_rule.show(&config.$method()),
+            }, )*)? ],
         }, )* ];
     };
+}
+
+impl Config {
+    fn stored(&self, place: Place, name: &str) -> Option<&str> {
+        let text = match name.strip_prefix("metricsProvider.") {
+            Some(option) => self.metrics_options.get(option),
+            None => self.properties.get(&place.property(name)),
+        };
+        text.map(|text| text.trim())
+    }
+
+    fn store(&mut self, place: Place, name: &str, text: &str) {
+        match name.strip_prefix("metricsProvider.") {
+            Some(option) => self.metrics_options.insert(option.to_owned(), text.to_owned()),
+            None => self.properties.insert(place.property(name), text.to_owned()),
+        };
+    }
 }
 
 /// Largest number of a Java `int`, the bound of most settings.
@@ -239,6 +278,17 @@ settings! {
          enabled, and so is isro if readonlymode.enabled is set";
     read_only_mode_enabled: bool = false, Bare "readonlymode.enabled", FLAG,
         "Serves reads to clients that allow read-only mode while the server has no quorum";
+} methods {
+    multi_read_max_ops: i64 = 0, Property "multiRead.maxOps", Whole(-LONG..=LONG),
+        "Maximum number of operations in one multiRead. A larger request fails with BadArguments. \
+         0 or less means no limit";
+    multi_read_max_response_bytes: i64 = 0, Property "multiRead.maxResponseBytes",
+        Whole(-LONG..=LONG),
+        "Maximum total size, in bytes, of the data and child names that one multiRead returns. A \
+         larger one fails with BadArguments. 0 or less means no limit";
+    prefer_ipv4_stack: bool = false, Bare "java.net.preferIPv4Stack", FLAG,
+        "Restricts the wildcard address to IPv4, and does not resolve a hostname to IPv6 if it has \
+         an IPv4 address";
 }
 "Sessions and timeouts" {
     tick_time_ms: u32 = 3_000, File "tickTime", Whole(1..=UINT),
@@ -528,6 +578,11 @@ settings! {
         File "quorum.auth.kerberos.servicePrincipal", Text,
         "Kerberos service principal of the other servers. _HOST expands to the host in the peer's \
          server.N line";
+} methods {
+    failover_timeout_ms: i64 = 400, Property "failoverTimeoutMs", Or(0, Whole(50..=INT as i64)),
+        "Time, in milliseconds, without a heartbeat after which a leader or a quorum is considered \
+         unresponsive. The server adds an allowance for network latency, up to syncLimit ticks in \
+         total. 0 disables fast failover";
 }
 "AdminServer, metrics and logging" {
     admin_enable_server: bool = true, Property "admin.enableServer", NOT_FALSE,
@@ -579,6 +634,14 @@ settings! {
     root_logger: Option<String> = None, Property "root.logger", Maybe,
         "Log level and destination, such as INFO,CONSOLE or WARN,ROLLINGFILE. The environment \
          variable RUST_LOG overrides the level";
+} methods {
+    admin_require_proven_identity: bool = true, Property "admin.requireProvenIdentity",
+        Strict(FLAG),
+        "If false, world:anyone can take and restore snapshots of a protected server, subject to \
+         the ACL of the root znode";
+    metrics_https_port: i32 = -1, File "metricsProvider.httpsPort", Or(-1, Whole(1..=65_535)),
+        "Port of the Prometheus endpoint over HTTPS, or -1 for none. With HTTPS, \
+         metricsProvider.httpPort has no default";
 }
 }
 
@@ -642,19 +705,9 @@ pub const FAMILIES: &[(&str, &str)] = &[
     ("weight.N", "Voting weight of server N within its group; 1 if not set"),
     ("metricsProvider.*", "Options of the metrics provider"),
     (
-        "metricsProvider.httpsPort",
-        "Port of the Prometheus endpoint over HTTPS. If it is set, metricsProvider.httpPort has no \
-         default",
-    ),
-    (
         "metricsProvider.ssl.*",
         "Keystore, truststore, protocols, cipher suites and client authentication for \
          metricsProvider.httpsPort",
-    ),
-    (
-        "admin.requireProvenIdentity",
-        "If false, world:anyone can take and restore snapshots of a protected server, subject to \
-         the ACL of the root znode. The default is true",
     ),
     (
         "authProvider.N",
@@ -672,11 +725,6 @@ pub const FAMILIES: &[(&str, &str)] = &[
         "ssl.quorum.*",
         "Keystore, truststore, protocols and cipher suites for quorum connections and the \
          AdminServer",
-    ),
-    (
-        "java.net.preferIPv4Stack",
-        "System property only. If true, the wildcard address covers only IPv4, and a hostname that \
-         has an IPv4 address is not resolved to IPv6. The default is false",
     ),
 ];
 

@@ -753,6 +753,43 @@ fn every_row_has_a_name_of_its_own_and_takes_its_default() {
     }
 }
 
+#[test]
+fn a_row_without_a_field_is_read_and_checked_like_any_other() {
+    for (name, text, expected, is_valid) in [
+        ("failoverTimeoutMs", "0", "0", true),
+        ("failoverTimeoutMs", "0x32", "50", true),
+        ("failoverTimeoutMs", "49", "400", false),
+        ("failoverTimeoutMs", "2147483648", "400", false),
+        ("multiRead.maxOps", "-1", "-1", true),
+        ("multiRead.maxResponseBytes", "1MB", "0", false),
+        ("admin.requireProvenIdentity", "FALSE", "false", true),
+        ("admin.requireProvenIdentity", "ture", "true", false),
+        ("java.net.preferIPv4Stack", "TRUE", "true", true),
+        ("metricsProvider.httpsPort", "7443", "7443", true),
+        ("metricsProvider.httpsPort", "0", "-1", false),
+    ] {
+        let row = table::all().find(|row| row.name == name).unwrap();
+        let config = match row.place {
+            Place::Bare => read_with("dataDir=/d", &[(name, text)]).unwrap(),
+            _ => read_with(&format!("dataDir=/d\n{name}={text}"), &[]).unwrap(),
+        };
+        assert_eq!((row.show)(&config), expected, "{name}={text}");
+        let warned = config.notes.iter().any(|it| it.text.starts_with("Invalid setting ignored"));
+        assert_eq!(warned, !is_valid, "{name}={text}");
+        let mut config = Config::defaults();
+        assert_eq!((row.set)(&mut config, text), is_valid, "{name}={text}");
+        assert_eq!((row.show)(&config), expected, "{name}={text}");
+    }
+}
+
+#[test]
+fn an_invalid_https_port_does_not_fall_back_to_plaintext_metrics() {
+    let text = "dataDir=/d\nmetricsProvider.httpsPort=65536\nmetricsProvider.className=\
+                org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+    let error = read_with(text, &[]).unwrap_err().to_string();
+    assert!(error.contains("httpsPort=65536: invalid value; expected -1, or an"), "{error}");
+}
+
 /// Texts out of pieces that mean something, in an order that means nothing.
 #[test]
 fn no_text_makes_the_reader_panic() {

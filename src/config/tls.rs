@@ -299,11 +299,8 @@ impl Config {
 
     /// The port and the settings of the Prometheus endpoint over HTTPS, if that is enabled.
     pub(crate) fn metrics_https(&self) -> Result<Option<(u16, TlsSettings)>, ConfigError> {
-        let Some(port) = self.metrics_https_port() else { return Ok(None) };
-        let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(|| {
-            let reader = Reader { config: self, prefix: METRICS };
-            reader.invalid("httpsPort", port, "expected a port from 1 to 65535, or -1 for none")
-        })?;
+        let port = u16::try_from(self.metrics_https_port()).ok();
+        let Some(port) = port.filter(|_| self.has_prometheus()) else { return Ok(None) };
         let reader = Reader { config: self, prefix: "metricsProvider.ssl." };
         // Java takes a typo for false, which would open the port to everyone.
         let is_on = |key| match reader.value(key).map(str::to_ascii_lowercase).as_deref() {
@@ -323,15 +320,11 @@ impl Config {
     pub(crate) fn metrics_plaintext_port(&self) -> Option<u16> {
         let (entries, _) = properties::parse_lines(&self.config_text);
         let is_set = entries.iter().any(|entry| entry.key.trim() == "metricsProvider.httpPort");
-        let is_open = self.has_prometheus() && (is_set || self.metrics_https_port().is_none());
+        let is_open = self.has_prometheus() && (is_set || self.metrics_https_port() == -1);
         is_open.then_some(self.metrics_http_port)
     }
 
-    fn metrics_https_port(&self) -> Option<&String> {
-        self.metrics_options.get("httpsPort").filter(|port| self.has_prometheus() && *port != "-1")
-    }
-
-    fn has_prometheus(&self) -> bool {
+    pub(super) fn has_prometheus(&self) -> bool {
         self.metrics_provider.ends_with(".PrometheusMetricsProvider")
     }
 

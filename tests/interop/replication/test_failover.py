@@ -110,7 +110,7 @@ def test_an_invalid_timeout_is_replaced_by_the_default(lab):
         server.config["failoverTimeoutMs"] = value
     for server in ensemble.start_led_by_last():
         value = server.config["failoverTimeoutMs"]
-        server.wait_logged(f"Invalid setting ignored: failoverTimeoutMs={value} ")
+        server.wait_logged(f"failoverTimeoutMs={value}: invalid value; expected 0, or ")
     # A follower has accepted the offer of heartbeats before it serves a client.
     assert_one_tree(ensemble)
     leader = ensemble.leader()
