@@ -50,9 +50,17 @@ impl Replica {
             Some(d) if zxid == last => Some(TxnDigest { version: d.version, digest: d.digest }),
             _ => self.commits.recent().digest_at(zxid).filter(|_| tree.trusts_logged_digest(zxid)),
         };
-        following.may_truncate |= ours == Some(digest);
+        // For a zxid before its last snapshot, the leader sends what Java may have logged.
+        let is_of_java = || {
+            tree.has_java_digest(digest.digest)
+                || tree.may_have_unknown_charset()
+                    && self.commits.recent().digest_at(zxid) == Some(digest)
+        };
+        let agrees =
+            ours == Some(digest) || zxid == last && tree.has_non_ascii_paths() && is_of_java();
+        following.may_truncate |= agrees;
         match ours {
-            Some(ours) if ours == digest => self.divergence.agrees(),
+            _ if agrees => self.divergence.agrees(),
             Some(ours) if ours.version == digest.version => {
                 self.on_digest_mismatch(false, tree, now, out);
             }

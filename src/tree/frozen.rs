@@ -54,6 +54,11 @@ impl DataTree {
         !self.is_fuzzy()
     }
 
+    /// Whether Java computes `digest` for this tree in another charset. Walks the whole tree.
+    pub(crate) fn has_java_digest(&self, digest: i64) -> bool {
+        self.freeze().charset_offsets().explain(digest, self.digest())
+    }
+
     /// Whether `digest` is this tree's, in UTF-8 or in a charset that Java may have used. The first
     /// use of such a charset walks the whole tree.
     pub(super) fn has_digest(&mut self, digest: i64) -> bool {
