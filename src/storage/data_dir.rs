@@ -126,7 +126,7 @@ impl DataDir<'_> {
             log::warn!("{}", member_state::ORDER_PENDING);
         }
         if !force_sync {
-            watermark = Watermark::default();
+            watermark.forget_log();
         }
         match state.save(disk, layout).and_then(|()| watermark.save(disk, layout)) {
             // The old files are still valid, and the purge that follows may free disk space.

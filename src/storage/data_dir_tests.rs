@@ -178,3 +178,13 @@ fn a_recovery_order_does_not_apply_to_an_earlier_backup() {
     member.run_java(2, 0);
     assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001));
 }
+
+#[test]
+fn a_restart_without_force_sync_is_not_taken_for_another_program() {
+    let mut member = Member::new();
+    member.run_java(1, 0);
+    let foreign_epoch = || member.dir().open_member(false).unwrap().2.foreign_epoch;
+    assert_eq!(foreign_epoch(), 1);
+    MemberState::default().save(&member.disk, &member.layout).unwrap();
+    assert_eq!(foreign_epoch(), 0);
+}

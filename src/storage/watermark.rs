@@ -65,6 +65,11 @@ impl Watermark {
         self.boundaries.get(&epoch_of(next)).map(|predecessor| last < *predecessor)
     }
 
+    /// Keeps only the epoch, which is durable even with `forceSync=no`.
+    pub(super) fn forget_log(&mut self) {
+        *self = Self { current_epoch: self.current_epoch, ..Self::default() };
+    }
+
     /// Records that `next` is the first transaction of its epoch, and follows `last`.
     pub(super) fn add_boundary(&mut self, last: i64, next: i64) {
         self.boundaries.insert(epoch_of(next), last);
