@@ -253,6 +253,7 @@ impl World {
         let last = self.members.version;
         let is_lost = config.version < last
             && [config.version, last].map(counter_of) == [0; 2]
+            && config.has_members_of(&self.members)
             && (0..self.servers.len()).all(|s| self.load_config(s).quorum.version < last);
         if config.version <= last && !is_lost {
             return;

@@ -487,7 +487,7 @@ impl World {
 
     fn batch(&mut self, s: usize) -> Batch<'_> {
         let dies = self.chaos && self.knobs.faults.contains(&Fault::CrashPoint);
-        let fuse = (dies && self.rng.below(500) == 0).then(|| self.rng.below(8));
+        let fuse = (dies && self.rng.below(500) == 0).then(|| self.rng.below(10));
         Batch {
             now: self.servers[s].now(self.now),
             world: self,
