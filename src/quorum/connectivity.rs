@@ -6,7 +6,7 @@
 //! - It is *in contact* with a peer while the peer's echo advances. That takes a link that works in
 //!   both directions, and messages that were queued during an outage do not count.
 //! - A server *can lead* if it leads a quorum, or is in contact with a quorum of servers that need
-//!   a leader and whose disks respond.
+//!   a leader, whose disks respond, and that are not candidates with a longer log.
 //! - A server that cannot is *excluded* once another one has been able to for a timeout; at once
 //!   if it has already timed out as the leader; after a heartbeat interval if its disk has.
 //!
@@ -28,6 +28,8 @@ const FULL_TIMEOUT: i64 = 100;
 struct Peer {
     status: PeerStatus,
     received_at: i64,
+    /// Its epoch and last zxid, while it votes for itself.
+    log: Option<(i64, i64)>,
 }
 
 /// The state of one period in which this server needs a leader.
@@ -54,6 +56,8 @@ pub(crate) struct LocalState {
     /// Its weight and its data allow it to lead.
     pub is_eligible: bool,
     pub disk_wait: i64,
+    /// Its epoch and last zxid, while it is looking.
+    pub log: Option<(i64, i64)>,
 }
 
 #[derive(Debug, Default)]
@@ -79,12 +83,18 @@ impl Connectivity {
         self.own.phase
     }
 
-    pub fn receive(&mut self, from: i64, status: PeerStatus, timeouts: &Timeouts) {
+    pub fn receive(
+        &mut self,
+        from: i64,
+        status: PeerStatus,
+        log: Option<(i64, i64)>,
+        timeouts: &Timeouts,
+    ) {
         let (now, search) = (timeouts.running(), &mut self.search);
         self.peers.retain(|_, peer| now - peer.received_at < RETENTION_MS);
         search.contact_at.retain(|sid, _| self.peers.contains_key(sid));
         search.could_lead_at.retain(|sid, _| *sid == self.my_id || self.peers.contains_key(sid));
-        let previous = self.peers.insert(from, Peer { status, received_at: now });
+        let previous = self.peers.insert(from, Peer { status, received_at: now, log });
         let is_current = (search.after_sequence + 1..=self.own.sequence).contains(&status.echo);
         if is_current && previous.is_none_or(|peer| peer.status.echo != status.echo) {
             search.contact_at.insert(from, now);
@@ -119,9 +129,13 @@ impl Connectivity {
         }
         // Half the timeout, so that disks which stall together are no alternative to each other.
         let is_ready = |s: PeerStatus| s.phase != Phase::Serving && s.disk_wait <= FULL_TIMEOUT / 2;
-        self.own.can_lead = local.is_eligible
-            && is_ready(self.own)
-            && verifier.is_quorum(|sid| self.contact(sid, timeouts).is_some_and(is_ready));
+        let is_ahead = |peer: &Peer| local.log.is_some() && peer.log > local.log;
+        let could_support = |sid| {
+            self.contact(sid, timeouts).is_some_and(is_ready)
+                && !self.peers.get(&sid).is_some_and(is_ahead)
+        };
+        self.own.can_lead =
+            local.is_eligible && is_ready(self.own) && verifier.is_quorum(could_support);
         let now = timeouts.running();
         if self.own.can_lead {
             self.search.could_lead_at.insert(self.my_id, now);
@@ -243,8 +257,13 @@ mod tests {
     use super::*;
     use crate::config::QuorumConfig;
 
-    const ELECTING: LocalState =
-        LocalState { phase: Phase::Electing, leader: None, is_eligible: true, disk_wait: 0 };
+    const ELECTING: LocalState = LocalState {
+        phase: Phase::Electing,
+        leader: None,
+        is_eligible: true,
+        disk_wait: 0,
+        log: None,
+    };
 
     fn five_voters() -> JointVerifier {
         let text: String = (0..5).map(|sid| format!("server.{sid}=h{sid}:1:2\n")).collect();
@@ -265,7 +284,7 @@ mod tests {
                 servers[from as usize].update(local(from), &verifier, &timeouts);
                 for to in (0..5).filter(|to| *to != from && delivers(from, *to)) {
                     let status = servers[from as usize].next_status(to, &timeouts);
-                    servers[to as usize].receive(from, status, &timeouts);
+                    servers[to as usize].receive(from, status, local(from).log, &timeouts);
                 }
             }
         }
@@ -280,6 +299,17 @@ mod tests {
         assert_eq!(excluded_after(500, |_| ELECTING, star), Some(vec![0, 2, 3, 4]));
         assert_eq!(excluded_after(500, |_| ELECTING, |_, to| to != 4), Some(vec![4]));
         assert_eq!(excluded_after(500, |_| ELECTING, |from, to| from + to == 1), None);
+    }
+
+    #[test]
+    fn a_server_whose_quorum_needs_a_longer_log_is_excluded() {
+        let links = [(3, 0), (0, 1), (1, 4)];
+        let chain = |from, to| links.contains(&(from, to)) || links.contains(&(to, from));
+        for (zxid, expected) in [(7, vec![2, 3, 4]), (8, vec![1, 2, 3, 4])] {
+            let log = |sid| Some((1, if sid == 4 { zxid } else { 7 }));
+            let local = |sid| LocalState { log: log(sid), ..ELECTING };
+            assert_eq!(excluded_after(500, local, chain), Some(expected));
+        }
     }
 
     #[test]
@@ -311,7 +341,7 @@ mod tests {
                 servers[from].update(local, &five_voters(), &timeouts[from]);
                 for to in (0..3).filter(|to| *to != from) {
                     let status = servers[from].next_status(to as i64, &timeouts[from]);
-                    servers[to].receive(from as i64, status, &timeouts[to]);
+                    servers[to].receive(from as i64, status, None, &timeouts[to]);
                 }
             }
             assert!(!servers[0].is_unresponsive(2, &timeouts[0]), "after {now} ms");
@@ -328,7 +358,7 @@ mod tests {
         for (echo, expected) in [(earlier, false), (99, false), (current, true), (current, false)] {
             (0..5).for_each(|_| timeouts.advance(timeouts.clock().now + 80));
             let status = PeerStatus { echo, can_lead: true, ..PeerStatus::default() };
-            server.receive(1, status, &timeouts);
+            server.receive(1, status, None, &timeouts);
             assert_eq!(server.can_lead(1, &timeouts), expected, "echo {echo}");
         }
     }

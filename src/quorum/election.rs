@@ -285,6 +285,11 @@ impl Election {
         self.conclude(now, out);
     }
 
+    /// This server's epoch and last zxid, while it is looking.
+    pub(crate) fn own_log(&self) -> Option<(i64, i64)> {
+        self.is_looking().then_some((self.current_epoch, self.last_logged_zxid))
+    }
+
     /// Sends the current vote again, if there is one.
     pub(crate) fn repeat_to(&self, sid: i64, out: &mut Vec<Output>) {
         if self.state.is_some() {

@@ -288,7 +288,7 @@ pub(crate) struct MasterMonitor {
     sent: i64,
     allowance: i64,
     confirmed_at: i64,
-    /// As in the last heartbeat.
+    /// The age of `confirmed_at` when the last heartbeat arrived; `None` if that had no lease.
     lease_age: Option<i64>,
 }
 
@@ -311,11 +311,11 @@ impl MasterMonitor {
 
     pub fn on_heartbeat(&mut self, heartbeat: Heartbeat, clock: Clock) -> HeartbeatReply {
         (self.sent, self.allowance) = (clock.now, heartbeat.allowance);
-        self.lease_age = heartbeat.lease_age;
         // The heartbeat was sent after the reply that it echoes.
         if let (Some(echo), Some(age)) = (heartbeat.echo, heartbeat.lease_age) {
             self.confirmed_at = self.confirmed_at.max(echo.min(clock.now) - age);
         }
+        self.lease_age = heartbeat.lease_age.map(|_| clock.now - self.confirmed_at);
         HeartbeatReply { sent_at: clock.now, echo: heartbeat.sent_at }
     }
 
@@ -324,9 +324,10 @@ impl MasterMonitor {
         self.lease_age.map(|_| self.confirmed_at)
     }
 
-    /// Whether the last heartbeat says that no quorum has confirmed the leader for a timeout.
+    /// Whether the last heartbeat shows that the leader has not heard a quorum, or this server,
+    /// for a timeout. An echo is normally one interval old.
     pub fn reports_old_lease(&self, timeouts: &Timeouts) -> bool {
-        self.lease_age >= Some(timeouts.timeout(self.allowance))
+        self.lease_age >= Some(timeouts.timeout(self.allowance) + timeouts.interval())
     }
 
     /// How long the master has been silent, if that exceeds the timeout.

@@ -62,6 +62,11 @@ impl ElectionState {
         Some((vote.peer_epoch, vote.zxid))
     }
 
+    /// See [`Election::own_log`].
+    pub fn own_log(&self) -> Option<(i64, i64)> {
+        self.election.as_ref()?.own_log()
+    }
+
     pub fn peer_connected(&mut self, sid: i64) {
         self.failures.remove(&sid);
     }

@@ -74,8 +74,8 @@ impl Replica {
         }
     }
 
-    /// Without an election connection, a leader cannot report that it hears no quorum. The age of
-    /// its lease shows that too, but also grows in a pause of all servers.
+    /// Without an election connection, a leader cannot report that it has no quorum. The age of
+    /// this server's lease suggests that too, but also grows in a pause of all servers.
     fn infers_no_quorum(&self) -> bool {
         let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
             return false;
@@ -101,7 +101,8 @@ impl Replica {
             return;
         };
         let disk_wait = disk.wait(self.log.current_write(), timeouts.running());
-        let local = LocalState { phase, leader, is_eligible, disk_wait };
+        let log = self.election.own_log();
+        let local = LocalState { phase, leader, is_eligible, disk_wait, log };
         connectivity.update(local, &verifier, timeouts);
     }
 
@@ -131,7 +132,9 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let Some(failover) = &mut self.failover else { return };
-        failover.connectivity.receive(from, status, &failover.timeouts);
+        let is_candidate = vote.state == ServerState::Looking && vote.leader == from;
+        let log = is_candidate.then_some((vote.peer_epoch, vote.zxid));
+        failover.connectivity.receive(from, status, log, &failover.timeouts);
         if status.wants_reply {
             self.with_election(cx, out, |election, _, out| election.repeat_to(from, out));
         }
