@@ -144,8 +144,7 @@ impl Replica {
             return out.commands.push(Command::Serve { read_only: false });
         };
         assert!(!hold.is_confirmed, "a hold is confirmed by an earlier leader");
-        let is_direct = !matches!(&self.role, Role::Following(f) if f.master != f.leader);
-        if !hold.tenure.may_resume_in(epoch, epoch_before, is_direct) {
+        if !self.keeps_connections_in(epoch, epoch_before) {
             return self.abandon_hold("the outcome of their requests is unknown", out);
         }
         match &mut self.role {
@@ -158,6 +157,11 @@ impl Replica {
             }
             _ => unreachable!("a standalone server holds no connections"),
         }
+    }
+
+    pub(super) fn keeps_connections_in(&self, epoch: i64, epoch_before: Option<i64>) -> bool {
+        let is_direct = !matches!(&self.role, Role::Following(f) if f.master != f.leader);
+        self.hold.as_ref().is_none_or(|h| h.tenure.may_resume_in(epoch, epoch_before, is_direct))
     }
 
     /// Whether connections are held, and the new history is confirmed and applied.

@@ -171,11 +171,13 @@ impl Connections {
     }
 
     /// Drops the clocks that may have missed a session move, and returns the report for the leader
-    /// of `epoch`. That leader knows the moves of its own epoch.
+    /// of `epoch`. That leader knows the moves of its own epoch. A connection without a clock
+    /// claims a full timeout, but only if the connections `stay_open`.
     pub fn enter_epoch(
         &mut self,
         epoch: i64,
         before: Option<i64>,
+        stay_open: bool,
         cx: Cx<'_>,
     ) -> Vec<SessionClock> {
         let Self { by_session, clocks, clocks_epoch, .. } = self;
@@ -195,7 +197,8 @@ impl Connections {
         let detached = clocks.sessions().filter(|session| !by_session.contains_key(session));
         let kept = by_session.keys().copied().chain(detached).filter_map(|session| {
             let timeout_ms = by_session.get(&session).map(|connection| connection.timeout_ms);
-            let remaining_ms = clocks.remaining(session, cx.now.mono).or(timeout_ms)?;
+            let restarted = timeout_ms.filter(|_| stay_open);
+            let remaining_ms = clocks.remaining(session, cx.now.mono).or(restarted)?;
             let claim = timeout_ms.map_or(Claim::Detached, |_| Claim::Connected);
             Some(SessionClock { session, remaining_ms, claim })
         });

@@ -21,12 +21,12 @@ impl Replica {
         let (relies_on_reports, now) = (self.relies_on_reports(), cx.now.mono);
         let Role::Leading(leading) = &mut self.role else { return };
         self.connections.clocks.confirm_since(now);
-        let own =
-            self.connections.enter_epoch(leading.core.epoch(), Some(leading.epoch_before), cx);
+        let (epoch, before) = (leading.core.epoch(), Some(leading.epoch_before));
+        let own = self.connections.enter_epoch(epoch, before, true, cx);
         let (Some(failover), Some(sequencer)) = (&self.failover, &mut leading.authority) else {
             return;
         };
-        self.connections.keep_clocks(leading.core.epoch(), true);
+        self.connections.keep_clocks(epoch, true);
         let config = self.membership.committed();
         let (grace_ms, expiry) = (failover.expiry_grace(config), &mut leading.expiry);
         let timeouts = cx.db.tree.sessions();
@@ -54,11 +54,24 @@ impl Replica {
         let Some(sequencer) = &mut leading.authority else { return };
         let (session, now) = (clock.session, cx.now.mono);
         let mut deadline = now + i64::from(clock.remaining_ms);
-        if clock.claim == Claim::Outdated && sequencer.sessions.deadline(session) >= Some(deadline)
-        {
-            return;
+        let is_heard = clock.claim == Claim::Connected;
+        if !is_heard && leading.expiry.is_inherited(session) {
+            let mut copy = Some(deadline);
+            if clock.claim == Claim::Outdated {
+                let earliest = leading.expiry.earliest.entry(session).or_insert(deadline);
+                *earliest = deadline.max(*earliest);
+                if sequencer.sessions.deadline(session) < Some(deadline) {
+                    sequencer.sessions.set_deadline(session, deadline);
+                }
+                copy =
+                    self.connections.clocks.remaining(session, now).map(|ms| now + i64::from(ms));
+            }
+            if copy.is_some() && copy.as_ref() < leading.expiry.earliest.get(&session) {
+                return self.replace_clock(session, cx, out);
+            } else if clock.claim == Claim::Outdated {
+                return;
+            }
         }
-        let is_heard = clock.claim != Claim::Detached;
         let Some(was_detached) = leading.expiry.remove(session) else {
             return sequencer.sessions.extend(session, deadline);
         };
@@ -73,6 +86,28 @@ impl Replica {
         if sequencer.sessions.set_deadline(session, deadline) && is_heard && was_detached {
             // The claim is too late. A move removes all copies of the clock, and the connection.
             self.record_move(session, Origin::Nobody, cx, out);
+        }
+    }
+
+    /// Some copy of this clock would expire the session too early. A move removes all copies.
+    fn replace_clock(&mut self, session: i64, cx: Cx<'_>, out: &mut Outputs) {
+        self.connections.clocks.remove(session);
+        self.record_move(session, Origin::Nobody, cx, out);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.expiry.detached.insert(session);
+        }
+    }
+
+    /// Call when a move is committed. That of [`Self::replace_clock`] leaves no connection, so the
+    /// leader keeps the clock.
+    pub(super) fn keep_detached_clock(&mut self, session: i64, now: i64) {
+        if let Role::Leading(leading) = &mut self.role
+            && leading.expiry.detached.contains(&session)
+            && let Some(sequencer) = &leading.authority
+            && let Some(deadline) = sequencer.sessions.deadline(session)
+        {
+            self.connections.clocks.adopt(session, deadline, now);
+            leading.expiry.must_share = true;
         }
     }
 
@@ -153,7 +188,8 @@ impl Replica {
                     && let Some(remaining) = clocks.remaining(session, now)
                     && let Some(sequencer) = &mut leading.authority
                 {
-                    let deadline = now + i64::from(remaining) - extension;
+                    let earliest = expiry.earliest.get(&session).copied().unwrap_or(i64::MIN);
+                    let deadline = earliest.max(now + i64::from(remaining) - extension);
                     sequencer.sessions.set_deadline(session, clocks.adopt(session, deadline, now));
                 }
             }

@@ -17,6 +17,8 @@ pub(super) struct LeaderExpiry {
     pub members: Vec<i64>,
     /// The inherited sessions without a connection. The followers get copies of their clocks.
     pub detached: BTreeSet<i64>,
+    /// The earliest deadlines of inherited sessions, from servers that have missed an epoch.
+    pub earliest: BTreeMap<i64, i64>,
     /// The link of each learner that has reported all its clocks, by server id.
     pub reporters: BTreeMap<i64, LinkId>,
     /// A follower may lack some of the `detached` clocks.
@@ -34,6 +36,10 @@ impl LeaderExpiry {
     pub fn add_reporter(&mut self, sid: i64, link: LinkId) {
         self.reporters.insert(sid, link);
         self.must_share = true;
+    }
+
+    pub fn is_inherited(&self, session: i64) -> bool {
+        self.detached.contains(&session) || self.unclaimed.contains(&session)
     }
 
     /// Returns whether the session was `detached`, or `None` if it was not `unclaimed` either.

@@ -396,13 +396,15 @@ impl Replica {
             Role::Leading(leading) => Some(leading.core.confirmed_round()),
             _ => None,
         };
-        let Some(sequencer) = self.role.sequencer() else { return };
-        while let Some(work) = sequencer.pop_ready(round.unwrap_or_default()) {
+        while let Some(sequencer) = self.role.sequencer()
+            && let Some(work) = sequencer.pop_ready(round.unwrap_or_default())
+        {
             if let (Work::Txn { record, origin, .. }, Some(_)) = (&work, round) {
                 self.metrics.commit_count.add(1);
                 count_latency(&self.metrics.quorum_ack_latency, record.header.time, now);
                 if is_session_move(record) {
                     self.connections.session_moved(record.header.client_id, origin, out);
+                    self.keep_detached_clock(record.header.client_id, now.mono);
                 }
             }
             self.commits.push(work);

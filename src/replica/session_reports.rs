@@ -127,8 +127,9 @@ impl Replica {
 
     /// Precedes the `sync` after which held connections resume.
     pub(super) fn send_first_report(&mut self, epoch: i64, epoch_before: Option<i64>, cx: Cx<'_>) {
+        let stay_open = self.keeps_connections_in(epoch, epoch_before);
+        let clocks = self.connections.enter_epoch(epoch, epoch_before, stay_open, cx);
         let following = self.role.following();
-        let clocks = self.connections.enter_epoch(epoch, epoch_before, cx);
         if following.reports_sessions {
             self.connections.keep_clocks(epoch, false);
             session_report::packets(&clocks).for_each(|packet| following.send(packet));

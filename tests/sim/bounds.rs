@@ -129,6 +129,13 @@ impl Bounds {
         self.leadership += 1;
     }
 
+    /// A witness stays one through a leadership, however short.
+    pub fn joined(&mut self, process: ProcessId, epoch: i64) {
+        for session in self.sessions.values_mut().filter(|_| epoch == self.epoch) {
+            session.witnesses.entry(process).and_modify(|last| *last = self.leadership);
+        }
+    }
+
     /// The client asks to move its session, which may succeed without an answer.
     pub fn connecting(&mut self, session: i64, process: ProcessId) {
         if let Some(session) = self.sessions.get_mut(&session) {

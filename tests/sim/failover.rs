@@ -9,6 +9,7 @@ use ironkeeper::storage::mem_disk::Unsynced;
 use ironkeeper::wire::proto::ReconfigRequest;
 
 use super::knobs::{FixedRequest, Knobs};
+use super::network::ordered;
 use super::trace;
 use super::world::{MS, SECOND, Time, World};
 
@@ -296,6 +297,21 @@ fn a_leader_whose_quorum_needs_its_hung_disk_is_replaced() {
         let (leader, began) = (world.leader().expect("a leader"), world.now);
         world.servers[leader].disk_hangs_until = began + 3 * SECOND;
         world.blocked.extend([(0, leader, (leader + 1) % 3), (0, (leader + 1) % 3, leader)]);
+        let has_written = |w: &World| w.checks.acked_since(began + MS);
+        assert!(world.run(began + 2 * SECOND, has_written), "seed {seed}");
+        world.finish();
+    }
+}
+
+/// The follower gets heartbeats, but no status that says that the leader has no quorum.
+#[test]
+fn a_follower_without_an_election_connection_notices_that_it_is_not_heard() {
+    for seed in (0..SEEDS).step_by(2) {
+        let mut world = healthy(seed, |_| {});
+        let (leader, began) = (world.leader().expect("a leader"), world.now);
+        world.servers[leader].disk_hangs_until = began + 3 * SECOND;
+        world.pair_down(ordered(leader, (leader + 1) % 3));
+        world.block((leader + 1) % 3, leader);
         let has_written = |w: &World| w.checks.acked_since(began + MS);
         assert!(world.run(began + 2 * SECOND, has_written), "seed {seed}");
         world.finish();
@@ -621,7 +637,10 @@ fn a_server_that_has_missed_an_epoch_reports_what_it_has_heard() {
         let dead = world.kill_client();
         world.blocked.clear();
         let has_expired = |w: &World| w.leader().is_some_and(|s| !w.has_session(s, dead));
+        assert!(!world.run(14 * SECOND, has_expired), "seed {seed}: too early");
+        // The next leader continues from that report.
+        world.crash(world.leader().expect("a leader"), Unsynced::Kept);
         assert!(!world.run(15_800 * MS, has_expired), "seed {seed}: too early");
-        assert!(world.run(24 * SECOND, has_expired), "seed {seed}: too late");
+        assert!(world.run(21 * SECOND, has_expired), "seed {seed}: too late");
     }
 }

@@ -196,6 +196,9 @@ impl Host for Batch<'_> {
                 let epochs = checks.last_two_epochs(self.s);
                 bounds.iter_mut().for_each(|bounds| bounds.established(epochs, knobs, knows_all));
             }
+            if let Some(bounds) = bounds.as_mut().filter(|_| p.in_step && !was_in_step) {
+                bounds.joined((self.s, p.inc), checks.last_two_epochs(self.s)[1]);
+            }
         }
         self.leads_since = p.leads_since;
         if p.in_step && !commands.is_empty() && !replica.has_ready() {
