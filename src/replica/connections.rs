@@ -53,6 +53,8 @@ pub(super) struct Connections {
     /// These outlive the connections.
     pub clocks: SessionClocks,
     clocks_epoch: Option<ClocksEpoch>,
+    /// The deadlines of dropped clocks. Each report repeats them, since one can be lost.
+    outdated: BTreeMap<i64, i64>,
 }
 
 impl Connections {
@@ -180,20 +182,24 @@ impl Connections {
         stay_open: bool,
         cx: Cx<'_>,
     ) -> Vec<SessionClock> {
-        let Self { by_session, clocks, clocks_epoch, .. } = self;
+        let Self { by_session, clocks, clocks_epoch, outdated, .. } = self;
         let valid = clocks_epoch.take().filter(|last| {
             last.epoch == epoch
                 || is_next_epoch(last.epoch, epoch, before) && (last.has_led || !last.has_gap)
         });
         let exists = |id| by_session.contains_key(&id) || cx.db.tree.sessions().contains_key(&id);
         clocks.retain(exists);
-        let mut report = Vec::new();
+        let now = cx.now.mono;
         if valid.is_none() {
-            report.extend(clocks.recently_heard(cx.now.mono).map(|(session, remaining_ms)| {
-                SessionClock { session, remaining_ms, claim: Claim::Outdated }
-            }));
+            outdated.extend(clocks.recently_heard(now).map(|(id, ms)| (id, now + i64::from(ms))));
             clocks.retain(|_| false);
         }
+        outdated.retain(|id, deadline| *deadline > now && exists(*id));
+        let mut report = Vec::from_iter(outdated.iter().map(|(&session, deadline)| SessionClock {
+            session,
+            remaining_ms: (deadline - now) as i32,
+            claim: Claim::Outdated,
+        }));
         let detached = clocks.sessions().filter(|session| !by_session.contains_key(session));
         let kept = by_session.keys().copied().chain(detached).filter_map(|session| {
             let timeout_ms = by_session.get(&session).map(|connection| connection.timeout_ms);
