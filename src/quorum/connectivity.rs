@@ -6,7 +6,9 @@
 //! - It is *in contact* with a peer while the peer's echo advances. That takes a link that works in
 //!   both directions, and messages that were queued during an outage do not count.
 //! - A server *can lead* if it leads a quorum, or is in contact with a quorum of servers that need
-//!   a leader, whose disks respond, and that are not candidates with a longer log.
+//!   a leader, whose disks respond, and that could vote for it.
+//! - A looking server that has lost this ability regains it only after two timeouts, or when no
+//!   other server has it. A flapping link would otherwise keep it from being excluded.
 //! - A server that cannot is *excluded* once another one has been able to for a timeout; at once
 //!   if it has already timed out as the leader; after a heartbeat interval if its disk has.
 //!
@@ -17,6 +19,7 @@ use std::collections::BTreeMap;
 
 use super::failure_detector::Timeouts;
 use super::verifier::JointVerifier;
+use crate::wire::election::{Abstention, Notification, ServerState};
 use crate::wire::peer_status::{PeerStatus, Phase};
 
 /// Silent peers are forgotten after this time, which bounds the entries of non-members.
@@ -28,7 +31,7 @@ const FULL_TIMEOUT: i64 = 100;
 struct Peer {
     status: PeerStatus,
     received_at: i64,
-    /// Its epoch and last zxid, while it votes for itself.
+    /// Its epoch and last zxid, if it is looking and has voted for itself.
     log: Option<(i64, i64)>,
 }
 
@@ -41,6 +44,8 @@ struct Search {
     contact_at: BTreeMap<i64, i64>,
     /// When each server was last known to be able to lead.
     could_lead_at: BTreeMap<i64, i64>,
+    /// When this server was last unable to lead, if it had been able to before.
+    lapsed_at: Option<i64>,
     /// Since when some server has been able to lead.
     viable_since: Option<i64>,
     /// The leader that has timed out.
@@ -83,17 +88,12 @@ impl Connectivity {
         self.own.phase
     }
 
-    pub fn receive(
-        &mut self,
-        from: i64,
-        status: PeerStatus,
-        log: Option<(i64, i64)>,
-        timeouts: &Timeouts,
-    ) {
+    pub fn receive(&mut self, from: i64, status: PeerStatus, timeouts: &Timeouts) {
         let (now, search) = (timeouts.running(), &mut self.search);
         self.peers.retain(|_, peer| now - peer.received_at < RETENTION_MS);
         search.contact_at.retain(|sid, _| self.peers.contains_key(sid));
         search.could_lead_at.retain(|sid, _| *sid == self.my_id || self.peers.contains_key(sid));
+        let log = self.peers.get(&from).and_then(|peer| peer.log);
         let previous = self.peers.insert(from, Peer { status, received_at: now, log });
         let is_current = (search.after_sequence + 1..=self.own.sequence).contains(&status.echo);
         if is_current && previous.is_none_or(|peer| peer.status.echo != status.echo) {
@@ -102,6 +102,14 @@ impl Connectivity {
         if let Some(at) = search.contact_at.get(&from).filter(|_| status.can_lead) {
             search.could_lead_at.insert(from, *at);
         }
+    }
+
+    /// Call after [`Self::receive`]. A log does not change while its server is looking.
+    pub fn receive_vote(&mut self, from: i64, vote: &Notification) {
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        let own = (vote.leader == from).then_some((vote.peer_epoch, vote.zxid));
+        let known = peer.log.filter(|(_, zxid)| !Abstention::is_total(*zxid));
+        peer.log = own.or(known).filter(|_| vote.state == ServerState::Looking);
     }
 
     pub fn disconnected(&mut self, sid: i64) {
@@ -129,14 +137,22 @@ impl Connectivity {
         }
         // Half the timeout, so that disks which stall together are no alternative to each other.
         let is_ready = |s: PeerStatus| s.phase != Phase::Serving && s.disk_wait <= FULL_TIMEOUT / 2;
-        let is_ahead = |peer: &Peer| local.log.is_some() && peer.log > local.log;
+        let refuses =
+            |log @ (_, zxid)| Abstention::is_total(zxid) || local.log.is_some_and(|own| log > own);
         let could_support = |sid| {
             self.contact(sid, timeouts).is_some_and(is_ready)
-                && !self.peers.get(&sid).is_some_and(is_ahead)
+                && !self.peers.get(&sid).and_then(|peer| peer.log).is_some_and(refuses)
         };
-        self.own.can_lead =
-            local.is_eligible && is_ready(self.own) && verifier.is_quorum(could_support);
+        let is_able = local.is_eligible && is_ready(self.own) && verifier.is_quorum(could_support);
         let now = timeouts.running();
+        if !is_able && self.search.could_lead_at.contains_key(&self.my_id) {
+            self.search.lapsed_at = Some(now);
+        }
+        let yields = local.log.is_some()
+            && !self.own.can_lead
+            && self.search.lapsed_at.is_some_and(|at| now - at < 2 * timeouts.timeout(0))
+            && verifier.voters().into_iter().any(|sid| self.can_lead(sid, timeouts));
+        self.own.can_lead = is_able && !yields;
         if self.own.can_lead {
             self.search.could_lead_at.insert(self.my_id, now);
         }
@@ -284,7 +300,8 @@ mod tests {
                 servers[from as usize].update(local(from), &verifier, &timeouts);
                 for to in (0..5).filter(|to| *to != from && delivers(from, *to)) {
                     let status = servers[from as usize].next_status(to, &timeouts);
-                    servers[to as usize].receive(from, status, local(from).log, &timeouts);
+                    servers[to as usize].receive(from, status, &timeouts);
+                    servers[to as usize].peers.get_mut(&from).unwrap().log = local(from).log;
                 }
             }
         }
@@ -341,7 +358,7 @@ mod tests {
                 servers[from].update(local, &five_voters(), &timeouts[from]);
                 for to in (0..3).filter(|to| *to != from) {
                     let status = servers[from].next_status(to as i64, &timeouts[from]);
-                    servers[to].receive(from as i64, status, None, &timeouts[to]);
+                    servers[to].receive(from as i64, status, &timeouts[to]);
                 }
             }
             assert!(!servers[0].is_unresponsive(2, &timeouts[0]), "after {now} ms");
@@ -358,7 +375,7 @@ mod tests {
         for (echo, expected) in [(earlier, false), (99, false), (current, true), (current, false)] {
             (0..5).for_each(|_| timeouts.advance(timeouts.clock().now + 80));
             let status = PeerStatus { echo, can_lead: true, ..PeerStatus::default() };
-            server.receive(1, status, None, &timeouts);
+            server.receive(1, status, &timeouts);
             assert_eq!(server.can_lead(1, &timeouts), expected, "echo {echo}");
         }
     }

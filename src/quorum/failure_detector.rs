@@ -325,9 +325,9 @@ impl MasterMonitor {
     }
 
     /// Whether the last heartbeat shows that the leader has not heard a quorum, or this server,
-    /// for a timeout. An echo is normally one interval old.
+    /// for a timeout. The echo and the leader's lease are each normally one interval old.
     pub fn reports_old_lease(&self, timeouts: &Timeouts) -> bool {
-        self.lease_age >= Some(timeouts.timeout(self.allowance) + timeouts.interval())
+        self.lease_age >= Some(timeouts.timeout(self.allowance) + 2 * timeouts.interval())
     }
 
     /// How long the master has been silent, if that exceeds the timeout.

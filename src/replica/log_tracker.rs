@@ -36,6 +36,8 @@ pub(super) enum LogMark {
     Restored,
     /// A state file was rewritten with the value that it should already have had.
     Repair,
+    /// The log was rolled. Nothing waits for that, but it shows a hung disk.
+    Rolled,
     /// The watchdog's no-op.
     Probe,
 }
@@ -93,7 +95,8 @@ impl LogTracker {
 
     /// Whether no pending command changes anything but the end of the log.
     pub fn is_only_appending(&self) -> bool {
-        self.marks().all(|mark| matches!(mark, LogMark::Appended { .. } | LogMark::Probe))
+        self.marks()
+            .all(|mark| matches!(mark, LogMark::Appended { .. } | LogMark::Rolled | LogMark::Probe))
     }
 
     /// The oldest pending command, unless its duration says nothing about the disk's latency.
@@ -102,7 +105,7 @@ impl LogTracker {
         let syncs = match mark {
             LogMark::Appended { .. } => 1,
             LogMark::AcceptedEpoch(_) | LogMark::CurrentEpoch(_) | LogMark::Repair => 2,
-            LogMark::Config(_) | LogMark::Drained | LogMark::Probe => 0,
+            LogMark::Config(_) | LogMark::Drained | LogMark::Rolled | LogMark::Probe => 0,
             LogMark::Rewritten | LogMark::Restored => return None,
         };
         Some(DiskWrite { token: *token, syncs })

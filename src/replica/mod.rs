@@ -63,7 +63,7 @@ use crate::pipeline::{CloseReason, ConnId};
 use crate::quorum::divergence::Divergence;
 use crate::quorum::recovery::Recovery;
 use crate::session::Sessions;
-use crate::storage::{MemberState, SnapshotPolicy, Token};
+use crate::storage::{LogCommand, MemberState, SnapshotPolicy, Token};
 use crate::tree::{DataTree, DbState, PREFETCH_GROUP};
 use commit_queue::CommitQueue;
 use connections::Connections;
@@ -352,7 +352,7 @@ impl Replica {
                 self.take_next_role(cx, out);
             }
             (LogMark::Restored, _) => self.on_restored(),
-            (LogMark::Repair, _) => {}
+            (LogMark::Repair | LogMark::Rolled, _) => {}
             (LogMark::Probe, _) => {
                 if let Some(probe) = self.log.take_probe() {
                     (probe.0)(self);
@@ -525,6 +525,7 @@ impl Replica {
 
     fn roll_and_snapshot(&mut self, tree: &DataTree, out: &mut Outputs) {
         self.snapshots.roll(self.log.last_zxid(), out);
+        self.log.submit(LogMark::Rolled, LogCommand::Flush, out);
         self.take_snapshot(tree, out);
     }
 

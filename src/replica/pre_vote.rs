@@ -33,7 +33,11 @@ impl Replica {
 
     /// Whether the role has timed out and its lease has expired.
     pub(super) fn is_partitioned(&self, cx: Cx<'_>) -> bool {
-        self.lease().is_some_and(|at| cx.now.mono - at >= LEASE_MS) && self.suspicion().is_some()
+        self.has_lost_lease(cx) && self.suspicion().is_some()
+    }
+
+    fn has_lost_lease(&self, cx: Cx<'_>) -> bool {
+        self.lease().is_some_and(|at| cx.now.mono - at >= LEASE_MS)
     }
 
     fn is_disk_hung(&self) -> bool {
@@ -132,9 +136,8 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let Some(failover) = &mut self.failover else { return };
-        let is_candidate = vote.state == ServerState::Looking && vote.leader == from;
-        let log = is_candidate.then_some((vote.peer_epoch, vote.zxid));
-        failover.connectivity.receive(from, status, log, &failover.timeouts);
+        failover.connectivity.receive(from, status, &failover.timeouts);
+        failover.connectivity.receive_vote(from, vote);
         if status.wants_reply {
             self.with_election(cx, out, |election, _, out| election.repeat_to(from, out));
         }
@@ -146,6 +149,14 @@ impl Replica {
             && self.election.has_withdrawn(from, vote)
         {
             self.leave("it has given up its candidacy", out);
+        } else if matches!(self.role, Role::Leading(_))
+            && self.has_lost_lease(cx)
+            && vote.peer_epoch > self.epochs.accepted()
+            && vote.state == ServerState::Looking
+            && self.membership.verifier().is_voter(from)
+        {
+            // Replies that a partition has delayed can extend the timeout up to `syncLimit`.
+            self.leave("Not sufficient followers synced: a later epoch has begun", out);
         } else if vote.state == ServerState::Leading
             && self.failover.as_ref().is_some_and(|f| f.connectivity.can_lead(from, &f.timeouts))
             // A server that may replace its data needs a quorum's word on who leads.

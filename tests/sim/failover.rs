@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ironkeeper::pipeline::throttle::LOG_BACKLOG;
 use ironkeeper::quorum::leader::LAST_COUNTER;
-use ironkeeper::storage::mem_disk::Unsynced;
+use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
 use ironkeeper::wire::proto::ReconfigRequest;
 
 use super::knobs::{FixedRequest, Knobs};
@@ -636,11 +636,126 @@ fn a_server_that_has_missed_an_epoch_reports_what_it_has_heard() {
         world.wait(4 * SECOND);
         let dead = world.kill_client();
         world.blocked.clear();
+        if seed % 4 == 3 {
+            // The first report reaches a leader that can no longer propose.
+            let in_step = |w: &World| w.servers[witness].process.iter().any(|p| p.in_step);
+            assert!(world.run(10 * SECOND, |w| !in_step(w)) && world.run(10 * SECOND, in_step));
+            assert!(world.transfer_leadership(world.leader().expect("a leader"), None));
+        }
         let has_expired = |w: &World| w.leader().is_some_and(|s| !w.has_session(s, dead));
         assert!(!world.run(14 * SECOND, has_expired), "seed {seed}: too early");
         // The next leader continues from that report.
         world.crash(world.leader().expect("a leader"), Unsynced::Kept);
         assert!(!world.run(15_800 * MS, has_expired), "seed {seed}: too early");
         assert!(world.run(21 * SECOND, has_expired), "seed {seed}: too late");
+    }
+}
+
+/// `check_expiry` fails if the leader takes that follower for an earlier release.
+#[test]
+fn a_follower_whose_votes_never_arrived_gets_the_expiry_grace() {
+    for seed in (0..SEEDS).step_by(2) {
+        let mut world = healthy(seed, |knobs| {
+            (knobs.observers, knobs.local_sessions, knobs.idle_clients) = (0, false, knobs.clients);
+            knobs.session_timeouts = vec![1_000];
+        });
+        (0..3).for_each(|s| world.crash(s, Unsynced::Kept));
+        (1..3).for_each(|s| world.start(s));
+        world.wait(SECOND);
+        let leader = world.leader().expect("a leader");
+        world.start(0);
+        assert!(world.run(world.now + SECOND, |w| w.pairs[&(0, leader)].up), "seed {seed}");
+        world.block(0, leader);
+        // The leader's vote arrives. Their election connection then stays silent.
+        world.wait(10 * MS);
+        world.pairs.remove(&(0, leader));
+        world.heal(0);
+        world.wait(SECOND);
+        world.connections_without(None).into_iter().for_each(|serial| world.cut_conn(serial));
+        world.wait(SECOND);
+        let session = world.open_connections(0).next().expect("a client of the follower");
+        world.isolate(0);
+        world.wait(1_800 * MS);
+        assert!(world.has_session(leader, session), "seed {seed}");
+    }
+}
+
+/// Restarts the servers of `chain`, each connected only to its neighbours.
+fn assert_chain_elects(world: &mut World, chain: &[usize], seed: u64) {
+    world.blocked.clear();
+    for (n, &a) in chain.iter().enumerate() {
+        chain.iter().skip(n + 2).for_each(|&b| world.blocked.extend([(0, a, b), (0, b, a)]));
+        world.start(a);
+    }
+    let leaders = world.coverage.leaders;
+    assert!(world.run(world.now + 3 * SECOND, |w| w.coverage.leaders > leaders), "seed {seed}");
+}
+
+/// The last two servers of the chain have the longest logs, so only the second can win.
+#[test]
+fn a_vote_for_another_server_does_not_hide_a_longer_log() {
+    for seed in (1..SEEDS).step_by(2) {
+        let mut world = idle(seed);
+        let leader = world.leader().expect("a leader");
+        let others: Vec<usize> = (0..5).filter(|s| *s != leader).collect();
+        others[..3].iter().for_each(|s| world.block(leader, *s));
+        world.busy = true;
+        for (longer, shorter) in [(others[3], others[0]), (leader, others[3])] {
+            world.block(leader, shorter);
+            world.wait(5 * MS);
+            let is_ahead = |w: &World| w.checks.log_rank(longer) > w.checks.log_rank(shorter);
+            assert!(world.run(world.now + 300 * MS, is_ahead), "seed {seed}");
+        }
+        world.wait(20 * MS);
+        (0..5).for_each(|s| world.crash(s, Unsynced::Kept));
+        let chain = [others[2], others[0], others[1], others[3], leader];
+        assert_chain_elects(&mut world, &chain, seed);
+    }
+}
+
+#[test]
+fn a_candidate_does_not_count_on_a_recovering_voter() {
+    for seed in (1..SEEDS).step_by(2) {
+        let mut world = idle(seed);
+        (0..5).for_each(|s| world.crash(s, Unsynced::Kept));
+        world.servers[3].replace_disk(MemDisk::new());
+        assert_chain_elects(&mut world, &[0, 1, 2, 3], seed);
+    }
+}
+
+/// The link between servers 1 and 2 is never up for long enough to establish either of them.
+#[test]
+fn candidates_with_a_flapping_link_yield_to_a_stable_one() {
+    for seed in (1..4 * SEEDS).step_by(2) {
+        let mut world = idle(seed);
+        (0..5).for_each(|s| world.crash(s, Unsynced::Kept));
+        (0..3).for_each(|s| world.start(s));
+        assert!(world.run(world.now + SECOND, |w| w.pairs[&(1, 2)].up), "seed {seed}");
+        let is_elected = (0..5).any(|_| {
+            world.wait(40 * MS);
+            world.blocked.extend([(0, 1, 2), (0, 2, 1)]);
+            world.wait(550 * MS);
+            world.heal(0);
+            world.leader() == Some(0)
+        });
+        assert!(is_elected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_short_pause_causes_no_election_without_election_connections() {
+    for seed in (0..SEEDS).step_by(2) {
+        let mut world = idle(seed);
+        let (leader, leaders) = (world.leader().expect("a leader"), world.coverage.leaders);
+        for s in (0..3).filter(|s| *s != leader) {
+            world.pair_down(ordered(s, leader));
+            world.pairs.remove(&ordered(s, leader));
+        }
+        for _ in 0..10 {
+            world.servers[leader].paused_until = world.now + 300 * MS;
+            let time = world.rng.range(900 * MS, SECOND);
+            world.wait(time);
+        }
+        assert_eq!(world.coverage.leaders, leaders, "seed {seed}");
     }
 }
