@@ -13,6 +13,7 @@ use crate::base::metrics::ServerMetrics;
 use crate::pipeline::read::{ReadView, is_walk};
 use crate::pipeline::throttle::SessionKind;
 use crate::pipeline::{ConnId, IoEvent};
+use crate::wire::code;
 
 /// The words that a new connection may begin with instead of a length. The last is what telnet
 /// sends when it hangs up. Java: `FourLetterCommands`.
@@ -54,6 +55,8 @@ pub struct FourLetterWord {
 
 /// Bytes of replies to reads under one hold of the lock, so that writers get their turn.
 pub(super) const LOCKED_WORK: usize = 128 << 10;
+/// Setting a watch takes about as long as sending this many bytes.
+const WATCH_WORK: usize = 1 << 10;
 
 /// Everything a connection may need while the read lock is held.
 pub struct Round<'a> {
@@ -85,6 +88,15 @@ impl Round<'_> {
     /// Counts a read by the length of its reply; a walk, which may take long, as all there may be.
     pub fn count_read(&mut self, op: i32, len: usize) {
         self.work += if is_walk(op) { LOCKED_WORK } else { len };
+    }
+
+    /// Counts the watch that a read asks for. Its flag is the last byte of the request.
+    pub(super) fn count_watch(&mut self, op: i32, body: &[u8]) {
+        let has_flag =
+            matches!(op, code::EXISTS | code::GET_DATA | code::GET_CHILDREN | code::GET_CHILDREN2);
+        if op == code::ADD_WATCH || has_flag && body.last() != Some(&0) {
+            self.work += WATCH_WORK;
+        }
     }
 
     /// Whether it is time to let go of the lock.

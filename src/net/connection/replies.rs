@@ -77,6 +77,7 @@ impl Connection {
             self.remember_large_read(xid, op, body);
         }
         round.count_read(op, len);
+        round.count_watch(op, body);
         self.replied(xid, op, zxid, received, len, round);
     }
 

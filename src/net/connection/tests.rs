@@ -460,6 +460,19 @@ fn writers_get_their_turn_between_long_reads() {
 }
 
 #[test]
+fn writers_get_their_turn_between_many_new_watches() {
+    for (flag, expected) in [(0, [200, 0]), (1, [126, 74])] {
+        let (mut world, mut body) = (World::open(), get("/missing"));
+        *body.last_mut().unwrap() = flag;
+        let requests = (1..=200).flat_map(|xid| request(xid, code::EXISTS, &body));
+        world.feed(&requests.collect::<Vec<u8>>());
+        let first = world.replies().len();
+        world.feed(&[]);
+        assert_eq!([first, world.replies().len()], expected);
+    }
+}
+
+#[test]
 fn large_requests_are_limited_together() {
     let mut world = World::open();
     world.options.limits = RequestLimits {
