@@ -104,11 +104,13 @@ impl Connectivity {
         }
     }
 
-    /// Call after [`Self::receive`]. A log does not change while its server is looking.
+    /// Call after [`Self::receive`]. A log does not change while its server is looking, but the
+    /// votes around a truncation can be lost. A vote for a shorter log reveals that.
     pub fn receive_vote(&mut self, from: i64, vote: &Notification) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let own = (vote.leader == from).then_some((vote.peer_epoch, vote.zxid));
-        let known = peer.log.filter(|(_, zxid)| !Abstention::is_total(*zxid));
+        let voted = (vote.peer_epoch, vote.zxid);
+        let own = (vote.leader == from).then_some(voted);
+        let known = peer.log.filter(|log| !Abstention::is_total(log.1) && *log <= voted);
         peer.log = own.or(known).filter(|_| vote.state == ServerState::Looking);
     }
 
@@ -316,6 +318,25 @@ mod tests {
         assert_eq!(excluded_after(500, |_| ELECTING, star), Some(vec![0, 2, 3, 4]));
         assert_eq!(excluded_after(500, |_| ELECTING, |_, to| to != 4), Some(vec![4]));
         assert_eq!(excluded_after(500, |_| ELECTING, |from, to| from + to == 1), None);
+    }
+
+    #[test]
+    fn a_vote_for_a_shorter_log_invalidates_the_known_one() {
+        let (mut server, timeouts) = (Connectivity::new(0), Timeouts::new(400, 10_000));
+        server.receive(1, Connectivity::new(1).next_status(0, &timeouts), &timeouts);
+        for (leader, zxid, known) in [(1, 8, true), (2, 9, true), (2, 8, true), (2, 7, false)] {
+            let vote = Notification {
+                state: ServerState::Looking,
+                leader,
+                zxid,
+                election_epoch: 1,
+                peer_epoch: 1,
+                version: 2,
+                config: None,
+            };
+            server.receive_vote(1, &vote);
+            assert_eq!(server.peers[&1].log, known.then_some((1, 8)), "{vote:?}");
+        }
     }
 
     #[test]
