@@ -10,7 +10,8 @@ pub fn free_port() -> u16 {
     loop {
         // Processes that run at the same time begin apart.
         let number = std::process::id() * 61 + TRIED.fetch_add(1, Relaxed);
-        let port = 21_000 + (number % 10_000) as u16;
+        // The interop tests run at the same time, and claim ports from 12,000.
+        let port = 10_000 + (number % 2_000) as u16;
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }

@@ -25,6 +25,8 @@ PEERS = INTEROP / "peers"
 JAVA = "java-3.9.5"
 OLD_JAVA = "java-3.8.0"
 OURS = "ours"
+# JVMs that start at the same time can find their hsperfdata file locked, and warn on stdout.
+JVM_OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
 
 _PR_SET_PDEATHSIG = 1
 _CLONE_NEWNET, _CLONE_NEWNS = 0x40000000, 0x00020000
@@ -60,8 +62,7 @@ def java(path=None):
     # Another path makes the JVM complain about its archive.
     archive = [f"-XX:SharedArchiveFile={cache()}/zookeeper-3.9.5.jsa"]
     options = archive if path.startswith(current) else []
-    return ["java", *options, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-            "-Dfile.encoding=UTF-8", "-cp", path]  # fmt: skip
+    return ["java", *options, *JVM_OPTIONS, "-Dfile.encoding=UTF-8", "-cp", path]
 
 
 def wait_for(what, condition, deadline=30.0, every=0.02):
