@@ -14,6 +14,14 @@ from harness.prerequisites import unavailable
 
 # Each of these can keep two cores busy, so they do not run at the same time.
 HEAVY = {"test_failover", "test_handshakes", "test_kazoo", "test_manual", "test_stability"}
+# Starting Log4j Core would add a sixth to the cost of each JVM. The benchmarks keep it.
+SIMPLE_LOGGER = [
+    "-Dlog4j.provider=org.apache.logging.log4j.simple.internal.SimpleProvider",
+    "-Dlog4j2.simplelogLevel=WARN",
+    "-Dlog4j2.simplelogShowdatetime=true",
+    "-Dlog4j2.simplelogDateTimeFormat=yyyy-MM-dd HH:mm:ss,SSS",
+    "-Dzookeeper.jmx.log4j.disable=true",
+]
 
 
 def pytest_addoption(parser):
@@ -30,6 +38,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    zk.JVM_OPTIONS.extend(SIMPLE_LOGGER)
     if config.getoption("--long"):
         ensembles.Load.pause = 0
 

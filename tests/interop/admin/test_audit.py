@@ -8,7 +8,7 @@ import wire
 from harness import tree, zk
 from wire import create
 
-FLAGS = [*tree.FLAGS, "-Dzookeeper.audit.enable=true", "-Dzookeeper.log.level=info"]
+FLAGS = [*tree.FLAGS, "-Dzookeeper.audit.enable=true", "-Dlog4j2.simplelogLevel=INFO"]
 
 
 def parse_audit_log(file):
@@ -67,7 +67,7 @@ def test_a_start_that_fails_on_its_configuration(lab, enabled):
     entries = {}
     for kind in (zk.OURS, zk.JAVA):
         config = {"dataDir": None, "audit.enable": str(enabled).lower()}
-        server = lab.server(kind, config, ["-Dzookeeper.log.level=info"])
+        server = lab.server(kind, config, ["-Dlog4j2.simplelogLevel=INFO"])
         server.flags.append(f"-Dzookeeper.log.dir={server.directory}")
         assert server.start(wait=False).process.wait(60) == 2
         assert "dataDir" in server.log.read_text()

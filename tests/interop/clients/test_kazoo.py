@@ -14,10 +14,12 @@ SUITES = {
 
 
 @pytest.mark.timeout(1800)
-def test_kazoo_suites(kind, tmp_path):
-    """Side by side: they wait most of the time."""
+def test_kazoo_suites(kind, tmp_path, long):
+    """Side by side: they wait most of the time. The run with an observer needs --long."""
     runs, failed = {}, []
     for number, words in enumerate(SUITES.values()):
+        if "--observers" in words and not long:
+            continue
         with open(tmp_path / str(number), "wb") as output:
             command = [zk.INTEROP / "kazoo_suite", "--server", kind, *words]
             runs[number] = subprocess.Popen(command, stdout=output, stderr=output)

@@ -190,11 +190,15 @@ def dump(server):
     reader = client(server)
     authenticate(reader, "super:test")
     lines, paths = [], ["/"]
+    reads = [(wire.GET_DATA, flag(False)), (wire.GET_ACL, b""), (wire.GET_CHILDREN, flag(False))]
     while paths:
-        path = paths.pop()
-        lines.append(describe(reader, path))
-        children = answer(reader, wire.GET_CHILDREN, string(path) + flag(False)).names()
-        paths.extend(f"{path.rstrip('/')}/{child}" for child in children)
+        # The requests of a batch must fit into the socket's buffer.
+        batch, paths[-100:] = paths[-100:], []
+        replies = answers(reader, [(op, string(p) + rest) for p in batch for op, rest in reads])
+        for path in batch:
+            data, acl, children = (next(replies) for _ in reads)
+            lines.append(describe(path, data, acl))
+            paths.extend(f"{path.rstrip('/')}/{child}" for child in children.names())
     reader.end()
     return sorted(lines)
 
@@ -231,12 +235,23 @@ def answer(connection, kind, body):
     return Answer(frame[20:])
 
 
-def describe(reader, path):
-    data = answer(reader, wire.GET_DATA, string(path) + flag(False))
+def answers(connection, requests):
+    """Pipelines (type, body) pairs, which must all succeed, and yields their replies."""
+    numbered = list(enumerate(requests, connection.xid + 1))
+    connection.xid += len(requests)
+    frames = (buffer(i32(xid) + i32(kind) + body) for xid, (kind, body) in numbered)
+    connection.socket.sendall(b"".join(frames))
+    for xid, request in numbered:
+        reply = connection.read()
+        assert reply is not None, f"no reply to {request}"
+        assert (reply[:4], reply[12:16]) == (i32(xid), i32(0)), f"{request} failed"
+        yield Answer(reply[16:])
+
+
+def describe(path, data, acl):
     content, stat = data.text(), data.fields()
-    acl = answer(reader, wire.GET_ACL, string(path)).acl()
     shown = "null" if content is None else f"x{content.hex()}"
-    return f"{path} {acl} {stat} {shown}"
+    return f"{path} {acl.acl()} {stat} {shown}"
 
 
 def sessions(server):
