@@ -2,7 +2,7 @@
 //! in one thread over a simulated network, disk and clock, with everything going wrong that can.
 //! One number, the seed, is one history: it happens again in exactly the same way.
 //!
-//! `cargo test --test sim`                       500 histories; `tests/run` asks for 3,000
+//! `cargo test --test sim`                       500 histories; `tests/run` asks for 1,000
 //! `SIM_SEED=17 cargo test --test sim`           one history, with its trace
 //! `SIM_SEEDS=5000 SIM_FROM=1000000 cargo test --test sim`
 //! `SIM_FROM=1000000000 …`                       histories in which disks are replaced (`disks.rs`)
@@ -145,6 +145,12 @@ fn most() -> u64 {
     if std::env::var("SIM_LONG").is_ok() { HISTORIES_LONG } else { HISTORIES }
 }
 
+/// A fraction of the histories, which is representative if the whole is.
+fn share(divisor: u64) -> u64 {
+    let count = number("SIM_SEEDS").unwrap_or_else(most);
+    (count / divisor).max(if count >= REPRESENTATIVE { REPRESENTATIVE } else { 0 })
+}
+
 #[test]
 fn histories() {
     let one = number("SIM_SEED");
@@ -164,14 +170,14 @@ fn histories_with_replaced_disks() {
 #[test]
 fn histories_with_damaged_files() {
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
-        run(damage::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 3);
+        run(damage::SEEDS + offset(), share(3));
     }
 }
 
 #[test]
 fn histories_with_time_bounds() {
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
-        run(outages::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 2);
+        run(outages::SEEDS + offset(), share(2));
     }
 }
 
