@@ -40,7 +40,7 @@ impl Replica {
     }
 
     /// Compares the digest that the leader sent for a zxid with the local one, once the tree has
-    /// reached that zxid. Later transactions carry their own digests.
+    /// reached that zxid. Later transactions carry their own digests. Runs in every role.
     pub(super) fn compare_with_leader(&mut self, tree: &DataTree, now: Now, out: &mut Outputs) {
         let Role::Following(following) = &mut self.role else { return };
         let last = tree.last_zxid();

@@ -19,7 +19,7 @@ impl Replica {
     /// Call when the leader is established.
     pub(super) fn inherit_sessions(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let (relies_on_reports, now) = (self.relies_on_reports(), cx.now.mono);
-        let Role::Leading(leading) = &mut self.role else { return };
+        let leading = self.role.leading();
         self.connections.clocks.confirm_since(now);
         let (epoch, before) = (leading.core.epoch(), Some(leading.epoch_before));
         let own = self.connections.enter_epoch(epoch, before, true, cx);
@@ -41,6 +41,7 @@ impl Replica {
             timeouts.iter().map(|(id, ms)| (*id, grace_ms - GRACE_MS.max((*ms).into())));
         expiry.extensions = extensions.filter(|(_, ms)| *ms > 0).collect();
         own.into_iter().for_each(|clock| self.on_clock(clock, cx, out));
+        // Proposing a session move may have ended the role.
         let Role::Leading(leading) = &self.role else { return };
         for session in leading.expiry.unclaimed.iter().filter(|_| leading.expiry.trusts_claims) {
             let deadline = now + grace_ms.max(timeouts[session].into());
@@ -50,6 +51,7 @@ impl Replica {
 
     /// Takes a reported clock. It can shorten only a session that was not heard in this epoch.
     pub(super) fn on_clock(&mut self, clock: SessionClock, cx: Cx<'_>, out: &mut Outputs) {
+        // An earlier clock of the same report may have ended the role.
         let Role::Leading(leading) = &mut self.role else { return };
         let Some(sequencer) = &mut leading.authority else { return };
         let (session, now) = (clock.session, cx.now.mono);
@@ -143,7 +145,8 @@ impl Replica {
         }
     }
 
-    /// Advances the time up to which sessions expire. Call when the leader has renewed its lease.
+    /// Advances the time up to which a leader expires sessions. Runs on each tick in every role,
+    /// after the lease is renewed.
     pub(super) fn advance_expiry(&mut self, now: i64, out: &mut Outputs) {
         let lease = self.lease().filter(|_| self.relies_on_reports());
         lease.into_iter().for_each(|lease| self.discount_interruption(lease, now));
@@ -166,9 +169,7 @@ impl Replica {
 
     /// Copies the clocks of detached sessions to the followers, so that they outlive this process.
     fn share_clocks(&mut self, now: i64, out: &mut Outputs) {
-        let (Role::Leading(leading), Some(failover)) = (&mut self.role, &self.failover) else {
-            return;
-        };
+        let (leading, Some(failover)) = (self.role.leading(), &self.failover) else { return };
         let (clocks, expiry) = (&mut self.connections.clocks, &mut leading.expiry);
         let config = self.membership.committed();
         if failover.least_support(config, Support::V2) < Support::V2

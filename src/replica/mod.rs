@@ -560,6 +560,7 @@ impl Replica {
         }
         // A leader that steps down in this tick must not expire sessions.
         self.run_role(cx, out);
+        // Each of these does nothing in the roles that it does not concern.
         self.tick_failover(cx, out);
         self.advance_expiry(cx.now.mono, out);
         self.expire_sessions(cx, out);

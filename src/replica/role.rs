@@ -49,6 +49,13 @@ pub(super) struct Looking {
 }
 
 impl Role {
+    /// For code that only a leader reaches.
+    #[track_caller]
+    pub fn leading(&mut self) -> &mut Leading {
+        let Self::Leading(leading) = self else { panic!("this server is not a leader") };
+        leading
+    }
+
     /// For code that only a learner reaches.
     #[track_caller]
     pub fn following(&mut self) -> &mut Following {

@@ -119,7 +119,7 @@ impl Replica {
     }
 
     /// Steps down once the successor has left this leader. A transfer cannot be cancelled, since
-    /// the requests that were dropped meanwhile must not be overtaken.
+    /// the requests that were dropped meanwhile must not be overtaken. Runs in every role.
     pub(super) fn finish_transfer(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Leading(leading) = &self.role else { return };
         let Some(Transfer { link, deadline }) = leading.transfer else { return };

@@ -1,6 +1,6 @@
 //! Files that are no longer part of the history but are kept for the operator:
 //! `version-2/<reason>.<date>.<original name>`. Recovery, purge and scripts that match `log.*` or
-//! `snapshot.*` ignore them. A retained file is never overwritten.
+//! `snapshot.*` ignore them. Such a file is never overwritten.
 
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
@@ -29,7 +29,7 @@ impl Reason {
     }
 }
 
-/// Returns the original name of a retained file, or `None` for any other file.
+/// Returns the original name of an excluded file, or `None` for any other file.
 pub(crate) fn original_name(name: &str) -> Option<&str> {
     let reasons = [Reason::Truncated, Reason::Quarantined];
     let dated = reasons.iter().find_map(|reason| name.strip_prefix(reason.prefix()))?;
