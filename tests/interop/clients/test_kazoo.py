@@ -17,15 +17,15 @@ SUITES = {
 def test_kazoo_suites(kind, tmp_path, long):
     """Side by side: they wait most of the time. The run with an observer needs --long."""
     runs, failed = {}, []
-    for number, words in enumerate(SUITES.values()):
+    for name, words in SUITES.items():
         if "--observers" in words and not long:
             continue
-        with open(tmp_path / str(number), "wb") as output:
+        with open(tmp_path / name, "wb") as output:
             command = [zk.INTEROP / "kazoo_suite", "--server", kind, *words]
-            runs[number] = subprocess.Popen(command, stdout=output, stderr=output)
-    for (number, run), name in zip(runs.items(), SUITES):
+            runs[name] = subprocess.Popen(command, stdout=output, stderr=output)
+    for name, run in runs.items():
         status = run.wait()
-        lines = (tmp_path / str(number)).read_text().splitlines()
+        lines = (tmp_path / name).read_text().splitlines()
         print(f"--- {name}", *lines[-60:], sep="\n")
         if status != 0:
             failed.append(f"{name}: {lines[-1:]}")

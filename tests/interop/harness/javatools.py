@@ -9,7 +9,7 @@ from pathlib import Path
 
 from harness import zk
 
-LOG_LINE = re.compile(r"\d{4}-\d\d-\d\d |\s+at |[a-z]+\.[\w.$]+(Exception|Error)")
+LOG_LINE = re.compile(r"\d{4}-\d\d-\d\d |\s+at | ?[a-z]+\.[\w.$]+(Exception|Error)")
 
 
 def command(main, *words, classpath=None):

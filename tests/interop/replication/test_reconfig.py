@@ -32,9 +32,11 @@ class Cluster:
             strangers = set(self.specs) - set(range(1, size + 1)) - {number}
             server.config.update({f"server.{n}": None for n in strangers})
         self.started = list(range(1, size + 1))
-        # Whoever has the greatest id leads, if it is there when the others come.
+        # The highest id leads, because there is no quorum without it until then.
         election = int(self.specs[size].split(":")[2])
         for number in reversed(self.started):
+            if size - number > size // 2:
+                self.ensemble[size].wait_serving()
             self.ensemble[number].start(wait=False)
             zk.wait_for("the election port", lambda n=number: n != size or connects(election))
         for number in self.started:
@@ -805,7 +807,8 @@ def javas_shell_on_java():
 
 @pytest.mark.parametrize("shell", (shells.java_shell, shells.our_shell), ids=("javas", "ours"))
 def test_by_shell(lab, quorum_kind, shell, javas_shell_on_java):
-    cluster = Cluster(lab, [quorum_kind] * 4, 3)
+    # The transcript has a zxid, which an election would change.
+    cluster = Cluster(lab, [quorum_kind] * 4, 3, SLOW_DETECTION | {"syncLimit": 60})
     by_shell(cluster, shell())
     assert javas_shell_on_java == cluster.end()
 

@@ -2,6 +2,7 @@
 the election port. Java accepts each one; `--long` checks that too."""
 
 import ssl
+import subprocess
 
 import jks
 import pytest
@@ -188,6 +189,8 @@ def test_truststores(lab, kinds, stores):
 @pytest.mark.parametrize("curve", ["X25519", "prime256v1", "secp384r1", "secp521r1"])
 def test_a_client_that_offers_one_group(lab, kind, stores, curve):
     server = lab.server(kind, tls_settings(stores.keystore, stores.root.pem, "")).start()
-    client = context(ssl.PROTOCOL_TLS_CLIENT, stores.client, TLS13)
-    client.set_ecdh_curve(curve)
-    assert four_letter_word(server.config["secureClientPort"], client) == b"imok"
+    # The ssl module of Debian 12's Python cannot select X25519.
+    client = ["openssl", "s_client", "-quiet", "-tls1_3", "-groups", curve, "-cert", stores.client]
+    client += ["-connect", f"127.0.0.1:{server.config['secureClientPort']}"]
+    done = subprocess.run(client, input=b"ruok", capture_output=True, timeout=30, check=False)
+    assert done.stdout == b"imok", done.stderr
