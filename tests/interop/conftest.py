@@ -49,9 +49,12 @@ def seeds(text):
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
     """Tests that share servers of their module stay with one worker; all others go to any."""
+    repetitions = set((zk.INTEROP / "repetitions.txt").read_text().splitlines())
     for item in items:
+        if f"{item.path.name}::{item.name}" in repetitions and not config.getoption("--long"):
+            item.add_marker(pytest.mark.skip("only with --long"))
         fixtures = item._fixtureinfo.name2fixturedefs.values()
         if item.path.stem in HEAVY:
             item.add_marker(pytest.mark.xdist_group("heavy"))
