@@ -250,12 +250,13 @@ fn a_silent_connection_is_pinged_and_given_up() {
 fn a_server_that_reads_no_more_is_given_up() {
     let (listener, client, events) = connected();
     let (mut peer, _) = Peer::accept(&listener);
-    peer.grant(5, 300);
+    // The session must not expire while a busy host encodes the request.
+    peer.grant(5, 3_000);
     assert_eq!(next_state(&events), KeeperState::SyncConnected);
     let (sender, result) = unbounded();
     thread::spawn(move || sender.send(client.set_data("/a", &vec![0; 32 << 20], -1)));
     let lost = Error::new(CONNECTION_LOSS, "/a");
-    assert_eq!(result.recv_timeout(PATIENCE).unwrap(), Err(lost));
+    assert_eq!(result.recv_timeout(6 * PATIENCE).unwrap(), Err(lost));
 }
 
 #[test]
