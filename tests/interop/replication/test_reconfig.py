@@ -32,13 +32,11 @@ class Cluster:
             strangers = set(self.specs) - set(range(1, size + 1)) - {number}
             server.config.update({f"server.{n}": None for n in strangers})
         self.started = list(range(1, size + 1))
-        # The highest id leads, because there is no quorum without it until then.
-        election = int(self.specs[size].split(":")[2])
+        # The smallest majority starts first, so the highest id leads.
         for number in reversed(self.started):
             if size - number > size // 2:
                 self.ensemble[size].wait_serving()
             self.ensemble[number].start(wait=False)
-            zk.wait_for("the election port", lambda n=number: n != size or connects(election))
         for number in self.started:
             self.ensemble[number].wait_serving()
         # The leader's client: whoever else's may be let go before the answer, of Java's servers.
