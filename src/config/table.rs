@@ -589,6 +589,9 @@ settings! {
         "Time, in milliseconds, without a heartbeat after which a leader or a quorum is considered \
          unresponsive. The server adds an allowance for network latency, up to syncLimit ticks in \
          total. 0 disables fast failover";
+    initial_membership: bool = false, Property "initialMembership", FLAG,
+        "With reconfigEnabled, uses the server.N lines only for addresses once the data has a \
+         membership. The container image sets it with ZOO_JOIN";
 }
 "AdminServer, metrics and logging" {
     admin_enable_server: bool = true, Property "admin.enableServer", NOT_FALSE,

@@ -152,10 +152,12 @@ impl Recovery {
     }
 
     fn remember(&mut self, config: &QuorumConfig) {
+        self.state.history.add(config);
         self.state = MemberState {
             voters: config.participants().map(|server| server.id).collect(),
             committed: config.to_string(),
             proposed: std::mem::take(&mut self.state.proposed),
+            history: std::mem::take(&mut self.state.history),
             config_version: config.version,
             config_epoch: self.state.config_epoch,
             ..MemberState::default()
@@ -165,9 +167,18 @@ impl Recovery {
     /// Keeps a copy with the data, since the configuration files may not outlive a container.
     pub fn copy_configs(&mut self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
         let is_pending = last_seen.version > committed.version;
-        self.state.committed = committed.to_string();
+        // Server lines without a version say nothing about what the ensemble has agreed on.
+        if committed.version != 0 {
+            self.state.committed = committed.to_string();
+            self.state.history.add(committed);
+        }
         self.state.proposed = if is_pending { last_seen.to_string() } else { String::new() };
         self.may_have_logged_reconfig(last_seen.version);
+    }
+
+    /// Records the static configuration that this server starts with.
+    pub fn started_with(&mut self, config: &QuorumConfig) {
+        self.state.history.add_start(self.my_id, config);
     }
 
     pub fn may_have_logged_reconfig(&mut self, zxid: i64) {

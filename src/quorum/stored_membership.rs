@@ -1,5 +1,10 @@
-//! Decides under which membership a server starts if its data knows a later one than its
-//! configuration files, which a recreated container or a deployment tool has reset.
+//! Decides under which membership a server starts: that of its configuration files, or a later one
+//! from its data.
+//!
+//! The data overrides the files only if they are an earlier state of its own history, as in a
+//! recreated container. Any other configuration is the operator's decision, as with Java. A stored
+//! membership that has this server at another address never applies: the data may be a copy, and
+//! must not reach the original ensemble.
 //!
 //! A reconfiguration that is not known to be committed counts as pending. That is safe either way,
 //! since an election then needs a quorum of both memberships.
@@ -7,77 +12,167 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::config::{PeerAddress, QuorumConfig};
+use crate::config::{PeerAddress, PeerRole, QuorumConfig, ServerSpec};
 use crate::storage::MemberState;
 use crate::tree::DataTree;
 use crate::wire::{counter_of, epoch_of};
 
+/// What the configuration files say. Reconfiguration is enabled.
+#[derive(Clone, Copy)]
+pub(crate) struct Configured<'a> {
+    pub my_id: i64,
+    pub committed: &'a QuorumConfig,
+    pub proposed: Option<&'a QuorumConfig>,
+    /// `initialMembership`: the server lines give addresses, but do not decide who is a member.
+    pub is_initial: bool,
+}
+
 /// The configurations that the data has and the configuration files lack.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct StoredMembership {
     pub committed: Option<QuorumConfig>,
     pub pending: Option<QuorumConfig>,
 }
 
-/// The data is either a copy from another ensemble, or that of a server whose peers have all been
-/// replaced. Each membership would be unsafe in one of the two cases.
+/// The membership that a server starts with.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct UnrelatedMembership(QuorumConfig);
+pub(crate) enum Choice {
+    /// The files. The data knows no later reconfiguration.
+    Configured,
+    /// The files, although the data has the reconfiguration with this version.
+    Edited(i64),
+    /// The data, since the files are an earlier state.
+    Stored(StoredMembership),
+    /// The stored members, at the addresses of the initial server lines.
+    Relocated(QuorumConfig),
+    /// The initial server lines with this server as an observer, since it is not a member.
+    Removed(QuorumConfig),
+}
 
-impl fmt::Display for UnrelatedMembership {
+/// The initial server lines lack voters of the stored membership, with which the data would have to
+/// be compared.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct MissingVoters(Vec<i64>);
+
+impl fmt::Display for MissingVoters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let keys: Vec<String> = self.0.iter().map(|id| format!("server.{id}")).collect();
         write!(
             f,
-            "Membership conflict: the data was reconfigured to {}, but none of these servers is \
-             configured. Correct dataDir or the server lines. To start a new ensemble from this \
-             data, start all its members once with reconfigEnabled=false",
-            self.0.to_string().replace('\n', " ")
+            "Membership conflict: the data belongs to an ensemble whose voters include {}, which \
+             may have writes that this server lacks. Add them to the server lines (ZOO_SERVERS, \
+             or replicaCount in the Helm chart), and start them on their volumes, or else empty",
+            keys.join(", ")
         )
     }
 }
 
-impl std::error::Error for UnrelatedMembership {}
+impl std::error::Error for MissingVoters {}
+
+pub(crate) fn choose(
+    files: Configured<'_>,
+    state: &MemberState,
+    tree: &DataTree,
+) -> Result<Choice, MissingVoters> {
+    let is_static = files.committed.version == 0;
+    let mut stored = stored_configs(state, tree, is_static);
+    stored.retain(|version, _| *version > files.committed.version);
+    let Some((version, (last, is_committed))) = stored.pop_last() else {
+        return Ok(Choice::Configured);
+    };
+    let previous = stored.pop_last().map(|(_, (config, _))| config);
+    // Java logs nothing when it starts with other server lines.
+    let may_be_superseded = is_static && epoch_of(version) < state.foreign_epoch;
+    let has_data = tree.last_zxid() > 0 || !state.voters.is_empty();
+
+    if files.is_initial && is_static && has_data && !may_be_superseded {
+        return with_initial_lines(
+            files,
+            StoredMembership::of(files, last, is_committed, previous),
+        );
+    }
+    // A version with counter 0 is a static configuration, which the operator may edit.
+    let is_reconfiguration = counter_of(version) != 0;
+    let is_joining = files.committed.role_of(files.my_id) == PeerRole::Observer
+        && !last.servers.contains_key(&files.my_id);
+    if !is_reconfiguration || is_joining {
+        return Ok(Choice::Configured);
+    }
+    let is_earlier_state = if state.history.contains(files.committed) {
+        !has_other_host(files, &last)
+    } else {
+        // The record may have begun after the server's first start.
+        let is_unknown = !state.history.is_complete_for(files.my_id);
+        is_unknown && !may_be_superseded && may_precede(files.committed, &last)
+    };
+    if !is_earlier_state {
+        return Ok(Choice::Edited(version));
+    }
+    if may_be_superseded && !has_same_quorums(&last, files.committed) {
+        return Ok(Choice::Stored(StoredMembership { committed: None, pending: Some(last) }));
+    }
+    let stored = StoredMembership::of(files, last, is_committed, previous);
+    Ok(if stored.configs().next().is_some() { Choice::Stored(stored) } else { Choice::Configured })
+}
 
 impl StoredMembership {
-    /// `configured` and `proposed` are from the configuration files; reconfiguration is enabled.
-    pub fn find(
-        my_id: i64,
-        (configured, proposed): (&QuorumConfig, Option<&QuorumConfig>),
-        state: &MemberState,
-        tree: &DataTree,
-    ) -> Result<Self, UnrelatedMembership> {
-        let mut stored = stored_configs(state, tree, configured.version == 0);
-        stored.retain(|version, _| *version > configured.version);
-        // A version with counter 0 is a static configuration, which the operator may edit.
-        let Some((version, (last, is_committed))) =
-            stored.pop_last().filter(|(v, _)| counter_of(*v) != 0)
-        else {
-            return Ok(Self::default());
-        };
-        let is_joiner = configured.observers().any(|server| server.id == my_id);
-        if is_joiner && !last.servers.contains_key(&my_id) {
-            return Ok(Self::default());
-        }
-        let mut earlier: Vec<_> = stored.into_values().map(|(config, _)| config).collect();
-        if !earlier.iter().chain([&last]).any(|config| shares_address(config, configured)) {
-            let has_moved = has_same_quorums(&last, configured);
-            return if has_moved { Ok(Self::default()) } else { Err(UnrelatedMembership(last)) };
-        }
-        // Under Java, the operator may since have edited the server lines, which logs nothing.
-        if configured.version == 0
-            && epoch_of(version) < state.foreign_epoch
-            && !has_same_quorums(&last, configured)
-        {
-            return Ok(Self { committed: None, pending: Some(last) });
-        }
-        let proposed = proposed.map_or(0, |config| config.version);
-        if is_committed && version != proposed {
-            return Ok(Self { committed: Some(last), pending: None });
+    fn of(
+        files: Configured<'_>,
+        last: QuorumConfig,
+        is_committed: bool,
+        previous: Option<QuorumConfig>,
+    ) -> Self {
+        let proposed = files.proposed.map_or(0, |config| config.version);
+        if is_committed && last.version != proposed {
+            return Self { committed: Some(last), pending: None };
         }
         // A leader proposes a configuration only after it has committed the previous one.
-        let committed = earlier.pop();
-        Ok(Self { committed, pending: Some(last).filter(|_| version > proposed) })
+        Self { committed: previous, pending: Some(last).filter(|it| it.version > proposed) }
     }
+
+    /// The committed configuration comes first.
+    pub fn configs(&self) -> impl Iterator<Item = &QuorumConfig> {
+        self.committed.iter().chain(&self.pending)
+    }
+}
+
+/// The data decides who is a member, and the server lines decide whether it has moved.
+fn with_initial_lines(
+    files: Configured<'_>,
+    stored: StoredMembership,
+) -> Result<Choice, MissingVoters> {
+    let (my_id, lines) = (files.my_id, files.committed);
+    let (Some(own), Some(current)) = (lines.servers.get(&my_id), stored.configs().next()) else {
+        return Ok(Choice::Configured);
+    };
+    let entries: Vec<_> = stored.configs().filter_map(|it| it.servers.get(&my_id)).collect();
+    if !entries.is_empty() && entries.iter().all(|entry| entry.addresses == own.addresses) {
+        return Ok(Choice::Stored(stored));
+    }
+    if current.servers.contains_key(&my_id) {
+        return relocate(current, lines).map(Choice::Relocated);
+    }
+    let mut config = lines.clone();
+    config.servers.insert(my_id, ServerSpec { role: PeerRole::Observer, ..own.clone() });
+    if config.participants().next().is_none() {
+        return Err(MissingVoters(current.participants().map(|voter| voter.id).collect()));
+    }
+    Ok(Choice::Removed(config))
+}
+
+/// The same voters elect the same history as the original ensemble would.
+fn relocate(stored: &QuorumConfig, lines: &QuorumConfig) -> Result<QuorumConfig, MissingVoters> {
+    let voters = stored.participants().map(|voter| voter.id);
+    let missing: Vec<i64> = voters.filter(|id| !lines.servers.contains_key(id)).collect();
+    if !missing.is_empty() {
+        return Err(MissingVoters(missing));
+    }
+    let relocated = |server: &ServerSpec| {
+        let line = lines.servers.get(&server.id)?;
+        Some((server.id, ServerSpec { role: server.role, ..line.clone() }))
+    };
+    let servers = stored.servers.values().filter_map(relocated).collect();
+    Ok(QuorumConfig { version: 0, servers, hierarchy: stored.hierarchy.clone() })
 }
 
 /// The configurations in the member state and the later ones in the history, by version, and
@@ -107,11 +202,25 @@ fn stored_configs(
     logged.chain(copies.into_iter().flatten()).map(|it| (it.0.version, it)).collect()
 }
 
-fn shares_address(a: &QuorumConfig, b: &QuorumConfig) -> bool {
-    fn addresses(config: &QuorumConfig) -> impl Iterator<Item = &PeerAddress> {
-        config.servers.values().flat_map(|server| &server.addresses)
-    }
-    addresses(a).any(|one| !one.election().is_wildcard() && addresses(b).any(|other| one == other))
+/// A reconfiguration may have changed the ports of a server that stays on its host.
+fn has_other_host(files: Configured<'_>, stored: &QuorumConfig) -> bool {
+    let [own, entry] = [files.committed, stored].map(|it| it.servers.get(&files.my_id));
+    let (Some(own), Some(entry)) = (own, entry) else { return false };
+    let is_own = |address: &PeerAddress| own.addresses.iter().any(|it| it.host == address.host);
+    !has_wildcard(own) && !entry.addresses.iter().any(is_own)
+}
+
+/// Whether only additions and removals separate the two: they have servers in common, and all of
+/// those have the same addresses.
+fn may_precede(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
+    let named = lines.servers.values().filter(|line| !has_wildcard(line));
+    let common: Vec<_> =
+        named.filter_map(|line| Some((line, stored.servers.get(&line.id)?))).collect();
+    !common.is_empty() && common.iter().all(|(line, entry)| line.addresses == entry.addresses)
+}
+
+fn has_wildcard(server: &ServerSpec) -> bool {
+    server.addresses.iter().any(|address| address.election().is_wildcard())
 }
 
 fn has_same_quorums(a: &QuorumConfig, b: &QuorumConfig) -> bool {
@@ -119,93 +228,4 @@ fn has_same_quorums(a: &QuorumConfig, b: &QuorumConfig) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tree::{CONFIG_NODE, TreeOptions};
-    use crate::wire::txn::SetDataTxn;
-    use crate::wire::{Txn, TxnHeader};
-
-    const FOUR: i64 = 0x1_0000_0004;
-    const FIVE: i64 = 0x1_0000_0005;
-
-    fn config(host: &str, voters: i64, version: i64) -> QuorumConfig {
-        let lines: String = (1..=voters).map(|n| format!("server.{n}={host}{n}:1:2\n")).collect();
-        QuorumConfig::parse(&format!("{lines}version={version:x}"), false).unwrap()
-    }
-
-    /// A history that has grown to four voters and then to five.
-    fn grown() -> DataTree {
-        let mut tree = DataTree::new(TreeOptions::default());
-        for (voters, zxid) in [(4, FOUR), (5, FIVE)] {
-            let data = Some(config("h", voters, zxid).to_string().as_bytes().into());
-            let txn = Txn::Reconfig(SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 });
-            let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: txn.op() };
-            tree.apply(&header, &txn, &mut |_| {});
-        }
-        tree
-    }
-
-    fn served(config: &QuorumConfig, config_epoch: i64) -> MemberState {
-        let (config_version, committed) = (config.version, config.to_string());
-        MemberState { committed, config_version, config_epoch, ..MemberState::default() }
-    }
-
-    /// The versions of the committed and the pending configuration; 0 for none.
-    fn find(configured: &QuorumConfig, state: &MemberState, tree: &DataTree) -> [i64; 2] {
-        let found = StoredMembership::find(1, (configured, None), state, tree).unwrap();
-        [found.committed, found.pending].map(|config| config.map_or(0, |it| it.version))
-    }
-
-    #[test]
-    fn the_last_reconfiguration_is_pending_unless_it_is_known_to_be_committed() {
-        let (stale, mut tree, of_java) = (config("h", 3, 0), grown(), MemberState::default());
-        assert_eq!(find(&stale, &served(&config("h", 5, FIVE), 1), &tree), [FIVE, 0]);
-        assert_eq!(find(&stale, &served(&config("h", 4, FOUR), 1), &tree), [FOUR, FIVE]);
-        assert_eq!(find(&stale, &of_java, &tree), [FOUR, FIVE]);
-        tree.set_last_zxid(0x2_0000_0001);
-        assert_eq!(find(&stale, &of_java, &tree), [FIVE, 0]);
-        assert_eq!(find(&config("h", 4, FOUR), &of_java, &tree), [FIVE, 0]);
-    }
-
-    #[test]
-    fn server_lines_that_java_may_have_used_need_a_quorum_too() {
-        let state = MemberState { foreign_epoch: 2, ..served(&config("h", 5, FIVE), 1) };
-        assert_eq!(find(&config("h", 7, 0), &state, &grown()), [0, FIVE]);
-        assert_eq!(find(&config("h", 5, 0), &state, &grown()), [FIVE, 0]);
-    }
-
-    #[test]
-    fn either_a_snapshot_or_the_member_state_suffices() {
-        let (stale, five) = (config("h", 3, 0), config("h", 5, FIVE));
-        let mut tree = DataTree::new(TreeOptions::default());
-        assert_eq!(find(&stale, &served(&five, 1), &tree), [FIVE, 0]);
-        let four = served(&config("h", 4, FOUR), 1);
-        assert_eq!(
-            find(&stale, &MemberState { proposed: five.to_string(), ..four }, &tree),
-            [FOUR, FIVE]
-        );
-        tree.init_config(&five.to_string(), FIVE, 0, &mut |_| {});
-        assert_eq!(find(&stale, &MemberState::default(), &tree), [FIVE, 0]);
-    }
-
-    #[test]
-    fn deliberate_changes_prevail() {
-        let (three, five) = (config("h", 3, 0), served(&config("h", 5, FIVE), 1));
-        for (change, configured, state) in [
-            ("an edited dynamic file", &config("h", 3, FIVE), five.clone()),
-            ("new addresses", &config("other", 5, 0), five),
-            ("reconfiguration was disabled", &three, served(&three, 2)),
-            ("a later static configuration", &three, served(&config("h", 2, 2 << 32), 2)),
-            ("a restore", &three, MemberState { epoch_floor: 65_537, ..MemberState::default() }),
-        ] {
-            assert_eq!(find(configured, &state, &grown()), [0, 0], "{change}");
-        }
-    }
-
-    #[test]
-    fn an_unrelated_membership_is_an_error() {
-        let (other, state) = (config("other", 3, 0), MemberState::default());
-        let found = StoredMembership::find(1, (&other, None), &state, &grown());
-        assert_eq!(found, Err(UnrelatedMembership(config("h", 5, FIVE))));
-    }
-}
+mod tests;

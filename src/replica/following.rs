@@ -264,6 +264,7 @@ impl Replica {
     /// acknowledges: a server without a dynamic configuration file ignores a saved proposal.
     fn join_epoch(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
         if self.activate_synced(epoch, cx, out) {
+            self.keep_adopted(out);
             EpochTracker::write_current(epoch, &mut self.log, out);
         }
     }

@@ -183,6 +183,7 @@ impl Replica {
                 EpochTracker::write_accepted(epoch, &mut self.log, out);
             }
             LeaderOutput::SetCurrentEpoch(epoch) => {
+                self.keep_adopted(out);
                 EpochTracker::write_current(epoch, &mut self.log, out);
                 self.report_role("", "synchronization", out);
             }

@@ -20,6 +20,8 @@ pub(super) struct Membership {
     pub oracle: Option<bool>,
     /// Where clients connect to this server.
     pub client_address: Option<Address>,
+    /// `initialMembership`.
+    pub has_initial_lines: bool,
 }
 
 impl Membership {
@@ -35,6 +37,7 @@ impl Membership {
             appointed: None,
             oracle: None,
             client_address: settings.client_address.clone(),
+            has_initial_lines: false,
         }
     }
 

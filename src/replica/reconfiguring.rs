@@ -7,7 +7,7 @@ use super::{Command, Cx, LogMark, LogOrder, Membership, Outputs, Replica, Role};
 use crate::config::{Address, PeerAddress, PeerRole, QuorumConfig};
 use crate::pipeline::commit::Work;
 use crate::quorum::election;
-use crate::quorum::stored_membership::StoredMembership;
+use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembership};
 use crate::storage::{LogCommand, MemberOrder};
 use crate::wire::election::ServerState;
 use crate::wire::{epoch_of, epoch_start};
@@ -29,6 +29,12 @@ impl Replica {
         }
     }
 
+    /// Applies `initialMembership`. Call before [`Replica::start`].
+    pub(crate) fn with_initial_membership(mut self, is_initial: bool) -> Self {
+        self.membership.has_initial_lines = is_initial;
+        self
+    }
+
     /// Before the first vote, catches up with reconfigurations that the configuration files lack.
     pub(super) fn adopt_stored_membership(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         if cx.db.tree.config().is_some() {
@@ -37,16 +43,32 @@ impl Replica {
         if !self.reconfig_enabled() {
             return;
         }
-        let files = (&*self.membership.committed, Some(&*self.membership.last_seen));
-        let (my_id, state) = (self.settings.my_id, self.recovery.state());
-        // The startup checks have rejected an unrelated membership.
-        let StoredMembership { committed, pending } =
-            StoredMembership::find(my_id, files, state, &cx.db.tree).unwrap_or_default();
-        if let Some(config) = committed {
-            self.activate(Arc::new(config), None, cx, out);
-        }
-        if let Some(config) = pending {
-            self.see_config(Arc::new(config), cx, out);
+        let configured = Arc::clone(&self.membership.committed);
+        let files = Configured {
+            my_id: self.settings.my_id,
+            committed: &configured,
+            proposed: Some(&self.membership.last_seen),
+            is_initial: self.membership.has_initial_lines,
+        };
+        let choice = stored_membership::choose(files, self.recovery.state(), &cx.db.tree);
+        match choice.expect("the startup checks have made the same choice") {
+            Choice::Configured if configured.version == 0 => {
+                self.recovery.started_with(&configured);
+            }
+            Choice::Configured | Choice::Edited(_) => {}
+            Choice::Stored(StoredMembership { committed, pending }) => {
+                if let Some(config) = committed {
+                    self.activate(Arc::new(config), None, cx, out);
+                }
+                if let Some(config) = pending {
+                    self.see_config(Arc::new(config), cx, out);
+                }
+            }
+            Choice::Relocated(config) | Choice::Removed(config) => {
+                self.membership.committed = Arc::new(config);
+                self.membership.last_seen = Arc::clone(&self.membership.committed);
+                self.tell_members(cx, out);
+            }
         }
     }
 
@@ -215,7 +237,9 @@ impl Replica {
         let client = own_client_address(&config, my_id).cloned();
         let goes_on =
             matches!(self.role, Role::Following(_)) && !self.leader_changes(&old, appointed);
-        if goes_on || config.servers.contains_key(&my_id) {
+        // Without a quorum, the files stay as the operator wrote them. The member state has a copy.
+        let has_quorum = !self.role.is_vacant();
+        if goes_on || has_quorum && config.servers.contains_key(&my_id) {
             self.keep_committed(out);
         }
         self.show_config(cx);
@@ -244,6 +268,14 @@ impl Replica {
         }
         if config.version == self.membership.last_seen.version {
             self.keep(MemberOrder::Withdraw, out);
+        }
+    }
+
+    /// Saves the configuration that this member has adopted while it had no quorum.
+    pub(super) fn keep_adopted(&mut self, out: &mut Outputs) {
+        let is_member = self.membership.committed.servers.contains_key(&self.settings.my_id);
+        if is_member && !self.membership.is_kept() {
+            self.keep_committed(out);
         }
     }
 

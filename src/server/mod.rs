@@ -265,6 +265,7 @@ impl Server {
         let node = Replica::new(settings, metrics.shard(), policy, boot).with_member_state(state);
         let node =
             node.with_failover_timeout(config.failover_timeout_ms()).with_memory_limit(limit);
+        let node = node.with_initial_membership(config.initial_membership());
         let keepalive = Keepalive::start(&node, &links)?;
         let peers = config.distributed.then(|| {
             start_peers(&config, peer_security, &storage, links, &events, &arrivals, &view)

@@ -12,7 +12,7 @@ use super::boot;
 use crate::auth::{AuthSchemes, EnforceAuth};
 use crate::config::{Address, Config, ConfigError, QuorumConfig};
 use crate::peer::security::PeerSecurity;
-use crate::quorum::stored_membership::{StoredMembership, UnrelatedMembership};
+use crate::quorum::stored_membership::{self, Choice, Configured, MissingVoters};
 use crate::storage::{Layout, MemberState};
 use crate::transport::dns;
 use crate::tree::{CONFIG_NODE, DataTree};
@@ -99,21 +99,39 @@ pub(crate) fn check_membership(
     config: &Config,
     tree: &DataTree,
     state: &MemberState,
-) -> Result<(), UnrelatedMembership> {
-    if let Some(id) = config.server_id.filter(|_| config.distributed && config.reconfig_enabled) {
-        let files = (&config.quorum, config.last_seen_quorum.as_ref());
-        let stored = StoredMembership::find(id, files, state, tree)?;
-        if let Some(later) = stored.pending.or(stored.committed) {
-            log::warn!(
-                "Outdated membership in {}: using version {:x} from the data directory. To \
-                 override it, start all members once with reconfigEnabled=false",
-                config.config_path,
-                later.version
-            );
-            return Ok(());
+) -> Result<(), MissingVoters> {
+    let Some(my_id) = config.server_id.filter(|_| config.distributed && config.reconfig_enabled)
+    else {
+        warn_of_foreign_data(config, tree);
+        return Ok(());
+    };
+    let files = Configured {
+        my_id,
+        committed: &config.quorum,
+        proposed: config.last_seen_quorum.as_ref(),
+        is_initial: config.initial_membership(),
+    };
+    let path = &config.config_path;
+    match stored_membership::choose(files, state, tree)? {
+        Choice::Configured => warn_of_foreign_data(config, tree),
+        Choice::Edited(version) => log::warn!(
+            "Membership edited: using the server lines of {path} instead of version {version:x} \
+             from the data directory. If that is not intended, restore the previous lines"
+        ),
+        Choice::Stored(_) if files.is_initial => {}
+        Choice::Stored(stored) => log::warn!(
+            "Outdated membership in {path}: using version {:x} from the data directory. To \
+             override it, start all members once with reconfigEnabled=false",
+            stored.configs().last().map_or(0, |it| it.version)
+        ),
+        Choice::Relocated(_) => log::warn!(
+            "Membership relocated: the data has this server at another address, as in a copy. \
+             Forming a separate ensemble with the same voters, at the addresses in {path}"
+        ),
+        Choice::Removed(_) => {
+            log::info!("Server {my_id} is not in its stored membership: starting without a vote");
         }
     }
-    warn_of_foreign_data(config, tree);
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use std::path::Path;
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
+use super::membership_history::MembershipHistory;
 use super::watermark::Watermark;
 use super::{epoch, epoch_floor};
 use crate::wire::data_report::Condition;
@@ -54,6 +55,7 @@ pub struct MemberState {
     /// Copies of the dynamic configuration and of a pending one; empty if there is none.
     pub(crate) committed: String,
     pub(crate) proposed: String,
+    pub(crate) history: MembershipHistory,
     /// The next epoch must be greater than this; 0 unless history was rolled back on purpose.
     pub(crate) epoch_floor: i64,
     /// The last zxid that a damaged member is known to have logged. Only for display.
@@ -141,13 +143,14 @@ impl MemberState {
         let body = format!(
             "condition={}\nvoters={}\nconfigVersion={config_version}\nepochFloor={epoch_floor}\n\
              damagedAt={damaged_at}\nalert={alert}\nscope={scope}\nconfigEpoch={}\n\
-             foreignEpoch={}\ncommitted={}\nproposed={}\n",
+             foreignEpoch={}\ncommitted={}\nproposed={}\nhistory={}\n",
             condition.name(),
             voters.join(","),
             self.config_epoch,
             self.foreign_epoch,
             self.committed.replace('\n', "\t"),
-            self.proposed.replace('\n', "\t")
+            self.proposed.replace('\n', "\t"),
+            self.history
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
         let path = layout.snap_dir().join(FILE_NAME);
@@ -175,6 +178,9 @@ impl MemberState {
             proposed: field("proposed").unwrap_or_default().replace('\t', "\n"),
             ..Self::default()
         };
+        if let Some(history) = field("history") {
+            state.history = MembershipHistory::parse(history)?;
+        }
         let Some(scope) = field("scope") else { return Some(upgrade(state)) };
         if let Some((epoch, zxid)) = scope.split_once(',') {
             state.scope = Some(Scope { epoch: epoch.parse().ok()?, zxid: zxid.parse().ok()? });

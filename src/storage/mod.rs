@@ -39,6 +39,7 @@ pub(crate) mod manifest;
 pub mod mem_disk;
 pub mod member_files;
 mod member_state;
+mod membership_history;
 pub(crate) mod point_in_time;
 pub mod purge;
 pub mod quarantine;

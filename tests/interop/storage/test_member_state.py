@@ -242,11 +242,81 @@ def test_a_new_ensemble_starts_from_the_data_of_a_reconfigured_one(lab, copied):
         histories.restore(histories.backup_with(source[3], paths), *ensemble)
     else:
         histories.restore(histories.backup(source[3]), *ensemble)
-        assert ensemble[1].start(wait=False).process.wait(30) == 2
-        assert "once with reconfigEnabled=false" in ensemble[1].tail()
-    for enabled in ("true" if copied == "history" else "false", "true", "true"):
-        for server in ensemble:
-            server.config["reconfigEnabled"] = enabled
+    for _ in range(2):
         assert_all_serve(ensemble.start(), paths)
         assert membership(ensemble[1]).count("server.") == 3
         ensemble.stop()
+
+
+def edit(server, lines):
+    """Replaces the server lines of a stopped server, and returns the text of its file."""
+    others = {key: value for key, value in server.config.items() if not key.startswith("server.")}
+    server.config = others | {f"server.{n}": line for n, line in lines.items()}
+    server.config["standaloneEnabled"] = "false"
+    return server.config_file().read_text()
+
+
+def line_of(ensemble, number):
+    return ensemble[number].config[f"server.{number}"]
+
+
+@pytest.mark.parametrize("number", (5, 1), ids=("shrunk", "renumbered"))
+def test_edited_server_lines_prevail(lab, number):
+    ensemble, paths = grown_to_five(lab)
+    survivor = ensemble[5]
+    edit(survivor, {number: line_of(ensemble, 5)})
+    (survivor.data / "myid").write_text(str(number))
+    assert "Membership edited" in check(survivor)
+    for _ in range(2):
+        assert_all_serve([survivor.start()], paths)
+        assert membership(survivor).count("server.") == 1
+        survivor.stop()
+
+
+def test_an_edit_to_an_earlier_state_stays_until_the_logged_remedy_applies_it(lab):
+    ensemble, paths = grown_to_five(lab)
+    pair = ensemble.servers[1:3]
+    lines = {n: line_of(ensemble, n) for n in (1, 2, 3)}
+    edited = [edit(server, lines) for server in pair]
+    launch(*pair)
+    wait_logged(pair[0], "start all members once with reconfigEnabled=false")
+    corruption.assert_idle_for(pair, 1)
+    for server, text in zip(pair, edited, strict=True):
+        server.stop()
+        file, server.keeps_config = server.directory / "zoo.cfg", True
+        assert file.read_text() == text
+        file.write_text(text.replace("reconfigEnabled=true", "reconfigEnabled=false"))
+    launch(*pair)
+    assert_all_serve(pair, paths)
+
+
+@pytest.mark.parametrize("change", ("moved", "shrunk"))
+def test_a_membership_that_java_has_superseded_is_not_revived(lab, change):
+    ensemble, paths = grown_to_five(lab)
+    servers = ensemble.servers[3:]
+    lines = {n: line_of(ensemble, n) for n in (4, 5)}
+    if change == "moved":
+        lines[4] = f"127.0.0.1:{zk.free_port()}:{zk.free_port()};{servers[0].address}"
+    for server in servers:
+        without_member_state(server)
+        edit(server, lines)
+    start(*become(zk.JAVA, servers))
+    paths += write(servers, "under-java")
+    start(*become(zk.OURS, servers))
+    assert_all_serve(servers, paths)
+    assert membership(servers[0]).count("server.") == 2
+
+
+def test_a_reset_configuration_is_recognized_after_a_rollback_to_java(lab):
+    ensemble, paths = grown_to_five(lab)
+    for server in ensemble:
+        server.keeps_config = True
+    pair, third = become(zk.JAVA, ensemble.servers[:2]), ensemble[5]
+    start(*pair, third)
+    paths += write([*pair, third], "under-java")
+    for server in become(zk.OURS, [*pair, third])[:2]:
+        corruption.remove(server.directory.glob("zoo.cfg*"))
+    launch(*pair)
+    corruption.assert_idle_for(pair, 1)
+    launch(third)
+    assert_all_serve([*pair, third], paths)

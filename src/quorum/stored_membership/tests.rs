@@ -1,0 +1,200 @@
+use super::*;
+use crate::tree::{CONFIG_NODE, TreeOptions};
+use crate::wire::txn::SetDataTxn;
+use crate::wire::{Txn, TxnHeader};
+
+const FIRST: i64 = 0x1_0000_0000;
+const FOUR: i64 = 0x1_0000_0004;
+const FIVE: i64 = 0x1_0000_0005;
+
+fn parse(text: &str) -> QuorumConfig {
+    QuorumConfig::parse(&text.replace(' ', "\n"), false).unwrap()
+}
+
+fn config(host: &str, voters: i64, version: i64) -> QuorumConfig {
+    let lines: String = (1..=voters).map(|n| format!("server.{n}={host}{n}:1:2 ")).collect();
+    parse(&format!("{lines}version={version:x}"))
+}
+
+/// A history that has grown to four voters and then to five.
+fn grown() -> DataTree {
+    let mut tree = DataTree::new(TreeOptions::default());
+    for (voters, zxid) in [(4, FOUR), (5, FIVE)] {
+        let data = Some(config("h", voters, zxid).to_string().as_bytes().into());
+        let txn = Txn::Reconfig(SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 });
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: txn.op() };
+        tree.apply(&header, &txn, &mut |_| {});
+    }
+    tree
+}
+
+fn empty() -> DataTree {
+    DataTree::new(TreeOptions::default())
+}
+
+/// The state that release 8ee3517 leaves: it has no history.
+fn served(config: &QuorumConfig, config_epoch: i64) -> MemberState {
+    MemberState {
+        voters: config.participants().map(|voter| voter.id).collect(),
+        committed: config.to_string(),
+        config_version: config.version,
+        config_epoch,
+        ..MemberState::default()
+    }
+}
+
+/// Server 1 began as one of three, and has served under four and five.
+fn recorded() -> MemberState {
+    let mut state = served(&config("h", 5, FIVE), 1);
+    state.history.add_start(1, &config("h", 3, 0));
+    state.history.add(&config("h", 4, FOUR));
+    state.history.add(&config("h", 5, FIVE));
+    state
+}
+
+fn files(committed: &QuorumConfig) -> Configured<'_> {
+    Configured { my_id: 1, committed, proposed: None, is_initial: false }
+}
+
+fn initial(my_id: i64, lines: &QuorumConfig) -> Configured<'_> {
+    Configured { my_id, is_initial: true, ..files(lines) }
+}
+
+/// The versions of the committed and the pending configuration from the data; 0 for none.
+fn find(configured: &QuorumConfig, state: &MemberState, tree: &DataTree) -> [i64; 2] {
+    match choose(files(configured), state, tree).unwrap() {
+        Choice::Stored(found) => {
+            [found.committed, found.pending].map(|config| config.map_or(0, |it| it.version))
+        }
+        Choice::Configured | Choice::Edited(_) => [0, 0],
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn the_last_reconfiguration_is_pending_unless_it_is_known_to_be_committed() {
+    let (stale, mut tree, of_java) = (config("h", 3, 0), grown(), MemberState::default());
+    assert_eq!(find(&stale, &served(&config("h", 5, FIVE), 1), &tree), [FIVE, 0]);
+    assert_eq!(find(&stale, &served(&config("h", 4, FOUR), 1), &tree), [FOUR, FIVE]);
+    assert_eq!(find(&stale, &of_java, &tree), [FOUR, FIVE]);
+    tree.set_last_zxid(0x2_0000_0001);
+    assert_eq!(find(&stale, &of_java, &tree), [FIVE, 0]);
+    assert_eq!(find(&config("h", 4, FOUR), &of_java, &tree), [FIVE, 0]);
+}
+
+#[test]
+fn either_a_snapshot_or_the_member_state_suffices() {
+    let (stale, five, mut tree) = (config("h", 3, 0), config("h", 5, FIVE), empty());
+    assert_eq!(find(&stale, &served(&five, 1), &tree), [FIVE, 0]);
+    let state = MemberState { proposed: five.to_string(), ..served(&config("h", 4, FOUR), 1) };
+    assert_eq!(find(&stale, &state, &tree), [FOUR, FIVE]);
+    tree.init_config(&five.to_string(), FIVE, 0, &mut |_| {});
+    assert_eq!(find(&stale, &MemberState::default(), &tree), [FIVE, 0]);
+}
+
+#[test]
+fn only_an_earlier_state_of_the_history_is_overridden() {
+    let with_client_ports = "server.1=h1:1:2;3 server.2=h2:1:2;3 server.3=h3:1:2;3";
+    for earlier in [config("h", 3, 0), config("h", 4, 0), parse(with_client_ports)] {
+        assert_eq!(find(&earlier, &recorded(), &grown()), [FIVE, 0], "{earlier}");
+    }
+    for edited in [
+        config("h", 1, 0),
+        config("h", 7, 0),
+        config("copy", 3, 0),
+        parse("server.1=h1:1:2 server.2=h2:1:2 server.3=moved:1:2"),
+        parse("server.1=h1:1:2 server.2=h2:1:2 server.3=h3:1:2:observer"),
+        parse("server.1=h1:1:2 server.2=h3:1:2 server.3=h2:1:2"),
+    ] {
+        let choice = choose(files(&edited), &recorded(), &grown());
+        assert_eq!(choice, Ok(Choice::Edited(FIVE)), "{edited}");
+    }
+}
+
+#[test]
+fn a_membership_with_this_server_on_another_host_never_applies() {
+    let moved_to = |line: &str| {
+        let committed = format!("server.1={line}\nserver.2=h2:1:2\nversion=100000009");
+        find(&config("h", 3, 0), &MemberState { committed, ..recorded() }, &grown())
+    };
+    assert_eq!(moved_to("elsewhere:1:2"), [0, 0]);
+    assert_eq!(moved_to("h1:7:8"), [0x1_0000_0009, 0]);
+}
+
+#[test]
+fn without_a_complete_record_only_lines_that_contradict_the_data_prevail() {
+    let mut of_another_server = served(&config("h", 5, FIVE), 1);
+    of_another_server.history.add_start(4, &config("h", 4, 0));
+    for state in [served(&config("h", 5, FIVE), 1), of_another_server] {
+        assert_eq!(find(&config("h", 3, 0), &state, &grown()), [FIVE, 0]);
+        for text in [
+            "server.1=copy1:1:2 server.2=copy2:1:2",
+            "server.1=h1:1:2 server.2=moved:1:2",
+            "server.1=h1:3:4 server.2=h2:1:2",
+            "server.1=0.0.0.0:1:2 server.6=copy6:1:2",
+        ] {
+            assert_eq!(find(&parse(text), &state, &grown()), [0, 0], "{text}");
+        }
+    }
+}
+
+#[test]
+fn server_lines_that_java_may_have_used_prevail_or_need_a_quorum_too() {
+    let of_java = MemberState { foreign_epoch: 2, ..MemberState::default() };
+    assert_eq!(find(&config("h", 3, 0), &of_java, &grown()), [0, 0]);
+    let state = MemberState { foreign_epoch: 2, ..recorded() };
+    assert_eq!(find(&config("h", 7, 0), &state, &grown()), [0, 0]);
+    assert_eq!(find(&config("h", 3, 0), &state, &grown()), [0, FIVE]);
+    assert_eq!(find(&config("h", 5, 0), &state, &grown()), [FIVE, 0]);
+}
+
+#[test]
+fn deliberate_changes_prevail() {
+    let (three, five) = (config("h", 3, 0), served(&config("h", 5, FIVE), 1));
+    for (change, configured, state) in [
+        ("an edited dynamic file", &config("h", 3, FIVE), five),
+        ("reconfiguration was disabled", &three, served(&three, 2)),
+        ("a later static configuration", &three, served(&config("h", 2, 2 << 32), 2)),
+        ("a restore", &three, MemberState { epoch_floor: 65_537, ..MemberState::default() }),
+    ] {
+        assert_eq!(choose(files(configured), &state, &grown()), Ok(Choice::Configured), "{change}");
+    }
+}
+
+#[test]
+fn initial_lines_yield_to_any_membership_at_the_same_address() {
+    for (stored, tree) in [(config("h", 3, FIRST), empty()), (config("h", 5, FIVE), grown())] {
+        let mut state = served(&stored, 1);
+        state.history.add_start(1, &config("h", 3, 0));
+        let expected = StoredMembership { committed: Some(stored), pending: None };
+        let choice = choose(initial(1, &config("h", 7, 0)), &state, &tree);
+        assert_eq!(choice, Ok(Choice::Stored(expected)));
+    }
+}
+
+#[test]
+fn initial_lines_apply_to_a_server_without_data() {
+    let committed = config("h", 3, FIRST).to_string();
+    let state = MemberState { committed, ..MemberState::default() };
+    assert_eq!(choose(initial(1, &config("h", 3, 0)), &state, &empty()), Ok(Choice::Configured));
+}
+
+#[test]
+fn a_copy_has_the_voters_of_the_original_at_its_own_addresses() {
+    let copy = |size| choose(initial(1, &config("copy", size, 0)), &recorded(), &grown());
+    assert_eq!(copy(5), Ok(Choice::Relocated(config("copy", 5, 0))));
+    assert_eq!(copy(7), Ok(Choice::Relocated(config("copy", 5, 0))));
+    assert_eq!(copy(3), Err(MissingVoters(vec![4, 5])));
+}
+
+#[test]
+fn a_removed_server_has_no_vote_under_initial_lines() {
+    for host in ["h", "copy"] {
+        let choice = choose(initial(6, &config(host, 6, 0)), &recorded(), &grown());
+        let mut expected = config(host, 6, 0);
+        expected.servers.get_mut(&6).unwrap().role = PeerRole::Observer;
+        assert_eq!(choice, Ok(Choice::Removed(expected)));
+    }
+    let alone = parse("server.6=h6:1:2");
+    assert!(choose(initial(6, &alone), &recorded(), &grown()).is_err());
+}
