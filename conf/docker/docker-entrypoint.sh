@@ -15,6 +15,8 @@
 #   ZOO_SUPER_PASSWORD, ZOO_SUPER_PASSWORD_FILE  the password of the superuser, 'super'
 #   ZOO_JOIN     HOST:PORT,… of all servers that may be members. The container then forms, joins or
 #                rejoins their ensemble; see README.md
+#   ZOO_RUN_DIR  with ZOO_JOIN, a directory that survives a restart, but not the container's deletion
+#                (default: ZOO_CONF_DIR if it is writable, else ZOO_LOG_DIR)
 #   ZOO_ALLOW_MISSING_LOGS  if true, ZOO_JOIN accepts Java's snapshots without a transaction log
 set -euo pipefail
 shopt -s inherit_errexit
@@ -25,7 +27,8 @@ fail() {
 }
 
 read_file() { # VARIABLE
-  cat -- "${!1}" || fail "cannot read $1"
+  [[ -r ${!1} && ! -d ${!1} ]] || fail "cannot read $1"
+  sed $'1s/^\xef\xbb\xbf//; s/\r$//' < "${!1}"
 }
 
 # The program refuses this as PID 1, but cannot tell under an init process.
@@ -35,7 +38,7 @@ fi
 
 # Before dropping privileges: a mounted secret keeps the owner that it has on the host.
 if [[ -n ${ZOO_SUPER_PASSWORD_FILE:-} ]]; then
-  ZOO_SUPER_PASSWORD=$(read_file ZOO_SUPER_PASSWORD_FILE | sed $'1s/^\xef\xbb\xbf//; s/\r$//')
+  ZOO_SUPER_PASSWORD=$(read_file ZOO_SUPER_PASSWORD_FILE)
   [[ -n $ZOO_SUPER_PASSWORD ]] || fail "ZOO_SUPER_PASSWORD_FILE names an empty file"
 fi
 [[ ${ZOO_SUPER_PASSWORD:-} != *[[:cntrl:]]* ]] ||
@@ -53,7 +56,7 @@ become_zookeeper() { # COMMAND...
 }
 if [[ $1 == zkServer.sh && $(id -u) == 0 ]]; then become_zookeeper "$@"; fi
 
-write_config() { # MEMBERSHIP-LINE...
+write_config() {
   echo "dataDir=$ZOO_DATA_DIR"
   echo "dataLogDir=$ZOO_DATA_LOG_DIR"
   echo "tickTime=$ZOO_TICK_TIME"
@@ -69,7 +72,7 @@ write_config() { # MEMBERSHIP-LINE...
   fi
   # Without quotes: the blanks separate lines.
   local line digest
-  for line in "$@" ${ZOO_CFG_EXTRA:-}; do
+  for line in "${servers[@]}" ${ZOO_CFG_EXTRA:-}; do
     echo "$line"
   done
   # The empty line ends a trailing line continuation.
@@ -79,7 +82,8 @@ write_config() { # MEMBERSHIP-LINE...
     echo "DigestAuthenticationProvider.superDigest=$digest"
   fi
   # Last, so that nothing overrides them: an empty server must not vote until it is initialized.
-  [[ -z $join ]] || printf '%s\n' reconfigEnabled=true standaloneEnabled=false db.autocreate=false
+  [[ -z $join ]] || printf '%s\n' reconfigEnabled=true standaloneEnabled=false \
+    db.autocreate=false initialMembership=true
 }
 
 # Other commands stay root, so this must not follow a link that the server has left in a volume.
@@ -100,52 +104,43 @@ writes since that snapshot. Mount the previous dataLogDir; in the Helm chart, se
 this server has never logged a write, set ZOO_ALLOW_MISSING_LOGS=true"
 }
 
-# Prints the name of the server's dynamic configuration file; fails unless that lists the server.
-saved_membership() {
-  local file
-  file=$(ironkeeper setting "$config" dynamicConfigFile) &&
-    grep -qs "^server\.$id=" "$file" && echo "$file"
-}
-
-server_ids() { grep -o '^server\.[0-9]*' | sort; }
-
-# The first election also writes these files, before zoo.cfg refers to one.
-has_seen_other_members() {
-  local file initial
-  initial=$(printf '%s\n' "${servers[@]}" | server_ids)
-  for file in "$config".dynamic.*; do
-    [[ ! -f $file || $file == *.tmp || $(server_ids < "$file") == "$initial" ]] || return 0
+# Ignoring these would start a server without authentication or TLS, or outside its ensemble.
+# Kubernetes sets other ZOOKEEPER_ variables for a service of that name.
+check_foreign_variables() {
+  local name advice='Use ZOO_CFG_EXTRA and JVMFLAGS instead, or mount a zoo.cfg'
+  for name in ZOO_ENABLE_AUTH ZOO_ENABLE_QUORUM_AUTH ZOO_TLS_CLIENT_ENABLE ZOO_TLS_QUORUM_ENABLE; do
+    local value=${!name:-}
+    [[ ! ${value,,} =~ ^(yes|true|1)$ ]] || fail "Bitnami's $name is not supported. $advice"
   done
-  return 1
-}
-
-# With ZOO_JOIN, ZOO_SERVERS only applies until the server has saved a membership.
-membership() {
-  local file line peer=${own_line%%;*} role_less
-  if file=$(saved_membership); then
-    echo "dynamicConfigFile=$file"
-    return
-  fi
-  for line in "${servers[@]}"; do
-    # A server that has data but is no member must not vote by lines that were never committed.
-    if [[ $line == "$own_line" ]] && has_seen_other_members; then
-      role_less=${peer%:participant}
-      line=${role_less%:observer}:observer${own_line#"$peer"}
-    fi
-    echo "$line"
+  for name in ZOOKEEPER_SECURE_CLIENT_PORT "${!ZOOKEEPER_SSL_@}" "${!ZOOKEEPER_AUTH_PROVIDER_@}"; do
+    local value=${!name:-}
+    [[ -z $value || $value == tcp://* ]] || fail "Confluent's $name is not supported. $advice"
+  done
+  [[ -z ${ZOOKEEPER_SERVERS:-} || -n ${ZOO_SERVERS:-} ]] ||
+    fail "Confluent's ZOOKEEPER_SERVERS is not supported. Set ZOO_SERVERS and ZOO_MY_ID instead"
+  [[ ${ZOO_SERVERS:-=} == *=* ]] ||
+    fail "Bitnami's form of ZOO_SERVERS is not supported. Write server.1=HOST:2888:3888;2181 …"
+  for name in ZOO_SERVER_ID ZOOKEEPER_SERVER_ID; do
+    [[ ${!name:-$id} == "$id" ]] || fail "$name is not supported. Set ZOO_MY_ID instead"
   done
 }
 
-# The settings follow the environment at every start.
+warn_of_foreign_variables() {
+  local name
+  for name in ZOO_PORT_NUMBER ZOO_HEAP_SIZE ZOO_LOG_LEVEL ZOO_ENABLE_PROMETHEUS_METRICS \
+    ZOO_ENABLE_ADMIN_SERVER ZOO_RECONFIG_ENABLED ZOO_AUTOPURGE_INTERVAL ZOO_MAX_SESSION_TIMEOUT \
+    ZOOKEEPER_{CLIENT_PORT,TICK_TIME,INIT_LIMIT,SYNC_LIMIT} KAFKA_OPTS; do
+    [[ -z ${!name:-} || ${!name} == tcp://* ]] ||
+      echo "Warning: $name has no effect in this image. See ZOO_CFG_EXTRA and JVMFLAGS" >&2
+  done
+}
+
+# The configuration follows the environment at every start. The server decides whether the
+# membership in its data overrides the server lines.
 write_config_to_volume() {
-  local directories lines=("${servers[@]}")
+  local directories
   [[ -d ${config%/*} ]] || mkdir -m 700 "${config%/*}"
-  if [[ -z $join ]] || ! has_data; then rm -f "$config".dynamic.*; fi
-  if [[ -n $join ]]; then
-    : > "$join_marker"
-    mapfile -t lines < <(membership)
-  fi
-  write_config "${lines[@]}" > "$config.new"
+  write_config > "$config.new"
   if [[ -n $join ]]; then
     directories=$(ironkeeper setting "$config.new" dataDir dataLogDir)
     [[ $directories == "$ZOO_DATA_DIR"$'\n'"$ZOO_DATA_LOG_DIR" ]] ||
@@ -167,9 +162,17 @@ check_join_settings() {
     fail "$ZOO_DATA_DIR/myid does not match ZOO_MY_ID=$id. Mount this server's volume"
 }
 
+# Creating a container asks for its server to be a member. Restarting it does not, or a restart
+# policy would undo 'member remove'.
+has_joined() { [[ -e $joined_marker ]] && has_data; }
+
 # Retries until the server is a member, or has been initialized.
 join_ensemble() {
   local output previous='' attempts=0
+  if has_joined; then
+    echo "This container has joined before. If server $id was removed since, $how_to_rejoin"
+    return
+  fi
   until output=$(ironkeeper member join --running "$own_line" --server "$join" --config "$config" \
     --user super --password-file <(printf %s "$password") 2>&1); do
     # The first attempts usually find the servers still starting.
@@ -179,6 +182,7 @@ join_ensemble() {
     fi
     sleep 1
   done
+  [[ -e $initialize ]] || touch "$joined_marker" || true
   echo "$output"
 }
 
@@ -205,12 +209,18 @@ run_server() { # COMMAND...
 }
 
 supervise() { # COMMAND...
-  local initialize=$ZOO_DATA_LOG_DIR/initialize
+  local initialize=$ZOO_DATA_LOG_DIR/initialize run_dir=$ZOO_LOG_DIR membership
+  [[ ! -w $ZOO_CONF_DIR ]] || run_dir=$ZOO_CONF_DIR
+  local joined_marker=${ZOO_RUN_DIR:-$run_dir}/joined
+  local how_to_rejoin="it joins again only if you recreate the container or delete $joined_marker"
+  [[ -w ${joined_marker%/*} ]] ||
+    echo "Warning: ZOO_RUN_DIR is not writable, so a restart undoes this server's removal" >&2
   run_server "$@"
   [[ ! -e $initialize ]] || run_server "$@"
-  if saved_membership > /dev/null; then exit; fi
-  # If the container exited, its restart policy would make it join again.
-  echo "Server $id is not a member any more. Delete this container, or restart it to join again"
+  membership=$(ironkeeper setting "$config" dynamicConfigFile) || membership=''
+  [[ -n $membership ]] && ! grep -qs "^server\.$id=" "$membership" || exit 0
+  # If the container exited, its restart policy would start the server again.
+  echo "Server $id is not a member any more: $how_to_rejoin"
   sleep infinity &
   trap 'kill $!; exit 0' TERM INT
   wait
@@ -220,7 +230,6 @@ supervise() { # COMMAND...
 id=${ZOO_MY_ID:-1} join=${ZOO_JOIN:-} password=${ZOO_SUPER_PASSWORD:-}
 # zkEnv.sh looks here if ZOOCFGDIR has no zoo.cfg.
 config=$ZOO_DATA_DIR/conf/zoo.cfg
-join_marker=$ZOO_DATA_DIR/conf/uses-zoo-join
 read -r -d '' -a servers <<< "${ZOO_SERVERS:-server.1=localhost:2888:3888;2181}" || true
 starts_server=false
 [[ "${1##*/} ${2:-}" != "zkServer.sh start-foreground" ]] || starts_server=true
@@ -228,15 +237,16 @@ starts_server=false
 if [[ -n $join ]]; then
   check_join_settings
   if $starts_server; then check_inherited_logs; fi
-elif [[ -e $join_marker ]] && $starts_server; then
-  fail "this volume was used with ZOO_JOIN, so ZOO_SERVERS may be outdated. Set ZOO_JOIN, or list \
-the current members in ZOO_SERVERS and delete ${config%/*}"
+fi
+if $starts_server && [[ ! -f $ZOO_CONF_DIR/zoo.cfg ]]; then
+  check_foreign_variables
+  warn_of_foreign_variables
 fi
 
 if [[ -z $join && (-f $ZOO_CONF_DIR/zoo.cfg || -w $ZOO_CONF_DIR) ]]; then
   if [[ ! -f $ZOO_CONF_DIR/zoo.cfg ]]; then
     # After an error, no partial file may remain for the next start.
-    text=$(write_config "${servers[@]}")
+    text=$(write_config)
     (
       # It may hold secrets. Root's file must stay readable for a server that starts as zookeeper.
       [[ -z $password${EXTRA_SETTINGS:-} || $(id -u) == 0 ]] || umask 077

@@ -95,17 +95,32 @@ class Containers:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
+    def has_voters(self, count):
+        listed = run("ironkeeper", "member", "list", env=self.env(1)).stdout
+        return f"{count} of {count} voters" in listed
+
     def cli(self, n, *arguments):
         return self.execute(n, "cli", "-server", f"127.0.0.{n}:{self.client}", *arguments)
 
 
-@pytest.fixture
-def containers(tmp_path):
-    containers = Containers(tmp_path)
+def running(directory):
+    directory.mkdir(exist_ok=True)
+    containers = Containers(directory)
     yield containers
     containers.kill(*containers.processes)
-    for log in sorted(tmp_path.glob("*.log")):
-        print(f"--- {log.name}\n{log.read_text()[-4000:]}")
+    for log in sorted(directory.glob("*.log")):
+        print(f"--- {log}\n{log.read_text()[-4000:]}")
+
+
+@pytest.fixture
+def containers(tmp_path):
+    yield from running(tmp_path)
+
+
+@pytest.fixture
+def copies(tmp_path):
+    """A second deployment on other ports, which can reach the first."""
+    yield from running(tmp_path / "copies")
 
 
 def test_an_empty_majority_forms_no_second_ensemble(containers):
@@ -170,24 +185,82 @@ def test_a_volume_that_never_had_logs_starts_when_that_is_allowed(containers, la
     assert "zookeeper" in containers.cli(1, "ls", "/")
 
 
-def test_a_removed_container_joins_again_only_when_restarted(containers):
+def test_a_removed_container_joins_again_only_when_recreated(containers):
     containers.size = 1
     containers.start(1)
     containers.wait_ready()
     containers.size = 2
     for _ in range(2):
         containers.start(2)
-        containers.wait_ready()
+        containers.wait_log(2, "Server 2 is a voter")
         assert "2 of 2 voters" in containers.execute(1, "member", "list")
         credentials = ("--user", "super", "--password-file", containers.password)
         containers.execute(1, "member", "remove", "2", *credentials)
         containers.wait_log(2, "Server 2 is not a member any more")
         assert containers.processes[2].poll() is None
         containers.kill(2)
+        containers.start(2)
+        containers.wait_log(2, "This container has joined before")
+        containers.wait_log(2, "- broadcast")
+        assert "1 of 1 voter" in containers.execute(1, "member", "list")
+        containers.kill(2)
+        shutil.rmtree(containers.directory / "2/conf")
     # The saved membership prevails over ZOO_SERVERS, by which it would have no quorum.
     containers.kill(1)
     containers.start(1)
     containers.wait_ready()
+
+
+def test_a_copy_of_all_volumes_forms_its_own_ensemble(containers, copies):
+    containers.size = 1
+    containers.start(1)
+    containers.wait_ready()
+    containers.size = 3
+    containers.start(2, 3)
+    wait_for("three voters", lambda: containers.has_voters(3))
+    containers.cli(1, "create", "/orders")
+    containers.kill(1, 2, 3)
+    for n in (1, 2, 3):
+        shutil.copytree(containers.directory / str(n), copies.directory / str(n))
+    containers.start(1, 2)
+
+    # With fewer server lines than voters, or with only one of the volumes, it waits.
+    copies.size = 2
+    copies.start(1)
+    copies.wait_log(1, "whose voters include server.3")
+    assert copies.processes[1].wait(90) == 2
+    copies.size = 4
+    (copies.directory / "2").rename(copies.directory / "absent")
+    copies.start(1, 2)
+    copies.wait_log(1, "No intact quorum")
+    copies.kill(2)
+    copies.wipe(2)
+    (copies.directory / "absent").rename(copies.directory / "2")
+
+    copies.start(2, 3)
+    wait_for("the copy's voters", lambda: copies.has_voters(3))
+    copies.wait_ready()
+    copies.cli(3, "delete", "/orders")
+    containers.wait_ready()
+    containers.cli(1, "sync", "/")
+    assert "orders" in containers.cli(1, "ls", "/")
+
+
+def test_variables_of_other_images_that_do_no_harm_are_accepted(containers):
+    containers.size = 1
+    link = "tcp://192.0.2.1:2181"
+    harmless = {"ZOO_ENABLE_AUTH": "no", "ZOO_SERVER_ID": "1", "ZOOKEEPER_SSL_PORT": link}
+    containers.start(1, ZOO_JOIN="", ZOO_HEAP_SIZE="1024", **harmless)
+    containers.wait_ready()
+    containers.wait_log(1, "Warning: ZOO_HEAP_SIZE has no effect")
+
+
+def test_extra_settings_may_begin_with_a_byte_order_mark(containers, tmp_path):
+    (tmp_path / "extra").write_text("snapCount=77\r\n", encoding="utf-8-sig")
+    env = containers.env(1) | {"ZOO_CFG_EXTRA_FILE": str(tmp_path / "extra")}
+    assert run(*AS_USER, START[0], "true", env=env).returncode == 0
+    config = containers.directory / "1/data/conf/zoo.cfg"
+    assert containers.execute(1, "setting", config, "snapCount") == "77\n"
 
 
 @pytest.mark.parametrize(
@@ -195,7 +268,11 @@ def test_a_removed_container_joins_again_only_when_restarted(containers):
     [
         ({"ZOO_MY_ID": "4"}, "needs a server.4 line"),
         ({"ZOO_MY_ID": "2"}, "myid does not match"),
-        ({"ZOO_JOIN": ""}, "this volume was used with ZOO_JOIN"),
+        ({"ZOO_ENABLE_AUTH": "yes"}, "ZOO_ENABLE_AUTH is not supported"),
+        ({"ZOOKEEPER_SSL_CLIENT_AUTH": "need"}, "ZOOKEEPER_SSL_CLIENT_AUTH is not supported"),
+        ({"ZOO_SERVER_ID": "2"}, "Set ZOO_MY_ID"),
+        ({"ZOO_JOIN": "", "ZOO_SERVERS": "", "ZOOKEEPER_SERVERS": "a:1:2"}, "Set ZOO_SERVERS"),
+        ({"ZOO_JOIN": "", "ZOO_SERVERS": "a:1:2,b:1:2"}, "form of ZOO_SERVERS"),
         ({"ZOO_SUPER_PASSWORD_FILE": ""}, "needs ZOO_SUPER_PASSWORD_FILE"),
         ({"ZOO_SUPER_PASSWORD_FILE": "/dev/null"}, "names an empty file"),
         ({"ZOO_CFG_EXTRA_FILE": "/no/such/file"}, "cannot read ZOO_CFG_EXTRA_FILE"),
