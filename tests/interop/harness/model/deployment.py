@@ -74,6 +74,8 @@ class Deployment:
         self.members: dict[int, Member] = {}
         self.sources: dict[str, Source] = {}
         self.has_clock_offsets = False
+        self.copies: list[zk.Server] = []
+        self.copied = self.ledger.latest
 
     def run(self, steps: Iterable[Step]) -> None:
         """Prints each step in a form that can be pasted into a test."""
@@ -153,6 +155,45 @@ class Deployment:
         server.kill()
         histories.wipe_disk(server)
         self._check()
+
+    def remove_and_restart(self, n: int) -> None:
+        member = self.members.pop(n)
+        self._reconfigure()
+        member.server.kill()
+        corruption.remove(member.server.directory.glob("zoo.cfg*"))
+        histories.start(member.server)
+        self._check()
+        member.server.kill()
+        histories.wipe_disk(member.server)
+
+    def edit_files(self, voters: list[int], moved: int) -> None:
+        """Rewrites the files of the stopped ensemble. They are the first configuration from now."""
+        host, _, _, rest = self.lines[moved].split(":", 3)
+        self.lines[moved] = f"{host}:{zk.free_port()}:{zk.free_port()}:{rest}"
+        for n, member in list(self.members.items()):
+            if n in voters:
+                self._provision(n, tuple(voters))
+                self.members[n] = member
+            else:
+                histories.wipe_disk(self.members.pop(n).server)
+
+    def copy_volumes(self) -> None:
+        config = CONFIG | {"reconfigEnabled": self.cluster[1].config["reconfigEnabled"]}
+        self.copies = Cluster(self.lab, [zk.OURS] * len(self.members), config=config).servers
+        self.copied = self.ledger.latest
+        for member, copy in zip(self.members.values(), self.copies, strict=True):
+            shutil.copytree(member.server.version_2, copy.version_2)
+
+    def run_copy(self) -> None:
+        """The copy has all of the data, and neither ensemble sees the other's writes."""
+        histories.start(*self.copies)
+        for server in self.copies:
+            with self._client(server) as client:
+                assert ledger.read(client) == self.copied.znodes, "the copy has other data"
+        with self._client(self.copies[0]) as client:
+            client.retry(client.delete, ledger.ROOT, recursive=True)
+        self._check()
+        histories.kill(*self.copies)
 
     def recreate_container(self, ids: list[int]) -> None:
         """The data volume stays, and the configuration reverts to that of the first start."""

@@ -19,6 +19,9 @@ def generate(seed: int) -> list[Step]:
     generator = _Generator(seed)
     for _ in range(EPISODES):
         generator.episode()
+    endings = (generator.staging_copy, generator.edit_files, generator.removal)
+    endings[seed % len(endings)]()
+    generator.recreate_all()
     return generator.steps
 
 
@@ -86,8 +89,10 @@ class _Generator:
             self.disturb(lagging)
         self.stop(self.others(lagging))
         if not is_disturbed:
+            # The files that Java has just used count as the operator's decision.
+            ran_java = any(self.programs[n] == JAVA for n in lagging)
             self.switch_program(self.members)
-            if self.are_current(lagging) and self.chance(0.5):
+            if self.are_current(lagging) and self.chance(0.5) and not ran_java:
                 self.emit("recreate_container", lagging)
         self.emit("start", lagging)
         self.emit("start", self.others(lagging))
@@ -147,6 +152,40 @@ class _Generator:
         self.emit("replace_with_copy", self.members)
         self.emit("start", self.members)
         self.emit("accept_loss")
+
+    def staging_copy(self) -> None:
+        """Copies of all volumes start at other addresses, while a member's ID is free."""
+        self.stop(self.members)
+        self.emit("copy_volumes")
+        absent = self.minority()
+        self.emit("start", self.others(absent))
+        self.emit("run_copy")
+        self.emit("start", absent)
+
+    def edit_files(self) -> None:
+        """The operator moves a member by editing all files, and may drop another."""
+        self.stop(self.members)
+        if len(self.members) > 3 and self.chance(0.5):
+            del self.programs[self.members[-1]]
+        self.emit("edit_files", self.members, self.random.choice(self.members))
+        self.emit("start", self.members)
+
+    def removal(self) -> None:
+        """A removed member starts again, with its data and its first configuration."""
+        if self.membership == "static":
+            return
+        if len(self.members) == 3:
+            self.programs[4] = CURRENT
+            self.emit("add_member", 4)
+        n = self.members[-1]
+        del self.programs[n]
+        self.emit("remove_and_restart", n)
+
+    def recreate_all(self) -> None:
+        if self.are_current(self.members):
+            self.stop(self.members)
+            self.emit("recreate_container", self.members)
+            self.emit("start", self.members)
 
     # ---- parts of episodes --------------------------------------------------------------------
 
