@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use super::{Call, Command, Method};
-use crate::admin::http::Response;
+use crate::admin::http::{Response, TunnelSlot};
 use crate::admin::json::Json;
 use crate::base::sys;
 use crate::config::{Address, Config, QuorumConfig};
@@ -38,9 +38,13 @@ fn tunnel(call: &mut Call<'_, '_, '_>) -> Response {
                       or a port that this server uses for clients or its AdminServer";
         return call.failure(400, reason);
     };
+    let Some(slot) = TunnelSlot::take() else {
+        let limit = TunnelSlot::LIMIT;
+        return call.failure(429, format!("Too many tunnels: {limit} are open. Retry later"));
+    };
     match connect_within(vec![target], CONNECT_TIMEOUT) {
         Ok(socket) => {
-            call.body.tunnel = Some(socket.into());
+            call.body.tunnel = Some((socket.into(), slot));
             call.success::<&str>([])
         }
         Err(error) => call.failure(503, format!("Tunnel to {requested} failed: {error}")),

@@ -5,6 +5,7 @@
 mod connection;
 mod request;
 mod response;
+mod tunnel;
 
 use std::io;
 use std::net::{IpAddr, TcpStream};
@@ -22,6 +23,7 @@ use connection::HttpConnection;
 use request::Input;
 pub use request::{Body, Request};
 pub use response::{Content, Response};
+pub(super) use tunnel::TunnelSlot;
 
 /// Produces the responses of one port.
 pub trait Handler: Send + Sync + 'static {
@@ -132,7 +134,11 @@ impl HttpServer {
 
     fn close(&self, connection: &Arc<HttpConnection>) {
         connection.stream.shut_down();
-        self.lock().retain(|other| !Arc::ptr_eq(other, connection));
+        self.unregister(connection);
+    }
+
+    fn unregister(&self, connection: &HttpConnection) {
+        self.lock().retain(|other| !std::ptr::eq(&**other, connection));
     }
 
     /// Performs the TLS handshake if the client starts one. Fails if TLS is required and it does
@@ -183,9 +189,10 @@ impl HttpServer {
             response.write(connection, request.method == "HEAD", keep_alive)?;
             // Closing with unread input resets the connection, which may lose the response.
             body.skip()?;
-            if let Some(target) = &body.tunnel {
+            if let Some((target, _slot)) = &body.tunnel {
                 target.set_write_timeout(self.timeout)?;
-                // It counts as busy, so that anonymous connections cannot evict it.
+                // It has a slot of its own, so it neither blocks requests nor is evicted by them.
+                self.unregister(connection);
                 splice(connection.active_stream(), target)?;
             }
             if !keep_alive {

@@ -10,6 +10,7 @@ use httparse::{EMPTY_HEADER, Status};
 
 use super::connection::HttpConnection;
 use super::response::Response;
+use super::tunnel::TunnelSlot;
 use crate::tls;
 use crate::transport::client_certificate;
 use crate::transport::stream::Stream;
@@ -250,7 +251,7 @@ pub struct Body<'a, 'b> {
     /// The client waits for `100 Continue` before it sends the body.
     expects_continue: bool,
     /// If the handler sets this, the connection is joined to it after the response.
-    pub(in crate::admin) tunnel: Option<Stream>,
+    pub(in crate::admin) tunnel: Option<(Stream, TunnelSlot)>,
 }
 
 impl Body<'_, '_> {

@@ -135,3 +135,24 @@ def test_what_is_refused(lab):
     assert "superuser" in via(cluster, "top", superuser=False, code=NOT_AUTHORIZED).stderr
     assert "--via cannot be used" in via(cluster, "member", "join", code=INVALID).stderr
     assert "--via requires --path" in via(cluster, "restore", lab.directory, code=INVALID).stderr
+
+
+def test_tunnels_leave_room_for_health_checks(lab):
+    server = Cluster(lab, [zk.OURS], config={"tickTime": 60_000}).start()[1]
+    address = (server.host, server.config["admin.serverPort"])
+    request = f"POST /commands/tunnel?address={server.address} HTTP/1.0\r\n"
+    with contextlib.ExitStack() as sockets:
+
+        def open_tunnel():
+            tunnel = sockets.enter_context(socket.create_connection(address, 20))
+            tunnel.sendall(f"{request}Authorization: digest super:test\r\n\r\n".encode())
+            with HTTPResponse(tunnel) as response:
+                response.begin()
+                response.read()
+            return response.status, tunnel
+
+        tunnels = [open_tunnel() for _ in range(70)]
+        assert [status for status, _ in tunnels] == [200] * 64 + [429] * 6
+        assert server.http("/commands/ruok")[0] == 200
+        tunnels[0][1].close()
+        zk.wait_for("a free slot", lambda: open_tunnel()[0] == 200)
