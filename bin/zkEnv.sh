@@ -105,6 +105,33 @@ source_code() { # FILE
   fi
 }
 
+# The variables that root takes from another user's files. None of them can name a program.
+ZOO_IMPORTED='ZOOCFGDIR|ZOOCFG|ZOO_LOG_DIR|ZOO_LOG_FILE|ZOO_LOG4J_PROP|ZOOPIDFILE|JVMFLAGS'
+ZOO_IMPORTED+='|SERVER_JVMFLAGS|CLIENT_JVMFLAGS|JAVA_TOOL_OPTIONS|JDK_JAVA_OPTIONS|_JAVA_OPTIONS'
+ZOO_IMPORTED+='|ZOO_DATADIR_AUTOCREATE_DISABLE'
+
+# As source_code, for root that cannot become the file's writer: prints only the assignments of
+# plain text to imported variables. The code exits if the file has more than assignments.
+assignments_code() { # FILE
+  [ -f "$1" ] || return 0
+  local LC_ALL=C line start='^[[:blank:]]*(export[[:blank:]]+)?' end='([[:blank:]]+(#.*)?)?$'
+  local name='[A-Za-z_][A-Za-z0-9_]*' word='[-A-Za-z0-9_/.:=,+@%]' quoted='[^"`$\]'
+  local variable="[$]($name|[{]${name}[}])"
+  local value="($word|$variable|'[^']*'|\"($quoted|$variable)*\")*"
+  while IFS= read -r line || [ -n "$line" ]; do
+    line="${line%$'\r'}"
+    if [[ "$line" =~ ^[[:blank:]]*(#.*)?$ ]]; then
+      continue
+    elif ! [[ "$line" =~ $start$name=$value$end ]]; then
+      echo exit
+    elif [[ "$line" =~ $start($ZOO_IMPORTED)= ]]; then
+      # Any other variable could be one that was skipped, or a secret of root's.
+      ! grep -oE "[$][{]?$name" <<< "$line" | grep -qvxE "[$][{]?($ZOO_IMPORTED)" || line="exit"
+      printf '%s\n' "$line"
+    fi
+  done < "$1"
+}
+
 locate_config() {
   # A container may keep the file on its data volume.
   if [[ -z "$ZOOCFG" && -n "$ZOO_DATA_DIR" && ! -e "$ZOOCFGDIR/zoo.cfg" ]]; then
@@ -117,16 +144,22 @@ locate_config() {
 }
 
 # Runs as ZOO_ENV_WRITER, who may be unable to pass the ancestors of the configuration directory,
-# and so also gets it as descriptor 3.
-print_environment() { # NAME...
-  local zoo_opened="$ZOOCFGDIR" zoo_dir zoo_file
-  for zoo_file; do
+# and so also gets it as descriptor 3. READER is source_code or assignments_code.
+print_environment() { # READER NAME...
+  local zoo_reader="$1" zoo_opened="$ZOOCFGDIR" zoo_dir zoo_file zoo_exported zoo_name
+  zoo_exported="$(declare -px)"
+  for zoo_file in "${@:2}"; do
     zoo_dir="$ZOOCFGDIR"
     [[ -d "$zoo_dir" || "$zoo_dir" != "$zoo_opened" ]] || zoo_dir=/dev/fd/3
     [[ -x "$zoo_dir" && (-r "$zoo_dir/$zoo_file" || ! -e "$zoo_dir/$zoo_file") ]] || return
-    eval "$(source_code "$zoo_dir/$zoo_file")" >&2
+    eval "$("$zoo_reader" "$zoo_dir/$zoo_file")" >&2
     [ "$zoo_file" = java.env ] || locate_config
   done
+  for zoo_name in $(compgen -e); do
+    [[ "$zoo_exported" = *"$(declare -p "$zoo_name")"* || "$zoo_name" =~ ^(_|$ZOO_IMPORTED)$ ]] ||
+      printf 'ZOO_ENV_DROPPED=%s\0' "$zoo_name"
+  done
+  printf 'ZOO_ENV_UMASK=%s\0' "$(umask)"
   export ZOOCFG ZOO_LOG_DIR ZOO_LOG_FILE ZOO_LOG4J_PROP ZOOPIDFILE ZOO_DATADIR_AUTOCREATE_DISABLE
   export ZOOCFGDIR SERVER_JVMFLAGS CLIENT_JVMFLAGS JVMFLAGS
   command -p env -0
@@ -141,41 +174,40 @@ close_descriptors() {
   done
 }
 
-# Sources the files as ZOO_ENV_WRITER, and takes only the variables that cannot name a program.
+# Sources the files as ZOO_ENV_WRITER. Takes the imported variables, and a stricter umask. Lists the
+# other variables that the files export in ZOO_ENV_DROPPED.
 import_environment() { # NAME...
-  local entry complete="" script
+  local entry complete="" script user="$ZOO_ENV_WRITER" reader=source_code
+  as_user "$user" true 2> /dev/null < /dev/null || user="" reader=assignments_code
   script="$(
-    declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOOCFGDIR ${ZOOCFG:+ZOOCFG}
-    declare -f source_code locate_config print_environment
-  ); print_environment $*"
+    declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOO_IMPORTED ZOOCFGDIR ${ZOOCFG:+ZOOCFG}
+    declare -f "$reader" locate_config print_environment
+  ); print_environment $reader $*"
   while IFS= read -r -d '' entry; do
-    case "${entry%%=*}" in
-      ZOOCFG | ZOO_LOG_DIR | ZOO_LOG_FILE | ZOO_LOG4J_PROP | ZOOPIDFILE | JVMFLAGS | \
-        SERVER_JVMFLAGS | CLIENT_JVMFLAGS | JAVA_TOOL_OPTIONS | JDK_JAVA_OPTIONS | _JAVA_OPTIONS | \
-        ZOO_DATADIR_AUTOCREATE_DISABLE | ZOOCFGDIR)
-        export "${entry?}"
-        complete=yes
-        ;;
-    esac
+    if [[ "$entry" =~ ^($ZOO_IMPORTED)= ]]; then
+      export "${entry?}"
+      complete=yes
+    elif [[ "$entry" =~ ^ZOO_ENV_DROPPED=([A-Za-z0-9_]+)$ ]]; then
+      ZOO_ENV_DROPPED+=" ${BASH_REMATCH[1]}"
+    elif [[ "$entry" =~ ^ZOO_ENV_UMASK=(0[0-7]{3})$ ]]; then
+      umask "$(printf %o $((BASH_REMATCH[1] & 077 | $(umask))))"
+    fi
   done < <(
     close_descriptors
-    as_user "$ZOO_ENV_WRITER" bash -c "$script" 3< "$ZOOCFGDIR/." < /dev/null 2> >(cat -v >&2)
+    as_user "$user" bash -c "$script" 3< "$ZOOCFGDIR/." < /dev/null 2> >(cat -v >&2)
   )
   [ -z "$complete" ] || return 0
   echo "Error: cannot source java.env in $ZOOCFGDIR as UID ${ZOO_ENV_WRITER%:*}, who can change \
 it. Run this as that user, or make root its only writer." >&2
+  [ -n "$user" ] || exit 77
   exit 1
 }
 
-# The files are code, so root runs them as whoever else can change them. A server that root starts
-# is the exception: it needs their limits and variables, and its configuration controls it anyway.
-environment_writer() { # ACTION FILE...
-  [[ "${0##*/} $1" =~ ^zkServer\.sh\ (start|start-foreground|restart)$ ]] || other_writer "${@:2}"
-}
-
+# The files are code, so root runs them as whoever else can change them.
+ZOO_ENV_DROPPED=""
 ZOO_ENV_WRITER=""
 if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
-  ZOO_ENV_WRITER="$(environment_writer "${1:-}" "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})"
+  ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})"
   [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$ZOOCFGDIR/zookeeper-env.sh")"
 fi
 if [ -n "$ZOO_ENV_WRITER" ]; then
@@ -184,7 +216,7 @@ else
   # zookeeper-env.sh may have changed ZOOCFGDIR.
   locate_config
   if [ -f "$ZOOCFGDIR/java.env" ]; then
-    ZOO_ENV_WRITER="$(environment_writer "${1:-}" "$ZOOCFGDIR/java.env")"
+    ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/java.env")"
     [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$ZOOCFGDIR/java.env")"
     [ -z "$ZOO_ENV_WRITER" ] || import_environment java.env
   fi

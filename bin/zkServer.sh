@@ -14,11 +14,16 @@
 ZOOBIN="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$ZOOBIN")" && pwd)"
 
-if [ -e "$ZOOBINDIR/../libexec/zkEnv.sh" ]; then
-  . "$ZOOBINDIR/../libexec/zkEnv.sh"
-else
-  . "$ZOOBINDIR/zkEnv.sh"
+ZOO_ENV_SCRIPT="$ZOOBINDIR/../libexec/zkEnv.sh"
+[ -e "$ZOO_ENV_SCRIPT" ] || ZOO_ENV_SCRIPT="$ZOOBINDIR/zkEnv.sh"
+
+# As 'ironkeeper check FILE': any file but the installed one goes with the java.env next to it.
+if [[ "$1" = check && "$2" = */* && -z "$ZOOCFGDIR" ]]; then
+  # shellcheck source=bin/zkEnv.sh
+  (. "$ZOO_ENV_SCRIPT" && [ "$ZOOCFG" -ef "$2" ]) > /dev/null 2>&1 || ZOOCFGDIR="$(dirname "$2")"
 fi
+# shellcheck source=bin/zkEnv.sh
+. "$ZOO_ENV_SCRIPT"
 
 case "$2" in
   "") ;;
@@ -69,6 +74,10 @@ find_pid_file() {
 # data must exist.
 prepare() {
   require_config
+  if [ -n "$ZOO_ENV_DROPPED" ]; then
+    echo "Ignoring variables of java.env, which UID ${ZOO_ENV_WRITER%:*} can change:\
+$ZOO_ENV_DROPPED. Start the server as that user, or make root the file's only writer." >&2
+  fi
   build_ironkeeper "$ZOOCFG"
   find_pid_file
   if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ]; then

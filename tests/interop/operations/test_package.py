@@ -159,6 +159,17 @@ def test_install_upgrade_remove_and_purge(machine):
     assert "here" in output
 
 
+@pytest.mark.parametrize("size", [1], indirect=True)
+def test_an_inherited_environment_file_runs_as_its_owner(machine):
+    machine.run("""mkdir -p /etc/zookeeper/old
+        printf 'dataDir=/var/lib/zookeeper\\nclientPort=2181\\n' > /etc/zookeeper/old/zoo.cfg
+        echo 'JAVA_OPTS=-Duid=$(id -u)' > /etc/zookeeper/old/environment
+        chown 54321 /etc/zookeeper/old/environment""")
+    assert "SERVER_JVMFLAGS='-Duid=54321'" in machine.run(
+        f"{INSTALL}cat /etc/zookeeper/conf/java.env"
+    )
+
+
 def assert_removed(machine):
     assert service(machine) == "inactive"
     left = "ps -C ironkeeper -o pid=; find /etc/systemd /usr/bin -name 'zookeeper*' -o -name 'zk*'"

@@ -195,3 +195,39 @@ def test_java_env_of_another_user_gets_no_open_files_of_root(server):
     line = ["bash", "-c", code, zk.REPO / "bin/zkEnv.sh", secret]
     output = subprocess.check_output(line, env=os.environ | variables, text=True, timeout=60)
     assert output == "-Dseen=a:: secret\n"
+
+
+@pytest.mark.parametrize("server", [0o755], indirect=True)
+def test_a_start_does_not_run_java_env_as_root(server):
+    file = server.directory / "java.env"
+    file.write_text("umask 077\nexport OTHER=1\nJVMFLAGS=-Dzookeeper.snapCount=$UID\n")
+    give(file)
+    try:
+        for action in ("start", "restart"):
+            done = script(server, "zkServer.sh", action)
+            assert f"UID {USER} can change: OTHER." in done.stderr
+            pid_file = server.data / "zookeeper_server.pid"
+            with open(f"/proc/{pid_file.read_text()}/environ") as variables:
+                assert f"JVMFLAGS=-Dzookeeper.snapCount={USER}\0" in variables.read()
+            assert pid_file.stat().st_mode & 0o077 == 0
+    finally:
+        script(server, "zkServer.sh", "stop")
+
+
+def test_check_uses_the_java_env_next_to_the_file(lab):
+    home, server = lab.directory / "home", lab.server(zk.OURS)
+    run("install", home)
+
+    def check(file):
+        words = [home / "bin/zkServer.sh", "check", file]
+        return subprocess.run(words, capture_output=True, text=True, timeout=60, check=False).stdout
+
+    unsupported = "JVMFLAGS=-Djava.security.manager\n"
+    (home / "conf/java.env").write_text(unsupported)
+    assert "The server would start" in check(server.config_file())
+    # The installed file may be outside the configuration directory.
+    (home / "conf/java.env").write_text(f"{unsupported}ZOOCFG={server.config_file()}\n")
+    assert "Unsupported security setting" in check(server.config_file())
+    (home / "conf/java.env").unlink()
+    (server.directory / "java.env").write_text(unsupported)
+    assert "Unsupported security setting" in check(server.config_file())
