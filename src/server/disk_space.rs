@@ -16,7 +16,7 @@ use crate::base::sys;
 use crate::replica::Boot;
 use crate::storage::compaction;
 use crate::storage::disk::{Disk, Existing};
-use crate::storage::{Layout, RealDisk, layout, snap_store};
+use crate::storage::{Layout, layout, snap_store};
 use crate::tree::DataTree;
 
 /// An empty file in the log directory: the operator allows the next start to compact.
@@ -54,11 +54,11 @@ impl FreeSpace {
 }
 
 /// Asks the next start to compact if the log disk is full. Returns whether it did.
-pub(crate) fn request_compaction(layout: &Layout) -> io::Result<bool> {
-    let snapshots = snap_store::snapshots(&RealDisk, &layout.snap_dir()).unwrap_or_default();
+pub(crate) fn request_compaction(disk: &dyn Disk, layout: &Layout) -> io::Result<bool> {
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir()).unwrap_or_default();
     let marker = layout.log_dir().join(MARKER);
     if is_full(layout, snapshots.first().map_or(0, |file| file.size))? {
-        return RealDisk.create(&marker, Existing::Replace).map(|_| true);
+        return disk.create(&marker, Existing::Replace).map(|_| true);
     }
     Ok(false)
 }

@@ -11,13 +11,30 @@ use super::error::{Result, StorageError};
 use super::log_reader::log_files;
 use super::member_state::{MemberState, Scope};
 use super::snap_store::{self, SnapshotFile};
-use super::{epoch, epoch_floor, layout, set_aside, watermark};
+use super::{disk, epoch, epoch_floor, layout, set_aside, watermark};
 use crate::tree::DataTree;
 use crate::wire::data_report::{Condition, MAX_EPOCH_FLOOR};
 use crate::wire::{epoch_of, epoch_start};
 
 /// The `alert` of a directory whose restore has not finished.
 const INTERRUPTED: &str = "Restore interrupted: run 'ironkeeper restore' again";
+
+/// Holds the [`Target`] of a member's restore until that has finished. A member starts despite an
+/// interrupted restore, and then replaces its `alert`.
+const TARGET_FILE: &str = "restoreTarget";
+
+/// Identifies the state that is being restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Target {
+    zxid: i64,
+    digest: i64,
+}
+
+impl Target {
+    pub fn of(tree: &DataTree) -> Self {
+        Self { zxid: tree.last_zxid(), digest: tree.digest() }
+    }
+}
 
 /// What a restore has to know besides the tree.
 #[derive(Debug, Clone, Copy)]
@@ -44,11 +61,27 @@ impl DataDir<'_> {
     /// The snapshot of a restore that was interrupted after its commit point.
     pub fn interrupted_restore(&self) -> Option<SnapshotFile> {
         let (disk, dir) = (self.disk, self.layout.snap_dir());
-        MemberState::load(disk, self.layout).ok().filter(|state| state.alert == INTERRUPTED)?;
-        set_aside::pending_snapshot(disk, &dir).ok()?.or_else(|| {
+        let state = MemberState::load(disk, self.layout).ok()?;
+        let snapshot = set_aside::pending_snapshot(disk, &dir).ok()?.or_else(|| {
             log_files(disk, &self.layout.log_dir()).ok().filter(Vec::is_empty)?;
             snap_store::snapshots(disk, &dir).ok()?.into_iter().next()
-        })
+        })?;
+        let is_target = state.condition != Condition::Intact
+            && self.unfinished_target().is_some_and(|target| target.zxid == snapshot.zxid);
+        (is_target || state.alert == INTERRUPTED).then_some(snapshot)
+    }
+
+    /// The target of the last restore, if that has not finished, whatever the member did since.
+    pub fn unfinished_target(&self) -> Option<Target> {
+        let bytes = disk::read_all(self.disk, &self.layout.snap_dir().join(TARGET_FILE)).ok()?;
+        let (zxid, digest) = str::from_utf8(&bytes).ok()?.trim_end().split_once(' ')?;
+        Some(Target { zxid: zxid.parse().ok()?, digest: digest.parse().ok()? })
+    }
+
+    fn record_target(&self, Target { zxid, digest }: Target) -> Result<()> {
+        let path = self.layout.snap_dir().join(TARGET_FILE);
+        disk::write_atomically(self.disk, &path, format!("{zxid} {digest}\n").as_bytes())
+            .map_err(StorageError::io("writing", &path))
     }
 
     /// Makes `tree` the server's data, and sets the previous logs and snapshots aside.
@@ -58,6 +91,7 @@ impl DataDir<'_> {
         set_aside::finish(disk, layout)?;
         let source_epoch = restore.source_epoch.max(epoch_of(tree.last_zxid()));
         let (known, floor) = self.epochs_of_restore(Restore { source_epoch, ..restore })?;
+        let target = Target::of(tree);
         // The source's membership must not reach clients. A member publishes its own at startup.
         tree.init_config("", 0, 0, &mut |_| {});
         if !restore.is_member {
@@ -69,6 +103,9 @@ impl DataDir<'_> {
         let has_epochs = restore.is_member || self.readable_epoch(epoch::ACCEPTED) > 0;
         let current = epoch_of(tree.last_zxid());
         let mark = || {
+            if restore.is_member {
+                self.record_target(target)?;
+            }
             let state = self.state_during_replacement(known.max(current))?;
             MemberState { alert: INTERRUPTED.into(), ..state }.save(disk, layout)?;
             // Before the files that show the highest epoch are moved.
@@ -94,6 +131,7 @@ impl DataDir<'_> {
             },
             false => MemberState::default(),
         };
-        state.save(disk, layout)
+        state.save(disk, layout)?;
+        layout::remove_if_present(disk, &dir.join(TARGET_FILE))
     }
 }

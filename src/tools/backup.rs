@@ -12,6 +12,7 @@ mod subtree;
 mod take;
 mod time;
 mod timeline;
+mod warnings;
 mod whole;
 
 use std::path::PathBuf;
@@ -41,7 +42,7 @@ Needs the AdminServer of any member. Safe to run from a timer.",
         ),
         DRY_RUN,
     ],
-    run: |arguments| remote::run(arguments, backup),
+    run: |arguments| remote::run(arguments, |it| backup(it).map(warnings::attach)),
     ..remote::COMMAND
 };
 
@@ -73,7 +74,7 @@ start them.",
         Opt::flag("", "ignore-counters", "with --path: do not advance sequence counters"),
         DRY_RUN,
     ],
-    run: |arguments| remote::run(arguments, restore),
+    run: |arguments| remote::run(arguments, |it| restore(it).map(warnings::attach)),
     ..remote::COMMAND
 };
 

@@ -1,11 +1,12 @@
 //! How a command gets at a server's `dataDir` and `dataLogDir`: it makes sure that they are the
 //! server's, and works in them as their owner.
 
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{self, Path, PathBuf};
+use std::sync::Arc;
 use std::{fmt, fs, io};
 
-use super::owner::{self, Owner, Resolved};
+use super::owner::{Owner, Resolved, Sharing, Writer, effective_uid};
 use crate::config::Config;
 use crate::server::boot::{self, StorageSettings};
 use crate::storage::Layout;
@@ -101,6 +102,8 @@ pub(super) struct DataDirs {
     /// `dataDir` and `dataLogDir`.
     dirs: [Resolved; 2],
     owner: Option<Owner>,
+    /// A group may write to a directory, and the owner could not give it the new files.
+    stays_root: bool,
 }
 
 impl DataDirs {
@@ -110,10 +113,15 @@ impl DataDirs {
         let layout = &storage.layout;
         let dirs = [Resolved::new(&layout.data_dir)?, Resolved::new(&layout.data_log_dir)?];
         // The root of a volume often belongs to root, and only the files to the server's user.
-        let owner = common_owner([
-            Resolved::new(&layout.snap_dir())?.owner.or(dirs[0].owner),
-            Resolved::new(&layout.log_dir())?.owner.or(dirs[1].owner),
-        ])?;
+        let files = [Resolved::new(&layout.snap_dir())?, Resolved::new(&layout.log_dir())?];
+        let owner =
+            common_owner([files[0].owner.or(dirs[0].owner), files[1].owner.or(dirs[1].owner)])?;
+        let excludes_owner = |dir: &Resolved| match (dir.sharing, owner) {
+            (Sharing::Group(gid), Some(owner)) => !owner.is_in_group(gid),
+            _ => false,
+        };
+        let stays_root = dirs.iter().chain(&files).any(excludes_owner)
+            && !files.iter().any(Resolved::has_foreign_link);
         let is_unrelated = |dir: &&PathBuf| !has_server_files(dir) && !is_empty(dir);
         if let Some(Owner { uid, .. }) = Resolved::new(config.config_path.as_ref())?.controller
             && owner.is_none_or(|owner| owner.uid != uid)
@@ -122,33 +130,45 @@ impl DataDirs {
         {
             return Err(DataDirError::Unconfirmed { dir: dir.clone(), uid });
         }
-        Ok(Self { storage, dirs, owner })
+        Ok(Self { storage, dirs, owner, stays_root })
     }
 
-    /// Runs `work` as the owner. It must use the settings that it is given.
+    /// Runs `work` for the owner. It must make every change through the settings that it is given.
     pub fn as_owner<T>(&self, work: impl FnOnce(&StorageSettings) -> T) -> Result<T, DataDirError> {
-        Ok(owner::act_as(self.owner, || {
+        let run = |writer: Writer| {
             let is_separate = self.storage.layout.data_dir != self.storage.layout.data_log_dir;
-            let log_dir = is_separate.then(|| self.dirs[1].path().to_owned());
-            let layout = Layout::new(self.dirs[0].path(), log_dir);
-            work(&StorageSettings { layout, ..self.storage.clone() })
-        })?)
+            let log_dir = is_separate.then(|| self.dirs[1].path_for_writer().to_owned());
+            let layout = Layout::new(self.dirs[0].path_for_writer(), log_dir);
+            work(&StorageSettings { disk: Arc::new(writer), layout, ..self.storage.clone() })
+        };
+        match self.stays_root {
+            true => Ok(run(Writer::representing(self.owner))),
+            false => Ok(Writer::run(self.owner, run)?),
+        }
     }
 
-    /// Gives the owner a `version-2` that root has created in the owner's directory. It must be
-    /// readable already, since the owner can give that name to any directory next to it.
+    /// Gives a `version-2` that root has created to the users of the directory above. It must be
+    /// readable already, since they can give that name to any directory next to it.
     pub fn hand_over(&self) -> Result<(), DataDirError> {
         let mut options = fs::File::options();
         options.read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW);
         for dir in self.dirs.iter().filter(|dir| dir.is_complete) {
-            if let Some(Owner { uid, gid }) = dir.owner
-                && let Ok(files) = options.open(dir.path().join(VERSION_DIR))
+            if let Ok(files) = options.open(dir.path().join(VERSION_DIR))
                 && files.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o5 == 0o5)
             {
-                fchown(&files, Some(uid), Some(gid))?;
+                Writer::representing(dir.owner).share(&files, &fs::metadata(dir.path())?)?;
             }
         }
         Ok(())
+    }
+
+    /// Whether the files will be root's although the server may be any user, as in `/tmp`.
+    pub fn is_owner_unknown(&self) -> bool {
+        let is_public = |dir: &Resolved| {
+            let existing = dir.path().ancestors().find_map(|it| fs::metadata(it).ok());
+            dir.sharing == Sharing::None && existing.is_some_and(|it| it.mode() & 0o002 != 0)
+        };
+        effective_uid() == 0 && self.owner.is_none() && self.dirs.iter().any(is_public)
     }
 
     /// The name that the operator knows for a path within [`Self::as_owner`].

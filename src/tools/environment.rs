@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::{env, fs, io};
+use std::{env, fmt, fs, io};
 
 use super::owner;
 use crate::cli::err;
@@ -25,12 +25,61 @@ const SOURCED: &str = "ZOO_ENV_SOURCED";
 /// Where the Debian package has the scripts.
 const PACKAGE_PREFIX: &str = "/usr/share/zookeeper";
 
+/// The exit code of `zkEnv.sh` if root can neither become the files' writer nor do without.
+const CANNOT_SWITCH_USER: i32 = 77;
+
+/// Why the server may read another configuration file than the one that was found.
+#[derive(Debug)]
+pub(super) enum Doubt {
+    /// The environment files, which can select any configuration, were not sourced.
+    Ignored(Ignored),
+    /// They select this file instead of the `zoo.cfg` next to them.
+    Superseded(PathBuf),
+}
+
+/// Why the environment files were not sourced.
+#[derive(Debug)]
+pub(super) enum Ignored {
+    Foreign(PathBuf),
+    Unreadable(PathBuf),
+    CannotSwitchUser,
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Cannot tell which configuration the server reads: ")?;
+        match self {
+            Self::Ignored(reason) => write!(
+                f,
+                "java.env can select it, but {reason}. Name the server's file with --config"
+            ),
+            Self::Superseded(file) => write!(
+                f,
+                "the environment files next to this one select {}. Name that file, or the \
+                 configuration directory",
+                file.display()
+            ),
+        }
+    }
+}
+
+impl fmt::Display for Ignored {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Foreign(path) => write!(f, "another user can change {}", path.display()),
+            Self::Unreadable(path) => write!(f, "{} is not readable", path.display()),
+            Self::CannotSwitchUser => f.write_str("root cannot act as the user who can change it"),
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Environment {
     /// The configuration directory.
     pub directory: PathBuf,
     /// The configuration file, which need not exist.
     pub config: PathBuf,
+    pub doubt: Option<Doubt>,
     /// `None` if nothing was sourced, so that the variables of this process apply.
     variables: Option<BTreeMap<String, String>>,
 }
@@ -57,15 +106,29 @@ impl Environment {
             Some(installed) if installed.config.canonicalize().ok() == file => installed,
             _ => Self::in_directory(disk::parent(&config).into())?,
         };
-        Ok(Self { config, ..environment })
+        let is_default = environment.directory.join("zoo.cfg").canonicalize().ok() == file;
+        let is_superseded = is_default
+            && environment.config.canonicalize().ok() != file
+            && load::variable("ZOOCFG").is_empty();
+        let doubt = is_superseded.then_some(Doubt::Superseded(environment.config));
+        Ok(Self { config, doubt, ..environment })
     }
 
     fn in_directory(directory: PathBuf) -> io::Result<Self> {
-        let variables = should_source(&directory).then(|| source(&directory)).transpose();
-        let variables = variables.map_err(|error| {
-            io::Error::other(format!("cannot source java.env in {}: {error}", directory.display()))
-        })?;
-        let mut environment = Self { directory, variables, config: PathBuf::new() };
+        let mut environment = Self { directory, ..Self::default() };
+        if has_unsourced_files(&environment.directory) {
+            let sourced = source(&environment.directory).map_err(|error| {
+                let directory = environment.directory.display();
+                io::Error::other(format!("cannot source java.env in {directory}: {error}"))
+            })?;
+            match sourced {
+                Ok(variables) => environment.variables = Some(variables),
+                Err(reason) => {
+                    err!("Ignoring java.env and zookeeper-env.sh: {reason}");
+                    environment.doubt = Some(Doubt::Ignored(reason));
+                }
+            }
+        }
         environment.config = match environment.variable("ZOOCFG") {
             path if environment.variables.is_some() => path.into(),
             name if name.is_empty() => default_config(&environment.directory),
@@ -137,33 +200,46 @@ fn installation() -> Option<PathBuf> {
     prefix.join("bin/zkEnv.sh").exists().then(|| prefix.to_owned())
 }
 
-/// The files are code. For root, `zkEnv.sh` runs them as their writer; other users cannot do that.
-fn should_source(directory: &Path) -> bool {
-    let mut paths = Vec::from(FILES.map(|name| directory.join(name)));
-    if env::var_os(SOURCED).is_some() || !paths.iter().any(|it| it.is_file()) {
-        return false;
-    }
-    paths.push(directory.into());
-    let own = owner::effective_uid();
-    let is_foreign = |it: fs::Metadata| it.mode() & 0o002 != 0 || ![0, own].contains(&it.uid());
-    let foreign = paths.iter().find(|path| own != 0 && fs::metadata(path).is_ok_and(is_foreign));
-    if let Some(path) = foreign {
-        err!("Ignoring java.env and zookeeper-env.sh: another user can change {}", path.display());
-    }
-    foreign.is_none()
+fn has_unsourced_files(directory: &Path) -> bool {
+    env::var_os(SOURCED).is_none() && FILES.iter().any(|name| directory.join(name).is_file())
 }
 
-fn source(directory: &Path) -> io::Result<BTreeMap<String, String>> {
+/// The files are code. For root, `zkEnv.sh` runs them as their writer; other users cannot do that.
+/// They trust root, and the owner of this program, who runs code as them anyway.
+fn reason_to_ignore(directory: &Path) -> Option<Ignored> {
+    let own = owner::effective_uid();
+    if own == 0 {
+        return None;
+    }
+    let program_owner = env::current_exe().and_then(fs::metadata).map_or(0, |it| it.uid());
+    let trusted = [0, own, program_owner];
+    let is_foreign = |it: fs::Metadata| it.mode() & 0o002 != 0 || !trusted.contains(&it.uid());
+    let files = FILES.map(|name| directory.join(name));
+    let mut paths = files.iter().map(PathBuf::as_path).chain([directory]);
+    if let Some(path) = paths.find(|path| fs::metadata(path).is_ok_and(is_foreign)) {
+        return Some(Ignored::Foreign(path.into()));
+    }
+    let is_unreadable = |file: &&PathBuf| file.is_file() && fs::File::open(file).is_err();
+    files.iter().find(is_unreadable).cloned().map(Ignored::Unreadable)
+}
+
+fn source(directory: &Path) -> io::Result<Result<BTreeMap<String, String>, Ignored>> {
+    if let Some(reason) = reason_to_ignore(directory) {
+        return Ok(Err(reason));
+    }
     let scripts = installation().unwrap_or_else(|| directory.join("..")).join("bin");
     let mut bash = Command::new("bash");
     bash.args(["-c", SCRIPT]).env("ZOOCFGDIR", directory).env("ZOOBINDIR", scripts);
     // The files may belong to another user.
     bash.env_remove(PASSWORD_VARIABLE);
     let output = bash.stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
+    if output.status.code() == Some(CANNOT_SWITCH_USER) {
+        return Ok(Err(Ignored::CannotSwitchUser));
+    }
     if !output.status.success() || output.stdout.is_empty() {
         return Err(io::Error::other(format!("the shell stopped early ({})", output.status)));
     }
     let text = String::from_utf8_lossy(&output.stdout);
     let variables = text.split('\0').filter_map(|entry| entry.split_once('='));
-    Ok(variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    Ok(Ok(variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
 }

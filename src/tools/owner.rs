@@ -2,6 +2,7 @@
 //! anyway. `bin/zkEnv.sh` does the same for the scripts.
 
 mod account;
+mod writer;
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -11,6 +12,7 @@ use std::path::{self, Path, PathBuf};
 
 use account::Account;
 pub(super) use account::effective_uid;
+pub(super) use writer::Writer;
 
 /// Linux's limit for one path.
 const MAX_LINKS: usize = 40;
@@ -27,6 +29,40 @@ impl Owner {
         (file.uid() != 0 && is_mapped(file.uid()))
             .then(|| Self { uid: file.uid(), gid: file.gid() })
     }
+
+    pub fn is_in_group(self, gid: u32) -> bool {
+        Account::of(self.uid, self.gid).is_in_group(gid)
+    }
+}
+
+/// Who may write to a directory besides its owner.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Sharing {
+    #[default]
+    None,
+    Group(u32),
+    Everybody,
+}
+
+impl Sharing {
+    pub fn of(dir: &Metadata) -> Self {
+        let has = |bit: u32| dir.is_dir() && dir.mode() & bit != 0;
+        if has(libc::S_IWOTH) {
+            // In a sticky directory such as `/tmp`, each user's files are its own.
+            if has(libc::S_ISVTX) { Self::None } else { Self::Everybody }
+        } else if has(libc::S_IWGRP) {
+            Self::Group(dir.gid())
+        } else {
+            Self::None
+        }
+    }
+}
+
+/// Why a path was not resolved to its end.
+#[derive(Debug)]
+enum Obstacle {
+    Link,
+    Inaccessible(io::Error),
 }
 
 /// In a user namespace, the files of the host's root belong to an ID that nobody can assume.
@@ -46,10 +82,13 @@ pub(super) struct Resolved {
     /// The same place through `handle`, which no rename of an ancestor can redirect.
     pinned: PathBuf,
     handle: Option<File>,
+    obstacle: Option<Obstacle>,
     /// Whether every component was resolved.
     pub is_complete: bool,
     /// The owner of the last component that was resolved.
     pub owner: Option<Owner>,
+    /// Who else may write to that component.
+    pub sharing: Sharing,
     /// The last owner on the way. This user can change what the path refers to.
     pub controller: Option<Owner>,
 }
@@ -66,15 +105,22 @@ impl Resolved {
         while let Some(name) = rest.iter().next() {
             let (next, mut after) =
                 (resolved.pinned.join(name), PathBuf::from_iter(rest.iter().skip(1)));
-            let Ok(handle) = options.open(&next) else { break };
+            let handle = match options.open(&next) {
+                Ok(handle) => handle,
+                Err(error) => {
+                    resolved.obstacle = Some(Obstacle::Inaccessible(error));
+                    break;
+                }
+            };
             let file = handle.metadata()?;
             resolved.owner = Owner::of(&file).or(resolved.owner.filter(|_| file.is_symlink()));
             resolved.controller = resolved.owner.or(resolved.controller);
+            resolved.sharing = Sharing::of(&file);
             if !file.is_symlink() {
-                let by_handle = format!("/proc/self/fd/{}", handle.as_raw_fd());
-                resolved.pinned = resolved.controller.map_or(next, |_| by_handle.into());
+                resolved.pinned = resolved.controller.map_or(next, |_| path_of(&handle));
                 resolved.handle = Some(handle);
             } else if resolved.owner.is_some() || links == MAX_LINKS {
+                resolved.obstacle = Some(Obstacle::Link);
                 break;
             } else {
                 (after, links) = (fs::read_link(next)?.join(after), links + 1);
@@ -86,6 +132,11 @@ impl Resolved {
         Ok(resolved)
     }
 
+    /// Whether the path continues through a link of another user.
+    pub fn has_foreign_link(&self) -> bool {
+        matches!(self.obstacle, Some(Obstacle::Link))
+    }
+
     /// The path for the current user. It is pinned if another user could redirect root, or if the
     /// owner cannot pass an ancestor, as with a container's volume on the host.
     pub fn path(&self) -> &Path {
@@ -95,10 +146,20 @@ impl Resolved {
         if is_pinned { &self.pinned } else { &self.named }
     }
 
+    /// The path for use with a [`Writer`], which pins root's paths itself.
+    pub fn path_for_writer(&self) -> &Path {
+        if effective_uid() == 0 { &self.named } else { self.path() }
+    }
+
     /// Translates a path below [`Self::path`] back to the name that the operator knows.
     pub fn name_of(&self, path: &Path) -> Option<PathBuf> {
         Some(self.named.join(path.strip_prefix(self.path()).ok()?))
     }
+}
+
+/// A path that refers to an open file, whatever happens to its name.
+fn path_of(handle: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", handle.as_raw_fd()).into()
 }
 
 /// Runs `work` as `owner`, or else as the caller.

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use super::data_dirs;
-use super::owner::{self, Resolved};
+use super::owner::{Resolved, Writer};
 use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
@@ -95,9 +95,15 @@ fn purge(layout: &Layout, count: usize) -> Result<(), Box<dyn Error>> {
     layout.check_contents(&RealDisk)?;
     let (logs, snapshots) = (Resolved::new(&log_dir)?, Resolved::new(&snap_dir)?);
     let owner = data_dirs::common_owner([snapshots.owner, logs.owner])?;
-    owner::act_as(owner, || remove_old_files(&logs, &snapshots, count))??;
+    Writer::run(owner, |writer| {
+        for dir in [&logs, &snapshots] {
+            let named = dir.name_of(dir.path()).unwrap_or_default();
+            writer.pin(&dir.path().join("log")).map_err(StorageError::io("opening", &named))?;
+        }
+        remove_old_files(&writer, &logs, &snapshots, count)
+    })??;
     let dir = log_dir.display();
-    match owner::act_as(owner, || disk_space::request_compaction(layout))? {
+    match Writer::run(owner, |writer| disk_space::request_compaction(&writer, layout))? {
         Ok(false) => {}
         Ok(true) => err!(
             "Disk still full: {dir}. Restart the server: it will replace all logs and snapshots \
@@ -109,6 +115,7 @@ fn purge(layout: &Layout, count: usize) -> Result<(), Box<dyn Error>> {
 }
 
 fn remove_old_files(
+    writer: &Writer,
     logs: &Resolved,
     snapshots: &Resolved,
     count: usize,
@@ -117,7 +124,7 @@ fn remove_old_files(
         let path = if file.is_log { logs } else { snapshots }.name_of(&file.path);
         let named = OldFile { path: path.unwrap_or_default(), ..file };
         out!("{}", announcement(&named));
-        if let Err(error) = remove(&RealDisk, &file) {
+        if let Err(error) = remove(writer, &file) {
             err!("Failed to remove {}: {error}", named.path.display());
             if file.is_log {
                 break;

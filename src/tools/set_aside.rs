@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use super::data_dirs::{self, DataDirError, DataDirs};
 use super::environment;
+use super::owner::Writer;
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Subcommand, UsageError};
 use crate::cli::{err, out};
 use crate::config::Config;
@@ -88,7 +89,8 @@ fn remove_in(dirs: &DataDirs, layout: &Layout) -> ExitCode {
     }
     let mut code = ExitCode::SUCCESS;
     for (path, bytes) in inventory {
-        match if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) } {
+        let remove = |it| if path.is_dir() { fs::remove_dir_all(it) } else { fs::remove_file(it) };
+        match Writer::default().pin(&path).and_then(remove) {
             Ok(()) => out!("Removed {} ({bytes} bytes)", dirs.name_of(&path).display()),
             Err(error) => {
                 err!("Failed to remove {}: {error}", dirs.name_of(&path).display());

@@ -9,6 +9,7 @@ use super::manifest::{Generation, Range};
 use super::store::Store;
 use super::time::{self, Time};
 use super::timeline;
+use super::warnings::warn;
 use crate::admin::Json;
 use crate::storage::layout::VERSION_DIR;
 use crate::storage::point_in_time::{self, History, HistoryError, Position, State};
@@ -17,10 +18,10 @@ use crate::tools::remote::{printable, progress};
 use crate::tree::{DataTree, TreeOptions};
 use crate::wire::epoch_of;
 
-pub(super) const FUZZY: &str = "Warning: fuzzy snapshot. Java wrote it under load, so it holds \
+pub(super) const FUZZY: &str = "fuzzy snapshot. Java wrote it under load, so it holds \
     some of the changes made meanwhile, and may hold a part of a multi";
 
-pub(super) const UNKNOWN_CHARSET: &str = "Warning: digests not verified. They differ wherever \
+pub(super) const UNKNOWN_CHARSET: &str = "digests not verified. They differ wherever \
     there are non-ASCII paths, as when Java runs in a charset other than UTF-8, ASCII or Latin-1";
 
 /// How often to read the directory of a running server, which writes and purges meanwhile.
@@ -57,12 +58,12 @@ pub(super) struct Loaded {
 impl Loaded {
     pub fn new(source: &Source, State { replay, is_exact }: State, highest_epoch: i64) -> Self {
         if !is_exact {
-            progress(FUZZY);
+            warn(FUZZY);
         } else if replay.has_unknown_charset() {
-            progress(UNKNOWN_CHARSET);
+            warn(UNKNOWN_CHARSET);
         }
         for (last, next) in replay.unproven {
-            progress(format_args!("Warning: {}", HistoryError::Unproven { last, next }));
+            warn(HistoryError::Unproven { last, next });
         }
         let (zxid, time, source) = (replay.tree.last_zxid(), replay.time, absolute(&source.path));
         let highest_epoch = highest_epoch.max(epoch_of(zxid));
@@ -127,7 +128,7 @@ pub(super) fn warn_of_damage(store: &Store) {
     for generation in &store.manifest.generations {
         let check = |entry| store.check_size(generation.number, entry).err();
         if let Some(error) = generation.entries().find_map(check) {
-            progress(format_args!("Warning: some restore points are lost. {error}"));
+            warn(format_args!("some restore points are lost. {error}"));
         }
     }
 }
@@ -229,8 +230,8 @@ impl Source {
             Some(history.known_zxid()).filter(|known| zxid.is_none() && *known > loaded.zxid);
         let current = epoch::read(&RealDisk, &snap_dir, epoch::CURRENT).ok().flatten().unwrap_or(0);
         if zxid.is_none() && current > epoch_of(loaded.zxid) {
-            progress(format_args!(
-                "Warning: the source's currentEpoch is {current}, but its logs end in epoch {}. \
+            warn(format_args!(
+                "the source's currentEpoch is {current}, but its logs end in epoch {}. \
                  Unless nothing was written since, its newest log is missing",
                 epoch_of(loaded.zxid)
             ));
@@ -274,7 +275,7 @@ fn state_in(
     let (history, damage) = store.intact_history(generation)?;
     match damage {
         Some(error) if zxid >= generation.logs[history.logs().len()].zxid() => return Err(error),
-        Some(error) => progress(format_args!("Warning: later points are lost. {error}")),
+        Some(error) => warn(format_args!("later points are lost. {error}")),
         None => warn_of_damage(store),
     }
     let state = history.state_at(&RealDisk, Some(zxid), options)?;

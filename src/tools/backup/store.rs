@@ -3,9 +3,9 @@
 //! Replacing the manifest is the commit point of every change. Only files that a manifest names
 //! are ever deleted.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::error::{Error, Result};
@@ -16,6 +16,7 @@ use crate::storage::compress::Finish;
 use crate::storage::layout::VERSION_DIR;
 use crate::storage::point_in_time::History;
 use crate::storage::{Disk, RealDisk, SnapshotFile, disk};
+use crate::tools::owner::Writer;
 use crate::tree::{Seed, TreeOptions};
 
 const LOCK_NAME: &str = "backup.lock";
@@ -31,15 +32,20 @@ pub(super) fn tree_options() -> TreeOptions {
 pub(super) struct Store {
     pub dir: PathBuf,
     pub manifest: Manifest,
+    writer: Writer,
 }
 
 impl Store {
+    fn new(dir: &Path, manifest: Manifest) -> Self {
+        Self { dir: dir.into(), manifest, writer: Writer::default() }
+    }
+
     /// Reads the manifest. Returns `None` if the directory is no backup.
     pub fn open(dir: &Path) -> Result<Option<Self>> {
         let path = dir.join(manifest::FILE_NAME);
         match fs::read(&path) {
             Ok(bytes) => match Manifest::parse(&bytes) {
-                Ok(manifest) => Ok(Some(Self { dir: dir.into(), manifest })),
+                Ok(manifest) => Ok(Some(Self::new(dir, manifest))),
                 Err(error) => Err(Error::Manifest(path, error)),
             },
             Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -58,22 +64,22 @@ impl Store {
         if dir.ends_with(VERSION_DIR) || dir.join(VERSION_DIR).exists() {
             return Err(Error::IsDataDirectory(dir.into()));
         }
-        let empty = || Self { dir: dir.into(), manifest: Manifest::default() };
+        let empty = || Self::new(dir, Manifest::default());
         Ok(Self::open(dir)?.unwrap_or_else(empty))
     }
 
     /// Opens or creates a backup, and deletes what an interrupted run has left. The returned file
     /// keeps other runs out.
-    pub fn lock(dir: &Path) -> Result<(Self, File)> {
+    pub fn lock(dir: &Path, writer: Writer) -> Result<(Self, File)> {
         Self::open_or_empty(dir)?;
-        create_directory(dir).map_err(Error::io(dir))?;
+        create_directory(writer, dir).map_err(Error::io(dir))?;
         let path = dir.join(LOCK_NAME);
-        let lock = private().create(true).open(&path).map_err(Error::io(&path))?;
+        let lock = writer.open_or_create(&path, &mut private()).map_err(Error::io(&path))?;
         sys::lock(&lock).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => Error::Locked(dir.into()),
             _ => Error::Io(path, error),
         })?;
-        let mut store = Self::open_or_empty(dir)?;
+        let mut store = Self { writer, ..Self::open_or_empty(dir)? };
         store.remove_obsolete()?;
         Ok((store, lock))
     }
@@ -150,8 +156,9 @@ impl Store {
     /// Starts a file that gets its name from [`Store::add`].
     pub fn incoming(&self) -> Result<Incoming> {
         let path = self.dir.join(INCOMING_NAME);
-        let file = create_anew(&path).map_err(Error::io(&path))?;
-        Ok(Incoming { out: BufWriter::with_capacity(BUFFER, Checksummed::new(file)), path })
+        let file = create_anew(self.writer, &path).map_err(Error::io(&path))?;
+        let out = BufWriter::with_capacity(BUFFER, Checksummed::new(file));
+        Ok(Incoming { out, path, writer: self.writer })
     }
 
     /// Makes a file durable under its name. It is obsolete until the caller lists the entry in a
@@ -161,8 +168,8 @@ impl Store {
         self.manifest.obsolete.push((generation, name.clone()));
         self.commit()?;
         let path = self.path(generation, &name);
-        create_directory(disk::parent(&path))
-            .and_then(|()| fs::rename(&file.path, &path))
+        create_directory(self.writer, disk::parent(&path))
+            .and_then(|()| self.writer.rename(&file.path, &path))
             .and_then(|()| RealDisk.sync_dir(disk::parent(&path)))
             .map_err(Error::io(&path))?;
         self.manifest.obsolete.pop();
@@ -175,10 +182,10 @@ impl Store {
         let path = self.dir.join(manifest::FILE_NAME);
         let tmp = disk::tmp_name(&path);
         let write = || {
-            let mut file = create_anew(&tmp)?;
+            let mut file = create_anew(self.writer, &tmp)?;
             file.write_all(self.manifest.to_text().as_bytes())?;
             file.sync_data()?;
-            fs::rename(&tmp, &path)?;
+            self.writer.rename(&tmp, &path)?;
             RealDisk.sync_dir(&self.dir)
         };
         write().map_err(Error::io(&path))
@@ -201,16 +208,18 @@ impl Store {
     /// Needs no disk space. The manifest on disk lists the files until the next commit.
     fn remove_obsolete(&mut self) -> Result<()> {
         let incoming = self.dir.join(INCOMING_NAME);
-        unless_missing(fs::remove_file(&incoming)).map_err(Error::io(&incoming))?;
+        unless_missing(self.writer.remove(&incoming)).map_err(Error::io(&incoming))?;
         let obsolete = std::mem::take(&mut self.manifest.obsolete);
         for files in obsolete.chunk_by(|a, b| a.0 == b.0) {
             for path in files.iter().map(|(generation, name)| self.path(*generation, name)) {
-                unless_missing(fs::remove_file(&path)).map_err(Error::io(&path))?;
+                unless_missing(self.writer.remove(&path)).map_err(Error::io(&path))?;
             }
             let dir = self.dir.join(manifest::directory(files[0].0));
             unless_missing(RealDisk.sync_dir(&dir)).map_err(Error::io(&dir))?;
             // A directory that holds other files stays.
-            dir.ancestors().take(2).for_each(|dir| _ = fs::remove_dir(dir));
+            dir.ancestors()
+                .take(2)
+                .for_each(|dir| _ = self.writer.pin(dir).and_then(fs::remove_dir));
         }
         Ok(())
     }
@@ -224,17 +233,23 @@ fn private() -> fs::OpenOptions {
 }
 
 /// Never writes through a link that has the name.
-fn create_anew(path: &Path) -> io::Result<File> {
-    unless_missing(fs::remove_file(path))?;
-    private().create_new(true).open(path)
+fn create_anew(writer: Writer, path: &Path) -> io::Result<File> {
+    unless_missing(writer.remove(path))?;
+    let file = private().create_new(true).open(writer.pin(path)?)?;
+    // Without `CAP_CHOWN` the backup is root's.
+    _ = writer.give(&file);
+    Ok(file)
 }
 
-fn create_directory(dir: &Path) -> io::Result<()> {
+fn create_directory(writer: Writer, dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
-    create_directory(disk::parent(dir))?;
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    create_directory(writer, disk::parent(dir))?;
+    // Another run may have created it meanwhile.
+    writer
+        .create_private_dir(dir)
+        .or_else(|error| if dir.is_dir() { Ok(()) } else { Err(error) })?;
     RealDisk.sync_dir(disk::parent(dir))
 }
 
@@ -246,6 +261,7 @@ fn unless_missing(result: io::Result<()>) -> io::Result<()> {
 pub(super) struct Incoming {
     out: BufWriter<Checksummed<File>>,
     pub path: PathBuf,
+    writer: Writer,
 }
 
 impl Incoming {
@@ -277,7 +293,7 @@ impl Finish for Incoming {
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        _ = fs::remove_file(&self.path);
+        _ = self.writer.remove(&self.path);
     }
 }
 

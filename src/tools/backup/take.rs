@@ -14,13 +14,14 @@ use super::manifest::{Generation, Manifest, Range};
 use super::source::{self, parse_zxid};
 use super::store::{Incoming, Store, tree_options};
 use super::time;
+use super::warnings::warn;
 use crate::admin::Json;
 use crate::storage::compress::{GZIP_MAGIC, GzipReader, SNAPPY_MAGIC, SnappyReader};
 use crate::storage::log_reader::{HEADER, LogFile};
 use crate::storage::point_in_time::{HistoryError, Replay, Stamp};
 use crate::storage::{Compression, RealDisk, layout, snapshot};
-use crate::tools::owner::{self, Resolved};
-use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response, progress};
+use crate::tools::owner::{Resolved, Writer};
+use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response};
 use crate::tree::DataTree;
 
 /// A server responds only when it has written its snapshot, or has checked its logs.
@@ -154,17 +155,18 @@ pub(super) fn run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> {
     let owner =
         target.owner.filter(|_| !(target.is_complete && Store::belongs_to_root(target.path())));
     if let (None, Some(other)) = (owner, target.owner) {
-        progress(format_args!(
-            "Warning: the backup belongs to root, but its directory to UID {}. Give both one \
+        warn(format_args!(
+            "the backup belongs to root, but its directory to UID {}. Give both one \
              owner with chown -R",
             other.uid
         ));
     }
-    owner::act_as(owner, || take(&admin, target.path(), keep)).map_err(Error::io(dir))?
+    Writer::run(owner, |writer| take(&admin, target.path_for_writer(), writer, keep))
+        .map_err(Error::io(dir))?
 }
 
-fn take(admin: &Admin, dir: &Path, keep: i64) -> Result<Report> {
-    let (store, _lock) = Store::lock(dir)?;
+fn take(admin: &Admin, dir: &Path, writer: Writer, keep: i64) -> Result<Report> {
+    let (store, _lock) = Store::lock(dir, writer)?;
     let mut backup = Backup::new(admin, store, keep);
     let step = backup.next_step()?;
     // First, since the disk may be full.
@@ -228,8 +230,8 @@ impl Backup {
         let response = Transactions::request(&self.admin, self.newest().map(|it| it.last_zxid))?;
         self.clock = response.as_ref().map(|it| (it.time, it.received));
         if response.is_none() {
-            progress(
-                "Warning: the server is Java or an earlier release, and provides only snapshots. \
+            warn(
+                "the server is Java or an earlier release, and provides only snapshots. \
                  For restore points between them, restore from its data directory",
             );
         }
@@ -246,7 +248,7 @@ impl Backup {
         Ok(match transactions.gap_after(newest) {
             None => Step::Continue(Box::new(transactions)),
             Some(Gap::Behind(zxid)) if self.has_passed(zxid, transactions.digest) => {
-                progress(format_args!("Warning: the server lags the backup, at zxid {zxid:#x}"));
+                warn(format_args!("the server lags the backup, at zxid {zxid:#x}"));
                 Step::Nothing
             }
             gap => Step::Snapshot(gap),
@@ -272,7 +274,7 @@ impl Backup {
     fn note_gap(&mut self, gap: Option<Gap>) {
         let Some((gap, newest)) = gap.zip(self.newest()) else { return };
         let (zxid, time) = (newest.last_zxid, time::format(newest.until));
-        progress(format_args!("Warning: gap in the backup after zxid {zxid:#x} ({time}). {gap}"));
+        warn(format_args!("gap in the backup after zxid {zxid:#x} ({time}). {gap}"));
         self.gap = Some(gap.to_string());
     }
 
@@ -365,12 +367,12 @@ impl Backup {
         let (tree, compression) = read.map_err(Error::Download)?;
         let mut replay = Replay::new(tree);
         if !replay.verify()? {
-            progress(source::FUZZY);
+            warn(source::FUZZY);
         } else if replay.has_unknown_charset() {
             if self.clock.is_some() {
                 return Err(HistoryError::DigestMismatch(zxid).into());
             }
-            progress(source::UNKNOWN_CHARSET);
+            warn(source::UNKNOWN_CHARSET);
         }
         // Java reports no digest, so only its snapshot shows that nothing has changed.
         let is_same = |it: &Generation| (it.last_zxid, it.digest) == (zxid, replay.tree.digest());

@@ -7,9 +7,9 @@ use super::error::{Error, Result};
 use super::manifest::Generation;
 use super::store::Store;
 use super::time;
+use super::warnings::warn;
 use crate::storage::RealDisk;
 use crate::storage::point_in_time::Position;
-use crate::tools::remote::progress;
 
 /// The zxid of the state at `time`, and the generation that holds it.
 pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
@@ -33,7 +33,7 @@ pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
                 before_gap = Some(Error::UnprovenTime.near([(zxid, Some(last.until))]));
                 continue;
             }
-            progress(format_args!(
+            warn(format_args!(
                 "The backup has no later transaction. It last ran at {}",
                 time::format(last.until)
             ));

@@ -8,11 +8,12 @@ use std::{fs, mem};
 
 use super::error::{Error, Result};
 use super::source::{Loaded, Point, Source, absolute};
+use super::warnings::warn;
 use crate::admin::Json;
 use crate::config::Config;
 use crate::server::boot::{self, StorageSettings};
 use crate::storage::point_in_time::History;
-use crate::storage::restore::Restore;
+use crate::storage::restore::{Restore, Target};
 use crate::storage::{self, RealDisk, set_aside};
 use crate::tools::data_dirs::DataDirs;
 use crate::tools::recover::{self, RecoverError};
@@ -21,6 +22,9 @@ use crate::tools::remote::{self, LocalServer, Member, Remote, Report, printable,
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Result<Report> {
+    if let Some(doubt) = server.doubt() {
+        return Err(remote::Error::refused(doubt).into());
+    }
     let config = server.config()?;
     let dirs = DataDirs::open(&config).map_err(remote::Error::refused)?;
     // Only for reading. Writes go through `dirs`.
@@ -38,7 +42,7 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
     if locks_first {
         lock(&dirs, &config)?;
         if storage.data_dir(&|| 0).interrupted_restore().is_some() {
-            as_owner(&dirs, |it| set_aside::finish(&RealDisk, &it.layout))?;
+            as_owner(&dirs, |it| set_aside::finish(&*it.disk, &it.layout))?;
         }
     }
     let mut loaded = load(&storage, &mut source)?;
@@ -46,9 +50,12 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
     let data_dir = storage.data_dir(&|| 0);
     data_dir.epochs_of_restore(restore).map_err(Error::Storage)?;
     warn_of_running_peers(&config);
+    if dirs.is_owner_unknown() {
+        warn("the files will belong to root. If the server runs as another user, run chown -R");
+    }
     if dry_run {
         if recover::is_java_running(&storage, &config) {
-            progress("Warning: the server is running. Stop it before the restore");
+            warn("the server is running. Stop it before the restore");
         }
         return Ok(report(&config, &loaded, dry_run));
     }
@@ -97,15 +104,29 @@ fn load(storage: &StorageSettings, source: &mut Source) -> Result<Loaded> {
         if source.point == Point::Latest {
             return Ok(Loaded::new(source, state, 0));
         }
-        return load_set_aside(storage, source.point, state.replay.tree.digest());
+        let digest = state.replay.tree.digest();
+        let loaded = find_set_aside(storage, source.point, |it| it.tree.digest() == digest);
+        return loaded.ok_or(Error::Interrupted);
+    }
+    // The server has started since, and has resynced from a member that was not restored yet.
+    if let Some(target) = storage.data_dir(&|| 0).unfinished_target()
+        && source.point != Point::Latest
+        && let Some(loaded) =
+            find_set_aside(storage, source.point, |it| Target::of(&it.tree) == target)
+    {
+        progress("Repeating an interrupted restore from the files that it has set aside");
+        return Ok(loaded);
     }
     source.log_dir.get_or_insert_with(|| storage.layout.data_log_dir.clone());
     source.load(options)
 }
 
-/// Proves from the files that an interrupted restore has set aside that `point` was its target,
-/// which has this digest.
-fn load_set_aside(storage: &StorageSettings, point: Point, digest: i64) -> Result<Loaded> {
+/// Proves from the files that an interrupted restore has set aside that `point` was its target.
+fn find_set_aside(
+    storage: &StorageSettings,
+    point: Point,
+    is_target: impl Fn(&Loaded) -> bool,
+) -> Option<Loaded> {
     let inventory = set_aside::inventory(&RealDisk, &storage.layout);
     let folders = || inventory.keys().rev().filter(|path| path.is_dir());
     let sources = folders().map(|path| {
@@ -113,7 +134,7 @@ fn load_set_aside(storage: &StorageSettings, point: Point, digest: i64) -> Resul
         Source { path: path.clone(), log_dir: log_dir.cloned(), point }
     });
     let mut states = sources.filter_map(|source| source.load(storage.recovery.tree).ok());
-    states.find(|loaded| loaded.tree.digest() == digest).ok_or(Error::Interrupted)
+    states.find(is_target)
 }
 
 /// Whether running peers have been restored cannot be told from outside, so this only warns.
@@ -130,8 +151,8 @@ fn warn_of_running_peers(config: &Config) {
     };
     for (peer, is_running) in peers.iter().zip(Remote::for_each(&peers, is_running)) {
         if is_running {
-            progress(format_args!(
-                "Warning: server {} is running. Unless it has been restored, stop and restore it \
+            warn(format_args!(
+                "server {} is running. Unless it has been restored, stop and restore it \
                  before you start this server, which would otherwise resync from the old data",
                 peer.id
             ));

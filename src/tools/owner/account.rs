@@ -47,6 +47,10 @@ impl Account {
         Self { uid, gid, groups }
     }
 
+    pub fn is_in_group(&self, gid: u32) -> bool {
+        self.gid == gid || self.groups.contains(&gid)
+    }
+
     fn current() -> io::Result<Self> {
         let mut groups = vec![0; MAX_GROUPS as usize];
         // SAFETY: `groups` has the stated number of elements.

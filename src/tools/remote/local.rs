@@ -3,7 +3,6 @@
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use super::error::{Error, Result};
@@ -13,8 +12,8 @@ use crate::cli::program::Arguments;
 use crate::config::{Config, ConfigError, load};
 use crate::pipeline::audit::OperatorAction;
 use crate::server::logging::audit_line;
-use crate::tools::environment::Environment;
-use crate::tools::owner;
+use crate::tools::environment::{Doubt, Environment};
+use crate::tools::owner::{Resolved, Writer};
 
 /// The configuration that `--config` names, or else the installed one.
 pub struct LocalServer {
@@ -45,6 +44,11 @@ impl LocalServer {
     /// The configuration directory, which has `java.env`.
     pub fn directory(&self) -> &Path {
         &self.environment.directory
+    }
+
+    /// Why the server may read another file than [`Self::path`].
+    pub fn doubt(&self) -> Option<&Doubt> {
+        self.environment.doubt.as_ref()
     }
 
     fn load(&self) -> load::Loaded {
@@ -90,10 +94,11 @@ impl LocalServer {
     }
 }
 
-/// A pipe in place of the file must not block the command.
 fn append(directory: &Path, line: &str) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    options.append(true).create(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
-    let file = owner::with_file(&directory.join("zookeeper_audit.log"), |path| options.open(path));
+    let directory = Resolved::new(directory)?;
+    let file = Writer::run(directory.owner, |writer| {
+        let path = directory.path().join("zookeeper_audit.log");
+        writer.open_or_create(&path, OpenOptions::new().append(true))
+    })?;
     file?.write_all(line.as_bytes())
 }
