@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use super::election::Shunned;
 use crate::base::log_limiter::LogLimiter;
 use crate::wire::election::Abstention;
+use crate::wire::{counter_of, epoch_of};
 
 #[doc(hidden)]
 pub use crate::compat::divergence::*;
@@ -64,6 +65,8 @@ pub struct Divergence {
     conflict: Option<Conflict>,
     /// The epoch of a leadership whose quorum had lost an epoch in this server's log.
     lossy_epoch: Option<i64>,
+    /// The last transaction that this process has seen committed.
+    committed: i64,
 }
 
 impl Divergence {
@@ -117,9 +120,28 @@ impl Divergence {
 
     /// The leader's snapshot replaces the tree.
     pub(crate) fn snapshot_installed(&mut self, leadership: Leadership) {
+        self.committed = 0;
         if std::mem::take(&mut self.requested_snapshot) || self.replaces_history {
             self.taken_over(leadership);
         }
+    }
+
+    /// Records that the local history is committed up to `zxid`.
+    pub(crate) fn saw_committed(&mut self, zxid: i64) {
+        // The start of an epoch is no transaction, and a later leader need not have it.
+        if counter_of(zxid) != 0 {
+            self.committed = zxid;
+        }
+    }
+
+    pub(crate) fn committed(&self) -> i64 {
+        self.committed
+    }
+
+    /// Whether a leader whose history ends at `zxid` lacks a committed transaction. One of its own
+    /// epoch proves nothing: it may not have applied that yet.
+    pub(crate) fn lacks_committed(&self, leadership: Leadership, zxid: i64) -> bool {
+        self.committed > zxid.max(0) && epoch_of(self.committed) < leadership.epoch
     }
 
     /// Records that the local tree matches the leader's.

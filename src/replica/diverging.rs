@@ -8,8 +8,8 @@ use crate::quorum::divergence::{Leadership, Remedy};
 use crate::quorum::observation::Observation;
 use crate::tree::{DataTree, Descent};
 use crate::wire::data_report::Condition;
-use crate::wire::quorum::TreeState;
-use crate::wire::{TxnDigest, epoch_of, time_of};
+use crate::wire::quorum::{QuorumPacket, TreeState};
+use crate::wire::{Reader, Record, TxnDigest, TxnRecord, epoch_of, follows, time_of};
 
 /// How long a server that refuses to join waits before the next election, ms.
 const REJOIN_DELAY_MS: i64 = 10_000;
@@ -76,6 +76,9 @@ impl Replica {
         now: Now,
         out: &mut Outputs,
     ) {
+        if self.role_serves() {
+            self.divergence.saw_committed(tree.last_zxid());
+        }
         // Java's LEADERINFO has no previous epoch.
         let is_ours = matches!(&self.role, Role::Following(f) if f.epoch_before.is_some());
         let is_current = self.leadership().is_some_and(|l| l.epoch == epoch_of(tree.last_zxid()));
@@ -91,6 +94,46 @@ impl Replica {
                 self.on_digest_mismatch(may_be_charset, tree, now, out);
             }
         }
+    }
+
+    /// Checks the first transaction of a Java leader's DIFF before it is logged. Java sends no
+    /// digest of the common history, and this transaction may overwrite a write that it lacks.
+    pub(super) fn review_diff(&mut self, proposal: &QuorumPacket, cx: Cx<'_>, out: &mut Outputs) {
+        let (following, tree) = (self.role.following(), &cx.db.tree);
+        let is_java_diff = following.epoch_before.is_none() && !following.has_snapshot;
+        let is_next = tree.last_zxid() == self.log.last_zxid() && proposal.zxid > tree.last_zxid();
+        if is_java_diff
+            && is_next
+            && let Ok(record) = TxnRecord::read(&mut Reader::new(proposal.payload()))
+            && follows(tree.last_zxid(), record.header.zxid)
+            && tree.contradicts(&record.txn)
+        {
+            self.on_digest_mismatch(false, tree, cx.now, out);
+        }
+    }
+
+    /// Steps down if a TRUNC to `zxid` would discard a committed transaction.
+    pub(super) fn review_truncation(&mut self, zxid: i64, now: Now, out: &mut Outputs) {
+        let lacking = self.leadership().filter(|it| self.divergence.lacks_committed(*it, zxid));
+        let Some(leadership) = lacking else { return };
+        log::error!(
+            "Leader lacks committed transactions: the history of server {} ends at {zxid:#x}, but \
+             this server has seen {:#x} committed. It gives them up only for a quorum, and then \
+             keeps them in {}/set-aside.*",
+            leadership.leader,
+            self.divergence.committed(),
+            self.settings.data_dir
+        );
+        match self.divergence.differs(leadership, self.prevails(leadership), now.mono) {
+            Remedy::LookElsewhere => self.step_down(&unresolved_divergence(leadership.leader), out),
+            Remedy::TakeOver | Remedy::GoOn => self.resync_from(leadership.leader, out),
+        }
+    }
+
+    fn resync_from(&mut self, leader: i64, out: &mut Outputs) {
+        self.mark_damaged();
+        Observation::Divergence.report();
+        self.step_down(&format!("Data diverged from server {leader}: resyncing"), out);
     }
 
     /// Handles a digest that differs from the leader's at the same zxid. `may_be_charset`: Java may
@@ -127,11 +170,7 @@ impl Replica {
                 }
                 self.step_down(&unresolved_divergence(leader), out);
             }
-            Remedy::TakeOver => {
-                self.mark_damaged();
-                Observation::Divergence.report();
-                self.step_down(&format!("Data diverged from server {leader}: resyncing"), out);
-            }
+            Remedy::TakeOver => self.resync_from(leader, out),
             Remedy::GoOn => log::warn!(
                 "Digests are not matching even after a snapshot from server {leader}; they are not \
                  compared for the rest of epoch {:#x}. A Java server computes other digests for \
@@ -168,9 +207,12 @@ impl Replica {
         if matches!(&self.role, Role::Following(following) if following.is_forgotten) {
             self.divergence.forgotten_by(leadership);
         }
-        let descent = match self.divergence.is_forgotten_by(leadership) {
+        // An observer master may not have applied the end of the previous epoch yet.
+        let is_short = self.role.following().master == leader
+            && self.divergence.lacks_committed(leadership, theirs.last_zxid());
+        let descent = match is_short || self.divergence.is_forgotten_by(leadership) {
             true => Descent::Impossible,
-            false => ours.descent_of(theirs),
+            false => ours.descent_given(theirs, self.divergence.committed()),
         };
         match descent {
             Descent::Possible => None,

@@ -163,6 +163,12 @@ impl Replica {
                     continue;
                 }
                 (packet::DIFF, Role::Following(_)) => self.apply_uncommitted(i64::MAX, out),
+                (packet::TRUNC, Role::Following(f)) if f.master == f.leader => {
+                    self.review_truncation(packet.zxid, cx.now, out);
+                }
+                (packet::PROPOSAL | packet::INFORM, Role::Following(f)) if !f.serves() => {
+                    self.review_diff(&packet, cx, out);
+                }
                 _ => {}
             }
             let Role::Following(following) = &mut self.role else { return };

@@ -1,9 +1,11 @@
 //! Decides whether one tree can be a later state of another. A learner that receives a snapshot
 //! uses this to detect that its history has diverged from the leader's.
 
+use std::collections::BTreeSet;
+
 use super::data_tree::DataTree;
 use crate::base::hash::{IdMap, Seed};
-use crate::wire::{StatPersisted, counter_of, epoch_of, epoch_start};
+use crate::wire::{StatPersisted, Txn, counter_of, epoch_of, epoch_start};
 
 /// The result of comparing the histories of two trees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,9 +29,15 @@ impl DataTree {
     /// Whether `later` can be a later state of this tree. Relies on the zxids and times of each
     /// znode, and on pzxid, which records the last creation or deletion of a child.
     pub fn descent_of(&self, later: &DataTree) -> Descent {
+        self.descent_given(later, 0)
+    }
+
+    /// As [`Self::descent_of`], given that this tree is committed at least up to `known`.
+    pub(crate) fn descent_given(&self, later: &DataTree, known: i64) -> Descent {
         let largest = self.node_count().max(later.node_count());
         let step = (largest / SAMPLE + 1) as i64;
-        let committed = self.committed_under(later.last_zxid());
+        let known = if self.is_fuzzy() { 0 } else { known.min(self.last_zxid) };
+        let committed = self.committed_under(later.last_zxid()).max(known.min(later.last_zxid()));
         let (Some(ours), Some(theirs)) = (
             self.creations(step, committed, |path, stat| {
                 later.has_lost(path, stat, committed, stat.czxid - 1)
@@ -54,6 +62,30 @@ impl DataTree {
         }
     }
 
+    /// Whether `txn`, as the next transaction, was prepared on another version of a znode than this
+    /// tree has. It would overwrite the difference, so no later digest could show it.
+    pub(crate) fn contradicts(&self, txn: &Txn) -> bool {
+        let operations = match txn {
+            Txn::Multi(operations) => operations.as_slice(),
+            single => std::slice::from_ref(single),
+        };
+        let mut changed = BTreeSet::new();
+        let mut contradicts = |operation| {
+            let Some(path) = changed_path(operation) else { return false };
+            // The servers change the znodes in `/zookeeper` outside transactions too.
+            if !changed.insert(path) || path.starts_with("/zookeeper/") {
+                return false;
+            }
+            let stat = self.lookup(path).map(|id| self.node(id).persisted());
+            match (operation, stat) {
+                (Txn::SetData(txn), Some(stat)) => !is_next_version(stat.version, txn.version),
+                (Txn::SetAcl(txn), Some(stat)) => !is_next_version(stat.aversion, txn.version),
+                _ => false,
+            }
+        };
+        !self.is_fuzzy() && operations.iter().any(&mut contradicts)
+    }
+
     /// The zxid up to which this tree is known to be committed, if a leader at `last` shares its
     /// history. Later transactions may be uncommitted proposals of a failed leader.
     fn committed_under(&self, last: i64) -> i64 {
@@ -71,7 +103,8 @@ impl DataTree {
         let own = self.lookup(path).map(|id| self.node(id).persisted());
         if let Some(own) = own.filter(|own| own.czxid == other.czxid) {
             let is_same = (own.mzxid, own.mtime) == (other.mzxid, other.mtime);
-            return other.mzxid <= committed && own.mzxid <= other.mzxid && !is_same;
+            let is_later = own.mzxid > other.mzxid && own.version.wrapping_sub(other.version) > 0;
+            return other.mzxid <= committed && !is_same && !is_later;
         }
         let parent = path.rsplit_once('/').map_or("/", |(parent, _)| parent);
         self.lookup(if parent.is_empty() { "/" } else { parent })
@@ -101,6 +134,21 @@ impl DataTree {
         }
         Some(creations)
     }
+}
+
+/// The znode whose versions an operation sets. A znode that exists is deleted before it is created.
+fn changed_path(operation: &Txn) -> Option<&str> {
+    match operation {
+        Txn::SetData(txn) => Some(&txn.path),
+        Txn::SetAcl(txn) => Some(&txn.path),
+        Txn::Delete(path) | Txn::DeleteContainer(path) => Some(path),
+        _ => None,
+    }
+}
+
+/// Recent servers skip −1, which means any version.
+fn is_next_version(current: i32, next: i32) -> bool {
+    next == current.wrapping_add(1) || (current, next) == (-2, 0)
 }
 
 #[cfg(test)]
@@ -185,7 +233,8 @@ mod tests {
         let updated = |updates: &[(i64, &str)]| {
             let mut tree = tree([1, 2], 0);
             for (zxid, path) in updates {
-                let txn = SetDataTxn { path: (*path).into(), data: None, version: 1 };
+                let version = updates.iter().filter(|it| it.1 == *path && it.0 <= *zxid).count();
+                let txn = SetDataTxn { path: (*path).into(), data: None, version: version as i32 };
                 apply(&mut tree, *zxid, 0, &Txn::SetData(txn));
             }
             tree
@@ -195,6 +244,47 @@ mod tests {
         assert_eq!(descent(&[(3, "/n1"), (4, "/n2")]), Descent::Possible);
         assert_eq!(descent(&[(3, "/n1"), (4, "/n1")]), Descent::Possible);
         assert_eq!(descent(&[(1 << 32 | 1, "/n2")]), Descent::Possible, "it was not committed");
+    }
+
+    fn set(path: &str, version: i32) -> Txn {
+        Txn::SetData(SetDataTxn { path: path.into(), data: None, version })
+    }
+
+    #[test]
+    fn an_update_at_the_end_of_an_epoch_is_proof_only_if_it_is_known_to_be_committed() {
+        let mut ours = tree([1, 2], 0);
+        apply(&mut ours, 3, 0, &set("/n1", 1));
+        for (later, expected) in [
+            (set("/n2", 1), Descent::Impossible),
+            (set("/n1", 1), Descent::Impossible),
+            (set("/n1", 2), Descent::Possible),
+        ] {
+            let mut theirs = tree([1, 2], 0);
+            apply(&mut theirs, 1 << 32 | 1, 0, &later);
+            assert_eq!(ours.descent_given(&theirs, 2), Descent::Possible);
+            assert_eq!(ours.descent_given(&theirs, 3), expected, "{later:?}");
+        }
+    }
+
+    #[test]
+    fn the_next_transaction_must_continue_the_versions() {
+        let mut ours = tree([1, 2], 0);
+        apply(&mut ours, 3, 0, &set("/n1", 1));
+        apply(&mut ours, 4, 0, &set("/n2", -2));
+        for (txn, expected) in [
+            (set("/n1", 2), false),
+            (set("/n1", 1), true),
+            (set("/n1", 3), true),
+            (set("/n2", -1), false),
+            (set("/n2", 0), false),
+            (Txn::Multi(vec![set("/n1", 2), set("/n1", 3)]), false),
+            (Txn::Multi(vec![Txn::Delete("/n1".into()), set("/n1", 1)]), false),
+            (Txn::Multi(vec![set("/n2", 0), set("/n1", 3)]), true),
+        ] {
+            assert_eq!(ours.contradicts(&txn), expected, "{txn:?}");
+        }
+        ours.set_fuzzy(true);
+        assert!(!ours.contradicts(&set("/n1", 1)));
     }
 
     /// A leader's uncommitted transactions can replace every znode of a small tree.

@@ -9,7 +9,14 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import SLOW_DETECTION, Loads, lead_without_followers, wait_leader_among
+from harness.ensembles import (
+    SLOW_DETECTION,
+    Loads,
+    assert_equal_trees,
+    lead_without_followers,
+    synced,
+    wait_leader_among,
+)
 from harness.histories import (
     SameLeader,
     assert_healthy,
@@ -22,6 +29,8 @@ from harness.histories import (
     eventually,
     kill,
     launch,
+    logged_data_dir,
+    missing,
     new_ensemble,
     restore,
     run_epochs,
@@ -29,6 +38,7 @@ from harness.histories import (
     wipe_disk,
     write,
 )  # fmt: skip
+from harness.log_files import last_logged
 from harness.reconfig import make_standalone, reconfigure
 
 ORDERS = list(itertools.permutations((1, 2, 3)))
@@ -426,16 +436,16 @@ def overwrite(server, path, value, times):
     client.end()
 
 
-@pytest.mark.parametrize("program", (zk.OURS, zk.JAVA))
-def test_a_diverged_leader_does_not_win_despite_non_ascii_paths(lab, program):
-    """The stray server has the longest log, since it ran standalone. Only digests show that."""
+@pytest.mark.parametrize(("program", "znode"), [(zk.OURS, 0), (zk.JAVA, 1), (zk.JAVA, 0)])
+def test_a_diverged_leader_does_not_win_despite_non_ascii_paths(lab, program, znode):
+    """The stray server has the longest log, since it ran standalone. No zxid shows that."""
     ensemble = new_ensemble(lab, [zk.OURS] * 3, flags=[SLOW_DETECTION]).start_led_by_last()
     stray, *others = ensemble
     kept = write(ensemble, "caf\u00e9")
     stray.stop()
     rejoin = make_standalone(stray)
-    # Java's first digest follows a transaction, which would make the same znode equal again.
-    overwrite(stray.start(), kept[program == zk.JAVA], b"of the stray server", 20)
+    # Java's first digest follows a transaction, which makes the same znode equal again.
+    overwrite(stray.start(), kept[znode], b"of the stray server", 20)
     overwrite(others[1], kept[0], b"of the quorum", 1)
     kill(*ensemble)
     rejoin()
@@ -446,3 +456,31 @@ def test_a_diverged_leader_does_not_win_despite_non_ascii_paths(lab, program):
     read = wire.string(kept[0]) + wire.flag(False)
     value = eventually(lambda: tree.answer(tree.client(others[0]), wire.GET_DATA, read).text())
     assert value == b"of the quorum"
+
+
+@kinds_of("ours-ours-ours", "java-java-ours")
+@pytest.mark.parametrize("sync", ("TRUNC", "SNAP"))
+def test_committed_transactions_are_set_aside(lab, kinds, sync):
+    """The third server keeps running while the others go back to an earlier copy. To its files, the
+    writes that they have lost look like the uncommitted end of an epoch."""
+    ensemble = new_ensemble(lab, [zk.OURS] * 3).start_led_by_last()
+    *others, witness = ensemble
+    kept = write(ensemble, "kept")
+    zk.wait_for("equal logs", lambda: len({last_logged(server) for server in ensemble}) == 1)
+    volumes = [backup(server) for server in others]
+    overwrite(witness, kept[0], b"only on the witness", 1)
+    synced(witness).end()
+    witness.pause()
+    kill(*others)
+    for server, volume, kind in zip(others, volumes, kinds):
+        restore(volume, server)
+        server.become(kind)
+    start(*others)
+    if sync == "SNAP":
+        kept += write(others, "new")
+    witness.resume()
+    eventually(lambda: assert_safe(ensemble, kept, {}))
+    zk.wait_for("the files to be set aside", lambda: list(witness.data.glob("set-aside.*")))
+    eventually(lambda: assert_equal_trees(ensemble.servers, kept, with_config=False))
+    assert not missing(next(witness.data.glob("set-aside.*")), ["only on the witness"])
+    assert logged_data_dir(witness)
