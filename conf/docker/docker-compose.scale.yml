@@ -3,9 +3,6 @@
 
 x-server: &server
   image: "${IRONKEEPER_IMAGE:-ironkeeper}"
-  build:
-    context: ../..
-    dockerfile: conf/docker/Dockerfile
   restart: unless-stopped
   # The name of a stopped server must not resolve to a host in the search domain.
   dns_search: ["."]
@@ -27,6 +24,10 @@ x-environment: &environment
 services:
   zoo1:
     <<: *server
+    # For all services: concurrent builds of one tag can fail.
+    build:
+      context: ../..
+      dockerfile: conf/docker/Dockerfile
     container_name: zoo1
     hostname: zoo1
     ports: ["127.0.0.1:${ZOO1_PORT:-2181}:2181"]

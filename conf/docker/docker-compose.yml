@@ -6,9 +6,6 @@
 
 x-server: &server
   image: "${IRONKEEPER_IMAGE:-ironkeeper}"
-  build:
-    context: ../..
-    dockerfile: conf/docker/Dockerfile
   restart: unless-stopped
   healthcheck:
     test: ["CMD", "/docker-healthcheck.sh", "ready"]
@@ -21,6 +18,10 @@ x-servers: &servers >-
 services:
   zoo1:
     <<: *server
+    # For all services: concurrent builds of one tag can fail.
+    build:
+      context: ../..
+      dockerfile: conf/docker/Dockerfile
     container_name: zoo1
     hostname: zoo1
     ports: ["127.0.0.1:${ZOO1_PORT:-2181}:2181"]
