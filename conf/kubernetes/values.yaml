@@ -1,4 +1,16 @@
 # Values have the names that Bitnami's zookeeper chart uses, except those marked "IronKeeper only".
+# Others are rejected if they concern hostnames, volumes or security, and otherwise reported.
+
+# These take precedence over image.registry and persistence.storageClass, except defaultStorageClass.
+global:
+  imageRegistry: ""
+  imagePullSecrets: []
+  storageClass: ""
+  defaultStorageClass: ""
+  compatibility:
+    openshift:
+      # Whether to omit the user and group IDs: auto (on OpenShift), force or disabled.
+      adaptSecurityContext: auto
 
 # Change it with `helm upgrade`, never with `kubectl scale`.
 replicaCount: 3
@@ -68,11 +80,16 @@ tls:
 
 service:
   type: ClusterIP
+  clusterIP: ""
+  loadBalancerIP: ""
   # The client networks that a LoadBalancer admits. By default, all.
   loadBalancerSourceRanges: []
   ports:
     client: 2181
     tls: 3181
+  nodePorts:
+    client: ""
+    tls: ""
   # Closes the plaintext client port.
   disableBaseClientPort: false
   annotations: {}
@@ -82,6 +99,8 @@ persistence:
   storageClass: ""
   accessModes: [ReadWriteOnce]
   size: 8Gi
+  annotations: {}
+  labels: {}
   dataLogDir:
     size: 8Gi
 
@@ -103,6 +122,22 @@ metrics:
 pdb:
   create: true
   maxUnavailable: 1
+  # Takes precedence.
+  minAvailable: ""
+
+updateStrategy:
+  # Or OnDelete.
+  type: RollingUpdate
+  rollingUpdate:
+    partition: 0
+
+serviceAccount:
+  # true or false. By default, true if it has a name or annotations.
+  create: ""
+  name: ""
+  annotations: {}
+  automountServiceAccountToken: false
+automountServiceAccountToken: false
 
 # soft, hard or "". It is ignored if affinity is set.
 podAntiAffinityPreset: soft
@@ -113,7 +148,13 @@ topologySpreadConstraints: []
 priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
+hostAliases: []
+dnsPolicy: ""
+dnsConfig: {}
 extraEnvVars: []
+# The names of a ConfigMap and a secret with more variables.
+extraEnvVarsCM: ""
+extraEnvVarsSecret: ""
 extraVolumes: []
 extraVolumeMounts: []
 # Also for backups, which hold the data tree in memory too.

@@ -3,7 +3,10 @@ groups:
   - name: ironkeeper
     rules:
       - alert: IronKeeperDown
+        # The second part is for a job that has lost all its targets, as when no pod is scheduled.
         expr: up{job=~".*(zookeeper|ironkeeper).*"} == 0
+          or (group by (job, namespace) (last_over_time(up{job=~".*(zookeeper|ironkeeper).*"}[1h]))
+          unless on (job, namespace) up)
         for: 2m
         labels: {severity: critical}
         annotations:

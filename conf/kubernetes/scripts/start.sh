@@ -66,4 +66,13 @@ ZOO_SERVERS=$(< /chart/servers)
 ZOO_JOIN=$(sed "s/.*=//; s/:.*/:$port/" /chart/servers | paste -s -d ,)
 export ZOO_MY_ID ZOO_SERVERS ZOO_JOIN
 mkdir -p "$ZOO_DATA_DIR"
+if [[ $1 == zkServer.sh ]]; then
+  # Helm does not show the notes of a parent chart's dependency.
+  [[ ! -s /chart/ignored-values ]] ||
+    echo "Warning: the chart ignores these values: $(< /chart/ignored-values)" >&2
+  # Once per pod: a restarted container may have an outdated server list.
+  if [[ $POD_NAME == *-0 && ! -e /run/zookeeper/members-checked ]]; then
+    { bash /chart/remove-surplus.sh && : > /run/zookeeper/members-checked; } &
+  fi
+fi
 exec /docker-entrypoint.sh "$@"

@@ -31,6 +31,32 @@ labels:
   {{- include "ironkeeper.labels" $root | nindent 2 }}
 {{- end }}
 
+{{/* The name of the pods' service account, and whether the chart creates it. */}}
+{{- define "ironkeeper.serviceAccount" -}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- $isDescribed := or $account.name $account.annotations | empty | not }}
+{{- $create := ternary $account.create $isDescribed (kindIs "bool" $account.create) -}}
+create: {{ $create }}
+name: {{ $account.name | default (ternary (include "ironkeeper.fullname" .) "default" $create) | quote }}
+{{- end }}
+
+{{/* Older versions of Bitnami's chart take only the type. */}}
+{{- define "ironkeeper.updateStrategy" -}}
+{{- $strategy := .Values.updateStrategy | default dict }}
+{{- if kindIs "string" $strategy }}
+{{- $strategy = dict "type" $strategy }}
+{{- end }}
+{{- $rolling := $strategy.rollingUpdate | default dict }}
+{{- if ne (toString ($rolling.maxUnavailable | default 1)) "1" }}
+{{- fail "updateStrategy.rollingUpdate.maxUnavailable must be 1, to keep the quorum" }}
+{{- end }}
+{{- $type := $strategy.type | default "RollingUpdate" -}}
+type: {{ quote $type }}
+{{- if eq $type "RollingUpdate" }}
+rollingUpdate: {partition: {{ int $rolling.partition }}}
+{{- end }}
+{{- end }}
+
 {{/* The lines of zoo.cfg for which the image has no variable. */}}
 {{- define "ironkeeper.settings" -}}
 {{- $tls := .Values.tls -}}

@@ -8,21 +8,24 @@ continues. Takes "root", and "role": server, backup or hook. It must not depend 
 {{- $dataLogDir := ternary $values.dataLogDir "" $isServer }}
 {{- /* A hook runs before the upgrade that may create these objects. */}}
 {{- $isOptional := eq .role "hook" }}
-{{- $secrets := include "ironkeeper.secrets" .root | fromYaml -}}
-automountServiceAccountToken: false
+{{- $secrets := include "ironkeeper.secrets" .root | fromYaml }}
+{{- $account := include "ironkeeper.serviceAccount" .root | fromYaml -}}
+{{- /* Always named: if an upgrade only omits the name, Kubernetes keeps the previous one. */ -}}
+serviceAccountName: {{ ternary "default" $account.name (and $isOptional $account.create) | quote }}
+automountServiceAccountToken: {{ $values.automountServiceAccountToken | default false }}
 enableServiceLinks: false
 {{- if $values.podSecurityContext.enabled }}
-securityContext: {{ omit $values.podSecurityContext "enabled" | toJson }}
+securityContext: {{ include "ironkeeper.securityContext" (list .root $values.podSecurityContext) }}
 {{- end }}
-{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
+{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" "hostAliases" "dnsPolicy" "dnsConfig" }}
 {{- with index $values $key }}
 {{ $key }}: {{ toJson . }}
 {{- end }}
 {{- end }}
-{{- with $values.image.pullSecrets }}
+{{- with concat (($values.global).imagePullSecrets | default list) ($values.image.pullSecrets | default list) }}
 imagePullSecrets:
-  {{- range . }}
-  - name: {{ quote . }}
+  {{- range uniq . }}
+  - {{ ternary . (dict "name" .) (kindIs "map" .) | toJson }}
   {{- end }}
 {{- end }}
 volumes:
@@ -49,13 +52,22 @@ volumes:
   {{- end }}
 containers:
   - name: zookeeper
-    {{- $repository := list $values.image.registry $values.image.repository | compact | join "/" }}
+    {{- $registry := ($values.global).imageRegistry | default $values.image.registry }}
+    {{- $repository := list $registry $values.image.repository | compact | join "/" }}
     image: {{ printf "%s:%v" $repository ($values.image.tag | default .root.Chart.AppVersion) | quote }}
     imagePullPolicy: {{ quote $values.image.pullPolicy }}
     {{- if $values.containerSecurityContext.enabled }}
-    securityContext: {{ omit $values.containerSecurityContext "enabled" | toJson }}
+    securityContext: {{ include "ironkeeper.securityContext" (list .root $values.containerSecurityContext) }}
     {{- end }}
     resources: {{ toJson $values.resources }}
+    {{- if or $values.extraEnvVarsCM $values.extraEnvVarsSecret }}
+    envFrom:
+      {{- range $kind, $name := dict "configMapRef" $values.extraEnvVarsCM "secretRef" $values.extraEnvVarsSecret }}
+      {{- if $name }}
+      - {{ $kind }}: {name: {{ tpl $name $.root | quote }}, optional: {{ $isOptional }}}
+      {{- end }}
+      {{- end }}
+    {{- end }}
     env:
       {{- if $isServer }}
       - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -64,6 +76,7 @@ containers:
       {{- $env := dict
         "ZOO_DATA_DIR" "/data/data"
         "ZOO_DATA_LOG_DIR" ($dataLogDir | default "/data/data")
+        "ZOO_RUN_DIR" "/run/zookeeper"
         "ZOO_CFG_EXTRA_FILE" "/chart/settings"
         "ZOO_SUPER_PASSWORD_FILE" "/secrets/superuser/super-password"
         "ZOO_TICK_TIME" (int $values.tickTime)
@@ -115,4 +128,19 @@ containers:
 {{/* Arguments that wait until the pod is deleted. PID 1 ignores a signal that it does not handle. */}}
 {{- define "ironkeeper.idle" -}}
 [bash, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
+{{- end }}
+
+{{/* Takes the root context and a security context. OpenShift assigns the IDs, and rejects others. */}}
+{{- define "ironkeeper.securityContext" -}}
+{{- $root := first . }}
+{{- $context := omit (last .) "enabled" }}
+{{- $adapt := ((($root.Values.global).compatibility).openshift).adaptSecurityContext | default "auto" }}
+{{- $isOpenShift := $root.Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- if or (eq $adapt "force") (and (eq $adapt "auto") $isOpenShift) }}
+{{- $context = omit $context "fsGroup" "runAsUser" "runAsGroup" }}
+{{- end }}
+{{- if not $context.seLinuxOptions }}
+{{- $context = omit $context "seLinuxOptions" }}
+{{- end }}
+{{- toJson $context }}
 {{- end }}

@@ -22,7 +22,8 @@ spec:
                 - --user=super
                 - --password-file=/secrets/superuser/super-password
                 - {{ print "--keep=" .Values.backup.keep | quote }}
-{{- if .Values.diagnosticMode.enabled }}
+{{- end }}
+{{- if and .Values.diagnosticMode.enabled .Values.backup.existingClaim }}
 ---
 # Gives access to the backup, whose volume the servers' nodes may be unable to share.
 apiVersion: v1
@@ -32,5 +33,4 @@ metadata:
 spec:
   {{- include "ironkeeper.pod" (dict "root" . "role" "backup") | nindent 2 }}
       command: {{ include "ironkeeper.idle" . }}
-{{- end }}
 {{- end }}

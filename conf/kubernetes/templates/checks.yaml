@@ -21,22 +21,39 @@
 {{- if not (has $values.podAntiAffinityPreset (list "soft" "hard" "")) }}
 {{- fail "podAntiAffinityPreset must be soft, hard or empty" }}
 {{- end }}
+{{- if regexMatch "(^|/)bitnami(legacy)?/zookeeper$" $values.image.repository }}
+{{- fail "image.repository names Bitnami's image. Set it to IronKeeper's" }}
+{{- end }}
+{{- range $name, $port := dict "client" "2181" "tls" "3181" "follower" "2888" "election" "3888" }}
+{{- if ne (get ($values.containerPorts | default dict) $name | default $port | toString) $port }}
+{{- fail (printf "containerPorts.%s must be %s" $name $port) }}
+{{- end }}
+{{- end }}
+{{- /* Bitnami's chart has a policy unless it is disabled. */}}
+{{- $policy := $values.networkPolicy | default dict }}
+{{- $policy = ternary dict $policy (eq (toString $policy.enabled) "false") }}
 {{- range $name, $isSet := dict
+  "allowAnonymousLogin=false" (eq (toString $values.allowAnonymousLogin) "false")
   "auth.enabled" $values.auth.enabled
   "config" $values.config
   "configuration" $values.configuration
   "existingConfigmap" $values.existingConfigmap
+  "extraDeploy" $values.extraDeploy
   "image.digest" $values.image.digest
   "namespaceOverride" $values.namespaceOverride
-  "networkPolicy.enabled" ($values.networkPolicy).enabled
+  "networkPolicy.enabled" $policy.enabled
+  "networkPolicy.allowExternal=false" (eq (toString $policy.allowExternal) "false")
+  "networkPolicy.allowExternalEgress=false" (eq (toString $policy.allowExternalEgress) "false")
   "persistence.enabled=false" (eq (toString $values.persistence.enabled) "false")
   "persistence.existingClaim" $values.persistence.existingClaim
   "persistence.dataLogDir.existingClaim" $values.persistence.dataLogDir.existingClaim
   "persistence.selector" $values.persistence.selector
   "persistence.dataLogDir.selector" $values.persistence.dataLogDir.selector
+  "securityContext" $values.securityContext
   "service.headless.servicenameOverride" ($values.service.headless).servicenameOverride
   "service.tls.client_enable" ($values.service.tls).client_enable
   "service.tls.quorum_enable" ($values.service.tls).quorum_enable
+  "zooServers" $values.zooServers
 }}
 {{- if $isSet }}
 {{- fail (printf "Bitnami's value %s is not supported. See values.yaml" $name) }}

@@ -10,4 +10,5 @@ data:
     server.{{ add . $.Values.minServerId }}={{ $name }}-{{ . }}.{{ $domain }}:2888:3888
     {{- end }}
   {{- dict "settings" (include "ironkeeper.settings" .) | toYaml | nindent 2 }}
+  ignored-values: {{ include "ironkeeper.ignoredValues" . | quote }}
   {{- (.Files.Glob "scripts/*").AsConfig | nindent 2 }}

@@ -14,4 +14,10 @@ spec:
     - port: http-metrics
       path: /metrics
       interval: {{ quote .Values.metrics.serviceMonitor.interval }}
+      {{- /* The job is named after the Service, and the alert IronKeeperDown selects it by name. */}}
+      {{- $name := include "ironkeeper.fullname" . }}
+      {{- if not (regexMatch "zookeeper|ironkeeper" $name) }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ print $name "-ironkeeper" | quote }}}
+      {{- end }}
 {{- end }}

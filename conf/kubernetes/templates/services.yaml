@@ -5,17 +5,34 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ quote .Values.service.type }}
+  {{- with .Values.service.clusterIP }}
+  clusterIP: {{ quote . }}
+  {{- end }}
   {{- if eq .Values.service.type "LoadBalancer" }}
+  {{- with .Values.service.loadBalancerIP }}
+  loadBalancerIP: {{ quote . }}
+  {{- end }}
   loadBalancerSourceRanges: {{ toJson .Values.service.loadBalancerSourceRanges }}
   {{- end }}
   selector:
     {{- include "ironkeeper.serverLabels" . | nindent 4 }}
   ports:
+    {{- $nodePorts := ternary dict .Values.service.nodePorts (eq .Values.service.type "ClusterIP") }}
     {{- if not .Values.service.disableBaseClientPort }}
-    - {name: tcp-client, port: {{ int .Values.service.ports.client }}, targetPort: client}
+    - name: tcp-client
+      port: {{ int .Values.service.ports.client }}
+      targetPort: client
+      {{- with ($nodePorts).client }}
+      nodePort: {{ int . }}
+      {{- end }}
     {{- end }}
     {{- if .Values.tls.client.enabled }}
-    - {name: tcp-client-tls, port: {{ int .Values.service.ports.tls }}, targetPort: client-tls}
+    - name: tcp-client-tls
+      port: {{ int .Values.service.ports.tls }}
+      targetPort: client-tls
+      {{- with ($nodePorts).tls }}
+      nodePort: {{ int . }}
+      {{- end }}
     {{- end }}
 ---
 apiVersion: v1

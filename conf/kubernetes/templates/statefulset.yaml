@@ -8,6 +8,8 @@ spec:
   serviceName: {{ print (include "ironkeeper.fullname" .) "-headless" | quote }}
   # No pod is ready without a quorum.
   podManagementPolicy: Parallel
+  updateStrategy:
+    {{- include "ironkeeper.updateStrategy" . | nindent 4 }}
   selector:
     matchLabels: {{ toJson $labels }}
   template:
@@ -52,7 +54,8 @@ spec:
           args: [zkServer.sh, start-foreground]
           {{- range $name, $check := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" "ready" }}
           {{- $probe := index $.Values $name }}
-          {{- if $probe.enabled }}
+          {{- /* A custom probe is written for another image, so the chart's own takes its place. */}}
+          {{- if or $probe.enabled (index $.Values (print "custom" (title $name))) }}
           {{ $name }}:
             exec: {command: [/docker-healthcheck.sh, {{ $check }}]}
             {{- omit $probe "enabled" "probeCommandTimeout" | toYaml | nindent 12 }}
@@ -64,12 +67,19 @@ spec:
     {{- if .Values.dataLogDir }}
     {{- $_ := set $sizes "data-log" .Values.persistence.dataLogDir.size }}
     {{- end }}
+    {{- $global := .Values.global | default dict }}
+    {{- $class := coalesce $global.storageClass .Values.persistence.storageClass $global.defaultStorageClass }}
     {{- range $name, $size := $sizes }}
     - metadata:
         name: {{ $name }}
+        {{- range $key := list "annotations" "labels" }}
+        {{- with index $.Values.persistence $key }}
+        {{ $key }}: {{ toJson . }}
+        {{- end }}
+        {{- end }}
       spec:
         accessModes: {{ toJson $.Values.persistence.accessModes }}
-        {{- with $.Values.persistence.storageClass }}
+        {{- with $class }}
         storageClassName: {{ ternary "" . (eq . "-") | quote }}
         {{- end }}
         resources:

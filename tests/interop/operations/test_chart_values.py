@@ -1,0 +1,246 @@
+"""What the Helm chart makes of its values, and of those of Bitnami's chart."""
+
+import json
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from harness import conda, zk
+from harness.prerequisites import unavailable
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+CHART = zk.REPO / "conf/kubernetes"
+OBJECTS = """
+{{- $objects := dict }}
+{{- range splitList "\\n---" (.Files.Get "input") }}
+{{- with fromYaml . }}
+{{- $_ := set $objects (print .kind "/" .metadata.name) . }}
+{{- end }}
+{{- end }}
+json: {{ toJson $objects }}
+"""
+
+
+def template(chart, *options):
+    helm = conda.install("helm", "kubernetes-helm") / "helm"
+    command = [helm, "template", "zk", chart, *options]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+def evaluate(directory, source, text):
+    """The JSON that a template makes of `text`. Helm is the only YAML parser among the peers."""
+    (directory / "templates").mkdir(parents=True, exist_ok=True)
+    (directory / "Chart.yaml").write_text("{apiVersion: v2, name: parser, version: 1.0.0}")
+    (directory / "templates/json.yaml").write_text(source)
+    (directory / "input").write_text(text)
+    return json.loads(template(directory).stdout.split("json: ")[1])
+
+
+@pytest.fixture
+def render(tmp_path):
+    """Returns the objects by KIND/NAME."""
+
+    def render(values, *options, chart=CHART):
+        done = template(chart, "--set", f"fullnameOverride=zk,{values}", *options)
+        assert done.returncode == 0, done.stderr
+        return evaluate(tmp_path / "parser", OBJECTS, done.stdout)
+
+    return render
+
+
+def pod(objects, name="StatefulSet/zk"):
+    return objects[name]["spec"]["template"]["spec"]
+
+
+def container(objects):
+    return pod(objects)["containers"][0]
+
+
+def ignored(objects):
+    return objects["ConfigMap/zk-chart"]["data"]["ignored-values"].split()
+
+
+def test_bitnamis_values_are_honoured(render):
+    objects = render(
+        "global.imageRegistry=mirror.test,image.registry=other.test,image.tag=1,"
+        "global.imagePullSecrets[0]=a,global.imagePullSecrets[1].name=b,image.pullSecrets={c},"
+        "extraEnvVarsSecret=secret,extraEnvVarsCM=map,pdb.minAvailable=2,"
+        "updateStrategy.rollingUpdate.partition=2,persistence.labels.a=b,dnsPolicy=Default,"
+        "service.type=NodePort,service.nodePorts.client=32181,service.clusterIP=192.0.2.1,"
+        "containerPorts.client=2181"
+    )
+    assert ignored(objects) == []
+    assert container(objects)["image"] == "mirror.test/ironkeeper:1"
+    assert pod(objects)["imagePullSecrets"] == [{"name": name} for name in "abc"]
+    assert pod(objects)["dnsPolicy"] == "Default"
+    assert container(objects)["envFrom"] == [
+        {"configMapRef": {"name": "map", "optional": False}},
+        {"secretRef": {"name": "secret", "optional": False}},
+    ]
+    budget = objects["PodDisruptionBudget/zk"]["spec"]
+    assert budget["minAvailable"] == 2 and "maxUnavailable" not in budget
+    servers = objects["StatefulSet/zk"]["spec"]
+    assert servers["updateStrategy"]["rollingUpdate"] == {"partition": 2}
+    assert servers["volumeClaimTemplates"][0]["metadata"]["labels"] == {"a": "b"}
+    service = objects["Service/zk"]["spec"]
+    assert (service["clusterIP"], service["ports"][0]["nodePort"]) == ("192.0.2.1", 32181)
+
+
+@pytest.mark.parametrize(
+    "values, expected",
+    [
+        ("global.defaultStorageClass=a", "a"),
+        ("global.defaultStorageClass=a,persistence.storageClass=b", "b"),
+        ("global.storageClass=-,persistence.storageClass=b", ""),
+    ],
+)
+def test_the_storage_class(render, values, expected):
+    claims = render(f"dataLogDir=/log,{values}")["StatefulSet/zk"]["spec"]["volumeClaimTemplates"]
+    assert [claim["spec"]["storageClassName"] for claim in claims] == [expected] * 2
+
+
+@pytest.mark.parametrize("value, expected", [("", 1), ("0", 0), ("25%", "25%")])
+def test_the_disruption_budget(render, value, expected):
+    budget = render(f"pdb.maxUnavailable={value}")["PodDisruptionBudget/zk"]
+    assert budget["spec"]["maxUnavailable"] == expected
+
+
+@pytest.mark.parametrize(
+    "values, name, is_created",
+    [
+        ("", "default", False),
+        ("serviceAccount.create=true", "zk", True),
+        ("serviceAccount.annotations.a=b", "zk", True),
+        ("serviceAccount.name=mine", "mine", True),
+        ("serviceAccount.name=mine,serviceAccount.create=false", "mine", False),
+    ],
+)
+def test_pods_name_a_service_account_that_exists(render, values, name, is_created):
+    objects = render(values)
+    assert pod(objects)["serviceAccountName"] == name
+    assert (f"ServiceAccount/{name}" in objects) == is_created
+    # The hook runs before the upgrade creates anything.
+    hook = pod(objects, "Job/zk-scale-down")
+    assert hook["serviceAccountName"] == ("default" if is_created else name)
+
+
+def test_other_values_are_reported_and_a_custom_probe_leaves_the_charts(render):
+    objects = render(
+        "heapSize=512,service.headless.publishNotReadyAddresses=false,schedulerName=,global.a=b,"
+        "readinessProbe.enabled=false,customReadinessProbe.tcpSocket.port=client,"
+        "livenessProbe.enabled=false,networkPolicy.enabled=false,networkPolicy.allowExternal=false"
+    )
+    assert ignored(objects) == [
+        "customReadinessProbe.tcpSocket.port",
+        "heapSize",
+        "networkPolicy.allowExternal",
+        "networkPolicy.enabled",
+        "service.headless.publishNotReadyAddresses",
+    ]
+    assert container(objects)["readinessProbe"]["exec"]["command"][-1] == "ready"
+    assert "livenessProbe" not in container(objects)
+
+
+def test_no_value_of_the_chart_is_reported(render, tmp_path):
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    for name in ("checks", "statefulset", "scale-down", "services", "repair", "serviceaccount"):
+        (chart / f"templates/{name}.yaml").unlink()
+    # Empty values are never reported.
+    values = re.sub(
+        r': (""|\[\]|\{\})$', ": set", (CHART / "values.yaml").read_text(), flags=re.MULTILINE
+    )
+    (chart / "values.yaml").write_text(values)
+    assert ignored(render("", chart=chart)) == []
+
+
+def test_the_values_of_the_first_release_still_work(render, tmp_path):
+    """With --reuse-values, they replace values.yaml."""
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    command = ["git", "-C", zk.REPO, "show", "8ee3517:conf/kubernetes/values.yaml"]
+    (chart / "values.yaml").write_bytes(subprocess.check_output(command))
+    values = "auth.superuser.existingSecret=super,service.type=LoadBalancer"
+    assert render(values, chart=chart) == render(values)
+
+
+@pytest.mark.parametrize(
+    "value, message",
+    [
+        ("zooServers=a:2888:3888", "zooServers is not supported"),
+        ("containerPorts.client=2182", "containerPorts.client must be 2181"),
+        ("networkPolicy.allowExternal=false", "allowExternal=false is not supported"),
+        ("allowAnonymousLogin=false", "allowAnonymousLogin=false is not supported"),
+        ("securityContext.runAsUser=1", "securityContext is not supported"),
+        ("extraDeploy[0].kind=NetworkPolicy", "extraDeploy is not supported"),
+        ("updateStrategy.rollingUpdate.maxUnavailable=2", "must be 1, to keep the quorum"),
+        ("image.repository=bitnamilegacy/zookeeper", "names Bitnami's image"),
+    ],
+)
+def test_values_that_are_rejected(value, message):
+    done = template(CHART, "--set", value)
+    assert done.returncode != 0 and message in done.stderr
+
+
+@pytest.mark.parametrize(
+    "adapt, api, has_ids",
+    [
+        ("auto", "v1", True),
+        ("auto", "security.openshift.io/v1", False),
+        ("disabled", "security.openshift.io/v1", True),
+    ],
+)
+def test_openshift_assigns_the_ids(render, adapt, api, has_ids):
+    values = f"global.compatibility.openshift.adaptSecurityContext={adapt}"
+    objects = render(values, "--api-versions", api)
+    for name in ("StatefulSet/zk", "Job/zk-scale-down"):
+        spec = pod(objects, name)
+        context = spec["securityContext"] | spec["containers"][0]["securityContext"]
+        assert {key in context for key in ("runAsUser", "runAsGroup", "fsGroup")} == {has_ids}
+        assert context["runAsNonRoot"]
+
+
+def test_diagnostic_mode_mounts_a_backup_without_scheduling_any(render):
+    assert "Pod/zk-backup" not in render("diagnosticMode.enabled=true")
+    objects = render("diagnosticMode.enabled=true,backup.existingClaim=backups")
+    assert "Pod/zk-backup" in objects and "CronJob/zk-backup" not in objects
+
+
+@pytest.mark.parametrize("name", ["zk", "app-zookeeper"])
+@pytest.mark.parametrize(
+    "samples, alerts",
+    [("1x20", 0), ("1 1 0x18", 3), ("1 1 stale", 1)],
+    ids=["up", "down", "unscheduled"],
+)
+def test_an_alert_fires_when_all_servers_are_down(render, tmp_path, name, samples, alerts):
+    objects = render(
+        f"fullnameOverride={name},metrics.enabled=true,metrics.serviceMonitor.enabled=true"
+    )
+    [endpoint] = objects[f"ServiceMonitor/{name}"]["spec"]["endpoints"]
+    # The Prometheus Operator's default is the name of the Service.
+    labels = {"job": f"{name}-headless"}
+    labels |= {it["targetLabel"]: it["replacement"] for it in endpoint.get("relabelings", [])}
+    series = [
+        {"series": f'up{{job="{labels["job"]}",namespace="a",instance="{n}"}}', "values": samples}
+        for n in range(3)
+    ]
+    series.append({"series": f'up{{job="{labels["job"]}",namespace="b"}}', "values": "1x20"})
+    firing = {
+        "expr": 'count(ALERTS{alertname="IronKeeperDown",alertstate="firing"}) or vector(0)',
+        "eval_time": "12m",
+        "exp_samples": [{"labels": "{}", "value": alerts}],
+    }
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [firing]}
+    rules = str(zk.REPO / "conf/monitoring/alerts.yml")
+    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [rules], "tests": [test]}))
+    promtool = zk.cache() / "prometheus/usr/bin/promtool"
+    if not promtool.exists():
+        unavailable("Prometheus is not installed")
+    subprocess.run([promtool, "test", "rules", tmp_path / "test.yml"], check=True)
+
+
+@pytest.mark.parametrize("name", ["docker-compose.yml", "docker-compose.scale.yml"])
+def test_one_compose_service_builds_the_image(tmp_path, name):
+    source = 'json: {{ .Files.Get "input" | fromYaml | toJson }}'
+    services = evaluate(tmp_path, source, (zk.REPO / "conf/docker" / name).read_text())["services"]
+    assert [name for name, service in services.items() if "build" in service] == ["zoo1"]
