@@ -1,12 +1,16 @@
-"""The chart of conf/kubernetes, on the control plane and containers of cluster.py."""
+"""The chart of conf/kubernetes, on the control plane of cluster.py and the node of node.py."""
 
 import contextlib
+import itertools
 import json
+import re
 import shutil
+from pathlib import Path
 
 import pytest
-from cluster import ControlPlane, PodRunner
-from test_docker import IMAGE, Writer, close, connect, run
+from cluster import NETWORK, ControlPlane
+from node import PodRunner
+from test_docker import HERE, IMAGE, Writer, close, connect, docker, run
 
 from harness import manual, zk
 from harness.certificates import CertificateAuthority
@@ -17,36 +21,61 @@ INSTALL = (
     f"--set fullnameOverride=zk,image.repository={IMAGE},image.tag=latest"
 )
 UPGRADE = "helm upgrade zk conf/kubernetes --reuse-values --wait"
+PAGE = "conf/docs/kubernetes.md"
+BITNAMI = HERE / "bitnami"
+NAMESPACES = (f"test-{number}" for number in itertools.count())
 
 
 class Release:
-    def __init__(self, api, pods):
-        self.api, self.pods, self.shell = api, pods, api.shell
+    """The release zk in a namespace of its own."""
+
+    def __init__(self, api, node):
+        self.api, self.node, self.namespace = api, node, next(NAMESPACES)
         self.names = ["zk-0", "zk-1", "zk-2"]
+        api.create_namespace(self.namespace)
+
+    def shell(self, text, check=True):
+        return self.api.shell(self.namespace, text, check)
+
+    def get(self, path):
+        return self.api.request(f"/namespaces/{self.namespace}/{path}")
+
+    def remove(self):
+        self.shell("helm uninstall zk --ignore-not-found; kubectl delete job,pod --all")
 
     def address(self, name):
-        return f"127.0.0.1:{self.pods.ports[name]}"
+        return f"127.0.0.1:{self.node.ports[self.namespace, name]}"
 
     def writer(self):
         return Writer(",".join(map(self.address, self.names)), "/load")
 
+    def cli(self, command):
+        return self.shell(f"kubectl exec {self.names[0]} -- zkCli.sh {command}")
+
     def uids(self):
-        return {self.pods.uids[name] for name in self.names}
+        return {self.get(f"pods/{name}")["metadata"]["uid"] for name in self.names}
+
+    def claim_directory(self, name):
+        return self.node.claim_directory(self.namespace, name)
 
     def wait_voters(self, count):
         def serve():
-            listed = self.shell("kubectl exec zk-0 -- ironkeeper member list", check=False)
-            return f"{count} of {count} voters" in listed
+            command = f"kubectl exec {self.names[0]} -- ironkeeper member list"
+            return f"{count} of {count} voters" in self.shell(command, check=False)
 
         zk.wait_for(f"{count} voters", serve, 180, 1)
 
-    def manual(self, *headings):
-        def execute(text, _hosts, check):
-            return [self.shell(text.replace("REPOSITORY", IMAGE).replace("TAG", "latest"), check)]
+    def wait_log(self, name, text):
+        container = f"{NETWORK}-{self.namespace}-{name}"
+        zk.wait_for(text, lambda: text in docker("logs", container, check=False), 180, 1)
 
-        page = "conf/docs/kubernetes.md"
-        assert all(f"# {it}\n" in (zk.REPO / page).read_text() for it in headings)
-        manual.run_page(page, execute, wanted=lambda it: it.lstrip("# ") in headings)
+    def manual(self, *headings, edit=lambda text: text):
+        def execute(text, _hosts, check):
+            text = edit(text).replace("REPOSITORY", IMAGE).replace("TAG", "latest")
+            return [self.shell(text, check)]
+
+        assert all(f"# {it}\n" in (zk.REPO / PAGE).read_text() for it in headings)
+        manual.run_page(PAGE, execute, wanted=lambda it: it.lstrip("# ") in headings)
 
     def create(self, version, kind, name, spec):
         text = json.dumps(
@@ -57,15 +86,14 @@ class Release:
     def create_claim(self, name):
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         self.create("v1", "PersistentVolumeClaim", name, spec)
-        return self.pods.claim_directory(name)
+        return self.claim_directory(name)
 
     @contextlib.contextmanager
     def without(self, *names):
-        self.pods.pending = set(names)
+        self.node.pending = {(self.namespace, name) for name in names}
         self.shell(f"kubectl delete pod {' '.join(names)}")
-        zk.wait_for("the pods to stop", lambda: not set(names) & set(self.pods.uids), 180)
         yield
-        self.pods.pending = set()
+        self.node.pending = set()
 
 
 @pytest.fixture(scope="module")
@@ -75,15 +103,22 @@ def api(tmp_path_factory):
 
 
 @pytest.fixture
-def release(api):
-    with PodRunner(api) as pods:
-        yield Release(api, pods)
-    api.shell("helm uninstall zk --ignore-not-found; kubectl delete job,pod,pvc,secret --all")
+def node(api):
+    with PodRunner(api) as node:
+        yield node
+    assert not node.restarted
+
+
+@pytest.fixture
+def release(api, node):
+    release = Release(api, node)
+    yield release
+    release.remove()
 
 
 def test_scaling_upgrade_and_failures_under_load(release):
     release.manual("Install")
-    secret = release.api.request("/secrets/zk-superuser")["data"]
+    secret = release.get("secrets/zk-superuser")["data"]
     writer, uids = release.writer(), release.uids()
     release.shell("kubectl wait pdb/zk --for=jsonpath={.status.disruptionsAllowed}=1")
     release.manual("Scale")
@@ -104,7 +139,7 @@ def test_scaling_upgrade_and_failures_under_load(release):
     release.manual("Upgrade")
     assert not release.uids() & uids
     assert "snapCount=50000" in release.shell("kubectl exec zk-0 -- cat /data/data/conf/zoo.cfg")
-    assert release.api.request("/secrets/zk-superuser")["data"] == secret
+    assert release.get("secrets/zk-superuser")["data"] == secret
     writer.progress()
 
     with release.without(*release.names):
@@ -112,10 +147,10 @@ def test_scaling_upgrade_and_failures_under_load(release):
     release.wait_voters(3)
     writer.progress()
 
-    volume = release.pods.claim_directory("data-zk-0")
+    volume = release.claim_directory("data-zk-0")
     release.manual("Replace a lost volume")
     release.wait_voters(3)
-    assert release.pods.claim_directory("data-zk-0") not in (None, volume)
+    assert release.claim_directory("data-zk-0") not in (None, volume)
     writer.progress()
     writer.finish(release)
 
@@ -131,7 +166,7 @@ def test_backup_and_restore(release):
     writer.finish(release)
     release.shell("kubectl exec zk-0 -- zkCli.sh delete /load/0")
     with release.without("zk-2"):
-        shutil.rmtree(release.pods.claim_directory("data-zk-2"))
+        shutil.rmtree(release.claim_directory("data-zk-2"))
     release.manual("Restore")
     release.wait_voters(3)
     for name in release.names:
@@ -144,7 +179,7 @@ def test_tls_sasl_and_metrics(release, tmp_path):
     for name in ("client", "quorum"):
         (tmp_path / name).mkdir()
         authority = CertificateAuthority(tmp_path / name)
-        names = "subjectAltName=DNS:*.zk-headless.default.svc.cluster.local"
+        names = f"subjectAltName=DNS:*.zk-headless.{release.namespace}.svc.cluster.local"
         key, certificate = authority.issue(name, key="ec", extensions=names)
         files = f"tls.key={key},tls.crt={certificate},ca.crt={authority.pem}"
         release.shell(f"kubectl create secret generic {name} --from-file={files}")
@@ -177,7 +212,7 @@ def test_tls_sasl_and_metrics(release, tmp_path):
     assert "failed to authenticate" in inside("env JVMFLAGS= ironkeeper member list")
 
 
-def test_volumes_that_java_has_written(release):
+def test_an_upgrade_repairs_a_release_in_which_no_pod_starts(release):
     with zk.Lab() as lab:
         ensemble = lab.ensemble([zk.JAVA] * 3).start()
         client = connect(ensemble.addresses)
@@ -185,8 +220,174 @@ def test_volumes_that_java_has_written(release):
         close(client)
         ensemble.stop()
         for index, server in enumerate(ensemble):
-            volume = release.create_claim(f"data-zk-zookeeper-{index}")
+            volume = release.create_claim(f"data-zk-{index}")
             shutil.copytree(server.data, volume / "data")
             run("chown", "-R", "1001:1001", volume)
-    release.manual("Take over from Bitnami's chart")
-    assert "from-java" in release.shell("kubectl exec zk-zookeeper-1 -- zkCli.sh ls /")
+    release.shell(f"{INSTALL} --wait=hookOnly --set image.tag=misspelled")
+    release.shell("kubectl wait pod/zk-{0,1,2} --for=create")
+    release.shell(f"{UPGRADE} --set image.tag=latest")
+    assert "from-java" in release.cli("ls /")
+
+
+def test_an_upgrade_whose_pods_fail_keeps_the_quorum(release):
+    # With the IDs that OpenShift assigns.
+    release.shell(f"{INSTALL} --set global.compatibility.openshift.adaptSecurityContext=force")
+    writer = release.writer()
+    release.names = ["zk-0", "zk-1"]
+    uids = release.uids()
+    broken = f"{UPGRADE} --wait=hookOnly --set extraConfig=tickTime="
+    for value in ("wrong", "still-wrong"):
+        release.shell(broken + value)
+        release.wait_log("zk-2", value)
+    zk.wait_for("a restart", lambda: release.node.restarted == {"zk-2"}, 180)
+    writer.progress()
+    assert release.uids() == uids
+    release.shell(f"{UPGRADE} --set extraConfig=")
+    release.wait_voters(3)
+    writer.finish(release)
+    assert release.uids() == uids
+    release.node.restarted.remove("zk-2")
+
+
+@pytest.mark.parametrize(
+    "reason", ["claims would be deleted", "containers still serve", "pods are replaced by hand"]
+)
+def test_the_statefulset_is_kept_although_no_pod_is_ready(release, reason):
+    release.node.pending = {(release.namespace, name) for name in release.names}
+    release.shell(f"{INSTALL} --wait=hookOnly; kubectl wait pod/zk-0 --for=create")
+    upgrade = f"{UPGRADE} --wait=hookOnly"
+    if reason == "claims would be deleted":
+        patch = {"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}}
+        release.shell(f"kubectl patch statefulset zk -p '{json.dumps(patch)}'")
+    elif reason == "containers still serve":
+        patch = {"status": {"conditions": [{"type": "ContainersReady", "status": "True"}]}}
+        release.shell(f"kubectl patch pod zk-0 --subresource=status -p '{json.dumps(patch)}'")
+    else:
+        upgrade += " --set updateStrategy.type=OnDelete"
+    uid = "kubectl get statefulset zk -o jsonpath={.metadata.uid}"
+    before = release.shell(uid)
+    release.shell(upgrade)
+    assert release.shell(uid) == before
+
+
+def test_a_reinstall_with_fewer_replicas_removes_the_other_members(release):
+    release.shell(f"{INSTALL} --set replicaCount=5")
+    release.cli("create /kept")
+    release.remove()
+    release.shell(f"{INSTALL} --wait=hookOnly --set replicaCount=2")
+    release.wait_log("zk-0", "no pod: 3 4 5. If it needs them, raise replicaCount")
+    release.shell(f"{UPGRADE} --set replicaCount=3")
+    release.wait_voters(3)
+    with release.without("zk-1"):
+        assert "kept" in release.cli("ls /")
+    release.shell(f"{UPGRADE} --set replicaCount=5")
+    release.wait_voters(5)
+
+
+def test_recovery_from_a_survivor_without_backups(release):
+    def recover(text):
+        is_second_step = "ironkeeper restore" in text
+        command = "kubectl exec zk-1 -- ironkeeper recover /data/data/conf/zoo.cfg"
+        return command if is_second_step else text
+
+    release.shell(INSTALL)
+    release.shell("kubectl exec zk-1 -- zkCli.sh create /kept")
+    with release.without("zk-0", "zk-2"):
+        for name in ("data-zk-0", "data-zk-2"):
+            shutil.rmtree(release.claim_directory(name))
+    release.manual("Restore", edit=recover)
+    release.wait_voters(3)
+    assert "kept" in release.cli("ls /")
+
+
+def test_a_copy_of_all_volumes_is_another_ensemble(api, release):
+    release.shell(INSTALL)
+    # A reconfiguration stores the hostnames in the data.
+    for count in (4, 3):
+        release.shell(f"{UPGRADE} --set replicaCount={count}")
+    release.cli("create /orders")
+    copy = Release(api, release.node)
+    with release.without(*release.names):
+        for name in release.names:
+            source = release.claim_directory(f"data-{name}")
+            run("cp", "-a", source, copy.create_claim(f"data-{name}"))
+    release.wait_voters(3)
+    try:
+        # A copy could take the place of the missing server.
+        with release.without("zk-2"):
+            copy.shell(INSTALL)
+            copy.shell("kubectl exec zk-2 -- zkCli.sh delete /orders")
+            copy.wait_voters(3)
+            assert release.namespace not in copy.cli("config")
+            release.cli("sync /")
+            assert "orders" in release.cli("ls /")
+        release.wait_voters(3)
+    finally:
+        copy.remove()
+
+
+def test_a_removed_pod_joins_again_only_if_it_is_created_again(release):
+    release.shell(f"{INSTALL} --set livenessProbe.periodSeconds=2")
+    # What the hook does, in an upgrade whose other hooks take long.
+    release.shell("kubectl exec zk-0 -- bash /chart/scale-down.sh 3")
+    zk.wait_for("a restart", lambda: release.node.restarted == {"zk-2"}, 180)
+    for line in ("This container has joined before", "following - broadcast"):
+        release.wait_log("zk-2", line)
+    release.wait_voters(2)
+    release.shell("kubectl delete pod zk-2")
+    release.wait_voters(3)
+    release.node.restarted.remove("zk-2")
+
+
+@pytest.fixture(scope="module")
+def java_image(tmp_path_factory):
+    context = tmp_path_factory.mktemp("java")
+    home = Path(shutil.which("java")).resolve().parents[1]
+    unused = shutil.ignore_patterns("jmods", "docs", "legal", "man", "src.zip")
+    shutil.copytree(home, context / "java", ignore=unused)
+    shutil.copytree(zk.cache() / "zookeeper-3.9.5", context / "jars")
+    (context / "Dockerfile").write_text(f"FROM {IMAGE}\nCOPY java /java\nCOPY jars /jars\n")
+    docker("build", "--tag", f"{IMAGE}-java", context)
+    yield f"{IMAGE}-java"
+    docker("image", "rm", "--force", f"{IMAGE}-java")
+
+
+@pytest.mark.parametrize("count, options", [(3, ""), (1, "--server-side=false")])
+def test_a_parent_chart_replaces_bitnamis(java_image, release, tmp_path, count, options):
+    def depend_on(text):
+        header = "apiVersion: v2\nname: parent\nversion: 1.0.0\n"
+        (tmp_path / "Chart.yaml").write_text(header + text)
+        release.shell(f"helm dependency update --skip-refresh {tmp_path}")
+
+    def assert_refused(values):
+        output = release.shell(f"helm upgrade zk {tmp_path} {values}", check=False)
+        needed = f"fullnameOverride=zk-zookeeper,nameOverride=zookeeper,replicaCount={count}"
+        assert f"To take over from Bitnami's chart, set {needed}" in output
+
+    release.names = [f"zk-zookeeper-{index}" for index in range(count)]
+    depend_on(f"dependencies: [{{name: zookeeper, version: 1.0.0, repository: file://{BITNAMI}}}]")
+    (tmp_path / "values.yaml").write_text(f"zookeeper: {{replicaCount: {count}, heapSize: 512}}")
+    release.shell(
+        f"helm install zk {tmp_path} --wait {options} --set zookeeper.javaImage={java_image}"
+    )
+    writer = release.writer()
+    writer.progress()
+
+    [dependency] = re.findall("```yaml\n(.*?)```", (zk.REPO / PAGE).read_text(), re.DOTALL)
+    dependency = dependency.replace("CHECKOUT", str(zk.REPO))
+    depend_on(re.sub(".*alias.*\n", "", dependency))
+    assert_refused(f"--set ironkeeper.replicaCount={count}")
+    depend_on(dependency)
+    assert_refused("--set zookeeper.replicaCount=2")
+    release.manual(
+        "Take over from Bitnami's chart", edit=lambda it: it.replace("PARENT", str(tmp_path))
+    )
+    release.wait_voters(count)
+    release.wait_log(release.names[0], "the chart ignores these values: heapSize")
+    writer.progress()
+
+    release.shell(
+        f"helm upgrade zk {tmp_path} --reuse-values --wait --set zookeeper.replicaCount=4"
+    )
+    release.wait_voters(4)
+    writer.finish(release)
