@@ -3,13 +3,15 @@
 # While they count as voters, the disruption budget does not protect the quorum.
 set -euo pipefail
 
-credentials=(--user super --password-file /secrets/superuser/super-password)
+# By default, the commands would also wait for the names of the missing pods to resolve.
+options=(--server "${ZOO_JOIN:?}" --config "${ZOO_DATA_DIR:?}/conf/zoo.cfg"
+  --user super --password-file /secrets/superuser/super-password)
 has_warned=false
 
 # Fails while it has to be repeated.
 remove_surplus() {
   local members status=0 first_host id address state surplus=()
-  members=$(ironkeeper member list "${credentials[@]}" 2> /dev/null) || status=$?
+  members=$(ironkeeper member list "${options[@]}" 2> /dev/null) || status=$?
   first_host=$(sed 's/.*=//; s/:.*//; q' /chart/servers)
   while read -r id address state; do
     [[ $address == "${first_host%%-0.*}"-+([0-9])."${first_host#*.}":* ]] || continue
@@ -27,7 +29,7 @@ remove_surplus() {
     fi
     return 1
   fi
-  ((${#surplus[@]} == 0)) || ironkeeper member remove "${credentials[@]}" "${surplus[@]}"
+  ((${#surplus[@]} == 0)) || ironkeeper member remove "${options[@]}" "${surplus[@]}"
 }
 
 until remove_surplus; do sleep 2; done
