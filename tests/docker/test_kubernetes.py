@@ -354,9 +354,9 @@ def java_image(tmp_path_factory):
 
 @pytest.mark.parametrize("count, options", [(3, ""), (1, "--server-side=false")])
 def test_a_parent_chart_replaces_bitnamis(java_image, release, tmp_path, count, options):
-    def depend_on(text):
+    def depend_on(dependency):
         header = "apiVersion: v2\nname: parent\nversion: 1.0.0\n"
-        (tmp_path / "Chart.yaml").write_text(header + text)
+        (tmp_path / "Chart.yaml").write_text(f"{header}dependencies: [{dependency}]")
         release.shell(f"helm dependency update --skip-refresh {tmp_path}")
 
     def assert_refused(values):
@@ -365,7 +365,7 @@ def test_a_parent_chart_replaces_bitnamis(java_image, release, tmp_path, count, 
         assert f"To take over from Bitnami's chart, set {needed}" in output
 
     release.names = [f"zk-zookeeper-{index}" for index in range(count)]
-    depend_on(f"dependencies: [{{name: zookeeper, version: 1.0.0, repository: file://{BITNAMI}}}]")
+    depend_on(f"{{name: zookeeper, version: 1.0.0, repository: file://{BITNAMI}}}")
     (tmp_path / "values.yaml").write_text(f"zookeeper: {{replicaCount: {count}, heapSize: 512}}")
     release.shell(
         f"helm install zk {tmp_path} --wait {options} --set zookeeper.javaImage={java_image}"
@@ -373,9 +373,9 @@ def test_a_parent_chart_replaces_bitnamis(java_image, release, tmp_path, count, 
     writer = release.writer()
     writer.progress()
 
-    [dependency] = re.findall("```yaml\n(.*?)```", (zk.REPO / PAGE).read_text(), re.DOTALL)
+    [dependency] = re.findall("`({name: .*})`", (zk.REPO / PAGE).read_text())
     dependency = dependency.replace("CHECKOUT", str(zk.REPO))
-    depend_on(re.sub(".*alias.*\n", "", dependency))
+    depend_on(dependency.replace("alias: zookeeper, ", ""))
     assert_refused(f"--set ironkeeper.replicaCount={count}")
     depend_on(dependency)
     assert_refused("--set zookeeper.replicaCount=2")
