@@ -103,7 +103,7 @@ pub(crate) fn choose(
     } else {
         // The record may have begun after the server's first start.
         let is_unknown = !state.history.is_complete_for(files.my_id);
-        is_unknown && !may_be_superseded && may_precede(files.committed, &last)
+        is_unknown && !may_be_superseded && may_precede(files, &last)
     };
     if !is_earlier_state {
         return Ok(Choice::Edited(version));
@@ -210,13 +210,19 @@ fn has_other_host(files: Configured<'_>, stored: &QuorumConfig) -> bool {
     !has_wildcard(own) && !entry.addresses.iter().any(is_own)
 }
 
-/// Whether only additions and removals separate the two: they have servers in common, and all of
-/// those have the same addresses.
-fn may_precede(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
-    let named = lines.servers.values().filter(|line| !has_wildcard(line));
-    let common: Vec<_> =
-        named.filter_map(|line| Some((line, stored.servers.get(&line.id)?))).collect();
-    !common.is_empty() && common.iter().all(|(line, entry)| line.addresses == entry.addresses)
+/// Whether the two have a server in common, and agree on this server's address. Reconfigurations
+/// may have replaced any other server.
+fn may_precede(files: Configured<'_>, stored: &QuorumConfig) -> bool {
+    let mut shares_server = false;
+    for line in files.committed.servers.values().filter(|line| !has_wildcard(line)) {
+        let Some(entry) = stored.servers.get(&line.id) else { continue };
+        if entry.addresses == line.addresses {
+            shares_server = true;
+        } else if line.id == files.my_id {
+            return false;
+        }
+    }
+    shares_server
 }
 
 fn has_wildcard(server: &ServerSpec) -> bool {

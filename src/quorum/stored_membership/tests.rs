@@ -1,3 +1,5 @@
+//! The choice between configuration files and data, for each kind of history.
+
 use super::*;
 use crate::tree::{CONFIG_NODE, TreeOptions};
 use crate::wire::txn::SetDataTxn;
@@ -122,14 +124,15 @@ fn a_membership_with_this_server_on_another_host_never_applies() {
 }
 
 #[test]
-fn without_a_complete_record_only_lines_that_contradict_the_data_prevail() {
+fn without_a_complete_record_only_lines_that_move_this_server_prevail() {
     let mut of_another_server = served(&config("h", 5, FIVE), 1);
     of_another_server.history.add_start(4, &config("h", 4, 0));
     for state in [served(&config("h", 5, FIVE), 1), of_another_server] {
         assert_eq!(find(&config("h", 3, 0), &state, &grown()), [FIVE, 0]);
+        let replaced = parse("server.1=h1:1:2 server.2=h2:1:2 server.3=former:1:2");
+        assert_eq!(find(&replaced, &state, &grown()), [FIVE, 0]);
         for text in [
             "server.1=copy1:1:2 server.2=copy2:1:2",
-            "server.1=h1:1:2 server.2=moved:1:2",
             "server.1=h1:3:4 server.2=h2:1:2",
             "server.1=0.0.0.0:1:2 server.6=copy6:1:2",
         ] {

@@ -166,10 +166,11 @@ class Deployment:
         member.server.kill()
         histories.wipe_disk(member.server)
 
-    def edit_files(self, voters: list[int], moved: int) -> None:
+    def edit_files(self, voters: list[int]) -> None:
         """Rewrites the files of the stopped ensemble. They are the first configuration from now."""
-        host, _, _, rest = self.lines[moved].split(":", 3)
-        self.lines[moved] = f"{host}:{zk.free_port()}:{zk.free_port()}:{rest}"
+        for n in voters:
+            host, _, _, rest = self.lines[n].split(":", 3)
+            self.lines[n] = f"{host}:{zk.free_port()}:{zk.free_port()}:{rest}"
         for n, member in list(self.members.items()):
             if n in voters:
                 self._provision(n, tuple(voters))

@@ -163,11 +163,11 @@ class _Generator:
         self.emit("start", absent)
 
     def edit_files(self) -> None:
-        """The operator moves a member by editing all files, and may drop another."""
+        """The operator moves the members by editing all files, and may drop one."""
         self.stop(self.members)
         if len(self.members) > 3 and self.chance(0.5):
             del self.programs[self.members[-1]]
-        self.emit("edit_files", self.members, self.random.choice(self.members))
+        self.emit("edit_files", self.members)
         self.emit("start", self.members)
 
     def removal(self) -> None:
