@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::time::Instant;
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, bounded, select};
 
 use super::*;
 use crate::server::port::free_port;
@@ -79,11 +79,28 @@ fn vote(leader: i64) -> Notification {
     }
 }
 
+/// A vote is lost if its link is replaced, so it is repeated on each new link, as an election does.
+fn deliver(sender: &Node, from: i64, receiver: &Node, to: i64) {
+    let wanted = MeshEvent::Received { from, notification: vote(from) };
+    let new_link = MeshEvent::Connected { sid: to };
+    let timeout = crossbeam_channel::after(PATIENCE);
+    sender.mesh.send(to, &vote(from));
+    loop {
+        select! {
+            recv(sender.events) -> event => if event.unwrap() == new_link {
+                sender.mesh.send(to, &vote(from));
+            },
+            recv(receiver.events) -> event => if event.unwrap() == wanted {
+                return;
+            },
+            recv(timeout) -> _ => panic!("no vote from server {from}"),
+        }
+    }
+}
+
 fn exchange(a: &Node, a_sid: i64, b: &Node, b_sid: i64) {
-    a.mesh.send(b_sid, &vote(a_sid));
-    b.wait_vote(a_sid, &vote(a_sid));
-    b.mesh.send(a_sid, &vote(b_sid));
-    a.wait_vote(b_sid, &vote(b_sid));
+    deliver(a, a_sid, b, b_sid);
+    deliver(b, b_sid, a, a_sid);
 }
 
 #[test]
