@@ -7,10 +7,10 @@
 //!   both directions, and messages that were queued during an outage do not count.
 //! - A server *can lead* if it leads a quorum, or is in contact with a quorum of servers that need
 //!   a leader, whose disks respond, and that could vote for it.
-//! - A looking server that has lost this ability regains it only after two timeouts, or when no
-//!   other server has it. A flapping link would otherwise keep it from being excluded.
-//! - A server that cannot is *excluded* once another one has been able to for a timeout; at once
-//!   if it has already timed out as the leader; after a heartbeat interval if its disk has.
+//! - A candidate *fails* if it is elected but not established, or loses that ability. It then
+//!   *yields* to any server that can lead and has failed less recently, or not at all.
+//! - A server that cannot lead is *excluded* once another one has been able to for a timeout; at
+//!   once if it yields or has timed out as the leader; after a heartbeat interval if its disk has.
 //!
 //! No server is excluded without an alternative, so a failure that affects all of them ends no
 //! role. Safety depends on none of this: an elected leader still needs a quorum in discovery.
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use super::failure_detector::Timeouts;
 use super::verifier::JointVerifier;
-use crate::wire::election::{Abstention, Notification, ServerState};
+use crate::wire::election::Abstention;
 use crate::wire::peer_status::{PeerStatus, Phase};
 
 /// Silent peers are forgotten after this time, which bounds the entries of non-members.
@@ -31,8 +31,8 @@ const FULL_TIMEOUT: i64 = 100;
 struct Peer {
     status: PeerStatus,
     received_at: i64,
-    /// Its epoch and last zxid, if it is looking and has voted for itself.
-    log: Option<(i64, i64)>,
+    /// The shortest on this connection, so that a stall does not count as distance.
+    round_trip: Option<i64>,
 }
 
 /// The state of one period in which this server needs a leader.
@@ -44,8 +44,6 @@ struct Search {
     contact_at: BTreeMap<i64, i64>,
     /// When each server was last known to be able to lead.
     could_lead_at: BTreeMap<i64, i64>,
-    /// When this server was last unable to lead, if it had been able to before.
-    lapsed_at: Option<i64>,
     /// Since when some server has been able to lead.
     viable_since: Option<i64>,
     /// The leader that has timed out.
@@ -61,8 +59,8 @@ pub(crate) struct LocalState {
     /// Its weight and its data allow it to lead.
     pub is_eligible: bool,
     pub disk_wait: i64,
-    /// Its epoch and last zxid, while it is looking.
-    pub log: Option<(i64, i64)>,
+    /// Its epoch and last zxid, or its abstention.
+    pub log: (i64, i64),
 }
 
 #[derive(Debug, Default)]
@@ -93,25 +91,18 @@ impl Connectivity {
         self.peers.retain(|_, peer| now - peer.received_at < RETENTION_MS);
         search.contact_at.retain(|sid, _| self.peers.contains_key(sid));
         search.could_lead_at.retain(|sid, _| *sid == self.my_id || self.peers.contains_key(sid));
-        let log = self.peers.get(&from).and_then(|peer| peer.log);
-        let previous = self.peers.insert(from, Peer { status, received_at: now, log });
+        let peer = self.peers.entry(from).or_default();
         let is_current = (search.after_sequence + 1..=self.own.sequence).contains(&status.echo);
-        if is_current && previous.is_none_or(|peer| peer.status.echo != status.echo) {
+        if is_current && peer.status.echo != status.echo {
             search.contact_at.insert(from, now);
+            let sample = (now - status.echo / 1_000).max(0);
+            peer.round_trip = Some(peer.round_trip.map_or(sample, |known| known.min(sample)));
         }
+        peer.status = status;
+        peer.received_at = now;
         if let Some(at) = search.contact_at.get(&from).filter(|_| status.can_lead) {
             search.could_lead_at.insert(from, *at);
         }
-    }
-
-    /// Call after [`Self::receive`]. A log does not change while its server is looking, but the
-    /// votes around a truncation can be lost. A vote for a shorter log reveals that.
-    pub fn receive_vote(&mut self, from: i64, vote: &Notification) {
-        let Some(peer) = self.peers.get_mut(&from) else { return };
-        let voted = (vote.peer_epoch, vote.zxid);
-        let own = (vote.leader == from).then_some(voted);
-        let known = peer.log.filter(|log| !Abstention::is_total(log.1) && *log <= voted);
-        peer.log = own.or(known).filter(|_| vote.state == ServerState::Looking);
     }
 
     pub fn disconnected(&mut self, sid: i64) {
@@ -119,19 +110,43 @@ impl Connectivity {
         self.search.contact_at.remove(&sid);
     }
 
+    /// The round-trip time to the most distant voter.
+    pub fn round_trip(&self, verifier: &JointVerifier) -> i64 {
+        let voters = self.peers.iter().filter(|(sid, _)| verifier.is_voter(**sid));
+        voters.filter_map(|(_, peer)| peer.round_trip).max().unwrap_or_default()
+    }
+
+    /// Ranks this server after all others, as a Lamport clock does.
+    pub fn candidacy_failed(&mut self) {
+        let ranks = self.peers.values().map(|peer| peer.status.failure_rank);
+        self.own.failure_rank = ranks.fold(self.own.failure_rank, u32::max).saturating_add(1);
+    }
+
+    #[cfg(feature = "internals")]
+    pub fn check_invariants(&self, timeouts: &Timeouts) {
+        assert!(!(self.own.yields && self.own.can_lead), "a candidate yields and stands");
+        assert!(!self.own.yields || self.is_viable(), "a candidate yields to no server");
+        assert!(self.is_viable() || !self.is_excluded(self.my_id, timeouts), "no alternative");
+        let is_searching = self.is_viable() || self.own.failure_rank > 0;
+        assert!(self.own.phase != Phase::Serving || !is_searching, "a search under a leader");
+    }
+
     /// Recomputes which servers can lead.
     pub fn update(&mut self, local: LocalState, verifier: &JointVerifier, timeouts: &Timeouts) {
         if self.own.phase == Phase::Serving || local.phase == Phase::Serving {
             self.search = Search { after_sequence: self.own.sequence, ..Search::default() };
+            self.own = PeerStatus { sequence: self.own.sequence, ..PeerStatus::default() };
         }
+        let leads = local.leader == Some(self.my_id);
+        self.own.log = local.log;
         self.own.phase = local.phase;
-        self.own.disk_wait = local.disk_wait * FULL_TIMEOUT / timeouts.timeout(0).max(1);
+        self.own.disk_wait = local.disk_wait * FULL_TIMEOUT / timeouts.election_timeout().max(1);
         let is_hung = self.own.disk_wait >= FULL_TIMEOUT;
         let recently = self.hung_at.filter(|at| !timeouts.has_passed(*at));
         self.hung_at = is_hung.then_some(timeouts.running()).or(recently);
         match local.phase {
             Phase::Serving => {
-                self.own.can_lead = local.is_eligible && local.leader == Some(self.my_id);
+                self.own.can_lead = local.is_eligible && leads;
                 return;
             }
             Phase::Suspecting => self.search.suspect = local.leader,
@@ -139,22 +154,24 @@ impl Connectivity {
         }
         // Half the timeout, so that disks which stall together are no alternative to each other.
         let is_ready = |s: PeerStatus| s.phase != Phase::Serving && s.disk_wait <= FULL_TIMEOUT / 2;
-        let refuses =
-            |log @ (_, zxid)| Abstention::is_total(zxid) || local.log.is_some_and(|own| log > own);
-        let could_support = |sid| {
-            self.contact(sid, timeouts).is_some_and(is_ready)
-                && !self.peers.get(&sid).and_then(|peer| peer.log).is_some_and(refuses)
-        };
+        // A follower can join the new epoch before its leader does.
+        let accepts = |log: (i64, i64)| !Abstention::is_total(log.1) && (leads || log <= local.log);
+        let could_support =
+            |sid| self.contact(sid, timeouts).is_some_and(|it| is_ready(it) && accepts(it.log));
         let is_able = local.is_eligible && is_ready(self.own) && verifier.is_quorum(could_support);
         let now = timeouts.running();
-        if !is_able && self.search.could_lead_at.contains_key(&self.my_id) {
-            self.search.lapsed_at = Some(now);
+        if self.own.can_lead && !is_able {
+            self.candidacy_failed();
         }
-        let yields = local.log.is_some()
-            && !self.own.can_lead
-            && self.search.lapsed_at.is_some_and(|at| now - at < 2 * timeouts.timeout(0))
-            && verifier.voters().into_iter().any(|sid| self.can_lead(sid, timeouts));
-        self.own.can_lead = is_able && !yields;
+        let goes_first =
+            |status: PeerStatus| status.can_lead && status.failure_rank < self.own.failure_rank;
+        let has_alternative = verifier
+            .voters()
+            .into_iter()
+            .any(|sid| self.contact(sid, timeouts).is_some_and(goes_first));
+        // An attempt that is under way continues.
+        self.own.yields = has_alternative && !leads;
+        self.own.can_lead = is_able && !self.own.yields;
         if self.own.can_lead {
             self.search.could_lead_at.insert(self.my_id, now);
         }
@@ -164,7 +181,7 @@ impl Connectivity {
 
     /// The status to send to a peer.
     pub fn next_status(&mut self, to: i64, timeouts: &Timeouts) -> PeerStatus {
-        self.own.sequence += 1;
+        self.own.sequence = (self.own.sequence + 1).max(timeouts.running() * 1_000);
         let is_old = |at: &i64| timeouts.running() - at > timeouts.interval() / 2;
         PeerStatus {
             echo: self.peers.get(&to).map_or(0, |peer| peer.status.sequence),
@@ -231,8 +248,10 @@ impl Connectivity {
     pub fn is_excluded(&self, sid: i64, timeouts: &Timeouts) -> bool {
         let could_lead_at = self.search.could_lead_at.get(&sid);
         let is_suspect = self.search.suspect == Some(sid) && could_lead_at.is_none();
-        !self.can_lead(sid, timeouts)
-            && (is_suspect && self.is_viable() || self.has_failed(sid, could_lead_at, timeouts))
+        let yields = self.status(sid).is_some_and(|status| status.yields);
+        self.is_viable()
+            && !self.can_lead(sid, timeouts)
+            && (is_suspect || yields || self.has_failed(sid, could_lead_at, timeouts))
     }
 
     /// Whether a new leader should stop waiting for this peer.
@@ -280,7 +299,7 @@ mod tests {
         leader: None,
         is_eligible: true,
         disk_wait: 0,
-        log: None,
+        log: (0, 0),
     };
 
     fn five_voters() -> JointVerifier {
@@ -303,7 +322,6 @@ mod tests {
                 for to in (0..5).filter(|to| *to != from && delivers(from, *to)) {
                     let status = servers[from as usize].next_status(to, &timeouts);
                     servers[to as usize].receive(from, status, &timeouts);
-                    servers[to as usize].peers.get_mut(&from).unwrap().log = local(from).log;
                 }
             }
         }
@@ -321,30 +339,11 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_for_a_shorter_log_invalidates_the_known_one() {
-        let (mut server, timeouts) = (Connectivity::new(0), Timeouts::new(400, 10_000));
-        server.receive(1, Connectivity::new(1).next_status(0, &timeouts), &timeouts);
-        for (leader, zxid, known) in [(1, 8, true), (2, 9, true), (2, 8, true), (2, 7, false)] {
-            let vote = Notification {
-                state: ServerState::Looking,
-                leader,
-                zxid,
-                election_epoch: 1,
-                peer_epoch: 1,
-                version: 2,
-                config: None,
-            };
-            server.receive_vote(1, &vote);
-            assert_eq!(server.peers[&1].log, known.then_some((1, 8)), "{vote:?}");
-        }
-    }
-
-    #[test]
     fn a_server_whose_quorum_needs_a_longer_log_is_excluded() {
         let links = [(3, 0), (0, 1), (1, 4)];
         let chain = |from, to| links.contains(&(from, to)) || links.contains(&(to, from));
         for (zxid, expected) in [(7, vec![2, 3, 4]), (8, vec![1, 2, 3, 4])] {
-            let log = |sid| Some((1, if sid == 4 { zxid } else { 7 }));
+            let log = |sid| (1, if sid == 4 { zxid } else { 7 });
             let local = |sid| LocalState { log: log(sid), ..ELECTING };
             assert_eq!(excluded_after(500, local, chain), Some(expected));
         }
@@ -384,6 +383,30 @@ mod tests {
             }
             assert!(!servers[0].is_unresponsive(2, &timeouts[0]), "after {now} ms");
             assert!(!servers[0].is_excluded(0, &timeouts[0]), "after {now} ms");
+        }
+    }
+
+    #[test]
+    fn failed_candidates_take_turns_unless_only_one_has_the_log() {
+        for (longest, expected) in [(None, [[0, 1], [0, 0], [2, 2]]), (Some(2), [[2, 2]; 3])] {
+            let mut servers = [0, 1, 2].map(Connectivity::new);
+            let timeouts = Timeouts::new(400, 10_000);
+            for (failed, [first, last]) in [2, 1, 0].into_iter().zip(expected) {
+                for step in 0..24 {
+                    if step == 12 {
+                        servers[failed].candidacy_failed();
+                    }
+                    let from = step % 3;
+                    let local = LocalState { log: (1, (longest == Some(from)).into()), ..ELECTING };
+                    servers[from].update(local, &five_voters(), &timeouts);
+                    for to in (0..3).filter(|to| *to != from) {
+                        let status = servers[from].next_status(to as i64, &timeouts);
+                        servers[to].receive(from as i64, status, &timeouts);
+                    }
+                }
+                let candidates = (0..3).filter(|sid| servers[0].can_lead(*sid, &timeouts));
+                assert_eq!(Vec::from_iter(candidates), Vec::from_iter(first..=last));
+            }
         }
     }
 

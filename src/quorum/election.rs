@@ -134,8 +134,8 @@ pub struct Election {
     shunned: BTreeMap<i64, (Shunned, i64)>,
     /// Links whose state is known: up (true) or lost.
     links: BTreeMap<i64, bool>,
-    /// A server whose heartbeats have stopped, although its link may still look intact.
-    suspected: Option<i64>,
+    /// Looking voters repeat their votes in every heartbeat interval.
+    are_votes_repeated: bool,
     /// Servers that cannot lead while another one can: see `connectivity.rs`.
     excluded: BTreeSet<i64>,
     /// The current leader was appointed, so the round of `vote` says nothing about it.
@@ -171,7 +171,7 @@ impl Election {
             last_logged_zxid: 0,
             shunned: BTreeMap::new(),
             links: BTreeMap::new(),
-            suspected: None,
+            are_votes_repeated: false,
             excluded: BTreeSet::new(),
             is_appointed: false,
             state: None,
@@ -222,7 +222,6 @@ impl Election {
             // `Start` follows, and the round that it replaces must not be concluded.
             Event::Shun(shunned) => return self.shun(shunned),
             Event::Received { from, notification } => {
-                self.suspected.take_if(|sid| *sid == from);
                 // Nothing is decided under an outdated configuration.
                 if let Some(config) = self.newer_config(from, &notification) {
                     self.pass_over(from, &notification);
@@ -266,9 +265,8 @@ impl Election {
         }
     }
 
-    /// Elections do not wait for this server's vote until it is heard again.
-    pub(crate) fn suspect(&mut self, sid: i64) {
-        self.suspected = Some(sid);
+    pub(crate) fn set_votes_repeated(&mut self, are_repeated: bool) {
+        self.are_votes_repeated = are_repeated;
     }
 
     /// Sets the servers that are neither voted for nor waited for.
@@ -285,11 +283,6 @@ impl Election {
         self.conclude(now, out);
     }
 
-    /// This server's epoch and last zxid, while it is looking.
-    pub(crate) fn own_log(&self) -> Option<(i64, i64)> {
-        self.is_looking().then_some((self.current_epoch, self.last_logged_zxid))
-    }
-
     /// Sends the current vote again, if there is one.
     pub(crate) fn repeat_to(&self, sid: i64, out: &mut Vec<Output>) {
         if self.state.is_some() {
@@ -302,12 +295,16 @@ impl Election {
         connected.for_each(|(sid, _)| self.repeat_to(*sid, out));
     }
 
-    /// Whether a vote of the elected leader shows a later round or another candidate.
+    /// Whether a vote of the chosen leader shows that it will not lead in this round.
     pub(crate) fn has_withdrawn(&self, from: i64, n: &Notification) -> bool {
-        let (round, is_elected) = (self.vote.round, self.vote.leader == from && !self.is_appointed);
-        is_elected
-            && n.state != ServerState::Leading
-            && (n.election_epoch > round || n.election_epoch == round && n.leader != from)
+        if from != self.vote.leader || n.state == ServerState::Leading {
+            return false;
+        }
+        if self.is_appointed {
+            return n.state == ServerState::Looking;
+        }
+        let round = self.vote.round;
+        n.election_epoch > round || n.election_epoch == round && n.leader != from
     }
 
     /// This server may never hear the leader's other supporters. It follows a leader on that
@@ -359,7 +356,10 @@ impl Election {
         self.settled.clear();
         self.interval = self.settings.min_interval;
         // A broken peer may have sent the greatest round there is; it must not break us.
-        let own = self.candidacy(self.vote.round.max(self.passed_over).saturating_add(1));
+        let next = self.vote.round.saturating_add(1);
+        // Servers that outbid each other's rounds may never meet in one if they are far apart.
+        let theirs = self.passed_over.saturating_add(i64::from(!self.are_votes_repeated));
+        let own = self.candidacy(next.max(theirs));
         self.propose(own, now, out);
     }
 
@@ -717,7 +717,7 @@ impl Election {
     /// Java servers need not know: they wait their own 200 ms, and who asks us meanwhile is told
     /// what was decided.
     fn all_heard(&self, supporters: &BTreeSet<i64>) -> bool {
-        let gone = |sid| self.links.get(&sid) == Some(&false) || self.suspected == Some(sid);
+        let gone = |sid| self.links.get(&sid) == Some(&false);
         let voters = self.verifier.voters();
         voters.difference(&self.excluded).all(|sid| supporters.contains(sid) || gone(*sid))
     }

@@ -17,12 +17,15 @@ use crate::wire::heartbeat::{Heartbeat, HeartbeatReply};
 const INITIAL_ALLOWANCE: i64 = 1_000;
 const MAX_INTERVAL: i64 = 100;
 const STALL: i64 = 4 * MAX_INTERVAL;
+/// A link *lags* if its heartbeats take this long to return, which threatens the lease.
+const LAG: i64 = 750;
 /// Each timeout beyond the first [`FREE_TIMEOUTS`] within this window adds a quarter to the next.
 const BACKOFF_WINDOW: i64 = 60_000;
 const FREE_TIMEOUTS: usize = 2;
 const MAX_TIMEOUTS: usize = 32;
 /// An election writes two epoch files in sequence, and syncs each file and its directory.
 const SYNCS_PER_ELECTION: i64 = 4;
+const ROUND_TRIPS_PER_ELECTION: i64 = 6;
 
 /// The monotonic time, and the time for which this server has been running.
 #[derive(Debug, Clone, Copy, Default)]
@@ -41,12 +44,16 @@ pub(crate) struct Timeouts {
     /// When this server recently gave up a role because of a timeout.
     expired: VecDeque<i64>,
     election_cost: i64,
+    /// To the most distant voter.
+    round_trip: i64,
+    /// What failed attempts have made of the election timeout since this server last served.
+    grown: i64,
 }
 
 impl Timeouts {
     pub fn new(base: i64, max: i64) -> Self {
         let (clock, expired) = (Clock::default(), VecDeque::new());
-        Self { base: base.min(max), max, clock, expired, election_cost: 0 }
+        Self { base: base.min(max), max, clock, expired, election_cost: 0, round_trip: 0, grown: 0 }
     }
 
     /// The time without this server's own pauses.
@@ -54,9 +61,29 @@ impl Timeouts {
         self.clock.running
     }
 
-    /// Whether a timeout has passed since this running time.
+    /// Whether the election timeout has passed since this running time.
     pub fn has_passed(&self, since: i64) -> bool {
-        self.clock.running - since >= self.timeout(0)
+        self.clock.running - since >= self.election_timeout()
+    }
+
+    /// How long a candidate, a voter or a disk may be unresponsive.
+    pub fn election_timeout(&self) -> i64 {
+        self.timeout(2 * self.round_trip).max(self.grown)
+    }
+
+    pub fn set_round_trip(&mut self, ms: i64) {
+        self.round_trip = ms.min(INITIAL_ALLOWANCE);
+    }
+
+    /// A role has ended before it was established. The election timeout grows by the time that it
+    /// `took`, but at most doubles, up to `limit`.
+    pub fn attempt_failed(&mut self, took: i64, limit: i64) {
+        let timeout = self.election_timeout();
+        self.grown = limit.min(timeout + took.min(timeout));
+    }
+
+    pub fn attempt_succeeded(&mut self) {
+        self.grown = 0;
     }
 
     /// Waiting for as long as an election takes costs at most twice the better of the two choices.
@@ -83,7 +110,10 @@ impl Timeouts {
     pub fn timeout(&self, allowance: i64) -> i64 {
         let recent = self.expired.iter().filter(|at| self.clock.now - **at < BACKOFF_WINDOW);
         let base = recent.skip(FREE_TIMEOUTS).fold(self.base, |timeout, _| timeout + timeout / 4);
-        (base.max(self.election_cost) + allowance).min(self.max)
+        // Each of the two measurements can include a stall.
+        let round_trip = self.round_trip.min(allowance / 2);
+        let cost = self.election_cost + ROUND_TRIPS_PER_ELECTION * round_trip;
+        (base.max(cost.min(self.max / 2)) + allowance).min(self.max)
     }
 
     pub fn record_expiry(&mut self) {
@@ -171,16 +201,22 @@ struct MonitoredLink {
     /// When the last packet arrived, in running time.
     heard: i64,
     offered_at: i64,
+    /// When a reply last showed that the link lags.
+    lagged_at: Option<i64>,
     /// `None` until the learner has accepted the offer.
     latest: Option<(HeartbeatReply, RoundTrip)>,
 }
 
 impl MonitoredLink {
+    fn allowance(&self) -> i64 {
+        self.latest.map_or(INITIAL_ALLOWANCE, |(_, rtt)| rtt.allowance())
+    }
+
     fn heartbeat(&self, now: i64, lease: Option<i64>) -> Heartbeat {
         Heartbeat {
             sent_at: now,
             echo: self.latest.map(|(reply, _)| reply.sent_at),
-            allowance: self.latest.map_or(INITIAL_ALLOWANCE, |(_, rtt)| rtt.allowance()),
+            allowance: self.allowance(),
             lease_age: lease.map(|confirmed_at| now - confirmed_at),
         }
     }
@@ -196,8 +232,17 @@ pub(crate) struct LearnerMonitor {
 impl LearnerMonitor {
     /// Starts monitoring a link, and returns the offer to send on it.
     pub fn offer(&mut self, link: LinkId, lease: Option<i64>, clock: Clock) -> Heartbeat {
-        let monitored = MonitoredLink { heard: clock.running, offered_at: clock.now, latest: None };
+        let monitored = MonitoredLink {
+            heard: clock.running,
+            offered_at: clock.now,
+            lagged_at: None,
+            latest: None,
+        };
         self.links.entry(link).or_insert(monitored).heartbeat(clock.now, lease)
+    }
+
+    pub fn has_offered(&self, link: LinkId) -> bool {
+        self.links.contains_key(&link)
     }
 
     pub fn retain(&mut self, is_open: impl Fn(LinkId) -> bool) {
@@ -221,7 +266,14 @@ impl LearnerMonitor {
         let previous = monitored.latest.map(|(_, rtt)| rtt);
         let is_first =
             monitored.latest.is_none_or(|(last, _)| reply.sent_at - last.sent_at > STALL);
-        monitored.latest = Some((reply, RoundTrip::with_sample(previous, clock.now - reply.echo)));
+        let round_trip = clock.now - reply.echo;
+        if round_trip >= LAG {
+            monitored.lagged_at = Some(clock.now);
+        }
+        // A heartbeat in a vote overtakes those on the link.
+        let echo = monitored.latest.map_or(reply.echo, |(last, _)| last.echo.max(reply.echo));
+        monitored.latest =
+            Some((HeartbeatReply { echo, ..reply }, RoundTrip::with_sample(previous, round_trip)));
         is_first.then(|| monitored.heartbeat(clock.now, lease))
     }
 
@@ -244,6 +296,26 @@ impl LearnerMonitor {
         clock: Clock,
     ) -> impl Iterator<Item = (LinkId, Heartbeat)> {
         self.accepted().map(move |link| (link, self.links[&link].heartbeat(clock.now, lease)))
+    }
+
+    /// If the link is alive but lags: a heartbeat to send in a vote, and the time of the offer.
+    pub fn overtaking_heartbeat(
+        &self,
+        link: LinkId,
+        lease: i64,
+        timeouts: &Timeouts,
+    ) -> Option<(Heartbeat, i64)> {
+        let monitored = self.links.get(&link)?;
+        let now = timeouts.clock.now;
+        let lags = now - self.confirmed_at(link)? >= LAG
+            || monitored.lagged_at.is_some_and(|at| now - at < LAG);
+        (lags && !self.has_timed_out(link, timeouts))
+            .then(|| (monitored.heartbeat(now, Some(lease)), monitored.offered_at))
+    }
+
+    /// What the timeout of this link adds for its latency.
+    pub fn allowance(&self, link: LinkId) -> i64 {
+        self.links.get(&link).map_or(INITIAL_ALLOWANCE, MonitoredLink::allowance)
     }
 
     /// The links whose learners have accepted the offer.
@@ -290,6 +362,8 @@ pub(crate) struct MasterMonitor {
     confirmed_at: i64,
     /// The age of `confirmed_at` when the last heartbeat arrived; `None` if that had no lease.
     lease_age: Option<i64>,
+    /// The master's timestamp in its offer.
+    offered_at: Option<i64>,
 }
 
 impl MasterMonitor {
@@ -302,6 +376,7 @@ impl MasterMonitor {
             allowance: INITIAL_ALLOWANCE,
             confirmed_at: synced_at,
             lease_age: None,
+            offered_at: None,
         }
     }
 
@@ -310,13 +385,20 @@ impl MasterMonitor {
     }
 
     pub fn on_heartbeat(&mut self, heartbeat: Heartbeat, clock: Clock) -> HeartbeatReply {
-        (self.sent, self.allowance) = (clock.now, heartbeat.allowance);
+        self.sent = clock.now;
+        self.allowance = heartbeat.allowance;
+        self.offered_at.get_or_insert(heartbeat.sent_at);
         // The heartbeat was sent after the reply that it echoes.
         if let (Some(echo), Some(age)) = (heartbeat.echo, heartbeat.lease_age) {
             self.confirmed_at = self.confirmed_at.max(echo.min(clock.now) - age);
         }
         self.lease_age = heartbeat.lease_age.map(|_| clock.now - self.confirmed_at);
         HeartbeatReply { sent_at: clock.now, echo: heartbeat.sent_at }
+    }
+
+    /// Whether a heartbeat in a vote belongs to this link. It must not stand in for a dead link.
+    pub fn accepts_overtaking(&self, offered_at: i64, timeouts: &Timeouts) -> bool {
+        self.offered_at == Some(offered_at) && self.timed_out(timeouts).is_none()
     }
 
     /// When a quorum last confirmed the leader; `None` while fast failure detection is off.
@@ -327,7 +409,8 @@ impl MasterMonitor {
     /// Whether the last heartbeat shows that the leader has not heard a quorum, or this server,
     /// for a timeout. The echo and the leader's lease are each normally one interval old.
     pub fn reports_old_lease(&self, timeouts: &Timeouts) -> bool {
-        self.lease_age >= Some(timeouts.timeout(self.allowance) + 2 * timeouts.interval())
+        let limit = timeouts.timeout(self.allowance) + 2 * timeouts.interval();
+        self.lease_age.is_some_and(|age| age >= limit)
     }
 
     /// How long the master has been silent, if that exceeds the timeout.

@@ -8,31 +8,20 @@ use super::pending::{Pending, PendingRequests};
 use super::{Command, Cx, Outputs, Replica, Role};
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::outbox::IoOutbox;
-use crate::pipeline::prep::is_session_move;
 use crate::pipeline::{CloseReason, ConnId};
 use crate::session::lease::LEASE_MS;
 use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::code;
 
 impl Replica {
-    /// The leadership under which this server serves clients.
+    /// The leadership under which this server serves clients, if that has fast failover.
     fn tenure(&self) -> Option<Tenure> {
-        let lease = self.lease();
-        let relies_on_reports = self.relies_on_reports();
-        match &self.role {
-            Role::Leading(leading) if leading.authority.is_some() => {
-                let epoch = leading.core.epoch();
-                Some(Tenure { epoch, logs_moves: true, is_direct: true, lease, relies_on_reports })
-            }
-            Role::Following(following) if following.serves() => Some(Tenure {
-                epoch: following.core.as_ref()?.epoch(),
-                logs_moves: following.master_monitor.is_some(),
-                is_direct: following.master == following.leader,
-                lease,
-                relies_on_reports,
-            }),
-            _ => None,
-        }
+        let is_direct = self.is_direct();
+        Some(Tenure { epoch: self.epochs.current(), is_direct, lease: self.lease()? })
+    }
+
+    fn is_direct(&self) -> bool {
+        !matches!(&self.role, Role::Following(f) if f.master != f.leader)
     }
 
     /// Holds the connections that can outlive the current role, and closes the others. Call before
@@ -43,12 +32,8 @@ impl Replica {
         else {
             return;
         };
-        assert!(tenure.logs_moves || tenure.lease.is_none(), "a lease from a legacy leader");
-        // A local session cannot move, so it is safe under any leader.
-        self.connections.retain(out, |session, connection| {
-            let is_local = || self.role.sessions().is_some_and(|all| all.is_local(session));
-            !connection.is_closing && !connection.has_moved && (tenure.logs_moves || is_local())
-        });
+        self.connections
+            .retain(out, |_, connection| !connection.is_closing && !connection.has_moved);
         self.connections.close_connecting(out);
         out.commands.push(Command::StopServing);
         self.hold = Some(Box::new(Hold {
@@ -65,9 +50,6 @@ impl Replica {
     pub(super) fn keep_unfinished(&mut self, unfinished: Unfinished, out: &mut Outputs) {
         assert!(self.role.is_vacant(), "requests are taken from a role that continues");
         let Unfinished { requests, uncommitted } = unfinished;
-        for (record, _) in uncommitted.iter().filter(|(record, _)| is_session_move(record)) {
-            self.connections.clocks.remove(record.header.client_id);
-        }
         let Some(hold) = &mut self.hold else {
             self.connections.stop_serving(out);
             return self.commits.extend(uncommitted.into_iter().map(unanswered));
@@ -115,7 +97,9 @@ impl Replica {
 
     /// As [`Replica::abandon_hold`], when the tree is about to be replaced.
     pub(super) fn abandon_hold_with_tree(&mut self, reason: &str, out: &mut Outputs) {
-        self.hold.iter_mut().for_each(|hold| hold.uncommitted.clear());
+        if let Some(hold) = &mut self.hold {
+            hold.uncommitted.clear();
+        }
         self.abandon_hold(reason, out);
     }
 
@@ -144,7 +128,7 @@ impl Replica {
             return out.commands.push(Command::Serve { read_only: false });
         };
         assert!(!hold.is_confirmed, "a hold is confirmed by an earlier leader");
-        if !self.keeps_connections_in(epoch, epoch_before) {
+        if !hold.tenure.may_resume_in(epoch, epoch_before, self.is_direct()) {
             return self.abandon_hold("the outcome of their requests is unknown", out);
         }
         match &mut self.role {
@@ -159,11 +143,6 @@ impl Replica {
         }
     }
 
-    pub(super) fn keeps_connections_in(&self, epoch: i64, epoch_before: Option<i64>) -> bool {
-        let is_direct = !matches!(&self.role, Role::Following(f) if f.master != f.leader);
-        self.hold.as_ref().is_none_or(|h| h.tenure.may_resume_in(epoch, epoch_before, is_direct))
-    }
-
     /// Whether connections are held, and the new history is confirmed and applied.
     pub(super) fn may_resume(&self) -> bool {
         self.hold.as_ref().is_some_and(|hold| hold.is_confirmed) && !self.has_ready()
@@ -171,7 +150,6 @@ impl Replica {
 
     /// Sends what was held back, and submits the unanswered requests again.
     pub(super) fn resume(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let relies_on_reports = self.relies_on_reports();
         let (Some(mut hold), Some(sessions)) = (self.hold.take(), self.role.sessions_mut()) else {
             unreachable!("a hold is confirmed only by a role that serves");
         };
@@ -189,15 +167,11 @@ impl Replica {
             }
             true
         });
-        // Resuming is no sign of life, but a session without a clock needs one.
-        for session in self.connections.list().into_keys() {
-            let timeout_ms = self.connections.get(session).map_or(0, |c| c.timeout_ms);
-            if self.connections.clocks.remaining(session, cx.now.mono).is_none() {
-                self.connections.clocks.start(session, timeout_ms, hold.since);
-            } else if relies_on_reports {
-                continue;
+        if self.lease().is_none() {
+            // A legacy leader has had no report, and expects these clients to reconnect.
+            for session in self.connections.list().into_keys() {
+                self.touch(session, cx.now.mono);
             }
-            self.touch(session, cx.now.mono);
         }
         let (count, took) = (self.connections.len(), cx.now.mono - hold.since);
         log::info!("Resuming {count} client connections that were held for {took} ms");
@@ -216,15 +190,11 @@ impl Replica {
     pub(super) fn limit_hold(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let (Some(hold), Some(failover)) = (&self.hold, &self.failover) else { return };
         let (count, now) = (self.connections.len(), cx.now.mono);
-        let deadline = |timeout_ms| match hold.tenure {
-            Tenure { relies_on_reports: true, lease: Some(lease), .. } => {
-                failover.hold_deadline(hold.since, lease, !self.role.is_vacant())
-            }
-            _ => hold.since + LEASE_MS.min(i64::from(timeout_ms) / 3),
-        };
-        self.connections.retain(out, |_, held| now < deadline(held.timeout_ms));
-        if let Some(lease) = hold.tenure.lease.filter(|lease| now - lease >= LEASE_MS) {
-            self.connections.close_unleased(lease, hold.tenure.relies_on_reports, cx, out);
+        let lease = hold.tenure.lease;
+        if now >= failover.hold_deadline(hold.since, lease, !self.role.is_vacant()) {
+            self.connections.retain(out, |_, _| false);
+        } else if now - lease >= LEASE_MS {
+            self.connections.close_unleased(lease, cx, out);
         }
         if self.connections.len() < count {
             let (closed, took) = (count - self.connections.len(), now - hold.since);

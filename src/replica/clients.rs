@@ -108,7 +108,7 @@ impl Replica {
 
     /// The connection may have been closed since its I/O thread heard the client.
     pub(super) fn touch(&mut self, session: i64, now: i64) {
-        let timeout_ms = self.connections.clocks.touch(session, now);
+        let timeout_ms = self.connections.activity.touch(session, now);
         if let Some(ms) = timeout_ms.or_else(|| Some(self.connections.get(session)?.timeout_ms)) {
             self.role.touch_all(&[(session, ms)], now);
         }

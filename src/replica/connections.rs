@@ -6,11 +6,10 @@ use super::Cx;
 use super::outputs::{Command, Outputs};
 use crate::pipeline::commit::Origin;
 use crate::pipeline::{CloseReason, ConnId, ToIo};
-use crate::session::clocks::SessionClocks;
+use crate::session::activity::Activity;
 use crate::session::generate_password;
-use crate::session::lease::{closes_at, lease_limit, new_connection_closes_at};
+use crate::session::lease::{closes_at, new_connection_closes_at};
 use crate::tree::{DataTree, SegmentedMap};
-use crate::wire::session_report::{Claim, SessionClock};
 
 /// The connection of a session.
 #[derive(Debug, Clone, Copy)]
@@ -27,22 +26,6 @@ pub(super) struct Connection {
     pub has_moved: bool,
 }
 
-impl Connection {
-    /// A new leader uses the timeout that the session was created with, which may be shorter.
-    fn shortest_timeout(&self, session: i64, tree: &DataTree) -> i32 {
-        tree.sessions().get(&session).map_or(self.timeout_ms, |ms| self.timeout_ms.min(*ms))
-    }
-}
-
-/// The epoch whose session moves the clocks reflect.
-#[derive(Clone, Copy)]
-struct ClocksEpoch {
-    epoch: i64,
-    has_led: bool,
-    /// A snapshot has since replaced transactions, which may have been moves.
-    has_gap: bool,
-}
-
 /// Invariants: a session has at most one connection, and a connection is entered here exactly when
 /// its I/O thread is sent the session.
 #[derive(Default)]
@@ -50,11 +33,7 @@ pub(super) struct Connections {
     by_session: SegmentedMap<i64, Connection>,
     /// The connections whose connect request has not been answered, and when it arrived.
     connecting: BTreeMap<ConnId, i64>,
-    /// These outlive the connections.
-    pub clocks: SessionClocks,
-    clocks_epoch: Option<ClocksEpoch>,
-    /// The deadlines of dropped clocks. Each report repeats them, since one can be lost.
-    outdated: BTreeMap<i64, i64>,
+    pub activity: Activity,
 }
 
 impl Connections {
@@ -94,7 +73,7 @@ impl Connections {
     pub fn attach(&mut self, conn: ConnId, session: i64, timeout_ms: i32, out: &mut Outputs) {
         let asked_at = self.connecting.remove(&conn);
         if let Some(asked_at) = asked_at {
-            self.clocks.start(session, timeout_ms, asked_at);
+            self.activity.start(session, timeout_ms, asked_at);
         }
         let connection =
             Connection { id: conn, timeout_ms, asked_at, is_closing: false, has_moved: false };
@@ -126,7 +105,6 @@ impl Connections {
 
     /// Handles a committed session move; `origin` names the new connection if it waits for that.
     pub fn session_moved(&mut self, session: i64, origin: &Origin, out: &mut Outputs) {
-        self.clocks.remove(session);
         if let Origin::NewSession { conn, timeout_ms } = *origin {
             self.close(session, CloseReason::ClientReconnected, out);
             return self.attach(conn, session, timeout_ms, out);
@@ -158,70 +136,25 @@ impl Connections {
     }
 
     /// Closes the connections that the lease no longer covers (`session/lease.rs`).
-    pub fn close_unleased(&mut self, lease: i64, is_reported: bool, cx: Cx<'_>, out: &mut Outputs) {
-        let clocks = std::mem::take(&mut self.clocks);
-        self.retain(out, |session, connection| {
-            let timeout = connection.shortest_timeout(session, &cx.db.tree);
-            let is_new = |asked_at| cx.now.mono < new_connection_closes_at(asked_at, timeout);
-            match is_reported {
-                true if connection.asked_at.is_some_and(is_new) => true,
-                true => cx.now.mono < closes_at(lease, clocks.delivered(session), timeout),
-                false => cx.now.mono < lease + lease_limit(timeout),
-            }
-        });
-        self.clocks = clocks;
-    }
-
-    /// Drops the clocks that may have missed a session move, and returns the report for the leader
-    /// of `epoch`. That leader knows the moves of its own epoch. A connection without a clock
-    /// claims a full timeout, but only if the connections `stay_open`.
-    pub fn enter_epoch(
-        &mut self,
-        epoch: i64,
-        before: Option<i64>,
-        stay_open: bool,
-        cx: Cx<'_>,
-    ) -> Vec<SessionClock> {
-        let Self { by_session, clocks, clocks_epoch, outdated, .. } = self;
-        let valid = clocks_epoch.take().filter(|last| {
-            last.epoch == epoch
-                || is_next_epoch(last.epoch, epoch, before) && (last.has_led || !last.has_gap)
-        });
-        let exists = |id| by_session.contains_key(&id) || cx.db.tree.sessions().contains_key(&id);
-        clocks.retain(exists);
+    pub fn close_unleased(&mut self, lease: i64, cx: Cx<'_>, out: &mut Outputs) {
+        let activity = std::mem::take(&mut self.activity);
         let now = cx.now.mono;
-        if valid.is_none() {
-            outdated.extend(clocks.recently_heard(now).map(|(id, ms)| (id, now + i64::from(ms))));
-            clocks.retain(|_| false);
-        }
-        outdated.retain(|id, deadline| *deadline > now && exists(*id));
-        let mut report = Vec::from_iter(outdated.iter().map(|(&session, deadline)| SessionClock {
-            session,
-            remaining_ms: (deadline - now) as i32,
-            claim: Claim::Outdated,
-        }));
-        let detached = clocks.sessions().filter(|session| !by_session.contains_key(session));
-        let kept = by_session.keys().copied().chain(detached).filter_map(|session| {
-            let timeout_ms = by_session.get(&session).map(|connection| connection.timeout_ms);
-            let restarted = timeout_ms.filter(|_| stay_open);
-            let remaining_ms = clocks.remaining(session, cx.now.mono).or(restarted)?;
-            let claim = timeout_ms.map_or(Claim::Detached, |_| Claim::Connected);
-            Some(SessionClock { session, remaining_ms, claim })
+        self.retain(out, |session, connection| {
+            // A local session holds no lock, and no other server can expire it.
+            let Some(created_with) = cx.db.tree.sessions().get(&session) else { return true };
+            // A new leader uses the timeout that the session was created with.
+            let timeout = connection.timeout_ms.min(*created_with);
+            let is_new = |asked_at| now < new_connection_closes_at(asked_at, timeout);
+            connection.asked_at.is_some_and(is_new)
+                || now < closes_at(lease, activity.delivered(session), timeout)
         });
-        report.extend(kept);
-        if valid.is_some_and(|last| last.has_gap) {
-            clocks.retain(|_| false);
-        }
-        report
+        self.activity = activity;
     }
 
-    /// The leader of `epoch` takes reports, so the clocks stay valid.
-    pub fn keep_clocks(&mut self, epoch: i64, has_led: bool) {
-        self.clocks_epoch = Some(ClocksEpoch { epoch, has_led, has_gap: false });
-    }
-
-    pub fn snapshot_installed(&mut self) {
-        self.clocks_epoch.iter_mut().for_each(|last| last.has_gap = true);
+    /// Forgets the sessions that have ended without a transaction on this server.
+    pub fn prune_activity(&mut self, tree: &DataTree) {
+        self.activity
+            .retain(|id| self.by_session.contains_key(&id) || tree.sessions().contains_key(&id));
     }
 
     /// Closes the connections that still wait for a session.
@@ -236,12 +169,6 @@ impl Connections {
         out.commands.push(Command::StopServing);
         out.io.push_all(|| ToIo::CloseAll { reason: CloseReason::NotServing });
     }
-}
-
-/// Whether no epoch was established between `last` and `epoch`. `before` is the last one that the
-/// leader of `epoch` had joined, if known.
-pub(super) fn is_next_epoch(last: i64, epoch: i64, before: Option<i64>) -> bool {
-    epoch == last + 1 || epoch > last && before == Some(last)
 }
 
 pub(super) fn close_unserved(conn: ConnId, out: &mut Outputs) {

@@ -53,6 +53,13 @@ pub enum Output<'a> {
     /// Lets the I/O threads take their messages.
     WakeClients,
     Command(Command),
+    /// The links that need keepalives if the next batch takes long.
+    Keepalive(&'a mut dyn Iterator<Item = LinkId>),
+    /// The lease of the client connections, and when the I/O threads must enforce it themselves.
+    /// It follows the connections that this batch has closed.
+    Lease(Option<(i64, i64)>),
+    /// Whether to stop reading from the leader, and from clients with outstanding requests.
+    Backpressure(bool),
 }
 
 /// A replica's environment.
@@ -178,6 +185,9 @@ impl Driver {
             self.db.write().tree.discard_data();
             host.release_memory();
         }
+        host.execute(Output::Keepalive(&mut replica.monitored_links()), replica);
+        host.execute(Output::Lease(replica.client_lease()), replica);
+        host.execute(Output::Backpressure(replica.is_behind()), replica);
     }
 
     /// Watch events are queued under the write lock, so no read sees a change before them.
@@ -210,7 +220,9 @@ impl Driver {
 
 impl Replica {
     fn handle(&mut self, input: Input, cx: Cx<'_>, out: &mut Outputs) {
-        self.failover.iter_mut().for_each(|failover| failover.timeouts.advance(cx.now.mono));
+        if let Some(failover) = &mut self.failover {
+            failover.timeouts.advance(cx.now.mono);
+        }
         match input {
             Input::Event(event) => self.on_event(event, cx, out),
             Input::Query(query) => query(self, cx),

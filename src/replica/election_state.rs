@@ -16,6 +16,8 @@ pub(super) struct ElectionState {
     failures: BTreeMap<i64, UnreachableCause>,
     /// When the first election since this server last served began, monotonic ms.
     unavailable_since: Option<i64>,
+    /// The roles that have ended before they were established, since this server last served.
+    pub failed_attempts: u32,
     pub history: ElectionHistory,
 }
 
@@ -41,11 +43,6 @@ impl ElectionState {
         self.election.iter_mut().for_each(Election::end_role);
     }
 
-    /// See [`Election::suspect`].
-    pub fn suspect(&mut self, sid: i64) {
-        self.election.iter_mut().for_each(|election| election.suspect(sid));
-    }
-
     /// See [`Election::has_withdrawn`].
     pub fn has_withdrawn(&self, from: i64, vote: &Notification) -> bool {
         self.election.as_ref().is_some_and(|election| election.has_withdrawn(from, vote))
@@ -60,11 +57,6 @@ impl ElectionState {
     pub fn voted_for(&self) -> Option<(i64, i64)> {
         let vote = self.election.as_ref()?.vote();
         Some((vote.peer_epoch, vote.zxid))
-    }
-
-    /// See [`Election::own_log`].
-    pub fn own_log(&self) -> Option<(i64, i64)> {
-        self.election.as_ref()?.own_log()
     }
 
     pub fn peer_connected(&mut self, sid: i64) {

@@ -2,15 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::QuorumConfig;
+use crate::config::{PeerRole, QuorumConfig};
 use crate::quorum::connectivity::Connectivity;
 use crate::quorum::failure_detector::{DiskMonitor, Timeouts};
 use crate::session::lease::{GRACE_MS, LEASE_MS};
-use crate::wire::data_report::Support;
+use crate::wire::session_report::SessionReport;
 
 /// How long connections are held while no leader is in sight, ms. A server cannot tell an outage
 /// of the network from its own isolation, in which its clients are better off elsewhere.
 const SEARCH_HOLD_MS: i64 = 4_000;
+
+/// What a former leader knew of sessions when a quorum last confirmed it.
+pub(super) struct Handover {
+    pub lease: i64,
+    pub reports: Vec<SessionReport>,
+}
 
 /// Present on an ensemble member unless fast failover is disabled. A *legacy* server is one without
 /// fast failover: Java, an earlier release, or one on which it is disabled.
@@ -20,12 +26,11 @@ pub(super) struct Failover {
     pub disk: DiskMonitor,
     /// When the time limits on connections were last checked, ms.
     pub checked_at: i64,
-    /// When to fall back to an election if a transfer's successor has not begun its epoch, ms.
-    pub successor_deadline: Option<i64>,
-    /// What each member supports, by its latest message.
-    members: BTreeMap<i64, Support>,
-    /// The least support among the non-members that have made contact; they may be observers.
-    strangers: Support,
+    pub handover: Option<Handover>,
+    /// Whether each member supports fast failover, by its latest message.
+    members: BTreeMap<i64, bool>,
+    /// A legacy server that is no member has made contact. It may be an observer.
+    has_legacy_non_member: bool,
     sync_limit_ms: i64,
 }
 
@@ -36,49 +41,52 @@ impl Failover {
             connectivity: Connectivity::new(my_id),
             disk: DiskMonitor::default(),
             checked_at: 0,
-            successor_deadline: None,
-            members: BTreeMap::from([(my_id, Support::V2)]),
-            strangers: Support::V2,
+            handover: None,
+            members: BTreeMap::from([(my_id, true)]),
+            has_legacy_non_member: false,
             sync_limit_ms,
         }
     }
 
-    pub fn record_support(&mut self, sid: i64, is_member: bool, support: Support) {
+    pub fn record_support(&mut self, sid: i64, is_member: bool, supports: bool) {
         if is_member || self.members.contains_key(&sid) {
-            self.members.insert(sid, support);
-        } else {
-            self.strangers = self.strangers.min(support);
+            self.members.insert(sid, supports);
+        } else if !supports {
+            self.has_legacy_non_member = true;
         }
     }
 
-    /// `None` if the server has not been heard from, or is not a member.
-    pub fn support_of(&self, sid: i64) -> Option<Support> {
-        self.members.get(&sid).copied()
+    /// False for a server that has not been heard from.
+    pub fn is_legacy(&self, sid: i64) -> bool {
+        self.members.get(&sid) == Some(&false)
     }
 
-    /// Whether no voter is known to lack version 2.
-    pub fn voters_support_v2(&self, config: &QuorumConfig) -> bool {
-        config.participants().filter_map(|s| self.support_of(s.id)).all(|s| s == Support::V2)
-    }
-
-    /// The least support among all servers. A member that has not been heard from is `unknown`.
-    pub fn least_support(&self, config: &QuorumConfig, unknown: Support) -> Support {
-        let members = config.servers.keys().map(|sid| self.support_of(*sid).unwrap_or(unknown));
-        members.fold(self.strangers, Support::min)
-    }
-
-    /// A voter that is known to be a legacy server.
     pub fn legacy_voter(&self, config: &QuorumConfig) -> Option<i64> {
-        let mut voters = config.participants().map(|server| server.id);
-        voters.find(|sid| self.support_of(*sid) == Some(Support::Legacy))
+        config.participants().map(|server| server.id).find(|sid| self.is_legacy(*sid))
     }
 
-    /// How long a new leader keeps the sessions that it inherits, at least; ms. A legacy learner
+    pub fn has_legacy_server(&self, config: &QuorumConfig) -> bool {
+        self.has_legacy_non_member || config.servers.keys().any(|sid| self.is_legacy(*sid))
+    }
+
+    /// How long a new leader keeps the sessions that it inherits, at least; ms. A legacy observer
     /// keeps its clients for `syncLimit` after its master has dropped it.
-    pub fn expiry_grace(&self, config: &QuorumConfig) -> i64 {
-        let all_support = self.least_support(config, Support::Legacy) > Support::Legacy;
-        let legacy = if all_support { 0 } else { self.sync_limit_ms };
-        GRACE_MS + legacy
+    pub fn minimum_restart(&self, config: &QuorumConfig) -> i64 {
+        let mut observers = config.servers.values().filter(|it| it.role == PeerRole::Observer);
+        let has_unknown = observers.any(|observer| !self.members.contains_key(&observer.id));
+        if has_unknown || self.has_legacy_server(config) {
+            GRACE_MS + self.sync_limit_ms
+        } else {
+            0
+        }
+    }
+
+    /// After `syncLimit`, Java would have elected a leader too, and restarted all timeouts.
+    pub fn take_handover(&mut self, now: i64) -> Vec<SessionReport> {
+        match self.handover.take() {
+            Some(Handover { lease, reports }) if now - lease <= self.sync_limit_ms => reports,
+            _ => Vec::new(),
+        }
     }
 
     /// When a hold that began at `since` ends at the latest. Java gives up its clients when it has
@@ -94,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_grace_covers_sync_limit_unless_every_server_supports_fast_failover() {
+    fn a_restarted_timeout_covers_sync_limit_unless_every_server_supports_fast_failover() {
         let text = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2:observer";
         let config = QuorumConfig::parse(text, false).unwrap();
         let mut failover = Failover::new(1, 400, 10_000);
@@ -102,13 +110,15 @@ mod tests {
             (2, false, (Some(2), 12_500)),
             (2, true, (None, 12_500)),
             (3, false, (None, 12_500)),
-            (3, true, (None, 2_500)),
-            (9, true, (None, 2_500)),
+            (3, true, (None, 0)),
+            (9, true, (None, 0)),
             (9, false, (None, 12_500)),
         ] {
-            let support = if supports { Support::V1 } else { Support::Legacy };
-            failover.record_support(sid, sid != 9, support);
-            assert_eq!((failover.legacy_voter(&config), failover.expiry_grace(&config)), expected);
+            failover.record_support(sid, sid != 9, supports);
+            assert_eq!(
+                (failover.legacy_voter(&config), failover.minimum_restart(&config)),
+                expected
+            );
         }
     }
 }

@@ -150,9 +150,7 @@ impl Replica {
     /// core must not have taken what follows it.
     fn on_leader_packets(&mut self, packets: Vec<QuorumPacket>, cx: Cx<'_>, out: &mut Outputs) {
         for packet in packets {
-            if self.take_master_report(&packet, cx.now.mono, out)
-                || self.monitor_master(&packet, out)
-            {
+            if self.monitor_master(&packet, cx, out) {
                 continue;
             }
             match (packet.kind, &self.role) {
@@ -384,7 +382,6 @@ impl Replica {
             tree.node_count()
         );
         self.abandon_hold_with_tree("the leader has sent a snapshot", out);
-        self.connections.snapshot_installed();
         let set_aside = self.sets_history_aside();
         if set_aside {
             self.log_resync(&tree, cx);
@@ -458,7 +455,6 @@ impl Replica {
         };
         self.tell_election(epoch, cx, out);
         self.report_role(mode, "broadcast", out);
-        self.send_first_report(epoch, epoch_before, cx);
         self.serve_clients(epoch, epoch_before, out);
     }
 }

@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::commit_queue::CommitQueue;
-use super::connections::{Connections, is_next_epoch};
+use super::connections::Connections;
 use super::outputs::Outputs;
 use super::pending::{Pending, PendingRequests};
 use crate::pipeline::CloseReason;
@@ -41,14 +41,10 @@ pub(super) struct Unfinished {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tenure {
     pub epoch: i64,
-    /// The leader logs session moves.
-    pub logs_moves: bool,
     /// Requests went to the leader without an observer master in between.
     pub is_direct: bool,
-    /// When a quorum last confirmed the leader; `None` without fast failure detection.
-    pub lease: Option<i64>,
-    /// The lease also proves which activity the leader has received.
-    pub relies_on_reports: bool,
+    /// When a quorum last confirmed the leader.
+    pub lease: i64,
 }
 
 impl Tenure {
@@ -56,10 +52,16 @@ impl Tenure {
     /// that it had joined, if known: an epoch in between might not have logged session moves.
     pub fn may_resume_in(self, epoch: i64, epoch_before: Option<i64>, is_direct: bool) -> bool {
         if epoch == self.epoch {
-            return self.logs_moves && self.is_direct && is_direct;
+            return self.is_direct && is_direct;
         }
         is_next_epoch(self.epoch, epoch, epoch_before)
     }
+}
+
+/// Whether no epoch was established between `last` and `epoch`. `before` is the last one that the
+/// leader of `epoch` had joined, if known.
+pub(super) fn is_next_epoch(last: i64, epoch: i64, before: Option<i64>) -> bool {
+    epoch > last && (epoch == last + 1 || before == Some(last))
 }
 
 pub(super) struct Hold {
@@ -122,20 +124,12 @@ mod tests {
 
     #[test]
     fn connections_resume_only_where_absence_and_moves_are_provable() {
-        let ours = Tenure {
-            epoch: 5,
-            logs_moves: true,
-            is_direct: true,
-            lease: None,
-            relies_on_reports: false,
-        };
-        let (legacy, relayed) =
-            (Tenure { logs_moves: false, ..ours }, Tenure { is_direct: false, ..ours });
+        let ours = Tenure { epoch: 5, is_direct: true, lease: 0 };
+        let relayed = Tenure { is_direct: false, ..ours };
         for (tenure, epoch, epoch_before, is_direct, expected) in [
             (ours, 5, Some(4), true, true),
             (ours, 5, None, false, false),
             (relayed, 5, Some(4), true, false),
-            (legacy, 5, None, true, false),
             (relayed, 6, None, false, true),
             (ours, 8, Some(5), true, true),
             (ours, 7, Some(6), true, false),

@@ -2,6 +2,8 @@
 //! and the model checker check it after every step.
 
 use super::{Cx, Replica, Role};
+use crate::session::Sessions;
+use crate::session::lease::GRACE_MS;
 use crate::wire::epoch_of;
 
 impl Replica {
@@ -25,6 +27,19 @@ impl Replica {
         }
         self.check_role();
         self.check_hold(cx);
+        self.check_failover(cx);
+    }
+
+    fn check_failover(&self, cx: Cx<'_>) {
+        let Some(failover) = &self.failover else { return };
+        failover.connectivity.check_invariants(&failover.timeouts);
+        assert!(self.election.failed_attempts == 0 || !self.role_serves(), "a stale failure");
+        let (Role::Leading(leading), Some(lease)) = (&self.role, self.lease()) else { return };
+        let lag = lease - self.sessions_due_until();
+        assert!((0..=GRACE_MS).contains(&lag), "expiry is {lag} ms behind the lease");
+        let tracker = &leading.authority.as_ref().expect("a leader").sessions;
+        let is_tracked = |id: &i64| tracker.tables()[0].is_some_and(|table| table.contains(*id));
+        assert!(cx.db.tree.sessions().keys().all(is_tracked), "a session that cannot expire");
     }
 
     fn check_role(&self) {

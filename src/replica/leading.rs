@@ -214,7 +214,7 @@ impl Replica {
                     self.decide(PrepRequest { cxid, origin, ..own }, cx, out);
                 }
             }
-            LeaderOutput::Touch { sessions, .. } => self.on_touches(&sessions, cx, out),
+            LeaderOutput::Touch { sessions, .. } => self.role.touch_all(&sessions, cx.now.mono),
             LeaderOutput::Revalidate { link, observer, session: session_id, timeout } => {
                 self.revalidate((link, observer), SessionTouch { session_id, timeout }, cx, out);
             }
@@ -249,7 +249,7 @@ impl Replica {
             cx.now.mono - leading.started,
             tree.sessions().len()
         );
-        self.inherit_sessions(cx, out);
+        self.inherit_sessions(cx);
         if self.recovery.rollback_floor().is_some() {
             // A transaction without effect moves all servers past the discarded zxids.
             self.decide(PrepRequest::own(0, code::CLOSE_SESSION, &[]), cx, out);

@@ -19,7 +19,7 @@ impl Replica {
     }
 
     pub(super) fn forget_session(&mut self, session: i64) {
-        self.connections.clocks.remove(session);
+        self.connections.activity.remove(session);
         if let Some(sessions) = self.role.sessions_mut() {
             sessions.remove_session(session);
         }

@@ -26,6 +26,8 @@ impl Replica {
     pub(super) fn step_down(&mut self, reason: &str, out: &mut Outputs) {
         assert!(self.settings.quorum.is_some(), "a standalone server steps down: {reason}");
         self.election.history.role_ended(reason);
+        let delay = self.record_failed_attempt();
+        self.prepare_handover();
         self.begin_hold(out);
         if matches!(self.role, Role::Leading(_)) || self.role.observers().is_some() {
             out.commands.push(Command::ListenForLearners(None));
@@ -38,7 +40,7 @@ impl Replica {
             Role::Leading(leading) => {
                 log::log!(level, "Shutdown called. For the reason {reason}");
                 self.epochs.note_accepted_by_learner(leading.core.highest_accepted());
-                (next.delay, next.awaits_vote) = (leading.isolated_for, true);
+                next.delay = delay;
                 leading.into_unfinished()
             }
             Role::Following(following) => {
@@ -114,16 +116,6 @@ impl Replica {
         }
     }
 
-    /// A vote has arrived, so a former leader that heard no quorum can receive after all.
-    fn end_isolation(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        if let Role::Draining(draining @ Draining { awaits_vote: true, .. }) = &mut self.role {
-            draining.delay = 0;
-            if draining.looks_at.is_some() {
-                self.start_looking(cx, out);
-            }
-        }
-    }
-
     /// Starts an election with what the log has.
     pub(super) fn start_looking(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         assert!(self.role.is_vacant(), "an election before the last role has ended");
@@ -132,18 +124,22 @@ impl Replica {
         }
         self.role = Role::Looking(Looking { since: cx.now.mono, read_only: None });
         self.election.begin_outage(cx.now.mono);
-        self.failover.iter_mut().for_each(|failover| failover.successor_deadline = None);
         self.metrics.looking_count.add(1);
         self.report_role("", "election", out);
         self.show_config(cx);
         let shunned = self.divergence.shunned(cx.now.mono);
         self.step_election(election::Event::Shun(shunned), cx, out);
-        let abstention = self.recovery.abstention(&self.membership.verifier());
-        let (current_epoch, last_logged_zxid) = abstention
-            .or(self.divergence.abstention(cx.now.mono))
-            .map_or((self.epochs.current(), self.log.last_zxid()), Abstention::vote);
+        let (current_epoch, last_logged_zxid) = self.own_candidacy(cx);
         let start = election::Event::Start { current_epoch, last_logged_zxid };
         self.step_election(start, cx, out);
+    }
+
+    /// The epoch and zxid in this server's vote for itself.
+    pub(super) fn own_candidacy(&self, cx: Cx<'_>) -> (i64, i64) {
+        let abstention = self.recovery.abstention(&self.membership.verifier());
+        abstention
+            .or(self.divergence.abstention(cx.now.mono))
+            .map_or((self.epochs.current(), self.log.last_zxid()), Abstention::vote)
     }
 
     pub(super) fn on_election_event(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
@@ -151,7 +147,7 @@ impl Replica {
             Event::Vote { from, mut notification } => {
                 let support = data_report::take_failover_support(&mut notification);
                 self.record_support(from, support);
-                self.end_isolation(cx, out);
+                self.on_overtaking_heartbeat(from, &mut notification, cx, out);
                 let status = PeerStatus::take_from(&mut notification);
                 self.on_report(from, &mut notification, cx, out);
                 if let Some(status) = status {
@@ -177,7 +173,9 @@ impl Replica {
                 election::Event::Connected { sid }
             }
             Event::PeerDisconnected { sid } => {
-                self.failover.iter_mut().for_each(|f| f.connectivity.disconnected(sid));
+                if let Some(f) = &mut self.failover {
+                    f.connectivity.disconnected(sid);
+                }
                 self.update_recovery(|recovery| recovery.disconnected(sid), cx, out);
                 self.as_waiting_leader(|core, out| core.supporter_unreachable(sid, out));
                 election::Event::Disconnected { sid }
@@ -213,6 +211,8 @@ impl Replica {
                 self.metrics.leader_unavailable_time.add(took);
             }
         }
+        self.record_successful_attempt();
+        self.connections.prune_activity(&cx.db.tree);
         self.remember_voters();
         self.step_election(election::Event::EpochEstablished { epoch }, cx, out);
     }
@@ -241,6 +241,7 @@ impl Replica {
                     if self.failover.is_some() {
                         data_report::attach_failover_support(&mut notification);
                         self.attach_status(to, &mut notification, cx);
+                        self.attach_overtaking_heartbeat(to, &mut notification);
                     }
                     out.commands.push(Command::SendVote { to, notification });
                 }

@@ -11,7 +11,6 @@ mod epochs;
 mod failover;
 mod forwarded;
 mod hold;
-mod leader_expiry;
 mod log_tracker;
 mod membership;
 mod observing;
@@ -28,6 +27,7 @@ mod settings;
 
 // Roles, and the methods of `Replica` that coordinate the components.
 mod admin_restore;
+mod attempts;
 mod client_handover;
 mod clients;
 mod diverging;
@@ -95,6 +95,8 @@ pub use transferring::TransferError;
 pub mod internals {
     pub use crate::quorum::observation::{OBSERVER, Observation};
     pub use crate::replica::driver::{Driver, Host, Input, Output};
+    pub use crate::session::lease::lease_limit;
+    pub use crate::wire::heartbeat::keepalive;
 }
 
 /// The time, given with every event. Both in ms.
@@ -275,7 +277,7 @@ impl Replica {
         };
         let expiry = self.role.sessions().and_then(Sessions::next_expiry);
         expiry
-            .filter(|at| *at <= self.role.sessions_due_until())
+            .filter(|at| *at <= self.sessions_due_until())
             .into_iter()
             .chain(self.election.next_deadline())
             .chain(self.recovery.next_review())
@@ -404,7 +406,6 @@ impl Replica {
                 count_latency(&self.metrics.quorum_ack_latency, record.header.time, now);
                 if is_session_move(record) {
                     self.connections.session_moved(record.header.client_id, origin, out);
-                    self.keep_detached_clock(record.header.client_id, now.mono);
                 }
             }
             self.commits.push(work);
@@ -562,7 +563,6 @@ impl Replica {
         self.run_role(cx, out);
         // Each of these does nothing in the roles that it does not concern.
         self.tick_failover(cx, out);
-        self.advance_expiry(cx.now.mono, out);
         self.expire_sessions(cx, out);
         self.try_read_only(cx, out);
         self.reap_containers(cx, out);

@@ -1,8 +1,5 @@
-//! Connects the failure detector to the replica: exchanges heartbeats, ends a role whose leader or
-//! quorum is unresponsive, and closes client connections when the lease expires.
-//!
-//! A timeout ends a role here only in an ensemble with a version 1 voter. Otherwise `pre_vote.rs`
-//! decides.
+//! Connects the failure detector to the replica: exchanges heartbeats, and closes client
+//! connections when the lease expires. `pre_vote.rs` decides whether a timeout ends a role.
 
 use super::failover::Failover;
 use super::leading::close_learner;
@@ -11,7 +8,7 @@ use crate::quorum::failure_detector::{LearnerMonitor, MasterMonitor};
 use crate::quorum::leader::LinkId;
 use crate::session::lease::{CHECK_MS, LEASE_MS, OVERDUE_MS};
 use crate::wire::QuorumPacket;
-use crate::wire::data_report::Support;
+use crate::wire::election::Notification;
 use crate::wire::heartbeat::{self, Heartbeat};
 use crate::wire::peer_status::Phase;
 use crate::wire::quorum::packet::{self, HEARTBEAT};
@@ -25,6 +22,14 @@ impl Replica {
         self.failover = (timeout_ms > 0 && settings.quorum.is_some())
             .then(|| Failover::new(my_id, timeout_ms, sync_limit_ms));
         self
+    }
+
+    /// Whether the ensemble uses fast failover, as far as this server knows. Otherwise it behaves
+    /// as Java's does. An oracle grants quorums that no peer can see.
+    pub(super) fn has_fast_failover(&self) -> bool {
+        let Some(failover) = &self.failover else { return false };
+        self.membership.oracle().is_none()
+            && failover.legacy_voter(self.membership.committed()).is_none()
     }
 
     /// The time between two heartbeats, ms; `None` if fast failover is disabled.
@@ -45,17 +50,16 @@ impl Replica {
     pub(super) fn lease(&self) -> Option<i64> {
         match &self.role {
             Role::Leading(leading) if leading.authority.is_some() => {
-                let legacy = self.failover.as_ref()?.legacy_voter(self.membership.committed());
-                legacy.is_none().then_some(leading.confirmed_at)
+                self.has_fast_failover().then_some(leading.confirmed_at)
             }
             Role::Following(following) => following.master_monitor.as_ref()?.lease(),
             _ => None,
         }
     }
 
-    pub(super) fn record_support(&mut self, sid: i64, support: Support) {
+    pub(super) fn record_support(&mut self, sid: i64, supports: bool) {
         if let Some(failover) = &mut self.failover {
-            failover.record_support(sid, self.membership.server(sid).is_some(), support);
+            failover.record_support(sid, self.membership.server(sid).is_some(), supports);
         }
     }
 
@@ -64,7 +68,9 @@ impl Replica {
         let Some(clock) = self.failover.as_ref().map(|f| f.timeouts.clock()) else { return };
         match &mut self.role {
             Role::Following(following) if following.link == link => {
-                following.master_monitor.iter_mut().for_each(|monitor| monitor.heard(clock));
+                if let Some(monitor) = &mut following.master_monitor {
+                    monitor.heard(clock);
+                }
             }
             role => role.learner_monitor_mut().into_iter().for_each(|m| m.heard(link, clock)),
         }
@@ -79,14 +85,14 @@ impl Replica {
         packet: &QuorumPacket,
         out: &mut Outputs,
     ) {
-        if packet.kind != packet::UPTODATE {
-            return out.send(link, packet);
-        }
-        self.send_uptodate(link, packet, out);
-        if let (lease, Some(failover)) = (self.lease(), &self.failover)
-            && let Some(monitor) = self.role.learner_monitor_mut()
-        {
-            out.send(link, &monitor.offer(link, lease, failover.timeouts.clock()).to_packet());
+        out.send(link, packet);
+        let (Some(failover), packet::UPTODATE) = (&self.failover, packet.kind) else { return };
+        let clock = failover.timeouts.clock();
+        let lease = self.lease();
+        let Some(monitor) = self.role.learner_monitor_mut() else { return };
+        out.send(link, &monitor.offer(link, lease, clock).to_packet());
+        if let (Some(sid), Some(horizon)) = (self.learner_id(link), self.role.horizon()) {
+            horizon.expect(link, sid, clock.now);
         }
     }
 
@@ -101,105 +107,132 @@ impl Replica {
             return false;
         };
         let clock = failover.timeouts.clock();
-        let reply = (packet.kind == HEARTBEAT).then(|| (packet.decode(), self.lease()));
-        let Some(monitor) = self.role.learner_monitor_mut() else { return false };
-        if let Some((Ok(reply), lease)) = reply
-            && let Some(first) = monitor.on_reply(link, reply, lease, clock)
-        {
-            self.send_heartbeat(link, first, out);
-            self.record_learner_support(link, true);
-        } else if packet.kind == packet::PING && monitor.confirmed_at(link).is_none() {
+        let lease = self.lease();
+        let (Some(sid), Some(monitor)) = (self.learner_id(link), self.role.learner_monitor_mut())
+        else {
+            return false;
+        };
+        if packet.kind == packet::PING {
             // The offer precedes every PING that a learner answers.
-            self.record_learner_support(link, false);
-        }
-        packet.kind == HEARTBEAT
-    }
-
-    fn record_learner_support(&mut self, link: LinkId, supports: bool) {
-        if let Role::Leading(leading) = &self.role
-            && let Some(sid) = leading.core.sid_of(link)
-        {
-            // Only votes and session reports show the version.
-            let known = self.failover.as_ref().and_then(|failover| failover.support_of(sid));
-            if !supports {
-                self.record_support(sid, Support::Legacy);
-            } else if known < Some(Support::V1) && self.membership.server(sid).is_some() {
-                self.record_support(sid, Support::V1);
+            if monitor.confirmed_at(link).is_none() {
+                self.record_support(sid, false);
             }
+            return false;
         }
+        let Ok(reply) = packet.decode() else { return true };
+        if let Some(first) = monitor.on_reply(link, reply, lease, clock) {
+            out.send(link, &first.to_packet());
+        }
+        if let (Some(echo), Some(horizon)) = (monitor.confirmed_at(link), self.role.horizon()) {
+            horizon.advance(link, sid, (echo, packet.zxid), clock.now);
+            self.record_support(sid, true);
+        }
+        true
     }
 
     fn send_heartbeats(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let (links, Some(failover)) = (self.role.learner_links(), &self.failover) else { return };
+        let links = self.role.learner_links();
+        let Some(failover) = &self.failover else { return };
         let Some(monitor) = self.role.learner_monitor_mut() else { return };
         if !monitor.begin_round(&failover.timeouts) {
             return;
         }
         monitor.retain(|link| links.contains(&link));
         let clock = failover.timeouts.clock();
-        self.check_quorum(cx, out);
-        let lease = self.lease();
+        self.check_quorum(cx.now.mono, out);
         let Some(monitor) = self.role.learner_monitor() else { return };
-        monitor
-            .heartbeats(lease, clock)
-            .for_each(|(link, beat)| self.send_heartbeat(link, beat, out));
+        for (link, heartbeat) in monitor.heartbeats(self.lease(), clock) {
+            out.send(link, &heartbeat.to_packet());
+        }
+        for link in links {
+            if self.overtaking_heartbeat(link).is_some()
+                && let Some(sid) = self.learner_id(link)
+            {
+                self.with_election(cx, out, |election, _, out| election.repeat_to(sid, out));
+            }
+        }
     }
 
-    /// Renews the leader's lease, or steps down if no quorum is responsive.
-    fn check_quorum(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let (is_detecting, now) = (self.lease().is_some(), cx.now.mono);
-        let uses_pre_vote = self.uses_pre_vote();
+    fn overtaking_heartbeat(&self, link: LinkId) -> Option<(Heartbeat, i64)> {
+        let timeouts = &self.failover.as_ref()?.timeouts;
+        self.role.learner_monitor()?.overtaking_heartbeat(link, self.lease()?, timeouts)
+    }
+
+    /// Heartbeats that queue behind transactions are repeated on the election connection, so that a
+    /// lagging learner keeps its lease.
+    pub(super) fn attach_overtaking_heartbeat(&self, to: i64, vote: &mut Notification) {
+        let link = self.monitored_links().find(|link| self.learner_id(*link) == Some(to));
+        if let Some((heartbeat, offered_at)) = link.and_then(|it| self.overtaking_heartbeat(it)) {
+            heartbeat.attach_to(offered_at, vote);
+        }
+    }
+
+    /// Renews the leader's lease, or steps down if too few followers are connected.
+    fn check_quorum(&mut self, now: i64, out: &mut Outputs) {
         // An observer master sends heartbeats too, but has no quorum.
-        let (Role::Leading(leading), Some(failover)) = (&mut self.role, &mut self.failover) else {
-            return;
-        };
-        assert!(leading.authority.is_some(), "a lease before the leader is established");
-        let (core, monitor) = (&leading.core, &leading.monitor);
-        let confirmed_at = core.confirmed_by_quorum(now, |link| monitor.confirmed_at(link));
-        leading.confirmed_at = leading.confirmed_at.max(confirmed_at.unwrap_or_default());
-        let has_timed_out = |link| monitor.has_timed_out(link, &failover.timeouts);
-        if !is_detecting || core.has_quorum_without(now, has_timed_out, true) {
-            return;
+        let Role::Leading(leading) = &self.role else { return };
+        let has_quorum = leading.core.has_quorum_without(now, |_| false, true);
+        let confirmed_at =
+            leading.core.confirmed_by_quorum(now, |link| leading.monitor.confirmed_at(link));
+        self.renew_lease(confirmed_at.unwrap_or_default(), now);
+        if !has_quorum && self.has_fast_failover() {
+            self.leave("Not sufficient followers synced: no heartbeats from a quorum", out);
         }
-        if core.has_quorum_without(now, |_| false, true) {
-            if uses_pre_vote {
-                return;
-            }
-            failover.timeouts.record_expiry();
-            leading.isolated_for = 2 * failover.timeouts.timeout(0);
-        }
-        self.leave("Not sufficient followers synced: no heartbeats from a quorum", out);
     }
 
     // ---- as a learner ----------------------------------------------------------------------
 
     /// Inspects a packet from the master. Returns whether it was a heartbeat or the offer of them.
-    pub(super) fn monitor_master(&mut self, packet: &QuorumPacket, out: &mut Outputs) -> bool {
-        let (Role::Following(following), Some(failover)) = (&mut self.role, &self.failover) else {
+    pub(super) fn monitor_master(
+        &mut self,
+        packet: &QuorumPacket,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        let (Role::Following(following), Some(_)) = (&self.role, &self.failover) else {
             return false;
         };
-        let clock = failover.timeouts.clock();
-        if matches!(packet.kind, HEARTBEAT | packet::PING)
-            && following.serves()
-            && let Ok(mut heartbeat) = packet.decode::<Heartbeat>()
+        if following.serves()
+            && let Some(heartbeat) = Heartbeat::from_packet(packet)
         {
-            if following.master != following.leader {
-                // Changing to another observer master costs the connections, so it is not hurried.
-                heartbeat.allowance += LEASE_MS;
-            }
-            let new = || MasterMonitor::new(following.synced_at, clock);
-            let monitor = following.master_monitor.get_or_insert_with(new);
-            let reply = monitor.on_heartbeat(heartbeat, clock);
-            self.answer_heartbeat(packet, reply, out);
+            self.on_heartbeat(heartbeat, cx, out);
             return true;
         }
         packet.kind == HEARTBEAT
     }
 
+    pub(super) fn on_overtaking_heartbeat(
+        &mut self,
+        from: i64,
+        vote: &mut Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        if let Some((heartbeat, offered_at)) = Heartbeat::take_from(vote)
+            && let (Role::Following(following), Some(failover)) = (&self.role, &self.failover)
+            && following.master == from
+            && let Some(monitor) = &following.master_monitor
+            && monitor.accepts_overtaking(offered_at, &failover.timeouts)
+        {
+            self.on_heartbeat(heartbeat, cx, out);
+        }
+    }
+
+    fn on_heartbeat(&mut self, mut heartbeat: Heartbeat, cx: Cx<'_>, out: &mut Outputs) {
+        let clock = self.failover.as_ref().expect("heartbeats need fast failover").timeouts.clock();
+        let following = self.role.following();
+        if following.master != following.leader {
+            // Changing to another observer master costs the connections, so it is not hurried.
+            heartbeat.allowance += LEASE_MS;
+        }
+        let is_offer = following.master_monitor.is_none();
+        let new = || MasterMonitor::new(following.synced_at, clock);
+        let reply = following.master_monitor.get_or_insert_with(new).on_heartbeat(heartbeat, clock);
+        self.answer_heartbeat(reply, is_offer, cx, out);
+    }
+
     fn check_master(&mut self, out: &mut Outputs) {
-        let uses_pre_vote = self.uses_pre_vote();
-        let (Role::Following(following), Some(failover)) = (&mut self.role, &mut self.failover)
-        else {
+        let (Role::Following(following), Some(failover)) = (&mut self.role, &self.failover) else {
             return;
         };
         let Some(monitor) = &mut following.master_monitor else { return };
@@ -210,11 +243,6 @@ impl Replica {
         if monitor.take_keepalive(&failover.timeouts) {
             out.send(following.link, &heartbeat::keepalive());
         }
-        if let Some(silence) = monitor.timed_out(&failover.timeouts).filter(|_| !uses_pre_vote) {
-            failover.timeouts.record_expiry();
-            self.election.suspect(following.master);
-            self.step_down(&format!("heartbeat timeout: no packet for {silence} ms"), out);
-        }
     }
 
     // ---- time ------------------------------------------------------------------------------
@@ -224,9 +252,10 @@ impl Replica {
         self.send_heartbeats(cx, out);
         self.review_connectivity(cx, out);
         self.finish_transfer(cx, out);
-        self.give_up_successor(cx, out);
         if self.next_limit_check().is_some_and(|at| at <= cx.now.mono) {
-            self.failover.iter_mut().for_each(|failover| failover.checked_at = cx.now.mono);
+            if let Some(failover) = &mut self.failover {
+                failover.checked_at = cx.now.mono;
+            }
             self.limit_hold(cx, out);
             self.limit_lease(cx, out);
         }
@@ -239,7 +268,7 @@ impl Replica {
         assert!(self.role_serves(), "a lease outlives its role");
         let reason = format!("no quorum has confirmed the leader for {age} ms");
         let count = self.connections.len();
-        self.connections.close_unleased(cx.now.mono - age, self.relies_on_reports(), cx, out);
+        self.connections.close_unleased(cx.now.mono - age, cx, out);
         if self.connections.len() < count {
             log::warn!("Closing {} client connections: {reason}", count - self.connections.len());
         }
@@ -254,7 +283,8 @@ impl Replica {
 
     /// The lease of the open connections, and when the I/O threads must enforce it themselves.
     pub(crate) fn client_lease(&self) -> Option<(i64, i64)> {
-        let lease = self.hold.as_ref().map_or_else(|| self.lease(), |hold| hold.tenure.lease)?;
+        let lease =
+            self.hold.as_ref().map_or_else(|| self.lease(), |hold| Some(hold.tenure.lease))?;
         Some((lease, self.next_limit_check()?.max(lease + LEASE_MS) + OVERDUE_MS))
     }
 
@@ -265,7 +295,7 @@ impl Replica {
 
     /// When [`Replica::tick_failover`] is due.
     pub(super) fn failover_deadline(&self) -> Option<i64> {
-        let Failover { timeouts, successor_deadline, connectivity, .. } = self.failover.as_ref()?;
+        let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
         let master = match &self.role {
             Role::Following(following) => following.master_monitor.as_ref(),
             _ => None,
@@ -275,6 +305,6 @@ impl Replica {
         let master = master.map(|monitor| monitor.next_deadline(timeouts));
         let learners = self.role.learner_monitor().map(LearnerMonitor::next_round);
         let (limits, status) = (self.next_limit_check(), self.connectivity_deadline());
-        [master, learners, limits, status, *successor_deadline].into_iter().flatten().min()
+        [master, learners, limits, status].into_iter().flatten().min()
     }
 }

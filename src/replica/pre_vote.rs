@@ -7,18 +7,11 @@ use super::failover::Failover;
 use super::{Cx, Outputs, Replica, Role};
 use crate::quorum::connectivity::LocalState;
 use crate::session::lease::LEASE_MS;
-use crate::wire::data_report::{Condition, Support};
+use crate::wire::data_report::Condition;
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::peer_status::{PeerStatus, Phase};
 
 impl Replica {
-    /// Whether the rules of this module apply. An oracle grants quorums that no peer can see.
-    pub(super) fn uses_pre_vote(&self) -> bool {
-        let committed = self.membership.committed();
-        self.membership.oracle().is_none()
-            && self.failover.as_ref().is_some_and(|failover| failover.voters_support_v2(committed))
-    }
-
     /// Call after each batch.
     pub(super) fn update_election_cost(&mut self) {
         // No connection is held across an election that a reconfiguration in flight survives.
@@ -27,8 +20,10 @@ impl Replica {
         let Some(failover) = &mut self.failover else { return };
         failover.disk.observe(self.log.current_write(), failover.timeouts.running());
         let cost = if drops_clients { i64::MAX } else { failover.disk.election_cost() };
-        let cost = if cost > 0 && self.uses_pre_vote() { cost } else { 0 };
-        self.failover.iter_mut().for_each(|failover| failover.timeouts.set_election_cost(cost));
+        let cost = if cost > 0 && self.has_fast_failover() { cost } else { 0 };
+        if let Some(failover) = &mut self.failover {
+            failover.timeouts.set_election_cost(cost);
+        }
     }
 
     /// Whether the role has timed out and its lease has expired.
@@ -42,8 +37,8 @@ impl Replica {
 
     fn is_disk_hung(&self) -> bool {
         self.failover.as_ref().is_some_and(|Failover { timeouts, disk, .. }| {
-            disk.wait(self.log.current_write(), timeouts.running()) >= timeouts.timeout(0)
-        }) && self.uses_pre_vote()
+            disk.wait(self.log.current_write(), timeouts.running()) >= timeouts.election_timeout()
+        }) && self.has_fast_failover()
     }
 
     /// Why this server's established role has timed out, if it has.
@@ -61,7 +56,7 @@ impl Replica {
                             || is_syncing && !connectivity.hears(sid, timeouts)
                     };
                     leading.monitor.has_timed_out(link, timeouts)
-                        || core.sid_of(link).is_some_and(has_failed) && self.uses_pre_vote()
+                        || core.sid_of(link).is_some_and(has_failed) && self.has_fast_failover()
                 };
                 let reason = "Not sufficient followers synced: no heartbeats from a quorum of \
                               servers whose disks respond";
@@ -100,13 +95,14 @@ impl Replica {
             None if self.role_serves() => Phase::Serving,
             None => Phase::Electing,
         };
+        let log = self.own_candidacy(cx);
         let is_eligible = verifier.may_lead(my_id) && !is_alone && !self.abstains(cx);
         let Some(Failover { timeouts, connectivity, disk, .. }) = &mut self.failover else {
             return;
         };
         let disk_wait = disk.wait(self.log.current_write(), timeouts.running());
-        let log = self.election.own_log();
         let local = LocalState { phase, leader, is_eligible, disk_wait, log };
+        timeouts.set_round_trip(connectivity.round_trip(&verifier));
         connectivity.update(local, &verifier, timeouts);
     }
 
@@ -116,13 +112,14 @@ impl Replica {
 
     pub(super) fn attach_status(&mut self, to: i64, vote: &mut Notification, cx: Cx<'_>) {
         self.update_connectivity(cx);
-        let uses_pre_vote = self.uses_pre_vote();
+        let has_fast_failover = self.has_fast_failover();
         let Some(failover) = &mut self.failover else { return };
-        if failover.support_of(to).is_none_or(|support| support == Support::V2) {
+        if !failover.is_legacy(to) {
             let mut status = failover.connectivity.next_status(to, &failover.timeouts);
-            // A peer that has not heard from the older voter must not exclude this server.
-            status.can_lead |= !uses_pre_vote && status.phase != Phase::Serving;
-            status.wants_reply &= uses_pre_vote;
+            // A peer that has not heard from the legacy voter must not exclude this server.
+            status.can_lead |= !has_fast_failover && status.phase != Phase::Serving;
+            status.yields &= has_fast_failover;
+            status.wants_reply &= has_fast_failover;
             status.attach_to(vote);
         }
     }
@@ -137,12 +134,11 @@ impl Replica {
     ) {
         let Some(failover) = &mut self.failover else { return };
         failover.connectivity.receive(from, status, &failover.timeouts);
-        failover.connectivity.receive_vote(from, vote);
         if status.wants_reply {
             self.with_election(cx, out, |election, _, out| election.repeat_to(from, out));
         }
         self.review_connectivity(cx, out);
-        if !self.uses_pre_vote() {
+        if !self.has_fast_failover() {
             return;
         }
         if matches!(&self.role, Role::Following(f) if !f.serves())
@@ -177,11 +173,11 @@ impl Replica {
             return;
         }
         self.update_connectivity(cx);
-        let uses_pre_vote = self.uses_pre_vote();
+        let has_fast_failover = self.has_fast_failover();
         let Some(Failover { timeouts, connectivity, .. }) = &mut self.failover else { return };
-        let is_due = connectivity.take_broadcast(timeouts) && uses_pre_vote;
+        let is_due = connectivity.take_broadcast(timeouts) && has_fast_failover;
         let mut excluded = BTreeSet::new();
-        if uses_pre_vote && connectivity.is_viable() {
+        if has_fast_failover && connectivity.is_viable() {
             excluded = self.membership.verifier().voters();
             excluded.insert(self.settings.my_id);
             excluded.retain(|sid| connectivity.is_excluded(*sid, timeouts));
@@ -194,13 +190,20 @@ impl Replica {
         if is_due {
             self.with_election(cx, out, |election, _, out| election.repeat_to_connected(out));
         }
-        if let Some(reason) = self.failure(&excluded).filter(|_| uses_pre_vote)
+        if let Some(reason) = self.failure(&excluded).filter(|_| has_fast_failover)
             && self.role.leaving().is_some_and(|leaving| leaving.is_none())
         {
-            self.failover.iter_mut().for_each(|failover| failover.timeouts.record_expiry());
+            if self.role_serves()
+                && let Some(failover) = &mut self.failover
+            {
+                failover.timeouts.record_expiry();
+            }
             self.leave(&reason, out);
         }
-        self.with_election(cx, out, |election, now, out| election.exclude(excluded, now, out));
+        self.with_election(cx, out, |election, now, out| {
+            election.set_votes_repeated(has_fast_failover);
+            election.exclude(excluded, now, out);
+        });
     }
 
     /// Why the role should end in favour of a server that can lead.

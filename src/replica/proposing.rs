@@ -50,9 +50,6 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        if let Role::Leading(leading) = &mut self.role {
-            leading.expiry.remove(session);
-        }
         if let Some(txn) = self.with_prep(cx, |prep, context| prep.record_move(session, context)) {
             self.propose(txn, origin, cx, out);
         }
@@ -132,7 +129,7 @@ impl Replica {
 
     /// Closes expired sessions.
     pub(super) fn expire_sessions(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let due = self.role.sessions_due_until().min(cx.now.mono);
+        let due = self.sessions_due_until().min(cx.now.mono);
         let tables = self.role.sessions_mut().into_iter().flat_map(|s| s.tables_mut()).flatten();
         let expired = tables.flat_map(|table| table.expire_at_most(due, EXPIRIES_PER_TICK));
         for session in expired.collect::<Vec<_>>() {

@@ -32,8 +32,6 @@ pub(super) struct Draining {
     pub reload: bool,
     /// How long to wait after draining before the election starts, ms.
     pub delay: i64,
-    /// A vote from another server ends that wait.
-    pub awaits_vote: bool,
     /// When that wait ends, monotonic ms.
     pub looks_at: Option<i64>,
     /// The backup that a standalone server is restoring.
@@ -143,16 +141,10 @@ impl Role {
     /// Present while this server can have learners that serve.
     pub fn horizon(&mut self) -> Option<&mut Horizon> {
         match self {
-            Self::Leading(leading) => Some(&mut leading.expiry.horizon),
+            Self::Leading(leading) => Some(&mut leading.horizon),
             Self::Following(following) => Some(&mut following.observer_horizon),
             _ => None,
         }
-    }
-
-    /// A session with a later deadline does not expire yet, whatever the time.
-    pub fn sessions_due_until(&self) -> i64 {
-        let Self::Leading(leading) = self else { return i64::MAX };
-        leading.expiry.due_until.unwrap_or(i64::MAX)
     }
 
     /// Renews sessions, each given as its id and its timeout in ms.

@@ -58,7 +58,9 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) -> Result<i64, TransferError> {
-        self.failover.iter_mut().for_each(|failover| failover.timeouts.advance(cx.now.mono));
+        if let Some(failover) = &mut self.failover {
+            failover.timeouts.advance(cx.now.mono);
+        }
         let leading = match &self.role {
             Role::Leading(leading) if leading.core.is_established() => leading,
             Role::Following(f) => return Err(TransferError::NotLeader(Some(f.leader))),
@@ -80,10 +82,10 @@ impl Replica {
             None => eligible.next().ok_or(TransferError::NoSuccessor)?,
         };
         log::info!("Transferring leadership to server {successor}");
-        let deadline = cx.now.mono + failover.timeouts.timeout(0);
+        let deadline = cx.now.mono + failover.timeouts.timeout(leading.monitor.allowance(link));
         let packet = QuorumPacket::bare(TRANSFER, successor);
         leading.monitor.accepted().for_each(|link| out.send(link, &packet));
-        self.appoint(successor);
+        self.membership.appointed = Some(successor);
         if let Role::Leading(leading) = &mut self.role {
             leading.transfer = Some(Transfer { link, deadline });
         }
@@ -134,35 +136,8 @@ impl Replica {
     /// Handles the leader's TRANSFER.
     pub(super) fn on_transfer(&mut self, successor: i64, out: &mut Outputs) {
         if self.membership.verifier().may_lead(successor) {
-            self.appoint(successor);
+            self.membership.appointed = Some(successor);
         }
         self.leave(&format!("it transfers leadership to server {successor}"), out);
-    }
-
-    fn appoint(&mut self, successor: i64) {
-        let failover = self.failover.as_mut().expect("transfers need fast failover");
-        self.membership.appointed = Some(successor);
-        let timeouts = &failover.timeouts;
-        failover.successor_deadline = Some(timeouts.clock().now + 2 * timeouts.timeout(0));
-    }
-
-    /// Falls back to an election if the successor has failed, or too few servers have reached it.
-    pub(super) fn give_up_successor(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        let Some(failover) = &mut self.failover else { return };
-        if failover.successor_deadline.take_if(|at| *at <= cx.now.mono).is_none() {
-            return;
-        }
-        let is_waiting = match &self.role {
-            Role::Leading(leading) => leading.core.is_discovering(),
-            Role::Following(f) => f.core.as_ref().is_none_or(|core| core.epoch() == 0),
-            // The log is still draining.
-            _ => {
-                self.membership.appointed = None;
-                false
-            }
-        };
-        if is_waiting {
-            self.step_down("the leadership transfer has timed out", out);
-        }
     }
 }

@@ -50,7 +50,8 @@ impl CommitThread {
     /// ends: the log thread empties its queue when this end of it is dropped.
     pub fn run(mut self, replica: Replica, db: Arc<Db>, mut arrivals: Arrivals) {
         let mut driver = Driver::start(replica, db, &mut self);
-        let (mut log_limiter, files) = (LogLimiter::per_minute(), Arc::clone(&self.files));
+        let files = Arc::clone(&self.files);
+        let mut log_limiter = LogLimiter::per_minute();
         loop {
             let sleep = Duration::from_millis(driver.sleep_ms(self.now()) as u64);
             if let Err(e) = arrivals.wait(sleep, self.peers.as_ref()) {
@@ -61,13 +62,9 @@ impl CommitThread {
             if driver.run_batch(inputs, &mut self).is_break() {
                 break;
             }
-            self.keepalive.iter().for_each(|k| k.end_batch(driver.replica().monitored_links()));
-            self.view.lease.publish(self.started, driver.replica().client_lease());
-            let behind = driver.replica().is_behind();
-            if behind && log_limiter.allows(self.now().mono) {
+            if self.view.is_behind() && log_limiter.allows(self.now().mono) {
                 log::warn!("{BEHIND}");
             }
-            self.view.set_behind(behind);
         }
         log::info!("shutting down");
         if let Some(peers) = self.peers {
@@ -91,6 +88,11 @@ impl CommitThread {
                 if let Err(e) = self.listener.move_to(vec![address], |_, _| {}) {
                     exit::on_bug(&format!("cannot start a thread to rebind the client port: {e}"));
                 }
+            }
+            Command::ConnectLeader { link, addresses } => {
+                let peers = self.peers.as_ref().expect("only ensemble members have leaders");
+                let timeout = Duration::from_millis(replica.connect_timeout_ms() as u64);
+                peers.connect(link, addresses, timeout);
             }
             other => {
                 if let Some(peers) = &mut self.peers {
@@ -138,6 +140,13 @@ impl Host for CommitThread {
             Output::RefuseClients => self.view.set_serving(Serving::No),
             Output::Client(io_thread, message) => self.clients.send(io_thread, message),
             Output::WakeClients => self.clients.wake(),
+            Output::Keepalive(links) => {
+                if let Some(keepalive) = &self.keepalive {
+                    keepalive.end_batch(links);
+                }
+            }
+            Output::Lease(times) => self.view.lease.publish(self.started, times),
+            Output::Backpressure(is_behind) => self.view.set_behind(is_behind),
             Output::Command(command) => self.carry_out(command, replica),
         }
     }

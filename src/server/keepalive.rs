@@ -53,7 +53,7 @@ impl Keepalive {
         let mut links = self.links();
         links.clear();
         links.extend(monitored);
-        self.phase.fetch_add(1, Relaxed);
+        self.phase.store(self.phase.load(Relaxed).next_multiple_of(2), Relaxed);
     }
 
     fn links(&self) -> MutexGuard<'_, Vec<LinkId>> {

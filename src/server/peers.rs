@@ -32,6 +32,9 @@ use crate::transport::stream::Stream;
 /// Between two tries to reach the leader, who may not listen yet: the first and the last.
 const RETRY: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
 
+/// How long a leader may refuse connections. After that, another server may be the leader.
+const RETRY_FOR: Duration = Duration::from_secs(2);
+
 /// Votes and link news that may wait for the commit thread.
 const MESH_EVENTS_MAX: usize = 1_000;
 
@@ -104,7 +107,7 @@ impl Peers {
                 settings,
                 events,
                 links,
-                patience: Duration::from_millis((tick * limit).min(2_000)),
+                patience: Duration::from_millis(tick * limit),
                 security,
             },
             my_id,
@@ -160,7 +163,6 @@ impl Peers {
             Command::SetMembers { committed, last_seen } => {
                 self.set_members(&committed, &last_seen);
             }
-            Command::ConnectLeader { link, addresses } => self.connect(link, addresses),
             other => log::error!("Unexpected command for the peer layer: {other:?}"),
         }
     }
@@ -239,12 +241,12 @@ impl Peers {
         Ok(listener)
     }
 
-    fn connect(&self, id: LinkId, addresses: Vec<PeerAddress>) {
+    pub fn connect(&self, id: LinkId, addresses: Vec<PeerAddress>, timeout: Duration) {
         let shared = self.shared.clone();
         let addresses: Vec<Address> = addresses.iter().map(PeerAddress::quorum).collect();
         let spawned = thread::Builder::new().name("connect-leader".into()).spawn(move || {
             let events = shared.events.clone();
-            if let Err(e) = shared.connect(id, &addresses) {
+            if let Err(e) = shared.connect(id, &addresses, timeout) {
                 let reason = e.to_string();
                 let _ = events.send(Event::LeaderUnreachable { link: id, reason }.into());
             }
@@ -338,8 +340,9 @@ impl Shared {
     }
 
     /// Tries the leader's addresses until one answers. Names are resolved at every try.
-    fn connect(&self, id: LinkId, addresses: &[Address]) -> io::Result<()> {
-        let deadline = Instant::now() + self.patience;
+    fn connect(&self, id: LinkId, addresses: &[Address], timeout: Duration) -> io::Result<()> {
+        let deadline = Instant::now() + timeout.min(self.patience);
+        let retry_until = deadline.min(Instant::now() + RETRY_FOR);
         let mut backoff = Backoff::new(RETRY[0], RETRY[1]);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -361,7 +364,7 @@ impl Shared {
                 Err(e) => e,
             };
             let pause = backoff.pause();
-            if Instant::now() + pause >= deadline {
+            if Instant::now() + pause >= retry_until {
                 return Err(error);
             }
             thread::sleep(pause);

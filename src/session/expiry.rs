@@ -24,7 +24,11 @@ impl<K: Copy + Ord + Hash> ExpiryQueue<K> {
 
     /// `key` lives for `timeout` ms from `now`; it is added when it is not here.
     pub fn update(&mut self, key: K, timeout: i64, now: i64) {
-        self.set(key, ((now + timeout) / self.interval + 1) * self.interval);
+        self.set(key, self.round_up(now + timeout));
+    }
+
+    pub(super) fn round_up(&self, deadline: i64) -> i64 {
+        (deadline / self.interval + 1) * self.interval
     }
 
     /// Sets a deadline without rounding it.
@@ -35,17 +39,6 @@ impl<K: Copy + Ord + Hash> ExpiryQueue<K> {
             None => {}
         }
         self.buckets.entry(deadline).or_default().insert(key);
-    }
-
-    /// Moves the deadline of a key that is here, unless it is later already.
-    pub(super) fn extend(&mut self, key: K, deadline: i64) {
-        if self.deadlines.get(&key).is_some_and(|old| *old <= deadline) {
-            self.update(key, 0, deadline);
-        }
-    }
-
-    pub(super) fn deadline(&self, key: K) -> Option<i64> {
-        self.deadlines.get(&key).copied()
     }
 
     pub fn remove(&mut self, key: K) {
@@ -90,15 +83,6 @@ impl<K: Copy + Ord + Hash> ExpiryQueue<K> {
         self.deadlines.iter_mut().for_each(|(_, deadline)| *deadline += by);
         let buckets = std::mem::take(&mut self.buckets).into_iter();
         self.buckets = buckets.map(|(deadline, keys)| (deadline + by, keys)).collect();
-    }
-
-    /// As [`Self::postpone`], but not beyond the `limit` of each key.
-    pub(super) fn postpone_up_to(&mut self, by: i64, limit: impl Fn(K) -> i64) {
-        self.buckets.clear();
-        for (key, deadline) in self.deadlines.iter_mut() {
-            *deadline = limit(*key).clamp(*deadline, *deadline + by);
-            self.buckets.entry(*deadline).or_default().insert(*key);
-        }
     }
 
     /// When [`Self::expire`] will next have something to give.

@@ -3,7 +3,7 @@
 //! Java: `server.SessionTrackerImpl`, `LeaderSessionTracker`, `LearnerSessionTracker`,
 //! `ExpiryQueue`.
 
-pub(crate) mod clocks;
+pub(crate) mod activity;
 mod expiry;
 mod learner;
 pub(crate) mod lease;

@@ -1,6 +1,7 @@
 //! Sessions that this server expires itself: with owner, deadline and closing mark.
 //! Java: `server.SessionTrackerImpl`.
 
+use super::activity::NEVER;
 use super::expiry::ExpiryQueue;
 use crate::tree::SegmentedMap;
 use crate::wire::ErrorCode;
@@ -36,6 +37,19 @@ struct Session {
     closing: bool,
     /// `None`: the next request's server becomes the owner.
     owner: Option<Owner>,
+    /// One timeout after the last known activity.
+    active_until: i64,
+    /// Covers the activity under earlier leaders.
+    inherited_until: i64,
+}
+
+impl Session {
+    fn schedule(&self, id: i64, expiry: &mut ExpiryQueue<i64>) {
+        if !self.closing {
+            // An inherited deadline is not rounded: the election has delayed it already.
+            expiry.set(id, expiry.round_up(self.active_until).max(self.inherited_until + 1));
+        }
+    }
 }
 
 /// See the module.
@@ -43,18 +57,34 @@ struct Session {
 pub struct SessionTable {
     sessions: SegmentedMap<i64, Session>,
     expiry: ExpiryQueue<i64>,
+    /// The time from which inherited deadlines count.
+    inherited_at: i64,
 }
 
 impl SessionTable {
     pub fn new(tick_time: i64) -> Self {
-        Self { sessions: SegmentedMap::default(), expiry: ExpiryQueue::new(tick_time) }
+        Self {
+            sessions: SegmentedMap::default(),
+            expiry: ExpiryQueue::new(tick_time),
+            inherited_at: 0,
+        }
     }
 
     /// Starts tracking (true), or only touches a session that is tracked (false).
     pub fn track(&mut self, id: i64, timeout: i32, now: i64) -> bool {
         let is_new = !self.contains(id);
-        if is_new {
-            let session = Session { timeout, negotiated: timeout, closing: false, owner: None };
+        let active_until = now + i64::from(timeout);
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.active_until = active_until;
+        } else {
+            let session = Session {
+                timeout,
+                negotiated: timeout,
+                closing: false,
+                owner: None,
+                active_until,
+                inherited_until: NEVER,
+            };
             self.sessions.insert(id, session);
         }
         self.expiry.update(id, timeout.into(), now);
@@ -65,31 +95,54 @@ impl SessionTable {
     pub fn touch(&mut self, id: i64, timeout: i32, now: i64) -> bool {
         let Some(session) = self.sessions.get_mut(&id).filter(|s| !s.closing) else { return false };
         session.negotiated = timeout;
-        self.expiry.update(id, timeout.into(), now);
+        session.active_until = now + i64::from(timeout);
+        session.inherited_until = NEVER;
+        session.schedule(id, &mut self.expiry);
         true
     }
 
     pub(super) fn renew(&mut self, id: i64, now: i64) {
         if let Some(session) = self.sessions.get(&id) {
-            self.expiry.extend(id, now + i64::from(session.negotiated));
+            self.extend(id, now + i64::from(session.negotiated));
         }
     }
 
-    pub(super) fn extend(&mut self, id: i64, deadline: i64) {
-        self.expiry.extend(id, deadline);
-    }
-
-    pub(super) fn deadline(&self, id: i64) -> Option<i64> {
-        self.expiry.deadline(id)
-    }
-
-    pub(super) fn set_deadline(&mut self, id: i64, deadline: i64) -> bool {
-        let alive = self.sessions.get(&id).is_some_and(|s| !s.closing);
-        if alive {
-            // Not rounded up to a tick: the election has delayed the expiry already.
-            self.expiry.set(id, deadline + 1);
+    /// Takes reported activity, which keeps the session until `deadline`.
+    pub(crate) fn extend(&mut self, id: i64, deadline: i64) {
+        if let Some(session) = self.sessions.get_mut(&id)
+            && deadline > session.active_until
+        {
+            session.active_until = deadline;
+            session.schedule(id, &mut self.expiry);
         }
-        alive
+    }
+
+    /// Restarts every timeout, with at least `minimum_ms`, until [`Self::continue_timeout`].
+    pub(crate) fn inherit(&mut self, minimum_ms: i64, now: i64) {
+        self.inherited_at = now;
+        for (id, session) in self.sessions.iter_mut() {
+            session.active_until = NEVER;
+            session.inherited_until = now + minimum_ms.max(session.timeout.into());
+            session.schedule(*id, &mut self.expiry);
+        }
+    }
+
+    /// Replaces a restarted timeout with what was left of it under the previous leader.
+    pub(crate) fn continue_timeout(&mut self, id: i64, remaining_ms: i32) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            let deadline = self.inherited_at + i64::from(remaining_ms);
+            session.inherited_until = session.inherited_until.min(deadline);
+            session.schedule(id, &mut self.expiry);
+        }
+    }
+
+    /// What each session had left at time `at`; negative if it was overdue.
+    pub(crate) fn remaining(&self, at: i64) -> Vec<(i64, i32)> {
+        let remaining = |session: &Session| {
+            let ms = session.active_until.max(session.inherited_until) - at;
+            ms.clamp(i32::MIN.into(), i32::MAX.into()) as i32
+        };
+        self.sessions.iter().map(|(id, session)| (*id, remaining(session))).collect()
     }
 
     /// Checks that a request may come through `owner`, which becomes the owner if there is none.
@@ -139,12 +192,22 @@ impl SessionTable {
 
     pub fn postpone(&mut self, by: i64) {
         self.expiry.postpone(by);
+        self.inherited_at += by;
+        for (_, session) in self.sessions.iter_mut() {
+            session.active_until += by;
+            session.inherited_until += by;
+        }
     }
 
     /// Takes back time that has passed. A session that was touched since gains nothing.
     pub(crate) fn discount(&mut self, ms: i64, now: i64) {
-        let timeout = |id| self.sessions.get(&id).map_or(0, |session| session.negotiated);
-        self.expiry.postpone_up_to(ms, |id| now + i64::from(timeout(id)));
+        self.inherited_at += ms;
+        for (id, session) in self.sessions.iter_mut() {
+            let restarted = now + i64::from(session.negotiated);
+            session.active_until = restarted.clamp(session.active_until, session.active_until + ms);
+            session.inherited_until += ms;
+            session.schedule(*id, &mut self.expiry);
+        }
     }
 
     pub fn next_deadline(&self) -> Option<i64> {

@@ -84,18 +84,8 @@ impl SessionTracker {
         self.global.renew(id, now);
     }
 
-    /// Keeps a global session until `deadline` at least.
-    pub(crate) fn extend(&mut self, id: i64, deadline: i64) {
-        self.global.extend(id, deadline);
-    }
-
-    pub(crate) fn deadline(&self, id: i64) -> Option<i64> {
-        self.global.deadline(id)
-    }
-
-    /// Returns false if the global session is unknown or closing.
-    pub(crate) fn set_deadline(&mut self, id: i64, deadline: i64) -> bool {
-        self.global.set_deadline(id, deadline)
+    pub(crate) fn global(&mut self) -> &mut SessionTable {
+        &mut self.global
     }
 
     /// Whether a request of the session may come through `owner`.

@@ -123,10 +123,6 @@ impl<K: Hash + Eq, V> SegmentedMap<K, V> {
         iter::once(&mut self.first).chain(&mut self.rest).flatten()
     }
 
-    pub fn keys(&self) -> impl Iterator<Item = &K> {
-        self.iter().map(|(key, _)| key)
-    }
-
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
         self.len = 0;
         for segment in iter::once(&mut self.first).chain(&mut self.rest) {

@@ -9,7 +9,11 @@ use super::election::{MAX_CONFIG_TEXT, Notification};
 
 const REPORT: &str = "\n#data ";
 const PROPOSAL: &str = "\n#next ";
-const FAILOVER: &str = "\n#failover";
+/// The version of fast failover. Servers use it only with peers that have the same one.
+const PROTOCOL: &str = "\n#protocol ";
+const VERSION: &str = "3";
+/// Versions 1 and 2 take any line with this prefix for their own protocol.
+const EARLIER_PROTOCOLS: &str = "\n#failover";
 
 /// Upper bound for an epoch that is not derived from an election. Epochs are 31-bit numbers.
 pub(crate) const MAX_EPOCH_FLOOR: i64 = 1 << 30;
@@ -103,27 +107,13 @@ pub(crate) fn take_proposal(notification: &mut Notification) -> Option<String> {
     take(notification, PROPOSAL).map(|line| line.replace('\t', "\n"))
 }
 
-/// The version of the fast failover protocol that a server speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Support {
-    Legacy,
-    /// Heartbeats, held connections and leadership transfer.
-    V1,
-    /// Also the rules for partial failures.
-    V2,
-}
-
-/// Announces [`Support::V2`]. Version 1 ignores the number.
 pub(crate) fn attach_failover_support(notification: &mut Notification) {
-    attach(notification, &format!("{FAILOVER} 2"));
+    attach(notification, &format!("{PROTOCOL}{VERSION}"));
 }
 
-pub(crate) fn take_failover_support(notification: &mut Notification) -> Support {
-    let Some(line) = take(notification, FAILOVER) else { return Support::Legacy };
-    match line.split_whitespace().next().map(str::parse::<u32>) {
-        Some(Ok(2..)) => Support::V2,
-        _ => Support::V1,
-    }
+pub(crate) fn take_failover_support(notification: &mut Notification) -> bool {
+    take(notification, EARLIER_PROTOCOLS);
+    take(notification, PROTOCOL).is_some_and(|version| version == VERSION)
 }
 
 /// Appends a line, unless the frame has no space left for it.

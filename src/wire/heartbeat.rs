@@ -3,8 +3,14 @@
 //! A master (a leader or an observer master) offers heartbeats in the data of a PING, which Java
 //! and earlier releases ignore. It sends the other packets only after the learner has answered.
 
+use super::data_report::{attach, take};
+use super::election::Notification;
 use super::jute::{Put, Reader, Record, Result};
 use super::quorum::{QuorumPacket, packet};
+
+const IN_VOTE: &str = "\n#heartbeat ";
+/// Earlier versions offer 32 bytes, and ignore anything shorter.
+const OFFER_LEN: usize = 24;
 
 /// From a master to a learner. Times are in ms, and each server reads only its own timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +37,32 @@ impl Heartbeat {
         let kind = if self.echo.is_some() { packet::HEARTBEAT } else { packet::PING };
         QuorumPacket::new(kind, 0, self.to_bytes())
     }
+
+    pub fn from_packet(packet: &QuorumPacket) -> Option<Self> {
+        let is_offer = packet.kind == packet::PING && packet.payload().len() == OFFER_LEN;
+        if is_offer || packet.kind == packet::HEARTBEAT { packet.decode().ok() } else { None }
+    }
+
+    /// For a link that lags. `offered_at` is `sent_at` of its offer, which identifies the link.
+    pub fn attach_to(self, offered_at: i64, vote: &mut Notification) {
+        if let Self { sent_at, echo: Some(echo), allowance, lease_age: Some(age) } = self {
+            attach(vote, &format!("{IN_VOTE}{offered_at} {sent_at} {echo} {allowance} {age}"));
+        }
+    }
+
+    pub fn take_from(vote: &mut Notification) -> Option<(Self, i64)> {
+        let line = take(vote, IN_VOTE)?;
+        let mut fields = line.split(' ');
+        let mut next = || valid_time(fields.next()?.parse().ok()?);
+        let offered_at = next()?;
+        let heartbeat = Self {
+            sent_at: next()?,
+            echo: Some(next()?),
+            allowance: next()?,
+            lease_age: Some(next()?),
+        };
+        Some((heartbeat, offered_at))
+    }
 }
 
 impl HeartbeatReply {
@@ -39,30 +71,36 @@ impl HeartbeatReply {
     }
 }
 
-pub(crate) fn keepalive() -> QuorumPacket {
+pub fn keepalive() -> QuorumPacket {
     QuorumPacket::bare(packet::HEARTBEAT, 0)
 }
 
-/// Reads a time; a negative value means none. The bound keeps a peer's value from overflowing.
+/// A negative value means none. The bound keeps a peer's value from overflowing.
+fn valid_time(ms: i64) -> Option<i64> {
+    (ms >= 0).then_some(ms.min(1 << 48))
+}
+
 fn read_time(r: &mut Reader<'_>) -> Result<Option<i64>> {
-    Ok(Some(r.i64()?.min(1 << 48)).filter(|ms| *ms >= 0))
+    r.i64().map(valid_time)
 }
 
 impl Record for Heartbeat {
     fn read(r: &mut Reader<'_>) -> Result<Self> {
         Ok(Self {
             sent_at: read_time(r)?.unwrap_or_default(),
-            echo: read_time(r)?,
             allowance: read_time(r)?.unwrap_or_default(),
             lease_age: read_time(r)?,
+            echo: if r.is_empty() { None } else { read_time(r)? },
         })
     }
 
     fn write(&self, out: &mut Vec<u8>) {
         out.put_i64(self.sent_at);
-        out.put_i64(self.echo.unwrap_or(-1));
         out.put_i64(self.allowance);
         out.put_i64(self.lease_age.unwrap_or(-1));
+        if let Some(echo) = self.echo {
+            out.put_i64(echo);
+        }
     }
 }
 

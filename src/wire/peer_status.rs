@@ -25,19 +25,28 @@ pub(crate) struct PeerStatus {
     /// How long the sender has been waiting for its disk, in percent of its own timeout. Timeouts
     /// differ between servers, and all of them must judge a disk alike.
     pub disk_wait: i64,
-    /// Increases with each status that the sender's process sends.
+    /// Increases with each status that the sender's process sends. It is a timestamp, in µs.
     pub sequence: i64,
     /// The last sequence number that the sender has from the receiver, or 0.
     pub echo: i64,
     pub wants_reply: bool,
+    /// 0 unless the sender has failed as a candidate. A later failure has a higher rank.
+    pub failure_rank: u32,
+    /// The sender yields to a server with a lower rank.
+    pub yields: bool,
+    /// The epoch and zxid with which the sender would stand in an election.
+    pub log: (i64, i64),
 }
 
 impl PeerStatus {
     pub fn attach_to(self, notification: &mut Notification) {
-        let Self { phase, can_lead, disk_wait, sequence, echo, wants_reply } = self;
+        let Self { phase, can_lead, disk_wait, sequence, echo, wants_reply, .. } = self;
+        let Self { failure_rank, yields, log: (epoch, zxid), .. } = self;
         let phase = phase as u8;
-        let line =
-            format!("{PREFIX}{phase} {can_lead} {disk_wait} {sequence} {echo} {wants_reply}");
+        let line = format!(
+            "{PREFIX}{phase} {can_lead} {disk_wait} {sequence} {echo} {wants_reply} \
+             {failure_rank} {yields} {epoch} {zxid}"
+        );
         attach(notification, &line);
     }
 
@@ -53,6 +62,9 @@ impl PeerStatus {
             sequence: fields.next()?.parse().ok()?,
             echo: fields.next()?.parse().ok()?,
             wants_reply: fields.next()?.parse().ok()?,
+            failure_rank: fields.next()?.parse().ok()?,
+            yields: fields.next()?.parse().ok()?,
+            log: (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?),
         })
     }
 }
@@ -67,7 +79,7 @@ mod tests {
 
     #[test]
     fn a_status_is_a_comment_that_round_trips() {
-        let original = vote("version=0\n#status 1 true 30 7 5 false");
+        let original = vote("version=0\n#status 1 true 30 7 5 false 2 true 1 9");
         let mut notification = original.clone();
         let status = PeerStatus::take_from(&mut notification).unwrap();
         assert_eq!((status.phase, status.disk_wait, status.echo), (Phase::Suspecting, 30, 5));
@@ -78,7 +90,9 @@ mod tests {
 
     #[test]
     fn a_malformed_status_counts_as_none() {
-        for text in ["", "\n#status ", "\n#status 1 true 30", "\n#status 3 true 30 7 5 false"] {
+        for text in
+            ["", "\n#status ", "\n#status 1 true 30", "\n#status 3 true 30 7 5 false 2 true 1 9"]
+        {
             assert_eq!(PeerStatus::take_from(&mut vote(text)), None, "{text}");
         }
     }

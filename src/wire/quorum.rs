@@ -42,6 +42,8 @@ pub mod packet {
     pub(crate) const TRANSFER: i32 = 102;
     /// Ours: see `wire/session_report.rs`.
     pub(crate) const SESSIONS: i32 = 110;
+    pub(crate) const HANDOVER: i32 = 111;
+    pub(crate) const LEASES: i32 = 112;
 
     /// The name that Java's logs use, for our logs and errors.
     pub fn name(kind: i32) -> &'static str {
@@ -68,6 +70,8 @@ pub mod packet {
             HEARTBEAT => "HEARTBEAT",
             TRANSFER => "TRANSFER",
             SESSIONS => "SESSIONS",
+            HANDOVER => "HANDOVER",
+            LEASES => "LEASES",
             _ => "UNKNOWN",
         }
     }

@@ -1,62 +1,74 @@
-//! The packet in which IronKeeper servers tell each other how long sessions have left.
-//!
-//! A master asks for reports with data in UPTODATE, which Java and earlier releases ignore. It
-//! sends its own only to a learner that has reported.
+//! What a learner reports about sessions once it has accepted heartbeats. `replica/PROTOCOL.md` has
+//! the rule that uses these reports.
 
 use super::jute::{Put, Reader, Result};
 use super::quorum::{QuorumPacket, packet};
 
 /// Keeps a packet below the smallest limit that a link can have.
-const CLOCKS_PER_PACKET: usize = 3_072;
-/// The zxid of the empty packet that ends a learner's first report on a link.
-const COMPLETE: i64 = 1;
+const SESSIONS_PER_PACKET: usize = 3_072;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SessionClock {
-    pub session: i64,
-    /// Negative if the session is overdue.
-    pub remaining_ms: i32,
-    pub claim: Claim,
+/// Each session comes with the rest of its timeout, in ms.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum SessionReport {
+    Activity(Vec<(i64, i32)>),
+    /// The sessions of the sender's leadership, at its last confirmation by a quorum.
+    Handover {
+        epoch: i64,
+        sessions: Vec<(i64, i32)>,
+    },
+    /// The servers that had a lease from that leadership.
+    LeaseHolders {
+        epoch: i64,
+        servers: Vec<i64>,
+    },
 }
 
-/// What the sender knows of the session's client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Claim {
-    /// It has no connection to any server.
-    Detached = 0,
-    Connected = 1,
-    /// It may have moved to another server, so the remaining time is only a lower bound.
-    Outdated = 2,
-}
-
-pub(crate) fn packets(clocks: &[SessionClock]) -> impl Iterator<Item = QuorumPacket> {
-    clocks.chunks(CLOCKS_PER_PACKET).map(|chunk| {
-        let mut data = Vec::new();
-        for clock in chunk {
-            data.put_i64(clock.session);
-            data.put_i32(clock.remaining_ms);
-            data.put_i32(clock.claim as i32);
+impl SessionReport {
+    pub fn to_packets(&self) -> Vec<QuorumPacket> {
+        match self {
+            Self::Activity(sessions) => write_sessions(packet::SESSIONS, 0, sessions),
+            Self::Handover { epoch, sessions } => {
+                write_sessions(packet::HANDOVER, *epoch, sessions)
+            }
+            Self::LeaseHolders { epoch, servers } => {
+                let data: Vec<u8> = servers.iter().flat_map(|sid| sid.to_be_bytes()).collect();
+                vec![QuorumPacket::new(packet::LEASES, *epoch, data)]
+            }
         }
-        QuorumPacket::new(packet::SESSIONS, 0, data)
-    })
-}
-
-pub(crate) fn end_of_first_report() -> QuorumPacket {
-    QuorumPacket::bare(packet::SESSIONS, COMPLETE)
-}
-
-pub(crate) fn read(packet: &QuorumPacket) -> Result<Vec<SessionClock>> {
-    let (mut r, mut clocks) = (Reader::new(packet.payload()), Vec::new());
-    while !r.is_empty() {
-        let (session, remaining_ms) = (r.i64()?, r.i32()?);
-        let claim = match r.i32()? {
-            0 => Claim::Detached,
-            1 => Claim::Connected,
-            _ => Claim::Outdated,
-        };
-        clocks.push(SessionClock { session, remaining_ms, claim });
     }
-    Ok(clocks)
+
+    /// `None` for any other packet.
+    pub fn read(packet: &QuorumPacket) -> Result<Option<Self>> {
+        let sessions = || read_all(packet, |r| Ok((r.i64()?, r.i32()?)));
+        let epoch = packet.zxid;
+        Ok(Some(match packet.kind {
+            packet::SESSIONS => Self::Activity(sessions()?),
+            packet::HANDOVER => Self::Handover { epoch, sessions: sessions()? },
+            packet::LEASES => Self::LeaseHolders { epoch, servers: read_all(packet, |r| r.i64())? },
+            _ => return Ok(None),
+        }))
+    }
+}
+
+fn write_sessions(kind: i32, epoch: i64, sessions: &[(i64, i32)]) -> Vec<QuorumPacket> {
+    let write = |chunk: &[(i64, i32)]| {
+        let mut data = Vec::new();
+        for (session, remaining_ms) in chunk {
+            data.put_i64(*session);
+            data.put_i32(*remaining_ms);
+        }
+        QuorumPacket::new(kind, epoch, data)
+    };
+    sessions.chunks(SESSIONS_PER_PACKET).map(write).collect()
+}
+
+fn read_all<T>(packet: &QuorumPacket, read: fn(&mut Reader<'_>) -> Result<T>) -> Result<Vec<T>> {
+    let mut reader = Reader::new(packet.payload());
+    let mut items = Vec::new();
+    while !reader.is_empty() {
+        items.push(read(&mut reader)?);
+    }
+    Ok(items)
 }
 
 #[cfg(test)]
@@ -65,12 +77,15 @@ mod tests {
 
     #[test]
     fn a_long_report_is_split_and_a_truncated_one_is_rejected() {
-        let claims = [Claim::Detached, Claim::Connected, Claim::Outdated];
-        let clock =
-            |n| SessionClock { session: n, remaining_ms: -7, claim: claims[n as usize % 3] };
-        let clocks: Vec<_> = (0..5_000).map(clock).collect();
-        let parts: Vec<_> = packets(&clocks).map(|packet| read(&packet).unwrap()).collect();
-        assert_eq!((parts.len(), parts.concat()), (2, clocks));
-        assert!(read(&QuorumPacket::new(packet::SESSIONS, 0, vec![0; 12])).is_err());
+        let report = |ids: std::ops::Range<i64>| SessionReport::Handover {
+            epoch: 3,
+            sessions: ids.map(|id| (id, -7)).collect(),
+        };
+        let packets = report(0..5_000).to_packets();
+        let parts: Vec<_> = packets.iter().flat_map(|p| SessionReport::read(p).unwrap()).collect();
+        assert_eq!(parts, [report(0..3_072), report(3_072..5_000)]);
+        for kind in [packet::SESSIONS, packet::HANDOVER, packet::LEASES] {
+            assert!(SessionReport::read(&QuorumPacket::new(kind, 0, vec![0; 13])).is_err());
+        }
     }
 }

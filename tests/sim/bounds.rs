@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::knobs::{Fault, Knobs};
+use super::knobs::Fault;
 use super::trace::trace;
 use super::world::{MS, SECOND, Time, World};
 
@@ -14,10 +14,7 @@ const ELECTION: Time = 3 * SECOND;
 const ELECTION_FSYNCS: u64 = 12;
 /// Three heartbeats: by then a leader and its learner have the same knowledge.
 const EXCHANGE: Time = 260 * MS;
-const LEASE: Time = 2 * SECOND;
 const GRACE: Time = 2_500 * MS;
-/// How long a leader needs all members to conclude that none has a session's client.
-const CLAIM: Time = SECOND + EXCHANGE;
 
 /// A server and its incarnation.
 type ProcessId = (usize, u64);
@@ -25,27 +22,18 @@ type ProcessId = (usize, u64);
 #[derive(Default)]
 struct Session {
     timeout: Time,
-    /// When the client sent its last request that was answered.
-    answered: Time,
     /// The last activity that a leader can know of.
     known: Time,
     /// Later activity, with the process that has heard it.
     unreported: Vec<(ProcessId, Time)>,
-    /// The processes that can know since when the client is silent, and the last leadership that
-    /// each has been part of.
-    witnesses: BTreeMap<ProcessId, u64>,
-    /// For how long the client has been silent under working leaders, as a witness can confirm.
+}
+
+/// The client that dies before the faults begin.
+#[derive(Default)]
+struct DeadClient {
+    session: i64,
+    /// The time with a working leader since then, or since a restart of its timeout.
     silence: Time,
-    /// The same since this leader last had a witness.
-    unwitnessed: Time,
-    /// The part of that before the last outage. A witness that returns does not count it.
-    before_outage: Time,
-    /// This leader has inherited the session, and has had no witness.
-    is_unclaimed: bool,
-    /// A leader has had to restart the timeout, which is then at least the grace.
-    is_restarted: bool,
-    /// What a leader has added to the grace, for a member that it had not heard from.
-    extra_grace: Time,
 }
 
 /// Recent stalls of a link or a disk. Servers measure them as latency, and extend their timeout.
@@ -75,17 +63,15 @@ pub struct Bounds {
     /// The last time with a working leader, without a candidate, or with a new fault.
     outage_start: Time,
     is_working: bool,
-    worked_at: Time,
     link_stalls: BTreeMap<u64, Stalls>,
     disk_stalls: BTreeMap<usize, Stalls>,
     /// What those add to the limit of this outage.
     allowance: Time,
     /// The longest fsync so far.
     fsync: Time,
-    /// Counts established leaders.
-    leadership: u64,
-    /// The latest established epoch.
-    epoch: i64,
+    dead: DeadClient,
+    /// The only faults are brief ones of the leader, one at a time, and no process exits.
+    pub timeouts_continue: bool,
     /// Since when each server has been part of the working leadership.
     attached: Vec<Option<Time>>,
     sessions: BTreeMap<i64, Session>,
@@ -111,70 +97,34 @@ impl Bounds {
         self.violations.is_empty() && (!self.is_working || self.sessions.contains_key(&session))
     }
 
-    /// A leader that has not heard from every member must assume a legacy one.
-    pub fn established(&mut self, [before, epoch]: [i64; 2], knobs: &Knobs, knows_all: bool) {
-        // No server can tell that the leader's previous epoch was never established.
-        self.leadership += u64::from(before > self.epoch);
-        self.epoch = self.epoch.max(epoch);
+    pub fn client_died(&mut self, session: i64) {
+        self.dead = DeadClient { session, silence: 0 };
+    }
+
+    pub fn leader_changed(&mut self) {
         self.attached.fill(None);
-        for session in self.sessions.values_mut() {
-            session.known = session.known.max(session.answered);
-            session.witnesses.retain(|_, last| *last == self.leadership);
-            session.silence = session.silence.saturating_sub(EXCHANGE);
-            (session.unwitnessed, session.is_unclaimed) = (0, true);
-            if !knows_all {
-                session.extra_grace = (knobs.sync_limit * knobs.tick_ms) as Time * MS;
-            }
-        }
-        self.leadership += 1;
+        let continued = self.dead.silence.saturating_sub(EXCHANGE);
+        self.dead.silence = if self.timeouts_continue { continued } else { 0 };
     }
 
-    /// A witness stays one through a leadership, however short.
-    pub fn joined(&mut self, process: ProcessId, epoch: i64) {
-        for session in self.sessions.values_mut().filter(|_| epoch == self.epoch) {
-            session.witnesses.entry(process).and_modify(|last| *last = self.leadership);
-        }
+    /// Whether all servers have been with a working leader for a few heartbeats.
+    pub fn is_whole(&self, now: Time) -> bool {
+        self.attached.iter().all(|since| since.is_some_and(|since| now - since >= EXCHANGE))
     }
 
-    /// The client asks to move its session, which may succeed without an answer.
-    pub fn connecting(&mut self, session: i64, process: ProcessId) {
-        if let Some(session) = self.sessions.get_mut(&session) {
-            session.witnesses.clear();
-            session.is_unclaimed = false;
-            // A logged move removes the clock, even if it is truncated later.
-            session.unreported = vec![(process, 0)];
-        }
-    }
-
-    pub fn connected(&mut self, session: i64, timeout_ms: i32, process: ProcessId) {
-        let session = self.sessions.entry(session).or_default();
-        (session.timeout, session.silence, session.unwitnessed) = (timeout_ms as Time * MS, 0, 0);
-        session.is_restarted = false;
-        session.witnesses = BTreeMap::from([(process, self.leadership)]);
+    pub fn connected(&mut self, session: i64, timeout_ms: i32) {
+        self.sessions.entry(session).or_default().timeout = timeout_ms as Time * MS;
     }
 
     pub fn heard(&mut self, session: i64, process: ProcessId, now: Time) {
         if let Some(session) = self.sessions.get_mut(&session) {
             session.unreported.push((process, now));
-            session.witnesses.retain(|witness, _| *witness == process);
-        }
-    }
-
-    /// What a deposed side answers is known to a leader only once it is reported: see `heard`.
-    pub fn answered(&mut self, session: i64, epoch: i64, asked_at: Time, is_write: bool) {
-        if let Some(session) = self.sessions.get_mut(&session) {
-            session.answered = if epoch < self.epoch { session.answered } else { asked_at };
-            session.known = session.known.max(if is_write { asked_at } else { 0 });
         }
     }
 
     /// A leader proposes the expiry of a session.
     pub fn expiring(&mut self, id: i64, zxid: i64, now: Time) {
-        let Some(Session { known, timeout, witnesses, .. }) = self.sessions.get_mut(&id) else {
-            return;
-        };
-        // A server that applies this proposal drops the clock, even if it is truncated later.
-        witnesses.clear();
+        let Some(Session { known, timeout, .. }) = self.sessions.get(&id) else { return };
         // Clocks may be fast by 2 %.
         if now - *known < *timeout * 97 / 100 {
             let [now, known, timeout] = [now, *known, *timeout].map(|time| time / MS);
@@ -213,22 +163,13 @@ impl Bounds {
     }
 
     /// Call while `leader` is working.
-    fn check_sessions(&mut self, w: &World, leader: usize) {
+    fn track_activity(&mut self, w: &World, leader: usize) {
         let db = w.servers[leader].process.as_ref().expect("a leader").db.read();
         self.sessions.retain(|id, _| db.tree.sessions().contains_key(id));
-        if w.now - std::mem::replace(&mut self.worked_at, w.now) + EXCHANGE > LEASE {
-            // As after an election, a witness that was away cannot know how long the leader worked.
-            let witnessed = self.sessions.values_mut().filter(|s| !s.witnesses.is_empty());
-            witnessed.for_each(|session| session.before_outage = session.unwitnessed);
-        }
         let attached_for = |s: usize| self.attached[s].map_or(0, |since| w.now - since);
         let is_alive =
             |(s, inc): ProcessId| w.servers[s].process.as_ref().is_some_and(|p| p.inc == inc);
-        let servers = 0..w.servers.len();
-        for (id, session) in &mut self.sessions {
-            if !session.unreported.is_empty() {
-                (session.silence, session.unwitnessed) = (0, 0);
-            }
+        for session in self.sessions.values_mut() {
             session.unreported.retain(|&(process, at)| {
                 let is_known = attached_for(process.0).min(w.now - at) >= EXCHANGE;
                 if is_known && is_alive(process) {
@@ -236,37 +177,26 @@ impl Bounds {
                 }
                 !is_known && is_alive(process)
             });
-            session.witnesses.retain(|process, _| is_alive(*process));
-            session.before_outage = session.before_outage.min(session.unwitnessed);
-            if session.witnesses.keys().any(|(s, _)| self.attached[*s].is_some()) {
-                session.unwitnessed -= std::mem::take(&mut session.before_outage);
-                session.is_unclaimed = false;
-            }
-            if session.witnesses.is_empty() {
-                (session.silence, session.is_restarted) =
-                    (0, session.is_restarted || session.is_unclaimed);
-                if session.is_unclaimed && servers.clone().all(|s| attached_for(s) >= CLAIM) {
-                    session.witnesses.extend(servers.clone().map(|s| ((s, w.servers[s].inc), 0)));
-                }
-            }
-            session.unwitnessed += SAMPLE;
-            for (_, last) in
-                session.witnesses.iter_mut().filter(|w| attached_for(w.0.0) >= EXCHANGE)
-            {
-                *last = self.leadership;
-                session.silence += std::mem::take(&mut session.unwitnessed);
-            }
-            let grace = GRACE + session.extra_grace;
-            let timeout = session.timeout.max(if session.is_restarted { GRACE } else { 0 });
-            let limit = timeout + w.knobs.tick_ms as Time * MS + grace + 2 * self.fsync;
-            let silence = session.silence.max(session.unwitnessed);
-            // Clocks may be slow by 2 %.
-            if silence > limit * 103 / 100 {
-                let [now, timeout, silence] = [w.now, session.timeout, silence].map(|t| t / MS);
-                self.violations.entry("late expiry").or_insert_with(|| {
-                    format!("at {now} ms, session {id:#x} of {timeout} ms, silent for {silence} ms")
-                });
-            }
+        }
+    }
+
+    /// Call while a leader is working.
+    fn check_dead_client(&mut self, w: &World) {
+        let Some(Session { timeout, .. }) = self.sessions.get(&self.dead.session) else { return };
+        self.dead.silence += SAMPLE;
+        let tick = w.knobs.tick_ms as Time * MS;
+        let mut limit = timeout + tick + GRACE + 2 * self.fsync;
+        if w.knobs.observers > 0 && w.coverage.restarts > 0 {
+            // A leader that has not heard from an observer must assume a legacy one.
+            limit += w.knobs.sync_limit as Time * tick;
+        }
+        let awaits_former_leader = self.timeouts_continue && !self.is_whole(w.now);
+        // Clocks may be slow by 2 %.
+        if self.dead.silence > limit * 103 / 100 && !awaits_former_leader {
+            let [now, timeout, silence] = [w.now, *timeout, self.dead.silence].map(|t| t / MS);
+            let text =
+                || format!("at {now} ms, a session of {timeout} ms, silent for {silence} ms");
+            self.violations.entry("late expiry").or_insert_with(text);
         }
     }
 }
@@ -290,7 +220,8 @@ impl World {
         }
         bounds.check_election(self);
         if let Some(leader) = leader {
-            bounds.check_sessions(self, leader);
+            bounds.track_activity(self, leader);
+            bounds.check_dead_client(self);
         }
         self.bounds = Some(bounds);
     }

@@ -78,9 +78,8 @@ pub struct Checks {
     ended: Vec<Vec<Seen>>,
     sessions: BTreeSet<i64>,
     session_born: BTreeMap<i64, (Time, i32)>,
-    /// When each session sent its last answered write and request, by epoch.
+    /// When each session sent its last answered write, by epoch.
     last_writes: BTreeMap<(i64, i64), Time>,
-    last_answers: BTreeMap<(i64, i64), Time>,
     /// When the latest successful write was sent.
     last_success: Option<Time>,
     /// Text of each configuration that was in force, by version.
@@ -169,9 +168,9 @@ impl Checks {
                 let epoch = epoch_of(*zxid);
                 let leader = *self.leaders.entry(epoch).or_insert((s, inc));
                 assert_eq!(leader, (s, inc), "epoch {epoch:#x} has two leaders: {zxid:#x}");
-                let since = leads.unwrap_or_else(|| panic!("{zxid:#x} made by no leader"));
+                assert!(leads.is_some(), "{zxid:#x} made by no leader");
                 self.proposals.insert(*zxid, Proposal { bytes: Arc::clone(txn), parent });
-                return self.session_txn(txn, now, since).map(|session| (session, *zxid));
+                return self.session_txn(txn, now).map(|session| (session, *zxid));
             }
             LogCommand::Truncate { zxid, .. } => {
                 assert!(*zxid <= *last, "server {} cut to {zxid:#x} at {last:#x}", s + 1);
@@ -200,12 +199,8 @@ impl Checks {
         self.commits.epoch_of_server(s)
     }
 
-    pub fn last_two_epochs(&self, s: usize) -> [i64; 2] {
-        [self.commits.previous_epoch(s), self.epoch_of_server(s)]
-    }
-
     /// Sessions begin once, and are not expired before their time. Returns an expired one.
-    fn session_txn(&mut self, bytes: &[u8], now: Time, leads_since: Time) -> Option<i64> {
+    fn session_txn(&mut self, bytes: &[u8], now: Time) -> Option<i64> {
         let record = record(bytes);
         let session = record.header.client_id;
         match record.txn {
@@ -225,10 +220,8 @@ impl Checks {
                 let (born, timeout) = self.session_born.get(&session)?;
                 // A deposed leader cannot know of later epochs.
                 let epoch = epoch_of(record.header.zxid);
-                let inherited = self.last_answers.get(&(session, epoch - 1));
-                let heard = inherited.map_or(0, |at| leads_since.min(*at));
                 let written = self.last_writes.range((session, 0)..=(session, epoch)).next_back();
-                let lived = now - heard.max(*written.map_or(born, |(_, at)| at));
+                let lived = now - *written.map_or(born, |(_, at)| at);
                 // Clocks may be fast by 2 %.
                 let due = *timeout as u64 * MS * 97 / 100;
                 assert!(lived >= due, "session {session:#x} expires after {} ms", lived / MS);
@@ -250,11 +243,8 @@ impl Checks {
         assert!(self.sessions.insert(session), "session {session:#x} was given out twice");
     }
 
-    pub fn answered(&mut self, session: i64, s: usize, asked_at: Time, is_write: bool) {
-        self.last_answers.insert((session, self.epoch_of_server(s)), asked_at);
-        if is_write {
-            self.last_writes.insert((session, self.epoch_of_server(s)), asked_at);
-        }
+    pub fn written(&mut self, session: i64, s: usize, asked_at: Time) {
+        self.last_writes.insert((session, self.epoch_of_server(s)), asked_at);
     }
 
     pub fn acked(&mut self, session: i64, xid: i32, op: i32, zxid: i64, err: i32, asked_at: Time) {

@@ -46,7 +46,7 @@ struct Asked {
 }
 
 pub struct Client {
-    conn: Option<u64>,
+    pub conn: Option<u64>,
     session: i64,
     passwd: [u8; 16],
     /// Negotiated, ms.
@@ -139,7 +139,14 @@ impl World {
         let now = self.now;
         let client = &self.clients[c];
         let Some(conn) = client.conn else { return self.client_connect(c) };
-        let patience = if client.session == 0 { 800 } else { client.timeout as u64 * 2 / 3 };
+        let patience = if self.knobs.incident.is_some() && self.conns[&conn].session == 0 {
+            // The connect timeout of Java's client.
+            self.knobs.session_timeouts[0] as u64 / self.servers.len() as u64
+        } else if client.session == 0 {
+            800
+        } else {
+            client.timeout as u64 * 2 / 3
+        };
         if now - client.heard > patience * MS {
             return self.client_hangs_up(conn);
         }
@@ -156,8 +163,20 @@ impl World {
         }
     }
 
+    /// Two histories are comparable only if their clients use the same servers.
+    fn next_server(&mut self, c: usize) -> usize {
+        let servers = self.servers.len();
+        if self.knobs.incident.is_none() {
+            return self.rng.below(servers as u64) as usize;
+        }
+        let client = &mut self.clients[c];
+        let is_new = client.timeout == 0;
+        client.last_server = if is_new { c } else { client.last_server + 1 } % servers;
+        client.last_server
+    }
+
     fn client_connect(&mut self, c: usize) {
-        let s = self.rng.below(self.servers.len() as u64) as usize;
+        let s = self.next_server(c);
         let delay = self.delay(20 * MS);
         let timeout = match self.clients[c].session {
             0 => self.rng.pick(&self.knobs.session_timeouts),
@@ -245,6 +264,7 @@ impl World {
             Some(FixedRequest::SetData) => 5,
             Some(FixedRequest::Sync) => 12,
             Some(FixedRequest::GetData) => 19,
+            Some(FixedRequest::LargeWrite) => 20,
             None => self.rng.below(20),
         };
         let (op, body, path, watch) = match kind {
@@ -271,6 +291,11 @@ impl World {
             }
             14 if self.knobs.closes_sessions && self.rng.chance(100) => {
                 (code::CLOSE_SESSION, Vec::new(), key, false)
+            }
+            20 => {
+                let data = Some(vec![0; 2_000].into());
+                let request = SetDataRequest { path: "/".into(), data, version: -1 };
+                (code::SET_DATA, request.to_bytes(), request.path, false)
             }
             _ => {
                 let watch = self.rng.chance(300);
@@ -374,9 +399,9 @@ impl World {
         self.checks.seen(serial, Seen::Reply { zxid: header.zxid });
         let is_decided = header.err == 0 || header.err == ErrorCode::NoNode.code();
         let is_write = is_decided && !is_read(asked.op) && asked.op != code::SYNC;
-        self.checks.answered(session, self.conns[&serial].s, asked.at, is_write);
-        let epoch = self.checks.epoch_of_server(self.conns[&serial].s);
-        self.bounds.iter_mut().for_each(|b| b.answered(session, epoch, asked.at, is_write));
+        if is_write {
+            self.checks.written(session, self.conns[&serial].s, asked.at);
+        }
         match asked.op {
             code::PING => {}
             // A `sync` promises nothing if it is rejected, or after a majority has lost data.
@@ -462,7 +487,6 @@ impl World {
                 if last_zxid.is_none_or(|zxid| request.last_zxid_seen > zxid) {
                     return self.close_conn(serial);
                 }
-                self.bounds.iter_mut().for_each(|b| b.connecting(request.session_id, (s, inc)));
                 let addr = IpAddr::V4(Ipv4Addr::LOCALHOST);
                 let event = IoEvent::Connect { conn: conn.id, addr, request };
                 self.post(s, inc, Event::Io(vec![event]));
@@ -474,12 +498,13 @@ impl World {
 
     /// A read is answered at once, unless it must wait for an earlier request or for a leader.
     fn serve(&mut self, serial: u64, xid: i32, op: i32, body: Vec<u8>) {
+        let is_overdue = self.overdue_lease(self.conns[&serial].s).is_some();
         let Some(conn) = self.conns.get_mut(&serial) else { return };
         let (s, inc, session) = (conn.s, conn.inc, conn.session);
         let Some(p) = self.servers[s].process(inc) else { return };
         self.bounds.iter_mut().for_each(|bounds| bounds.heard(session, (s, inc), self.now));
         let mut events = vec![IoEvent::Touch(vec![session])];
-        if is_read(op) && conn.slots.is_empty() && p.serving {
+        if is_read(op) && conn.slots.is_empty() && p.serving && !is_overdue {
             let mut frame = Vec::new();
             let viewer = Viewer { conn: conn.id, session, ids: &[] };
             let auth = Arc::clone(&self.servers[s].settings.auth);
@@ -566,7 +591,9 @@ impl World {
             ToIo::Session { conn, session, timeout_ms, passwd } => {
                 let Some(c) = self.conns.get_mut(&conn.0).filter(|c| !c.closed) else { return };
                 c.session = session;
-                self.bounds.iter_mut().for_each(|b| b.connected(session, timeout_ms, (s, c.inc)));
+                if let Some(bounds) = &mut self.bounds {
+                    bounds.connected(session, timeout_ms);
+                }
                 let timeout = timeout_ms;
                 self.push_down(conn.0, Down::Session { session, timeout, passwd });
                 if session == 0 {
@@ -589,6 +616,18 @@ impl World {
             Slot::Done(frame.to_vec());
         self.flush(serial);
         if then_close {
+            self.close_conn(serial);
+        }
+    }
+
+    /// Closes the connections of a server by their session timeouts.
+    pub fn close_by_timeout(&mut self, s: usize, is_due: impl Fn(i32) -> bool) {
+        let due = self
+            .clients
+            .iter()
+            .filter(|client| self.is_in_session(client) && is_due(client.timeout));
+        let serials = due.flat_map(|client| client.conn).filter(|serial| self.conns[serial].s == s);
+        for serial in Vec::from_iter(serials) {
             self.close_conn(serial);
         }
     }

@@ -35,7 +35,6 @@ pub struct Commits {
     tree: DataTree,
     /// Each server's current epoch.
     epochs: BTreeMap<usize, i64>,
-    previous_epochs: BTreeMap<usize, i64>,
     /// The `currentEpoch` that each server has started with, until it writes another.
     loaded_epochs: BTreeMap<usize, i64>,
     /// The server, and its incarnation, that was established in an epoch.
@@ -51,7 +50,6 @@ impl Default for Commits {
             chain: BTreeMap::from([(0, State::of(&tree))]),
             tree,
             epochs: BTreeMap::new(),
-            previous_epochs: BTreeMap::new(),
             loaded_epochs: BTreeMap::new(),
             established: BTreeMap::new(),
             served: BTreeMap::new(),
@@ -66,11 +64,6 @@ impl Commits {
 
     pub fn epoch_of_server(&self, s: usize) -> i64 {
         self.epochs.get(&s).copied().unwrap_or_default()
-    }
-
-    /// The epoch that a server had joined before its last one.
-    pub fn previous_epoch(&self, s: usize) -> i64 {
-        self.previous_epochs.get(&s).copied().unwrap_or_default()
     }
 
     /// A crash may have kept the last joined epoch from the disk.
@@ -88,7 +81,6 @@ impl Commits {
         if is_rewrite && self.epochs.get(&s) > Some(&epoch) {
             return;
         }
-        self.previous_epochs.insert(s, self.voting_epoch(s));
         self.loaded_epochs.retain(|server, _| *server != s || is_rewrite);
         let old = self.epochs.insert(s, epoch);
         assert!(old <= Some(epoch), "server {}'s epoch {epoch:#x} after {old:x?}", s + 1);

@@ -55,6 +55,7 @@ coverage! {
     partitions: 50,
     links_cut: 20,
     pauses: 20,
+    long_batches: 20,
     disk_hangs: 20,
     slow_disks: 20,
     flaps: 20,

@@ -39,10 +39,6 @@ impl World {
         self.blocked.insert((0, from, to));
     }
 
-    fn isolate(&mut self, s: usize) {
-        (0..self.servers.len()).for_each(|t| self.blocked.extend([(0, s, t), (0, t, s)]));
-    }
-
     fn wait(&mut self, time: Time) {
         self.run(self.now + time, |_| false);
     }
@@ -645,7 +641,7 @@ fn a_server_that_has_missed_an_epoch_reports_what_it_has_heard() {
         let has_expired = |w: &World| w.leader().is_some_and(|s| !w.has_session(s, dead));
         assert!(!world.run(14 * SECOND, has_expired), "seed {seed}: too early");
         // The next leader continues from that report.
-        world.crash(world.leader().expect("a leader"), Unsynced::Kept);
+        assert!(world.transfer_leadership(world.leader().expect("a leader"), None));
         assert!(!world.run(15_800 * MS, has_expired), "seed {seed}: too early");
         assert!(world.run(21 * SECOND, has_expired), "seed {seed}: too late");
     }

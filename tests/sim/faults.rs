@@ -7,6 +7,7 @@ use ironkeeper::storage::mem_disk::{Fault as DiskFault, Unsynced};
 
 use super::clients::Client;
 use super::disks::DiskLoss;
+use super::environment::Environment;
 use super::knobs::Fault;
 use super::server::{Process, Server};
 use super::trace::{self, trace};
@@ -74,6 +75,10 @@ impl World {
                 let fsync = self.rng.range(50 * MS, 400 * MS);
                 let slow = if self.rng.chance(500) { s..s + 1 } else { 0..self.servers.len() };
                 self.servers[slow].iter_mut().for_each(|server| server.slow_disk = (fsync, until));
+            }
+            Fault::LongBatch => {
+                let time = self.rng.range(100 * MS, 4 * SECOND);
+                self.block_commit_thread(s, time);
             }
             Fault::Stop => self.stop(s),
             Fault::CloseSession => {
@@ -331,9 +336,14 @@ impl World {
         self.chaos = false;
         trace!(self.now, "everything heals");
         self.blocked.clear();
+        self.knobs.environment = Environment::default();
         for s in 0..self.servers.len() {
             (self.servers[s].paused_until, self.servers[s].disk_hangs_until) = (0, 0);
             self.servers[s].slow_disk = (0, 0);
+            if let Some(p) = &mut self.servers[s].process {
+                p.busy_until = 0;
+            }
+            self.wake_before(s, self.now);
             self.servers[s].disk.fail(1 << 40, DiskFault::Io);
             self.start(s);
         }

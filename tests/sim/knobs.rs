@@ -2,7 +2,9 @@
 //! ("swarm testing": each history has some kinds of fault and lacks others).
 
 use super::damage::{DAMAGES, Damage};
+use super::differential::Incident;
 use super::disks::DiskLoss;
+use super::environment::Environment;
 use super::rng::Rng;
 use super::world::TICK_MS;
 use ironkeeper::pipeline::throttle::LOG_BACKLOG;
@@ -49,9 +51,11 @@ pub enum Fault {
     CloseSession,
     /// A server is notified that its log disk is nearly full.
     LowDiskSpace,
+    /// One batch keeps the commit thread busy.
+    LongBatch,
 }
 
-pub const FAULTS: [Fault; 19] = [
+pub const FAULTS: [Fault; 20] = [
     Fault::Kill,
     Fault::PowerCut,
     Fault::DiskCrash,
@@ -71,6 +75,7 @@ pub const FAULTS: [Fault; 19] = [
     Fault::Stop,
     Fault::CloseSession,
     Fault::LowDiskSpace,
+    Fault::LongBatch,
 ];
 
 #[derive(Debug, Clone, Copy)]
@@ -78,6 +83,7 @@ pub enum FixedRequest {
     GetData,
     SetData,
     Sync,
+    LargeWrite,
 }
 
 #[derive(Debug, Clone)]
@@ -160,6 +166,11 @@ pub struct Knobs {
     pub fixed_request: Option<FixedRequest>,
     /// The history is one of `outages.rs`.
     pub has_bounds: bool,
+    /// Present in the histories of `differential.rs`.
+    pub incident: Option<Incident>,
+    pub environment: Environment,
+    /// Of the voters; empty for a majority quorum.
+    pub weights: Vec<i64>,
 }
 
 impl Knobs {
@@ -214,6 +225,9 @@ impl Knobs {
             closes_sessions: true,
             fixed_request: None,
             has_bounds: false,
+            incident: None,
+            environment: Environment::default(),
+            weights: Vec::new(),
         };
         if rng.chance(330) {
             knobs.reconfig = true;

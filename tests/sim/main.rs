@@ -8,6 +8,7 @@
 //! `SIM_FROM=1000000000 …`                       histories in which disks are replaced (`disks.rs`)
 //! `SIM_FROM=2000000000 …`                       histories with file damage (`damage.rs`)
 //! `SIM_FROM=3000000000 …`                       short histories with time bounds (`outages.rs`)
+//! `SIM_FROM=4000000000 …`                       with and without fast failover (`differential.rs`)
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories: before a release
 //! `SIM_OFFSET=123456 …`                         other seeds of each kind, as `tests/run --long`
@@ -20,10 +21,13 @@ mod clients;
 mod commits;
 mod coverage;
 mod damage;
+mod differential;
 mod disks;
+mod environment;
 mod failover;
 mod faults;
 mod knobs;
+mod long_batches;
 mod network;
 mod outages;
 mod reconfig;
@@ -64,6 +68,9 @@ fn quiet_panics() {
 /// One history; an error says what did not hold.
 fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, String> {
     let run = panic::AssertUnwindSafe(|| {
+        if seed >= differential::SEEDS {
+            return differential::compare(seed, &limit);
+        }
         let mut world = World::new(seed, &limit);
         world.history();
         world.coverage
@@ -163,7 +170,7 @@ fn histories() {
 fn histories_with_replaced_disks() {
     // Else the other test has them.
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
-        run(disks::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 25);
+        run(disks::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 5);
     }
 }
 
@@ -178,6 +185,13 @@ fn histories_with_damaged_files() {
 fn histories_with_time_bounds() {
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
         run(outages::SEEDS + offset(), share(2));
+    }
+}
+
+#[test]
+fn histories_with_and_without_fast_failover() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        run(differential::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 4);
     }
 }
 
@@ -229,7 +243,9 @@ fn run(from: u64, count: u64) {
     if count >= REPRESENTATIVE && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
     }
-    if count >= REPRESENTATIVE && from >= outages::SEEDS {
+    if count >= REPRESENTATIVE && from >= differential::SEEDS {
+        assert!(coverage.leaders > count * 3 / 2, "too few incidents caused an election");
+    } else if count >= REPRESENTATIVE && from >= outages::SEEDS {
         assert!(coverage.outages > count / 2, "too few faults interrupted the leader");
     } else if count >= REPRESENTATIVE && from >= damage::SEEDS {
         assert!(coverage.started_recovering > count / 2, "too little damage was detected");

@@ -18,6 +18,7 @@ use super::world::{Action, MS, Time, World};
 
 /// How much arrives at once when nothing is wrong with the network.
 const HEALTHY_BATCH: u64 = 256;
+const SEGMENT: usize = 1_448;
 
 /// What flows through a link.
 enum Item {
@@ -26,8 +27,31 @@ enum Item {
         zxid: i64,
         bytes: Vec<u8>,
     },
+    /// The first segment of the next item.
+    Partial,
     /// The sender has closed it.
     End,
+}
+
+impl Item {
+    fn len(&self) -> usize {
+        match self {
+            Self::Packet(packet) => 20 + packet.payload().len(),
+            Self::Snapshot { bytes, .. } => bytes.len(),
+            Self::Partial | Self::End => 0,
+        }
+    }
+}
+
+/// A learner's attempt to reach a leader or an observer master.
+#[derive(Clone, Copy)]
+pub struct Dial {
+    pub s: usize,
+    pub inc: u64,
+    pub link: LinkId,
+    pub to: usize,
+    pub port: u16,
+    pub until: Time,
 }
 
 #[derive(Clone, Copy)]
@@ -42,8 +66,10 @@ pub struct LinkEnd {
 /// A link; end 0 is the learner.
 pub struct Wire {
     pub ends: [LinkEnd; 2],
-    /// What is under way from each end.
-    flows: [VecDeque<Item>; 2],
+    /// What is under way from each end, and its earliest arrival.
+    flows: [VecDeque<(Time, Item)>; 2],
+    /// When each end has transmitted all of that.
+    sent_at: [Time; 2],
     moving: [bool; 2],
 }
 
@@ -61,7 +87,8 @@ impl Wire {
 #[derive(Default)]
 pub struct Pair {
     pub up: bool,
-    votes: [VecDeque<Notification>; 2],
+    /// With the earliest arrival of each.
+    votes: [VecDeque<(Time, Notification)>; 2],
     /// The scheduled deliveries in each direction, at least one for each vote.
     deliveries: [usize; 2],
     /// Each end was told that the other is there, or gone.
@@ -72,29 +99,41 @@ pub struct Pair {
 impl World {
     // ---- quorum links ----------------------------------------------------------------------
 
-    /// A learner tries to reach a leader or an observer master, until its patience ends.
-    pub fn try_connect(
-        &mut self,
-        s: usize,
-        inc: u64,
-        link: LinkId,
-        (to, port): (usize, u16),
-        until: Time,
-    ) {
+    pub fn try_connect(&mut self, dial: Dial) {
+        if self.is_accepted(dial) {
+            let setup = self.knobs.environment.connection_setup(dial.s, dial.to);
+            self.after(setup, Action::Connected(dial));
+        } else {
+            self.retry_connect(dial);
+        }
+    }
+
+    fn is_accepted(&self, Dial { s, to, port, .. }: Dial) -> bool {
+        let is_closed = port != OBSERVER_MASTER_PORT
+            && self.knobs.environment.closed_quorum_ports.contains(&to);
+        let listens = self.servers[to].process.as_ref().is_some_and(|p| p.listening == Some(port));
+        listens && !is_closed && self.reachable(s, to)
+    }
+
+    fn retry_connect(&mut self, dial: Dial) {
+        let Dial { s, inc, link, to, until, .. } = dial;
+        let wait = self.rng.range(5 * MS, 100 * MS) + 2 * self.knobs.environment.delay(s, to);
+        if self.now + wait < until {
+            return self.after(wait, Action::Connect(dial));
+        }
+        self.post(s, inc, Event::LeaderUnreachable { link, reason: "connection refused".into() });
+    }
+
+    pub fn finish_connect(&mut self, dial: Dial) {
+        let Dial { s, inc, link, to, port, .. } = dial;
         if self.servers[s].process(inc).is_none() {
             return;
         }
-        let reachable = self.reachable(s, to);
-        let to_inc = self.servers[to].inc;
-        let process = self.servers[to].process.as_mut();
-        let Some(p) = process.filter(|p| p.listening == Some(port) && reachable) else {
-            let wait = self.rng.range(5 * MS, 100 * MS);
-            if self.now + wait < until {
-                return self.after(wait, Action::Connect { s, inc, link, to, port, until });
-            }
-            let reason = "connection refused".into();
-            return self.post(s, inc, Event::LeaderUnreachable { link, reason });
-        };
+        if !self.is_accepted(dial) {
+            return self.retry_connect(dial);
+        }
+        let p = self.servers[to].process.as_mut().expect("a listening process");
+        let to_inc = p.inc;
         p.next_learner_link += 1;
         let theirs = p.next_learner_link;
         let wire = self.next_wire;
@@ -108,7 +147,7 @@ impl World {
             LinkEnd { s: to, inc: to_inc, link: theirs, open: true },
         ];
         let flows = [VecDeque::new(), VecDeque::new()];
-        self.wires.insert(wire, Wire { ends, flows, moving: [false; 2] });
+        self.wires.insert(wire, Wire { ends, flows, sent_at: [0; 2], moving: [false; 2] });
         trace!(self.now, "[{}] link {link} to [{}] link {theirs:#x}", s + 1, to + 1);
         self.coverage.observer_masters += u64::from(port == OBSERVER_MASTER_PORT);
         self.post(to, to_inc, Event::LearnerConnected { link: theirs });
@@ -151,7 +190,6 @@ impl World {
                 vec![Item::End]
             }
         };
-        let closing = matches!(items.last(), Some(Item::End));
         for item in &items {
             if let Item::Packet(p) = item {
                 if leads && is_commit(p.kind) {
@@ -170,8 +208,23 @@ impl World {
                 );
             }
         }
+        self.transmit(wire, end, items);
+    }
+
+    fn transmit(&mut self, wire: u64, end: usize, items: Vec<Item>) {
         let Some(w) = self.wires.get_mut(&wire) else { return };
-        w.flows[end].extend(items);
+        let closing = matches!(items.last(), Some(Item::End));
+        let environment = &self.knobs.environment;
+        let to = w.ends[1 - end].s;
+        let transit = environment.transit(w.ends[end].s, to, &mut self.rng);
+        for item in items {
+            let time = environment.serialization(to, item.len());
+            w.sent_at[end] = w.sent_at[end].max(self.now) + time;
+            if time > 0 && item.len() > SEGMENT {
+                w.flows[end].push_back((w.sent_at[end] - time / 2 + transit, Item::Partial));
+            }
+            w.flows[end].push_back((w.sent_at[end] + transit, item));
+        }
         if closing {
             w.ends[end].open = false;
         }
@@ -219,9 +272,11 @@ impl World {
     fn move_on(&mut self, wire: u64, dir: usize) {
         let delay = self.delay(self.knobs.link_delay);
         let Some(w) = self.wires.get_mut(&wire) else { return };
-        if !w.moving[dir] && !w.flows[dir].is_empty() {
+        if !w.moving[dir]
+            && let Some(&(arrival, _)) = w.flows[dir].front()
+        {
             w.moving[dir] = true;
-            self.after(delay, Action::Flow { wire, dir });
+            self.at(arrival.max(self.now + delay), Action::Flow { wire, dir });
         }
     }
 
@@ -229,7 +284,10 @@ impl World {
     pub fn flow(&mut self, wire: u64, dir: usize) {
         let Some(w) = self.wires.get(&wire) else { return };
         let (from, to) = (w.ends[dir].s, w.ends[1 - dir]);
-        if self.is_blocked(from, to.s) || self.servers[to.s].silent {
+        let is_closing = matches!(w.flows[dir].back(), Some((_, Item::End)));
+        let is_behind = self.servers[to.s].process.as_ref().is_some_and(|p| p.published.is_behind);
+        let is_unread = dir == 1 && is_behind && !is_closing;
+        if self.is_blocked(from, to.s) || self.servers[to.s].silent || is_unread {
             let wait = self.rng.range(5 * MS, 40 * MS);
             return self.after(wait, Action::Flow { wire, dir });
         }
@@ -240,7 +298,10 @@ impl World {
         let mut batch = Vec::new();
         let mut events = Vec::new();
         for _ in 0..most {
-            match w.flows[dir].pop_front() {
+            if w.flows[dir].front().is_some_and(|(arrival, _)| *arrival > self.now) {
+                break;
+            }
+            match w.flows[dir].pop_front().map(|(_, item)| item) {
                 Some(Item::Packet(packet)) => batch.push(packet),
                 Some(Item::Snapshot { zxid, bytes }) => {
                     events.push(LinkEvent::Packets(std::mem::take(&mut batch)));
@@ -254,6 +315,7 @@ impl World {
                     events.push(LinkEvent::Packets(std::mem::take(&mut batch)));
                     events.push(LinkEvent::Closed { reason: "connection closed by peer".into() });
                 }
+                Some(Item::Partial) => {}
                 None => break,
             }
         }
@@ -268,7 +330,7 @@ impl World {
     fn report(&mut self, wire: u64, end: usize, event: LinkEvent) {
         let Some(w) = self.wires.get_mut(&wire) else { return };
         let LinkEnd { s, inc, link, open } = w.ends[end];
-        if !open || matches!(&event, LinkEvent::Packets(packets) if packets.is_empty()) {
+        if !open {
             return;
         }
         if matches!(event, LinkEvent::Closed { .. }) {
@@ -307,7 +369,7 @@ impl World {
             if silent {
                 w.flows[end].clear();
             } else {
-                w.flows[end].push_back(Item::End);
+                w.flows[end].push_back((self.now, Item::End));
                 moved.push((*id, end));
             }
         }
@@ -340,7 +402,8 @@ impl World {
 
     pub fn send_vote(&mut self, from: usize, to: usize, vote: Notification) {
         let (pair, dir) = (ordered(from, to), usize::from(from > to));
-        let replaces = self.rng.chance(500);
+        let transit = self.knobs.environment.transit(from, to, &mut self.rng);
+        let replaces = self.rng.chance(500) && transit == 0;
         let delay = self.delay(self.knobs.link_delay);
         let Some(p) = self.pairs.get_mut(&pair) else { return };
         if !p.up {
@@ -350,7 +413,7 @@ impl World {
         if replaces {
             p.votes[dir].clear();
         }
-        p.votes[dir].push_back(vote);
+        p.votes[dir].push_back((self.now + transit, vote));
         if p.deliveries[dir] < p.votes[dir].len() {
             p.deliveries[dir] += 1;
             self.after(delay, Action::Vote { pair, dir });
@@ -365,11 +428,16 @@ impl World {
             let wait = self.rng.range(5 * MS, 40 * MS);
             return self.after(wait, Action::Vote { pair, dir });
         }
+        if let Some(&(arrival, _)) = p.votes[dir].front()
+            && arrival > self.now
+        {
+            return self.at(arrival, Action::Vote { pair, dir });
+        }
         p.deliveries[dir] -= 1;
         if is_blocked {
             return;
         }
-        let Some(notification) = p.votes[dir].pop_front() else { return };
+        let Some((_, notification)) = p.votes[dir].pop_front() else { return };
         let (inc, from) = (self.servers[to].inc, from as i64 + 1);
         self.post(to, inc, Event::Vote { from, notification });
     }
@@ -382,7 +450,9 @@ impl World {
         let alive = [pair.0, pair.1].map(|s| self.servers[s].process.is_some());
         // Who is dialled and does not know who dials takes the link all the same.
         let acquainted = self.knows(pair.0, pair.1) || self.knows(pair.1, pair.0);
-        let can = alive == [true; 2] && self.reachable(pair.0, pair.1) && acquainted;
+        // The server with the higher id makes the connection.
+        let is_open = !self.knobs.environment.closed_election_ports.contains(&pair.0);
+        let can = alive == [true; 2] && self.reachable(pair.0, pair.1) && acquainted && is_open;
         let gives_up = !can && self.rng.chance(100);
         let Some(p) = self.pairs.get_mut(&pair) else { return };
         if p.up && gives_up {

@@ -58,12 +58,13 @@ impl World {
         let time = self.rng.range(100 * MS, 500 * MS);
         self.observe(time);
         let dead = self.kill_client();
+        self.bounds().client_died(dead);
         match self.rng.below(8) {
             0 => self.repeated_elections(dead),
             1 => self.flapping_server(),
             n => (0..=n / 6).for_each(|_| self.overlapping_faults()),
         }
-        while self.bounds.as_ref().is_some_and(|bounds| bounds.waits_for(dead)) {
+        while self.bounds().waits_for(dead) {
             assert!(self.now < 120 * SECOND, "session {dead:#x} never expires");
             self.observe(SAMPLE);
         }
@@ -104,8 +105,9 @@ impl World {
     fn repeated_elections(&mut self, dead: i64) {
         let faults = [Fault::Pause, Fault::Isolate, Fault::Transfer, Fault::Stop, Fault::Kill];
         let fault = self.rng.pick(&faults);
+        self.bounds().timeouts_continue = !matches!(fault, Fault::Stop | Fault::Kill);
         for _ in 0..8 {
-            if !self.bounds.as_ref().is_some_and(|bounds| bounds.waits_for(dead)) {
+            if !self.bounds().waits_for(dead) {
                 return;
             }
             let time = self.rng.range(600 * MS, 1_500 * MS);
@@ -113,6 +115,10 @@ impl World {
             let gap = self.rng.range(500 * MS, 2 * SECOND);
             self.observe(time + gap);
         }
+    }
+
+    fn bounds(&mut self) -> &mut Bounds {
+        self.bounds.as_mut().expect("a history with bounds")
     }
 
     fn disturb(&mut self, fault: Fault, s: usize, time: Time) {

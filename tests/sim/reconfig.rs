@@ -59,7 +59,12 @@ pub fn first_members(knobs: &Knobs) -> QuorumConfig {
         let client = knobs.reconfig && !knobs.static_client_port;
         Line { id: n as i64, role, moved: false, client }.to_string()
     };
-    let lines: Vec<String> = (1..=knobs.voters + knobs.observers).map(line).collect();
+    let mut lines: Vec<String> = (1..=knobs.voters + knobs.observers).map(line).collect();
+    if !knobs.weights.is_empty() {
+        let ids: Vec<String> = (1..=knobs.voters).map(|id| id.to_string()).collect();
+        lines.push(format!("group.1={}", ids.join(":")));
+        lines.extend(ids.iter().zip(&knobs.weights).map(|(id, w)| format!("weight.{id}={w}")));
+    }
     QuorumConfig::parse(&lines.join("\n"), false).expect("a good configuration")
 }
 

@@ -19,13 +19,15 @@ use ironkeeper::replica::{
 use ironkeeper::server::boot::{self, StorageSettings};
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, MemDisk, Unsynced};
 use ironkeeper::storage::{
-    Layout, LogCommand, LogEvent, LogOptions, LogWorker, MemberState, RecoveryOptions,
+    Layout, LogCommand, LogEvent, LogOptions, LogWorker, MemberOrder, MemberState, RecoveryOptions,
     SnapshotOptions, SnapshotPolicy, StorageError, purge, quarantine, snap_store,
 };
 use ironkeeper::tree::{DataTree, Db, FrozenTree, OwnerRules, Seed, TreeOptions, Watches};
 
 use super::damage::RepairStep;
 use super::knobs::{Fault, Knobs};
+use super::long_batches::Published;
+use super::network::Dial;
 use super::reconfig::{self, Start};
 use super::rng::Rng;
 use super::trace::{self, trace};
@@ -71,6 +73,9 @@ pub struct Process {
     inbox: VecDeque<Input>,
     wake_at: Time,
     wake_token: u64,
+    /// When the current batch ends.
+    pub busy_until: Time,
+    pub published: Published,
     worker: LogWorker,
     orders: VecDeque<LogOrder>,
     log_busy: bool,
@@ -81,8 +86,6 @@ pub struct Process {
     pub quorum_port: u16,
     /// With whom it keeps election links.
     pub peers: BTreeSet<i64>,
-    /// The servers whose votes it has handled in earlier batches.
-    heard_from: BTreeSet<i64>,
     /// Version of a configuration that is proposed and not known to be decided.
     pub proposed: Option<i64>,
     pub links: BTreeMap<LinkId, (u64, usize)>,
@@ -114,6 +117,12 @@ struct Batch<'a> {
 }
 
 impl Batch<'_> {
+    fn publish(&mut self, change: impl FnOnce(&mut Published)) {
+        if let Some(p) = &mut self.world.servers[self.s].process {
+            change(&mut p.published);
+        }
+    }
+
     /// Executes outputs for as long as the server lives.
     fn each<T>(
         &mut self,
@@ -168,6 +177,9 @@ impl Host for Batch<'_> {
                 self.each(messages, World::deliver_to_client);
             }
             Output::Command(command) => self.each([command], World::command),
+            Output::Keepalive(links) => self.publish(|it| it.keepalive_links = links.collect()),
+            Output::Lease(lease) => self.publish(|it| it.lease = lease),
+            Output::Backpressure(is_behind) => self.publish(|it| it.is_behind = is_behind),
         }
     }
 
@@ -180,7 +192,7 @@ impl Host for Batch<'_> {
     }
 
     fn stepped(&mut self, replica: &Replica, cx: Cx<'_>, commands: &[Command]) {
-        let World { servers, checks, bounds, coverage, knobs, now, .. } = self.world;
+        let World { servers, checks, bounds, coverage, now, .. } = self.world;
         self.leads_since = None;
         let Some(p) = &mut servers[self.s].process else { return };
         replica.check_invariants(cx);
@@ -192,12 +204,9 @@ impl Host for Batch<'_> {
                 // It proposes the writes of held connections before this report is carried out.
                 p.leads_since = Some(*now);
                 coverage.leaders += 1;
-                let knows_all = p.peers.is_subset(&p.heard_from);
-                let epochs = checks.last_two_epochs(self.s);
-                bounds.iter_mut().for_each(|bounds| bounds.established(epochs, knobs, knows_all));
-            }
-            if let Some(bounds) = bounds.as_mut().filter(|_| p.in_step && !was_in_step) {
-                bounds.joined((self.s, p.inc), checks.last_two_epochs(self.s)[1]);
+                if let Some(bounds) = bounds {
+                    bounds.leader_changed();
+                }
             }
         }
         self.leads_since = p.leads_since;
@@ -243,7 +252,7 @@ impl Server {
             process: None,
             paused_until: 0,
             disk_hangs_until: 0,
-            slow_disk: (0, 0),
+            slow_disk: (knobs.environment.fsync, Time::MAX),
             clock_rate: 1_000 - knobs.skew + rng.below(2 * knobs.skew + 1),
             wall_offset: knobs.later + rng.below(20 * knobs.skew + 1) as i64,
             silent: false,
@@ -392,6 +401,8 @@ impl World {
             inbox: VecDeque::new(),
             wake_at: Time::MAX,
             wake_token: 0,
+            busy_until: 0,
+            published: Published::default(),
             worker,
             orders: VecDeque::new(),
             log_busy: false,
@@ -400,7 +411,6 @@ impl World {
             listening: None,
             quorum_port,
             peers: peers.into_keys().collect(),
-            heard_from: BTreeSet::new(),
             proposed,
             links: BTreeMap::new(),
             next_learner_link: 1 << 32,
@@ -427,6 +437,7 @@ impl World {
     /// Handles an operator's request at once, unless the server is down or paused.
     fn operate(&mut self, s: usize, input: Input) {
         if !self.is_paused(s)
+            && !self.is_busy(s)
             && let Some(p) = &mut self.servers[s].process
         {
             p.inbox.push_front(input);
@@ -505,7 +516,7 @@ impl World {
         self.wake_before(s, at);
     }
 
-    fn wake_before(&mut self, s: usize, at: Time) {
+    pub fn wake_before(&mut self, s: usize, at: Time) {
         let Some(p) = &mut self.servers[s].process else { return };
         if at < p.wake_at {
             p.wake_at = at;
@@ -522,8 +533,8 @@ impl World {
             return;
         }
         p.wake_at = Time::MAX;
-        if server.paused_until > self.now {
-            let at = server.paused_until;
+        let at = server.paused_until.max(p.busy_until);
+        if at > self.now {
             return self.wake_before(s, at);
         }
         self.run_batch(s);
@@ -548,10 +559,6 @@ impl World {
         let Some(p) = &mut self.servers[s].process else { return };
         let mut driver = p.driver.take().expect("one batch at a time");
         let inputs = Vec::from_iter(p.inbox.drain(..most.min(p.inbox.len())));
-        let senders = Vec::from_iter(inputs.iter().filter_map(|input| match input {
-            Input::Event(Event::Vote { from, .. }) => Some(*from),
-            _ => None,
-        }));
         let inputs = inputs.into_iter().inspect(|input| {
             if let Input::Event(event) = input {
                 trace!(now, "[{}] < {:.300}", s + 1, format!("{event:?}"));
@@ -561,7 +568,6 @@ impl World {
             self.coverage.stops += 1;
             return self.crash(s, Unsynced::Kept);
         }
-        self.servers[s].process.iter_mut().for_each(|p| p.heard_from.extend(&senders));
         self.sleep(s, driver);
     }
 
@@ -576,6 +582,7 @@ impl World {
     }
 
     fn save_member_state(&mut self, s: usize, state: &MemberState) {
+        self.block_commit_thread(s, 2 * self.knobs.environment.fsync);
         let storage = &self.servers[s].storage;
         if let Err(error) = state.save(&*storage.disk, &storage.layout) {
             self.disk_failed(s, &error);
@@ -604,8 +611,8 @@ impl World {
                 let host = addresses[0].host.rsplit('.').next();
                 let to: usize = host.and_then(|n| n.parse().ok()).expect("a server's host");
                 let port = addresses[0].quorum_port;
-                let until = now + 500 * MS;
-                self.after(100, Action::Connect { s, inc, link, to: to - 1, port, until });
+                let until = now + if self.knobs.incident.is_some() { 2 * SECOND } else { 500 * MS };
+                self.after(100, Action::Connect(Dial { s, inc, link, to: to - 1, port, until }));
             }
             Command::SendVote { to, notification } => {
                 self.send_vote(s, to as usize - 1, notification);
@@ -792,12 +799,15 @@ impl World {
     }
 }
 
-/// An epoch file and its directory are synced separately. Appends share one fsync.
+/// A replaced file and its directory are synced separately. Appends share one fsync.
 fn fsyncs(commands: &[LogCommand]) -> u64 {
-    use LogCommand::{Append, SetAcceptedEpoch, SetCurrentEpoch};
-    let epochs =
-        commands.iter().filter(|c| matches!(c, SetAcceptedEpoch { .. } | SetCurrentEpoch { .. }));
-    2 * epochs.count() as u64 + u64::from(commands.iter().any(|c| matches!(c, Append { .. })))
+    let files = commands.iter().map(|command| match command {
+        LogCommand::SetAcceptedEpoch { .. } | LogCommand::SetCurrentEpoch { .. } => 2,
+        LogCommand::Members(MemberOrder::Propose(_)) => 2,
+        LogCommand::Members(MemberOrder::Activate { .. }) => 4,
+        _ => 0,
+    });
+    files.sum::<u64>() + u64::from(commands.iter().any(|c| matches!(c, LogCommand::Append { .. })))
 }
 
 fn purge_old(storage: &StorageSettings) -> Result<(), StorageError> {

@@ -14,11 +14,11 @@ use super::clients::{Client, Conn};
 use super::coverage::Coverage;
 use super::damage::{self, DamageRecord};
 use super::knobs::Knobs;
-use super::network::{Pair, Wire};
+use super::network::{Dial, Pair, Wire};
 use super::rng::Rng;
 use super::server::Server;
 use super::trace::{self, trace};
-use super::{disks, outages, reconfig};
+use super::{differential, disks, outages, reconfig};
 
 /// µs since the history began.
 pub type Time = u64;
@@ -41,6 +41,10 @@ pub enum Action {
         s: usize,
         inc: u64,
     },
+    /// The commit thread may still be in a long batch.
+    Busy {
+        s: usize,
+    },
     Snapshot {
         s: usize,
         inc: u64,
@@ -62,14 +66,9 @@ pub enum Action {
         wire: u64,
         dir: usize,
     },
-    Connect {
-        s: usize,
-        inc: u64,
-        link: LinkId,
-        to: usize,
-        port: u16,
-        until: Time,
-    },
+    Connect(Dial),
+    /// The handshakes of a connection are complete.
+    Connected(Dial),
     Vote {
         pair: (usize, usize),
         dir: usize,
@@ -144,7 +143,9 @@ impl World {
     pub fn new(seed: u64, limit: impl FnOnce(&mut Knobs)) -> Self {
         let mut rng = Rng::new(seed);
         let mut knobs = Knobs::draw(&mut rng);
-        if seed >= outages::SEEDS {
+        if seed >= differential::SEEDS {
+            knobs.draw_differential(&mut rng);
+        } else if seed >= outages::SEEDS {
             knobs.draw_outages(&mut rng);
         } else if seed >= damage::SEEDS {
             knobs.draw_damage(&mut rng);
@@ -251,14 +252,14 @@ impl World {
             Action::Post { s, inc, event } => self.post(s, inc, event),
             Action::Send { s, inc, link, bytes } => self.send(s, inc, link, bytes),
             Action::Flow { wire, dir } => self.flow(wire, dir),
-            Action::Connect { s, inc, link, to, port, until } => {
-                self.try_connect(s, inc, link, (to, port), until);
-            }
+            Action::Connect(dial) => self.try_connect(dial),
+            Action::Connected(dial) => self.finish_connect(dial),
             Action::Vote { pair, dir } => self.deliver_vote(pair, dir),
             Action::MeshDial { pair } => self.mesh_dial(pair),
             Action::Client { c } => self.client_timer(c),
             Action::ToServer { conn } => self.server_receives(conn),
             Action::ToClient { conn } => self.client_receives(conn),
+            Action::Busy { s } => self.during_long_batch(s),
             Action::Fault => self.fault(),
             Action::Block { partition, links } => self.block_links(partition, &links),
             Action::Heal { partition } => self.heal(partition),
@@ -270,6 +271,11 @@ impl World {
 
     pub fn is_blocked(&self, from: usize, to: usize) -> bool {
         self.blocked.iter().any(|(_, f, t)| (*f, *t) == (from, to))
+    }
+
+    /// Blocks all links of a server, as partition 0.
+    pub fn isolate(&mut self, s: usize) {
+        (0..self.servers.len()).for_each(|t| self.blocked.extend([(0, s, t), (0, t, s)]));
     }
 
     /// Both directions work.

@@ -322,6 +322,12 @@ impl Credentials {
         acquire(memory_replay_cache().as_deref()).or_else(|_| acquire(None))
     }
 
+    /// The tickets that [`Self::to_connect`] has obtained. Given the keytab, the library would wait
+    /// for the KDC once half of their lifetime has passed.
+    pub(crate) fn already_obtained(principal: Option<&str>) -> Result<Self, String> {
+        Self::to_connect(Some("MEMORY:empty"), principal)
+    }
+
     /// Initiator credentials. Their ticket expires, so acquire them again for each connection.
     pub fn to_connect(key_tab: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
         // Without a keytab, the default ticket cache is used, as filled by `kinit`.

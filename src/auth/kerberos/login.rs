@@ -62,8 +62,12 @@ pub(crate) fn acceptor(keys: &KerberosKeys) -> Result<NewContext, String> {
 /// keytab replaces an expired ticket.
 pub fn connect(keys: &KerberosKeys, to: &str) -> Result<Initiator, String> {
     let credentials = Credentials::to_connect(keys.key_tab.as_deref(), keys.principal.as_deref())?;
+    Ok(initiator(credentials, to))
+}
+
+fn initiator(credentials: Credentials, to: &str) -> Initiator {
     let (context, to) = (libgssapi::Context::default(), Some(to.to_owned()));
-    Ok(Initiator::new(Box::new(GssContext { context, credentials: Arc::new(credentials), to })))
+    Initiator::new(Box::new(GssContext { context, credentials: Arc::new(credentials), to }))
 }
 
 /// Appends the realm of the local principal to `name`, unless it has a realm already.
@@ -72,6 +76,17 @@ pub fn of_own_realm(name: &str, keys: &KerberosKeys) -> String {
         Some((_, realm)) if !name.contains('@') => format!("{name}@{realm}"),
         _ => name.to_owned(),
     }
+}
+
+/// Like [`connect`], but uses valid tickets without renewing them. Also returns the first token.
+pub(crate) fn begin(keys: &KerberosKeys, to: &str) -> Result<(Initiator, Vec<u8>), String> {
+    let first_step = |mut initiator: Initiator| {
+        let token = initiator.answer(&[])?;
+        Ok((initiator, token))
+    };
+    Credentials::already_obtained(keys.principal.as_deref())
+        .and_then(|credentials| first_step(initiator(credentials, to)))
+        .or_else(|_| first_step(connect(keys, to)?))
 }
 
 /// Applies the system property `java.security.krb5.conf`. Call it only before any other thread

@@ -3,9 +3,11 @@
 //! Java: `SaslQuorumAuthServer`, `SaslQuorumAuthLearner`, `QuorumAuth`.
 
 use std::io::{self, Read, Write};
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use byteorder::{BE, ByteOrder, WriteBytesExt};
+use crossbeam_channel::bounded;
 
 use super::hosts::MemberHosts;
 use crate::auth::base64;
@@ -25,6 +27,8 @@ const MAGIC: u64 = 0x5f24_3501_3501_edcc;
 const TOKEN_MAX: usize = 64 << 10;
 /// The maximum number of packets that a peer may send to authenticate with Kerberos.
 const MAX_ROUND_TRIPS: usize = 5;
+
+const SLOW_KDC: Duration = Duration::from_secs(2);
 
 /// The status codes of a SASL packet.
 const IN_PROGRESS: i32 = 0;
@@ -127,17 +131,37 @@ fn log_in_with_kerberos(
     to: &str,
     deadline: Instant,
 ) -> io::Result<()> {
-    let mut initiator = login::connect(keys, to).map_err(io::Error::other)?;
-    let mut token = Vec::new();
+    let begun = warning_of_slow_kdc(to, || login::begin(keys, to));
+    let (mut initiator, mut token) = begun.map_err(io::Error::other)?;
     loop {
-        token = initiator.answer(&token).map_err(io::Error::other)?;
         send(stream, IN_PROGRESS, Some(&token))?;
         let expected = if initiator.is_done() { SUCCESS } else { IN_PROGRESS };
-        token = receive(stream, expected, deadline)?;
+        let reply = receive(stream, expected, deadline).inspect_err(|error| {
+            if error.kind() == io::ErrorKind::PermissionDenied {
+                // The peer may have a new key. This renews old tickets for the next attempt.
+                let _ = warning_of_slow_kdc(to, || login::connect(keys, to));
+            }
+        })?;
         if initiator.is_done() {
             return Ok(());
         }
+        token = initiator.answer(&reply).map_err(io::Error::other)?;
     }
+}
+
+/// The Kerberos library retries for a long time before it reports an unresponsive KDC.
+fn warning_of_slow_kdc<T>(principal: &str, request: impl FnOnce() -> T) -> T {
+    let (_running, finished) = bounded::<()>(0);
+    let principal = principal.to_owned();
+    let _ = thread::Builder::new().name("kdc-timer".into()).spawn(move || {
+        if finished.recv_timeout(SLOW_KDC).is_err_and(|error| error.is_timeout()) {
+            log::warn!(
+                "Kerberos KDC is not responding: no ticket for {principal} after {SLOW_KDC:?}. \
+                 That server is unreachable until a KDC in krb5.conf responds"
+            );
+        }
+    });
+    request()
 }
 
 /// The final token, which authenticates this server in return, or the reason for rejecting the
@@ -205,7 +229,10 @@ fn receive(stream: &Stream, expected: i32, deadline: Instant) -> io::Result<Vec<
     let mut token = vec![0; length];
     stream.read_exact(&mut token)?;
     match status {
-        FAILED => Err(io::Error::other("the peer rejected this server's SASL credentials")),
+        FAILED => Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            "the peer rejected this server's SASL credentials",
+        )),
         status if status == expected => Ok(token),
         _ => Err(io::Error::other("the peer sent an unexpected SASL status")),
     }

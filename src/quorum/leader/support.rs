@@ -11,11 +11,6 @@ impl LeaderCore {
         self.learners.get(&link).filter(|l| l.stage != Stage::Connected).map(|l| l.sid)
     }
 
-    /// Whether this server still waits for a quorum to connect.
-    pub(crate) fn is_discovering(&self) -> bool {
-        self.phase == Phase::Discovery
-    }
-
     pub(crate) fn is_reconfiguring(&self) -> bool {
         self.pending.is_some() || !self.may_commit
     }

@@ -35,8 +35,6 @@ pub struct Following {
     pub out: Vec<LearnerOutput>,
     /// Present once this server serves.
     pub(in crate::replica) sessions: Option<LearnerSessionTracker>,
-    /// The master has asked for session reports.
-    pub(in crate::replica) reports_sessions: bool,
     /// Behind an observer master: a recent lease, and when it was learned; ms.
     pub(in crate::replica) relayed_lease: (i64, i64),
     pub(in crate::replica) observer_horizon: Horizon,
@@ -92,7 +90,6 @@ impl Following {
             core: None,
             out: Vec::new(),
             sessions: None,
-            reports_sessions: false,
             relayed_lease: (0, 0),
             observer_horizon: Horizon::default(),
             forwarded: ForwardedRequests::default(),

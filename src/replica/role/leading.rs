@@ -7,9 +7,9 @@ use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::{LeaderCore, LeaderOutput, LinkId};
 use crate::replica::Sequencer;
 use crate::replica::hold::Unfinished;
-use crate::replica::leader_expiry::LeaderExpiry;
 use crate::replica::pending::PendingRequests;
 use crate::session::Owner;
+use crate::session::lease::Horizon;
 use crate::wire::Id;
 
 /// A leadership transfer in progress.
@@ -34,15 +34,12 @@ pub struct Leading {
     pub(in crate::replica) monitor: LearnerMonitor,
     /// When a quorum last confirmed this leader, ms.
     pub(in crate::replica) confirmed_at: i64,
-    /// How long to stay out of the next election unless a vote arrives, ms. A server that can send
-    /// but not receive would otherwise win it.
-    pub(in crate::replica) isolated_for: i64,
     /// The confirmation round after which the held connections resume.
     pub(in crate::replica) hold_round: Option<i64>,
     pub(in crate::replica) transfer: Option<Transfer>,
     /// The requests of local clients that arrived after the last proposal.
     pub(in crate::replica) stalled: PendingRequests,
-    pub(in crate::replica) expiry: LeaderExpiry,
+    pub(in crate::replica) horizon: Horizon,
     /// The first link of each learner, by server id.
     first_links: BTreeMap<i64, LinkId>,
     /// The identities of the last forwarded request.
@@ -65,11 +62,10 @@ impl Leading {
             epoch_before,
             monitor: LearnerMonitor::default(),
             confirmed_at: now,
-            isolated_for: 0,
             hold_round: None,
             transfer: None,
             stalled: PendingRequests::default(),
-            expiry: LeaderExpiry::default(),
+            horizon: Horizon::default(),
             first_links: BTreeMap::new(),
             last_caller: Caller::default(),
         }

@@ -892,6 +892,8 @@ impl internals::Host for Batch<'_> {
                 client.take_if(|c| !c.receive(&message, &mut model.checks, &mut model.coverage));
             }
             Output::RefuseClients | Output::WakeClients => {}
+            // A batch takes no time here, and any packet can be delayed.
+            Output::Keepalive(_) | Output::Lease(_) | Output::Backpressure(_) => {}
             Output::Command(command) => model.command(s, command),
         }
     }
