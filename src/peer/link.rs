@@ -34,6 +34,9 @@ pub use crate::compat::link::*;
 /// More at once than this is a long transfer.
 const LONG_BYTES: usize = 1 << 20;
 
+/// A larger write could block for longer than a learner may go without progress.
+const PROGRESS_BYTES: usize = 64 << 10;
+
 /// How much may wait for a peer while `waiting` bytes do for all of them: as much as is left, so
 /// that one alone has half of it, and many do not take the memory of all; but a little in any case.
 fn may_wait(max: usize, waiting: usize) -> usize {
@@ -401,7 +404,7 @@ struct Progressing<'a, F> {
 
 impl<F: Fn(LinkId, LinkEvent)> Write for Progressing<'_, F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let n = self.output.write(bytes)?;
+        let n = self.output.write(&bytes[..bytes.len().min(PROGRESS_BYTES)])?;
         self.outbox.taken.fetch_add(n, Relaxed);
         self.progress.add(n);
         (self.report)(self.id, LinkEvent::Progress);
@@ -539,6 +542,17 @@ mod tests {
             rest.extend_from_slice(&taken[..n]);
         }
         assert!(rest[..rest.len() - 3].ends_with(&vec![9; waiting]));
+        link.close();
+    }
+
+    #[test]
+    fn progress_is_reported_within_a_large_znode() {
+        let [near, far] = fake_tls::connected_pair(Stream::from);
+        let (reports, reported) = unbounded();
+        let (link, _poll) = start(near, move |_, event| _ = reports.send(event));
+        link.send(LinkCommand::Snapshot(big_tree().freeze()));
+        (&far).read_exact(&mut vec![0; TREE_BYTES / 2]).unwrap();
+        assert!(reported.len() >= TREE_BYTES / 2 / PROGRESS_BYTES - 1, "{}", reported.len());
         link.close();
     }
 
