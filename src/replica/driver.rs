@@ -104,6 +104,11 @@ impl Driver {
         &self.replica
     }
 
+    #[cfg(test)]
+    pub(super) fn replica_mut(&mut self) -> &mut Replica {
+        &mut self.replica
+    }
+
     /// When to run the next batch even without inputs, in ms from `now`.
     pub fn sleep_ms(&self, now: Now) -> i64 {
         (self.replica.next_deadline() - now.mono).clamp(0, MAX_SLEEP_MS)
@@ -176,7 +181,9 @@ impl Driver {
         // Held connections must not be served, however briefly, by a role that has already ended.
         let last_stop = out.commands.iter().rposition(|c| matches!(c, Command::StopServing));
         for (index, command) in out.commands.drain(..).enumerate() {
-            if Some(index) >= last_stop || !matches!(command, Command::Serve { .. }) {
+            let is_revoked = matches!(command, Command::Serve { .. })
+                && last_stop.is_some_and(|stop| index < stop);
+            if !is_revoked {
                 host.execute(Output::Command(command), replica);
             }
         }

@@ -2,6 +2,7 @@
 
 mod reconfig;
 
+use super::driver::{Driver, Host, Input, Output};
 use super::*;
 use crate::auth;
 use crate::config::{Config, QuorumConfig};
@@ -30,10 +31,37 @@ fn config(role: &str, version: i64) -> String {
     format!("server.1=h1:1:2:participant\nserver.2=h2:1:2:{role}\nversion={version:x}")
 }
 
-struct Bench {
-    node: Replica,
-    db: Db,
+/// Collects the outputs for a test to inspect.
+struct Recorder {
+    now: Now,
     out: Outputs,
+}
+
+impl Host for Recorder {
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn random(&mut self) -> u64 {
+        0
+    }
+
+    fn execute(&mut self, output: Output<'_>, _: &Replica) {
+        let out = &mut self.out;
+        match output {
+            Output::Link(link, commands) => out.links.entry(link).or_default().extend(commands),
+            Output::Log(orders) => out.log.append(orders),
+            Output::Client(io_thread, message) => out.io.push(ConnId::new(io_thread, 0), message),
+            Output::Command(command) => out.commands.push(command),
+            _ => {}
+        }
+    }
+}
+
+struct Bench {
+    driver: Driver,
+    db: Arc<Db>,
+    host: Recorder,
 }
 
 impl Bench {
@@ -59,9 +87,13 @@ impl Bench {
         };
         let node = Replica::new(settings, metrics, policy, boot);
         let db = Db::new(DataTree::new(TreeOptions::default()), Watches::new(Seed(1, 2)));
-        let mut bench = Self { node, db, out: Outputs::new(1) };
-        bench.node.start(Cx { db: &bench.db.read(), now: NOW }, &mut bench.out);
-        bench
+        let db = Arc::new(db);
+        let mut host = Recorder { now: NOW, out: Outputs::new(1) };
+        Self { driver: Driver::start(node, Arc::clone(&db), &mut host), db, host }
+    }
+
+    fn replica(&self) -> &Replica {
+        self.driver.replica()
     }
 
     fn step(&mut self, event: Event) {
@@ -69,22 +101,25 @@ impl Bench {
     }
 
     fn batch(&mut self, events: Vec<Event>) {
-        for event in events {
-            self.node.step(event, Cx { db: &self.db.read(), now: NOW }, &mut self.out);
+        let inputs = events.into_iter().map(Input::from);
+        assert!(self.driver.run_batch(inputs, &mut self.host).is_continue());
+    }
+
+    /// In steps, since a jump would count as a pause of the process.
+    fn advance_to(&mut self, time: i64) {
+        while self.host.now.mono < time {
+            self.host.now.mono = time.min(self.host.now.mono + 1_000);
+            self.batch(Vec::new());
         }
-        if self.node.has_ready() {
-            self.node.commit(&mut self.db.write(), NOW, &mut self.out);
-        }
-        self.node.end_batch(&mut self.out);
     }
 
     /// The log has done all it was told.
     fn log_done(&mut self) {
-        self.step(Event::LogDone { token: self.node.log.last_token() });
+        self.step(Event::LogDone { token: self.replica().log.last_token() });
     }
 
     fn reload_ordered(&mut self) -> bool {
-        std::mem::take(&mut self.out.log).iter().any(|order| matches!(order, LogOrder::Reload))
+        std::mem::take(&mut self.host.out.log).iter().any(|order| matches!(order, LogOrder::Reload))
     }
 
     fn reloaded(&mut self) {
@@ -115,7 +150,7 @@ impl Bench {
             Command::SendVote { notification, .. } => Some(notification.zxid),
             _ => None,
         };
-        self.out.commands.iter().rev().find_map(zxid).expect("a vote")
+        self.host.out.commands.iter().rev().find_map(zxid).expect("a vote")
     }
 
     /// Connects to the leader that it has found.
@@ -125,7 +160,7 @@ impl Bench {
             _ => None,
         };
         let link =
-            self.out.commands.drain(..).filter_map(link).next_back().expect("it has a leader");
+            self.host.out.commands.drain(..).filter_map(link).next_back().expect("it has a leader");
         self.step(Event::LeaderConnected { link });
         let version = PROTOCOL_VERSION.to_be_bytes();
         self.hear(link, QuorumPacket::new(packet::LEADERINFO, epoch_start(EPOCH), version));
@@ -135,14 +170,13 @@ impl Bench {
 
     fn wait_until_it_looks(&mut self) {
         if let Some(at) = self.looks_at() {
-            let now = Now { mono: at, ..NOW };
-            self.node.step(Event::Tick, Cx { db: &self.db.read(), now }, &mut self.out);
+            self.advance_to(at);
         }
-        assert!(matches!(self.node.role, Role::Looking(_)));
+        assert!(matches!(self.replica().role, Role::Looking(_)));
     }
 
     fn looks_at(&self) -> Option<i64> {
-        let Role::Draining(draining) = &self.node.role else { return None };
+        let Role::Draining(draining) = &self.replica().role else { return None };
         draining.looks_at
     }
 
@@ -152,7 +186,7 @@ impl Bench {
 
     /// What was sent to the leader since the last time.
     fn sent(&mut self, link: LinkId) -> Vec<(i32, i64)> {
-        let commands = self.out.links.remove(&link).unwrap_or_default();
+        let commands = self.host.out.links.remove(&link).unwrap_or_default();
         let bytes = commands.into_iter().flat_map(|command| match command {
             LinkCommand::Bytes(bytes) => bytes,
             other => panic!("{other:?}"),
@@ -190,7 +224,7 @@ impl Bench {
     /// What clients were told since the last time.
     fn told(&mut self) -> Vec<ToIo> {
         let mut told = Vec::new();
-        self.out.io.drain(|_, message| told.push(message));
+        self.host.out.io.drain(|_, message| told.push(message));
         told
     }
 }
@@ -238,8 +272,8 @@ fn observer() -> (Bench, LinkId) {
     bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));
     let first = txn(FIRST, Txn::Error(-101));
     bench.hear(link, QuorumPacket::new(packet::INFORM, FIRST, first));
-    assert_eq!(bench.node.log.last_zxid(), FIRST);
-    bench.out.log.clear();
+    assert_eq!(bench.replica().log.last_zxid(), FIRST);
+    bench.host.out.log.clear();
     (bench, link)
 }
 
@@ -300,17 +334,17 @@ fn a_voter_that_its_leader_does_not_take_comes_back_after_a_pause() {
 fn a_former_leader_sends_no_vote_until_its_log_is_flushed() {
     let mut bench = leader(|_| {});
     let states_sent = |bench: &mut Bench| -> Vec<ServerState> {
-        bench.out.commands.clear();
+        bench.host.out.commands.clear();
         bench.step(Event::PeerConnected { sid: 2 });
         bench.vote(2, ServerState::Looking, None);
         let state = |command: &Command| match command {
             Command::SendVote { notification, .. } => Some(notification.state),
             _ => None,
         };
-        bench.out.commands.iter().filter_map(state).collect()
+        bench.host.out.commands.iter().filter_map(state).collect()
     };
     assert_eq!(states_sent(&mut bench), [ServerState::Leading; 2]);
-    bench.node.step_down("its disk hangs", &mut bench.out);
+    bench.driver.replica_mut().step_down("its disk hangs", &mut bench.host.out);
     assert_eq!(states_sent(&mut bench), []);
     bench.log_done();
     assert_eq!(states_sent(&mut bench), [ServerState::Leading; 2]);
@@ -340,7 +374,7 @@ fn a_session_is_not_judged_before_there_is_somebody_to_judge_it() {
     };
     // One voter: it leads, and has no epoch yet.
     let mut bench = Bench::new(1, &config("observer", 0));
-    assert!(matches!(&bench.node.role, Role::Leading(l) if l.authority.is_none()));
+    assert!(matches!(&bench.replica().role, Role::Leading(l) if l.authority.is_none()));
     let told = bench.reopen();
     assert!(closed(&told), "{told:?}");
 
@@ -356,7 +390,7 @@ fn a_session_is_not_judged_before_there_is_somebody_to_judge_it() {
 /// Server 1 leads alone, or is alone.
 fn leader(change: impl FnOnce(&mut ReplicaSettings)) -> Bench {
     let mut bench = Bench::with(1, &config("observer", 0), change);
-    while matches!(&bench.node.role, Role::Leading(l) if l.authority.is_none()) {
+    while matches!(&bench.replica().role, Role::Leading(l) if l.authority.is_none()) {
         bench.log_done();
     }
     bench.told();
@@ -384,7 +418,7 @@ fn with_java_observer(mut bench: Bench, last: i64) -> Bench {
 #[test]
 fn a_learner_that_has_to_wait_is_sent_away_before_it_hears_anything() {
     let mut bench = with_java_observer(leader(|settings| settings.sync_limits.diffs = 0), 0);
-    let told = bench.out.links.remove(&LEARNER).expect("an answer");
+    let told = bench.host.out.links.remove(&LEARNER).expect("an answer");
     assert!(matches!(told[0], LinkCommand::Close), "{told:?}");
 }
 
@@ -393,7 +427,7 @@ fn a_learner_that_has_to_wait_is_sent_away_before_it_hears_anything() {
 fn the_snapshot_for_a_java_learner_is_not_earlier_than_its_log() {
     for (last, expected) in [(EPOCH << 32 | 9, EPOCH << 32 | 9), (-1, 0)] {
         let mut bench = with_java_observer(leader(|_| {}), last);
-        let told = bench.out.links.remove(&LEARNER).expect("an answer");
+        let told = bench.host.out.links.remove(&LEARNER).expect("an answer");
         let LinkCommand::Snapshot(tree) = &told[0] else { panic!("{told:?}") };
         assert_eq!(tree.last_zxid(), expected);
     }
@@ -434,13 +468,13 @@ fn a_server_is_behind_until_its_log_has_caught_up() {
     let told = bench.told();
     let [ToIo::Session { session, .. }] = told[..] else { panic!("{told:?}") };
     let mut writes = 0;
-    while !bench.node.is_behind() {
+    while !bench.replica().is_behind() {
         writes += 1;
         bench.step(Event::Io(vec![ask(session, writes, code::SET_DATA, set_data("/"))]));
     }
     assert!((2..10).contains(&writes), "{writes} writes");
     bench.log_done();
-    assert!(!bench.node.is_behind());
+    assert!(!bench.replica().is_behind());
 }
 
 /// A client sends a write, a read and closeSession without waiting for answers.
@@ -463,7 +497,7 @@ fn a_local_session_is_closed_behind_what_it_has_asked_before() {
     let [ToIo::Replies { entries, .. }] = &told[..] else { panic!("{told:?}") };
     let answered = entries.iter().map(|entry| (entry.slot, entry.then_close));
     assert!(answered.eq([(1, false), (2, false), (3, true)]), "{entries:?}");
-    assert!(bench.node.local_sessions().is_empty());
+    assert!(bench.replica().local_sessions().is_empty());
 }
 
 #[test]
@@ -512,7 +546,7 @@ fn a_connection_waits_for_the_answer_to_its_own_revalidation() {
     for conn in conns {
         let answer = Revalidated { session_id, valid: true }.to_bytes();
         bench.hear(link, QuorumPacket::new(packet::REVALIDATE, 0, answer));
-        assert_eq!(bench.node.local_sessions(), BTreeMap::from([(session_id, conn)]));
+        assert_eq!(bench.replica().local_sessions(), BTreeMap::from([(session_id, conn)]));
     }
     assert!(bench.told().iter().any(|m| matches!(m, ToIo::Close { conn: ConnId(1), .. })));
 }
@@ -558,9 +592,7 @@ fn every_container_that_has_served_its_time_has_its_turn() {
     create(&bench, "/a");
     create(&bench, "/b");
     for minute in 1..=2 {
-        let now = Now { mono: NOW.mono + minute * 60_000, ..NOW };
-        bench.node.step(Event::Tick, Cx { db: &bench.db.read(), now }, &mut bench.out);
-        bench.batch(vec![]);
+        bench.advance_to(NOW.mono + minute * 60_000);
         bench.log_done();
         // Where the last one was.
         create(&bench, "/another");
@@ -592,9 +624,9 @@ fn who_is_appointed_to_lead_does_not_wait_for_a_voter_that_looks_again() {
     // Java's servers make their links anew for each configuration; and 3 has no vote any more.
     bench.step(Event::PeerDisconnected { sid: 1 });
     bench.vote(3, ServerState::Looking, None);
-    assert!(matches!(bench.node.role, Role::Leading(_)));
+    assert!(matches!(bench.replica().role, Role::Leading(_)));
     bench.vote(1, ServerState::Looking, None);
-    assert!(matches!(bench.node.role, Role::Draining(_)));
+    assert!(matches!(bench.replica().role, Role::Draining(_)));
 }
 
 #[test]
@@ -619,14 +651,13 @@ fn a_reconfiguration_that_is_not_logged_is_withdrawn_when_nobody_is_elected_unde
             settings.quorum.as_mut().unwrap().last_seen = Some(proposed);
         });
         for (ms, version) in [(4_000, FIRST), (6_000, if withdraws { 0 } else { FIRST })] {
-            let now = Now { mono: NOW.mono + ms, ..NOW };
-            bench.node.step(Event::Tick, Cx { db: &bench.db.read(), now }, &mut bench.out);
-            assert_eq!(bench.node.membership.configs().last_seen.version, version);
+            bench.advance_to(NOW.mono + ms);
+            assert_eq!(bench.replica().membership.configs().last_seen.version, version);
         }
         let is_order = |order: &LogOrder| {
             matches!(order, LogOrder::Do(LogCommand::Members(MemberOrder::Withdraw)))
         };
-        assert_eq!(bench.out.log.iter().any(is_order), withdraws);
+        assert_eq!(bench.host.out.log.iter().any(is_order), withdraws);
     }
 }
 
@@ -654,12 +685,9 @@ fn a_session_expires_when_it_is_not_heard_of_and_no_earlier() {
         let told = bench.told();
         let [ToIo::Session { session, .. }] = told[..] else { panic!("{told:?}") };
         let mut expired = |after_ms, heard_of: &[i64]| {
-            let now = Now { mono: NOW.mono + after_ms, ..NOW };
-            let touch = IoEvent::Touch(heard_of.to_vec());
-            for event in [Event::Io(vec![touch]), Event::Tick] {
-                bench.node.step(event, Cx { db: &bench.db.read(), now }, &mut bench.out);
-            }
-            bench.node.metrics.stale_sessions_expired.get()
+            bench.advance_to(NOW.mono + after_ms);
+            bench.step(Event::Io(vec![IoEvent::Touch(heard_of.to_vec())]));
+            bench.replica().metrics.stale_sessions_expired.get()
         };
         // It may be silent for 10 s.
         for after_ms in [7_000, 14_000, 21_000] {
@@ -676,11 +704,12 @@ fn many_sessions_expire_over_several_immediate_ticks() {
         bench.greet(0);
         bench.log_done();
     }
-    let now = Now { mono: NOW.mono + 35_000, ..NOW };
+    bench.advance_to(NOW.mono + 10_000);
+    bench.host.now.mono += 2_000;
     let mut expired = Vec::new();
-    while bench.node.next_deadline() <= now.mono {
-        bench.node.step(Event::Tick, Cx { db: &bench.db.read(), now }, &mut bench.out);
-        expired.push(bench.node.metrics.stale_sessions_expired.get());
+    while bench.driver.sleep_ms(bench.host.now) == 0 {
+        bench.batch(Vec::new());
+        expired.push(bench.replica().metrics.stale_sessions_expired.get());
     }
     assert_eq!(expired, [64, 128, 150]);
 }
@@ -691,20 +720,20 @@ fn who_needs_a_snapshot_says_so_until_it_has_one() {
     let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
     for (appended, asks_with) in [(0, 0), (1, -1)] {
         let mut bench = Bench::new(2, &three);
-        bench.node.snapshots.installed(9, 0);
+        bench.driver.replica_mut().snapshots.installed(9, 0);
         for asks in [0, asks_with, asks_with] {
             bench.vote_for(1, (1, ServerState::Leading), None);
             bench.vote_for(1, (3, ServerState::Following), None);
             let link = bench.connect();
             assert_eq!(bench.sent(link).last(), Some(&(packet::ACKEPOCH, asks)), "{appended}");
             bench.hear(link, QuorumPacket::bare(packet::TRUNC, 5));
-            match bench.node.log.is_reloading() {
+            match bench.replica().log.is_reloading() {
                 // Asked for everything and offered less.
                 false => bench.log_done(),
                 true => bench.reloaded(),
             }
             bench.wait_until_it_looks();
-            bench.node.log.reset_to(appended);
+            bench.driver.replica_mut().log.reset_to(appended);
         }
     }
 }
@@ -713,15 +742,15 @@ fn who_needs_a_snapshot_says_so_until_it_has_one() {
 fn a_tree_is_not_given_up_for_a_snapshot_while_a_repair_may_be_incomplete() {
     for is_damaged in [false, true] {
         let mut bench = Bench::new(2, &config("observer", 0));
-        bench.node.max_outgoing_bytes = 0;
+        bench.driver.replica_mut().max_outgoing_bytes = 0;
         bench.vote(1, ServerState::Leading, None);
-        bench.connect();
+        let link = bench.connect();
         if is_damaged {
-            bench.node.snapshots.request_repair();
-            bench.node.snapshots.repair_started();
+            bench.driver.replica_mut().snapshots.request_repair();
+            bench.driver.replica_mut().snapshots.repair_started();
         }
-        bench.node.on_leader_progress(Cx { db: &bench.db.read(), now: NOW }, &mut bench.out);
-        assert_eq!(bench.node.awaits_tree(), !is_damaged);
+        bench.step(Event::Link { link, event: LinkEvent::Progress });
+        assert_eq!(bench.replica().awaits_tree(), !is_damaged);
     }
 }
 
@@ -731,19 +760,19 @@ fn a_snapshot_ends_where_the_log_goes_on_in_a_new_file() {
     let roles: [fn(&mut ReplicaSettings); 2] = [|_| {}, |settings| settings.quorum = None];
     for role in roles {
         let mut bench = leader(role);
-        bench.out.log.clear();
+        bench.host.out.log.clear();
         bench.greet(0);
-        bench.node.snapshots.force();
+        bench.driver.replica_mut().snapshots.force();
         bench.step(Event::Tick);
         bench.greet(0);
-        let rolled_after = bench.out.log.iter().map_while(|order| match order {
+        let rolled_after = bench.host.out.log.iter().map_while(|order| match order {
             LogOrder::Do(LogCommand::Roll) => None,
             LogOrder::Do(LogCommand::Append { zxid, .. }) => Some(*zxid),
             _ => Some(0),
         });
         let rolled_after = rolled_after.max();
         bench.log_done();
-        let snapshot = bench.out.commands.iter().find_map(|command| match command {
+        let snapshot = bench.host.out.commands.iter().find_map(|command| match command {
             Command::TakeSnapshot(tree) => Some(tree.last_zxid()),
             _ => None,
         });
@@ -757,16 +786,16 @@ fn who_begins_takes_a_snapshot_of_what_is_new() {
     let mut bench = leader(|settings| settings.quorum = None);
     let snapshots = |bench: &mut Bench| {
         let taken = |command: &Command| matches!(command, Command::TakeSnapshot(_));
-        bench.out.commands.drain(..).filter(taken).count()
+        bench.host.out.commands.drain(..).filter(taken).count()
     };
     assert_eq!(snapshots(&mut bench), 0, "there is nothing yet");
     bench.greet(0);
     bench.log_done();
     assert_eq!(snapshots(&mut bench), 0, "it has begun before");
-    bench.node.snapshots.force();
+    bench.driver.replica_mut().snapshots.force();
     bench.step(Event::Tick);
     assert_eq!(snapshots(&mut bench), 1);
-    bench.node.snapshots.force();
+    bench.driver.replica_mut().snapshots.force();
     bench.step(Event::SnapshotDone { zxid: 1 });
     assert_eq!(snapshots(&mut bench), 0, "all is in the last one");
 }
@@ -782,7 +811,7 @@ fn a_snapshot_for_somebody_waits_for_the_one_under_way() {
     let mut begun_by = |event| {
         bench.step(event);
         let begins = |command: &Command| matches!(command, Command::SaveFor(..));
-        bench.out.commands.drain(..).any(|command| begins(&command))
+        bench.host.out.commands.drain(..).any(|command| begins(&command))
     };
     assert!(begun_by(wanted().0));
     assert!(!begun_by(wanted().0));
@@ -801,20 +830,21 @@ fn a_restored_tree_is_served_once_it_is_on_disk() {
     bench.log_done();
     let mut tree = Box::new(DataTree::new(TreeOptions::default()));
     tree.set_last_zxid(77);
-    bench.out.commands.clear();
+    bench.host.out.commands.clear();
     let done = Inspection(Box::new(|_| {}));
     bench.step(Event::Restore(Restoration { tree: Some(tree), done }));
-    let has =
-        |bench: &Bench, wanted: fn(&Command) -> bool| bench.out.commands.iter().position(wanted);
+    let has = |bench: &Bench, wanted: fn(&Command) -> bool| {
+        bench.host.out.commands.iter().position(wanted)
+    };
     assert!(has(&bench, |c| matches!(c, Command::StopServing)).is_some());
     assert_ne!(bench.db.read().tree.last_zxid(), 77);
     bench.log_done();
     assert_eq!(bench.db.read().tree.last_zxid(), 77);
     let serves = has(&bench, |c| matches!(c, Command::Serve { read_only: false }));
     assert!(serves.is_some() && serves < has(&bench, |c| matches!(c, Command::Answer(_))));
-    bench.out.log.clear();
+    bench.host.out.log.clear();
     bench.greet(0);
     let appended =
         |order: &LogOrder| matches!(order, LogOrder::Do(LogCommand::Append { zxid: 78, .. }));
-    assert!(bench.out.log.iter().any(appended), "{:?}", bench.out.log);
+    assert!(bench.host.out.log.iter().any(appended), "{:?}", bench.host.out.log);
 }

@@ -179,13 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn a_later_failover_version_includes_the_earlier_ones() {
+    fn only_the_same_protocol_version_counts_as_support() {
         for (text, expected) in [
-            ("", Support::Legacy),
-            ("\n#failover", Support::V1),
-            ("\n#failover x", Support::V1),
-            ("\n#failover 2", Support::V2),
-            ("\n#failover 3 x", Support::V2),
+            ("", false),
+            ("\n#failover", false),
+            ("\n#failover 2", false),
+            ("\n#protocol 3", true),
+            ("\n#protocol 4", false),
         ] {
             assert_eq!(take_failover_support(&mut vote(text)), expected, "{text}");
         }

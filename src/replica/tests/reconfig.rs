@@ -25,7 +25,7 @@ impl Bench {
         self.vote_for(1, (4, ServerState::Following), None);
         let link = self.connect();
         self.sent(link);
-        self.out.log.clear();
+        self.host.out.log.clear();
         link
     }
 
@@ -43,7 +43,7 @@ impl Bench {
     }
 
     fn log_commands(&self) -> impl Iterator<Item = &LogCommand> {
-        self.out.log.iter().filter_map(|order| match order {
+        self.host.out.log.iter().filter_map(|order| match order {
             LogOrder::Do(command) => Some(command),
             _ => None,
         })
@@ -61,7 +61,7 @@ fn a_promoted_observer_does_not_join_an_epoch_with_unlogged_transactions() {
     let link = bench.join();
     bench.hear_diff(link, vec![(FIRST, Txn::Error(-101))]);
     bench.hear_newleader(link, members("participant", FIRST + 1));
-    assert!(!bench.log_commands().any(joins_epoch), "{:?}", bench.out.log);
+    assert!(!bench.log_commands().any(joins_epoch), "{:?}", bench.host.out.log);
     assert!(bench.reload_ordered());
 }
 
@@ -88,8 +88,8 @@ fn a_promoted_observer_logs_its_whole_diff() {
 /// Whether a candidate with this history adopts a peer's proposal of version `FIRST + 1`.
 fn adopts_proposal(current_epoch: i64, last_logged: i64) -> bool {
     let mut bench = Bench::new(2, &members("participant", 0));
-    bench.node.epochs = EpochTracker::new(current_epoch, current_epoch);
-    bench.node.log.reset_to(last_logged);
+    bench.driver.replica_mut().epochs = EpochTracker::new(current_epoch, current_epoch);
+    bench.driver.replica_mut().log.reset_to(last_logged);
     let mut notification = Notification {
         state: ServerState::Looking,
         leader: 1,
@@ -97,12 +97,12 @@ fn adopts_proposal(current_epoch: i64, last_logged: i64) -> bool {
         election_epoch: 1,
         peer_epoch: EPOCH,
         version: 2,
-        config: Some(bench.node.membership.committed().to_string()),
+        config: Some(bench.replica().membership.committed().to_string()),
     };
     data_report::attach_proposal(&mut notification, &members("observer", FIRST + 1));
-    let cx = Cx { db: &bench.db.read(), now: Now { mono: NOW.mono + 4_000, ..NOW } };
-    bench.node.step(Event::Vote { from: 1, notification }, cx, &mut bench.out);
-    bench.node.membership.last_seen.version == FIRST + 1
+    bench.advance_to(NOW.mono + 4_000);
+    bench.step(Event::Vote { from: 1, notification });
+    bench.replica().membership.last_seen.version == FIRST + 1
 }
 
 /// A snapshot can be durable before the configuration file is.
@@ -134,7 +134,7 @@ fn sync_between_reconfigurations(missed: i64, with_snapshot: bool) -> Bench {
     bench.hear_newleader(link, members("participant", FIRST + 1));
     bench.log_done();
     bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));
-    assert!(bench.node.role_serves());
+    assert!(bench.replica().role_serves());
     bench
 }
 
@@ -144,7 +144,7 @@ fn a_sync_activates_the_last_configuration_that_the_leader_has_committed() {
     for with_snapshot in [false, true] {
         for (missed, active) in [(FIRST, FIRST), (1, 0)] {
             let bench = sync_between_reconfigurations(missed, with_snapshot);
-            let Membership { committed, last_seen, .. } = &bench.node.membership;
+            let Membership { committed, last_seen, .. } = &bench.replica().membership;
             let versions = (committed.version, last_seen.version);
             assert_eq!(versions, (active, FIRST + 1), "snapshot: {with_snapshot}");
         }
@@ -162,7 +162,7 @@ fn a_synced_configuration_is_saved_before_the_epoch_is_joined() {
             LogCommand::Members(MemberOrder::Activate { config, .. }) => config.version == FIRST,
             _ => false,
         };
-        assert!(before.any(saves), "{:?}", bench.out.log);
+        assert!(before.any(saves), "{:?}", bench.host.out.log);
     }
 }
 
@@ -186,5 +186,5 @@ fn a_reconfiguration_in_the_batch_of_a_snapshot_is_saved_before_the_epoch_is_joi
         LogCommand::Members(MemberOrder::Activate { config, .. }) => config.version == zxid,
         _ => false,
     };
-    assert!(before.any(saves), "{:?}", bench.out.log);
+    assert!(before.any(saves), "{:?}", bench.host.out.log);
 }

@@ -15,7 +15,8 @@ use ironkeeper::pipeline::history::CommittedLog;
 use ironkeeper::pipeline::prep::PrepOptions;
 use ironkeeper::pipeline::read::ReadView;
 use ironkeeper::pipeline::{ConnId, IoEvent, ToIo};
-use ironkeeper::replica::{Boot, Cx, Event, LogOrder, NodeSettings, Now, Outputs, Replica};
+use ironkeeper::replica::driver::{Driver, Host, Output};
+use ironkeeper::replica::{Boot, Event, LogOrder, NodeSettings, Now, Replica};
 use ironkeeper::server::boot;
 use ironkeeper::storage::{LogCommand, SnapshotPolicy};
 use ironkeeper::tree::{DataTree, Db, Seed, TreeOptions, Watches};
@@ -39,11 +40,45 @@ static SHARED: LazyLock<(Arc<AuthSchemes>, Arc<ServerMetrics>, Options)> = LazyL
     (Arc::new(auth), Arc::default(), options)
 });
 
-struct Server {
-    db: Db,
-    replica: Replica,
-    out: Outputs,
+#[derive(Default)]
+struct MemoryHost {
     logged: Vec<Arc<[u8]>>,
+    flushed: Option<Event>,
+    messages: Vec<ToIo>,
+}
+
+impl Host for MemoryHost {
+    fn now(&self) -> Now {
+        NOW
+    }
+
+    fn random(&mut self) -> u64 {
+        0
+    }
+
+    fn execute(&mut self, output: Output<'_>, _: &Replica) {
+        match output {
+            Output::Client(_, message) => self.messages.push(message),
+            Output::Log(orders) => {
+                for order in orders.drain(..) {
+                    match order {
+                        LogOrder::Do(LogCommand::Append { txn, .. }) => self.logged.push(txn),
+                        LogOrder::Do(LogCommand::Flush(token)) => {
+                            self.flushed = Some(Event::LogDone { token });
+                        }
+                        _ => {}
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+struct Server {
+    db: Arc<Db>,
+    driver: Driver,
+    host: MemoryHost,
     auth: Arc<AuthSchemes>,
     options: Options,
     view: ServerView,
@@ -76,11 +111,13 @@ impl Server {
             recent: CommittedLog::new(10),
         };
         let policy = SnapshotPolicy::new(1 << 40, 0, 0);
-        let mut server = Self {
-            db: Db::new(tree, Watches::new(Seed::default())),
-            replica: Replica::new(settings(&auth), metrics, policy, boot),
-            out: Outputs::new(1),
-            logged: Vec::new(),
+        let db = Arc::new(Db::new(tree, Watches::new(Seed::default())));
+        let replica = Replica::new(settings(&auth), metrics, policy, boot);
+        let mut host = MemoryHost::default();
+        Self {
+            driver: Driver::start(replica, Arc::clone(&db), &mut host),
+            db,
+            host,
             auth,
             options,
             view: ServerView::new(4_000, 40_000),
@@ -88,10 +125,7 @@ impl Server {
             submitted: Vec::new(),
             in_process: 0,
             output: Vec::new(),
-        };
-        server.replica.start(Cx { db: &server.db.read(), now: NOW }, &mut server.out);
-        server.commit();
-        server
+        }
     }
 
     fn with_connection(&mut self, act: impl FnOnce(&mut Connection, &mut Round<'_>)) {
@@ -117,35 +151,14 @@ impl Server {
     }
 
     fn step(&mut self, event: Event) {
-        self.replica.step(event, Cx { db: &self.db.read(), now: NOW }, &mut self.out);
-        self.commit();
-    }
-
-    /// Executes the replica's outputs until there are none left.
-    fn commit(&mut self) {
-        self.replica.end_batch(&mut self.out);
-        while self.replica.has_ready() || !self.out.log.is_empty() {
-            let mut done = None;
-            for order in std::mem::take(&mut self.out.log) {
-                match order {
-                    LogOrder::Do(LogCommand::Append { txn, .. }) => self.logged.push(txn),
-                    LogOrder::Do(LogCommand::Flush(token)) => done = Some(token),
-                    _ => {}
-                }
-            }
-            if let Some(token) = done {
-                let cx = Cx { db: &self.db.read(), now: NOW };
-                self.replica.step(Event::LogDone { token }, cx, &mut self.out);
-            }
-            if self.replica.has_ready() {
-                self.replica.commit(&mut self.db.write(), NOW, &mut self.out);
-            }
-            self.replica.end_batch(&mut self.out);
+        let mut next = Some(event);
+        while let Some(event) = next {
+            assert!(self.driver.run_batch([event.into()], &mut self.host).is_continue());
+            next = self.host.flushed.take();
         }
-        self.out.commands.clear();
-        let mut messages = Vec::new();
-        self.out.io.drain(|_, message| messages.push(message));
-        messages.into_iter().for_each(|message| self.deliver(message));
+        for message in std::mem::take(&mut self.host.messages) {
+            self.deliver(message);
+        }
     }
 
     fn deliver(&mut self, message: ToIo) {
@@ -196,7 +209,7 @@ pub fn run(input: &[u8]) {
     }
     assert!(outputs[0] == outputs[1], "replies depend on fragmentation");
     let mut replayed = DataTree::new(TreeOptions::default());
-    for txn in &whole.logged {
+    for txn in &whole.host.logged {
         let record = TxnRecord::from_bytes(txn).expect("a valid log record");
         assert!(record.to_bytes() == **txn, "{record:?} does not survive a round trip");
         replayed.apply_record(&record, &mut |_| {});
