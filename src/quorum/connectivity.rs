@@ -374,7 +374,7 @@ mod tests {
         for now in (0..2_000).step_by(10) {
             timeouts.iter_mut().for_each(|timeouts| timeouts.advance(now));
             for (from, disk_wait) in [0, 0, now].into_iter().enumerate() {
-                let local = LocalState { disk_wait, ..ELECTING };
+                let local = LocalState { disk_wait, leader: Some(0), ..ELECTING };
                 servers[from].update(local, &five_voters(), &timeouts[from]);
                 for to in (0..3).filter(|to| *to != from) {
                     let status = servers[from].next_status(to as i64, &timeouts[from]);

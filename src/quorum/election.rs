@@ -18,6 +18,9 @@ use crate::wire::election::{Abstention, Notification, ServerState};
 /// up. Java doubles up to a minute, even when everybody needed is there.
 const QUORUM_IN_SIGHT_INTERVAL: u64 = 1_000;
 
+/// Bounds the growth of the wait for a better candidate, to a second by default.
+const MAX_WAIT_FACTOR: u64 = 5;
+
 /// The notification format we speak.
 const VERSION: i32 = 2;
 
@@ -136,6 +139,8 @@ pub struct Election {
     links: BTreeMap<i64, bool>,
     /// Looking voters repeat their votes in every heartbeat interval.
     are_votes_repeated: bool,
+    /// Multiplies `finalize_wait`.
+    wait_factor: u64,
     /// Servers that cannot lead while another one can: see `connectivity.rs`.
     excluded: BTreeSet<i64>,
     /// The current leader was appointed, so the round of `vote` says nothing about it.
@@ -172,6 +177,7 @@ impl Election {
             shunned: BTreeMap::new(),
             links: BTreeMap::new(),
             are_votes_repeated: false,
+            wait_factor: 1,
             excluded: BTreeSet::new(),
             is_appointed: false,
             state: None,
@@ -263,6 +269,11 @@ impl Election {
         if !self.is_looking() {
             self.state = None;
         }
+    }
+
+    /// A role may have failed because a better vote was still in transit.
+    pub(crate) fn set_failed_attempts(&mut self, count: u32) {
+        self.wait_factor = MAX_WAIT_FACTOR.min(1 + u64::from(count));
     }
 
     pub(crate) fn set_votes_repeated(&mut self, are_repeated: bool) {
@@ -703,8 +714,8 @@ impl Election {
             self.finalize_at = None;
             return;
         };
-        let finalize_at =
-            *self.finalize_at.get_or_insert(now.saturating_add(self.settings.finalize_wait));
+        let wait = self.settings.finalize_wait.saturating_mul(self.wait_factor);
+        let finalize_at = *self.finalize_at.get_or_insert(now.saturating_add(wait));
         if now >= finalize_at || self.all_heard(&supporters) {
             self.decide(self.vote, supporters, out);
         }

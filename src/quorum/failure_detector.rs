@@ -82,6 +82,11 @@ impl Timeouts {
         self.grown = limit.min(timeout + took.min(timeout));
     }
 
+    /// Sets the least election timeout until an attempt succeeds.
+    pub fn allow_attempt(&mut self, ms: i64) {
+        self.grown = ms;
+    }
+
     pub fn attempt_succeeded(&mut self) {
         self.grown = 0;
     }

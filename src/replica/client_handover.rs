@@ -95,6 +95,19 @@ impl Replica {
         }
     }
 
+    /// Closes the held connections whose sessions another server can serve.
+    pub(super) fn release_global_sessions(&mut self, reason: &str, cx: Cx<'_>, out: &mut Outputs) {
+        if self.hold.is_none() {
+            return;
+        }
+        let count = self.connections.len();
+        self.connections.retain(out, |session, _| !cx.db.tree.sessions().contains_key(&session));
+        let closed = count - self.connections.len();
+        if closed > 0 {
+            log::info!("Closing {closed} held client connections: {reason}");
+        }
+    }
+
     /// As [`Replica::abandon_hold`], when the tree is about to be replaced.
     pub(super) fn abandon_hold_with_tree(&mut self, reason: &str, out: &mut Outputs) {
         if let Some(hold) = &mut self.hold {

@@ -100,7 +100,9 @@ impl Connections {
     }
 
     pub fn mark_closing(&mut self, session: i64) {
-        self.by_session.get_mut(&session).into_iter().for_each(|c| c.is_closing = true);
+        if let Some(connection) = self.by_session.get_mut(&session) {
+            connection.is_closing = true;
+        }
     }
 
     /// Handles a committed session move; `origin` names the new connection if it waits for that.
@@ -109,7 +111,9 @@ impl Connections {
             self.close(session, CloseReason::ClientReconnected, out);
             return self.attach(conn, session, timeout_ms, out);
         }
-        self.by_session.get_mut(&session).into_iter().for_each(|c| c.has_moved = true);
+        if let Some(connection) = self.by_session.get_mut(&session) {
+            connection.has_moved = true;
+        }
     }
 
     /// Detaches a session whose connection is closed, or closes by itself.

@@ -33,6 +33,7 @@ impl ElectionState {
         }
         let mut outputs = Vec::new();
         if let Some(election) = &mut self.election {
+            election.set_failed_attempts(self.failed_attempts);
             step(election, &mut outputs);
         }
         outputs
@@ -40,7 +41,9 @@ impl ElectionState {
 
     /// Stops claiming the role that the last election decided.
     pub fn end_role(&mut self) {
-        self.election.iter_mut().for_each(Election::end_role);
+        if let Some(election) = &mut self.election {
+            election.end_role();
+        }
     }
 
     /// See [`Election::has_withdrawn`].

@@ -56,6 +56,10 @@ impl Failover {
         }
     }
 
+    pub fn is_supported_by(&self, sid: i64) -> bool {
+        self.members.get(&sid) == Some(&true)
+    }
+
     /// False for a server that has not been heard from.
     pub fn is_legacy(&self, sid: i64) -> bool {
         self.members.get(&sid) == Some(&false)

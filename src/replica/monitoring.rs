@@ -17,10 +17,17 @@ impl Replica {
     /// Enables fast failover with this timeout, in ms; 0 leaves it disabled. Call before
     /// [`Replica::start`].
     pub fn with_failover_timeout(mut self, timeout_ms: i64) -> Self {
-        let (my_id, settings) = (self.settings.my_id, &self.settings);
-        let sync_limit_ms = settings.tick_ms * settings.sync_limit;
-        self.failover = (timeout_ms > 0 && settings.quorum.is_some())
-            .then(|| Failover::new(my_id, timeout_ms, sync_limit_ms));
+        let settings = &self.settings;
+        if timeout_ms <= 0 || settings.quorum.is_none() {
+            return self;
+        }
+        let mut failover =
+            Failover::new(settings.my_id, timeout_ms, settings.tick_ms * settings.sync_limit);
+        // A server's first epoch takes the most writes, and has no clients that wait for it.
+        if self.epochs.current() == 0 {
+            failover.timeouts.allow_attempt(settings.tick_ms * settings.init_limit);
+        }
+        self.failover = Some(failover);
         self
     }
 
@@ -72,7 +79,11 @@ impl Replica {
                     monitor.heard(clock);
                 }
             }
-            role => role.learner_monitor_mut().into_iter().for_each(|m| m.heard(link, clock)),
+            role => {
+                if let Some(monitor) = role.learner_monitor_mut() {
+                    monitor.heard(link, clock);
+                }
+            }
         }
     }
 
@@ -229,6 +240,7 @@ impl Replica {
         let new = || MasterMonitor::new(following.synced_at, clock);
         let reply = following.master_monitor.get_or_insert_with(new).on_heartbeat(heartbeat, clock);
         self.answer_heartbeat(reply, is_offer, cx, out);
+        self.record_delivery(heartbeat.echo, clock.now);
     }
 
     fn check_master(&mut self, out: &mut Outputs) {
@@ -274,11 +286,17 @@ impl Replica {
         }
         // A learner that has only just synced has no clients yet.
         let monitor = self.role.learner_monitor().into_iter();
-        let legacy = monitor.flat_map(|monitor| monitor.unanswered_since(cx.now.mono - LEASE_MS));
-        for link in legacy.collect::<Vec<_>>() {
+        let silent = monitor.flat_map(|monitor| monitor.unanswered_since(cx.now.mono - LEASE_MS));
+        let legacy: Vec<_> = silent.filter(|link| !self.has_own_lease(*link)).collect();
+        for link in legacy {
             close_learner(link, &reason, out);
             self.role.learner_disconnected(link);
         }
+    }
+
+    fn has_own_lease(&self, link: LinkId) -> bool {
+        let Some(failover) = &self.failover else { return false };
+        self.learner_id(link).is_some_and(|sid| failover.is_supported_by(sid))
     }
 
     /// The lease of the open connections, and when the I/O threads must enforce it themselves.

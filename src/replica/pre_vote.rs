@@ -185,7 +185,7 @@ impl Replica {
         let my_id = self.settings.my_id;
         if excluded.contains(&my_id) && connectivity.has_hung_disk(my_id) {
             // Joining an epoch needs the disk, so the clients are served sooner elsewhere.
-            self.abandon_hold("the disk does not respond", out);
+            self.release_global_sessions("the disk does not respond", cx, out);
         }
         if is_due {
             self.with_election(cx, out, |election, _, out| election.repeat_to_connected(out));

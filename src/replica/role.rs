@@ -113,8 +113,12 @@ impl Role {
         if let Self::Leading(leading) = self {
             leading.core.disconnected(link, &mut leading.out);
         }
-        self.observers().into_iter().for_each(|core| core.disconnected(link));
-        self.learner_monitor_mut().into_iter().for_each(|m| m.retain(|other| other != link));
+        if let Some(core) = self.observers() {
+            core.disconnected(link);
+        }
+        if let Some(monitor) = self.learner_monitor_mut() {
+            monitor.retain(|other| other != link);
+        }
     }
 
     /// Present while this server tracks sessions, that is, while it serves.

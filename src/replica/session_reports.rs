@@ -55,7 +55,6 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let now = reply.sent_at;
-        let lease = self.lease();
         let mut reports = if is_offer { self.first_reports(cx) } else { Vec::new() };
         let following = self.role.following();
         if let Some(sessions) = &mut following.sessions {
@@ -66,15 +65,26 @@ impl Replica {
         }
         let zxid = now - following.observer_horizon.at(now);
         out.send(following.link, &QuorumPacket { zxid, ..reply.to_packet() });
+    }
+
+    /// Records which activity the leader has received, after a heartbeat with this echo.
+    pub(super) fn record_delivery(&mut self, echo: Option<i64>, now: i64) {
+        let Some(lease) = self.lease() else { return };
+        let following = self.role.following();
         // The initial lease proves no delivery.
-        let Some(lease) = lease.filter(|lease| *lease > following.synced_at) else { return };
-        // Behind an observer master, one lease proves delivery to it, and a later one the relay.
-        let (earlier_lease, learned_at) = following.relayed_lease;
+        if lease <= following.synced_at {
+            return;
+        }
         if following.master == following.leader {
-            self.connections.activity.set_delivered_before(lease);
-        } else if lease > learned_at {
-            self.connections.activity.set_delivered_before(earlier_lease);
-            following.relayed_lease = (lease, now);
+            return self.connections.activity.set_delivered_before(lease);
+        }
+        // An echo proves delivery to an observer master, and a lease after its arrival the relay.
+        following.unrelayed.extend(echo.map(|echo| (echo, now)));
+        while let Some(&(echo, arrived_at)) = following.unrelayed.front()
+            && arrived_at < lease
+        {
+            self.connections.activity.set_delivered_before(echo);
+            following.unrelayed.pop_front();
         }
     }
 }

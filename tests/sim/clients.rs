@@ -309,7 +309,9 @@ impl World {
 
     /// Some client that has room for a request asks for a reconfiguration, another for what the
     /// configuration is.
-    pub fn ask_for_reconfig(&mut self, request: &ReconfigRequest) {
+    /// Returns whether the request was sent.
+    pub fn ask_for_reconfig(&mut self, request: &ReconfigRequest) -> bool {
+        let mut is_sent = false;
         let path = String::from(CONFIG_NODE);
         let read = ReadRequest { path: path.clone(), watch: false };
         for (op, body) in [(code::RECONFIG, request.to_bytes()), (code::GET_DATA, read.to_bytes())]
@@ -322,8 +324,10 @@ impl World {
                 let xid = client.next_xid;
                 client.next_xid += 1;
                 self.ask(c, xid, op, path.clone(), false, body);
+                is_sent |= op == code::RECONFIG;
             }
         }
+        is_sent
     }
 
     fn ask(&mut self, c: usize, xid: i32, op: i32, path: String, watch: bool, body: Vec<u8>) {

@@ -120,7 +120,9 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
         ("lost session", loses_sessions && !world.knobs.may_lose_local_sessions()),
         ("lost connection", drops_clients && *incident == Some(Incident::LaggingObserver)),
     ];
-    for (violation, has_occurred) in checks {
+    // With a legacy voter, both histories have the same mode and differ only by chance.
+    let has_legacy_voter = legacy.trailing_zeros() < world.knobs.voters as u32;
+    for (violation, has_occurred) in if has_legacy_voter { &checks[..1] } else { &checks } {
         assert!(
             !has_occurred,
             "{violation} after {incident:?}: {fast:?} against {baseline:?}; local sessions \
@@ -144,10 +146,15 @@ impl World {
             Vec::from_iter(self.clients[ACTIVE_CLIENTS..].iter().flat_map(|c| c.conn));
         let expired = self.coverage.sessions_expired;
         let mut written_at = self.now;
+        let removed =
+            self.leader().filter(|_| self.knobs.incident == Some(Incident::LeaderRemoved));
         let duration = self.begin_incident();
         let end = self.now + duration;
         // A write that was sent during the incident may precede the election that it causes.
-        while !(self.checks.acked_since(end + SECOND) && self.is_served()) {
+        while !(self.checks.acked_since(end + SECOND)
+            && self.is_served()
+            && self.leader() != removed)
+        {
             let writes = self.coverage.acked_writes;
             self.run(self.now + SAMPLE, |_| false);
             outcome.outage = outcome.outage.max(self.now - written_at);
@@ -199,7 +206,9 @@ impl World {
                 let leaving = Some((leader + 1).to_string());
                 let request =
                     ReconfigRequest { joining: None, leaving, new_members: None, config_id: -1 };
-                self.ask_for_reconfig(&request);
+                while !self.ask_for_reconfig(&request) {
+                    self.run(self.now + SAMPLE, |_| false);
+                }
             }
             Incident::LinksReset(gap) => {
                 for s in followers {

@@ -1,5 +1,7 @@
 //! The state of a follower or observer, which ends with that role.
 
+use std::collections::VecDeque;
+
 use crate::config::PeerAddress;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, ReplyTo, Work};
@@ -35,8 +37,8 @@ pub struct Following {
     pub out: Vec<LearnerOutput>,
     /// Present once this server serves.
     pub(in crate::replica) sessions: Option<LearnerSessionTracker>,
-    /// Behind an observer master: a recent lease, and when it was learned; ms.
-    pub(in crate::replica) relayed_lease: (i64, i64),
+    /// Behind an observer master: its echoes that no lease covers yet, and their arrival; ms.
+    pub(in crate::replica) unrelayed: VecDeque<(i64, i64)>,
     pub(in crate::replica) observer_horizon: Horizon,
     pub(in crate::replica) forwarded: ForwardedRequests,
     /// A received snapshot, until the core installs it.
@@ -90,7 +92,7 @@ impl Following {
             core: None,
             out: Vec::new(),
             sessions: None,
-            relayed_lease: (0, 0),
+            unrelayed: VecDeque::new(),
             observer_horizon: Horizon::default(),
             forwarded: ForwardedRequests::default(),
             snapshot: None,
