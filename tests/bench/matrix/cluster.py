@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
-from harness import quorum_tls, zk
+from harness import kdc, quorum_sasl, quorum_tls, tree, zk
 from harness.certificates import CertificateAuthority
 from harness.disks import build_library
 from harness.network import SUBNET, Network
@@ -39,6 +39,7 @@ int fsync(int fd) { return delayed("fsync", fd); }
 int fdatasync(int fd) { return delayed("fdatasync", fd); }
 """
 TCP_ESTABLISHED = "01"
+KERBEROS_PRINCIPAL = "quorum.auth.kerberos.servicePrincipal"
 
 # The addresses of a sender and a receiver.
 Link = tuple[str, str]
@@ -60,8 +61,8 @@ class Cluster:
     """`leader`, `followers` and `follower` are the roles before the failure. The followers are
     ordered by descending ID, so `follower`, the first, wins an election among equal logs."""
 
-    def __init__(self, network: Network, servers: list[zk.Server]) -> None:
-        self.network, self.servers = network, servers
+    def __init__(self, network: Network, servers: list[zk.Server], realm: kdc.Realm | None) -> None:
+        self.network, self.servers, self.realm = network, servers, realm
         self.events: list[str] = []
         # Set whenever that server acknowledges a write.
         self.written = {server: threading.Event() for server in servers}
@@ -117,6 +118,8 @@ class Cluster:
         self.drop([])
         self.delay_syncs(0, *self.servers)
         self.send_signal(signal.SIGCONT, *self.servers)
+        if self.realm:
+            self.realm.kdc.send_signal(signal.SIGCONT)
 
 
 def retransmits(server: zk.Server) -> bool:
@@ -140,9 +143,24 @@ def sample_timing() -> dict[str, str]:
     return dict(re.findall(r"^(tickTime|\w+Limit)=(\d+)$", sample, re.MULTILINE))
 
 
+def kerberos_flags(realm: kdc.Realm, principal: str) -> list[str]:
+    keytab = realm.keytab(principal)
+    file = realm.directory / "jaas.conf"
+    sections = [kdc.section(f"Quorum{name}", keytab, principal) for name in ("Server", "Learner")]
+    file.write_text("".join(sections))
+    return [
+        f"-Djava.security.krb5.conf={realm.config}",
+        f"-Djava.security.auth.login.config={file}",
+    ]
+
+
 @contextlib.contextmanager
-def new_cluster(kind: str, size: int, settings: dict[str, str]) -> Iterator[Cluster]:
-    with contextlib.closing(Network(size)) as network, contextlib.closing(zk.Lab()) as lab:
+def new_cluster(
+    kind: str, size: int, settings: dict[str, str], observers: int = 0
+) -> Iterator[Cluster]:
+    with contextlib.ExitStack() as stack:
+        network = stack.enter_context(contextlib.closing(Network(size)))
+        lab = stack.enter_context(contextlib.closing(zk.Lab()))
         route_through_hub(network)
         config = sample_timing() | settings
         if "sslQuorum" in settings:
@@ -150,9 +168,21 @@ def new_cluster(kind: str, size: int, settings: dict[str, str]) -> Iterator[Clus
             addresses = ",".join(f"IP:{host.ip}" for host in network.servers)
             authority.issue("server", key="ec", extensions=f"subjectAltName={addresses}")
             config |= quorum_tls.stores(authority)
-        lab.ensemble([zk.JAVA if kind == "java" else zk.OURS] * size, config, network=network)
+        flags = [tree.SUPER]
+        realm = None
+        if KERBEROS_PRINCIPAL in settings:
+            realm = kdc.Realm(lab.directory, network.client.ip)
+            stack.callback(realm.close)
+            flags += kerberos_flags(realm, f"{settings[KERBEROS_PRINCIPAL]}@{kdc.REALM}")
+        elif "quorum.auth.enableSasl" in settings:
+            flags += quorum_sasl.jaas_flags(lab.directory)
+        kinds = [zk.JAVA if kind == "java" else zk.OURS] * size
+        last_ids = range(size - observers + 1, size + 1)
+        lab.ensemble(kinds, config, flags, observers=last_ids, network=network)
         library = build_library(lab.directory / "slow_sync.so", SLOW_SYNC)
         for server in lab.servers:
             delay = server.directory / "sync-delay"
             server.launcher = ["env", f"LD_PRELOAD={library}", f"SYNC_DELAY={delay}"]
-        yield Cluster(network, lab.servers)
+            if server.kind == zk.OURS:
+                server.config |= zk.with_http({"admin.serverAddress": server.host})
+        yield Cluster(network, lab.servers, realm)

@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
-from harness import zk
+from harness import failover, quorum_sasl, zk
 from harness.latency import slow_links
 from matrix.clients import LONG_SESSION_SECONDS, Session
-from matrix.cluster import Cluster, between, links
+from matrix.cluster import KERBEROS_PRINCIPAL, Cluster, between, links
 
 # isort: split
 import wire
@@ -18,6 +18,9 @@ SECONDS = 15
 HUNG = 3600
 TLS = {"sslQuorum": "true"}
 RECONFIG = {"reconfigEnabled": "true", "standaloneEnabled": "false", "skipACL": "yes"}
+SECURE = TLS | quorum_sasl.ALL
+KERBEROS = quorum_sasl.ALL | {KERBEROS_PRINCIPAL: "zkquorum/localhost"}
+LOCAL_SESSIONS = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": "true"}
 
 
 @dataclass
@@ -32,6 +35,10 @@ class Failure:
     settings: dict[str, str] = field(default_factory=dict)
     # The duration of every fsync, from a few seconds before the failure.
     sync_seconds: float = 0
+    # The one-way delay between servers.
+    delay: float = 0
+    # How many of the servers are observers. They have the highest IDs.
+    observers: int = 0
     # No write is in flight when the failure begins, so all logs are equal.
     idle: bool = False
     short_session: float = 4
@@ -144,6 +151,34 @@ def remove_and_freeze_leader(c: Cluster, removed: zk.Server, hung: list[zk.Serve
     admin.disconnect()
 
 
+def close_quorum_port_and_kill_leader(c: Cluster) -> None:
+    port = c.follower.config[f"server.{c.servers.index(c.follower) + 1}"].split(":")[1]
+    c.network.hub.run(f"iptables -A FORWARD -d {c.follower.host} -p tcp --dport {port} -j REJECT")
+    kill_leader(c)
+
+
+def silence_kdc_and_kill_leader(c: Cluster) -> None:
+    c.realm.kdc.send_signal(SIGSTOP)
+    kill_leader(c)
+
+
+def transfer_leadership(c: Cluster) -> None:
+    if c.leader.kind == zk.JAVA:
+        c.send_signal(SIGTERM, c.leader)
+    elif (result := failover.transfer(c.leader))[0] != 200:
+        raise RuntimeError(f"The transfer failed: {result}")
+
+
+def overload_link_to_observer(c: Cluster) -> None:
+    writer = Session([c.leader], LONG_SESSION_SECONDS)
+    writer.connect()
+    c.network.slow_down(len(c.servers), "2mbit")
+    for _ in every(0.1):
+        writer.call(wire.SET_DATA, wire.string("/") + wire.buffer(bytes(40_000)) + wire.i32(-1))
+    c.network.heal()
+    writer.disconnect()
+
+
 # fmt: off
 FAILURES = {
     "leader-frozen": Failure("the leader is frozen", freeze_leader, leader),
@@ -219,5 +254,29 @@ FAILURES = {
         "the leader pauses for 1 s while a follower is being removed",
         lambda c: remove_and_freeze_leader(c, c.follower, c.servers), follower, seconds=1.2,
         settings=RECONFIG),
+    "reconfig-disk-slow": Failure(
+        "reconfiguration is enabled, fsync takes 1 s, and the leader is killed", kill_leader, leader,
+        sizes=(3,), settings=RECONFIG, sync_seconds=1, short_session=20),
+    "port-closed": Failure(
+        "the best candidate's quorum port is closed, and the leader is killed",
+        close_quorum_port_and_kill_leader, both, seconds=30, sizes=(5,), idle=True),
+    "distant-killed": Failure(
+        "TLS, SASL and 250 ms each way; the leader is killed", kill_leader, leader,
+        sizes=(3,), settings=SECURE, delay=0.25, short_session=20),
+    "distant-frozen": Failure(
+        "TLS, SASL and 250 ms each way; the leader is frozen", freeze_leader, leader, seconds=30,
+        sizes=(3,), settings=SECURE, delay=0.25, short_session=20),
+    "distant-transfer": Failure(
+        "TLS, SASL and 150 ms each way; `leader transfer`, or a stop with Java", transfer_leadership,
+        leader, sizes=(3,), settings=SECURE, delay=0.15, short_session=20),
+    "kdc-silent": Failure(
+        "the KDC does not respond, and the leader is killed", silence_kdc_and_kill_leader, leader,
+        sizes=(3,), settings=KERBEROS),
+    "observer-lag": Failure(
+        "an observer needs 3.2 Mbit/s of a link that has 2", overload_link_to_observer, follower,
+        sizes=(5,), observers=2, short_session=10),
+    "local-isolated": Failure(
+        "local sessions; a follower's links fail for 6 s", lambda c: c.isolate(c.follower), follower,
+        seconds=6, sizes=(3,), settings=LOCAL_SESSIONS, short_session=10),
 }
 # fmt: on

@@ -15,6 +15,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from harness import zk
+from harness.latency import slow_links
 from matrix.cluster import Cluster, new_cluster
 from matrix.failures import FAILURES, RECONFIG
 from matrix.report import COLUMNS, Case, Results, print_table
@@ -49,9 +50,10 @@ def batches(cases: list[Case]) -> list[list[Case]]:
     adapts its timeouts to earlier failures, so it gets a new ensemble for each case."""
     groups = defaultdict(list)
     for number, case in enumerate(cases):
-        settings = FAILURES[case.failure].settings
-        is_shared = case.kind == "java" and settings != RECONFIG
-        groups[(case.servers, *settings.items()) if is_shared else number].append(case)
+        failure = FAILURES[case.failure]
+        is_shared = case.kind == "java" and failure.settings != RECONFIG
+        setup = (case.servers, failure.observers, *failure.settings.items())
+        groups[setup if is_shared else number].append(case)
     size = CASES_PER_JAVA_ENSEMBLE
     split = [group[i : i + size] for group in groups.values() for i in range(0, len(group), size)]
     return sorted(split, key=len, reverse=True)
@@ -66,9 +68,13 @@ def keep_logs(cluster: Cluster, case: Case, logs: Path) -> None:
 
 
 def measure(cluster: Cluster, case: Case, options: argparse.Namespace) -> dict[str, float]:
+    failure = FAILURES[case.failure]
     try:
-        cluster.wait_until_healthy()
-        measures = Trial(cluster, FAILURES[case.failure]).run()
+        with contextlib.ExitStack() as stack:
+            if failure.delay:
+                stack.enter_context(slow_links(cluster.network, failure.delay, jitter=0, loss=0))
+            cluster.wait_until_healthy()
+            measures = Trial(cluster, failure).run()
     finally:
         if options.logs:
             keep_logs(cluster, case, options.logs)
@@ -88,7 +94,8 @@ def run_batch(
     measured, cluster = [], None
     with contextlib.ExitStack() as stack:
         for case in batch:
-            setup = (case.kind, case.servers, FAILURES[case.failure].settings)
+            failure = FAILURES[case.failure]
+            setup = (case.kind, case.servers, failure.settings, failure.observers)
             cluster = cluster or stack.enter_context(new_cluster(*setup))
             try:
                 measured.append((case, measure(cluster, case, options)))

@@ -1,4 +1,4 @@
-"""A Kerberos KDC on the loopback interface, with principals and keytabs."""
+"""A Kerberos KDC with principals and keytabs."""
 
 import os
 import subprocess
@@ -9,20 +9,20 @@ REALM = "LAB.TEST"
 
 
 class Realm:
-    def __init__(self, directory):
+    def __init__(self, directory, host="127.0.0.1"):
         self.directory = directory
         port = zk.free_port()
         self.config = directory / "krb5.conf"
         self.config.write_text(
             f"[libdefaults]\n default_realm = {REALM}\n dns_lookup_kdc = false\n rdns = false\n"
             " dns_canonicalize_hostname = false\n udp_preference_limit = 1\n"
-            f"[realms]\n {REALM} = {{\n  kdc = 127.0.0.1:{port}\n }}\n"
+            f"[realms]\n {REALM} = {{\n  kdc = {host}:{port}\n }}\n"
         )
         profile = directory / "kdc.conf"
         profile.write_text(
             f"[realms]\n {REALM} = {{\n  database_name = {directory}/principal\n"
-            f"  key_stash_file = {directory}/stash\n  kdc_listen = 127.0.0.1:{port}\n"
-            f"  kdc_tcp_listen = 127.0.0.1:{port}\n }}\n"
+            f"  key_stash_file = {directory}/stash\n  kdc_listen = {host}:{port}\n"
+            f"  kdc_tcp_listen = {host}:{port}\n }}\n"
             f"[logging]\n kdc = FILE:{directory}/kdc.log\n"
         )
         files = {"KRB5_CONFIG": str(self.config), "KRB5_KDC_PROFILE": str(profile)}

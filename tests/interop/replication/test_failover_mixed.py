@@ -7,9 +7,9 @@ import pytest
 import wire
 from harness import failover, tree, zk
 from harness.ensembles import assert_one_tree, put, synced, wait_leader_among
-from harness.failover import LONG_SYNC_LIMIT, tolerating_stalls, transfer
+from harness.failover import LONG_SYNC_LIMIT, transfer
 from harness.sessions import EPHEMERAL, closed, exists, session_moves
-from wire import buffer, create, flag, i32, string
+from wire import create, string
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -90,53 +90,13 @@ def test_a_deposed_leader_does_not_answer_sync(lab, network):
     assert client.call(wire.SYNC, string("/")) is None
 
 
-def assert_held_while_killed(leader, client):
-    """The client's watch and its pipelined writes survive the leader, which never sees them."""
-    tree.must(client, wire.GET_DATA, string("/held") + flag(True))
-    leader.pause()
-    body = string("/held") + buffer(b"x")
-    xids = [client.send(wire.SET_DATA, body + i32(version)) for version in range(10)]
-    leader.kill()
-    for xid in [wire.NOTIFICATION_XID, *xids]:
-        header = wire.Reader(failover.next_frame(client))
-        replied, _zxid, error = header.int(), header.int(8), header.int()
-        assert (replied, error) == (xid, 0)
-    assert (
-        " version=10 " in tree.answer(client, wire.EXISTS, string("/held") + flag(False)).fields()
-    )
-
-
-def wait_for_equal_zxids(ensemble):
-    def zxids():
-        lines = itertools.chain(*(server.word("srvr").splitlines() for server in ensemble))
-        return {line for line in lines if line.startswith("Zxid: ")}
-
-    zk.wait_for("equal zxids", lambda: len(zxids()) == 1)
-
-
-def test_held_connections_resume_under_a_java_leader():
-    def scenario(lab):
-        ensemble = failover.start(lab, [zk.OURS, zk.JAVA, zk.OURS], LONG_SYNC_LIMIT)
-        client = tree.client(ensemble[1])
-        put(client, "/held")
-        # With equal logs, the higher id wins the election.
-        wait_for_equal_zxids(ensemble)
-        assert_held_while_killed(ensemble[3], client)
-        assert ensemble[2].mode() == "leader"
-
-    tolerating_stalls(scenario)
-
-
-def test_only_local_sessions_are_held_when_a_java_leader_dies():
-    """A Java leader does not log session moves, so a global session may have moved."""
-    local = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": "true"}
-
-    def scenario(lab):
-        ensemble = failover.start(lab, [zk.OURS, zk.OURS, zk.JAVA], LONG_SYNC_LIMIT | local)
-        client, upgraded = tree.client(ensemble[1]), tree.client(ensemble[1])
-        tree.must(upgraded, wire.CREATE, create("/ephemeral", flags=EPHEMERAL))
-        put(client, "/held")
-        assert_held_while_killed(ensemble[3], client)
-        assert closed(upgraded)
-
-    tolerating_stalls(scenario)
+@pytest.mark.parametrize("java", [2, 3], ids=["java-follows", "java-leads"])
+def test_with_a_java_voter_an_election_disconnects_clients_and_keeps_their_sessions(lab, java):
+    kinds = [zk.JAVA if number == java else zk.OURS for number in (1, 2, 3)]
+    ensemble = failover.start(lab, kinds, LONG_SYNC_LIMIT)
+    client = tree.client(ensemble[1])
+    tree.must(client, wire.CREATE, create("/lock", flags=EPHEMERAL))
+    assert_one_tree(ensemble)
+    ensemble[3].kill()
+    assert closed(client)
+    assert exists(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/lock") == 0

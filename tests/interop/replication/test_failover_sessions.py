@@ -22,21 +22,23 @@ def lock(server, timeout):
     return holder
 
 
-def replace_leader(ensemble, failure):
+def replace_leader(ensemble, cause):
     old = ensemble.leader()
-    fail, repair = (old.pause, old.resume) if failure == "frozen" else (old.kill, old.start)
-    fail()
+    if cause == "frozen":
+        old.pause()
+    else:
+        zk.wait_for("a transfer", lambda: failover.transfer(old)[0] == 200)
     new = wait_leader_among([server for server in ensemble if server is not old])
-    repair()
+    old.resume()
     zk.wait_for("the old leader to follow", lambda: old.mode() == "follower")
     return new
 
 
 @pytest.mark.parametrize("socket", ["open", "closed"])
-@pytest.mark.parametrize("failure", ["frozen", "killed"])
-def test_elections_do_not_keep_a_dead_client_alive(lab, failure, socket, long):
+@pytest.mark.parametrize("cause", ["frozen", "transferred"])
+def test_elections_do_not_keep_a_dead_client_alive(lab, cause, socket, long):
     """No leader lasts for as long as the session timeout."""
-    if (failure, socket) != ("frozen", "open") and not long:
+    if (cause, socket) != ("frozen", "open") and not long:
         pytest.skip("only with --long")
     ensemble = failover.start(lab, [zk.OURS] * 3, CONFIG)
     last_heard = time.monotonic()
@@ -44,7 +46,7 @@ def test_elections_do_not_keep_a_dead_client_alive(lab, failure, socket, long):
     if socket == "closed":
         holder.socket.close()
     for _ in range(12):
-        leader = replace_leader(ensemble, failure)
+        leader = replace_leader(ensemble, cause)
         time.sleep(1.5)
         if not sees(leader, "/lock"):
             assert time.monotonic() - last_heard >= 6

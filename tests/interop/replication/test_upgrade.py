@@ -5,10 +5,8 @@ import pytest
 from harness import releases, tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, wait_leader_among
 
-WITHOUT_FAST_FAILOVER = "a0c898d"
 
-
-@pytest.fixture(params=[WITHOUT_FAST_FAILOVER, releases.LAST])
+@pytest.fixture(params=["a0c898d", "793a6fb", "8ee3517"])
 def release(only_ours, long, request):
     if not long:
         pytest.skip("only with --long")

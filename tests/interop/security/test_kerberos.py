@@ -1,6 +1,7 @@
 """Kerberos authentication of clients and between servers, against a real KDC."""
 
 import re
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -218,3 +219,19 @@ def test_expired_tickets_are_replaced(lab, quorum_kind, realm):
     ensemble[3].kill()
     put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/later")
     assert realm.logins(member) > before
+
+
+def test_valid_tickets_need_no_kdc(lab, only_ours, realm, request):
+    member, lifetime = f"cached/127.0.0.1@{REALM}", 40
+    keytab = realm.keytab(member, life=f"{lifetime}s")
+    file = lab.directory / "jaas.conf"
+    file.write_text("".join(section(f"Quorum{n}", keytab, member) for n in ("Server", "Learner")))
+    config = CONFIG | QUORUM_SASL | {"quorum.auth.kerberos.servicePrincipal": "cached/_HOST"}
+    ensemble = lab.ensemble([zk.OURS] * 3, config, flags(realm, file)).start_led_by_last()
+    renewal = time.time() + lifetime / 2 + 1
+    zk.wait_for("the tickets to be due for renewal", lambda: time.time() > renewal, lifetime)
+    realm.kdc.send_signal(signal.SIGSTOP)
+    request.addfinalizer(lambda: realm.kdc.send_signal(signal.SIGCONT))
+    ensemble[3].kill()
+    put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/later")
+    ensemble[3].start(wait=False).wait_logged("Kerberos KDC is not responding")
