@@ -213,8 +213,9 @@ case "$1" in
     require_ironkeeper
     set_words
     export ZOOPIDFILE ZOO_ENV_SOURCED=1
+    [ -z "$JMXPORT" ] || SERVER_WORDS+=("-Dcom.sun.management.jmxremote.port=$JMXPORT")
     # Without the words that make it look like a server.
-    exec "$IRONKEEPER" check "${SERVER_WORDS[@]:2}"
+    exec "$IRONKEEPER" check "${SERVER_WORDS[@]:2}" "${@:3}"
     ;;
   print-cmd)
     require_ironkeeper

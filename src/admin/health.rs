@@ -80,6 +80,11 @@ enum Alert {
 }
 
 impl Alert {
+    /// Whether the cause is another member, whose own health shows it.
+    fn is_about_others(self) -> bool {
+        matches!(self, Self::UnreachableVoters | Self::FollowerLag)
+    }
+
     /// How often the alert is logged; `None` if the event is already logged where it occurs.
     fn log_interval(self) -> Option<Duration> {
         match self {
@@ -297,6 +302,18 @@ pub fn alert_messages(
         prefix.is_some_and(|prefix| prefix == path || path == "/")
     };
     alerts(context, node, may_see).into_values().collect()
+}
+
+/// The alerts that make this server degraded, most severe first. They name no znode.
+pub fn own_alerts(context: &AdminContext) -> Vec<String> {
+    let node = context.status.inspect(Replica::report);
+    let mut alerts = alerts(context, node.as_ref(), &mut |_| false);
+    alerts.retain(|alert, _| !alert.is_about_others());
+    let mut messages: Vec<String> = alerts.into_values().collect();
+    if node.is_none() {
+        messages.insert(0, "Unresponsive: the server is too busy to report its state".to_owned());
+    }
+    messages
 }
 
 fn alerts(

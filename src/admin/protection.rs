@@ -92,6 +92,18 @@ pub(super) fn matches_everyone(id: &Id) -> bool {
         || (id.scheme == "ip" && prefix_length == Some(Ok(0)))
 }
 
+/// The cause and the remedy if [`has_only_sasl_superuser`].
+pub(crate) const SASL_SUPERUSER: &str = "The superuser exists only in SASL, which the AdminServer \
+    and --user cannot use. Add DigestAuthenticationProvider.superDigest (see 'ironkeeper digest') \
+    or X509AuthenticationProvider.superUser, and restart the server";
+
+pub(crate) fn has_only_sasl_superuser(config: &Config) -> bool {
+    let is_named = config.properties.keys().any(|key| key.starts_with("zookeeper.superUser"));
+    let is_implicit = matches!(&config.sasl_users,
+        Some(crate::config::SaslUsers::Passwords(users)) if users.0.contains_key("super"));
+    (is_named || is_implicit) && config.super_digest.is_none() && config.x509_super_user.is_none()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

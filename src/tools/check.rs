@@ -3,6 +3,7 @@
 //! binding it, so it changes nothing and does not disturb a running server.
 
 mod access;
+mod changes;
 
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -13,10 +14,11 @@ use std::{fs, io};
 use super::dry_run_disk::DryRunDisk;
 use super::processes::{self, Process};
 use super::{data_dirs, environment, owner, status};
+use crate::admin::Json;
 use crate::auth::kerberos::login;
 use crate::base::sys;
 use crate::cli::out;
-use crate::cli::program::{Grammar, Subcommand};
+use crate::cli::program::{Grammar, JSON, Subcommand};
 use crate::config::load::Loaded;
 use crate::config::{self, Address, Config, Severity, WILDCARD};
 use crate::server::boot::{self, StorageSettings};
@@ -52,11 +54,15 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     description: "\
 Checks the configuration, TLS files, permissions, data and ports, and lists who
 can use each port. Changes nothing, and is safe while an IronKeeper or Java server
-is running. Run it as the user that runs the server. The exit code is 0 if the
+is running. Root checks as the user that runs the server. The exit code is 0 if the
 server would start and serve, and 1 otherwise. CONFIG defaults to the installed
 configuration.",
+    options: &[JSON],
     grammar: Grammar::Jvm,
-    run: |arguments| Ok(check(&environment::server_arguments(arguments)?)),
+    run: |arguments| {
+        let report = check(&environment::server_arguments(arguments)?);
+        Ok(if arguments.has(JSON.long) { report.print_json() } else { report.print() })
+    },
     ..Subcommand::DEFAULT
 };
 
@@ -65,12 +71,28 @@ pub fn run(arguments: &[String]) -> ExitCode {
     SUBCOMMAND.main(arguments)
 }
 
-fn check(arguments: &[String]) -> ExitCode {
-    let Loaded { config, errors } = environment::load(arguments);
+fn check(arguments: &[String]) -> Report {
+    let load = environment::loader(arguments);
+    let config = load().config;
     // A krb5.conf can load libraries, and the server's user may have chosen the file.
     if owner::effective_uid() != 0 {
         login::apply_system_properties(&Vec::from_iter(config.properties.clone()));
     }
+    let Some(user) = data_dirs::service_user(&config) else { return examine(load()) };
+    match owner::act_as(Some(user), || examine(load())) {
+        Ok(mut report) => {
+            report.facts.insert(0, format!("Checked as the server's user, UID {}", user.uid));
+            report
+        }
+        Err(error) => {
+            let mut report = examine(load());
+            report.warnings.push(format!("Permissions not checked: {error}"));
+            report
+        }
+    }
+}
+
+fn examine(Loaded { config, errors }: Loaded) -> Report {
     dns::configure(&config);
     let mut report = Report::default();
     report.errors.extend(errors.iter().map(ToString::to_string));
@@ -80,6 +102,8 @@ fn check(arguments: &[String]) -> ExitCode {
     LogCollector::start();
     report.check_startup(&config);
     report.check_logging(&config);
+    report.check_environment_files(&config);
+    report.warnings.extend(changes::warnings(&config));
     if !config.data_dir.as_os_str().is_empty() {
         let storage = boot::storage_settings(&config);
         let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];
@@ -97,10 +121,22 @@ fn check(arguments: &[String]) -> ExitCode {
         report.facts.extend(access::ports(&config, report.acls));
         report.warnings.extend(access::warning(&config, report.acls));
     }
-    report.print()
+    report
 }
 
 impl Report {
+    fn print_json(self) -> ExitCode {
+        let would_start = self.errors.is_empty();
+        let fields = [
+            ("would_start", would_start.into()),
+            ("facts", Json::list(self.facts)),
+            ("warnings", Json::list(self.warnings)),
+            ("errors", Json::list(self.errors)),
+        ];
+        out!("{}", Json::object(fields));
+        if would_start { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
     fn print(&self) -> ExitCode {
         for (kind, texts) in
             [("", &self.facts), ("Warning: ", &self.warnings), ("Error: ", &self.errors)]
@@ -135,6 +171,20 @@ impl Report {
             self.errors.extend(boot::open_member_files(disk, config).err());
         }
         self.collect_log();
+    }
+
+    /// The scripts continue without a file that they cannot read.
+    fn check_environment_files(&mut self, config: &Config) {
+        for name in environment::FILES {
+            let file = Path::new(&config.config_path).with_file_name(name);
+            if file.is_file()
+                && let Err(error) = fs::File::open(&file)
+            {
+                let file = file.display();
+                self.warnings
+                    .push(format!("Cannot read {file}: {error}. Its settings would be lost"));
+            }
+        }
     }
 
     /// Only the log directory can prevent a start: `zkServer.sh start` redirects the output there.

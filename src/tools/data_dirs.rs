@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::{fmt, fs, io};
 
 use super::owner::{Owner, Resolved, Sharing, Writer, effective_uid};
+use super::processes;
 use crate::config::Config;
 use crate::server::boot::{self, StorageSettings};
 use crate::storage::Layout;
@@ -94,6 +95,18 @@ pub(super) fn common_owner(owners: [Option<Owner>; 2]) -> Result<Option<Owner>, 
             Err(DataDirError::TwoOwners(one.uid, other.uid))
         }
         [one, other] => Ok(one.or(other)),
+    }
+}
+
+/// For root, the user that runs the server: that of its process, or else the owner of its data.
+/// `None` if that is root too, and for other callers.
+pub(super) fn service_user(config: &Config) -> Option<Owner> {
+    if effective_uid() != 0 || config.data_dir.as_os_str().is_empty() {
+        return None;
+    }
+    match processes::started_with(Path::new(&config.config_path)) {
+        Some(server) => Owner::of(&fs::metadata(format!("/proc/{}", server.id)).ok()?),
+        None => DataDirs::open(config).ok()?.owner,
     }
 }
 

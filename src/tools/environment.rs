@@ -19,7 +19,7 @@ const SCRIPT: &str = concat!(
     "} >&2; export ZOOCFG ZOO_LOG_DIR; command -p env -0"
 );
 /// The files of the configuration directory that `zkEnv.sh` sources.
-const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+pub(super) const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 /// Set by a script that has sourced them already.
 const SOURCED: &str = "ZOO_ENV_SOURCED";
 /// Where the Debian package has the scripts.
@@ -177,13 +177,20 @@ pub(super) fn server_arguments(arguments: &Arguments) -> Result<Vec<String>, Usa
 
 /// Loads the configuration for a command whose arguments are those of `ironkeeper server`.
 pub(super) fn load(arguments: &[String]) -> load::Loaded {
+    loader(arguments)()
+}
+
+/// Like [`load()`], but the result starts no program, so root may call it as another user.
+pub(super) fn loader(arguments: &[String]) -> impl Fn() -> load::Loaded {
     let environment = match load::words(arguments).rest.as_slice() {
         [file] => Environment::of(file.into()),
         _ => Ok(Environment::default()),
     };
-    let mut loaded = environment.as_ref().unwrap_or(&Environment::default()).load(arguments);
-    loaded.errors.extend(environment.err().map(crate::config::ConfigError::other));
-    loaded
+    move || {
+        let mut loaded = environment.as_ref().unwrap_or(&Environment::default()).load(arguments);
+        loaded.errors.extend(environment.as_ref().err().map(crate::config::ConfigError::other));
+        loaded
+    }
 }
 
 /// The directory whose `bin` has the launch scripts that run this program.

@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod change;
+mod health;
 mod host;
 mod ids;
 mod join;

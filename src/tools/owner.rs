@@ -25,7 +25,7 @@ pub(super) struct Owner {
 }
 
 impl Owner {
-    fn of(file: &Metadata) -> Option<Self> {
+    pub fn of(file: &Metadata) -> Option<Self> {
         (file.uid() != 0 && is_mapped(file.uid()))
             .then(|| Self { uid: file.uid(), gid: file.gid() })
     }

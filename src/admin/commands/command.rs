@@ -8,6 +8,7 @@ use crate::admin::access::{self, Denied};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Request, Response};
 use crate::admin::json::Json;
+use crate::admin::protection;
 use crate::admin::words::NOT_SERVING;
 use crate::net::Serving;
 use crate::pipeline::audit::OperatorAction;
@@ -161,7 +162,12 @@ impl<S> Command<S> {
         }
         if let Err(denied) = authorized {
             log::warn!("Rejected AdminServer command {alias} from {}: {denied}", request.peer);
-            return Err(failure(denied.status(), alias, denied.to_string()));
+            let mut fields = vec![("command", alias.into()), ("error", denied.to_string().into())];
+            if denied != Denied::OtherSite && protection::has_only_sasl_superuser(&context.config) {
+                fields.push(("remedy", protection::SASL_SUPERUSER.into()));
+            }
+            let body = Json::object(fields).to_string();
+            return Err(Response::text(denied.status(), "application/json", body));
         }
         if (request.method == "POST") != (self.method == Method::Post) {
             let method = if self.method == Method::Post { "POST" } else { "GET" };

@@ -12,7 +12,7 @@ use super::{Call, Command, Method};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::Response;
 use crate::admin::json::Json;
-use crate::admin::{Status, full_version, masking};
+use crate::admin::{Status, full_version, health, masking};
 use crate::base::sys;
 use crate::config::membership::is_membership_key;
 use crate::config::{Config, properties};
@@ -22,6 +22,7 @@ use crate::wire::perms;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::privileged(&["exit_when_removed"], Method::Post, exit_when_removed),
+    Command::query(&["health"], |context, _| health(context)).even_if_not_serving(),
     Command::audited(&["member_settings"], Method::Get, settings),
     Command::query(&["member_status"], |context, _| status(context)).even_if_not_serving(),
 ];
@@ -33,6 +34,14 @@ const REMOVAL_TIMEOUT_MS: i64 = 300_000;
 /// How long a removed server waits for its configuration file to record the removal.
 const SAVE_TIMEOUT_MS: i64 = 5_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// This server's alerts, and whether its digest has matched the last one from the leader.
+fn health(context: &AdminContext) -> Fields {
+    let alerts = Json::list(health::own_alerts(context));
+    let tree = &context.db.read().tree;
+    let is_verified = tree.is_verified() && !tree.is_fuzzy();
+    vec![("alerts".to_owned(), alerts), ("digest_verified".to_owned(), is_verified.into())]
+}
 
 /// What this member knows even without a quorum, and whether it can take part in a reconfiguration.
 fn status(context: &AdminContext) -> Fields {

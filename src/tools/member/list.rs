@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::process::ExitCode;
 
+use super::health;
 use super::survey::{self, State, Survey, Surveyed};
 use super::tolerance::failures_tolerated;
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::config::{Address, QuorumConfig};
 use crate::tools::remote::{
-    self, Error, Kind, LocalServer, Remote, Report, Result, Table, progress,
+    self, Error, Kind, LocalServer, Remote, Report, Result, Table, printable, progress,
 };
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -20,7 +21,8 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     description: "\
 Lists each member's role, version, zxid, lag and health, and how many more
 failures the ensemble tolerates. Works with Java servers too. The exit code is 6
-if a member is not serving or cannot be reached, and 5 if no quorum is found.",
+if a member is not serving or cannot be reached, and 5 if no quorum is found.
+A member that serves, but has an alert, is degraded. That alone exits with 0.",
     run: execute,
     ..remote::COMMAND
 };
@@ -35,6 +37,8 @@ struct Row {
     state: State,
     lag: Option<i64>,
     health: String,
+    /// `None` if they are unknown.
+    alerts: Option<Vec<String>>,
     error: Option<Error>,
 }
 
@@ -59,7 +63,7 @@ fn list(arguments: &Arguments, remote: &Remote) -> Result<(Report, bool)> {
         Err(error) => return Err(error),
     };
     if let Some(membership) = membership_without_session(arguments, remote) {
-        progress(format_args!("Using one server's record of the membership. {error}"));
+        format!("Using one server's record of the membership. {error}").lines().for_each(progress);
         return Ok(of_members(remote, membership, false));
     }
     let servers = remote.servers()?;
@@ -86,7 +90,12 @@ fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<
 /// `is_confirmed` if a server with a quorum has supplied the membership.
 fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> (Report, bool) {
     let survey = Survey::of(remote, membership);
-    let rows: Vec<Row> = survey.members.iter().map(|it| Row::of(remote, &survey, it)).collect();
+    let mut alerts = health::of_members(remote, &survey);
+    let row = |it: &Surveyed| Row {
+        alerts: alerts.remove(&it.member.id),
+        ..Row::of(remote, &survey, it)
+    };
+    let rows: Vec<Row> = survey.members.iter().map(row).collect();
     let up = survey.serving_ids();
     let leader = survey.leader().map(|it| it.member.id).or_else(|| remote.reported_leader());
     if remote.via.is_none() && survey.members.iter().any(|it| survey.is_hidden(it)) {
@@ -125,7 +134,9 @@ fn of_standalone(remote: &Remote) -> Result<(Report, bool)> {
     let address = remote.presumed_server()?;
     let state = remote.sole_admins().find_map(|admin| State::ask_admin(&admin).ok());
     let state = state.map_or_else(|| State::ask(remote, &address), Ok);
-    Ok(of_rows(&[Row::without_id(address, state)]))
+    let alerts =
+        health::alerts(remote, remote.any_admin().ok().as_ref(), remote.named_servers().first());
+    Ok(of_rows(&[Row { alerts, ..Row::without_id(address, state) }]))
 }
 
 /// For a standalone server, and for servers whose membership is unknown.
@@ -144,7 +155,16 @@ impl Row {
         };
         let (health, error) = (health.to_owned(), response.clone().err());
         let state = response.unwrap_or_default();
-        Self { id: None, address, role: state.mode.clone(), state, lag: None, health, error }
+        Self {
+            id: None,
+            address,
+            role: state.mode.clone(),
+            state,
+            lag: None,
+            health,
+            alerts: None,
+            error,
+        }
     }
 
     fn without_id(address: Address, response: Result<State>) -> Self {
@@ -173,6 +193,11 @@ impl Row {
         row
     }
 
+    fn verdict(&self) -> &str {
+        let has_alert = self.alerts.as_ref().is_some_and(|alerts| !alerts.is_empty());
+        if has_alert && self.health == HEALTHY { "degraded" } else { &self.health }
+    }
+
     fn zxid(&self) -> Option<String> {
         self.state.zxid.map(|zxid| format!("{zxid:#x}"))
     }
@@ -185,7 +210,8 @@ impl Row {
             ("version", Json::optional(self.state.version.clone())),
             ("zxid", Json::optional(self.zxid())),
             ("lag", Json::optional(self.lag)),
-            ("health", self.health.clone().into()),
+            ("health", self.verdict().into()),
+            ("alerts", Json::optional(self.alerts.clone().map(Json::list))),
             ("error", Json::optional(self.error.as_ref().map(Error::to_string))),
         ])
     }
@@ -196,7 +222,12 @@ fn report(rows: &[Row], summary: &str, mut fields: Vec<(&str, Json)>) -> Report 
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
     let mut table = Table::new(["ID", "ADDRESS", "ROLE", "VERSION", "ZXID", ">LAG", "HEALTH"]);
+    let mut alerts = String::new();
     for row in rows {
+        let server = row.id.map_or("Server".to_owned(), |id| format!("Server {id}"));
+        for alert in row.alerts.iter().flatten() {
+            alerts += &format!("{server}: {}\n", printable(alert));
+        }
         table.row([
             &cell(row.id),
             &cell(row.address.as_ref()),
@@ -204,11 +235,14 @@ fn report(rows: &[Row], summary: &str, mut fields: Vec<(&str, Json)>) -> Report 
             &cell(row.state.version.as_ref()),
             &cell(row.zxid()),
             &cell(row.lag),
-            &row.health,
+            &row.verdict(),
         ]);
     }
     rows.iter().filter_map(|row| row.error.as_ref()).for_each(progress);
     fields.push(("members", Json::List(rows.iter().map(Row::json).collect())));
     let is_healthy = rows.iter().all(|row| row.health == HEALTHY);
-    Report { is_healthy, ..Report::new(format_args!("{table}{summary}"), Json::object(fields)) }
+    Report {
+        is_healthy,
+        ..Report::new(format_args!("{table}{alerts}{summary}"), Json::object(fields))
+    }
 }

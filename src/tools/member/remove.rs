@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use super::refusal::Refusal;
 use super::survey::{Needs, POLL_INTERVAL, Survey, Surveyed, parse_id};
-use super::{change, ids, reconfig, transfer};
+use super::{change, health, ids, reconfig, transfer};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::tools::remote::{self, Admin, DRY_RUN, Remote, Report, Result, progress};
@@ -116,10 +116,9 @@ fn drain(
 ) -> Result<()> {
     admin.post("exit_when_removed", &[], b"")?;
     if survey.require_leader()?.member.id == id {
-        let staying = survey.serving().filter(|it| !leaving.contains(&it.member.id));
         let successor =
-            staying.filter(|it| survey.may_lead(it.member.id)).max_by_key(|it| it.zxid());
-        if let Err(error) = transfer::request(remote, admin, id, successor.map(|it| it.member.id)) {
+            health::best_successor(survey, &health::of_members(remote, survey), leaving);
+        if let Err(error) = transfer::request(remote, admin, id, successor) {
             progress(format_args!("The reconfiguration will replace the leader instead: {error}"));
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::health;
 use super::refusal::Refusal;
 use super::survey::{Needs, Survey, Surveyed, parse_id};
 use crate::admin::Json;
@@ -13,9 +14,9 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     summary: "make another server the leader",
     forms: &["[OPTIONS] [ID]"],
     description: "\
-Makes server ID the leader, or else the most up-to-date follower. Clients stay
-connected. Every voter must be an IronKeeper server with fast failover, and the
-leader's AdminServer must be reachable.",
+Makes server ID the leader, or else the most up-to-date of the followers with the
+fewest alerts. Clients stay connected. Every voter must be an IronKeeper server
+with fast failover, and the leader's AdminServer must be reachable.",
     options: &[DRY_RUN],
     run: |arguments| remote::run(arguments, transfer),
     ..remote::COMMAND
@@ -45,6 +46,7 @@ fn transfer(arguments: &Arguments) -> Result<Report> {
     }
     check_successor(&survey, leader.id, target)?;
     let admin = remote.admin(leader)?;
+    let target = choose_successor(&remote, &survey, leader.id, target);
     if arguments.has(DRY_RUN.long) {
         admin.check_access()?;
         let successor =
@@ -53,6 +55,25 @@ fn transfer(arguments: &Arguments) -> Result<Report> {
     }
     let successor = request(&remote, &admin, leader.id, target)?;
     report(format!("Server {successor} is the leader"), Some(successor), true)
+}
+
+/// `None` leaves the choice to the leader, which knows best who is up to date, but sees no alerts.
+fn choose_successor(
+    remote: &Remote,
+    survey: &Survey,
+    leader: i64,
+    named: Option<i64>,
+) -> Option<i64> {
+    let mut alerts = health::of_members(remote, survey);
+    alerts.remove(&leader);
+    if alerts.values().all(Vec::is_empty) {
+        return named;
+    }
+    let id = named.or_else(|| health::best_successor(survey, &alerts, &[leader].into()))?;
+    for alert in alerts.get(&id).into_iter().flatten() {
+        progress(format_args!("Warning: server {id} is degraded. {alert}"));
+    }
+    Some(id)
 }
 
 fn check_successor(survey: &Survey, leader: i64, target: Option<i64>) -> Result<()> {

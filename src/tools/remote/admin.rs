@@ -213,6 +213,12 @@ fn decode(bytes: Vec<u8>) -> String {
 fn interpret(status: u16, body: &str) -> Result<Json> {
     let json = Json::parse(body);
     let reported = json.as_ref().ok().and_then(|json| json.at("error").as_str());
+    if let (401 | 403, Ok(json)) = (status, &json)
+        && let Some(remedy) = json.at("remedy").as_str()
+    {
+        let remedy = printable(&abbreviate(remedy, MAX_ERROR_BYTES));
+        return Err(Error::new(Kind::NotAuthorized, format!("Not authorized. {remedy}")));
+    }
     let is_reported = reported.is_some();
     let message = match (reported.map(|it| printable(&abbreviate(it, MAX_ERROR_BYTES))), json) {
         (Some(message), _) => message,

@@ -82,8 +82,10 @@ impl Error {
             return self;
         }
         let cause = &self.message;
-        let message =
-            format!("Wrong password for user {user}, or that user lacks the permission. {cause}");
+        let message = format!(
+            "Wrong password for user {user}, or that user lacks the permission. {cause}. \
+             --user cannot log in a SASL user: name its JAAS file in CLIENT_JVMFLAGS"
+        );
         Self { message, needs_credentials: false, ..self }
     }
 

@@ -28,7 +28,7 @@ PRIVILEGED = {
 # Commands that authenticate the caller, and show what it may read.
 FOR_READERS = {"du", "top"}
 # IronKeeper's own commands that anyone who can connect may run.
-OPEN = ["identity", "member_status", "sessions"]
+OPEN = ["health", "identity", "member_status", "sessions"]
 
 
 def client(writes):

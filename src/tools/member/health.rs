@@ -1,0 +1,69 @@
+//! The health verdict of the operator commands: a serving member with an alert is degraded.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::survey::{Survey, Surveyed};
+use crate::admin::Json;
+use crate::config::Address;
+use crate::tools::remote::{Admin, Member, Remote};
+
+pub(super) const DIGEST_MISMATCHES: &str = "digest_mismatches_count";
+
+/// A server's alerts; `None` if it cannot be asked. Java reports only digest mismatches.
+pub(super) fn alerts(
+    remote: &Remote,
+    admin: Option<&Admin>,
+    address: Option<&Address>,
+) -> Option<Vec<String>> {
+    if let Some(health) = admin.and_then(|admin| admin.query("health").ok()) {
+        let alerts = health.at("alerts").items().iter().filter_map(Json::as_str);
+        return Some(alerts.map(str::to_owned).collect());
+    }
+    let from_admin = || {
+        let metrics = admin?.query("monitor").ok()?;
+        let count = metrics.at(DIGEST_MISMATCHES).as_f64()?;
+        is_java(metrics.at("version").as_str()?).then_some(count)
+    };
+    let from_client_port = || {
+        let text = remote.four_letter_word(address?, "mntr").ok()?;
+        let value = |name| text.lines().find_map(|it| it.strip_prefix("zk_")?.strip_prefix(name));
+        let count = value(DIGEST_MISMATCHES)?.trim().parse().ok()?;
+        is_java(value("version")?).then_some(count)
+    };
+    let count = from_admin().or_else(from_client_port)?;
+    let alert = format!(
+        "Digest mismatch: its data has differed from the leader's {count} times. Stop it, move its \
+         version-2 directories away, and start it to resync"
+    );
+    Some(if count > 0.0 { vec![alert] } else { Vec::new() })
+}
+
+/// IronKeeper resyncs after a mismatch, so its count says nothing about the present.
+fn is_java(version: &str) -> bool {
+    !version.contains("ironkeeper")
+}
+
+/// The alerts of the serving members that could be asked, by server id.
+pub(super) fn of_members(remote: &Remote, survey: &Survey) -> BTreeMap<i64, Vec<String>> {
+    let serving: Vec<Member> = survey.serving().map(|it| it.member.clone()).collect();
+    let responses = Remote::for_each(&serving, |member| {
+        let address = survey.member(member.id)?.address.as_ref();
+        Some((member.id, alerts(remote, remote.admin(member).ok().as_ref(), address)?))
+    });
+    responses.into_iter().flatten().collect()
+}
+
+/// The serving voter with the fewest alerts, and then the highest zxid, that is not `excluded`.
+pub(super) fn best_successor(
+    survey: &Survey,
+    alerts: &BTreeMap<i64, Vec<String>>,
+    excluded: &BTreeSet<i64>,
+) -> Option<i64> {
+    let is_candidate =
+        |it: &&Surveyed| survey.may_lead(it.member.id) && !excluded.contains(&it.member.id);
+    let rank = |it: &&Surveyed| {
+        let alert_count = alerts.get(&it.member.id).map_or(0, Vec::len);
+        (std::cmp::Reverse(alert_count), it.zxid().unwrap_or(0))
+    };
+    survey.serving().filter(is_candidate).max_by_key(rank).map(|it| it.member.id)
+}
