@@ -19,11 +19,14 @@ if [ $# -gt 1 ] && [ "$1" = "--config" ]; then
   shift 2
 fi
 
+ZOO_ADOPTED=""
 if [ -z "$ZOOCFGDIR" ]; then
   if [ -e "$ZOOKEEPER_PREFIX/conf" ]; then
     ZOOCFGDIR="$ZOOBINDIR/../conf"
   else
     ZOOCFGDIR="$ZOOBINDIR/../etc/zookeeper"
+    # After 'install --adopt'. A path that the server writes to zoo.cfg must survive a rollback.
+    [[ "$(readlink "$ZOOCFGDIR")" != /* ]] || ZOO_ADOPTED=yes
   fi
 fi
 
@@ -202,6 +205,11 @@ it. Run this as that user, or make root its only writer." >&2
   [ -n "$user" ] || exit 77
   exit 1
 }
+
+# Resolving another user's link would hide that this user chooses the files.
+if [[ -n "$ZOO_ADOPTED" && -z "$(other_writer "$ZOOBINDIR/../etc")" ]]; then
+  ZOOCFGDIR="$(readlink "$ZOOCFGDIR")"
+fi
 
 # The files are code, so root runs them as whoever else can change them.
 ZOO_ENV_DROPPED=""

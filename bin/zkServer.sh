@@ -25,6 +25,8 @@ fi
 # shellcheck source=bin/zkEnv.sh
 . "$ZOO_ENV_SCRIPT"
 
+[ "$2" != --json ] || set -- "$1" "" "${@:2}"
+[[ $# -le 2 || "$1" =~ ^(check|status|version)$ ]] || echo "Ignoring arguments: ${*:3}" >&2
 case "$2" in
   "") ;;
   */*) ZOOCFG="$2" ;;
@@ -70,6 +72,11 @@ find_pid_file() {
   ZOOPIDFILE="$datadir/zookeeper_server.pid"
 }
 
+is_default_config() {
+  [ "$(grep -vE '^(#|$)' "$ZOOCFG" | tr '\n' ' ')" = \
+    "tickTime=2000 dataDir=/tmp/zookeeper clientPort=2181 admin.serverAddress=127.0.0.1 " ]
+}
+
 # Gets ready for a start: the program, and the directories. With autocreate disabled those of the
 # data must exist.
 prepare() {
@@ -77,6 +84,10 @@ prepare() {
   if [ -n "$ZOO_ENV_DROPPED" ]; then
     echo "Ignoring variables of java.env, which UID ${ZOO_ENV_WRITER%:*} can change:\
 $ZOO_ENV_DROPPED. Start the server as that user, or make root the file's only writer." >&2
+  fi
+  if is_default_config; then
+    echo "Warning: this is the unchanged default configuration: a standalone server with its data \
+in /tmp. To replace a Java server, run 'ironkeeper install --adopt' first." >&2
   fi
   build_ironkeeper "$ZOOCFG"
   find_pid_file
@@ -195,7 +206,7 @@ case "$1" in
     ;;
   version)
     require_ironkeeper
-    "$IRONKEEPER" version
+    "$IRONKEEPER" version "${@:3}"
     ;;
   restart)
     prepare
@@ -206,7 +217,7 @@ case "$1" in
     require_config
     require_ironkeeper
     export ZOOPIDFILE ZOO_ENV_SOURCED=1
-    exec "$IRONKEEPER" status "$ZOOCFG"
+    exec "$IRONKEEPER" status "$ZOOCFG" "${@:3}"
     ;;
   check)
     require_config

@@ -26,9 +26,8 @@ fail() {
   exit 2
 }
 
-read_file() { # VARIABLE
-  [[ -r ${!1} && ! -d ${!1} ]] || fail "cannot read $1"
-  sed $'1s/^\xef\xbb\xbf//; s/\r$//' < "${!1}"
+read_file() { # KIND VARIABLE
+  ironkeeper read-file "$1" "${!2}" || fail "cannot read $2"
 }
 
 # The program refuses this as PID 1, but cannot tell under an init process.
@@ -38,12 +37,11 @@ fi
 
 # Before dropping privileges: a mounted secret keeps the owner that it has on the host.
 if [[ -n ${ZOO_SUPER_PASSWORD_FILE:-} ]]; then
-  ZOO_SUPER_PASSWORD=$(read_file ZOO_SUPER_PASSWORD_FILE)
-  [[ -n $ZOO_SUPER_PASSWORD ]] || fail "ZOO_SUPER_PASSWORD_FILE names an empty file"
+  ZOO_SUPER_PASSWORD=$(read_file password ZOO_SUPER_PASSWORD_FILE)
 fi
 [[ ${ZOO_SUPER_PASSWORD:-} != *[[:cntrl:]]* ]] ||
   fail "the superuser's password has several lines or a control character"
-[[ -z ${ZOO_CFG_EXTRA_FILE:-} ]] || EXTRA_SETTINGS=$(read_file ZOO_CFG_EXTRA_FILE)
+[[ -z ${ZOO_CFG_EXTRA_FILE:-} ]] || EXTRA_SETTINGS=$(read_file settings ZOO_CFG_EXTRA_FILE)
 export ZOO_SUPER_PASSWORD EXTRA_SETTINGS
 unset ZOO_SUPER_PASSWORD_FILE ZOO_CFG_EXTRA_FILE
 

@@ -15,6 +15,9 @@ use crate::auth::Counts;
 use crate::tree::DataTree;
 use crate::wire::{Acl, Id, perms};
 
+/// HTTP drops the spaces at the end of a header, so this one has their number for a password.
+pub const TRAILING_SPACES: &str = "X-Password-Trailing-Spaces";
+
 const PERMISSIONS: [i32; 5] =
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
 
@@ -181,8 +184,17 @@ fn authenticate(
         }
         _ => request.peer,
     };
-    let ids = context.auth.authenticate(scheme, address, data.as_bytes(), &mut Counts::default());
-    ids.map_err(|_| Denied::NotAuthenticated)
+    let ids_of = |data: &str| {
+        let ids =
+            context.auth.authenticate(scheme, address, data.as_bytes(), &mut Counts::default());
+        ids.map_err(|_| Denied::NotAuthenticated)
+    };
+    // Earlier releases accepted the password without its spaces, so both forms count.
+    let mut ids = ids_of(data)?;
+    if let Some(count) = request.header(TRAILING_SPACES).and_then(|it| it.parse::<u8>().ok()) {
+        ids.extend(ids_of(&format!("{data}{}", " ".repeat(count.into())))?);
+    }
+    Ok(ids)
 }
 
 /// The handshake verifies a certificate with the `ssl.quorum.` settings, but only the client

@@ -18,6 +18,7 @@ use super::facts::AdminContext;
 use super::http::{Body, Handler, Request, Response};
 use super::json::Json;
 use super::page;
+use crate::base::log_level;
 use crate::config::Address;
 pub use backup::Backup;
 use command::{Method, failure, respond};
@@ -81,6 +82,7 @@ const COMMANDS: &[Command] = &[
     serving(&["observers", "obsr"], |it, _| fields::observers(it)),
     serving(&["ruok"], |_, _| Vec::new()),
     serving(&["server_stats", "srvr"], |it, _| fields::server_stats(it)),
+    Command::privileged(&["set_log_level"], Method::Post, set_log_level).even_if_not_serving(),
     always(&["set_trace_mask", "stmk"], fields::set_trace_mask).changing_state(),
     serving(&["stat_reset", "srst"], |it, _| {
         it.reset_stats();
@@ -99,6 +101,21 @@ const COMMANDS: &[Command] = &[
     serving(&["watches_by_path", "wchp"], |it, _| fields::watches_by_path(it)),
     always(&["zabstate"], |it, _| fields::zab_state(it)),
 ];
+
+/// Overrides the configured log level until the next restart.
+fn set_log_level(call: &mut Call<'_, '_, '_>) -> Response {
+    let name = call.parameter("level").unwrap_or_default().to_uppercase();
+    let level = name.parse().ok();
+    if level.is_none() && name != "DEFAULT" {
+        return call.failure(
+            400,
+            "Invalid level. Set level to ERROR, WARN, INFO, DEBUG, TRACE or DEFAULT",
+        );
+    }
+    log::warn!("Changing the log level to {name} at the request of {}", call.request.peer);
+    log_level::set(level);
+    call.success([("level", name.into())])
+}
 
 /// Tells operator commands which member this is, and where its clients connect.
 fn identity(context: &AdminContext) -> Fields {
@@ -145,7 +162,7 @@ impl Commands {
 impl Handler for Commands {
     fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
         match request.method.as_str() {
-            "GET" | "HEAD" | "POST" => {}
+            "GET" | "HEAD" | "POST" | "OPTIONS" => {}
             "TRACE" => return Response::error(403, "TRACE is forbidden"),
             other => {
                 return Response::error(
@@ -156,6 +173,10 @@ impl Handler for Commands {
         }
         let url = &self.context.config.admin_command_url;
         match request.path.strip_prefix(url.as_str()) {
+            // As in Java, this runs no command.
+            Some(rest) if request.method == "OPTIONS" && rest.starts_with('/') => {
+                Response::options()
+            }
             Some("" | "/") => self.list(),
             Some(rest) if rest.starts_with('/') => self.run(&rest[1..], request, body),
             _ => page::handle(&self.context, request).unwrap_or_else(|| {

@@ -42,6 +42,7 @@ use commands::{Backup, Commands};
 use http::Plaintext;
 use prometheus::Metrics;
 
+pub(crate) use access::TRAILING_SPACES;
 pub use facts::{AdminContext, DEFAULT_TRACE_MASK};
 pub use json::Json;
 pub use status::Status;
@@ -98,7 +99,7 @@ pub fn start_metrics(context: &Arc<AdminContext>) -> io::Result<Option<Listener>
         https: https
             .map(|(_, server)| http::Https { server, plaintext, client_trust: None }.into()),
     };
-    http::open(&http_config, Metrics::new(Arc::clone(context)), || {}).map(Some)
+    http::open(&http_config, Metrics::new(Arc::clone(context)), |_| {}).map(Some)
 }
 
 /// Answers commands by HTTP, unless that is switched off. Java: `JettyAdminServer`.
@@ -134,12 +135,13 @@ pub(crate) fn start_admin_server(
     };
     let backup = Backup::new(config, context.metrics.shard());
     // Container setups wait for this line of Java's.
-    let started = format!(
-        "Started AdminServer on address {}, port {} and command URL {}",
-        config.admin_server_address, config.admin_server_port, config.admin_command_url
-    );
+    let address = config.admin_server_address.clone();
+    let url = config.admin_command_url.clone();
+    let announce = move |port| {
+        log::info!("Started AdminServer on address {address}, port {port} and command URL {url}");
+    };
     let commands = Commands::new(Arc::clone(context), backup);
-    http::open(&http_config, commands, move || log::info!("{started}")).map(Some)
+    http::open(&http_config, commands, announce).map(Some)
 }
 
 /// A value of a metric, a setting or the state.

@@ -112,6 +112,7 @@ impl Handler for Metrics {
                 let text = if names.is_empty() { all } else { filter::select(&all, &names) };
                 Response::text(200, FORMAT, text)
             }
+            ("OPTIONS", "/metrics") => Response::options(),
             ("TRACE", _) => Response::error(403, "TRACE is forbidden"),
             (_, "/metrics") => Response::error(405, "Method not allowed. Use GET, HEAD or POST"),
             _ => Response::error(404, "Not found. Metrics are at /metrics"),

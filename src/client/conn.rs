@@ -84,7 +84,10 @@ pub fn read_payload(stream: &mut impl Read, len: [u8; 4], buf: &mut Vec<u8>) -> 
 
 /// The addresses that `host:port` stands for.
 pub fn resolve(server: &str) -> io::Result<Vec<SocketAddr>> {
-    let addrs: Vec<_> = server.to_socket_addrs()?.collect();
+    // In brackets, the standard library accepts only a numeric zone.
+    let unbracketed = server.replace(['[', ']'], "");
+    let name = if server.contains('%') { &unbracketed } else { server };
+    let addrs: Vec<_> = name.to_socket_addrs()?.collect();
     if addrs.is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,

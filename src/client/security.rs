@@ -15,7 +15,9 @@ use crate::auth::kerberos::login;
 use crate::auth::sasl::SERVICE;
 use crate::base::sys;
 use crate::config::jvm::{JAAS_FILE, Jaas};
-use crate::config::{Config, KerberosKeys, OwnLogin, TlsFamily, load, own_login, properties};
+use crate::config::{
+    Config, KerberosKeys, OwnLogin, TlsFamily, load, own_login, properties, ticket_cache,
+};
 use crate::tls;
 use crate::transport::dns;
 use crate::transport::stream::Stream;
@@ -41,6 +43,7 @@ pub struct Security {
 
 struct Login {
     own: OwnLogin,
+    ticket_cache: Option<String>,
     /// The JAAS section and file, for error messages.
     source: String,
     server: ServerPrincipal,
@@ -62,7 +65,7 @@ impl Security {
         let mut all: BTreeMap<String, String> = environment()?.into_iter().collect();
         if let Some(file) = file {
             let text = fs::read(file).map_err(|e| format!("-client-configuration {file}: {e}"))?;
-            let entries = properties::parse(&properties::latin1(&text));
+            let entries = properties::parse(&properties::decode(&text));
             let entries = entries.map_err(|e| format!("{file}: {e}"))?;
             all.extend(entries.into_iter().map(|entry| (entry.key, entry.value)));
         }
@@ -194,7 +197,8 @@ fn is_on(config: &Config, name: &str, default: bool) -> bool {
 }
 
 fn host_of(server: &str) -> &str {
-    server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
+    let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
+    host.split_once('%').map_or(host, |(address, _zone)| address)
 }
 
 fn name_of(address: IpAddr) -> Option<String> {
@@ -230,7 +234,8 @@ impl Login {
         }
         let own = own_login(&sections, section).map_err(at)?;
         let server = ServerPrincipal::new(config);
-        Ok(Some(Self { own, source: format!("section {section} of {file}"), server }))
+        let ticket_cache = ticket_cache(&sections, section);
+        Ok(Some(Self { own, ticket_cache, source: format!("section {section} of {file}"), server }))
     }
 
     fn gssapi(
@@ -249,8 +254,9 @@ impl Login {
             );
             io::Error::new(io::ErrorKind::PermissionDenied, text)
         };
-        let mut initiator = login::connect(keys, &to).map_err(denied)?;
-        let mut token = Vec::new();
+        let (mut initiator, first) =
+            login::begin(keys, self.ticket_cache.as_deref(), &to).map_err(denied)?;
+        let mut token = exchange(connection, &first).map_err(|e| denied(e.to_string()))?;
         while !initiator.is_done() {
             let answer = initiator.answer(&token).map_err(denied)?;
             token = exchange(connection, &answer).map_err(|e| denied(e.to_string()))?;

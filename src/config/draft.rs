@@ -644,6 +644,10 @@ impl Draft {
     /// Logs only the names of the options: their values can contain passwords.
     pub(super) fn note_jvm_options(&mut self, options: &[String]) {
         let names: Vec<&str> = options.iter().filter_map(|option| option_name(option)).collect();
+        if names.iter().any(|name| ["-javaagent", "-agentlib", "-agentpath"].contains(name)) {
+            let text = "JVM agents are not loaded. Replace a JMX exporter with Prometheus metrics";
+            self.config.notes.push(Note::warning(text.to_owned()));
+        }
         if !names.is_empty() {
             let text = format!("Ignoring JVM options: {}", names.join(" "));
             self.config.notes.push(Note::info(text));

@@ -91,6 +91,13 @@ fn kerberos_keys(modules: &[LoginModule]) -> Option<KerberosKeys> {
     Some(KerberosKeys { key_tab, principal: option("principal").filter(|name| name != "*") })
 }
 
+/// The file in a section's `ticketCache` option.
+pub(crate) fn ticket_cache(sections: &Sections, section: &str) -> Option<String> {
+    let modules = sections.get(section)?;
+    let named = modules.iter().find_map(|module| module.options.get("ticketCache"));
+    named.filter(|file| !file.is_empty()).cloned()
+}
+
 /// The users that a section authenticates. `user_*` options are read from modules of any class.
 pub fn users(sections: &Sections, section: &str) -> Result<SaslUsers, String> {
     let modules = modules(sections, section)?;

@@ -32,6 +32,7 @@ pub use draft::Draft;
 pub(crate) use draft::is_slip;
 pub use error::{ConfigError, Note, Severity};
 pub use files::CompanionFiles;
+pub(crate) use jaas::ticket_cache;
 pub use jaas::{
     KerberosKeys, OwnLogin, SaslUsers, ServerUsers, Users, own_login, parse as parse_jaas,
 };

@@ -10,6 +10,7 @@ mod long_reads;
 mod oversized;
 mod replies;
 mod requests;
+mod slow;
 mod stats;
 
 use std::collections::VecDeque;
@@ -108,6 +109,9 @@ pub struct Connection {
     /// When a new session was asked for. One that comes back does not count as a request.
     session_asked: i64,
     is_new_session: bool,
+    /// The session ID in the ConnectRequest.
+    requested_session: i64,
+    trace: slow::Trace,
     stats: Stats,
     /// Wall clock, ms.
     established: i64,
@@ -142,6 +146,8 @@ impl Connection {
             stalled_since: None,
             session_asked: 0,
             is_new_session: false,
+            requested_session: 0,
+            trace: slow::Trace::default(),
             stats: Stats::default(),
             established,
         }
@@ -399,6 +405,7 @@ impl Connection {
         self.timeout_ms = request.timeout;
         self.knows_read_only = request.read_only.is_some();
         self.phase = Phase::Connecting;
+        self.requested_session = request.session_id;
         match request.session_id {
             0 => (self.session_asked, self.is_new_session) = (round.received, true),
             _ => round.tally.revalidations += 1,
@@ -424,7 +431,11 @@ impl Connection {
         self.stats.sent += 1;
         round.tally.sent += 1;
         if session == 0 {
-            log::info!("Invalid session for client {}, probably expired", self.peer);
+            log::info!(
+                "Invalid session {:#x} for client {}, probably expired",
+                self.requested_session,
+                self.peer
+            );
             return self.flush_and_close();
         }
         log::debug!(
@@ -464,7 +475,10 @@ impl Connection {
     }
 
     pub fn close_for(&mut self, reason: CloseReason) {
-        log::debug!(
+        // This line leads from an expired session to its client.
+        let is_expired = matches!(reason, CloseReason::SessionExpired);
+        log::log!(
+            if is_expired { Level::Info } else { Level::Debug },
             "Closing connection from {} (session 0x{:x}): {reason:?}",
             self.peer,
             self.session

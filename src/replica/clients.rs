@@ -62,7 +62,8 @@ impl Replica {
         self.role.sequencer().ok_or(CloseSessionError::NoLeader)?;
         let exists = cx.db.tree.sessions().contains_key(&session);
         if exists {
-            self.decide(PrepRequest::own(session, code::CLOSE_SESSION, &[]), cx, out);
+            let close = PrepRequest::own(session, code::CLOSE_SESSION, &[]);
+            self.decide(PrepRequest { cxid: crate::session::OPERATOR_CXID, ..close }, cx, out);
         }
         Ok(exists)
     }

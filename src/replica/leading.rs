@@ -243,6 +243,7 @@ impl Replica {
         // A client is served only after a quorum has confirmed a later request.
         (leading.authority, leading.confirmed_at) = (Some(sequencer), cx.now.mono);
         let epoch_before = leading.epoch_before;
+        log::info!("Have quorum of supporters; starting up at zxid {start:#x}");
         log::info!(
             "Peer state changed: leading - broadcast (epoch {epoch:#x}, established in {} ms, {} \
              sessions)",

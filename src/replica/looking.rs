@@ -121,6 +121,11 @@ impl Replica {
         assert!(self.role.is_vacant(), "an election before the last role has ended");
         if !matches!(self.role, Role::Looking(_)) {
             log::info!("Peer state changed: looking");
+            let id = self.settings.my_id;
+            log::info!(
+                "LOOKING - New election. My id = {id}, applied zxid={:#x}",
+                cx.db.tree.last_zxid()
+            );
         }
         self.role = Role::Looking(Looking { since: cx.now.mono, read_only: None });
         self.election.begin_outage(cx.now.mono);

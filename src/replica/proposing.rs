@@ -137,7 +137,8 @@ impl Replica {
                 self.expire_local(session, out);
                 continue;
             }
-            log::info!("Expiring session {session:#x}, timeout exceeded");
+            let timeout = cx.db.tree.sessions().get(&session).copied().unwrap_or_default();
+            log::info!("Expiring session {session:#x}, timeout of {timeout}ms exceeded");
             self.metrics.stale_sessions_expired.add(1);
             let close = PrepRequest::own(session, code::CLOSE_SESSION, &[]);
             self.decide(close, cx, out);

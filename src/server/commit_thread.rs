@@ -14,6 +14,7 @@ use super::log_thread::Orders;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
 use crate::admin::Status;
+use crate::base::busy_clock;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::net::{Clients, ServerView, Serving};
@@ -59,7 +60,7 @@ impl CommitThread {
             }
             self.keepalive.iter().for_each(|keepalive| keepalive.begin_batch());
             let inputs = batch(&mut arrivals).chain(iter::from_fn(|| files.next_input()));
-            if driver.run_batch(inputs, &mut self).is_break() {
+            if busy_clock::COMMIT.measure(|| driver.run_batch(inputs, &mut self)).is_break() {
                 break;
             }
             if self.view.is_behind() && log_limiter.allows(self.now().mono) {

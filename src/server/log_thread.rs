@@ -12,6 +12,7 @@ use super::exit;
 use super::file_monitor::FileMonitor;
 use super::log_orders::Packed;
 use super::peers::Links;
+use crate::base::busy_clock;
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
 use crate::base::metrics::ServerMetrics;
 use crate::base::{background, large_snapshot};
@@ -127,7 +128,7 @@ impl LogThread {
 
     fn execute(&mut self, work: Work) -> Result<(), StorageError> {
         let quietly = work.is_for_others();
-        let reports = self.write(work.commands)?;
+        let reports = busy_clock::LOG.measure(|| self.write(work.commands))?;
         for (link, bytes) in work.packets {
             if let Some(link) = self.reports.links.get(link) {
                 link.send(LinkCommand::Bytes(bytes));

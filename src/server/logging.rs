@@ -27,7 +27,7 @@ use log::{Level, LevelFilter, Log, Metadata, Record};
 
 use crate::admin::{Json, full_version};
 use crate::base::log_limiter::KeyedLogLimiter;
-use crate::base::{sys, text};
+use crate::base::{log_level, sys, text};
 use crate::config::{COMMIT, Config};
 use crate::pipeline::audit;
 use destination::Destination;
@@ -138,6 +138,10 @@ impl Logger {
         metadata.target() == audit::TARGET && self.has_audit_output()
     }
 
+    fn is_wanted(&self, record: &Record) -> bool {
+        overridden(record.metadata()).unwrap_or_else(|| self.filter.matches(record))
+    }
+
     fn format(&self, record: &Record) -> Vec<u8> {
         let mut text = Vec::new();
         let line = if self.is_json { json_line } else { line };
@@ -169,13 +173,14 @@ impl Logger {
 
 impl Log for Logger {
     fn enabled(&self, metadata: &Metadata) -> bool {
-        self.is_audit(metadata) || self.filter.enabled(metadata)
+        self.is_audit(metadata)
+            || overridden(metadata).unwrap_or_else(|| self.filter.enabled(metadata))
     }
 
     fn log(&self, record: &Record) {
         if self.is_audit(record.metadata()) {
             self.write_audit(record);
-        } else if self.filter.matches(record) && is_within_rate(record) {
+        } else if self.is_wanted(record) && is_within_rate(record) {
             self.write_message(record);
         }
     }
@@ -194,6 +199,12 @@ impl Log for Logger {
             );
         }
     }
+}
+
+/// Whether a level that was set at run time admits a message. It cannot hide audit records.
+fn overridden(metadata: &Metadata) -> Option<bool> {
+    let level = log_level::get().filter(|_| metadata.target() != audit::TARGET)?;
+    Some(metadata.level() <= level)
 }
 
 fn lock_limiter() -> MutexGuard<'static, KeyedLogLimiter<CallSite>> {

@@ -21,6 +21,9 @@ pub use tracker::{SessionTracker, TrackerKind};
 #[doc(hidden)]
 pub use crate::compat::session::*;
 
+/// The cxid of a closeSession that an operator has requested. An expiry has 0.
+pub(crate) const OPERATOR_CXID: i32 = i32::MIN;
+
 /// What each role does with its sessions, whoever decides about the global ones.
 /// Java: `SessionTracker`.
 pub trait Sessions {

@@ -334,7 +334,7 @@ impl History {
 
     /// Whether zxids, file names and the watermark prove that `next` came right after `last`.
     /// Fails if they prove a gap.
-    fn is_adjacent(&self, last: i64, next: i64) -> Result<bool> {
+    pub fn is_adjacent(&self, last: i64, next: i64) -> Result<bool> {
         if last.checked_add(1) == Some(next) {
             return Ok(true);
         }

@@ -3,15 +3,15 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::ffi::OsStringExt;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
+
+use crate::base::{http, percent};
 
 /// Limits each connection attempt, read and write.
 const IO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Limits the time to receive a whole response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The largest CRLs of public CAs are about 20 MB.
 const MAX_BYTES: usize = 64 << 20;
 
@@ -41,7 +41,7 @@ pub fn post(url: &str, content_type: &str, request: &[u8]) -> io::Result<Vec<u8>
 /// `path` may start with `//` or `//localhost`.
 fn read(path: &str, modified: Option<&str>) -> io::Result<Option<Document>> {
     let path = path.strip_prefix("//").map_or(path, |path| path.trim_start_matches("localhost"));
-    let path = decode(path);
+    let path = OsString::from_vec(percent::decode(path));
     let meta = fs::metadata(&path)?;
     // Reading a device or a FIFO could block forever.
     if !meta.is_file() || meta.len() > MAX_BYTES as u64 {
@@ -55,49 +55,25 @@ fn read(path: &str, modified: Option<&str>) -> io::Result<Option<Document>> {
     Ok(Some(Document { bytes: fs::read(&path)?, modified: Some(since) }))
 }
 
-/// Undoes percent-encoding.
-fn decode(path: &str) -> OsString {
-    let mut parts = path.split('%');
-    let mut decoded = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let byte = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        decoded.extend(byte.or(Some(b'%')));
-        decoded.extend_from_slice(&part.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
-    }
-    OsString::from_vec(decoded)
-}
-
 fn exchange(url: &str, method: &str, headers: &str, body: &[u8]) -> io::Result<Option<Document>> {
     let (host, path) = split(url)
         .ok_or_else(|| io::Error::other("unsupported URL; only http: and file: are supported"))?;
-    let mut socket = connect(host)?;
+    let socket = connect(host)?;
     // HTTP/1.0 rules out a chunked response.
     let head = format!("{method} {path} HTTP/1.0\r\nHost: {host}\r\n{headers}\r\n");
     socket.set_write_timeout(Some(IO_TIMEOUT))?;
     socket.set_read_timeout(Some(IO_TIMEOUT))?;
-    socket.write_all(&[head.as_bytes(), body].concat())?;
-    let response = receive(&mut socket, Instant::now() + RESPONSE_TIMEOUT)?;
-    let mut headers = [httparse::EMPTY_HEADER; 64];
-    let mut head = httparse::Response::new(&mut headers);
-    let Ok(httparse::Status::Complete(size)) = head.parse(&response) else {
-        return Err(io::Error::other("invalid HTTP response"));
-    };
-    let header = |name: &str| {
-        let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-        std::str::from_utf8(found.value).ok()
-    };
-    let length = header("Content-Length").and_then(|length| length.trim().parse::<usize>().ok());
-    match head.code {
-        Some(200) if length.is_some_and(|length| response.len() - size < length) => {
-            Err(io::Error::other("truncated HTTP response"))
-        }
-        Some(200) => Ok(Some(Document {
-            bytes: response[size..].to_vec(),
-            modified: header("Last-Modified").map(str::to_owned),
-        })),
-        Some(304) => Ok(None),
-        code => Err(io::Error::other(format!("HTTP status {}", code.unwrap_or_default()))),
+    let mut response = http::exchange(socket, &[head.as_bytes(), body].concat(), IO_TIMEOUT)?;
+    match response.status {
+        200 => {}
+        304 => return Ok(None),
+        status => return Err(io::Error::other(format!("HTTP status {status}"))),
     }
+    let mut bytes = Vec::new();
+    if response.by_ref().take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_BYTES {
+        return Err(io::Error::other("HTTP response too large"));
+    }
+    Ok(Some(Document { bytes, modified: response.header("Last-Modified").map(str::to_owned) }))
 }
 
 /// Splits an `http:` URL into host with port, and a path that starts with a slash.
@@ -123,27 +99,9 @@ fn connect(host: &str) -> io::Result<TcpStream> {
     result
 }
 
-/// Reads until the server closes the connection.
-fn receive(socket: &mut TcpStream, deadline: Instant) -> io::Result<Vec<u8>> {
-    let (mut received, mut buffer) = (Vec::new(), [0; 16 << 10]);
-    while Instant::now() < deadline {
-        match socket.read(&mut buffer) {
-            Ok(0) => return Ok(received),
-            Ok(n) if received.len() + n > MAX_BYTES => {
-                return Err(io::Error::other("HTTP response too large"));
-            }
-            Ok(n) => received.extend_from_slice(&buffer[..n]),
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            // Linux reports a read timeout as `WouldBlock`.
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
-            Err(e) => return Err(e),
-        }
-    }
-    Err(io::ErrorKind::TimedOut.into())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
     use std::net::TcpListener;
     use std::thread;
 
@@ -168,10 +126,13 @@ mod tests {
             ),
             (&long, Ok(Some("long"))),
             ("HTTP/1.1 304 Not Modified\r\n\r\n", Ok(None)),
-            ("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nall", Err("truncated HTTP response")),
+            (
+                "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nall",
+                Err("the connection closed 1 bytes before the end"),
+            ),
             ("HTTP/1.1 404 Not Found\r\n\r\nno", Err("HTTP status 404")),
-            ("220 mail.example", Err("invalid HTTP response")),
-            ("", Err("invalid HTTP response")),
+            ("220 mail.example", Err("the response is not HTTP")),
+            ("", Err("closed without a response")),
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let url = format!("HTTP://{}?a=b", listener.local_addr().unwrap());
@@ -198,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_split_and_decoded() {
+    fn urls_are_split() {
         for (url, expected) in [
             ("http://ca.example", Some(("ca.example", "/"))),
             ("http://ca.example:81/a?b", Some(("ca.example:81", "/a?b"))),
@@ -210,6 +171,5 @@ mod tests {
         ] {
             assert_eq!(split(url), expected.map(|(host, path)| (host, path.into())), "{url}");
         }
-        assert_eq!(decode("/a%20b%c3%bc%"), "/a bü%");
     }
 }

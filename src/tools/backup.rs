@@ -4,6 +4,7 @@
 //! server's data (`whole`), or writes a `subtree` to a live ensemble according to a `plan`.
 
 mod error;
+mod history;
 mod manifest;
 mod plan;
 mod source;
@@ -23,7 +24,7 @@ use crate::wire::path;
 use plan::Policy;
 use source::{Point, Source};
 
-pub(super) const SUBCOMMANDS: &[Subcommand] = &[BACKUP, RESTORE];
+pub(super) const SUBCOMMANDS: &[Subcommand] = &[BACKUP, RESTORE, history::SUBCOMMAND];
 
 const BACKUP: Subcommand = Subcommand {
     name: "backup",

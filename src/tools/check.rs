@@ -113,6 +113,9 @@ fn examine(Loaded { config, errors }: Loaded) -> Report {
         report
             .warnings
             .extend(data_dirs::check_working_directory(&config).err().map(|it| it.to_string()));
+        report
+            .warnings
+            .extend(server.as_ref().and_then(|it| changes::lost_properties(&config, it)));
         report.check_data(&config, storage, &dirs, server.is_some());
         report.check_ports(&config, server.as_ref());
     }

@@ -3,10 +3,12 @@
 use std::process::ExitCode;
 
 use super::{
-    backup, check, compare, digest, environment, four_letter_word, install, member, purge, recover,
-    reference, session, set_aside, settings, snapshots, status, txn_log, usage,
+    backup, check, compare, digest, environment, four_letter_word, input_files, install, member,
+    purge, recover, reference, session, set_aside, settings, snapshots, status, txn_log, usage,
+    znodes,
 };
-use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Subcommand, UsageError};
+use crate::admin::Json;
+use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, JSON, Subcommand, UsageError};
 use crate::cli::{self, err, out, out_part};
 use crate::config::{self, COMMIT, VERSION_NUMBER, ZOOKEEPER_RELEASE};
 use crate::{bench, server};
@@ -21,7 +23,13 @@ const SECTIONS: &[(&str, &[&[Subcommand]])] = &[
     ),
     (
         "Operator commands",
-        &[member::SUBCOMMANDS, backup::SUBCOMMANDS, usage::SUBCOMMANDS, session::SUBCOMMANDS],
+        &[
+            member::SUBCOMMANDS,
+            backup::SUBCOMMANDS,
+            usage::SUBCOMMANDS,
+            session::SUBCOMMANDS,
+            znodes::SUBCOMMANDS,
+        ],
     ),
     ("Utilities", &[UTILITIES, reference::SUBCOMMANDS, &[CONFIG_REFERENCE, VERSION, HELP]]),
 ];
@@ -36,6 +44,7 @@ const UTILITIES: &[Subcommand] = &[
     compare::SUBCOMMAND,
     txn_log::SUBCOMMAND,
     digest::SUBCOMMAND,
+    input_files::SUBCOMMAND,
     install::SUBCOMMAND,
     bench::SUBCOMMAND,
 ];
@@ -72,7 +81,10 @@ Queries the server that CONFIG describes and prints its mode, like Apache's
 error and the exit code is 1. ZOOPIDFILE overrides the location of the PID file.
 CONFIG defaults to the installed configuration.",
     grammar: Grammar::Jvm,
-    run: |arguments| Ok(status::run(&environment::server_arguments(arguments)?)),
+    options: &[JSON],
+    run: |arguments| {
+        Ok(status::report(&environment::server_arguments(arguments)?, arguments.has(JSON.long)))
+    },
     ..Subcommand::DEFAULT
 };
 
@@ -81,7 +93,8 @@ const CONFIG_REFERENCE: Subcommand = Subcommand {
     summary: "print the reference of all settings",
     description: "Prints the reference of all settings as Markdown.",
     grammar: Grammar::Jvm,
-    run: |_| {
+    run: |arguments| {
+        arguments.warn_of_operands_after(0);
         out_part!("{}", config::reference());
         Ok(ExitCode::SUCCESS)
     },
@@ -95,7 +108,19 @@ const VERSION: Subcommand = Subcommand {
 Prints the compatible ZooKeeper release, the IronKeeper version and commit, and
 whether this build supports TLS.",
     grammar: Grammar::Jvm,
-    run: |_| {
+    options: &[JSON],
+    run: |arguments| {
+        arguments.warn_of_operands_after(0);
+        if arguments.has(JSON.long) {
+            let fields = [
+                ("zookeeper", Json::from(ZOOKEEPER_RELEASE)),
+                ("version", VERSION_NUMBER.into()),
+                ("commit", COMMIT.into()),
+                ("tls", cfg!(feature = "tls").into()),
+            ];
+            out!("{}", Json::object(fields));
+            return Ok(ExitCode::SUCCESS);
+        }
         // `zkEnv.sh` searches the output for "TLS".
         let tls = if cfg!(feature = "tls") { ", with TLS" } else { "" };
         let own = format!("(IronKeeper {VERSION_NUMBER}{tls}), commit {COMMIT}");
@@ -116,6 +141,13 @@ const HELP: Subcommand = Subcommand {
 
 /// Runs the program with the arguments that follow its name.
 pub fn main(arguments: &[String]) -> ExitCode {
+    let code = dispatch(arguments);
+    let Some(error) = cli::print::finish() else { return code };
+    err!("ironkeeper: cannot write to standard output: {error}");
+    if code == ExitCode::SUCCESS { ExitCode::FAILURE } else { code }
+}
+
+fn dispatch(arguments: &[String]) -> ExitCode {
     if arguments.is_empty() {
         err!("{}", overview());
         return ExitCode::from(INVALID_INVOCATION);
@@ -181,7 +213,10 @@ fn help(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     match arguments.operands.as_slice() {
         [] => out!("{}", overview()),
         words => match find(words) {
-            Ok((command, _)) => out_part!("{}", command.help()),
+            Ok((command, rest)) => {
+                arguments.warn_of_operands_after(words.len() - rest.len());
+                out_part!("{}", command.help());
+            }
             Err(error) => out_part!("{}", family(&words[0]).ok_or(error)?),
         },
     }

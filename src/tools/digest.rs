@@ -1,10 +1,10 @@
 //! `ironkeeper digest`: hashes passwords for digest ACLs and for the superuser, with the algorithm
 //! that the server's system properties select. Java: `DigestAuthenticationProvider.main`.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Read};
 use std::process::ExitCode;
 
-use super::print;
+use super::{input_files, print};
 use crate::auth::digest::Algorithm;
 use crate::base::sys::TerminalMode;
 use crate::cli::err;
@@ -58,8 +58,7 @@ fn print_digests(arguments: &[String]) -> ExitCode {
         }
     };
     // Nothing is printed unless every password is valid: scripts append the output to zoo.cfg.
-    let credentials: io::Result<Vec<String>> = arguments.iter().map(|it| credentials(it)).collect();
-    match credentials {
+    match all_credentials(arguments) {
         Ok(all) => {
             print(|out| all.iter().try_for_each(|it| writeln!(out, "{}", algorithm.digest(it))))
         }
@@ -70,12 +69,23 @@ fn print_digests(arguments: &[String]) -> ExitCode {
     }
 }
 
+fn all_credentials(arguments: &[String]) -> io::Result<Vec<String>> {
+    const MAX_INPUT_BYTES: u64 = 16 << 20;
+    let mut input = Vec::new();
+    if !io::stdin().is_terminal() && arguments.iter().any(|argument| !argument.contains(':')) {
+        io::stdin().take(MAX_INPUT_BYTES).read_to_end(&mut input)?;
+    }
+    let unusable = |error| io::Error::other(format!("Cannot use standard input: {error}"));
+    let mut piped = input_files::passwords_in(&input).map_err(unusable)?.into_iter();
+    arguments.iter().map(|argument| credentials(argument, &mut piped)).collect()
+}
+
 /// `user:password` for an argument. A password on standard input stays out of the process list.
-fn credentials(argument: &str) -> io::Result<String> {
+fn credentials(argument: &str, piped: &mut impl Iterator<Item = String>) -> io::Result<String> {
     let (user, password) = match argument.split_once(':') {
         Some((user, password)) => (user, password.to_owned()),
         None if io::stdin().is_terminal() => (argument, prompt(argument)?),
-        None => (argument, io::stdin().lines().next().transpose()?.unwrap_or_default()),
+        None => (argument, piped.next().unwrap_or_default()),
     };
     match password.is_empty() {
         true => Err(io::Error::other(format!(

@@ -1,6 +1,8 @@
 //! `ironkeeper install DIRECTORY`: writes a complete installation from files embedded in the
 //! program. This makes `cargo install` sufficient, and `conf/package/build` packages the result.
 
+mod adopt;
+
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -8,18 +10,24 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use super::{owner, reference};
-use crate::cli::program::{Arguments, Subcommand, UsageError};
+use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "install",
     summary: "install the program, scripts and manual",
-    forms: &["DIRECTORY"],
+    forms: &["[--adopt JAVA_DIR] DIRECTORY"],
     description: "\
 Installs the program, launch scripts, sample configuration, systemd unit, manual,
 man page and bash completion in DIRECTORY, which is created if necessary. An
 existing conf/zoo.cfg is kept. The other files are replaced, which is safe while
 a server is running.",
+    options: &[Opt::value(
+        "",
+        "adopt",
+        "JAVA_DIR",
+        "use the configuration and log directory of this Java installation, and no default one",
+    )],
     run: execute,
     ..Subcommand::DEFAULT
 };
@@ -76,7 +84,11 @@ pub fn run(arguments: &[String]) -> ExitCode {
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let [directory] = arguments.exactly(["DIRECTORY"])?;
-    Ok(match install(Path::new(directory)) {
+    let adopted = match arguments.value("adopt") {
+        Some(java) => adopt::run(Path::new(&java), Path::new(directory)),
+        None => Ok(()),
+    };
+    Ok(match adopted.and_then(|()| install(Path::new(directory))) {
         Ok(()) => {
             out!("To start a server: {directory}/bin/zkServer.sh start");
             out!("Manual: {directory}/docs/README.md");
@@ -93,7 +105,10 @@ fn install(directory: &Path) -> io::Result<()> {
     for (name, text) in SCRIPTS {
         replace_file(&directory.join(name), 0o755, text.as_bytes())?;
     }
-    for (name, text) in TEXTS {
+    // The scripts would prefer a `conf` directory to the adopted one.
+    let is_adopted = adopt::is_adopted(directory);
+    for (name, text) in TEXTS.iter().filter(|(name, _)| !(is_adopted && name.starts_with("conf/")))
+    {
         write_text(&directory.join(name), text)?;
     }
     write_text(&directory.join("NOTICE"), NOTICE)?;
@@ -106,7 +121,7 @@ fn install(directory: &Path) -> io::Result<()> {
     write_text(&completion, &reference::bash_completion())?;
     let config = directory.join(CONFIG.0);
     // It may be a link into a data directory that is not mounted.
-    if config.symlink_metadata().is_err() {
+    if !is_adopted && config.symlink_metadata().is_err() {
         write_text(&config, CONFIG.1)?;
     }
     replace_file(&directory.join("bin/ironkeeper"), 0o755, File::open(std::env::current_exe()?)?)

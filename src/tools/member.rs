@@ -10,6 +10,7 @@ mod list;
 mod provision;
 mod reconfig;
 mod refusal;
+mod rehearse;
 mod remove;
 mod survey;
 mod template;
@@ -18,5 +19,10 @@ mod transfer;
 
 use crate::cli::program::Subcommand;
 
-pub(super) const SUBCOMMANDS: &[Subcommand] =
-    &[list::SUBCOMMAND, join::SUBCOMMAND, remove::SUBCOMMAND, transfer::SUBCOMMAND];
+pub(super) const SUBCOMMANDS: &[Subcommand] = &[
+    list::SUBCOMMAND,
+    join::SUBCOMMAND,
+    remove::SUBCOMMAND,
+    transfer::SUBCOMMAND,
+    rehearse::SUBCOMMAND,
+];

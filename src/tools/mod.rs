@@ -9,6 +9,7 @@ pub mod digest;
 mod dry_run_disk;
 mod environment;
 pub mod four_letter_word;
+mod input_files;
 pub mod install;
 mod member;
 mod owner;
@@ -24,6 +25,7 @@ pub mod snapshots;
 pub mod status;
 pub mod txn_log;
 mod usage;
+mod znodes;
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::process::ExitCode;

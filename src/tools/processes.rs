@@ -28,6 +28,11 @@ impl Process {
         self.arguments.iter().any(is_main)
     }
 
+    /// The system properties on its command line.
+    pub fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.arguments.iter().filter_map(|argument| argument.strip_prefix("-D")?.split_once('='))
+    }
+
     /// A path as the process sees it, if its mounts and working directory can be inspected.
     fn resolve(&self, path: &str) -> PathBuf {
         let base = if path.starts_with('/') { "root" } else { "cwd" };

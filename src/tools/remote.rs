@@ -9,7 +9,6 @@ mod admin;
 mod credentials;
 mod ensemble;
 mod error;
-mod http;
 mod key_pair;
 mod local;
 mod options;
@@ -18,17 +17,16 @@ mod settings;
 
 use std::process::ExitCode;
 
+use crate::admin::Json;
 use crate::cli::program::{self, Arguments, Grammar, Subcommand, UsageError};
 use crate::cli::{err, out, out_part};
-use output::without_controls;
 
-pub(super) use admin::Admin;
+pub(super) use admin::{Admin, Response};
 pub(super) use ensemble::{Member, Remote, Session, USE_VIA};
 pub(super) use error::{Error, Kind, Result};
-pub(super) use http::Response;
 pub(super) use local::LocalServer;
 pub(super) use options::DRY_RUN;
-pub(super) use output::{Progress, Report, Table, printable, progress};
+pub(super) use output::{Progress, Report, Table, printable, progress, without_controls};
 
 /// The exit code of a report that shows an unhealthy ensemble.
 const UNHEALTHY: u8 = 6;
@@ -49,7 +47,11 @@ pub(super) fn run(
     };
     match command(arguments).map_err(for_user) {
         Ok(Report { text, json, is_healthy }) => {
-            let text = if as_json { without_controls(json) } else { without_controls(text) };
+            let text = match json {
+                _ if !as_json => without_controls(text),
+                Json::Null => String::new(),
+                json => without_controls(json),
+            };
             match text.is_empty() || text.ends_with('\n') {
                 true => out_part!("{text}"),
                 false => out!("{text}"),

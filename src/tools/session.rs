@@ -1,6 +1,6 @@
 //! `ironkeeper session list` and `ironkeeper session close`. Java offers these only through JMX.
 
-mod inventory;
+pub(super) mod inventory;
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -4,7 +4,8 @@
 use std::process::ExitCode;
 
 use super::{environment, print};
-use crate::cli::program::{Arguments, Grammar, Subcommand, UsageError};
+use crate::admin::Json;
+use crate::cli::program::{Arguments, Grammar, JSON, Subcommand, UsageError};
 use crate::config::table;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -16,6 +17,7 @@ Prints the effective value of each KEY on its own line. The line is empty if the
 setting has no value. Errors in the configuration are not reported: use
 'ironkeeper check' for that.",
     grammar: Grammar::Jvm,
+    options: &[JSON],
     run: execute,
     ..Subcommand::DEFAULT
 };
@@ -38,5 +40,9 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     };
     let rows = keys.iter().map(row).collect::<Result<Vec<_>, _>>()?;
     let config = environment::load(&arguments.jvm_options_and(file)).config;
+    if arguments.has(JSON.long) {
+        let values = Json::object(rows.iter().map(|row| (row.name, (row.show)(&config).into())));
+        return Ok(print(|out| writeln!(out, "{values}")));
+    }
     Ok(print(|out| rows.iter().try_for_each(|row| writeln!(out, "{}", (row.show)(&config)))))
 }

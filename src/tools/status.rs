@@ -9,7 +9,9 @@ use std::{env, fs, io};
 use super::four_letter_word::ask;
 use super::processes::{self, Process};
 use super::{data_dirs, environment};
+use crate::admin::Json;
 use crate::admin::NOT_SERVING;
+use crate::cli::program::report_as_json;
 use crate::cli::{err, out};
 use crate::client::security::Security;
 use crate::config::load::Loaded;
@@ -28,10 +30,21 @@ struct ClientPort {
 
 /// Runs the command with the arguments that follow `status`.
 pub fn run(arguments: &[String]) -> ExitCode {
+    report(arguments, false)
+}
+
+pub(super) fn report(arguments: &[String], as_json: bool) -> ExitCode {
+    let say = |line: &str| {
+        if !as_json {
+            out!("{line}");
+        }
+    };
+    let failure =
+        |reason: &str| if as_json { report_as_json(&reason, 1) } else { ExitCode::FAILURE };
     let Loaded { config, errors } = environment::load(arguments);
     if let Some(error) = errors.first().filter(|_| config.config_text.is_empty()) {
         err!("{}", one_line(error.to_string()));
-        return ExitCode::FAILURE;
+        return failure(&error.to_string());
     }
     if let Err(doubt) = data_dirs::check_working_directory(&config) {
         err!("{}", one_line(doubt.to_string()));
@@ -43,25 +56,29 @@ pub fn run(arguments: &[String]) -> ExitCode {
     let dynamic = config.dynamic_config_file.as_ref();
     let dynamic = dynamic.and_then(|path| fs::read(path).ok()).unwrap_or_default();
     let (messages, found) = find_client_port(&config, &properties::decode(&dynamic));
-    messages.iter().for_each(|message| out!("{message}"));
+    messages.iter().for_each(|message| say(message));
     let Some(ClientPort { host, port, is_tls }) = found else {
-        out!("Unable to find either secure or unsecure client port in any configs. Terminating.");
-        return ExitCode::FAILURE;
+        say("Unable to find either secure or unsecure client port in any configs. Terminating.");
+        return failure("No client port is configured");
     };
-    out!("Client port found: {port}. Client address: {host}. Client SSL: {is_tls}.");
+    say(&format!("Client port found: {port}. Client address: {host}. Client SSL: {is_tls}."));
     let security = if is_tls { own_security(&config) } else { Ok(Security::default()) };
     let response = security.and_then(|security| ask(&host, port, "srvr", &security));
     match response.iter().flat_map(|text| text.lines()).find(|line| line.contains("Mode")) {
         Some(mode) => {
             recovery_alert(&config).iter().for_each(|alert| err!("{alert}"));
-            out!("{mode}");
+            say(mode);
+            if as_json {
+                out!("{}", Json::object([("mode", mode.trim_start_matches("Mode: ").into())]));
+            }
             ExitCode::SUCCESS
         }
         None => {
             let address = format!("{host}:{port}");
-            err!("{}", one_line(explain_failure(&config, &address, port, &response)));
-            out!("Error contacting service. It is probably not running.");
-            ExitCode::FAILURE
+            let reason = one_line(explain_failure(&config, &address, port, &response));
+            err!("{reason}");
+            say("Error contacting service. It is probably not running.");
+            failure(&reason)
         }
     }
 }

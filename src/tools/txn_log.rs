@@ -18,10 +18,10 @@ use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of};
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "txnlog",
     summary: "print, repair or truncate a transaction log",
-    forms: &["[OPTIONS] FILE", "-r [-v] [-y] FILE", "-c -z ZXID FILE"],
+    forms: &["[OPTIONS] FILE...", "-r [-v] [-y] FILE", "-c -z ZXID FILE"],
     description: "\
-Prints the transactions in a transaction log, or writes a repaired or truncated
-copy next to it. FILE itself is never modified.",
+Prints the transactions in each transaction log, or writes a repaired or
+truncated copy next to it. FILE itself is never modified.",
     options: &[
         Opt::flag("d", "dump", "print all transactions (the default)"),
         Opt::flag("r", "recover", "write FILE.fixed, with recalculated checksums"),
@@ -68,15 +68,17 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     if arguments.has("chop") != options.zxid.is_some() {
         return Err(UsageError::Other("-c and -z must be used together".into()));
     }
-    // Like Java's tool, this ignores further operands.
-    let file = arguments.operands.first().ok_or(UsageError::Missing("FILE"))?;
-    Ok(match process(&options, Path::new(file)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
+    if arguments.operands.is_empty() {
+        return Err(UsageError::Missing("FILE"));
+    }
+    let mut code = ExitCode::SUCCESS;
+    for file in &arguments.operands {
+        if let Err(error) = process(&options, Path::new(file)) {
             err!("Failed to process transaction log {file}: {error}");
-            ExitCode::FAILURE
+            code = ExitCode::FAILURE;
         }
-    })
+    }
+    Ok(code)
 }
 
 /// Parses `0x1f`, `1f` or `31`.

@@ -167,15 +167,15 @@ impl Listener {
         addresses: Vec<Address>,
         on_failure: impl FnMut(&io::Error, Duration) + Send + 'static,
     ) -> io::Result<()> {
-        self.move_and_notify(addresses, on_failure, || {})
+        self.move_and_notify(addresses, on_failure, |_| {})
     }
 
-    /// Like [`Self::move_to`], and calls `on_listening` once every address is bound.
+    /// Like [`Self::move_to`], and passes a port to `on_listening` once every address is bound.
     pub(crate) fn move_and_notify(
         &self,
         addresses: Vec<Address>,
         on_failure: impl FnMut(&io::Error, Duration) + Send + 'static,
-        on_listening: impl FnOnce() + Send + 'static,
+        on_listening: impl FnOnce(u16) + Send + 'static,
     ) -> io::Result<()> {
         let generation = {
             let mut ports = self.shared.lock();
@@ -187,8 +187,12 @@ impl Listener {
         let shared = Arc::clone(&self.shared);
         let bind = move || {
             shared.bind(generation, addresses, on_failure);
-            if shared.lock().generation == Some(generation) {
-                on_listening();
+            let ports = shared.lock();
+            if ports.generation == Some(generation)
+                && let Some((_, socket)) = ports.sockets.last()
+                && let Ok(bound) = socket.local_addr()
+            {
+                on_listening(bound.port());
             }
         };
         thread::Builder::new().name("bind".into()).spawn(bind).map(drop)

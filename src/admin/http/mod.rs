@@ -67,7 +67,7 @@ const MAX_CONNECTIONS: usize = 64;
 pub fn open(
     config: &HttpConfig,
     handler: impl Handler,
-    on_listening: impl FnOnce() + Send + 'static,
+    on_listening: impl FnOnce(u16) + Send + 'static,
 ) -> io::Result<Listener> {
     let server = Arc::new(HttpServer {
         handler: Box::new(handler),

@@ -11,6 +11,7 @@ use httparse::{EMPTY_HEADER, Status};
 use super::connection::HttpConnection;
 use super::response::Response;
 use super::tunnel::TunnelSlot;
+use crate::base::percent;
 use crate::tls;
 use crate::transport::client_certificate;
 use crate::transport::stream::Stream;
@@ -356,18 +357,7 @@ fn bad_chunk(reason: &str) -> io::Error {
 
 /// Undoes percent-encoding.
 fn decode(text: &str) -> Result<String, String> {
-    let invalid = || format!("Invalid percent-encoding in {text:?}");
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => {
-                let digits = [bytes.next().ok_or_else(invalid)?, bytes.next().ok_or_else(invalid)?];
-                let value = |digit: u8| (digit as char).to_digit(16).ok_or_else(invalid);
-                (value(digits[0])? * 16 + value(digits[1])?) as u8
-            }
-            byte => byte,
-        });
-    }
-    String::from_utf8(decoded).map_err(|_| invalid())
+    let decoded = String::from_utf8(percent::decode(text)).ok();
+    let valid = decoded.filter(|_| percent::is_well_formed(text));
+    valid.ok_or_else(|| format!("Invalid percent-encoding in {text:?}"))
 }

@@ -28,6 +28,13 @@ pub enum Content {
 }
 
 impl Response {
+    /// The response to OPTIONS, which HAProxy's health check sends by default.
+    pub fn options() -> Self {
+        let mut response = Self::text(200, "text/plain;charset=utf-8", "");
+        response.headers.push(("Allow", "GET, HEAD, POST, OPTIONS".to_owned()));
+        response
+    }
+
     pub fn text(status: u16, content_type: &'static str, text: impl Into<String>) -> Self {
         Self { status, content_type, headers: Vec::new(), content: Content::Text(text.into()) }
     }

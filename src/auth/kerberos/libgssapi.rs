@@ -328,6 +328,11 @@ impl Credentials {
         Self::to_connect(Some("MEMORY:empty"), principal)
     }
 
+    /// Initiator credentials from a ticket cache.
+    pub(crate) fn in_cache(cache: &str, principal: Option<&str>) -> Result<Self, String> {
+        Self::acquire(INITIATE, principal, &[("ccache", Some(cache))])
+    }
+
     /// Initiator credentials. Their ticket expires, so acquire them again for each connection.
     pub fn to_connect(key_tab: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
         // Without a keytab, the default ticket cache is used, as filled by `kinit`.

@@ -79,11 +79,26 @@ pub fn of_own_realm(name: &str, keys: &KerberosKeys) -> String {
 }
 
 /// Like [`connect`], but uses valid tickets without renewing them. Also returns the first token.
-pub(crate) fn begin(keys: &KerberosKeys, to: &str) -> Result<(Initiator, Vec<u8>), String> {
+/// A named ticket cache precedes the keytab, as in Java, and rules out the default cache.
+pub(crate) fn begin(
+    keys: &KerberosKeys,
+    ticket_cache: Option<&str>,
+    to: &str,
+) -> Result<(Initiator, Vec<u8>), String> {
     let first_step = |mut initiator: Initiator| {
         let token = initiator.answer(&[])?;
         Ok((initiator, token))
     };
+    if let Some(cache) = ticket_cache {
+        let begun = Credentials::in_cache(cache, keys.principal.as_deref())
+            .and_then(|credentials| first_step(initiator(credentials, to)));
+        if begun.is_ok() || keys.key_tab.is_none() {
+            return begun;
+        }
+    }
+    if keys.key_tab.is_none() {
+        return first_step(connect(keys, to)?);
+    }
     Credentials::already_obtained(keys.principal.as_deref())
         .and_then(|credentials| first_step(initiator(credentials, to)))
         .or_else(|_| first_step(connect(keys, to)?))

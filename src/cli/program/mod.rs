@@ -163,6 +163,13 @@ impl Arguments {
         })
     }
 
+    /// For a command whose earlier releases accepted operands that have no meaning.
+    pub fn warn_of_operands_after(&self, count: usize) {
+        for operand in self.operands.iter().skip(count) {
+            err!("ironkeeper: ignoring unexpected argument '{operand}'");
+        }
+    }
+
     /// The JVM options followed by `operands`, as `config::load` expects them.
     pub fn jvm_options_and(&self, operands: &[String]) -> Vec<String> {
         [&self.unknown, operands].concat()
@@ -197,7 +204,7 @@ impl Subcommand {
             (self.run)(&arguments)
         });
         // The raw arguments decide, because they may be what cannot be parsed.
-        let wants_json = self.grammar == Grammar::Operator
+        let wants_json = self.all_options().any(|option| option.long == JSON.long)
             && arguments.iter().any(|argument| argument == "--json");
         result.unwrap_or_else(|error| match wants_json {
             true => report_as_json(&error, INVALID_INVOCATION),

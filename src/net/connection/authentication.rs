@@ -26,7 +26,10 @@ impl Connection {
         match answer.and_then(|ids| self.with_ids(ids).ok_or(AuthError::Failed)) {
             Ok(ids) => {
                 let (session, peer) = (self.session, self.peer);
-                log::debug!("Session 0x{session:x}: {} auth success for {peer}", packet.scheme);
+                log::info!(
+                    "Session {session:#x}: auth success for scheme {} and address {peer}",
+                    packet.scheme
+                );
                 self.ids = ids;
                 self.reply_in_order(xid, code::AUTH, (0, ErrorCode::Ok, &[]), false, round);
             }
@@ -68,6 +71,15 @@ impl Connection {
         });
         match answer {
             Ok((token, ids)) => {
+                for id in ids[self.ids.len()..].iter().filter(|id| id.scheme == "sasl") {
+                    log::info!(
+                        "Session {:#x}: Successfully authenticated client: authorizationID={}, \
+                         address {}",
+                        self.session,
+                        id.id,
+                        self.peer
+                    );
+                }
                 self.ids = ids;
                 self.sasl_reply(xid, ErrorCode::Ok, token.as_deref(), round);
             }

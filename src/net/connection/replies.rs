@@ -186,6 +186,7 @@ impl Connection {
         if frame_len > round.options.max_request.saturating_add(4) {
             self.warn_of_large_reply(xid, op, frame_len - 4, round);
         }
+        self.end_trace(xid, op, round.now);
         let latency = round.now - received;
         self.stats.sent += 1;
         self.stats.answered(xid, op, zxid, latency, round.now);

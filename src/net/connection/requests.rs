@@ -52,6 +52,7 @@ impl Connection {
             return self.reply_in_order(xid, op, (zxid, ErrorCode::ThrottledOp, &[]), false, round);
         }
         round.tally.ops.count(op);
+        self.begin_trace(xid, op, body, round);
         match round.tally.sampler.select() {
             Some(weight) if op != code::PING => self.dispatch_sampled(weight, xid, op, body, round),
             _ => self.dispatch(xid, op, body, round),

@@ -16,7 +16,9 @@ use crate::auth::kerberos::login;
 use crate::auth::kerberos::mechanism::{Acceptor, Step};
 use crate::auth::sasl::Method;
 use crate::base::sys;
-use crate::config::{Config, ConfigError, KerberosKeys, OwnLogin, SaslUsers, Users};
+use crate::config::{
+    Config, ConfigError, KerberosKeys, OwnLogin, SaslUsers, Users, load, ticket_cache,
+};
 use crate::transport::stream::Stream;
 
 const SERVICE: Service = Service { protocol: "zookeeper-quorum", realm: "zk-quorum-sasl-md5" };
@@ -40,6 +42,7 @@ const FAILED: i32 = -1;
 pub struct PeerLogin {
     method: Method,
     own: Option<OwnLogin>,
+    ticket_cache: Option<String>,
     /// Whether to reject peers that do not authenticate.
     is_required: bool,
     /// The Kerberos principal of other servers; `_HOST` is replaced with the peer's hostname.
@@ -56,6 +59,7 @@ impl PeerLogin {
         Ok(Some(Self {
             method: method.map_err(ConfigError::other)?,
             own: users.own.clone(),
+            ticket_cache: learner_ticket_cache(config),
             is_required: config.quorum_server_require_sasl,
             principal: config.quorum_service_principal.clone(),
         }))
@@ -70,7 +74,13 @@ impl PeerLogin {
             }
             Some(OwnLogin::Kerberos(keys)) => {
                 let principal = self.principal_of(host, keys);
-                log_in_with_kerberos(stream, keys, &principal, deadline)
+                log_in_with_kerberos(
+                    stream,
+                    keys,
+                    self.ticket_cache.as_deref(),
+                    &principal,
+                    deadline,
+                )
             }
         }
     }
@@ -109,6 +119,13 @@ impl PeerLogin {
     }
 }
 
+/// Reads the JAAS file again, since the released [`Config`] cannot gain a field.
+fn learner_ticket_cache(config: &Config) -> Option<String> {
+    let mut jvm = load::client_jvm(&config.properties).ok()?;
+    let jaas = jvm.read_jaas(&|path| std::fs::read(path)).ok()??;
+    ticket_cache(&jaas.sections, &config.quorum_learner_login_context)
+}
+
 fn log_in_with_password(
     stream: &Stream,
     own: (&String, &String),
@@ -128,10 +145,11 @@ fn log_in_with_password(
 fn log_in_with_kerberos(
     stream: &Stream,
     keys: &KerberosKeys,
+    ticket_cache: Option<&str>,
     to: &str,
     deadline: Instant,
 ) -> io::Result<()> {
-    let begun = warning_of_slow_kdc(to, || login::begin(keys, to));
+    let begun = warning_of_slow_kdc(to, || login::begin(keys, ticket_cache, to));
     let (mut initiator, mut token) = begun.map_err(io::Error::other)?;
     loop {
         send(stream, IN_PROGRESS, Some(&token))?;

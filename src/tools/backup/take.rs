@@ -25,7 +25,7 @@ use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response
 use crate::tree::DataTree;
 
 /// A server responds only when it has written its snapshot, or has checked its logs.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to retry while the server is busy with another snapshot, or rate-limits requests.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a member gets to catch up with the one that answered last time.

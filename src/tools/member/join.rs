@@ -16,8 +16,8 @@ use super::template::Template;
 use super::{change, ids, reconfig};
 use crate::admin::{self, Json};
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
-use crate::config::properties;
 use crate::config::{Address, Config, PeerAddress, PeerRole, QuorumConfig, ServerSpec, TlsFamily};
+use crate::tools::input_files::settings_file;
 use crate::tools::remote::{self, DRY_RUN, Error, Kind, Progress, Remote, Report, Result};
 use crate::tools::remote::{LocalServer, Member, Session, printable, progress};
 
@@ -85,13 +85,6 @@ impl Request {
         if let Some(id) = id.filter(|id| !(1..=change::MAX_ID).contains(id)) {
             return Err(UsageError::invalid("--id", &id.to_string(), "expected 1 to 254"));
         }
-        let setting = |operand: &String| match operand.split_once('=') {
-            Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.trim().to_owned())),
-            _ => Err(UsageError::UnexpectedOperand(operand.clone())),
-        };
-        let file = arguments.value("settings").as_deref().map(read_settings).transpose()?;
-        let overrides =
-            file.into_iter().flatten().map(Ok).chain(arguments.operands.iter().map(setting));
         let (host, ports) =
             arguments.value("address").as_deref().map(parse_address).transpose()?.unzip();
         Ok(Self {
@@ -104,7 +97,7 @@ impl Request {
                 PeerRole::Participant
             },
             group: number("group")?,
-            overrides: overrides.collect::<std::result::Result<_, _>>()?,
+            overrides: overrides(arguments)?,
             running: parse_running(arguments)?,
             is_dry_run: arguments.has(DRY_RUN.long),
         })
@@ -129,12 +122,24 @@ impl Request {
     }
 }
 
+/// The settings in `--settings`, followed by the operands.
+pub(super) fn overrides(
+    arguments: &Arguments,
+) -> std::result::Result<Vec<(String, String)>, UsageError> {
+    let setting = |operand: &String| match operand.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.trim().to_owned())),
+        _ => Err(UsageError::UnexpectedOperand(operand.clone())),
+    };
+    let file = arguments.value("settings").as_deref().map(read_settings).transpose()?;
+    let overrides =
+        file.into_iter().flatten().map(Ok).chain(arguments.operands.iter().map(setting));
+    overrides.collect()
+}
+
 /// Reads a file with the syntax of `zoo.cfg`.
 fn read_settings(path: &str) -> std::result::Result<Vec<(String, String)>, UsageError> {
-    let invalid = |reason: String| UsageError::invalid("--settings", path, reason);
-    let bytes = std::fs::read(path).map_err(|e| invalid(e.to_string()))?;
-    let entries =
-        properties::parse(&properties::decode(&bytes)).map_err(|e| invalid(e.to_string()))?;
+    let (_, entries) =
+        settings_file(path).map_err(|error| UsageError::invalid("--settings", path, error))?;
     Ok(entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned())).collect())
 }
 
@@ -415,7 +420,10 @@ fn wait(
 }
 
 /// The settings of a serving member, preferably one that `--server` names.
-fn fetch_template<'a>(remote: &Remote, survey: &'a Survey) -> Result<(&'a ServerSpec, Template)> {
+pub(super) fn fetch_template<'a>(
+    remote: &Remote,
+    survey: &'a Survey,
+) -> Result<(&'a ServerSpec, Template)> {
     let named = remote.servers()?;
     let mut members: Vec<&Surveyed> = survey.serving().collect();
     members.sort_by_key(|it| !it.address.as_ref().is_some_and(|address| named.contains(address)));

@@ -7,19 +7,22 @@ use std::time::Duration;
 
 use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
-use super::http::{self, Response};
-use super::options::Url;
+use super::options::{COMMAND_PATH, Url};
 use super::output::printable;
-use crate::admin::{Json, NOT_SERVING};
+use crate::admin::{Json, NOT_SERVING, TRAILING_SPACES};
 use crate::base::text::abbreviate;
+use crate::base::{http, percent};
 use crate::client::cleartext::{self, Secret};
 use crate::client::security::Security;
+use crate::config::Address;
 use crate::transport::stream::Stream;
 
 /// The limit on a response that is held in memory.
 const MAX_JSON_BYTES: u64 = 128 << 20;
 /// How much of a server's error message is shown.
 const MAX_ERROR_BYTES: usize = 4_096;
+
+pub type Response = http::Response<Stream>;
 
 /// Query parameters.
 type Parameters<'a> = &'a [(&'a str, &'a str)];
@@ -45,6 +48,13 @@ pub struct Admin {
 }
 
 impl Admin {
+    /// The plaintext AdminServer of a server that this process has started.
+    pub fn on_loopback(port: u16, timeout: Duration) -> Self {
+        let address = Address::new("127.0.0.1", port);
+        let url = Url { is_tls: false, address, command_path: COMMAND_PATH.to_owned() };
+        Self { url, security: Arc::default(), credentials: Credentials::Address, timeout }
+    }
+
     /// For a command that may take longer than `--timeout` to respond.
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
@@ -109,7 +119,7 @@ impl Admin {
         let mut target = format!("{}/{command}", self.url.command_path);
         for (index, (name, value)) in parameters.iter().enumerate() {
             target +=
-                &format!("{}{name}={}", if index == 0 { '?' } else { '&' }, http::encode(value));
+                &format!("{}{name}={}", if index == 0 { '?' } else { '&' }, percent::encode(value));
         }
         target
     }
@@ -140,8 +150,15 @@ impl Admin {
         body: &[u8],
     ) -> Result<Response> {
         let address = self.url.address.to_string();
-        let mut head = format!("{method} {target} HTTP/1.0\r\nHost: {address}\r\n");
+        // The zone of an IPv6 address has a meaning only on this host.
+        let without_zone = self.url.address.host.split('%').next().unwrap_or_default();
+        let host = Address::new(without_zone, self.url.address.port);
+        let mut head = format!("{method} {target} HTTP/1.0\r\nHost: {host}\r\n");
         head.extend(authorization.map(|value| format!("Authorization: {value}\r\n")));
+        let spaces = authorization.map_or(0, |it| it.len() - it.trim_end_matches(' ').len());
+        if spaces > 0 {
+            head += &format!("{TRAILING_SPACES}: {spaces}\r\n");
+        }
         if method == "POST" {
             head +=
                 &format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());

@@ -107,7 +107,10 @@ fn url(text: &str, is_tls: bool) -> Option<Url> {
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let path = Some(path.trim_end_matches('/')).filter(|it| !it.is_empty()).unwrap_or(COMMAND_PATH);
     let is_valid = path.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#".contains(&byte));
-    let address = address(authority, ADMIN_PORT).filter(|_| is_valid)?;
+    // A URL escapes the `%` before a zone. `%25]` is the unescaped zone 25.
+    let authority =
+        if authority.contains("%25]") { authority.into() } else { authority.replace("%25", "%") };
+    let address = address(&authority, ADMIN_PORT).filter(|_| is_valid)?;
     Some(Url { is_tls, address, command_path: path.to_owned() })
 }
 

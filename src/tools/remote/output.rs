@@ -19,6 +19,11 @@ pub struct Report {
 }
 
 impl Report {
+    /// For a command that has written its output itself.
+    pub fn already_printed() -> Self {
+        Self::new("", Json::Null)
+    }
+
     pub fn new(text: impl Display, json: Json) -> Self {
         Self { text: text.to_string(), json, is_healthy: true }
     }
@@ -32,7 +37,7 @@ pub fn printable(text: &str) -> String {
 
 /// The last step of all output, text or JSON: escapes the control characters other than line ends.
 /// In JSON they occur only in strings, where this escape is valid.
-pub(super) fn without_controls(output: impl Display) -> String {
+pub fn without_controls(output: impl Display) -> String {
     let mut escaped = String::new();
     for c in output.to_string().chars() {
         match text::is_unprintable(c) && c != '\n' {

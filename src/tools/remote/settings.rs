@@ -3,7 +3,6 @@
 //! here, before any is made, so there is no fallback to plaintext.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -13,7 +12,8 @@ use super::options::{self, ADMIN_PORT, CLIENT_PORT, COMMAND_PATH, Url};
 use crate::admin::Json;
 use crate::cli::program::Arguments;
 use crate::client::security::Security;
-use crate::config::{Address, Config, ServerSpec, TlsFamily, load, properties};
+use crate::config::{Address, Config, ServerSpec, TlsFamily, load};
+use crate::tools::input_files::settings_file;
 
 type Properties = BTreeMap<String, String>;
 
@@ -176,10 +176,8 @@ fn client_properties(arguments: &Arguments, defaults: &[(String, String)]) -> Re
     errors.first().map_or(Ok(()), |error| Err(Error::usage(error)))?;
     let mut all: Properties = environment.defines.into_iter().chain(defaults.to_vec()).collect();
     if let Some(file) = arguments.value("client-configuration") {
-        let invalid = |error: String| Error::usage(format!("cannot read {file}: {error}"));
-        let bytes = fs::read(&file).map_err(|error| invalid(error.to_string()))?;
-        let text = properties::decode(&bytes);
-        let entries = properties::parse(&text).map_err(|error| invalid(error.to_string()))?;
+        let (_, entries) = settings_file(&file)
+            .map_err(|error| Error::usage(format!("cannot read {file}: {error}")))?;
         all.extend(entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned())));
     }
     for (option, setting) in STORES {

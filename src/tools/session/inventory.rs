@@ -9,7 +9,7 @@ use crate::tools::remote::{Admin, Error, Kind, Member, Remote, Result};
 
 /// A session. `None` means unknown, or for `server` and `client`, that no client is connected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Session {
+pub struct Session {
     pub id: i64,
     pub is_local: Option<bool>,
     pub timeout_ms: Option<i64>,
@@ -45,7 +45,7 @@ struct View {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Inventory {
+pub struct Inventory {
     pub sessions: BTreeMap<i64, Session>,
     /// The members that did not respond.
     pub failures: Vec<(i64, Error)>,

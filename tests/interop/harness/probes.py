@@ -19,6 +19,7 @@ PRIVILEGED = {
     "exit_when_removed": "POST",
     "member_settings": "GET",
     "restore": "POST",
+    "set_log_level": "POST",
     "shed_connections": "POST",
     "snapshot": "GET",
     "transactions": "GET",

@@ -60,7 +60,7 @@ until zkServer.sh status; do sleep 1; done
 LOSE_DATA = "systemctl stop zookeeper\nrm -r /var/lib/zookeeper/*"
 # A minimal stand-in for Apache's release: its server, and a script to start and stop it.
 JAVA_SERVER = """
-mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf} /var/lib/zookeeper
+mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf,logs} /var/lib/zookeeper
 cd /opt/apache-zookeeper-3.9.5-bin
 echo N > /var/lib/zookeeper/myid
 cat > conf/zoo.cfg <<END
@@ -77,13 +77,13 @@ cat > bin/zkServer.sh <<'END'
 cd /opt/apache-zookeeper-3.9.5-bin
 case $1 in
   start)
-    java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp 'CLASSPATH' \\
-      org.apache.zookeeper.server.quorum.QuorumPeerMain $PWD/conf/zoo.cfg &> out &
-    echo $! > pid
+    java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp 'lib/*' \\
+      org.apache.zookeeper.server.quorum.QuorumPeerMain $PWD/conf/zoo.cfg &> logs/out &
+    echo $! > logs/pid
     ;;
   stop)
-    kill "$(cat pid)"
-    tail --pid "$(cat pid)" -f /dev/null
+    kill "$(cat logs/pid)"
+    tail --pid "$(cat logs/pid)" -f /dev/null
     ;;
   status)
     exec 3<> /dev/tcp/localhost/2181
@@ -93,7 +93,11 @@ case $1 in
 esac
 END
 chmod +x bin/zkServer.sh
-bin/zkServer.sh start
+mkdir lib
+cp $(echo 'CLASSPATH' | tr : ' ' | xargs -n 1 | grep -E '(jar|[*])$') lib
+id zookeeper || useradd --system zookeeper
+chown -R zookeeper logs /var/lib/zookeeper
+runuser -u zookeeper -- bin/zkServer.sh start
 """
 # For Debian's own package.
 DEBIAN_SETTINGS = """
@@ -241,9 +245,10 @@ def assert_ports_are_closed(members, lab):
     assert first.run(dump) == before
 
 
-@pytest.mark.parametrize("size", [3], indirect=True)
+@pytest.mark.parametrize("size", [4], indirect=True)
 def test_migration_from_java_and_rollback(machines, network):
-    for machine in machines.values():
+    members = [machines[name] for name in ENSEMBLE]
+    for machine in members:
         run_on(JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5")), [machine])
     first = machines["zoo1"]
     serves = "/opt/apache-zookeeper-3.9.5-bin/bin/zkServer.sh status"
@@ -254,7 +259,7 @@ def test_migration_from_java_and_rollback(machines, network):
     client.stop()
     client.close()
     run_page("conf/docs/migration.md", machines, BEFORE)
-    outputs = run_on("ps -C java,ironkeeper -o comm=", machines.values())
+    outputs = run_on("ps -C java,ironkeeper -o comm=", members)
     assert outputs == ["java\n"] * 3, "every machine must run Java again"
 
 

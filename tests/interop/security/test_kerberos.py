@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import javatools, tree, zk
+from harness import javatools, quorum_sasl, tree, zk
 from harness.ensembles import CONFIG, assert_one_tree, put, said, synced, wait_leader_among
 from harness.kdc import REALM, Realm, section
 from harness.shells import java_shell, our_shell, run
@@ -108,6 +108,36 @@ def test_our_own_shell(lab, kind, realm, keytabs, monkeypatch):
     command = [zk.binary(), "cli", "-server", server.address, "whoami"]
     result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert f"sasl: bob@{REALM}" in result.stdout, result
+
+
+def cached_login(realm, name, keytab, principal, cache):
+    """A JAAS section that names a ticket cache, which this fills."""
+    kinit = ["kinit", "-k", "-t", keytab, "-c", cache, principal]
+    subprocess.run(kinit, env=realm.environment, check=True, timeout=60)
+    module = "com.sun.security.auth.module.Krb5LoginModule required"
+    return f'{name} {{ {module} useTicketCache=true ticketCache="{cache}"; }};\n'
+
+
+def test_the_shell_uses_only_the_named_ticket_cache(lab, kind, realm, keytabs, monkeypatch):
+    server = serve(lab, kind, realm, keytabs)
+    file, named, default = (lab.directory / name for name in ("client.conf", "named", "default"))
+    cached_login(realm, "Client", keytabs["hbase"], "hbase/host1", default)
+    file.write_text(cached_login(realm, "Client", keytabs["bob"], "bob", named))
+    args = [*flags(realm, file), f"-Dzookeeper.server.principal={SERVICE}"]
+    monkeypatch.setenv("CLIENT_JVMFLAGS", " ".join(args))
+    monkeypatch.setenv("KRB5CCNAME", str(default))
+    assert f"sasl: bob@{REALM}" in run(our_shell(), server.address, "whoami").stdout
+    named.unlink()
+    assert "sasl:" not in run(our_shell(), server.address, "whoami").stdout
+
+
+def test_a_learner_uses_the_named_ticket_cache(lab, only_ours, realm):
+    principal = f"cached/127.0.0.1@{REALM}"
+    keytab, file = realm.keytab(principal), lab.directory / "jaas.conf"
+    learner = cached_login(realm, "QuorumLearner", keytab, principal, lab.directory / "cache")
+    file.write_text(section("QuorumServer", keytab, principal) + learner)
+    config = quorum_sasl.ALL | {"quorum.auth.kerberos.servicePrincipal": principal}
+    assert lab.ensemble([zk.OURS] * 2, config, flags(realm, file)).start().leader()
 
 
 @pytest.mark.parametrize("make_shell", [java_shell, our_shell])

@@ -12,7 +12,7 @@ use crate::admin::http::{Content, Response};
 use crate::admin::words::NOT_SERVING;
 use crate::replica::driver::Input;
 use crate::storage::log_range::LogRange;
-use crate::storage::log_reader::{HEADER, RawTxn};
+use crate::storage::log_reader::{HEADER, RawTxn, log_files};
 use crate::storage::{Layout, RealDisk, StorageError, snap_store};
 use crate::tree::{FrozenTree, node_digest};
 
@@ -24,12 +24,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 type Failure = (u16, String);
 
 /// Without `after`, or if the logs have a gap after it, the body is a log without records.
+/// `after=oldest` selects all that the logs hold without a gap.
 pub(super) fn transactions(
     context: &AdminContext,
     after: Option<&str>,
 ) -> Result<Response, Failure> {
     let invalid = || (400, "Invalid parameter after: expected a hexadecimal zxid".to_owned());
-    let after = after.map(|text| parse_zxid(text).ok_or_else(invalid)).transpose()?;
+    let wants_all = after == Some("oldest");
+    let after = after
+        .filter(|_| !wants_all)
+        .map(|text| parse_zxid(text).ok_or_else(invalid))
+        .transpose()?;
     let (upto, digest, time) = committed_state(context).ok_or((503, NOT_SERVING.to_owned()))?;
     let mut response = Response::text(200, "application/octet-stream", "");
     response.headers.push(("last_zxid", format!("{upto:#x}")));
@@ -39,7 +44,9 @@ pub(super) fn transactions(
     let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
     let layout = Layout::new(&config.data_dir, log_dir);
     let mut range = (after.unwrap_or(upto), upto);
-    let size = match measure(&layout, range) {
+    let measured =
+        if wants_all { measure_all(&layout, &mut range) } else { measure(&layout, range) };
+    let size = match measured {
         Ok(size) => size,
         Err(StorageError::Io { source, .. }) if source.kind() != io::ErrorKind::NotFound => {
             return Err((500, format!("Cannot read the transaction log: {source}")));
@@ -80,6 +87,19 @@ fn compute_digest(tree: &FrozenTree) -> i64 {
         sum = sum.wrapping_add(node_digest(&path, node.data, &node.stat));
     }
     sum
+}
+
+/// Extends the range back to the oldest log or the last gap, and returns the size of its records.
+fn measure_all(layout: &Layout, range: &mut (i64, i64)) -> Result<u64, StorageError> {
+    if let Some((first, _)) = log_files(&RealDisk, &layout.log_dir())?.first() {
+        range.0 = first - 1;
+    }
+    loop {
+        match measure(layout, *range) {
+            Err(StorageError::Gap { next, .. }) if next - 1 > range.0 => range.0 = next - 1,
+            measured => return measured,
+        }
+    }
 }
 
 /// Verifies that the logs hold the whole range, and returns the size of its records.

@@ -4,31 +4,31 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::time::{Duration, Instant};
 
-use crate::client::conn::invalid;
-use crate::transport::stream::Stream;
-
 const MAX_HEAD_BYTES: u64 = 64 << 10;
 const MAX_HEADERS: usize = 100;
 const TIMEOUTS_PER_RESPONSE: u32 = 10;
 
 /// A response whose body is read on demand. Reading fails if the body is shorter than its
 /// `Content-Length`.
-pub struct Response {
+pub struct Response<S> {
     pub status: u16,
     headers: Vec<(String, String)>,
-    input: BufReader<Input>,
+    input: BufReader<Input<S>>,
     /// `None` if the body ends with the connection.
     remaining: Option<u64>,
 }
 
-struct Input {
-    stream: Stream,
+struct Input<S> {
+    stream: S,
     timeout: Duration,
     /// How much longer reads may wait in total, so that a trickle of bytes cannot hang a command.
     time_left: Duration,
 }
 
-impl Read for Input {
+impl<S> Read for Input<S>
+where
+    for<'a> &'a S: Read,
+{
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.time_left.is_zero() {
             return Err(io::ErrorKind::TimedOut.into());
@@ -45,7 +45,10 @@ impl Read for Input {
 }
 
 /// Sends a complete request and reads the head of the response. `timeout` is that of the stream.
-pub(super) fn exchange(stream: Stream, request: &[u8], timeout: Duration) -> io::Result<Response> {
+pub fn exchange<S>(stream: S, request: &[u8], timeout: Duration) -> io::Result<Response<S>>
+where
+    for<'a> &'a S: Read + Write,
+{
     (&stream).write_all(request)?;
     let time_left = timeout.saturating_mul(TIMEOUTS_PER_RESPONSE);
     let mut input = BufReader::new(Input { stream, timeout, time_left });
@@ -60,22 +63,15 @@ pub(super) fn exchange(stream: Stream, request: &[u8], timeout: Duration) -> io:
         match parsed.parse(&head) {
             Ok(httparse::Status::Complete(_)) => return Ok(Response::new(&parsed, input)),
             Ok(httparse::Status::Partial) if limit > 0 && !input.fill_buf()?.is_empty() => {}
-            _ => return Err(invalid("the response is not HTTP")),
+            _ => {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "the response is not HTTP"));
+            }
         }
     }
 }
 
-/// Percent-encodes a query parameter.
-pub(super) fn encode(text: &str) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
-}
-
-impl Response {
-    fn new(head: &httparse::Response<'_, '_>, input: BufReader<Input>) -> Self {
+impl<S> Response<S> {
+    fn new(head: &httparse::Response<'_, '_>, input: BufReader<Input<S>>) -> Self {
         let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
         let headers = head.headers.iter().map(|it| (it.name.to_owned(), text(it.value))).collect();
         let mut response = Self { status: head.code.unwrap_or(0), headers, input, remaining: None };
@@ -84,13 +80,13 @@ impl Response {
     }
 
     /// For a download, which may take any time as long as it makes progress.
-    pub(super) fn without_time_limit(mut self) -> Self {
+    pub fn without_time_limit(mut self) -> Self {
         self.input.get_mut().time_left = Duration::MAX;
         self
     }
 
     /// Nothing is buffered after the body, since no server sends before its client.
-    pub(super) fn into_stream(self) -> Stream {
+    pub fn into_stream(self) -> S {
         self.input.into_inner().stream
     }
 
@@ -99,7 +95,10 @@ impl Response {
     }
 }
 
-impl Read for Response {
+impl<S> Read for Response<S>
+where
+    for<'a> &'a S: Read,
+{
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(remaining) = self.remaining else { return self.input.read(buffer) };
         let count = self.input.by_ref().take(remaining).read(buffer)?;
@@ -116,7 +115,7 @@ impl Read for Response {
 impl crate::base::fuzzing::Parsers {
     pub fn http_response(bytes: &[u8]) -> bool {
         let ((socket, _peer), mut body) = (crate::base::fuzzing::socket_with(bytes), Vec::new());
-        let Ok(mut response) = exchange(socket.into(), b"", Duration::MAX) else { return false };
+        let Ok(mut response) = exchange(socket, b"", Duration::MAX) else { return false };
         let (expected, read) = (response.remaining, response.read_to_end(&mut body));
         read.inspect(|n| assert!(expected.is_none_or(|length| length == *n as u64))).is_ok()
     }
@@ -134,7 +133,7 @@ mod tests {
         let (mut server, _) = listener.accept()?;
         server.write_all(response)?;
         server.shutdown(Shutdown::Write)?;
-        io::read_to_string(exchange(client.into(), b"GET / HTTP/1.0\r\n\r\n", Duration::MAX)?)
+        io::read_to_string(exchange(client, b"GET / HTTP/1.0\r\n\r\n", Duration::MAX)?)
     }
 
     #[test]
@@ -149,10 +148,5 @@ mod tests {
         for response in [&short[..], &short[..20], b"", b"\x15\x03\x03\0\x02\x02(", b"imok"] {
             assert!(body_of(response).is_err(), "{response:?}");
         }
-    }
-
-    #[test]
-    fn parameters_are_percent_encoded() {
-        assert_eq!(encode("/a b&c=é+\r\n"), "/a%20b%26c%3D%C3%A9%2B%0D%0A");
     }
 }

@@ -1,0 +1,171 @@
+//! `ironkeeper rehearse`: follows an ensemble with an observer that only its own file names.
+
+mod observer;
+mod settings;
+
+use std::net::TcpListener;
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use super::change::{self, MAX_ID};
+use super::health::DIGEST_MISMATCHES;
+use super::refusal::HostRefusal;
+use super::survey::{Needs, POLL_INTERVAL, State, Survey};
+use super::template::Template;
+use crate::admin::Json;
+use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
+use crate::config::{QuorumConfig, ServerSpec};
+use crate::tools::remote::{self, Admin, Error, Progress, Remote, Report, Result, progress};
+use observer::Observer;
+
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "rehearse",
+    summary: "follow an ensemble with a temporary observer",
+    forms: &["[OPTIONS] [KEY=VALUE...]"],
+    description: "\
+Runs an observer in TMPDIR that syncs with a Java or IronKeeper ensemble and
+follows its traffic. Reports whether its digest equals the leader's, and its peak
+memory, and then deletes it. The membership does not change. The settings come
+from --config or a member's AdminServer; KEY=VALUE overrides one. The exit code is
+6 if the digest differs or cannot be compared.",
+    options: &[
+        Opt::value("", "duration", "SECONDS", "how long to follow the traffic (default: 60)"),
+        Opt::value("", "settings", "FILE", "read KEY=VALUE lines, such as secrets, from a file"),
+    ],
+    run: |arguments| remote::run(arguments, rehearse),
+    ..remote::COMMAND
+};
+
+fn rehearse(arguments: &Arguments) -> Result<Report> {
+    let text = arguments.value("duration").unwrap_or("60".to_owned());
+    let seconds = text.strip_suffix('s').unwrap_or(&text).parse();
+    let seconds =
+        seconds.map_err(|_| UsageError::invalid("--duration", &text, "expected seconds"))?;
+    if arguments.has("via") {
+        return Err(Error::usage(
+            "--via cannot be used: the observer needs the ensemble's network",
+        ));
+    }
+    let remote = &Remote::new(arguments)?;
+    let survey = &Survey::with_leader(remote, Needs::Network)?;
+    let template = settings::derive(arguments, remote, survey)?;
+    let number = |key| template.settings.get(key).and_then(|it| it.parse().ok()).unwrap_or(0_u32);
+    let sync_limit = Duration::from_millis(number("tickTime").into()) * number("initLimit");
+    let limit = 2 * sync_limit + remote.timeout();
+
+    let mut observer = Observer::prepare().map_err(local_failure)?;
+    let admin_port = configure(&observer, template, &survey.membership)?;
+    let errors = observer.check().map_err(local_failure)?;
+    if !errors.is_empty() {
+        return Err(HostRefusal::InvalidConfig(errors.join("\n")).into());
+    }
+    progress(format_args!("Syncing an observer in {}", observer.dir.display()));
+    observer.start().map_err(local_failure)?;
+    let admin = &Admin::on_loopback(admin_port, remote.timeout());
+    let started = Instant::now();
+    catch_up(&observer, admin, 0, limit)?;
+    let sync_time = started.elapsed();
+
+    progress(format_args!("Following the ensemble for {seconds} s"));
+    thread::sleep(Duration::from_secs(seconds));
+    // A session is a transaction, so even an idle leader sends a digest.
+    drop(remote.session()?);
+    let zxid = Survey::with_leader(remote, Needs::Network)?.leader_zxid().unwrap_or(0);
+    catch_up(&observer, admin, zxid, limit)?;
+    report(&observer, admin, sync_time)
+}
+
+fn local_failure(error: io::Error) -> Error {
+    Error::failed(format!("Cannot run an observer: {error}. Check TMPDIR"))
+}
+
+/// Writes the observer's files, and returns the port of its AdminServer.
+fn configure(observer: &Observer, mut template: Template, members: &QuorumConfig) -> Result<u16> {
+    let mut files = template.files();
+    files.retain(|(_, path)| fs::File::open(path).is_err());
+    if !files.is_empty() {
+        return Err(HostRefusal::UnreadableFiles(files).into());
+    }
+    let [quorum_port, election_port, client_port, admin_port] =
+        free_ports().map_err(local_failure)?;
+    // The higher id opens an election connection, so no member has to reach this server.
+    let highest = members.servers.keys().max().copied().unwrap_or(0);
+    let id = MAX_ID.max(highest.saturating_add(1));
+    let line = format!("127.0.0.1:{quorum_port}:{election_port}:observer");
+    let own = ServerSpec::parse(id, &line, false).map_err(Error::failed)?;
+    settings::set(&mut template, "dataDir", observer.dir.display());
+    settings::set(&mut template, "dataLogDir", observer.dir.display());
+    settings::set(&mut template, "clientPort", client_port);
+    settings::set(&mut template, "admin.serverPort", admin_port);
+    let write =
+        |name, text: String| fs::write(observer.dir.join(name), text).map_err(local_failure);
+    write("myid", id.to_string())?;
+    write("zoo.cfg", template.config_file(&change::with(members, &own, None)?))?;
+    write("jvm.options", template.options_file())?;
+    Ok(admin_port)
+}
+
+fn free_ports() -> io::Result<[u16; 4]> {
+    let mut ports = [0; 4];
+    // The sockets stay open until all ports are chosen, so that these differ.
+    let mut sockets = Vec::new();
+    for port in &mut ports {
+        let socket = TcpListener::bind("127.0.0.1:0")?;
+        *port = socket.local_addr()?.port();
+        sockets.push(socket);
+    }
+    Ok(ports)
+}
+
+/// Waits until the observer serves, and has applied the transactions up to `zxid`.
+fn catch_up(observer: &Observer, admin: &Admin, zxid: i64, limit: Duration) -> Result<()> {
+    let started = Instant::now();
+    let mut waiting = Progress::start();
+    while !State::ask_admin(admin).is_ok_and(|it| it.is_serving() && it.lag(zxid) == Some(0)) {
+        if started.elapsed() >= limit || observer.peak_memory().is_none() {
+            return Err(Error::failed(format!(
+                "The observer has not synced. Check that the members accept this host's address, \
+                 certificate and SASL login. Its log ends with:\n{}",
+                observer.log_tail()
+            )));
+        }
+        waiting.update("Waiting for the observer to catch up");
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+fn report(observer: &Observer, admin: &Admin, sync_time: Duration) -> Result<Report> {
+    let health = admin.query("health")?;
+    let metrics = admin.query("monitor")?;
+    let metric = |name| metrics.at(name).as_i64().unwrap_or(0);
+    let (is_equal, verdict) = if metric(DIGEST_MISMATCHES) > 0 {
+        (
+            Some(false),
+            format!("differs from the leader's. The log ends with:\n{}", observer.log_tail()),
+        )
+    } else if health.at("digest_verified").is_true() {
+        (Some(true), "equal to the leader's".to_owned())
+    } else {
+        (None, "not compared. That needs digest.enabled=true, and a write meanwhile".to_owned())
+    };
+    let memory = observer.peak_memory().ok_or_else(|| Error::failed("The observer has exited"))?;
+    let znodes = metric("znode_count");
+    let mut text = format!(
+        "Synced {znodes} znodes in {:.1} s\nPeak memory: {} MB, without clients and watches\n\
+         Digest: {verdict}\n",
+        sync_time.as_secs_f64(),
+        memory >> 20,
+    );
+    for alert in health.at("alerts").items().iter().filter_map(Json::as_str) {
+        text += &format!("Alert: {alert}\n");
+    }
+    let json = Json::object([
+        ("digest_equal", Json::optional(is_equal)),
+        ("znodes", znodes.into()),
+        ("sync_ms", (sync_time.as_millis() as i64).into()),
+        ("peak_memory_bytes", memory.into()),
+        ("alerts", health.at("alerts").clone()),
+    ]);
+    Ok(Report { is_healthy: is_equal == Some(true), ..Report::new(text, json) })
+}

@@ -1,0 +1,86 @@
+"""The steps before a migration: `rehearse`, `install --adopt` and `check`."""
+
+import json
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from harness import quorum_sasl, zk
+from harness.operator_commands import UNHEALTHY, Cluster, run, start
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+NOBODY = 65534
+
+
+def test_a_rehearsal_follows_java_with_quorum_tls_and_sasl(lab, tmp_path):
+    flags = quorum_sasl.jaas_flags(lab.directory)
+    config = quorum_sasl.ALL | {"reconfigEnabled": "true", "sslQuorum": "true", "initLimit": 60}
+    stores = Cluster(lab, [zk.OURS], tls=True).shared_config()
+    config |= {key: value for key, value in stores.items() if key.startswith("ssl.quorum.")}
+    cluster = Cluster(lab, ["3.9.5"] * 2, config=config, flags=flags).start()
+    cluster.run("put", "/a")
+    before = cluster.json("member", "list")
+    options = ["--duration", 0, "--json", "--config", cluster[1].directory / "zoo.cfg"]
+    options += [flag.removeprefix("-D") for flag in flags]
+    report = json.loads(run("rehearse", *options, env={"TMPDIR": str(tmp_path)}).stdout)
+    assert report["digest_equal"]
+    assert report["znodes"] == int(cluster[2].mntr()["znode_count"])
+    assert not list(tmp_path.iterdir())
+    unpublished = [f"{key}=true" for key in ("sslQuorum", *quorum_sasl.ALL)]
+    assert cluster.json("rehearse", "--duration", 0, *unpublished)["digest_equal"]
+    after = cluster.json("member", "list")
+    assert after["config_version"] == before["config_version"]
+    assert [member["alerts"] for member in after["members"]] == [[], []]
+
+
+def test_a_rehearsal_serves_no_client_and_cleans_up_when_killed(lab, tmp_path):
+    cluster = Cluster(lab, [zk.OURS] * 2, config={"digest.enabled": "false"}).start()
+    assert cluster.json("rehearse", "--duration", 0, code=UNHEALTHY)["digest_equal"] is None
+    with start("rehearse", *cluster.options(), env={"TMPDIR": str(tmp_path)}) as rehearsal:
+        assert any("Following" in line for line in rehearsal.stderr)
+        port = int(run("setting", next(tmp_path.glob("*/zoo.cfg")), "clientPort").stdout)
+        assert "Not authorized" in run("ls", "/", "--server", f"127.0.0.1:{port}", code=4).stderr
+        rehearsal.kill()
+    zk.wait_for("the cleanup", lambda: not list(tmp_path.iterdir()))
+    assert not zk.is_listening(port)
+
+
+@pytest.fixture
+def home():
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o755)
+        yield Path(directory)
+
+
+def test_an_adopted_installation_is_checked_as_the_service_user(home):
+    def script(command, **variables):
+        environment = {"PATH": os.environ["PATH"]} | variables
+        words = [home / "new/bin/zkServer.sh", command]
+        done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    config = home / "java/conf/zoo.cfg"
+    config.parent.mkdir(parents=True)
+    config.write_text(
+        f"dataDir={home}/data\nclientPort={zk.free_port()}\nadmin.enableServer=false\n"
+    )
+    (home / "data").mkdir()
+    os.chown(home / "data", NOBODY, NOBODY)
+    run("install", home / "new")
+    no_server = {"IRONKEEPER": "/bin/true", "ZOOPIDFILE": str(home / "pid")}
+    assert "unchanged default configuration" in script("start-foreground", **no_server)
+    assert "Cannot write to log directory" in script("check", ZOOCFGDIR=str(config.parent))
+    run("install", "--adopt", home / "data", home / "new", code=1)
+    run("install", "--adopt", home / "java", home / "new")
+    run("install", home / "new")
+    report = script("check")
+    assert f"Using config: {config}" in report
+    assert "The server would start." in report
+    assert list(config.parent.iterdir()) == [config]
+    config.chmod(0o600)
+    assert "would not start" in script("check")

@@ -1,0 +1,128 @@
+"""What explains an incident: `history`, the log, and the health verdict."""
+
+import json
+import socket
+import struct
+
+import pytest
+
+from harness import zk
+from harness.operator_commands import INVALID, NOT_AUTHORIZED, Cluster, run
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+
+
+def sized(data):
+    return struct.pack(">i", len(data)) + data
+
+
+def connect(server, session=0):
+    """A connection that sends no pings, and its session ID."""
+    link = socket.create_connection((server.host, server.port), 30)
+    link.sendall(sized(struct.pack(">iqiq", 0, 0, 4000, session) + sized(bytes(16))))
+    return link, struct.unpack(">12xq20x", link.recv(40, socket.MSG_WAITALL))[0]
+
+
+def deletions(report):
+    return {it["path"]: it["detail"] for it in report["events"] if it["event"] == "delete"}
+
+
+def test_history_and_the_log_tell_how_each_lock_was_lost(lab):
+    cluster = Cluster(lab).start()
+    server, backup = cluster[3], lab.directory / "backup"
+    cluster.run("backup", backup)
+    alice = cluster.client(server, auth_data=[("digest", "alice:secret")])
+    for path in ("/l/deleted", "/lookalike"):
+        alice.delete(alice.create(path, ephemeral=True, makepath=True))
+    failed = alice.transaction()
+    failed.delete("/l")
+    failed.delete("/missing")
+    failed.commit()
+    closing, evicted = cluster.client(server), cluster.client(server)
+    closing.create("/l/closed", ephemeral=True)
+    closing.stop()
+    evicted.create("/l/evicted", ephemeral=True)
+    cluster.run("session", "close", hex(evicted.client_id[0]))
+    evicted.stop()
+    link, session = connect(server)
+    acl = struct.pack(">ii", 1, 31) + sized(b"world") + sized(b"anyone")
+    create = sized(b"/l/expired") + sized(b"") + acl + struct.pack(">i", 1)
+    link.sendall(sized(struct.pack(">ii", 1, 1) + create))
+    server.wait_logged(f"Expiring session {session:#x}, timeout of 4000ms exceeded")
+    zk.wait_for("the expiry", lambda: not alice.get_children("/l"))
+    link.close()
+    connect(server, session)[0].close()
+    server.wait_logged(f"Invalid session {session:#x} for client")
+    server.wait_logged(f"Session {alice.client_id[0]:#x}: auth success for scheme digest")
+
+    cluster.run("backup", backup, via=server)
+    for source in ([], ["--from", server.data], ["--from", backup]):
+        report = cluster.json("history", "/l", "--recursive", *source, via=server)
+        assert deletions(report) == {
+            "/l/deleted": "requested",
+            "/l/closed": "session closed by its client",
+            "/l/evicted": "session closed by an operator",
+            "/l/expired": "session expired",
+        }
+        assert report["events"][0]["identities"] == ["digest:alice"]
+    events = cluster.json("history", "--session", hex(session))["events"]
+    assert [it["event"] for it in events][:4] == [
+        "createSession",
+        "create",
+        "delete",
+        "closeSession",
+    ]
+    later = cluster.json("history", "/l/expired", "--since", events[2]["time"])
+    assert later["events"] == [events[2]]
+    assert len(cluster.json("history", "/l")["events"]) == 1
+    cluster.run("history", superuser=False, code=NOT_AUTHORIZED)
+    cluster.run("history", "--since", "1m ago", "--until", "2m ago", code=INVALID)
+    alice.stop()
+
+
+def test_history_is_complete_only_after_a_missing_log(lab):
+    cluster = Cluster(lab, [zk.OURS])
+    for path in ("/a", "/b", "/c"):
+        cluster.start().run("put", path)
+        if path != "/c":
+            cluster[1].stop()
+    logs = sorted(cluster[1].version_2.glob("log.*"), key=lambda it: int(it.suffix[1:], 16))
+    assert run("txnlog", *logs).stdout.count("EOF reached") == 3
+    logs[1].unlink()
+    for result in (run("history", "--from", cluster[1].data), cluster.run("history")):
+        assert f"(zxid 0x{logs[2].suffix[1:]}) to" in result.stdout.splitlines()[-1]
+
+
+def test_a_member_with_an_alert_is_degraded_and_no_successor(lab):
+    cluster = Cluster(lab, config={"failoverTimeoutMs": 600000}).start()
+    for number in range(30):
+        (cluster[2].version_2 / f"snapshot.{number + 1:x}").touch()
+    members = cluster.json("member", "list")["members"]
+    assert members[1]["health"] == "degraded"
+    assert ["Autopurge" in json.dumps(it["alerts"]) for it in members] == [False, True, False]
+    assert cluster.json("leader", "transfer", "--dry-run")["leader"] == 1
+
+
+def test_a_slow_request_is_logged(lab):
+    cluster = Cluster(lab, [zk.OURS] * 2, config={"failoverTimeoutMs": 600000, "syncLimit": 60})
+    client = cluster.start().client(cluster[2])
+    cluster[1].pause()
+    reply = client.create_async("/slow")
+    zk.wait_for("the request", lambda: "Outstanding: 0" not in cluster[2].word("srvr"))
+    assert not reply.wait(1.2)
+    cluster[1].resume()
+    cluster[2].wait_logged("Slow request: create /slow from 127.")
+    client.stop()
+
+
+def test_the_log_level_changes_without_a_restart(lab):
+    cluster = Cluster(lab, [zk.OURS]).start()
+    server, sessions = cluster[1], []
+    assert cluster.http(server, "set_log_level?level=loud", "POST")[0] == 400
+    for level in ("debug", "default", "debug"):
+        assert cluster.http(server, f"set_log_level?level={level}", "POST")[0] == 200
+        link, session = connect(server)
+        link.close()
+        sessions.append(f"Established session {session:#x}")
+    server.wait_logged(sessions[2])
+    assert [line in server.log.read_text() for line in sessions] == [True, False, True]

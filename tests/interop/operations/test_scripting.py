@@ -1,0 +1,74 @@
+"""What scripts and other tools rely on: raw data, input files, exit codes and health checks."""
+
+import json
+import re
+import subprocess
+from http.client import HTTPConnection
+
+import pytest
+
+from harness import zk
+from harness.operator_commands import NOT_AUTHORIZED, REFUSED, Cluster, run
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+SUPER_DIGEST = "DigestAuthenticationProvider.superDigest"
+
+
+def pipe(*arguments, data=b""):
+    return subprocess.check_output([zk.binary(), *map(str, arguments)], input=data, timeout=60)
+
+
+def test_znodes_are_copied_byte_for_byte(lab):
+    cluster = Cluster(lab, [zk.OURS]).start()
+    for data in (b"", bytes(range(256))):
+        assert pipe("put", "/a", *cluster.options(), data=data) == b""
+        cluster.run("put", "/a", "--dry-run")
+        assert pipe("get", "/a", *cluster.options()) == data
+    assert cluster.json("put", "/b", "--dry-run")["created"]
+    assert cluster.run("ls", "/").stdout == "a\nzookeeper\n"
+    for command in ("get", "put", "ls"):
+        cluster.run(command, "/no/such", code=REFUSED)
+    config = cluster[1].config_file()
+    assert json.loads(pipe("status", config, "--json")) == {"mode": "standalone"}
+    assert json.loads(pipe("check", config, "--json"))["would_start"]
+    assert json.loads(pipe("setting", config, "tickTime", "--json")) == {"tickTime": "1000"}
+    commands = [[name, "/a", *cluster.options()] for name in ("get", "history", "du")]
+    commands += [["version"], ["check", config], ["cli", "-server", cluster[1].address, "ls", "/"]]
+    with open("/dev/full", "w") as full:
+        for command in commands:
+            assert subprocess.call([zk.binary(), *command], stdout=full, timeout=60) == 1, command
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_files_mean_the_same_to_every_reader(lab, encoding):
+    content = "\r\nsecret \r\n\r\n".encode(encoding)
+    digest = pipe("digest", "super", data=content).decode().strip()
+    cluster = Cluster(lab, [zk.OURS], config={SUPER_DIGEST: digest}).start()
+    cluster.password_file.write_bytes(content)
+    assert pipe("read-file", "password", cluster.password_file) == b"secret "
+    cluster.run("history")
+    cluster.password_file.write_text("secret")
+    cluster.run("history", code=NOT_AUTHORIZED)
+    assert pipe("read-file", "settings", "/dev/stdin", data="a=b\r\n".encode(encoding)) == b"a=b\n"
+
+
+def test_a_sasl_superuser_is_told_the_remedy(lab):
+    cluster = Cluster(lab, [zk.OURS], config={SUPER_DIGEST: None, "superUser": "super"}).start()
+    error = cluster.run("backup", lab.directory / "backup", code=NOT_AUTHORIZED).stderr
+    assert "only in SASL" in error
+    assert "Wrong password" not in error
+    flags = ["-javaagent:exporter.jar", "-Dcom.sun.management.jmxremote.port=1"]
+    report = run("check", *flags, cluster[1].config_file()).stdout
+    for warning in ("No superuser for backup", "JMX", "JVM agents"):
+        assert f"Warning: {warning}" in report
+
+
+def test_a_free_admin_port_is_logged_and_answers_options(lab):
+    server = lab.server(zk.OURS, {"admin.enableServer": "true", "admin.serverPort": 0}).start()
+    server.wait_logged("Started AdminServer")
+    port = re.search(r"Started AdminServer .* port (\d+)", server.log.read_text())[1]
+    for path in ("/ready", "/commands/ruok"):
+        connection = HTTPConnection(server.host, int(port), timeout=30)
+        connection.request("OPTIONS", path)
+        assert connection.getresponse().status == 200
+        connection.close()
