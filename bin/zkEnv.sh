@@ -112,9 +112,11 @@ source_code() { # FILE
 ZOO_IMPORTED='ZOOCFGDIR|ZOOCFG|ZOO_LOG_DIR|ZOO_LOG_FILE|ZOO_LOG4J_PROP|ZOOPIDFILE|JVMFLAGS'
 ZOO_IMPORTED+='|SERVER_JVMFLAGS|CLIENT_JVMFLAGS|JAVA_TOOL_OPTIONS|JDK_JAVA_OPTIONS|_JAVA_OPTIONS'
 ZOO_IMPORTED+='|ZOO_DATADIR_AUTOCREATE_DISABLE'
+# The arguments of ulimit that root takes from them, for a server that it starts.
+ZOO_LIMIT='(-[SH] )?-[SH]*[cdflmnsuv][SH]* ([0-9]+|unlimited)'
 
 # As source_code, for root that cannot become the file's writer: prints only the assignments of
-# plain text to imported variables. The code exits if the file has more than assignments.
+# plain text to imported variables, limits and the umask. The code exits at any other command.
 assignments_code() { # FILE
   [ -f "$1" ] || return 0
   local LC_ALL=C line start='^[[:blank:]]*(export[[:blank:]]+)?' end='([[:blank:]]+(#.*)?)?$'
@@ -125,6 +127,8 @@ assignments_code() { # FILE
     line="${line%$'\r'}"
     if [[ "$line" =~ ^[[:blank:]]*(#.*)?$ ]]; then
       continue
+    elif [[ "$line" =~ ^[[:blank:]]*(ulimit( $ZOO_LIMIT)+|umask\ [0-7]+)$end ]]; then
+      printf '%s\n' "${BASH_REMATCH[1]}"
     elif ! [[ "$line" =~ $start$name=$value$end ]]; then
       echo exit
     elif [[ "$line" =~ $start($ZOO_IMPORTED)= ]]; then
@@ -151,6 +155,12 @@ locate_config() {
 print_environment() { # READER NAME...
   local zoo_reader="$1" zoo_opened="$ZOOCFGDIR" zoo_dir zoo_file zoo_exported zoo_name
   zoo_exported="$(declare -px)"
+  local zoo_limits=()
+  # This user may be unable to raise a limit.
+  # shellcheck disable=SC2317,SC2329
+  ulimit() {
+    if [[ " $*" =~ ^( $ZOO_LIMIT)+$ ]]; then zoo_limits+=("$*"); else builtin ulimit "$@"; fi
+  }
   for zoo_file in "${@:2}"; do
     zoo_dir="$ZOOCFGDIR"
     [[ -d "$zoo_dir" || "$zoo_dir" != "$zoo_opened" ]] || zoo_dir=/dev/fd/3
@@ -162,6 +172,7 @@ print_environment() { # READER NAME...
     [[ "$zoo_exported" = *"$(declare -p "$zoo_name")"* || "$zoo_name" =~ ^(_|$ZOO_IMPORTED)$ ]] ||
       printf 'ZOO_ENV_DROPPED=%s\0' "$zoo_name"
   done
+  printf 'ZOO_ENV_LIMIT= %s\0' "${zoo_limits[@]}"
   printf 'ZOO_ENV_UMASK=%s\0' "$(umask)"
   export ZOOCFG ZOO_LOG_DIR ZOO_LOG_FILE ZOO_LOG4J_PROP ZOOPIDFILE ZOO_DATADIR_AUTOCREATE_DISABLE
   export ZOOCFGDIR SERVER_JVMFLAGS CLIENT_JVMFLAGS JVMFLAGS
@@ -178,12 +189,12 @@ close_descriptors() {
 }
 
 # Sources the files as ZOO_ENV_WRITER. Takes the imported variables, and a stricter umask. Lists the
-# other variables that the files export in ZOO_ENV_DROPPED.
+# other variables that the files export in ZOO_ENV_DROPPED, and their limits in ZOO_ENV_LIMITS.
 import_environment() { # NAME...
   local entry complete="" script user="$ZOO_ENV_WRITER" reader=source_code
   as_user "$user" true 2> /dev/null < /dev/null || user="" reader=assignments_code
   script="$(
-    declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOO_IMPORTED ZOOCFGDIR ${ZOOCFG:+ZOOCFG}
+    declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOO_IMPORTED ZOO_LIMIT ZOOCFGDIR ${ZOOCFG:+ZOOCFG}
     declare -f "$reader" locate_config print_environment
   ); print_environment $reader $*"
   while IFS= read -r -d '' entry; do
@@ -192,6 +203,8 @@ import_environment() { # NAME...
       complete=yes
     elif [[ "$entry" =~ ^ZOO_ENV_DROPPED=([A-Za-z0-9_]+)$ ]]; then
       ZOO_ENV_DROPPED+=" ${BASH_REMATCH[1]}"
+    elif [[ "$entry" =~ ^ZOO_ENV_LIMIT=(( $ZOO_LIMIT)+)$ ]]; then
+      ZOO_ENV_LIMITS+=("${BASH_REMATCH[1]}")
     elif [[ "$entry" =~ ^ZOO_ENV_UMASK=(0[0-7]{3})$ ]]; then
       umask "$(printf %o $((BASH_REMATCH[1] & 077 | $(umask))))"
     fi
@@ -213,6 +226,7 @@ fi
 
 # The files are code, so root runs them as whoever else can change them.
 ZOO_ENV_DROPPED=""
+ZOO_ENV_LIMITS=()
 ZOO_ENV_WRITER=""
 if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
   ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})"

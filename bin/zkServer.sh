@@ -97,6 +97,11 @@ in /tmp. To replace a Java server, run 'ironkeeper install --adopt' first." >&2
   fi
   mkdir -p "$(dirname "$ZOOPIDFILE")"
   [ -w "$ZOO_LOG_DIR" ] || mkdir -p "$ZOO_LOG_DIR"
+  local limit
+  for limit in "${ZOO_ENV_LIMITS[@]}"; do
+    # shellcheck disable=SC2086
+    ulimit $limit
+  done
 }
 
 require_directory() { # NAME DIRECTORY

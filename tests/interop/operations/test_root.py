@@ -214,6 +214,25 @@ def test_a_start_does_not_run_java_env_as_root(server):
         script(server, "zkServer.sh", "stop")
 
 
+@pytest.mark.parametrize("server", [0o755], indirect=True)
+@pytest.mark.parametrize("launcher", [(), ("setpriv", "--bounding-set=-setuid,-setgid")])
+def test_a_start_applies_the_limits_of_java_env(server, launcher):
+    file, program = server.directory / "java.env", server.directory / "program"
+    file.write_text("ulimit -n 777 # files\nulimit -S -n 555 -c 0\n")
+    give(file)
+    program.write_text("#!/bin/bash\necho $(ulimit -Sn) $(ulimit -Hn)\n")
+    program.chmod(0o755)
+    variables = {"ZOOCFGDIR": server.config_file().parent, "IRONKEEPER": program}
+    variables |= {"ZOO_LOG_DIR": server.directory, "ZOOPIDFILE": server.directory / "pid"}
+
+    def limits(action):
+        words = [*launcher, zk.REPO / "bin/zkServer.sh", action]
+        return subprocess.check_output(words, env=os.environ | variables, text=True, timeout=60)
+
+    assert limits("start-foreground") == "555 777\n"
+    assert limits("version") != "555 777\n"
+
+
 def test_check_uses_the_java_env_next_to_the_file(lab):
     home, server = lab.directory / "home", lab.server(zk.OURS)
     run("install", home)
