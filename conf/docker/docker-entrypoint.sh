@@ -148,6 +148,17 @@ write_config_to_volume() {
   mv "$config.new" "$config"
 }
 
+# With the files of a copied volume, commands would reach the original ensemble.
+has_copied_config() {
+  local line file address
+  line=$(printf '%s\n' "${servers[@]}" | grep -m 1 "^server\.$id=") || return 1
+  [[ -n ${ZOO_SERVERS:-} ]] || return 1
+  address=$(sed -E 's/(:participant|:observer)?(;.*)?$//' <<< "$line")
+  for file in "$config" "$config".dynamic.*; do
+    [[ ! -f $file ]] || ! grep -qsiF -- "$address" "$file" || return 1
+  done
+}
+
 check_join_settings() {
   own_line=$(printf '%s\n' "${servers[@]}" | grep -m 1 "^server\.$id=") ||
     fail "ZOO_JOIN needs a server.$id line in ZOO_SERVERS"
@@ -209,7 +220,7 @@ run_server() { # COMMAND...
 supervise() { # COMMAND...
   local initialize=$ZOO_DATA_LOG_DIR/initialize run_dir=$ZOO_LOG_DIR membership
   [[ ! -w $ZOO_CONF_DIR ]] || run_dir=$ZOO_CONF_DIR
-  local joined_marker=${ZOO_RUN_DIR:-$run_dir}/joined
+  local joined_marker=${ZOO_RUN_DIR:-$run_dir}/joined-$id
   local how_to_rejoin="it joins again only if you recreate the container or delete $joined_marker"
   [[ -w ${joined_marker%/*} ]] ||
     echo "Warning: ZOO_RUN_DIR is not writable, so a restart undoes this server's removal" >&2
@@ -251,7 +262,7 @@ if [[ -z $join && (-f $ZOO_CONF_DIR/zoo.cfg || -w $ZOO_CONF_DIR) ]]; then
       echo "$text" | create "$ZOO_CONF_DIR/zoo.cfg"
     )
   fi
-elif $starts_server || [[ ! -f $config ]]; then
+elif $starts_server || [[ ! -f $config ]] || has_copied_config; then
   if [[ $(id -u) == 0 ]]; then
     # Root does not write to a directory that the server controls.
     ! $starts_server || become_zookeeper "$@"

@@ -485,6 +485,14 @@ impl LearnerCore {
         }
     }
 
+    /// Whether a later configuration, or the operator's server lines, have replaced a
+    /// reconfiguration in the leader's history. In copied data it names the original's servers.
+    /// If it is still pending, NEWLEADER brings it.
+    fn is_superseded(&self, zxid: i64) -> bool {
+        let version = self.settings.config_version;
+        zxid < epoch_start(self.epoch) && (version == 0 || zxid < version)
+    }
+
     fn on_proposal(
         &mut self,
         bytes: Arc<[u8]>,
@@ -500,7 +508,8 @@ impl LearnerCore {
                 return Err(format!("proposal out of order: {zxid:#x} does not follow {last:#x}"));
             }
             self.appended = zxid;
-            out.extend(proposed_config(&record).map(LearnerOutput::LastSeenConfig));
+            let config = proposed_config(&record).filter(|_| !self.is_superseded(zxid));
+            out.extend(config.map(LearnerOutput::LastSeenConfig));
             out.push(LearnerOutput::Append { zxid, bytes: Arc::clone(&bytes) });
         }
         // A proposal that came with the history may come once more with what is outstanding.

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::config::{PeerAddress, PeerRole, QuorumConfig, ServerSpec};
+use crate::config::{Config, PeerAddress, PeerRole, QuorumConfig, ServerSpec};
 use crate::storage::MemberState;
 use crate::tree::DataTree;
 use crate::wire::{counter_of, epoch_of};
@@ -25,6 +25,18 @@ pub(crate) struct Configured<'a> {
     pub proposed: Option<&'a QuorumConfig>,
     /// `initialMembership`: the server lines give addresses, but do not decide who is a member.
     pub is_initial: bool,
+}
+
+impl<'a> Configured<'a> {
+    /// `None` if the server has no dynamic membership.
+    pub fn of(config: &'a Config) -> Option<Self> {
+        Some(Self {
+            my_id: config.server_id.filter(|_| config.distributed && config.reconfig_enabled)?,
+            committed: &config.quorum,
+            proposed: config.last_seen_quorum.as_ref(),
+            is_initial: config.initial_membership(),
+        })
+    }
 }
 
 /// The configurations that the data has and the configuration files lack.
@@ -99,7 +111,9 @@ pub(crate) fn choose(
         return Ok(Choice::Configured);
     }
     let is_earlier_state = if state.history.contains(files.committed) {
-        !has_other_host(files, &last)
+        // A copy can log a reconfiguration of the original after it has recorded its own lines.
+        let has_known = state.history.contains(&last) || state.proposed == last.to_string();
+        (has_known || shares_server(files.committed, &last)) && !has_other_host(files, &last)
     } else {
         // The record may have begun after the server's first start.
         let is_unknown = !state.history.is_complete_for(files.my_id);
@@ -113,6 +127,20 @@ pub(crate) fn choose(
     }
     let stored = StoredMembership::of(files, last, is_committed, previous);
     Ok(if stored.configs().next().is_some() { Choice::Stored(stored) } else { Choice::Configured })
+}
+
+/// The membership that `recover` and a restore record. It is the operator's choice, but initial
+/// lines are none, unless the data is from another address.
+pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> QuorumConfig {
+    if files.is_initial
+        && let Some(own) = files.committed.servers.get(&files.my_id)
+        && let Ok(stored) = QuorumConfig::parse(&state.committed, true)
+        && stored.version > files.committed.version
+        && lists(&stored, own)
+    {
+        return stored;
+    }
+    files.committed.clone()
 }
 
 impl StoredMembership {
@@ -213,16 +241,19 @@ fn has_other_host(files: Configured<'_>, stored: &QuorumConfig) -> bool {
 /// Whether the two have a server in common, and agree on this server's address. Reconfigurations
 /// may have replaced any other server.
 fn may_precede(files: Configured<'_>, stored: &QuorumConfig) -> bool {
-    let mut shares_server = false;
-    for line in files.committed.servers.values().filter(|line| !has_wildcard(line)) {
-        let Some(entry) = stored.servers.get(&line.id) else { continue };
-        if entry.addresses == line.addresses {
-            shares_server = true;
-        } else if line.id == files.my_id {
-            return false;
-        }
-    }
-    shares_server
+    let is_moved = match [files.committed, stored].map(|it| it.servers.get(&files.my_id)) {
+        [Some(own), Some(entry)] => !has_wildcard(own) && own.addresses != entry.addresses,
+        _ => false,
+    };
+    !is_moved && shares_server(files.committed, stored)
+}
+
+fn shares_server(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
+    lines.servers.values().any(|line| !has_wildcard(line) && lists(stored, line))
+}
+
+fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
+    config.servers.get(&server.id).is_some_and(|entry| entry.addresses == server.addresses)
 }
 
 fn has_wildcard(server: &ServerSpec) -> bool {

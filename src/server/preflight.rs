@@ -100,16 +100,9 @@ pub(crate) fn check_membership(
     tree: &DataTree,
     state: &MemberState,
 ) -> Result<(), MissingVoters> {
-    let Some(my_id) = config.server_id.filter(|_| config.distributed && config.reconfig_enabled)
-    else {
+    let Some(files) = Configured::of(config) else {
         warn_of_foreign_data(config, tree);
         return Ok(());
-    };
-    let files = Configured {
-        my_id,
-        committed: &config.quorum,
-        proposed: config.last_seen_quorum.as_ref(),
-        is_initial: config.initial_membership(),
     };
     let path = &config.config_path;
     match stored_membership::choose(files, state, tree)? {
@@ -129,6 +122,7 @@ pub(crate) fn check_membership(
              Forming a separate ensemble with the same voters, at the addresses in {path}"
         ),
         Choice::Removed(_) => {
+            let my_id = files.my_id;
             log::info!("Server {my_id} is not in its stored membership: starting without a vote");
         }
     }

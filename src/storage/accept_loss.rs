@@ -93,6 +93,7 @@ impl DataDir<'_> {
         }
         layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;
         (state.condition, state.scope) = (Condition::Intact, None);
+        state.committed.clear();
         // A standalone server with epoch files was a member, and may become one again.
         if is_member || self.readable_epoch(epoch::ACCEPTED) > 0 {
             let current = epoch_of(tree.last_zxid());

@@ -144,7 +144,9 @@ impl DataDir<'_> {
         state: &mut MemberState,
     ) -> Result<Option<(Recovered, Epochs)>> {
         let (disk, dir) = (self.disk, self.layout.snap_dir());
-        *mark = Watermark::load_for_replay(disk, self.layout)?;
+        *mark = Watermark::load_for_replay(disk, self.layout).inspect_err(|_| {
+            *state = MemberState::load(disk, self.layout).unwrap_or_default();
+        })?;
         *state = MemberState::load(disk, self.layout)?;
         if state.condition == Condition::Damaged {
             // An upgrade from ZooKeeper 3.4 that was first tried without `snapshot.trust.empty`.
@@ -264,7 +266,9 @@ impl DataDir<'_> {
     /// The state of a directory whose history a command is replacing, up to `epoch`.
     pub(super) fn state_during_replacement(&self, epoch: i64) -> Result<MemberState> {
         let zxid = self.newest_log()?;
-        Ok(MemberState { scope: Some(Scope { epoch, zxid }), ..MemberState::damaged() })
+        // The command needs the membership again if it is interrupted.
+        let committed = MemberState::read(self.disk, self.layout).unwrap_or_default().committed;
+        Ok(MemberState { scope: Some(Scope { epoch, zxid }), committed, ..MemberState::damaged() })
     }
 
     /// The first zxid of the newest log; 0 if there is none.

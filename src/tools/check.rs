@@ -255,7 +255,9 @@ impl Report {
                 Ok((.., state)) if state.is_recovering() && attempts_left > 0 => {
                     LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
                 }
-                Ok((.., state)) if state.condition == Condition::Damaged => {
+                Ok((tree, .., state)) if state.condition == Condition::Damaged => {
+                    let conflict = preflight::check_membership(config, &tree, &state).err();
+                    self.errors.extend(conflict.map(|it| it.to_string()));
                     self.collect_log();
                     let finding =
                         boot::recover(&dry_run(), true).err().map(|error| error.to_string());

@@ -11,11 +11,12 @@ use super::dry_run_disk::DryRunDisk;
 use super::{environment, processes, status};
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
-use crate::config::{self, Config};
+use crate::config::{self, Config, QuorumConfig};
 use crate::quorum::JointVerifier;
+use crate::quorum::stored_membership::{self, Configured};
 use crate::server::boot::{self, StorageSettings};
-use crate::storage::StorageError;
 use crate::storage::data_dir::DataDir;
+use crate::storage::{MemberState, StorageError};
 use crate::transport::listener;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -124,18 +125,26 @@ fn recover_in(
     if dry_run {
         return Ok(());
     }
-    let verifier = JointVerifier::new(Arc::new(config.quorum.clone()), None);
+    let membership = membership_to_keep(storage, config);
+    let verifier = JointVerifier::new(Arc::new(membership.clone()), None);
     if let Some(id) = config.server_id.filter(|id| config.distributed && !verifier.may_lead(*id)) {
         return Err(RecoverError::CannotLead(id));
     }
     drop(salvage);
     boot::accept_loss(storage, config.distributed)?;
-    data_dir.keep_membership(&config.quorum)?;
+    data_dir.keep_membership(&membership)?;
     out!("Recovered. Start this server.");
     if config.distributed {
         out!("It serves alone until a quorum of members is reachable; they resync automatically.");
     }
     Ok(())
+}
+
+/// Call this before the member state is replaced.
+pub(super) fn membership_to_keep(storage: &StorageSettings, config: &Config) -> QuorumConfig {
+    let Some(files) = Configured::of(config) else { return config.quorum.clone() };
+    let state = MemberState::load(&*storage.disk, &storage.layout).unwrap_or_default();
+    stored_membership::after_repair(files, &state)
 }
 
 pub(super) fn lock(storage: &StorageSettings, config: &Config) -> Result<(), RecoverError> {

@@ -201,3 +201,24 @@ fn a_removed_server_has_no_vote_under_initial_lines() {
     let alone = parse("server.6=h6:1:2");
     assert!(choose(initial(6, &alone), &recorded(), &grown()).is_err());
 }
+
+#[test]
+fn a_copy_ignores_a_reconfiguration_that_it_logged_in_an_interrupted_sync() {
+    let lines = config("copy", 6, 0);
+    let mut state = served(&config("h", 6, FIRST), 1);
+    state.history.add_start(6, &lines);
+    let files = Configured { my_id: 6, ..files(&lines) };
+    assert_eq!(choose(files, &state, &grown()), Ok(Choice::Edited(FIVE)));
+    // Its own ensemble may replace all servers.
+    state.proposed = config("h", 5, FIVE).to_string();
+    assert!(matches!(choose(files, &state, &grown()), Ok(Choice::Stored(_))));
+}
+
+#[test]
+fn a_repair_keeps_the_stored_membership_only_under_initial_lines_at_the_same_address() {
+    let (three, copy) = (config("h", 3, 0), config("copy", 3, 0));
+    assert_eq!(after_repair(initial(1, &three), &recorded()), config("h", 5, FIVE));
+    assert_eq!(after_repair(initial(1, &three), &MemberState::default()), three);
+    assert_eq!(after_repair(initial(1, &copy), &recorded()), copy);
+    assert_eq!(after_repair(files(&three), &recorded()), three);
+}

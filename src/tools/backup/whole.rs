@@ -64,8 +64,9 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
     }
     let outcome = as_owner(&dirs, |it| {
         let data_dir = it.data_dir(&|| 0);
+        let membership = recover::membership_to_keep(it, &config);
         data_dir.restore(&mut loaded.tree, restore)?;
-        if restore.is_member { data_dir.keep_membership(&config.quorum) } else { Ok(()) }
+        if restore.is_member { data_dir.keep_membership(&membership) } else { Ok(()) }
     });
     let (path, point) = (source.path.display().to_string(), loaded.describe());
     server.audit("restore", &[("source", &path), ("point", &point)], outcome.is_ok());

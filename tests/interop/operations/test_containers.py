@@ -211,7 +211,7 @@ def test_a_removed_container_joins_again_only_when_recreated(containers):
     containers.wait_ready()
 
 
-def test_a_copy_of_all_volumes_forms_its_own_ensemble(containers, copies):
+def grow_from_one_to_three(containers):
     containers.size = 1
     containers.start(1)
     containers.wait_ready()
@@ -219,6 +219,10 @@ def test_a_copy_of_all_volumes_forms_its_own_ensemble(containers, copies):
     containers.start(2, 3)
     wait_for("three voters", lambda: containers.has_voters(3))
     containers.cli(1, "create", "/orders")
+
+
+def test_a_copy_of_all_volumes_forms_its_own_ensemble(containers, copies):
+    grow_from_one_to_three(containers)
     containers.kill(1, 2, 3)
     for n in (1, 2, 3):
         shutil.copytree(containers.directory / str(n), copies.directory / str(n))
@@ -244,6 +248,66 @@ def test_a_copy_of_all_volumes_forms_its_own_ensemble(containers, copies):
     containers.wait_ready()
     containers.cli(1, "sync", "/")
     assert "orders" in containers.cli(1, "ls", "/")
+
+
+def test_commands_on_a_partial_copy_use_its_own_addresses(containers, copies):
+    grow_from_one_to_three(containers)
+    # On the volume of a running server, another container changes nothing.
+    assert run(*AS_USER, START[0], "true", env=containers.env(1)).returncode == 0
+    assert "dynamicConfigFile" in (containers.directory / "1/data/conf/zoo.cfg").read_text()
+    containers.kill(1)
+    shutil.copytree(containers.directory / "1/data", copies.directory / "1/data")
+    shutil.copytree(containers.directory / "1/datalog", copies.directory / "1/datalog")
+    copies.size = 1
+    # The chart's diagnostic mode.
+    assert run(*AS_USER, START[0], "true", env=copies.env(1)).returncode == 0
+    listed = run("ironkeeper", "member", "list", "--timeout", "1", env=copies.env(1))
+    assert "127.0.0.2" not in listed.stdout + listed.stderr
+    (copies.directory / "1/data/version-2/currentEpoch").write_text("corrupt")
+    assert "Membership conflict" in run("ironkeeper", "check", env=copies.env(1)).stdout
+    copies.execute(1, "recover", copies.directory / "1/data/conf/zoo.cfg")
+    copies.start(1)
+    copies.wait_ready()
+    assert "orders" in copies.cli(1, "ls", "/")
+
+
+@pytest.mark.parametrize("command, path", [("restore", "data"), ("recover", "data/conf/zoo.cfg")])
+def test_a_repair_after_a_start_without_a_quorum_keeps_the_membership(containers, command, path):
+    grow_from_one_to_three(containers)
+    containers.kill(1, 2, 3)
+    containers.size = 1
+    if command == "recover":
+        (containers.directory / "1/data/version-2/highWatermark").write_text("corrupt")
+    containers.start(1)
+    containers.wait_log(1, "Configuration committed")
+    containers.kill(1)
+    containers.execute(1, command, containers.directory / "1" / path)
+    containers.start(1)
+    containers.wait_log(1, "Configuration committed")
+    assert re.search("committed: .*server.3=", (containers.directory / "1.log").read_text())
+
+
+def test_a_copy_that_missed_a_reconfiguration_stays_out_of_the_original(containers, copies):
+    containers.start(1, 2, 3)
+    containers.wait_ready()
+    containers.cli(3, "create", "/orders")
+    containers.kill(3)
+    shutil.copytree(containers.directory / "3", copies.directory / "3")
+    containers.start(3)
+    containers.size = copies.size = 4
+    containers.start(4)
+    wait_for("four voters", lambda: containers.has_voters(4))
+    containers.kill(1, 2, 3, 4)
+    for n in (1, 2, 4):
+        shutil.copytree(containers.directory / str(n), copies.directory / str(n))
+    containers.start(1, 2, 4)
+    copies.start(1, 2, 3)
+    copies.wait_ready()
+    copies.start(4)
+    wait_for("the copy's voters", lambda: copies.has_voters(4))
+    for n in copies.processes:
+        assert f":{containers.election}" not in (copies.directory / f"{n}.log").read_text()
+        assert f":{containers.election}" not in copies.cli(n, "config")
 
 
 def test_variables_of_other_images_that_do_no_harm_are_accepted(containers):

@@ -5,7 +5,7 @@ import zlib
 
 import pytest
 
-from harness import backups, corruption, histories, zk
+from harness import backups, corruption, histories, releases, zk
 from harness.corruption import assert_all_serve, assert_no_intact_quorum, recover, wait_logged
 from harness.histories import kill, launch, run_epochs, start, write
 from harness.reconfig import membership, reconfigure
@@ -22,11 +22,20 @@ def check(server):
     return done.stdout + done.stderr
 
 
+def remove_keys(server, first):
+    file = server.version_2 / "memberState"
+    body = file.read_bytes().partition(first)[0]
+    file.write_bytes(body + b"crc32=%d\n" % zlib.crc32(body))
+
+
 def to_format_2(server):
     """Removes the keys of memberState that release 793a6fb does not write."""
-    file = server.version_2 / "memberState"
-    body = file.read_bytes().partition(b"scope=")[0]
-    file.write_bytes(body + b"crc32=%d\n" % zlib.crc32(body))
+    remove_keys(server, b"scope=")
+
+
+def without_history(server):
+    """Leaves memberState as release 8ee3517 writes it."""
+    remove_keys(server, b"history=")
 
 
 def become(kind, servers):
@@ -185,11 +194,12 @@ def test_empty_members_form_no_ensemble_without_autocreate(lab):
 # ---- membership --------------------------------------------------------------------------------
 
 
-def grown_to_five(lab):
+def grown_to_five(lab, program=None):
     """A stopped ensemble whose first three servers list only each other, and the paths written.
     The last of those are missing on servers 1 and 2."""
     ensemble = corruption.new_ensemble(lab, [zk.OURS] * 5, config={"reconfigEnabled": "true"})
     for number, server in enumerate(ensemble, 1):
+        server.program = program
         server.config |= {f"server.{later}": None for later in range(max(number, 3) + 1, 6)}
     start(*ensemble.servers[:3])
     for number in (4, 5):
@@ -205,7 +215,7 @@ def without_member_state(server):
     corruption.remove(server.version_2 / name for name in ("memberState", "highWatermark"))
 
 
-@pytest.mark.parametrize("convert", (intact, to_format_2, without_member_state))
+@pytest.mark.parametrize("convert", (intact, without_history, to_format_2, without_member_state))
 def test_a_reset_configuration_does_not_bring_back_the_old_quorum(lab, convert):
     ensemble, paths = grown_to_five(lab)
     pair = ensemble.servers[:2]
@@ -218,6 +228,51 @@ def test_a_reset_configuration_does_not_bring_back_the_old_quorum(lab, convert):
     launch(ensemble[4])
     assert_all_serve([*pair, ensemble[4]], paths)
     assert membership(pair[0]).count("server.") == 5
+
+
+@pytest.mark.timeout(1800)  # It may have to build the release.
+def test_the_membership_survives_an_upgrade_and_a_rollback(lab, long):
+    if not long:
+        pytest.skip("only with --long")
+    released = releases.binary("8ee3517")
+    ensemble, paths = grown_to_five(lab, released)
+    pair, quorum = ensemble.servers[:2], ensemble.servers[:3]
+    for step, program in enumerate((None, released, None)):
+        for server in quorum:
+            server.program = program
+            corruption.remove(server.directory.glob("zoo.cfg*"))
+        launch(*pair)
+        corruption.assert_idle_for(pair, 1)
+        launch(ensemble[3])
+        assert_all_serve(quorum, paths)
+        paths += write(quorum, f"step-{step}")
+        assert membership(pair[0]).count("server.") == 5
+        kill(*quorum)
+        has_history = "history=" in (pair[0].version_2 / "memberState").read_text()
+        assert has_history == (program is None)
+
+
+@pytest.mark.parametrize("joins", ("the first quorum", "later"))
+def test_a_lagging_copy_does_not_learn_the_original_membership(lab, joins):
+    source = corruption.new_ensemble(lab, config={"reconfigEnabled": "true"}).start()
+    paths = write(source, "before")
+    assert_all_serve(source, paths)
+    kill(source[1])
+    assert_all_serve(source.servers[1:], paths)
+    reconfigure(source, None, "1")
+    paths += write(source.servers[1:], "after")
+    kill(source[2], source[3])
+    copy = corruption.new_ensemble(lab, config={"reconfigEnabled": "true"})
+    for original, server in zip(source, copy, strict=True):
+        histories.restore(histories.backup(original), server)
+    start(source[2], source[3])
+    first, last = (copy[2], copy[1]) if joins == "later" else (copy[1], copy[2])
+    start(first, copy[3])
+    start(last)
+    assert_all_serve(copy, paths)
+    address = ":".join(line_of(source, 2).split(":")[:2])
+    for server in copy:
+        assert address not in server.log.read_text() + membership(server)
 
 
 def test_a_restore_keeps_the_membership_that_it_ran_under(lab):
