@@ -334,6 +334,13 @@ def test_a_removed_pod_joins_again_only_if_it_is_created_again(release):
     for line in ("This container has joined before", "following - broadcast"):
         release.wait_log("zk-2", line)
     release.wait_voters(2)
+    target = """kubectl patch configmap zk-target -p '{"data": {"replicas": "%d"}}'"""
+    release.shell(target % 2)
+    release.shell("kubectl delete pod zk-2")
+    for line in ("does not add itself", "This container has joined before"):
+        release.wait_log("zk-2", line)
+    release.wait_voters(2)
+    release.shell(target % 3)
     release.shell("kubectl delete pod zk-2")
     release.wait_voters(3)
     release.node.restarted.remove("zk-2")

@@ -70,6 +70,11 @@ if [[ $1 == zkServer.sh ]]; then
   # Helm does not show the notes of a parent chart's dependency.
   [[ ! -s /chart/ignored-values ]] ||
     echo "Warning: the chart ignores these values: $(< /chart/ignored-values)" >&2
+  # A removed pod may be evicted and created again before the upgrade deletes it.
+  if [[ -s /target/replicas ]] && ((${POD_NAME##*-} >= $(< /target/replicas))); then
+    echo "$POD_NAME is beyond the replicaCount of the last upgrade, so it does not add itself"
+    : > "/run/zookeeper/joined-$ZOO_MY_ID"
+  fi
   # Once per pod: a restarted container may have an outdated server list.
   if [[ $POD_NAME == *-0 && ! -e /run/zookeeper/members-checked ]]; then
     { bash /chart/remove-surplus.sh && : > /run/zookeeper/members-checked; } &

@@ -33,6 +33,10 @@ volumes:
     configMap:
       name: {{ print (include "ironkeeper.fullname" .root) "-chart" | quote }}
       optional: {{ $isOptional }}
+  - name: target
+    configMap:
+      name: {{ print (include "ironkeeper.fullname" .root) "-target" | quote }}
+      optional: true
   - {name: run, emptyDir: {medium: Memory}}
   - {name: logs, emptyDir: {}}
   {{- range $name, $secret := $secrets }}
@@ -108,6 +112,7 @@ containers:
       {{- end }}
     volumeMounts:
       - {name: chart, mountPath: /chart, readOnly: true}
+      - {name: target, mountPath: /target, readOnly: true}
       - {name: run, mountPath: /run/zookeeper}
       - {name: logs, mountPath: /logs}
       - {name: data, mountPath: /data}
