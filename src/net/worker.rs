@@ -28,6 +28,7 @@ use crate::pipeline::read::ReadView;
 use crate::pipeline::{CloseReason, ConnId, IoEvent, ToIo};
 use crate::session::lease::{CHECK_MS, lease_limit};
 use crate::transport::stream::Stream;
+use crate::tree::DataTree;
 use crate::wire::perms;
 
 /// The maximum bytes read per batch, and per connection within a batch.
@@ -277,7 +278,7 @@ impl Worker {
         let shared = Arc::clone(&self.shared);
         let state = shared.db.read();
         let now = shared.now();
-        let serving = self.check_lease(now);
+        let serving = self.check_lease(&state.tree, now);
         let reads = self.metrics.read_per_namespace.open();
         let count = |path: &str, bytes| reads.add_to_namespace(path, bytes);
         let mut round = Round {
@@ -328,13 +329,14 @@ impl Worker {
     }
 
     /// Enforces the lease if the commit thread is overdue. Returns whether clients are served.
-    fn check_lease(&mut self, now: i64) -> Serving {
+    fn check_lease(&mut self, tree: &DataTree, now: i64) -> Serving {
         let Some(age) = self.shared.view.lease.overdue_age() else {
             return self.shared.view.serving();
         };
         if now >= self.next_lease_check {
             self.next_lease_check = now + CHECK_MS;
-            let has_ended = |c: &Connection| c.session() != 0 && age >= lease_limit(c.timeout_ms());
+            let is_global = |c: &Connection| tree.sessions().contains_key(&c.session());
+            let has_ended = |c: &Connection| is_global(c) && age >= lease_limit(c.timeout_ms());
             for id in self.clients.ids() {
                 if self.clients.get(id).is_some_and(|client| has_ended(&client.conn))
                     && let Some(client) = self.clients.get_dirty(id)

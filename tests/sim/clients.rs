@@ -626,10 +626,11 @@ impl World {
 
     /// Closes the connections of a server by their session timeouts.
     pub fn close_by_timeout(&mut self, s: usize, is_due: impl Fn(i32) -> bool) {
-        let due = self
-            .clients
-            .iter()
-            .filter(|client| self.is_in_session(client) && is_due(client.timeout));
+        let db = &self.servers[s].process.as_ref().expect("a running server").db;
+        let is_global = |session| db.read().tree.sessions().contains_key(&session);
+        let due = self.clients.iter().filter(|client| {
+            self.is_in_session(client) && is_global(client.session) && is_due(client.timeout)
+        });
         let serials = due.flat_map(|client| client.conn).filter(|serial| self.conns[serial].s == s);
         for serial in Vec::from_iter(serials) {
             self.close_conn(serial);

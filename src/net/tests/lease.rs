@@ -1,6 +1,8 @@
 //! What the I/O threads do so that a connection never outlives its session.
 
 use super::*;
+use crate::wire::txn::CreateSessionTxn;
+use crate::wire::{Txn, TxnHeader};
 
 #[test]
 fn the_lease_ends_while_the_commit_thread_hangs() {
@@ -8,6 +10,17 @@ fn the_lease_ends_while_the_commit_thread_hangs() {
     let (mut short, mut long) = (server.dial(), server.dial());
     server.open(&mut short, 1, 600_000);
     server.open(&mut long, 2, 6_000_000);
+    let mut local = server.dial();
+    server.open(&mut local, 3, 500_000);
+    for id in [1, 2] {
+        let header =
+            TxnHeader { client_id: id, cxid: 0, zxid: 0, time: 0, op: code::CREATE_SESSION };
+        server.db.write().tree.apply(
+            &header,
+            &Txn::CreateSession(CreateSessionTxn { timeout: 600_000 }),
+            &mut |_| {},
+        );
+    }
     // The short session reaches its limit later, without any event.
     server.view.lease.publish(Instant::now(), Some((-299_800, -1)));
     long.request(1, code::GET_DATA, &get("/", false));
@@ -19,8 +32,10 @@ fn the_lease_ends_while_the_commit_thread_hangs() {
     server.view.lease.publish(Instant::now(), None);
     server.reply(&[&read.expect("the read waits for the commit thread")], 7);
     assert_eq!(long.header().zxid, 7);
-    long.request(2, code::GET_DATA, &get("/", false));
-    assert_eq!(long.header(), ReplyHeader { xid: 2, zxid: 0, err: 0 });
+    for mut client in [long, local] {
+        client.request(2, code::GET_DATA, &get("/", false));
+        assert_eq!(client.header(), ReplyHeader { xid: 2, zxid: 0, err: 0 });
+    }
 }
 
 #[test]
