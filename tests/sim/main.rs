@@ -48,8 +48,10 @@ use world::World;
 
 const HISTORIES: u64 = 500;
 const HISTORIES_LONG: u64 = 50_000;
-/// Fewer histories can miss the expected rate of a rare event by chance.
-const REPRESENTATIVE: u64 = 1_000;
+/// So many histories find a bug that 0.7 % of them show with a probability of 99.9 %.
+const THOROUGH: u64 = 1_000;
+/// Fewer histories can miss the expected rate of a common event by chance.
+const REPRESENTATIVE: u64 = 100;
 
 /// Lines of a failed history's trace that are shown.
 const TRACE_LINES: usize = 250;
@@ -152,10 +154,10 @@ fn most() -> u64 {
     if std::env::var("SIM_LONG").is_ok() { HISTORIES_LONG } else { HISTORIES }
 }
 
-/// A fraction of the histories, which is representative if the whole is.
+/// A fraction of the histories, which is thorough if the whole is.
 fn share(divisor: u64) -> u64 {
     let count = number("SIM_SEEDS").unwrap_or_else(most);
-    (count / divisor).max(if count >= REPRESENTATIVE { REPRESENTATIVE } else { 0 })
+    (count / divisor).max(if count >= THOROUGH { THOROUGH } else { 0 })
 }
 
 #[test]
@@ -240,7 +242,7 @@ fn run(from: u64, count: u64) {
         panic!("{explanation}");
     }
     // Disks that are replaced take away the time for some of it.
-    if count >= REPRESENTATIVE && from < disks::SEEDS {
+    if count >= HISTORIES && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
     }
     if count >= REPRESENTATIVE && from >= differential::SEEDS {
