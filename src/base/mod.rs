@@ -16,5 +16,6 @@ pub mod mailbox;
 pub(crate) mod memory_limit;
 pub mod metrics;
 pub(crate) mod percent;
+pub(crate) mod random;
 pub mod sys;
 pub(crate) mod text;

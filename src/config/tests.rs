@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::membership::version_from_file_name;
 use super::*;
+use crate::base::random::Random;
 use crate::wire::election::MAX_CONFIG_TEXT;
 
 /// The cases of a golden file: a line's mark before the text, the text, and what follows `=>`.
@@ -829,13 +830,8 @@ fn no_text_makes_the_reader_panic() {
         "/d",
         "",
     ];
-    let mut state: u64 = 0x2545_f491_4f6c_dd1d;
-    let mut pick = |n: usize| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        (state % n as u64) as usize
-    };
+    let mut random = Random(1);
+    let mut pick = |n| random.below(n);
     for _ in 0..5_000 {
         let text: String = (0..pick(16)).map(|_| pieces[pick(pieces.len())]).collect();
         if let Ok(membership) = QuorumConfig::parse(&text, true) {

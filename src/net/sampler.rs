@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crate::base::random::Random;
 use crate::pipeline::ConnId;
 use crate::wire::proto::MultiHeader;
 use crate::wire::{Reader, code};
@@ -110,7 +111,7 @@ struct Window {
     weight: u64,
     /// The requests of the current second, plus [`Sampler::skip`].
     counted: u64,
-    random: u64,
+    random: Random,
 }
 
 impl Sampler {
@@ -138,14 +139,14 @@ impl Sampler {
         let Some(window) = &mut self.window else { return };
         // The weight may have risen while the request was outstanding.
         if sample.weight < window.weight {
-            if next_random(&mut window.random) % window.weight >= sample.weight {
+            if window.random.next() % window.weight >= sample.weight {
                 return;
             }
             sample.weight = window.weight;
         }
         window.samples.push(sample);
         if window.samples.len() >= MAX_SAMPLES {
-            window.samples.retain(|_| next_random(&mut window.random) & 1 == 0);
+            window.samples.retain(|_| window.random.next() & 1 == 0);
             window.samples.iter_mut().for_each(|sample| sample.weight *= 2);
             window.weight *= 2;
             window.redraw(&mut self.skip);
@@ -181,26 +182,18 @@ impl Sampler {
 impl Window {
     fn new(second: i64) -> Self {
         let (samples, earlier) = Default::default();
-        Self { second, samples, earlier, weight: 1, counted: 0, random: 0 }
+        Self { second, samples, earlier, weight: 1, counted: 0, random: Random(0) }
     }
 
     /// Replaces `skip` with a geometrically distributed number for the current weight. That
     /// distribution is memoryless, so replacing it at any time introduces no bias.
     fn redraw(&mut self, skip: &mut u64) {
         self.counted -= *skip;
-        let uniform = ((next_random(&mut self.random) >> 11) + 1) as f64 / (1_u64 << 53) as f64;
+        let uniform = ((self.random.next() >> 11) + 1) as f64 / (1_u64 << 53) as f64;
         // For a weight of 1 the divisor is infinite, and the result 0.
         *skip = (uniform.ln() / (-1.0 / self.weight as f64).ln_1p()) as u64;
         self.counted += *skip;
     }
-}
-
-/// SplitMix64.
-fn next_random(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mixed = (*state ^ *state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ mixed >> 31
 }
 
 #[cfg(test)]

@@ -100,6 +100,7 @@ pub fn adler32(bytes: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::random::Random;
 
     #[test]
     fn known_values() {
@@ -110,13 +111,8 @@ mod tests {
 
     #[test]
     fn agrees_with_another_implementation_whatever_the_length_and_the_pieces() {
-        let mut x = 1u64;
-        let noise: Vec<u8> = (0..3 * BLOCK + 77)
-            .map(|_| {
-                x = x.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-                (x >> 56) as u8
-            })
-            .collect();
+        let mut random = Random(1);
+        let noise: Vec<u8> = (0..3 * BLOCK + 77).map(|_| random.next() as u8).collect();
         let ones = vec![0xff; 3 * BLOCK + 77];
         for bytes in [&noise, &ones] {
             for len in (0..400).chain([BLOCK - 1, BLOCK, BLOCK + 1, bytes.len()]) {

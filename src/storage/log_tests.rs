@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::*;
+use crate::base::random::Random;
 use crate::storage::TxnLog;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::txnlog::{LogOptions, truncate};
@@ -539,16 +540,12 @@ fn crash_at_every_operation(options: LogOptions) -> u64 {
 #[test]
 fn random_damage_never_panics_and_never_invents_a_transaction() {
     let clean = written(20, 300).peek(&path("log.1")).unwrap();
-    let mut seed = 1u64;
-    let mut random = |n: usize| {
-        seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (seed >> 33) as usize % n
-    };
+    let mut random = Random(1);
     for _ in 0..3000 {
         let mem = written(20, 300);
-        for _ in 0..1 + random(4) {
-            let (at, len) = (random(clean.len()), 1 + random(40));
-            let noise: Vec<u8> = (0..len).map(|_| random(256) as u8).collect();
+        for _ in 0..1 + random.below(4) {
+            let (at, len) = (random.below(clean.len()), 1 + random.below(40));
+            let noise: Vec<u8> = (0..len).map(|_| random.below(256) as u8).collect();
             mem.poke(&path("log.1"), at, &noise);
         }
         // Also for its assertion that every record read is one that was written.

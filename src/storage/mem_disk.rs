@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::disk::{DirEntry, Disk, DiskFile, Existing, FileStat, SECTOR, SharedDisk, parent};
+use crate::base::random::Random;
 use path_map::PathMap;
 
 /// What happens to unsynced writes in a crash.
@@ -126,7 +127,7 @@ impl MemDisk {
     /// Power cut and restart: what was not synced is lost as `unsynced` says. Open handles die.
     pub fn crash(&self, unsynced: Unsynced) {
         let mut state = self.lock();
-        let mut rng = Rng(match unsynced {
+        let mut rng = Random(match unsynced {
             Unsynced::Some(seed) => seed,
             _ => 0,
         });
@@ -259,7 +260,7 @@ impl State {
         self.unsynced_names.or_default(parent(path)).push(change);
     }
 
-    fn crash_names(&mut self, unsynced: Unsynced, rng: &mut Rng) {
+    fn crash_names(&mut self, unsynced: Unsynced, rng: &mut Random) {
         for (_, changes) in std::mem::take(&mut self.unsynced_names).iter() {
             let kept = match unsynced {
                 Unsynced::Lost => 0,
@@ -301,7 +302,7 @@ impl Fault {
 }
 
 impl File {
-    fn crash(&mut self, unsynced: Unsynced, rng: &mut Rng) {
+    fn crash(&mut self, unsynced: Unsynced, rng: &mut Random) {
         let changes = std::mem::take(&mut self.unsynced);
         let kept = match unsynced {
             Unsynced::Lost => 0,
@@ -361,7 +362,7 @@ impl Image {
 }
 
 /// Lets any of the write's sectors through.
-fn tear(image: &mut Image, offset: u64, bytes: &[u8], rng: &mut Rng) {
+fn tear(image: &mut Image, offset: u64, bytes: &[u8], rng: &mut Random) {
     let end = offset + bytes.len() as u64;
     let mut from = offset;
     while from < end {
@@ -370,19 +371,6 @@ fn tear(image: &mut Image, offset: u64, bytes: &[u8], rng: &mut Rng) {
             image.write(from, &bytes[(from - offset) as usize..(to - offset) as usize]);
         }
         from = to;
-    }
-}
-
-/// xorshift64*: enough for choosing what a crash keeps.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % n as u64) as usize
     }
 }
 

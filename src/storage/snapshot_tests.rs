@@ -1,6 +1,7 @@
 //! Snapshots: there and back as a file and as a stream, cut off anywhere, damaged anyhow.
 
 use super::*;
+use crate::base::random::Random;
 use crate::wire::{Id, op::perms};
 
 impl Finish for Vec<u8> {
@@ -188,17 +189,15 @@ fn random_damage_is_an_error_never_a_panic() {
     let tree = sample(300, true);
     let mut stream = Vec::new();
     write_stream(&tree.freeze(), &mut stream).unwrap();
-    let (file, mut seed) = (file_of(&tree, true), 1u64);
-    let mut random = |n: usize| {
-        seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (seed >> 33) as usize % n
-    };
+    let file = file_of(&tree, true);
+    let mut random = Random(1);
     for _ in 0..1000 {
         let (mut file, mut stream) = (file.clone(), stream.clone());
-        for _ in 0..1 + random(3) {
-            let noise: Vec<u8> = (0..1 + random(20)).map(|_| random(256) as u8).collect();
+        for _ in 0..1 + random.below(3) {
+            let noise: Vec<u8> =
+                (0..1 + random.below(20)).map(|_| random.below(256) as u8).collect();
             for bytes in [&mut file, &mut stream] {
-                let at = random(bytes.len() - noise.len());
+                let at = random.below(bytes.len() - noise.len());
                 bytes[at..at + noise.len()].copy_from_slice(&noise);
             }
         }

@@ -16,10 +16,10 @@ fn options() -> TreeOptions {
     TreeOptions { digest_enabled: true, owner_rules, seed: Seed(1, 2) }
 }
 
-struct Random(u64);
+pub struct Random(pub u64);
 
 impl Random {
-    fn below(&mut self, n: usize) -> usize {
+    pub fn below(&mut self, n: usize) -> usize {
         self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         (self.0 >> 33) as usize % n
     }

@@ -107,11 +107,8 @@ fn quota_usage_ignores_client_writes_and_creation_order() {
 
 #[test]
 fn a_restart_at_any_point_preserves_data_and_quotas() {
-    let mut seed = 7_u64;
-    let mut below = |n: usize| {
-        seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (seed >> 33) as usize % n
-    };
+    let mut random = super::model::Random(7);
+    let mut below = |n| random.below(n);
     let paths = ["/a", "/a/b", "/a/b/c", "/a/x", "/b", "/b/c"];
     let mut history = History::new();
     let (mut changes, mut violations) = (0, 0);

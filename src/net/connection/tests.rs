@@ -5,6 +5,7 @@ mod long_reads;
 
 use super::*;
 use crate::auth::{AuthConfig, AuthSchemes, EnforceAuth};
+use crate::base::random::Random;
 use crate::net::round::Tally;
 use crate::net::view::ServerView;
 use crate::pipeline::ReplyEntry;
@@ -181,21 +182,15 @@ fn first_bytes_of_a_connection() {
 
 #[test]
 fn random_bytes_do_no_harm() {
-    let mut seed = 1u64;
-    let mut random = || {
-        seed ^= seed << 13;
-        seed ^= seed >> 7;
-        seed ^= seed << 17;
-        seed
-    };
+    let mut random = Random(1);
     for _ in 0..3000 {
-        let mut world = if random() % 4 == 0 { World::new() } else { World::open() };
-        for _ in 0..random() % 8 {
-            let junk: Vec<u8> = (0..random() % 60).map(|_| random() as u8).collect();
-            match random() % 3 {
+        let mut world = if random.next() % 4 == 0 { World::new() } else { World::open() };
+        for _ in 0..random.next() % 8 {
+            let junk: Vec<u8> = (0..random.next() % 60).map(|_| random.next() as u8).collect();
+            match random.next() % 3 {
                 0 => world.feed(&junk),
                 1 => world.feed(&frame(&junk)),
-                _ => world.request(1, random() as i32 % 110, &junk),
+                _ => world.request(1, random.next() as i32 % 110, &junk),
             }
             world.sent();
         }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::*;
+use crate::base::random::Random;
 use ServerState::{Following, Leading, Looking, Observing};
 
 fn config_text(voters: std::ops::RangeInclusive<i64>, extra: &str, version: i64) -> String {
@@ -701,19 +702,6 @@ fn an_ensemble_of_two_asks_the_oracle() {
     start(&mut election);
     assert_eq!(decided(&step_at(&mut election, Event::Tick, 200)), None);
     assert_eq!(decided(&hear(&mut election, 2, says(Leading, 2))), Some((Observing, 2)));
-}
-
-/// A small generator (splitmix64): the seed is in the failure's message.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % n as u64) as usize
-    }
 }
 
 /// Servers 1 to n, in order within a link, in any order between links.
