@@ -30,7 +30,8 @@ impl Replica {
         let stays_out = !self.has_fast_failover()
             && self.election.failed_attempts > 1
             && self.others_are_quorum();
-        if stays_out { self.connect_timeout_ms().min(init_limit_ms) } else { 0 }
+        // Long enough for its followers to give up, and to elect another.
+        if stays_out { self.connect_timeout_ms().min(init_limit_ms) + CONNECT_MS } else { 0 }
     }
 
     pub(super) fn record_successful_attempt(&mut self) {

@@ -58,13 +58,14 @@ impl Replica {
         let (Role::Leading(leading), Some(failover)) = (&mut self.role, &mut self.failover) else {
             return;
         };
-        // A legacy observer forgets its unreported activity, and disconnects its clients.
-        if failover.has_legacy_server(self.membership.committed()) {
-            return;
-        }
         let epoch = leading.core.epoch();
         let sequencer = leading.authority.as_mut().expect("a lease without a leader");
-        let sessions = sequencer.sessions.global().remaining(lease);
+        let table = sequencer.sessions.global();
+        let mut sessions = table.remaining(lease);
+        // A legacy observer forgets its unreported activity, and disconnects its clients.
+        if failover.has_legacy_server(self.membership.committed()) {
+            sessions.retain(|(session, _)| !table.is_on_learner(*session));
+        }
         let mut reports = vec![SessionReport::Handover { epoch, sessions }];
         if let Some(mut servers) = leading.horizon.lease_holders(lease) {
             servers.push(self.settings.my_id);

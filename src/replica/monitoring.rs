@@ -182,11 +182,15 @@ impl Replica {
     fn check_quorum(&mut self, now: i64, out: &mut Outputs) {
         // An observer master sends heartbeats too, but has no quorum.
         let Role::Leading(leading) = &self.role else { return };
+        if !self.has_fast_failover() {
+            // Legacy voters confirm nothing. The lease starts when the last one is gone.
+            return self.renew_lease(now, now);
+        }
         let has_quorum = leading.core.has_quorum_without(now, |_| false, true);
         let confirmed_at =
             leading.core.confirmed_by_quorum(now, |link| leading.monitor.confirmed_at(link));
         self.renew_lease(confirmed_at.unwrap_or_default(), now);
-        if !has_quorum && self.has_fast_failover() {
+        if !has_quorum {
             self.leave("Not sufficient followers synced: no heartbeats from a quorum", out);
         }
     }

@@ -145,6 +145,11 @@ impl SessionTable {
         self.sessions.iter().map(|(id, session)| (*id, remaining(session))).collect()
     }
 
+    /// Whether the client last connected or wrote through a learner of this leader.
+    pub(crate) fn is_on_learner(&self, id: i64) -> bool {
+        self.sessions.get(&id).is_some_and(|it| matches!(it.owner, Some(Owner::Learner { .. })))
+    }
+
     /// Checks that a request may come through `owner`, which becomes the owner if there is none.
     pub fn check(&mut self, id: i64, owner: Owner) -> Result<(), ErrorCode> {
         let session = self.sessions.get_mut(&id).ok_or(ErrorCode::UnknownSession)?;

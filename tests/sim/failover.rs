@@ -755,3 +755,44 @@ fn a_short_pause_causes_no_election_without_election_connections() {
         assert_eq!(world.coverage.leaders, leaders, "seed {seed}");
     }
 }
+
+#[test]
+fn pauses_keep_no_dead_client_alive_beside_a_legacy_observer() {
+    for seed in 0..SEEDS {
+        let mut world = healthy(seed, |knobs| {
+            knobs.observers = 1;
+            knobs.legacy = 1 << knobs.voters;
+            knobs.local_sessions = false;
+            knobs.idle_clients = knobs.clients;
+        });
+        let dead = world.kill_client();
+        for _ in 0..4 {
+            let leader = world.leader().expect("a leader");
+            world.servers[leader].paused_until = world.now + SECOND;
+            world.wait(5 * SECOND);
+        }
+        assert!(!world.has_session(world.leader().expect("a leader"), dead), "seed {seed}");
+        assert_eq!(world.coverage.sessions_expired, 0, "seed {seed}: a live client has expired");
+    }
+}
+
+#[test]
+fn removing_the_last_legacy_voters_restarts_no_timeout() {
+    let mut world = healthy(0, |knobs| {
+        knobs.voters = 4;
+        knobs.observers = 0;
+        knobs.legacy = 0b11;
+        knobs.reconfig = true;
+        knobs.local_sessions = false;
+        knobs.idle_clients = knobs.clients;
+    });
+    let leader = world.leader().filter(|s| *s >= 2).expect("a leader with fast failover");
+    let dead = world.kill_client();
+    world.wait(6 * SECOND);
+    let leaving = Some("1,2".to_owned());
+    let request = ReconfigRequest { joining: None, leaving, new_members: None, config_id: -1 };
+    while !world.ask_for_reconfig(&request) {}
+    world.wait(5 * SECOND);
+    assert!(!world.has_session(leader, dead));
+    assert!(world.transfer_leadership(leader, None), "the legacy voters were not removed");
+}
