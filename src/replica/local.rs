@@ -29,8 +29,8 @@ impl Replica {
     }
 
     /// The time of a local session is up.
-    pub(super) fn expire_local(&mut self, session: i64, out: &mut Outputs) {
-        log::info!("Expiring local session {session:#x}, timeout exceeded");
+    pub(super) fn expire_local(&mut self, session: i64, timeout: i32, out: &mut Outputs) {
+        log::info!("Expiring local session {session:#x}, timeout of {timeout}ms exceeded");
         self.metrics.stale_sessions_expired.add(1);
         self.forget_session(session);
         self.connections.close(session, CloseReason::SessionExpired, out);

@@ -131,13 +131,15 @@ impl Replica {
     pub(super) fn expire_sessions(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let due = self.sessions_due_until().min(cx.now.mono);
         let tables = self.role.sessions_mut().into_iter().flat_map(|s| s.tables_mut()).flatten();
-        let expired = tables.flat_map(|table| table.expire_at_most(due, EXPIRIES_PER_TICK));
-        for session in expired.collect::<Vec<_>>() {
+        let expired = tables.flat_map(|table| {
+            let ids = table.expire_at_most(due, EXPIRIES_PER_TICK);
+            ids.into_iter().map(|id| (id, table.negotiated_timeout(id)))
+        });
+        for (session, timeout) in expired.collect::<Vec<_>>() {
             if self.is_local_session(session) {
-                self.expire_local(session, out);
+                self.expire_local(session, timeout, out);
                 continue;
             }
-            let timeout = cx.db.tree.sessions().get(&session).copied().unwrap_or_default();
             log::info!("Expiring session {session:#x}, timeout of {timeout}ms exceeded");
             self.metrics.stale_sessions_expired.add(1);
             let close = PrepRequest::own(session, code::CLOSE_SESSION, &[]);

@@ -195,6 +195,10 @@ impl SessionTable {
         expired
     }
 
+    pub(crate) fn negotiated_timeout(&self, id: i64) -> i32 {
+        self.sessions.get(&id).map_or(0, |session| session.negotiated)
+    }
+
     pub fn postpone(&mut self, by: i64) {
         self.expiry.postpone(by);
         self.inherited_at += by;

@@ -18,7 +18,7 @@ use crate::storage::point_in_time::History;
 use crate::storage::{RealDisk, StorageError};
 use crate::tools::remote::{self, Error, Kind, Remote, Report, Result, progress};
 use crate::tools::session::inventory::Inventory;
-use crate::wire::path;
+use crate::wire::{epoch_of, path};
 use listing::{Filter, Listing};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -172,13 +172,19 @@ fn read_logs(history: &History, listing: &mut Listing) -> Result<()> {
             match listing.last {
                 // Java can log a transaction twice.
                 Some(last) if record.zxid <= last.zxid => continue,
-                Some(last) if history.is_adjacent(last.zxid, record.zxid).is_err() => {
-                    listing.note_gap()
-                }
+                Some(last) if may_have_gap(history, last.zxid, record.zxid) => listing.note_gap(),
                 _ => {}
             }
             listing.add(record.bytes)?;
         }
     }
     Ok(())
+}
+
+/// As for a restore, one election is no sign of a gap, but an epoch without a log may be.
+fn may_have_gap(history: &History, last: i64, next: i64) -> bool {
+    match history.is_adjacent(last, next) {
+        Ok(is_proven) => !is_proven && epoch_of(next) > epoch_of(last) + 1,
+        Err(_) => true,
+    }
 }

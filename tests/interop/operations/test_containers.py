@@ -338,7 +338,7 @@ def test_extra_settings_may_begin_with_a_byte_order_mark(containers, tmp_path):
         ({"ZOO_JOIN": "", "ZOO_SERVERS": "", "ZOOKEEPER_SERVERS": "a:1:2"}, "Set ZOO_SERVERS"),
         ({"ZOO_JOIN": "", "ZOO_SERVERS": "a:1:2,b:1:2"}, "form of ZOO_SERVERS"),
         ({"ZOO_SUPER_PASSWORD_FILE": ""}, "needs ZOO_SUPER_PASSWORD_FILE"),
-        ({"ZOO_SUPER_PASSWORD_FILE": "/dev/null"}, "names an empty file"),
+        ({"ZOO_SUPER_PASSWORD_FILE": "/dev/null"}, "it is empty"),
         ({"ZOO_CFG_EXTRA_FILE": "/no/such/file"}, "cannot read ZOO_CFG_EXTRA_FILE"),
         ({"ZOO_CFG_EXTRA": "dataLogDir=/dev/null"}, "set the directories only with"),
         ({"ZOO_ADMINSERVER_ENABLED": "false"}, "needs ZOO_ADMINSERVER_ENABLED"),

@@ -345,7 +345,7 @@ def test_a_plaintext_client_port_gets_the_password_only_if_it_needs_it(lab):
         credentials = ("--user", "super", "--password-file", cluster.password_file)
         run(*PROBE, "--config", server.config_file(), *credentials)
         zk.wait_for("the audit", lambda it=server: audit_records(it, "check_access"))
-        assert is_logged(server, "digest auth success") == enforced
+        assert is_logged(server, "auth success for scheme digest") == enforced
 
 
 def test_a_guessed_admin_server_of_another_ensemble_is_not_used(plain, lab):

@@ -72,3 +72,15 @@ def test_a_free_admin_port_is_logged_and_answers_options(lab):
         connection.request("OPTIONS", path)
         assert connection.getresponse().status == 200
         connection.close()
+
+
+@pytest.mark.parametrize("zone", ["lo", "25lo", "1"])
+def test_an_ipv6_zone_may_be_a_name(tmp_path, zone):
+    if subprocess.call(["unshare", "-n", "ip", "address", "add", "fe80::1/64", "dev", "lo"]):
+        pytest.skip("needs a network namespace with IPv6")
+    script = """ip link set lo up; ip address add fe80::1/64 dev lo
+        "$0" server 2181 "$1" > "$1/log" &
+        until grep -qs 'Started AdminServer' "$1/log"; do sleep 0.1; done
+        "$0" du / --admin "http://[fe80::1%$2]:8080" """
+    isolated = ["unshare", "--net", "--pid", "--kill-child", "sh", "-c", script]
+    subprocess.run([*isolated, zk.binary(), tmp_path, zone], check=True, timeout=60)

@@ -59,11 +59,11 @@ impl Listing {
         }
     }
 
-    /// Transactions are missing before the next one.
+    /// Transactions may be missing before the next one.
     pub fn note_gap(&mut self) {
         self.first = None;
         if let Some(last) = self.last.take() {
-            progress(format_args!("Warning: transactions are missing after {}", describe(last)));
+            progress(format_args!("Warning: transactions may be missing after {}", describe(last)));
         }
     }
 
