@@ -187,6 +187,7 @@ fn only_the_names_of_ignored_jvm_options_are_logged() {
                  -XX:OnError=secret --add-opens=secret -cp secret -Xbootclasspath/a:secret";
     let names = "-Xmx1g -javaagent -agentlib -XX:+UseG1GC -XX:OnError --add-opens -cp \
                  -Xbootclasspath";
-    assert_eq!(notes(flags), [format!("Ignoring JVM options: {names}")]);
+    let agents = "JVM agents are not loaded. Replace a JMX exporter with Prometheus metrics";
+    assert_eq!(notes(flags), [agents, &format!("Ignoring JVM options: {names}")]);
     assert_eq!(notes("secret"), [""; 0]);
 }

@@ -111,7 +111,7 @@ pub struct Connection {
     is_new_session: bool,
     /// The session ID in the ConnectRequest.
     requested_session: i64,
-    trace: slow::Trace,
+    trace: Option<Box<slow::Trace>>,
     stats: Stats,
     /// Wall clock, ms.
     established: i64,
@@ -147,7 +147,7 @@ impl Connection {
             session_asked: 0,
             is_new_session: false,
             requested_session: 0,
-            trace: slow::Trace::default(),
+            trace: None,
             stats: Stats::default(),
             established,
         }
@@ -556,6 +556,7 @@ impl Connection {
 
     /// Gives back memory that an idle connection does not need.
     pub fn release_memory(&mut self) {
+        self.trace.take_if(|trace| trace.is_idle());
         if self.slots.is_empty() {
             self.slots = VecDeque::new();
         }

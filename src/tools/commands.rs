@@ -213,10 +213,7 @@ fn help(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     match arguments.operands.as_slice() {
         [] => out!("{}", overview()),
         words => match find(words) {
-            Ok((command, rest)) => {
-                arguments.warn_of_operands_after(words.len() - rest.len());
-                out_part!("{}", command.help());
-            }
+            Ok((command, _)) => out_part!("{}", command.help()),
             Err(error) => out_part!("{}", family(&words[0]).ok_or(error)?),
         },
     }

@@ -72,7 +72,10 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
         return Err(UsageError::Missing("FILE"));
     }
     let mut code = ExitCode::SUCCESS;
-    for file in &arguments.operands {
+    // Only one log can hold the zxid of a truncation.
+    let count = if options.zxid.is_some() { 1 } else { arguments.operands.len() };
+    arguments.warn_of_operands_after(count);
+    for file in &arguments.operands[..count] {
         if let Err(error) = process(&options, Path::new(file)) {
             err!("Failed to process transaction log {file}: {error}");
             code = ExitCode::FAILURE;

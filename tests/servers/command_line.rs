@@ -253,7 +253,7 @@ fn txnlog_accepts_all_spellings() {
         "-zc 5 log.1",
         "-cz5 log.1",
         "-c -z=5 log.1",
-        "-cc -z 4 -z 5 log.1 ignored",
+        "-cc -z 4 -z 5 log.1",
     ] {
         sandbox.succeed(&format!("txnlog {arguments}"));
         fs::remove_file(sandbox.0.join("log.1.chopped5")).expect(arguments);
@@ -297,7 +297,11 @@ fn system_properties_and_jvm_options_are_accepted_anywhere() {
     for line in ["purge . -n 3", "purge . . --count=3"] {
         sandbox.succeed(line);
     }
-    assert_eq!(sandbox.succeed("--version"), sandbox.succeed("version ignored"));
+    for line in ["--version", "txnlog -c -z 5 log.1"] {
+        let err = "ironkeeper: ignoring unexpected argument 'extra'\n".to_owned();
+        let expected = Output { code: 0, out: sandbox.succeed(line), err };
+        assert_eq!(sandbox.run(&format!("{line} extra")), expected);
+    }
 }
 
 #[test]

@@ -33,6 +33,10 @@ fn read_clocks() -> [i64; 2] {
 }
 
 impl Trace {
+    pub(super) fn is_idle(&self) -> bool {
+        self.xid.is_none()
+    }
+
     /// The stage that took the most of the time since the request arrived.
     fn slowest_stage(&self, elapsed: i64, [log, commit]: [i64; 2]) -> (&'static str, i64) {
         let queue = ("the request queue", self.queued_ms);
@@ -55,12 +59,15 @@ impl Trace {
 
 impl Connection {
     pub(super) fn begin_trace(&mut self, xid: i32, op: i32, body: &[u8], round: &Round<'_>) {
-        if self.trace.xid.is_some() || op == op::code::PING {
+        if op == op::code::PING {
+            return;
+        }
+        let trace = self.trace.get_or_insert_default();
+        if !trace.is_idle() {
             return;
         }
         let path = first_path(op, body).map_or(&[][..], |(_, path)| path);
         let is_ordered = !is_read(op) || !self.slots.is_empty();
-        let trace = &mut self.trace;
         trace.xid = Some(xid);
         trace.path.clear();
         trace.path.extend_from_slice(&path[..path.len().min(MAX_PATH_BYTES)]);
@@ -70,10 +77,12 @@ impl Connection {
     }
 
     pub(super) fn end_trace(&mut self, xid: i32, op: i32, now: i64) {
-        if self.trace.xid == Some(xid) {
-            self.trace.xid = None;
-            let elapsed = now - self.trace.started;
-            if self.trace.queued_ms + elapsed >= SLOW_MS {
+        if let Some(trace) = &mut self.trace
+            && trace.xid == Some(xid)
+        {
+            trace.xid = None;
+            let elapsed = now - trace.started;
+            if trace.queued_ms + elapsed >= SLOW_MS {
                 self.log_slow_request(op, elapsed);
             }
         }
@@ -81,19 +90,20 @@ impl Connection {
 
     #[cold]
     fn log_slow_request(&self, op: i32, elapsed: i64) {
+        let Some(trace) = &self.trace else { return };
         let mut limiter = LIMITER.lock().unwrap_or_else(PoisonError::into_inner);
         if !limiter.allows(sys::monotonic_ms()) {
             return;
         }
-        let (stage, stage_ms) = self.trace.slowest_stage(elapsed, read_clocks());
+        let (stage, stage_ms) = trace.slowest_stage(elapsed, read_clocks());
         log::warn!(
             "Slow request: {} {} from {} (session {:#x}) took {} ms, of which {stage_ms} ms in \
              {stage}. Not logged since the previous one: {}",
             op::name(op).unwrap_or("unknown"),
-            String::from_utf8_lossy(&self.trace.path),
+            String::from_utf8_lossy(&trace.path),
             self.peer,
             self.session,
-            self.trace.queued_ms + elapsed,
+            trace.queued_ms + elapsed,
             limiter.take_suppressed(),
         );
     }

@@ -10,12 +10,12 @@ pub(super) struct Stats {
     pub received: u64,
     pub sent: u64,
     last_op: i32,
-    last_cxid: i64,
+    last_cxid: i32,
     last_zxid: i64,
     last_response: i64,
     last_latency: i64,
-    min_latency: i64,
-    max_latency: i64,
+    min_latency: i32,
+    max_latency: i32,
     total_latency: i64,
     count: i64,
 }
@@ -33,7 +33,7 @@ impl Default for Stats {
             last_zxid: -1,
             last_response: 0,
             last_latency: 0,
-            min_latency: i64::MAX,
+            min_latency: i32::MAX,
             max_latency: 0,
             total_latency: 0,
             count: 0,
@@ -45,13 +45,14 @@ impl Stats {
     pub(super) fn answered(&mut self, xid: i32, op: i32, zxid: i64, latency: i64, now: i64) {
         self.last_op = op;
         if xid >= 0 {
-            self.last_cxid = i64::from(xid);
+            self.last_cxid = xid;
         }
         self.last_zxid = zxid;
         self.last_response = now;
         self.last_latency = latency;
-        self.min_latency = self.min_latency.min(latency);
-        self.max_latency = self.max_latency.max(latency);
+        let capped = i32::try_from(latency).unwrap_or(i32::MAX);
+        self.min_latency = self.min_latency.min(capped);
+        self.max_latency = self.max_latency.max(capped);
         self.total_latency += latency;
         self.count += 1;
     }
@@ -81,13 +82,13 @@ impl Connection {
             established: self.established,
             expires,
             timeout_ms: self.timeout_ms,
-            last_cxid: s.last_cxid,
+            last_cxid: s.last_cxid.into(),
             last_zxid: s.last_zxid,
             last_response: s.last_response,
             last_latency: s.last_latency,
-            min_latency: if s.count == 0 { 0 } else { s.min_latency },
+            min_latency: if s.count == 0 { 0 } else { s.min_latency.into() },
             avg_latency: if s.count == 0 { 0 } else { s.total_latency / s.count },
-            max_latency: s.max_latency,
+            max_latency: s.max_latency.into(),
         }
     }
 }
