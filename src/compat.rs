@@ -22,7 +22,7 @@ pub mod admin {
 
     impl FourLetter for Words {
         fn answer(&mut self, asked: &FourLetterWord, _: &Clients) -> Vec<u8> {
-            self.reply(asked)
+            self.reply(asked).into_text().into_bytes()
         }
     }
 }

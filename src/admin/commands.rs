@@ -6,6 +6,7 @@ mod backup;
 mod command;
 mod cross_site;
 mod fields;
+mod listings;
 mod members;
 mod sessions;
 mod transfer;
@@ -27,9 +28,10 @@ use fields::Fields;
 type Command = command::Command<Backup>;
 type Call<'a, 'b, 'c> = command::Call<'a, 'b, 'c, Backup>;
 
-const TABLES: [&[Command]; 7] = [
+const TABLES: [&[Command]; 8] = [
     COMMANDS,
     backup::COMMANDS,
+    listings::COMMANDS,
     members::COMMANDS,
     sessions::COMMANDS,
     transfer::COMMANDS,
@@ -65,9 +67,7 @@ const COMMANDS: &[Command] = &[
         Vec::new()
     })
     .changing_state(),
-    serving(&["connections", "cons"], |it, _| fields::connections(it, false)),
     serving(&["dirs"], |it, _| fields::directories(it)),
-    serving(&["dump"], |it, _| fields::dump(it)),
     always(&["environment", "env", "envi"], |_, _| fields::environment()),
     always(&["get_trace_mask", "gtmk"], |it, _| fields::trace_mask(it)),
     serving(&["hash"], |it, _| fields::digests(it)),
@@ -89,16 +89,9 @@ const COMMANDS: &[Command] = &[
         Vec::new()
     })
     .changing_state(),
-    serving(&["stats", "stat"], |it, _| {
-        let mut fields = fields::server_stats(it);
-        fields.extend(fields::connections(it, true));
-        fields
-    }),
     always(&["system_properties", "sysp"], |it, _| fields::system_properties(it)),
     serving(&["voting_view"], |it, _| fields::voting_view(it)),
     serving(&["watch_summary", "wchs"], |it, _| fields::watch_summary(it)),
-    serving(&["watches", "wchc"], |it, _| fields::watches(it)),
-    serving(&["watches_by_path", "wchp"], |it, _| fields::watches_by_path(it)),
     always(&["zabstate"], |it, _| fields::zab_state(it)),
 ];
 

@@ -1,7 +1,7 @@
 //! Collects the state of a running server as typed values; other modules format them. Queries to
 //! the commit and I/O threads have timeouts.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -116,32 +116,13 @@ impl AdminContext {
     }
 
     pub fn ephemerals(&self) -> PathsBySession {
-        let (tree, owners) = {
-            let tree = &self.db.read().tree;
-            (tree.freeze(), tree.shared_ephemerals())
-        };
-        // Release the sets first, before a write has to copy one.
-        let ids = |(session, owned): (_, Arc<BTreeSet<_>>)| {
-            (session, owned.iter().inspect(|_| background::step()).copied().collect::<Vec<_>>())
-        };
-        let owners: Vec<_> = owners.into_iter().map(ids).collect();
-        sorted_paths(owners, |id| {
-            background::step();
-            tree.path_of(id)
-        })
+        ephemerals(&self.db.read().tree)
     }
 
     /// The paths with data watches, by session.
     pub fn watches(&self) -> PathsBySession {
-        // Copy the paths only after releasing the lock.
-        let watches = self.db.read().watches().shared_paths();
-        let copy = |(watcher, paths): (_, Vec<Arc<str>>)| {
-            (
-                watcher,
-                paths.into_iter().inspect(|_| background::step()).map(|p| (*p).into()).collect(),
-            )
-        };
-        by_session(watches.into_iter().map(copy).collect(), &self.connections())
+        let watches = watch_list(&self.db.read().watches());
+        by_session(watches, &self.connections())
     }
 
     /// The active ensemble configuration, if known.
@@ -153,16 +134,6 @@ impl AdminContext {
 pub fn ephemerals(tree: &DataTree) -> PathsBySession {
     let owners = tree.ephemeral_owners().map(|session| (session, tree.ephemerals(session)));
     sorted_paths(owners, |id| tree.path_of(id))
-}
-
-/// Formats a listing, and then frees its paths in steps.
-pub(crate) fn format_paths(
-    paths: PathsBySession,
-    format: impl FnOnce(&PathsBySession) -> String,
-) -> String {
-    let text = format(&paths);
-    paths.into_iter().flat_map(|(_, paths)| paths).for_each(|_| background::step());
-    text
 }
 
 fn sorted_paths(
@@ -194,17 +165,6 @@ pub fn by_session(
     let mut found: PathsBySession = watches.into_iter().filter_map(known).collect();
     found.sort_unstable();
     found
-}
-
-/// Each watched path with its sessions, both sorted.
-pub(crate) fn by_path(watches: &PathsBySession) -> Vec<(&str, Vec<i64>)> {
-    let mut pairs = Vec::new();
-    for (session, paths) in watches {
-        pairs.extend(paths.iter().map(|path| (path.as_str(), *session)));
-    }
-    background::sort(&mut pairs);
-    let groups = pairs.chunk_by(|a, b| a.0 == b.0).inspect(|_| background::step());
-    groups.map(|group| (group[0].0, group.iter().map(|pair| pair.1).collect())).collect()
 }
 
 /// The state of the server. The parts are read one after another, not atomically.

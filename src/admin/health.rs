@@ -347,7 +347,9 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
             thread::sleep(next.saturating_duration_since(Instant::now()));
             let zxid = context.has_quorum().then(|| context.db.read().tree.last_zxid());
             context.history().add(&context.metrics.totals(), zxid);
-            if let Some(limits) = scanner.step(&context.db, context.config.jute_max_buffer) {
+            if !context.view.memory.views_are_costly()
+                && let Some(limits) = scanner.step(&context.db, context.config.jute_max_buffer)
+            {
                 context.history().limits = limits.into();
             }
             let node = context.status.inspect(Replica::report);

@@ -106,9 +106,12 @@ pub fn memory() -> Memory {
     }
 }
 
-/// [`Memory::resident`] alone.
-pub(crate) fn resident_bytes() -> u64 {
-    kilobytes(&fs::read_to_string("/proc/self/status").unwrap_or_default(), "VmRSS:")
+/// The memory of this process without page cache, which the kernel can reclaim.
+pub(crate) fn anonymous_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    // Sandboxes such as gVisor report only the sum.
+    let name = if status.contains("RssAnon:") { "RssAnon:" } else { "VmRSS:" };
+    Some(kilobytes(&status, name) + kilobytes(&status, "VmPTE:"))
 }
 
 /// The value of a line `Name:   123 kB`, in bytes.

@@ -3,7 +3,7 @@
 
 mod parse;
 
-use std::fmt::{self, Write as _};
+use std::fmt::{self, Write};
 
 use super::Value;
 
@@ -71,7 +71,7 @@ impl Json {
         value.map_or(Self::Null, Into::into)
     }
 
-    fn print(&self, depth: usize, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+    pub(super) fn print(&self, depth: usize, out: &mut impl Write) -> fmt::Result {
         match self {
             Self::Null => out.write_str("null"),
             Self::Flag(flag) => write!(out, "{flag}"),
@@ -111,7 +111,7 @@ impl fmt::Display for Json {
     }
 }
 
-fn quote(text: &str, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn quote(text: &str, out: &mut impl Write) -> fmt::Result {
     out.write_char('"')?;
     for c in text.chars() {
         match c {

@@ -23,9 +23,9 @@ impl MemoryUse {
         let replica = responds.then(|| context.status.inspect(Replica::memory));
         let replica = replica.flatten().unwrap_or_default();
         let (limit, db) = (context.view.memory_limit(), context.db.read());
-        let data = replica.data_limit.unwrap_or(limit.data_after(db.tree.live_bytes()));
         let structures = vec![
             ("znodes", db.tree.memory_bytes()),
+            ("outdated_znodes", db.tree.outdated_bytes()),
             ("sessions", db.tree.sessions().len() * SESSION_BYTES),
             ("watches", db.watches().memory_bytes()),
             ("client_buffers", context.clients.buffered_bytes()),
@@ -33,24 +33,23 @@ impl MemoryUse {
             ("log_queue", replica.log_queue),
             ("peer_queues", context.view.peer_queues.load(Relaxed)),
         ];
-        Self { limits: limit.total().map(|total| (total, data)), structures }
+        Self { limits: limit.total().map(|total| (total, limit.data())), structures }
     }
 
-    /// Warns when the znodes reach 80 % of their limit, or all structures and a snapshot's copy of
-    /// the znodes reach 75 % of the server's.
+    /// Warns when the znodes reach 80 % of their limit, or all structures 75 % of the server's.
     pub fn alert(mut self) -> Option<String> {
         let ((total, data), znodes) = (self.limits?, self.structures[0].1);
         let used: usize = self.structures.iter().map(|(_, bytes)| bytes).sum();
-        if znodes < data / 5 * 4 && used + znodes < total / 4 * 3 {
+        if znodes < data / 5 * 4 && used < total / 4 * 3 {
             return None;
         }
         self.structures.sort_by_key(|(_, bytes)| Reverse(*bytes));
         let describe = |(name, bytes): &(&str, usize)| format!("{name} {} MB", bytes >> 20);
         let largest: Vec<_> = self.structures.iter().take(3).map(describe).collect();
         Some(format!(
-            "Memory is nearly full: the largest consumers are {}. The limit is {} MB, and a \
-             snapshot can double the znodes. As leader, this server refuses to grow them beyond {} \
-             MB. Delete data ('ironkeeper du' finds it), or add memory (see memoryLimitMb)",
+            "Memory is nearly full: the largest consumers are {}. The limit is {} MB. As leader, \
+             this server refuses to grow the znodes beyond {} MB. Delete data ('ironkeeper du' \
+             finds it), or add memory (see memoryLimitMb)",
             largest.join(", "),
             total >> 20,
             data >> 20
@@ -71,7 +70,6 @@ mod tests {
         };
         assert_eq!([alert(Some(96), 76, 30), alert(None, 900, 900)], [None, None]);
         assert!(alert(Some(96), 77, 0).unwrap().contains("are znodes 77 MB, b 2 MB, a 1 MB. "));
-        assert!(alert(Some(96), 50, 90).unwrap().contains("are watches 90 MB, znodes 50 MB, b"));
-        assert!(alert(Some(192), 100, 0).unwrap().contains("beyond 192 MB"), "an inherited tree");
+        assert!(alert(Some(96), 50, 140).unwrap().contains("are watches 140 MB, znodes 50 MB, b"));
     }
 }

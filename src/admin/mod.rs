@@ -21,6 +21,7 @@ pub mod monitor;
 mod page;
 mod prometheus;
 pub(crate) mod protection;
+mod rows;
 pub mod status;
 mod tree_scan;
 mod usage;

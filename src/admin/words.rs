@@ -9,10 +9,12 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::facts::{AdminContext, State, format_paths};
+use super::facts::{AdminContext, State};
 use super::monitor::{self, mode};
-use super::{conf, environment, full_version, host, java_text};
+use super::{conf, environment, full_version, host, java_text, rows};
+use crate::base::listing::Listing;
 use crate::base::log_limiter::{KeyedLogLimiter, LogLimiter, Overflow};
+use crate::base::memory_gauge::NoMemory;
 use crate::base::sys;
 use crate::config::{Config, QuorumConfig};
 use crate::net::{ConnInfo, FourLetterWord, Serving};
@@ -42,19 +44,19 @@ impl Words {
     /// Sends the text for a word, or nothing to close at once.
     pub fn answer(&mut self, asked: &FourLetterWord) {
         let reply = self.reply(asked);
-        self.context.clients.answer(asked.conn, reply);
+        self.context.clients.send_listing(asked.conn, reply);
     }
 
-    pub(crate) fn reply(&mut self, asked: &FourLetterWord) -> Vec<u8> {
+    pub(crate) fn reply(&mut self, asked: &FourLetterWord) -> Listing {
         // What telnet sends when it hangs up is no text.
         let text = std::str::from_utf8(&asked.word).map(|name| {
             if !self.context.config.allows_four_letter_word(name) {
-                return self.refuse(name, asked);
+                return self.refuse(name, asked).into();
             }
             log::debug!("Processing {name} command from {}", asked.peer);
-            self.text(asked)
+            self.listing(asked).unwrap_or_else(|error| format!("{error}\n").into())
         });
-        text.unwrap_or_default().into_bytes()
+        text.unwrap_or_default()
     }
 
     fn refuse(&mut self, name: &str, asked: &FourLetterWord) -> String {
@@ -68,8 +70,28 @@ impl Words {
         format!("{name} is not executed because it is not in the whitelist.\n")
     }
 
-    fn text(&self, asked: &FourLetterWord) -> String {
-        let serving = self.context.view.serving();
+    fn listing(&self, asked: &FourLetterWord) -> Result<Listing, NoMemory> {
+        let context = &*self.context;
+        let serving = context.serving();
+        Ok(match &asked.word {
+            _ if serving == Serving::No => self.text(asked, serving).into(),
+            b"cons" => connections::lines(rows::connections(context)?, false).then("\n"),
+            b"dump" => {
+                rows::reserve_for_sessions(context)?;
+                let tracker =
+                    context.sessions().map(|dump| sessions::tracker(&dump, context.status.epoch()));
+                let ephemerals = sessions::ephemerals(rows::ephemerals(context)?);
+                dump(&tracker.unwrap_or_default(), ephemerals, &rows::connections(context)?)
+            }
+            b"srvr" => stat(&context.state(), None),
+            b"stat" => stat(&context.state(), Some(rows::connections(context)?)),
+            b"wchc" => connections::watches_by_session(rows::watches_by_session(context)?),
+            b"wchp" => connections::watches_by_path(rows::watches_by_path(context)?),
+            _ => self.text(asked, serving).into(),
+        })
+    }
+
+    fn text(&self, asked: &FourLetterWord, serving: Serving) -> String {
         match &asked.word {
             b"ruok" => "imok".to_owned(),
             b"envi" => envi(),
@@ -91,10 +113,9 @@ impl Words {
 
     fn text_of_serving(&self, word: &[u8; 4], serving: Serving) -> String {
         let context = &*self.context;
-        let AdminContext { config, db, clients, status, .. } = context;
+        let AdminContext { config, db, clients, .. } = context;
         match word {
             b"conf" => conf(config, context.membership().as_deref(), serving),
-            b"cons" => connections::lines(&context.connections(), false) + "\n",
             b"crst" => {
                 clients.reset_connection_stats();
                 "Connection stats reset.\n".to_owned()
@@ -107,23 +128,13 @@ impl Words {
                 let [data, log] = conf::directories(config).map(|dir| host::directory_size(&dir));
                 format!("datadir_size: {data}\nlogdir_size: {log}\n")
             }
-            b"dump" => {
-                let tracker =
-                    context.sessions().map(|dump| sessions::tracker(&dump, status.epoch()));
-                let ephemerals = format_paths(context.ephemerals(), sessions::ephemerals);
-                dump(&tracker.unwrap_or_default(), &ephemerals, &context.connections())
-            }
             b"hash" => {
                 let state = db.read();
                 let digests = state.tree.digest_log();
                 digests.map(|d| format!("{:x}: {}\n", d.zxid, d.digest)).collect()
             }
             b"mntr" => mntr_lines(monitor::current(context)),
-            b"srvr" => stat(&context.state(), None),
-            b"stat" => stat(&context.state(), Some(&context.connections())),
             b"wchs" => connections::watch_summary(db.read().watches().summary()),
-            b"wchc" => format_paths(context.watches(), connections::watches_by_session),
-            b"wchp" => format_paths(context.watches(), connections::watches_by_path),
             _ => String::new(),
         }
     }
@@ -161,27 +172,28 @@ pub fn conf(config: &Config, membership: Option<&QuorumConfig>, serving: Serving
     }
 }
 
-pub fn dump(tracker: &str, ephemerals: &str, connections: &[ConnInfo]) -> String {
-    let connections = connections::expiries(connections);
-    format!(
-        "SessionTracker dump:\n{tracker}ephemeral nodes dump:\n{ephemerals}\
-         Connections dump:\n{connections}"
-    )
+pub fn dump(tracker: &str, ephemerals: Listing, connections: &[ConnInfo]) -> Listing {
+    Listing::from(format!("SessionTracker dump:\n{tracker}ephemeral nodes dump:\n"))
+        .then(ephemerals)
+        .then("Connections dump:\n")
+        .then(connections::expiries(connections))
 }
 
 /// `srvr`; with connections, `stat`.
-pub fn stat(state: &State, connections: Option<&[ConnInfo]>) -> String {
+pub fn stat(state: &State, connections: Option<Vec<ConnInfo>>) -> Listing {
     let State { net, tree, .. } = state;
     let mode = mode(state);
     let mut out = format!("Zookeeper version: {}\n", full_version());
     if state.serving == Serving::ReadOnly {
         out += "READ-ONLY mode; serving only read-only clients\n";
     }
+    let mut head = Listing::from(out);
     if let Some(connections) = connections {
-        out += &format!("Clients:\n{}\n", connections::lines(connections, true));
+        head = head.then("Clients:\n").then(connections::lines(connections, true)).then("\n");
     }
     let average = java_text::double(java_text::average(net.avg_latency));
-    out += &format!("Latency min/avg/max: {}/{average}/{}\n", net.min_latency, net.max_latency);
+    let mut out =
+        format!("Latency min/avg/max: {}/{average}/{}\n", net.min_latency, net.max_latency);
     out += &format!("Received: {}\nSent: {}\n", net.packets_received, net.packets_sent);
     out += &format!("Connections: {}\nOutstanding: {}\n", net.connections, net.outstanding);
     out += &format!("Zxid: 0x{:x}\nMode: {mode}\nNode count: {}\n", tree.last_zxid, tree.nodes);
@@ -190,5 +202,5 @@ pub fn stat(state: &State, connections: Option<&[ConnInfo]>) -> String {
         let (last, min, max) = (sizes.last, sizes.min, sizes.max);
         out += &format!("Proposal sizes last/min/max: {last}/{min}/{max}\n");
     }
-    out
+    head.then(out)
 }

@@ -54,9 +54,9 @@ pub(crate) fn step() {
     }
 }
 
-/// Sorts with a [`step`] per comparison. Runs that are already sorted are only merged.
+/// Sorts in place, with a [`step`] per comparison.
 pub(crate) fn sort<T: Ord>(items: &mut [T]) {
-    items.sort_by(|a, b| {
+    items.sort_unstable_by(|a, b| {
         step();
         a.cmp(b)
     });

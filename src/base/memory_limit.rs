@@ -1,7 +1,7 @@
-//! The server's one memory limit, and each structure's share of it. Pure.
+//! The server's one memory limit, and the thresholds that derive from it. Pure.
 //!
-//! The data tree and a snapshot's copy of it may take 80 %. The other shares add up to more than
-//! the rest: they bound peaks that have unrelated causes, and the copy is rarely complete.
+//! Only the data tree has a share. Everything else may use whatever is measured to be free, down
+//! to a number of *margins* that is lower the more harm it does to give way.
 
 const MB: usize = 1 << 20;
 /// For the program, its stacks and its fixed buffers.
@@ -9,7 +9,7 @@ const RESERVED: usize = 16 * MB;
 
 /// All sizes are in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct MemoryLimit {
+pub struct MemoryLimit {
     total: usize,
     is_configured: bool,
 }
@@ -32,60 +32,62 @@ impl MemoryLimit {
         (self != Self::NONE).then_some(self.total)
     }
 
-    fn share(self, divisor: usize) -> usize {
-        self.total().map_or(usize::MAX, |total| total / divisor)
+    pub(crate) fn is_configured(self) -> bool {
+        self.is_configured
     }
 
-    /// The size up to which the data tree fits twice: writes during a snapshot can copy all of it.
+    /// The size up to which a leader lets the data tree grow.
     pub(crate) fn data(self) -> usize {
-        self.total().map_or(usize::MAX, |total| (total - RESERVED.min(total / 2)) / 5 * 2)
+        self.total().map_or(usize::MAX, |total| (total - RESERVED.min(total / 2)) / 5 * 4)
     }
 
-    /// The size up to which a leader lets a tree grow that it has `inherited`. One that is clearly
-    /// above [`Self::data`] has grown under another limit or none, and has been served without the
-    /// allowance for snapshots. An upgrade or a change of leader must not stop its writes.
-    pub(crate) fn data_after(self, inherited: usize) -> usize {
-        let data = self.data();
-        if !self.is_configured && inherited > data + data / 32 { 2 * data } else { data }
+    /// An eighth of what a full tree leaves. No structure is made to shrink below this size.
+    pub(crate) fn margin(self) -> usize {
+        self.total().map_or(usize::MAX, |total| total - self.data()) / 8
+    }
+
+    /// Whether to drop caches, to delay background work, and to slow writes for frozen views.
+    pub(crate) fn is_short(self, free: usize) -> bool {
+        free < 4 * self.margin()
+    }
+
+    /// Whether to abort background work.
+    pub(crate) fn is_exhausted(self, free: usize) -> bool {
+        free < 2 * self.margin()
+    }
+
+    /// The part of `free` that watches may take. They stay, so they leave enough for other work.
+    pub(crate) fn for_watches(self, free: usize) -> usize {
+        free.saturating_sub(3 * self.margin())
+    }
+
+    /// The part of `free` that client buffers may take.
+    pub(crate) fn for_buffers(self, free: usize) -> usize {
+        free.saturating_sub(self.margin() / 2 * 3)
     }
 
     /// The largest data tree that is kept whole while its replacement is loaded.
     pub(crate) fn outgoing_data(self) -> usize {
-        self.share(8)
+        3 * self.margin()
     }
 
-    /// Watches may also use what a data tree of `tree_bytes` leaves of its share.
-    pub(crate) fn watches(self, tree_bytes: usize) -> usize {
-        self.share(8).saturating_add(self.data().saturating_sub(tree_bytes))
-    }
-
-    /// The buffers of all client connections together.
-    pub(crate) fn client_buffers(self) -> usize {
-        self.share(8)
+    /// The largest reply to a multiRead.
+    pub(crate) fn multi_read(self) -> usize {
+        self.total / 8
     }
 
     /// Outstanding requests. A leader holds several copies of those of every server.
     pub(crate) fn requests(self) -> usize {
-        self.share(128).min(128 * MB)
+        (self.total / 256).min(128 * MB)
     }
 
     /// Transactions that wait for the log.
     pub(crate) fn log_queue(self) -> usize {
-        self.share(32).min(128 * MB)
-    }
-
-    /// Packets that wait for all peers together. One peer may use half of it.
-    pub(crate) fn peer_queues(self) -> usize {
-        self.share(4).min(512 * MB)
-    }
-
-    /// What may wait for a learner in addition, while it receives a long transfer.
-    pub(crate) fn sync_queue(self) -> usize {
-        self.share(16)
+        (self.total / 64).min(128 * MB)
     }
 
     pub(crate) fn recent_transactions(self) -> usize {
-        self.share(32).min(64 * MB)
+        (self.total / 32).min(64 * MB)
     }
 }
 
@@ -94,12 +96,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_detected_limit_yields_to_an_inherited_tree() {
-        let detected = MemoryLimit::detected(256 * MB);
-        let limits = [0, 96, 99, 100, 250].map(|mb| detected.data_after(mb * MB) / MB);
-        assert_eq!(limits, [96, 96, 96, 192, 192]);
-        assert_eq!(MemoryLimit::configured(256 * MB).data_after(150 * MB), 96 * MB);
-        assert_eq!(MemoryLimit::NONE.data_after(150 * MB), usize::MAX);
-        assert_eq!(MemoryLimit::detected(10 * MB).data(), 2 * MB);
+    fn a_full_tree_leaves_memory_to_work() {
+        for (total, data) in [(10, 4), (256, 192), (1024, 806)] {
+            let limit = MemoryLimit::detected(total * MB);
+            assert_eq!(limit.data() / MB, data);
+            assert!(!limit.is_short(total * MB - limit.data() - limit.recent_transactions()));
+        }
+        assert!(!MemoryLimit::NONE.is_short(usize::MAX));
     }
 }

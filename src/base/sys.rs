@@ -190,6 +190,15 @@ pub fn give_back_memory() {
     unsafe { libc::malloc_trim(0) };
 }
 
+/// Lets every thread reuse what any other has freed. Call before the first thread starts.
+pub(crate) fn use_one_heap() {
+    // SAFETY: no memory is passed.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::mallopt(libc::M_ARENA_MAX, 1);
+    }
+}
+
 /// Other C libraries see to that themselves.
 #[cfg(not(target_env = "gnu"))]
 pub fn free_memory() -> u32 {

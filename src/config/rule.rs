@@ -155,6 +155,32 @@ impl<T: TryFrom<i64> + Copy + PartialOrd + Display> Rule for Or<T> {
     }
 }
 
+/// A number of megabytes, which may have a unit as in `-Xmx` or Kubernetes.
+pub(super) struct Megabytes<R>(pub R);
+
+impl<R: Rule> Rule for Megabytes<R> {
+    type Value = R::Value;
+
+    fn read(&self, text: &str, place: Place) -> Option<R::Value> {
+        let number = text.trim_end_matches(char::is_alphabetic);
+        let factor = match text[number.len()..].to_ascii_lowercase().as_str() {
+            "m" | "mi" | "mb" | "mib" => 1,
+            "g" | "gi" | "gb" | "gib" => 1024,
+            _ => return self.0.read(text, place),
+        };
+        let megabytes = number.trim_end().parse::<u32>().ok()?.checked_mul(factor)?;
+        self.0.read(&megabytes.to_string(), place)
+    }
+
+    fn allowed(&self) -> String {
+        format!("{}, or a size such as 512M, 512Mi or 1G", self.0.allowed())
+    }
+
+    fn show(&self, value: &R::Value) -> String {
+        self.0.show(value)
+    }
+}
+
 /// A number as `Integer.decode` reads the value of a system property: decimal, hexadecimal
 /// after `0x` or `#`, octal after `0`.
 fn decode(text: &str) -> Option<i64> {

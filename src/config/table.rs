@@ -16,8 +16,8 @@ use super::address::Address;
 use super::jaas::{SaslUsers, ServerUsers};
 use super::membership::{PeerRole, QuorumConfig};
 use super::rule::{
-    FLAG, FilePath, Hours, Maybe, NOT_FALSE, NOT_NO, OneOf, Optional, Or, PORT, Place, Real,
-    RoleName, Rule, Strict, Text, Whole, YES,
+    FLAG, FilePath, Hours, Maybe, Megabytes, NOT_FALSE, NOT_NO, OneOf, Optional, Or, PORT, Place,
+    Real, RoleName, Rule, Strict, Text, Whole, YES,
 };
 
 /// One setting of the table.
@@ -369,10 +369,10 @@ settings! {
          a local session";
 } methods {
     memory_limit_mb: Option<u32> = None, Property "memoryLimitMb",
-        Optional(Or(0, Whole(32..=UINT))),
-        "Memory that the server may use, in megabytes; that of its cgroup or host if not set. It \
-         bounds the queues and buffers, and writes that would grow the data beyond about 40% of it \
-         fail with QuotaExceeded. 0 means no limit";
+        Optional(Megabytes(Or(0, Whole(32..=UINT)))),
+        "Memory that the server may use, in megabytes; that of its cgroup or host if not set. \
+         Writes that would grow the data beyond about 80% of it fail: with QuotaExceeded if this \
+         is set, otherwise with SystemError. 0 means no limit";
 }
 "Znodes" {
     enforce_quota: bool = false, Property "enforceQuota", FLAG,

@@ -1,7 +1,8 @@
 //! Limits the buffers of all client connections together. Pure; the I/O threads share it.
 //!
 //! - Memory is *scarce* while requests and replies take more than half of the limit. Large ones
-//!   then wait, in order of arrival. While one waits, connections that have stalled are closed.
+//!   then wait, in order of arrival. While one waits, stalled connections are closed if they hold
+//!   most of that memory.
 //! - Watch events cannot wait. Above half of the limit, they are written as they are delivered.
 //!   Above the limit, connections are closed at once.
 //!
@@ -14,14 +15,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::pipeline::ConnId;
 
-/// A connection has stalled after this time without progress. It allows for a TCP retransmission.
-pub const STALL_MS: i64 = 500;
+/// A connection has stalled after this time without progress. It allows for a garbage collection,
+/// or only for a TCP retransmission if memory is short.
+const STALL_MS: i64 = 2_000;
+const SHORT_STALL_MS: i64 = 500;
 
 /// What a connection reports. Sizes are in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Requests and replies, buffered or expected.
     pub messages: usize,
+    /// What cannot wait for memory: watch events, and input that was read ahead.
     pub events: usize,
     /// Large writes that are not answered yet.
     pub writes: usize,
@@ -52,8 +56,9 @@ type Rank = (i64, Reverse<usize>, ConnId);
 
 #[derive(Debug, Default)]
 pub struct BufferBudget {
+    /// The lowest limit.
     share: usize,
-    /// The share, plus what is borrowed.
+    is_short: bool,
     limit: usize,
     write_limit: usize,
     accounts: BTreeMap<ConnId, Account>,
@@ -88,9 +93,11 @@ impl BufferBudget {
         self.limit
     }
 
-    /// Sets how much may be used in addition to the share.
-    pub fn set_borrowed(&mut self, bytes: usize) {
-        self.limit = self.share.saturating_add(bytes);
+    /// Sets how much may be used in addition to the current requests and replies.
+    pub fn set_spare(&mut self, bytes: usize, is_short: bool) {
+        // Events leave as much free as they take, since their buffers are copied as they grow.
+        self.limit = self.messages.saturating_add(bytes).max(self.share);
+        self.is_short = is_short;
         self.rebalance();
     }
 
@@ -112,8 +119,15 @@ impl BufferBudget {
 
     /// The connection to close, unless one more attempt to write to it makes progress.
     pub fn stalled(&self, now: i64) -> Option<ConnId> {
-        let (since, _, conn) = self.ranking.first()?;
-        (!self.waiting.is_empty() && *since <= now - STALL_MS).then_some(*conn)
+        self.waiting.front()?;
+        let timeout = if self.is_short { SHORT_STALL_MS } else { STALL_MS };
+        let stalled = self.ranking.iter().take_while(|(since, ..)| *since <= now - timeout);
+        let held: usize = stalled.map(|(_, Reverse(bytes), _)| bytes).sum();
+        self.first_to_close().filter(|_| held > self.messages / 2)
+    }
+
+    pub fn first_to_close(&self) -> Option<ConnId> {
+        self.ranking.first().map(|(_, _, conn)| *conn)
     }
 
     /// Records a connection's usage. A closed connection must report the default.
@@ -138,7 +152,7 @@ impl BufferBudget {
 
     fn rebalance(&mut self) {
         while self.total > self.limit
-            && let Some(&(_, _, conn)) = self.ranking.first()
+            && let Some(conn) = self.first_to_close()
         {
             self.remove(conn);
             self.insert(conn, Usage::default(), Verdict::Close);
@@ -276,14 +290,26 @@ mod tests {
     }
 
     #[test]
-    fn borrowed_memory_is_granted_and_taken_back() {
+    fn a_stalled_connection_that_holds_little_stays() {
+        let mut budget = BufferBudget::new(100, 10);
+        budget.report(IDS[0], reply(10, 0));
+        budget.report(IDS[1], reply(45, 60_000));
+        budget.report(IDS[2], Usage { wanted: 1, ..Usage::default() });
+        assert_eq!(budget.stalled(60_000), None);
+        assert_eq!(budget.stalled(60_000 + STALL_MS), Some(IDS[0]));
+    }
+
+    #[test]
+    fn free_memory_is_granted_and_growth_beyond_it_closes() {
         let ([holder, waiter, watcher, _], mut budget) = (IDS, BufferBudget::new(100, 10));
         budget.report(holder, reply(51, 1));
         budget.report(waiter, Usage { wanted: 1, ..Usage::default() });
-        budget.set_borrowed(100);
+        budget.set_spare(149, false);
         budget.report(watcher, events(120, 0));
         assert_eq!(budget.to_notify, [waiter]);
-        budget.set_borrowed(0);
+        budget.set_spare(120, true);
+        assert_eq!(budget.to_notify, [waiter]);
+        budget.report(watcher, events(125, 0));
         assert_eq!(budget.to_notify, [waiter, watcher]);
     }
 }

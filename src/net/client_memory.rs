@@ -1,6 +1,6 @@
 //! Applies the limits on buffers and watches to the connections of an I/O thread.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use log::Level;
@@ -10,6 +10,7 @@ use super::client_table::{Client, ClientTable};
 use super::connection::Fate;
 use super::mail::Mail;
 use super::round::{Round, Tally};
+use super::view::ServerView;
 use crate::base::mailbox::Sender;
 use crate::base::memory_limit::MemoryLimit;
 use crate::pipeline::ConnId;
@@ -21,7 +22,9 @@ const SETTING: &str = "memoryLimitMb";
 
 /// Shared by the I/O threads.
 pub struct ClientMemory {
-    limit: MemoryLimit,
+    /// The memory of the watches at the last check, and how much they may take.
+    watch_bytes: AtomicUsize,
+    watch_limit: AtomicUsize,
     budget: Mutex<BufferBudget>,
     /// Copies of the budget's state that need no lock.
     is_scarce: AtomicBool,
@@ -32,9 +35,38 @@ pub struct ClientMemory {
 
 impl ClientMemory {
     pub fn new(limit: MemoryLimit, mailboxes: Vec<Sender<Mail>>) -> Self {
-        let budget = Mutex::new(BufferBudget::new(limit.client_buffers(), limit.requests()));
+        let budget = Mutex::new(BufferBudget::new(limit.margin(), limit.requests()));
         let (is_scarce, is_half_full, writes_are_full) = Default::default();
-        Self { limit, budget, is_scarce, is_half_full, writes_are_full, mailboxes }
+        Self {
+            watch_bytes: 0.into(),
+            watch_limit: limit.margin().into(),
+            budget,
+            is_scarce,
+            is_half_full,
+            writes_are_full,
+            mailboxes,
+        }
+    }
+
+    /// Sets the limits after a measurement.
+    pub fn adapt(&self, server: &ServerView) {
+        let limit = server.memory_limit();
+        let free = server.memory.free();
+        self.change(|budget| budget.set_spare(limit.for_buffers(free), limit.is_short(free)));
+        // These give way to watches.
+        let transient =
+            self.buffered_bytes() + server.peer_queues.load(Relaxed) + server.memory.outdated();
+        let spare = limit.for_watches(free + transient);
+        // Otherwise the limit stays, since new watches can reuse the memory of removed ones.
+        if spare > 0 {
+            self.watch_limit.store(self.watch_bytes.load(Relaxed) + spare, Relaxed);
+        }
+    }
+
+    fn watch_limit(&self, limit: MemoryLimit, tree_bytes: usize) -> usize {
+        let Some(total) = limit.total() else { return usize::MAX };
+        let beside_tree = limit.for_watches(total.saturating_sub(tree_bytes));
+        self.watch_limit.load(Relaxed).min(beside_tree).max(limit.margin())
     }
 
     fn budget(&self) -> MutexGuard<'_, BufferBudget> {
@@ -80,7 +112,10 @@ impl ClientMemory {
         }
         self.report(client, usage, tally);
         client.conn.set_memory_state(self.is_scarce(), self.writes_are_full.load(Relaxed));
-        if self.is_scarce() && self.budget().stalled(now) == Some(client.conn.id()) {
+        client.may_read_ahead = !self.is_half_full.load(Relaxed);
+        let id = Some(client.conn.id());
+        let is_first = self.is_scarce() && self.budget().first_to_close() == id;
+        if is_first && self.budget().stalled(now) == id {
             self.evict(client, tally);
             self.probe_stalled(now);
         }
@@ -139,11 +174,9 @@ impl ClientMemory {
     /// Rejecting a watch instead would be unsafe: clients ignore the result of setWatches.
     pub fn check(&self, clients: &mut ClientTable, round: &mut Round<'_>) {
         let state = round.view.state;
-        let used = state.tree.memory_bytes() + state.watches().memory_bytes();
-        // Only half, because a buffer can take twice as much as its unsent part.
-        self.change(|budget| budget.set_borrowed(self.limit.data().saturating_sub(used) / 2));
+        self.watch_bytes.store(state.watches().memory_bytes(), Relaxed);
         self.probe_stalled(round.now);
-        let limit = self.limit.watches(state.tree.memory_bytes());
+        let limit = self.watch_limit(round.server.memory_limit(), state.tree.memory_bytes());
         let largest = state.watches().over_limit(limit);
         for (watcher, bytes) in largest {
             let conn = ConnId(watcher.0);

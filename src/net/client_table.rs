@@ -9,6 +9,7 @@ use mio::{Interest, Registry, Token};
 use super::buffer_budget::Usage;
 use super::connection::{Connection, Fate};
 use super::options::Options;
+use crate::base::listing::Listing;
 use crate::pipeline::ConnId;
 use crate::transport::stream::Stream;
 
@@ -49,6 +50,10 @@ pub struct Client {
     pub reported: Usage,
     /// Closed by the buffer budget; its output is discarded.
     pub is_evicted: bool,
+    /// The buffer budget had space at the last flush.
+    pub may_read_ahead: bool,
+    /// The rest of the answer to its four-letter word.
+    pub listing: Option<Box<Listing>>,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +84,12 @@ pub struct ClientTable {
 }
 
 impl Client {
+    /// Whether to buffer input that cannot be taken yet. Some clients read no replies while they
+    /// send a request, so both sides would wait.
+    pub fn reads_ahead(&self) -> bool {
+        self.conn.awaits_reader() && self.may_read_ahead && self.readable && !self.read_closed
+    }
+
     /// Whether output is waiting for the socket to become writable.
     pub fn has_unsent(&self) -> bool {
         !self.conn.unsent().is_empty() || self.stream.wants_write()
@@ -165,6 +176,8 @@ impl ClientTable {
             bucket: 0,
             reported: Usage::default(),
             is_evicted: false,
+            may_read_ahead: true,
+            listing: None,
         });
         self.schedule_expiry(id, options);
         Ok(id)
@@ -247,7 +260,7 @@ impl ClientTable {
         if client.queued || !client.readable && !client.conn.holds_requests() {
             return;
         }
-        if client.conn.takes_input(options, in_process) {
+        if client.conn.takes_input(options, in_process) || client.reads_ahead() {
             client.queued = true;
             self.ready.push(id);
         } else if options.limits.stalls(in_process) {
@@ -284,9 +297,16 @@ impl ClientTable {
             return (Fate::Dead, 0);
         };
         client.dirty = false;
+        if let Some(listing) = &mut client.listing
+            && client.conn.unsent().is_empty()
+        {
+            client.conn.send_chunk(&listing.next().unwrap_or_default(), listing.is_finished());
+            client.listing.take_if(|listing| listing.is_finished());
+        }
         let (written, spare) = client.write(limit);
         let fate = client.conn.fate();
-        if written == limit && spare.is_none() {
+        let has_more = if spare.is_some() { client.listing.is_some() } else { written == limit };
+        if has_more {
             self.get_backlogged(id);
         }
         if let Some(buffer) = spare

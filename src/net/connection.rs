@@ -248,7 +248,7 @@ impl Connection {
         input.extend_from_slice(bytes);
         let mut taken = std::mem::take(&mut self.taken);
         taken += self.take_frames(&input[taken..], round);
-        if taken >= LARGE {
+        if taken >= LARGE && (!self.held_back || taken >= input.len() / 2) {
             // Frees the space of a large request, which is no longer reserved.
             self.input = input[taken..].to_vec();
         } else if self.held_back {
@@ -472,6 +472,14 @@ impl Connection {
         self.stats.sent += 1;
         round.tally.sent += 1;
         self.flush_and_close();
+    }
+
+    /// A part of such an answer.
+    pub(super) fn send_chunk(&mut self, text: &str, is_last: bool) {
+        self.output.extend_from_slice(text.as_bytes());
+        if is_last {
+            self.flush_and_close();
+        }
     }
 
     pub fn close_for(&mut self, reason: CloseReason) {

@@ -7,6 +7,7 @@ use crossbeam_channel::Sender;
 
 use super::sampler::RecentRequests;
 use super::stats::ConnInfo;
+use crate::base::listing::Listing;
 use crate::pipeline::{ConnId, ToIo};
 use crate::transport::stream::Stream;
 use crate::wire::Id;
@@ -24,6 +25,8 @@ pub enum Mail {
     Accepted(Stream, SocketAddr),
     /// The answer to a four-letter word: write it, then close.
     Text(ConnId, Vec<u8>),
+    /// The same for an answer that may be long.
+    Listing(ConnId, Box<Listing>),
     /// Send what `cons` prints.
     Inspect(Sender<Vec<ConnInfo>>),
     /// Send the identities of each connection.

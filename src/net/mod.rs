@@ -47,6 +47,7 @@ pub use stats::{ConnInfo, NetTotals};
 pub use view::{ServerView, Serving};
 
 use crate::auth::{AuthSchemes, EnforceAuth};
+use crate::base::listing::Listing;
 use crate::base::mailbox::{self, UNBOUNDED, mailbox};
 use crate::base::metrics::{self, ServerMetrics};
 use crate::pipeline::{ConnId, ToIo};
@@ -133,6 +134,11 @@ impl Clients {
         self.post(conn.io_thread(), Mail::Text(conn, text));
     }
 
+    /// As [`Self::answer`], for text that is formatted as the client reads it.
+    pub(crate) fn send_listing(&self, conn: ConnId, listing: Listing) {
+        self.post(conn.io_thread(), Mail::Listing(conn, Box::new(listing)));
+    }
+
     /// Every connection, as `cons` and `stat` print it. I/O threads that do not answer within
     /// `patience` are left out.
     pub fn inspect(&self, patience: Duration) -> Vec<ConnInfo> {
@@ -187,6 +193,10 @@ impl Clients {
     /// The bytes that all connections buffer or have reserved.
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.shared.memory.buffered_bytes()
+    }
+
+    pub(crate) fn adapt_to_free_memory(&self) {
+        self.shared.memory.adapt(&self.shared.view);
     }
 
     /// What `crst` does.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicUsize};
 
 use super::lease::PublishedLease;
+use crate::base::memory_gauge::MemoryGauge;
 use crate::base::memory_limit::MemoryLimit;
 use crate::wire::epoch_start;
 
@@ -29,7 +30,7 @@ pub struct ServerView {
     pub(crate) lease: PublishedLease,
     min_session_timeout_ms: i32,
     max_session_timeout_ms: i32,
-    memory_limit: MemoryLimit,
+    pub(crate) memory: Arc<MemoryGauge>,
     /// The bytes that are queued on all links to peers.
     pub(crate) peer_queues: Arc<AtomicUsize>,
 }
@@ -44,17 +45,17 @@ impl ServerView {
             lease: PublishedLease::default(),
             min_session_timeout_ms,
             max_session_timeout_ms,
-            memory_limit: MemoryLimit::NONE,
+            memory: Arc::new(MemoryGauge::new(MemoryLimit::NONE)),
             peer_queues: Arc::default(),
         }
     }
 
     pub(crate) fn with_memory_limit(self, memory_limit: MemoryLimit) -> Self {
-        Self { memory_limit, ..self }
+        Self { memory: Arc::new(MemoryGauge::new(memory_limit)), ..self }
     }
 
     pub(crate) fn memory_limit(&self) -> MemoryLimit {
-        self.memory_limit
+        self.memory.limit()
     }
 
     pub fn serving(&self) -> Serving {

@@ -230,7 +230,9 @@ impl Worker {
         let mut end = 0;
         for conn in self.clients.take_ready() {
             let Some(client) = self.clients.get(conn) else { continue };
-            if !client.conn.takes_input(options, in_process) || end + CHUNK > self.arena.len() {
+            let reads_ahead = client.reads_ahead();
+            let is_read = reads_ahead || client.conn.takes_input(options, in_process);
+            if !is_read || end + CHUNK > self.arena.len() {
                 // Stays ahead of the connections read now, which are requeued after their write.
                 self.clients.queue(conn, options, in_process, self.received);
                 continue;
@@ -238,7 +240,7 @@ impl Worker {
             client.last_activity = self.received;
             let (start, mut last) = (end, false);
             // Deferred requests go first; otherwise input would accumulate.
-            if client.readable && !client.conn.holds_requests() {
+            if reads_ahead || (client.readable && !client.conn.holds_requests()) {
                 match client.stream.read_now(&mut self.arena[start..start + CHUNK]) {
                     Ok((0, true)) => {
                         client.readable = false;
@@ -312,6 +314,12 @@ impl Worker {
                 Mail::Text(conn, text) => {
                     if let Some(client) = self.clients.get_dirty(conn) {
                         client.conn.send_text(&text, &mut round);
+                    }
+                }
+                Mail::Listing(conn, listing) => {
+                    if let Some(client) = self.clients.get_dirty(conn) {
+                        client.listing = Some(listing);
+                        round.tally.sent += 1;
                     }
                 }
                 message => self.control_messages.push(message),
@@ -396,7 +404,11 @@ impl Worker {
                 }
                 Mail::ResetConnections => self.clients.iter().for_each(|c| c.conn.reset_stats()),
                 Mail::Shutdown => self.stop = true,
-                Mail::Commit(_) | Mail::LongRead { .. } | Mail::Flush(_) | Mail::Text(..) => {
+                Mail::Commit(_)
+                | Mail::LongRead { .. }
+                | Mail::Flush(_)
+                | Mail::Text(..)
+                | Mail::Listing(..) => {
                     unreachable!("delivered under the lock")
                 }
             }

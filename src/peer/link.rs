@@ -18,6 +18,7 @@ use super::link_stats::{LinkStats, Packets};
 use super::packets::{self, PacketReader, Steady};
 pub use super::progress::TransferProgress;
 use crate::base::background;
+use crate::base::memory_gauge::MemoryGauge;
 use crate::quorum::leader::LinkId;
 use crate::quorum::sync_plan::OnDisk;
 use crate::replica::{LinkCommand, LinkEvent};
@@ -64,6 +65,8 @@ struct OutboxState {
     writing: Option<usize>,
     /// A long transfer is among them, and has begun.
     long: bool,
+    /// A snapshot is queued or being sent.
+    has_view: bool,
     closed: bool,
 }
 
@@ -84,8 +87,8 @@ impl Outbox {
 pub struct Link {
     outbox: Arc<Outbox>,
     max_waiting: usize,
-    /// The most that a long transfer adds to what may wait.
-    max_extra: usize,
+    max_packet: usize,
+    memory: Arc<MemoryGauge>,
     waiting: Arc<AtomicUsize>,
     stream: Arc<Stream>,
     steady: Arc<Steady>,
@@ -113,7 +116,8 @@ impl Link {
         let link = Self {
             outbox: Arc::clone(&outbox),
             max_waiting: settings.max_waiting,
-            max_extra: settings.view.memory_limit().sync_queue(),
+            max_packet: settings.max_packet,
+            memory: Arc::clone(&settings.view.memory),
             waiting: Arc::clone(&settings.waiting),
             stream: Arc::clone(&stream),
             steady: Arc::default(),
@@ -180,11 +184,20 @@ impl Link {
             len = bytes.len();
         }
         state.bytes += len;
+        state.has_view |= matches!(item, LinkCommand::Snapshot(_));
         let waiting = self.waiting.fetch_add(len, Relaxed) + len;
-        let taken = self.outbox.taken.load(Relaxed).min(self.max_extra);
+        let taken = self.outbox.taken.load(Relaxed);
         if state.bytes > may_wait(self.max_waiting, waiting) + taken {
             log::warn!(
                 "Peer is too slow: {} bytes are queued for it. Closing the link",
+                state.bytes
+            );
+            state.closed = true;
+            self.stream.shut_down();
+        }
+        if !state.closed && self.takes_needed_memory(&state) {
+            log::warn!(
+                "Peer is too slow for the free memory: {} bytes are queued for it. Closing the link",
                 state.bytes
             );
             state.closed = true;
@@ -194,6 +207,13 @@ impl Link {
         state.items.push_back(item);
         drop(state);
         self.outbox.changed.notify_one();
+    }
+
+    fn takes_needed_memory(&self, state: &OutboxState) -> bool {
+        // A few of the largest transactions must not close a link.
+        let allowed = self.memory.limit().margin().max(self.max_packet.saturating_mul(2));
+        (state.bytes > allowed && self.memory.is_exhausted())
+            || (state.has_view && self.memory.views_must_end())
     }
 
     /// Closes the link: what is queued already is still written if the peer takes it at once. A
@@ -324,7 +344,9 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
                 let snap = QuorumPacket::bare(packet::SNAP, tree.last_zxid());
                 let mut out = self.begin_long("of the snapshot sent")?;
                 out.write_all(&snap.to_bytes())?;
-                background::run("snapshot-link", || snapshot::write_stream(&tree, &mut out))?
+                background::run("snapshot-link", || snapshot::write_stream(&tree, &mut out))??;
+                self.outbox.lock().has_view = false;
+                Ok(())
             }
             LinkCommand::SearchLog(wanted) => {
                 let found = self.search_log(wanted);

@@ -23,7 +23,7 @@ pub const MAX_WAITING: usize = 512 << 20;
 pub struct LinkSettings {
     /// The largest packet that a learner may send, in bytes.
     pub max_packet: usize,
-    /// [`MAX_WAITING`], or less under a memory limit.
+    /// [`MAX_WAITING`], except in tests.
     pub max_waiting: usize,
     /// Bytes currently queued on all links.
     pub waiting: Arc<AtomicUsize>,

@@ -33,7 +33,7 @@ const READ_BYTES: usize = 64 << 10;
 pub const MAX_AUTHINFO: usize = 1 << 20;
 
 /// Bytes of a long transfer after which there is progress to be reported.
-const PROGRESS_BYTES: usize = 64 << 10;
+pub(crate) const PROGRESS_BYTES: usize = 64 << 10;
 
 /// Packets as they arrive: complete ones only, so that nobody waits for half of the next.
 pub struct PacketReader {

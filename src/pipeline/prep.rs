@@ -246,11 +246,6 @@ impl Prep {
         self.growth_limit = GrowthLimit::new(limit, tree);
     }
 
-    /// The bytes of memory beyond which the tree may not grow.
-    pub(crate) fn data_limit(&self) -> usize {
-        self.growth_limit.clients
-    }
-
     /// The zxid given out last.
     pub fn last_zxid(&self) -> i64 {
         self.last_zxid

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::clients::CloseSessionError;
 use super::{Command, Cx, Event, LinkCommand, LogOrder, Now, Outputs, Replica, TransferError};
+use crate::base::memory_limit::MemoryLimit;
 use crate::pipeline::ToIo;
 use crate::quorum::leader::LinkId;
 use crate::storage::MemberState;
@@ -31,6 +32,11 @@ pub enum Input {
     RepairFiles,
     /// The bytes that are left on the log's disk.
     FreeLogSpace(u64),
+    /// The limit has changed, or whether memory is short.
+    Memory {
+        limit: MemoryLimit,
+        is_short: bool,
+    },
 }
 
 impl From<Event> for Input {
@@ -87,6 +93,8 @@ pub struct Driver {
     out: Outputs,
     /// When the last batch began, monotonic ms.
     last_batch: i64,
+    /// Whether the next batch has outdated znodes to free.
+    is_freeing: bool,
 }
 
 impl Driver {
@@ -95,7 +103,7 @@ impl Driver {
         let (mut out, now) = (Outputs::new(replica.settings.io_threads), host.now());
         replica.start(Cx { db: &db.read(), now }, &mut out);
         host.stepped(&replica, Cx { db: &db.read(), now }, &out.commands);
-        let mut driver = Self { replica, db, out, last_batch: now.mono };
+        let mut driver = Self { replica, db, out, last_batch: now.mono, is_freeing: false };
         driver.deliver(host);
         driver
     }
@@ -109,8 +117,15 @@ impl Driver {
         &mut self.replica
     }
 
+    pub(crate) fn outdated_bytes(&self) -> usize {
+        self.db.read().tree.outdated_bytes()
+    }
+
     /// When to run the next batch even without inputs, in ms from `now`.
     pub fn sleep_ms(&self, now: Now) -> i64 {
+        if self.is_freeing {
+            return 0;
+        }
         (self.replica.next_deadline() - now.mono).clamp(0, MAX_SLEEP_MS)
     }
 
@@ -137,7 +152,7 @@ impl Driver {
         inputs: impl IntoIterator<Item = Input>,
         host: &mut impl Host,
     ) -> ControlFlow<()> {
-        let Self { replica, db, out, last_batch } = self;
+        let Self { replica, db, out, last_batch, .. } = self;
         out.random = host.random();
         let now = host.now();
         let cx = Cx { db: &db.read(), now };
@@ -189,8 +204,14 @@ impl Driver {
         }
         if replica.awaits_tree() && replica.is_too_large_to_keep(&self.db.read().tree) {
             log::info!("Discarding znode data from memory while a new data tree is loaded");
-            self.db.write().tree.discard_data();
+            self.db.write().tree.discard_data(replica.memory_limit.margin());
             host.release_memory();
+        }
+        self.is_freeing = self.db.read().tree.can_free_outdated();
+        if self.is_freeing {
+            let tree = &mut self.db.write().tree;
+            tree.free_outdated();
+            self.is_freeing = tree.can_free_outdated();
         }
         host.execute(Output::Keepalive(&mut replica.monitored_links()), replica);
         host.execute(Output::Lease(replica.client_lease()), replica);
@@ -235,6 +256,7 @@ impl Replica {
             Input::Query(query) => query(self, cx),
             Input::TransferLeadership(to, reply) => reply(self.transfer_leadership(to, cx, out)),
             Input::CloseSession(session, reply) => reply(self.close_session(session, cx, out)),
+            Input::Memory { limit, is_short } => self.on_memory(limit, is_short, &cx.db.tree),
             Input::RepairFiles => self.repair_files(cx, out),
             Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),
         }

@@ -1,8 +1,8 @@
-//! The replica's part of the memory limit: its shares, its use, and replacing a tree that does not
+//! The replica's part of the memory limit: its cache, its use, and replacing a tree that does not
 //! fit twice.
 //!
-//! A large tree loses its data while a SNAP or a reload builds its replacement. Its paths, stats
-//! and ACLs stay, which is all that divergence detection and the AdminServer's access checks read.
+//! A large tree loses its data while a SNAP or a reload builds its replacement. A sample of its
+//! stats stays, which is all that divergence detection and the AdminServer's access checks read.
 //! The files are not touched, so a failed SNAP ends in a reload, before this server votes again.
 
 use super::{Cx, Outputs, Replica, Role};
@@ -14,8 +14,6 @@ use crate::tree::DataTree;
 pub(crate) struct ReplicaMemory {
     pub recent_transactions: usize,
     pub log_queue: usize,
-    /// The size of the tree at which this server refuses growth; `None` on a learner.
-    pub data_limit: Option<usize>,
 }
 
 impl Replica {
@@ -23,6 +21,30 @@ impl Replica {
         (self.memory_limit, self.max_outgoing_bytes) = (limit, limit.outgoing_data());
         self.commits.limit_recent(limit.recent_transactions());
         self
+    }
+
+    pub(super) fn on_memory(&mut self, limit: MemoryLimit, is_short: bool, tree: &DataTree) {
+        let divisor = if is_short { 8 } else { 1 };
+        self.commits.limit_recent(limit.recent_transactions() / divisor);
+        if limit == self.memory_limit {
+            return;
+        }
+        self.memory_limit = limit;
+        self.max_outgoing_bytes = limit.outgoing_data();
+        let sequencer = match &mut self.role {
+            Role::Standalone(sequencer) => Some(&mut **sequencer),
+            Role::Leading(leading) => leading.authority.as_mut(),
+            _ => None,
+        };
+        if let Some(sequencer) = sequencer {
+            sequencer.prep.limit_memory(limit, tree);
+        }
+    }
+
+    /// Sets the memory limit, as a cgroup does.
+    #[cfg(feature = "internals")]
+    pub fn with_memory(self, bytes: usize) -> Self {
+        self.with_memory_limit(MemoryLimit::detected(bytes))
     }
 
     /// Discards the data of every tree that is being replaced, however small.
@@ -33,15 +55,9 @@ impl Replica {
     }
 
     pub(crate) fn memory(&self) -> ReplicaMemory {
-        let sequencer = match &self.role {
-            Role::Standalone(sequencer) => Some(&**sequencer),
-            Role::Leading(leading) => leading.authority.as_ref(),
-            _ => None,
-        };
         ReplicaMemory {
             recent_transactions: self.commits.recent().bytes(),
             log_queue: self.log.backlog_bytes(),
-            data_limit: sequencer.map(|sequencer| sequencer.prep.data_limit()),
         }
     }
 

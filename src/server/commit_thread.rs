@@ -53,6 +53,7 @@ impl CommitThread {
         let mut driver = Driver::start(replica, db, &mut self);
         let files = Arc::clone(&self.files);
         let mut log_limiter = LogLimiter::per_minute();
+        let mut known_memory = None;
         loop {
             let sleep = Duration::from_millis(driver.sleep_ms(self.now()) as u64);
             if let Err(e) = arrivals.wait(sleep, self.peers.as_ref()) {
@@ -60,9 +61,15 @@ impl CommitThread {
             }
             self.keepalive.iter().for_each(|keepalive| keepalive.begin_batch());
             let inputs = batch(&mut arrivals).chain(iter::from_fn(|| files.next_input()));
+            let limit = self.view.memory.limit();
+            let is_short = self.view.memory.is_short();
+            let has_changed = known_memory.replace((limit, is_short)) != Some((limit, is_short));
+            let change = has_changed.then_some(Input::Memory { limit, is_short });
+            let inputs = change.into_iter().chain(inputs);
             if busy_clock::COMMIT.measure(|| driver.run_batch(inputs, &mut self)).is_break() {
                 break;
             }
+            self.view.memory.record_outdated(driver.outdated_bytes());
             if self.view.is_behind() && log_limiter.allows(self.now().mono) {
                 log::warn!("{BEHIND}");
             }

@@ -11,9 +11,10 @@ use super::boot::{self, StorageSettings};
 use super::exit;
 use super::file_monitor::FileMonitor;
 use super::log_orders::Packed;
-use super::peers::Links;
 use crate::base::busy_clock;
+use super::peers::{Links, wait_until_handled};
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
+use crate::base::memory_gauge::MemoryGauge;
 use crate::base::metrics::ServerMetrics;
 use crate::base::{background, large_snapshot};
 use crate::quorum::leader::LinkId;
@@ -32,6 +33,7 @@ pub struct Reports {
     pub metrics: Arc<ServerMetrics>,
     /// `fsync.warningthresholdms`.
     pub slow: Duration,
+    pub memory: Arc<MemoryGauge>,
 }
 
 /// The way to the log thread.
@@ -135,10 +137,14 @@ impl LogThread {
             }
         }
         let mut done = None;
+        let mut logged = 0;
         for report in reports {
             match report {
                 LogEvent::Durable(token) => done = Some(token),
-                LogEvent::Committed(committed) => self.measure(&committed),
+                LogEvent::Committed(committed) => {
+                    self.measure(&committed);
+                    logged += committed.bytes;
+                }
                 LogEvent::SnapshotInstalled(file) => {
                     log::info!("Snapshot installed: {}", file.path.display())
                 }
@@ -149,6 +155,10 @@ impl LogThread {
             // The commit thread is gone only when the server ends.
             Some(token) => drop(self.reports.events.send(Event::LogDone { token }.into())),
             None => {}
+        }
+        // To every role, this is a slow disk, so it needs no backpressure of its own.
+        if let Some(delay) = self.reports.memory.write_delay(logged) {
+            thread::sleep(delay);
         }
         Ok(())
     }
@@ -213,6 +223,8 @@ impl LogThread {
     }
 
     fn reload(&mut self) -> Result<(), StorageError> {
+        // The batch that has ordered this ends by discarding a large tree.
+        wait_until_handled(&self.reports.events);
         large_snapshot::wait(Duration::MAX);
         let _ = self.reports.events.send(boot::reload(&self.settings)?.into());
         Ok(())

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::admin::host;
 use crate::base::memory_limit::MemoryLimit;
 use crate::base::sys;
 use crate::net::Clients;
@@ -30,7 +29,7 @@ pub fn start(db: Arc<Db>, clients: Clients, limit: MemoryLimit) -> std::io::Resu
     let watch = move || {
         let mut baseline = Baseline(sys::free_memory());
         let (mut pause, mut due, mut peak, mut size) = (idle, Instant::now(), 0, 0);
-        let (mut client_peak, mut lowest_resident) = (0, 0);
+        let mut client_peak = 0;
         loop {
             thread::sleep(pause);
             let (watches, is_removing) = watch_memory(&db);
@@ -41,8 +40,6 @@ pub fn start(db: Arc<Db>, clients: Clients, limit: MemoryLimit) -> std::io::Resu
                 sys::give_back_memory();
                 client_peak = of_clients;
             }
-            // Copies for a snapshot change no size, but leave free memory in other arenas.
-            lowest_resident = trim_near_limit(limit, lowest_resident);
             let before = std::mem::replace(&mut size, db.read().tree.snapshot_bytes());
             pause = if size + (1 << 20) < before { BUSY_INTERVAL } else { idle };
             peak = size.max(peak);
@@ -59,18 +56,6 @@ pub fn start(db: Arc<Db>, clients: Clients, limit: MemoryLimit) -> std::io::Resu
         }
     };
     thread::Builder::new().name("memory".into()).spawn(watch).map(drop)
-}
-
-/// Trims if the process takes half of its limit, and has grown from its `lowest` since the last
-/// such trim. Returns the new lowest.
-fn trim_near_limit(limit: MemoryLimit, lowest: usize) -> usize {
-    let resident = || host::resident_bytes() as usize;
-    let now = resident();
-    if limit.total().is_none_or(|total| now < total / 2 || now < lowest + total / 32) {
-        return now.min(lowest);
-    }
-    sys::give_back_memory();
-    resident()
 }
 
 /// The bytes of the watches, and whether some are being removed.

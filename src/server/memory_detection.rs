@@ -1,25 +1,37 @@
 //! Finds the memory limit: `memoryLimitMb`, or else that of the cgroup or the host.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::admin::host;
 use crate::base::memory_limit::MemoryLimit;
+use crate::base::sys;
 use crate::config::Config;
 
-/// Returns the limit, and logs it with its source.
-pub(super) fn find_limit(config: &Config) -> MemoryLimit {
-    let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-    let read = |path: &Path| Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned());
-    let host = Some(host::memory().total).filter(|total| *total > 0);
-    let cgroup = cgroup_limit(&read).filter(|limit| host.is_none_or(|host| *limit < host));
-    let (limit, source) = match (config.memory_limit_mb(), cgroup, host) {
-        (Some(0), ..) => (MemoryLimit::NONE, "memoryLimitMb=0"),
-        (Some(mb), ..) => (MemoryLimit::configured(size(u64::from(mb) << 20)), "memoryLimitMb"),
-        (None, Some(bytes), _) => (MemoryLimit::detected(size(bytes)), "from the cgroup"),
-        (None, None, Some(bytes)) => (MemoryLimit::detected(size(bytes)), "from the host"),
-        (None, None, None) => (MemoryLimit::NONE, "cannot read /proc/meminfo; set memoryLimitMb"),
-    };
+/// Above this limit, contention for one heap is the greater risk.
+const ONE_HEAP_UP_TO: usize = 1 << 30;
+const LIMIT_FILES: [&str; 3] = ["memory.limit_in_bytes", "memory.max", "memory.high"];
+/// What cgroup v2 is charged for connections and threads.
+const KERNEL_MEMORY: [&str; 3] = ["sock", "slab_unreclaimable", "kernel_stack"];
+
+type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
+
+fn read_file(path: &Path) -> Option<String> {
+    Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
+}
+
+/// Returns the limit and its source.
+pub(crate) fn find_limit(config: &Config) -> (MemoryLimit, &'static str) {
+    match config.memory_limit_mb() {
+        Some(0) => (MemoryLimit::NONE, "memoryLimitMb=0"),
+        Some(mb) => {
+            (MemoryLimit::configured((mb as usize).saturating_mul(1 << 20)), "memoryLimitMb")
+        }
+        None => Cgroups::of_process().detect_limit(),
+    }
+}
+
+pub(super) fn log_limit(limit: MemoryLimit, source: &str) {
     match limit.total() {
         Some(total) => log::info!(
             "Memory limit: {} MB ({source}), of which {} MB are for znodes",
@@ -28,44 +40,118 @@ pub(super) fn find_limit(config: &Config) -> MemoryLimit {
         ),
         None => log::info!("Memory limit: none ({source})"),
     }
-    limit
 }
 
-/// The lowest limit of this process's cgroup and its visible ancestors, in cgroup v1 or v2.
-fn cgroup_limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
-    let groups = read(Path::new("/proc/self/cgroup"))?;
-    let limit_under = |mount: &str| {
-        let (location, file_system) = mount.split_once(" - ")?;
-        let (controller, file) = match file_system.split(' ').next()? {
-            "cgroup" => ("memory", "memory.limit_in_bytes"),
-            "cgroup2" => ("", "memory.max"),
-            _ => return None,
-        };
-        let group = groups.lines().find_map(|line| {
-            let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-            controllers.split(',').any(|name| name == controller).then_some(group)
-        })?;
-        // A container's mount starts at its own cgroup. systemd puts backslashes into names.
-        let unescape = |field: &str| field.replace("\\040", " ").replace("\\134", "\\");
-        let mut fields = location.split(' ').skip(3).map(unescape);
-        let (root, mount_point) = (fields.next()?, fields.next()?);
-        let ancestors = Path::new(group).strip_prefix(root).ok()?.ancestors();
-        let texts = ancestors.filter_map(|dir| read(&Path::new(&mount_point).join(dir).join(file)));
-        texts.filter_map(|text| text.trim().parse().ok()).min()
+/// With a heap for each thread, a rewritten znode cannot reuse the memory of one that another
+/// thread has loaded, so a tree can take twice its size. Call before the first thread starts.
+pub(super) fn configure_allocator() {
+    let (limit, _) = Cgroups::of_process().detect_limit();
+    if limit.total().is_some_and(|total| total <= ONE_HEAP_UP_TO) {
+        sys::use_one_heap();
+    }
+}
+
+/// The directories of this process's memory cgroup and its visible ancestors, innermost first.
+pub(super) struct Cgroups(Vec<PathBuf>);
+
+impl Cgroups {
+    pub fn of_process() -> Self {
+        Self::find(&read_file)
+    }
+
+    fn find(read: ReadFile<'_>) -> Self {
+        let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+        let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
+        Self(mounts.lines().filter_map(|mount| directories(mount, &groups)).flatten().collect())
+    }
+
+    /// The lower of the cgroup's limit and the host's memory, and its source.
+    pub fn detect_limit(&self) -> (MemoryLimit, &'static str) {
+        let host = usize::try_from(host::memory().total).ok().filter(|total| *total > 0);
+        let cgroup = self.limit(&read_file).filter(|limit| host.is_none_or(|host| *limit < host));
+        match (cgroup, host) {
+            (Some(bytes), _) => (MemoryLimit::detected(bytes), "from the cgroup"),
+            (None, Some(bytes)) => (MemoryLimit::detected(bytes), "from the host"),
+            (None, None) => (MemoryLimit::NONE, "cannot read /proc/meminfo; set memoryLimitMb"),
+        }
+    }
+
+    fn limit(&self, read: ReadFile<'_>) -> Option<usize> {
+        let visible = self.0.iter().filter_map(|dir| own_limit(dir, read));
+        // Only cgroup v1 reveals the limit of an ancestor outside the container.
+        let stat = self.0.iter().find_map(|dir| read(&dir.join("memory.stat"))).unwrap_or_default();
+        visible.chain(statistic(&stat, "hierarchical_memory_limit")).min()
+    }
+
+    /// The statistics of the cgroup v2 of this process, if that has a limit. The kernel memory of
+    /// any other may belong to unrelated processes.
+    pub fn statistics_file(&self) -> Option<PathBuf> {
+        let own = self.0.iter().find(|dir| dir.join("memory.max").exists())?;
+        own_limit(own, &read_file).map(|_| own.join("memory.stat"))
+    }
+}
+
+fn own_limit(dir: &Path, read: ReadFile<'_>) -> Option<usize> {
+    let limits = LIMIT_FILES.iter().filter_map(|file| read(&dir.join(file))?.trim().parse().ok());
+    limits.filter(|limit| *limit > 0).min()
+}
+
+/// The memory that the kernel cannot reclaim, according to the text of a `memory.stat`.
+pub(super) fn kernel_bytes(stat: &str) -> usize {
+    KERNEL_MEMORY.iter().filter_map(|name| statistic(stat, name)).sum()
+}
+
+fn statistic(stat: &str, name: &str) -> Option<usize> {
+    stat.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// The [`Cgroups`] under one line of `mountinfo`.
+fn directories(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
+    let (location, file_system) = mount.split_once(" - ")?;
+    let controller = match file_system.split(' ').next()? {
+        "cgroup" if file_system.split([' ', ',']).any(|option| option == "memory") => "memory",
+        "cgroup2" => "",
+        _ => return None,
     };
-    read(Path::new("/proc/self/mountinfo"))?.lines().filter_map(limit_under).min()
+    let group = groups.lines().find_map(|line| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        controllers.split(',').any(|name| name == controller).then_some(group)
+    })?;
+    // A container's mount starts at its own cgroup. systemd puts backslashes into names.
+    let unescape = |field: &str| field.replace("\\040", " ").replace("\\134", "\\");
+    let mut fields = location.split(' ').skip(3).map(unescape);
+    let root = fields.next()?;
+    let mount_point = PathBuf::from(fields.next()?);
+    let ancestors = Path::new(group).strip_prefix(root).ok()?.ancestors();
+    Some(ancestors.map(|dir| mount_point.join(dir)).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn limit(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
+    fn limit(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<usize> {
         let proc = [("/proc/self/cgroup", groups), ("/proc/self/mountinfo", mounts)];
-        cgroup_limit(&|path| {
+        let read = |path: &Path| {
             let found = proc.iter().chain(files).find(|(name, _)| Path::new(name) == path);
             found.map(|(_, text)| format!("{text}\n"))
-        })
+        };
+        Cgroups::find(&read).limit(&read)
+    }
+
+    #[test]
+    fn memory_high_and_a_hidden_ancestor_count() {
+        let files = [("/cg/memory.max", "500"), ("/cg/memory.high", "400")];
+        assert_eq!(limit("0::/", "4 3 0:3 / /cg rw - cgroup2 cgroup2 rw", &files), Some(400));
+        let stat = "cache 1\nhierarchical_memory_limit 300";
+        let files = [("/cg/memory.limit_in_bytes", "900"), ("/cg/memory.stat", stat)];
+        let mount = "4 3 0:3 /pod/a /cg rw - cgroup cgroup rw,memory";
+        assert_eq!(limit("4:memory:/pod/a", mount, &files), Some(300));
+    }
+
+    #[test]
+    fn socket_buffers_count_and_page_cache_does_not() {
+        assert_eq!(kernel_bytes("file 900\nsock_throttled 7\nsock 20\nslab_unreclaimable 3\n"), 23);
     }
 
     #[test]

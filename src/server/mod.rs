@@ -14,13 +14,15 @@ mod log_orders;
 mod log_thread;
 pub mod logging;
 mod memory;
-mod memory_detection;
+pub(crate) mod memory_detection;
+mod memory_monitor;
 mod oracle;
 mod peers;
 #[cfg(test)]
 #[path = "../../tests/support/port.rs"]
 pub(crate) mod port;
 pub(crate) mod preflight;
+mod snapshot_pipe;
 mod snapshots;
 mod watchdog;
 
@@ -113,6 +115,7 @@ impl From<StartError> for Failure {
 
 /// Runs a server, with the words behind `server`, until it is told to end.
 pub fn run(arguments: &[String]) -> ! {
+    memory_detection::configure_allocator();
     exit::heed_panics();
     sys::ignore_hangup();
     login::apply_system_properties(&load::words(arguments).defines);
@@ -238,7 +241,9 @@ impl Server {
         let ((events, arrivals), links) = (Arrivals::new()?, Links::default());
         let status = Arc::new(Status::of_server(events.clone(), started));
         let view = ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms);
-        let view = Arc::new(view.with_memory_limit(memory_detection::find_limit(&config)));
+        let (limit, source) = memory_detection::find_limit(&config);
+        memory_detection::log_limit(limit, source);
+        let view = Arc::new(view.with_memory_limit(limit));
         let client_tls = clients.tls.clone();
         let (net, context) =
             open_front_end(&config, clients, &db, &metrics, &status, &view, &events)?;
@@ -251,12 +256,14 @@ impl Server {
             links: links.clone(),
             files: Arc::clone(&files),
             metrics: metrics.shard(),
+            memory: Arc::clone(&view.memory),
             slow: Duration::from_millis(config.fsync_warning_threshold_ms.max(0) as u64),
         };
         let (orders, log) = log_thread::start(storage.clone(), members, last_logged, reports)?;
-        let (purge, limit) = (purge_plan(&config), view.memory_limit());
+        let purge = purge_plan(&config);
+        let gauge = Arc::clone(&view.memory);
         let snapshots =
-            Snapshots::start(&storage, purge, limit, &files, events.clone(), metrics.shard())?;
+            Snapshots::start(&storage, purge, gauge, &files, events.clone(), metrics.shard())?;
         let admin_server = admin::start_admin_server(&context, https, client_tls)?;
         let http = [admin_server, admin::start_metrics(&context)?];
         let auth = Arc::clone(&context.auth);
@@ -286,7 +293,8 @@ impl Server {
         };
         let (builder, data) = (thread::Builder::new().name("commit".into()), Arc::clone(&db));
         let commit = builder.spawn(move || commit.run(node, data, arrivals))?;
-        memory::start(Arc::clone(&db), net.clients().clone(), view.memory_limit())?;
+        memory::start(Arc::clone(&db), net.clients().clone(), limit)?;
+        memory_monitor::start(Arc::clone(&view.memory), net.clients().clone())?;
         let watchdog = Watchdog::start(events.clone(), net.clients().clone())?;
         Ok(Self { db, http, net, events, commit, log, watchdog, files })
     }
@@ -342,9 +350,9 @@ fn open_front_end(
     events: &Sender<Input>,
 ) -> Result<(NetHandle, Arc<AdminContext>), Failure> {
     // From 1 GB, a multiRead's fixed limit is the lower one.
-    if view.memory_limit().client_buffers() < MAX_MULTI_REPLY {
+    if view.memory_limit().multi_read() < MAX_MULTI_REPLY {
         let limit = &mut auth.multi_read_limits.max_response_bytes;
-        *limit = view.memory_limit().client_buffers().min(*limit);
+        *limit = view.memory_limit().multi_read().min(*limit);
     }
     let auth = Arc::new(auth);
     let (words, asked) = bounded(admin::MAX_WAITING_WORDS);
@@ -461,11 +469,9 @@ fn start_peers(
         oracle::start(path.clone(), events.clone())?;
     }
     let sync_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit.max(1));
-    // A few of the largest transactions must not close a link.
-    let min_waiting = (config.jute_max_record() as usize).saturating_mul(16).min(MAX_WAITING);
     let settings = LinkSettings {
         max_packet: config.jute_max_record() as usize + crate::peer::packets::MAX_AUTHINFO,
-        max_waiting: view.memory_limit().peer_queues().max(min_waiting),
+        max_waiting: MAX_WAITING,
         waiting: Arc::clone(&view.peer_queues),
         write_timeout: Duration::from_millis(sync_ms),
         disk: Arc::clone(&storage.disk),

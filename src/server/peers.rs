@@ -21,6 +21,7 @@ use crate::config::{Address, Config, PeerAddress, QuorumConfig, WILDCARD};
 use crate::peer::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
 use crate::peer::link_stats::LinkStats;
 use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
+use crate::peer::packets::PROGRESS_BYTES;
 use crate::peer::security::{PeerAcceptor, PeerSecurity};
 use crate::quorum::leader::LinkId;
 use crate::replica::driver::Input;
@@ -300,7 +301,7 @@ fn forward_mesh_events(events: Sender<Input>) -> io::Result<crossbeam_channel::S
 }
 
 /// Returns once the commit thread has handled all earlier events, or has stopped.
-fn wait_until_handled(events: &Sender<Input>) {
+pub(super) fn wait_until_handled(events: &Sender<Input>) {
     let (done, handled) = bounded::<()>(0);
     let _ = events.send(Input::Query(Box::new(move |_, _| drop(done))));
     let _ = handled.recv();
@@ -320,6 +321,8 @@ impl Shared {
         let report = move |link, event: LinkEvent| {
             let bytes: usize = match &event {
                 LinkEvent::Packets(packets) => packets.iter().map(|p| p.payload().len()).sum(),
+                // A SNAP must not get ahead of the discarding of the tree that it replaces.
+                LinkEvent::Progress if link < FIRST_LEARNER_LINK => PROGRESS_BYTES,
                 _ => 0,
             };
             let _ = events.send(Event::Link { link, event }.into());

@@ -2,6 +2,7 @@
 //! files. Some views are for somebody who waits.
 //! Java: the snapshot thread of `SyncRequestProcessor`, `DatadirCleanupManager`.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,17 +13,20 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
 use super::boot::StorageSettings;
 use super::file_monitor::{self, FileMonitor};
+use super::snapshot_pipe::SnapshotPipe;
 use super::{disk_space, exit};
 use crate::base::mailbox;
+use crate::base::memory_gauge::MemoryGauge;
 use crate::base::memory_limit::MemoryLimit;
 use crate::base::metrics::ServerMetrics;
 use crate::base::{large_snapshot, sys};
 use crate::replica::driver::Input;
 use crate::replica::{Boot, Event, SnapshotFor};
+use crate::storage::compress::Finish;
 use crate::storage::disk::is_full;
 use crate::storage::manifest::Manifest;
 use crate::storage::{
-    Compression, MemberState, SnapshotFile, StorageError, purge, quarantine, snap_store,
+    Compression, MemberState, SnapshotFile, StorageError, layout, purge, quarantine, snap_store,
 };
 use crate::tree::{DataTree, FrozenTree};
 
@@ -42,14 +46,14 @@ type Job = (FrozenTree, Option<SnapshotFor>, Option<large_snapshot::Pending>);
 /// The way to the snapshot thread.
 pub struct Snapshots {
     jobs: Sender<Job>,
-    limit: MemoryLimit,
+    memory: Arc<MemoryGauge>,
 }
 
 impl Snapshots {
     pub fn start(
         settings: &StorageSettings,
         purge: Option<PurgePlan>,
-        limit: MemoryLimit,
+        memory: Arc<MemoryGauge>,
         files: &FileMonitor,
         events: mailbox::Sender<Input>,
         metrics: Arc<ServerMetrics>,
@@ -61,14 +65,15 @@ impl Snapshots {
             .unwrap_or_else(|e| log::warn!("Failed to remove unfinished files: {e}"));
         // The node asks for one snapshot at a time.
         let (jobs, receiver) = bounded(1);
-        thread::Builder::new()
-            .name("snapshot".into())
-            .spawn(move || run(&settings, purge, &manifest, &receiver, &events, &metrics))?;
-        Ok(Self { jobs, limit })
+        let gauge = Arc::clone(&memory);
+        thread::Builder::new().name("snapshot".into()).spawn(move || {
+            run(&settings, purge, &manifest, &receiver, &events, &metrics, &gauge)
+        })?;
+        Ok(Self { jobs, memory })
     }
 
     pub fn take(&self, tree: FrozenTree, whom: Option<SnapshotFor>) {
-        let is_large = tree.snapshot_bytes() > self.limit.outgoing_data() as u64;
+        let is_large = tree.snapshot_bytes() > self.memory.limit().outgoing_data() as u64;
         if self.jobs.try_send((tree, whom, is_large.then(large_snapshot::Pending::new))).is_err() {
             log::warn!("Too busy to snap, skipping");
         }
@@ -82,6 +87,7 @@ fn run(
     jobs: &Receiver<Job>,
     events: &mailbox::Sender<Input>,
     metrics: &ServerMetrics,
+    memory: &MemoryGauge,
 ) {
     if let Err(e) = sys::lower_thread_priority() {
         log::warn!("Failed to lower the priority of the snapshot thread: {e}");
@@ -105,8 +111,8 @@ fn run(
             Ok((tree, whom, pending)) => {
                 let zxid = tree.last_zxid();
                 manifest.begin_snapshot();
-                let saved = save_and_count(settings, &tree, metrics);
-                drop((tree, pending));
+                let saved = save_and_count(settings, tree, metrics, memory);
+                drop(pending);
                 let saved = saved.unwrap_or_else(|error| exit::on_disk_error(&error));
                 // The log is not rolled for a snapshot that an operator has requested.
                 let record = |file| finish_repair(settings, manifest, file, whom.is_none());
@@ -161,7 +167,7 @@ pub fn catch_up(
     if logs > MOST_LOGS
         && !boot.has_hole
         && boot.last_logged > boot.newest_snapshot
-        && save(settings, &tree.freeze())?.is_some()
+        && save(settings, tree.freeze(), &MemoryGauge::new(MemoryLimit::NONE))?.is_some()
     {
         boot.newest_snapshot = boot.last_logged;
     }
@@ -170,11 +176,12 @@ pub fn catch_up(
 
 fn save_and_count(
     settings: &StorageSettings,
-    tree: &FrozenTree,
+    tree: FrozenTree,
     metrics: &ServerMetrics,
+    memory: &MemoryGauge,
 ) -> Result<Option<SnapshotFile>, StorageError> {
     let started = Instant::now();
-    let saved = save(settings, tree)?;
+    let saved = save(settings, tree, memory)?;
     if saved.is_some() {
         metrics.snapshottime.add(started.elapsed().as_millis() as i64);
         metrics.failed_snapshots.reset();
@@ -187,11 +194,12 @@ fn save_and_count(
 /// Writes a snapshot. On a full disk there is none, and the server goes on: the log has everything.
 fn save(
     settings: &StorageSettings,
-    tree: &FrozenTree,
+    tree: FrozenTree,
+    memory: &MemoryGauge,
 ) -> Result<Option<SnapshotFile>, StorageError> {
     let dir = settings.layout.snap_dir();
-    let saved = match has_room(settings, tree) {
-        true => snap_store::save(&*settings.disk, &dir, tree, settings.snapshot),
+    let saved = match has_room(settings, &tree) {
+        true => write(settings, tree, memory),
         false => {
             Err(StorageError::io("writing a snapshot to", &dir)(ErrorKind::StorageFull.into()))
         }
@@ -205,8 +213,39 @@ fn save(
             );
             Ok(None)
         }
+        Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::OutOfMemory => {
+            log::error!(
+                "Snapshot aborted: not enough memory for the znodes that changed meanwhile. The \
+                 transaction log has all data. Check the dataDir disk, or add memory"
+            );
+            Ok(None)
+        }
+        Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::BrokenPipe => {
+            log::error!("Snapshot skipped: {} was removed while it was written", dir.display());
+            Ok(None)
+        }
         saved => saved.map(Some),
     }
+}
+
+fn write(
+    settings: &StorageSettings,
+    tree: FrozenTree,
+    memory: &MemoryGauge,
+) -> Result<SnapshotFile, StorageError> {
+    let StorageSettings { disk, snapshot: options, .. } = settings;
+    let dir = settings.layout.snap_dir();
+    let zxid = tree.last_zxid();
+    let save = |encode: &mut dyn FnMut(&mut dyn Finish) -> io::Result<()>| {
+        let rename = |from: &_, to: &_| disk.rename(from, to);
+        snap_store::save_encoded(&**disk, &dir, zxid, options.compression, encode, rename)
+    };
+    thread::scope(|scope| {
+        let pipe = Cell::new(Some(SnapshotPipe::start(scope, tree, options.last_zxid, memory)));
+        layout::recreating(&**disk, &dir, || {
+            save(&mut |out| pipe.take().ok_or(ErrorKind::BrokenPipe)?.copy_to(out))
+        })
+    })
 }
 
 /// Whether a snapshot leaves room for what is logged meanwhile: without any the server would end.
@@ -278,7 +317,12 @@ mod tests {
         mem.create_dir_all(Path::new("/d/version-2")).unwrap();
         let metrics = ServerMetrics::default();
         let saved = || {
-            let saved = save_and_count(&settings(&mem), &tree.freeze(), &metrics);
+            let saved = save_and_count(
+                &settings(&mem),
+                tree.freeze(),
+                &metrics,
+                &MemoryGauge::new(MemoryLimit::NONE),
+            );
             (saved.ok().map(|file| file.is_some()), metrics.failed_snapshots.get())
         };
         let full = Fault::NoSpace;

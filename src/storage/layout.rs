@@ -101,7 +101,7 @@ fn prepare_dir(disk: &dyn Disk, dir: &Path, kind: &str, autocreate: bool) -> Res
 }
 
 /// Runs `write`, and again if `dir` or the temporary file in it was deleted under the server.
-pub(super) fn recreating<T>(
+pub(crate) fn recreating<T>(
     disk: &dyn Disk,
     dir: &Path,
     mut write: impl FnMut() -> Result<T>,

@@ -147,10 +147,27 @@ pub(super) fn save_by(
     options: SnapshotOptions,
     rename: impl FnOnce(&Path, &Path) -> io::Result<()>,
 ) -> Result<SnapshotFile> {
-    let zxid = tree.last_zxid();
-    let path = dir.join(layout::snapshot_name(zxid, options.compression));
+    let encode = |out: &mut dyn Finish| snapshot::write_file(tree, options.last_zxid, out);
+    save_encoded(disk, dir, tree.last_zxid(), options.compression, encode, rename)
+}
+
+/// As [`save_by`]; `encode` writes the content.
+pub(crate) fn save_encoded(
+    disk: &dyn Disk,
+    dir: &Path,
+    zxid: i64,
+    compression: Compression,
+    encode: impl FnOnce(&mut dyn Finish) -> io::Result<()>,
+    rename: impl FnOnce(&Path, &Path) -> io::Result<()>,
+) -> Result<SnapshotFile> {
+    let write = |out: &mut BufWriter<FileWriter>| match compression {
+        Compression::None => encode(out),
+        Compression::Gzip => encode(&mut GzipWriter::new(out)?),
+        Compression::Snappy => encode(&mut SnappyWriter::new(out)?),
+    };
+    let path = dir.join(layout::snapshot_name(zxid, compression));
     log::info!("Snapshotting: 0x{zxid:x} to {}", path.display());
-    match write_and(disk, &path, |out| write_to(out, tree, options), rename) {
+    match write_and(disk, &path, write, rename) {
         Ok(size) => Ok(SnapshotFile { zxid, path, size }),
         Err(e) => Err(StorageError::io("writing", &path)(e)),
     }
@@ -186,19 +203,6 @@ fn write_and(
         // A full disk should not stay full of half a file; if this fails, too, a purge removes it.
         let _ = disk.remove(&tmp);
     })
-}
-
-fn write_to(
-    out: &mut BufWriter<FileWriter>,
-    tree: &FrozenTree,
-    options: SnapshotOptions,
-) -> io::Result<()> {
-    let last_zxid = options.last_zxid;
-    match options.compression {
-        Compression::None => snapshot::write_file(tree, last_zxid, out),
-        Compression::Gzip => snapshot::write_file(tree, last_zxid, &mut GzipWriter::new(out)?),
-        Compression::Snappy => snapshot::write_file(tree, last_zxid, &mut SnappyWriter::new(out)?),
-    }
 }
 
 /// Writes past the system's cache: a snapshot is hardly ever read, and its pages would take the

@@ -2,10 +2,11 @@
 //! that is below it. Quicker than one after the other: chunks are made of whole nodes, relatives
 //! are linked before their chunk is shared, and the index is filled a segment at a time.
 
+use super::chunk::CHUNK;
 use super::data_tree::DataTree;
 use super::index::{Waiting, hash_path};
 use super::node::{NodeId, Znode};
-use super::slab::{CHUNK, Slab};
+use super::slab::Slab;
 
 /// The node added last, or one above it: more children may come.
 #[derive(Debug)]

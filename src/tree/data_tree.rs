@@ -11,12 +11,14 @@ use crate::wire::{Acl, StatPersisted, path as paths, perms};
 
 use super::acl::{AclId, AclTable};
 use super::charsets::{CharsetOffsets, depends_on_charset};
+use super::chunk::CHUNK;
 use super::digest::{DIGEST_VERSION, DigestHistory, ZxidDigest, node_digest};
-use super::footprint::{PLACE_BYTES, znode_bytes};
+use super::footprint::znode_bytes;
 use super::index::{Index, SEGMENTS, hash_path};
 use super::node::{EphemeralKind, NodeId, OwnerRules, Znode, ttl_of};
 use super::quota::{self, QuotaBreach, QuotaPaths, StatsTrack};
-use super::slab::{CHUNK, Slab};
+use super::sample::Sample;
+use super::slab::Slab;
 use crate::base::hash::Seed;
 
 /// The node of the ensemble's membership.
@@ -73,7 +75,9 @@ pub struct DataTree {
     data_size: i64,
     /// The sum of [`znode_bytes`].
     znode_bytes: usize,
-    has_data: bool,
+    /// [`Sample::step`], once the data is discarded.
+    pub(super) sample_step: Option<usize>,
+    discarded_znodes: usize,
 }
 
 impl DataTree {
@@ -91,7 +95,7 @@ impl DataTree {
     pub(super) fn bare(options: TreeOptions) -> Self {
         let mut tree = Self {
             options,
-            slab: Slab::new(),
+            slab: Slab::default(),
             root: NodeId::NONE,
             index: Index::new(),
             acls: AclTable::new(options.seed),
@@ -110,7 +114,8 @@ impl DataTree {
             charsets: None,
             previous_config: None,
             znode_bytes: znode_bytes(0),
-            has_data: true,
+            sample_step: None,
+            discarded_znodes: 0,
             data_size: 1, // Java keeps the root under two keys, "" and "/".
         };
         let stat = StatPersisted::default();
@@ -260,7 +265,7 @@ impl DataTree {
 
     /// As Java counts: the root twice.
     pub fn node_count(&self) -> usize {
-        self.slab.len() + 1
+        self.slab.len() + self.discarded_znodes + 1
     }
 
     /// Sum of the lengths of paths (in UTF-16 units, like Java) and data.
@@ -275,31 +280,43 @@ impl DataTree {
     }
 
     /// The memory of the znodes and their ACLs. Equal trees have the same.
-    pub(crate) fn live_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.znode_bytes + self.acls.bytes()
     }
 
-    /// [`Self::live_bytes`], and the places of deleted znodes, which only new znodes can use.
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.live_bytes() + (self.slab.places() - self.slab.len()) * PLACE_BYTES
+    /// The memory of the versions of znodes that only frozen views need.
+    pub(crate) fn outdated_bytes(&self) -> usize {
+        self.slab.outdated_bytes()
+    }
+
+    /// Whether there are such versions, but no view.
+    pub(crate) fn can_free_outdated(&self) -> bool {
+        self.slab.can_merge()
+    }
+
+    /// Frees some of them, in about a millisecond.
+    pub(crate) fn free_outdated(&mut self) {
+        self.slab.merge_step();
     }
 
     /// False after [`Self::discard_data`].
     pub(crate) fn has_data(&self) -> bool {
-        self.has_data
+        self.sample_step.is_none()
     }
 
-    /// Frees the data of all znodes but the configuration, in a tree that is being replaced.
-    pub(crate) fn discard_data(&mut self) {
-        self.has_data = false;
+    /// Reduces a tree that is being replaced to its configuration and a [`Sample`] of `bytes`.
+    pub(crate) fn discard_data(&mut self, bytes: usize) {
         let config = self.lookup(CONFIG_NODE);
-        for id in (0..self.slab.places() as u32).map(NodeId).filter(|id| Some(*id) != config) {
-            if !self.node(id).is_vacant() && self.node(id).data_len() > 0 {
-                self.count_resize(id, 0);
-                let node = self.slab.get_mut(id);
-                node.set_data(None, &node.persisted());
-            }
-        }
+        let sample = Sample::of(&self.slab, self.root, config, self.options.seed, bytes);
+        self.discarded_znodes += self.slab.len() - sample.slab.len();
+        self.slab = sample.slab;
+        self.index = sample.index;
+        self.root = sample.root;
+        self.sample_step = Some(sample.step);
+        self.znode_bytes = sample.bytes;
+        self.ephemerals.clear();
+        self.containers.clear();
+        self.ttls.clear();
     }
 
     pub fn ephemerals_count(&self) -> usize {

@@ -35,7 +35,7 @@ impl DataTree {
     /// As [`Self::descent_of`], given that this tree is committed at least up to `known`.
     pub(crate) fn descent_given(&self, later: &DataTree, known: i64) -> Descent {
         let largest = self.node_count().max(later.node_count());
-        let step = (largest / SAMPLE + 1) as i64;
+        let step = (largest / SAMPLE + 1).next_multiple_of(self.sample_step.unwrap_or(1)) as i64;
         let known = if self.is_fuzzy() { 0 } else { known.min(self.last_zxid) };
         let committed = self.committed_under(later.last_zxid()).max(known.min(later.last_zxid()));
         let (Some(ours), Some(theirs)) = (
@@ -209,11 +209,22 @@ mod tests {
             tree
         };
         let mut ours = written(0);
-        ours.discard_data();
+        ours.discard_data(usize::MAX);
         assert_eq!(ours.memory_bytes(), tree(1..=3, 0).memory_bytes());
         assert_eq!(ours.descent_of(&written(0)), Descent::Possible);
         assert_eq!(ours.descent_of(&written(7)), Descent::Impossible);
         assert_eq!(ours.descent_of(&tree([1, 2, 3, 5], 0)), Descent::Impossible, "a lost update");
+    }
+
+    #[test]
+    fn a_sample_proves_divergence_and_raises_no_false_alarm() {
+        let mut ours = tree(1..=1_000, 0);
+        let znodes = ours.node_count();
+        ours.discard_data(10_000);
+        assert!(ours.memory_bytes() < 11_000);
+        assert_eq!(ours.node_count(), znodes);
+        assert_eq!(ours.descent_of(&tree(1..=1_100, 0)), Descent::Possible);
+        assert_eq!(ours.descent_of(&tree(1..=1_100, 7)), Descent::Impossible);
     }
 
     #[test]

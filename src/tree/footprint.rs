@@ -3,8 +3,8 @@
 
 use super::node::{SHARED_FROM, Znode};
 
-/// A place in the slab and its slots in the index. Both outlive a deleted znode.
-pub(super) const PLACE_BYTES: usize = size_of::<Znode>() + 12;
+/// A place in the slab and its slots in the index.
+const PLACE_BYTES: usize = size_of::<Znode>() + 12;
 /// The packed stat, the allocator's overhead, and an entry in a set such as that of ephemerals.
 const BLOCK_BYTES: usize = 52;
 /// The three further allocations of a large znode.

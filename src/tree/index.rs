@@ -64,7 +64,7 @@ impl Segment {
     /// Adds a slot, unless there is one with its tag that `is_it`.
     fn insert(&mut self, slot: Slot, mut is_it: impl FnMut(NodeId) -> bool) -> bool {
         if (self.used + 1) * 4 > self.slots.len() * 3 {
-            self.grow();
+            self.resize(self.slots.len() + (self.slots.len() / 4).max(4));
         }
         let mut i = home(&self.slots, slot.tag);
         while self.slots[i].node != NodeId::NONE {
@@ -93,8 +93,7 @@ impl Segment {
         twice
     }
 
-    fn grow(&mut self) {
-        let len = self.slots.len() + (self.slots.len() / 4).max(4);
+    fn resize(&mut self, len: usize) {
         let old = std::mem::replace(&mut self.slots, std::iter::repeat_n(EMPTY, len).collect());
         let slots = Arc::make_mut(&mut self.slots);
         for slot in old.iter().filter(|slot| slot.node != NodeId::NONE) {
@@ -121,6 +120,9 @@ impl Segment {
         }
         slots[hole] = EMPTY;
         self.used -= 1;
+        if self.used + 4 < self.slots.len() / 4 {
+            self.resize(self.slots.len() / 2);
+        }
     }
 }
 

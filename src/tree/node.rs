@@ -76,7 +76,7 @@ pub fn ttl_of(owner: i64) -> i64 {
     owner & MAX_TTL
 }
 
-/// A block up to this size is copied when its chunk is; a bigger one is shared with frozen views.
+/// A block up to this size is copied when its znode is; a bigger one is shared with frozen views.
 pub(super) const SHARED_FROM: usize = 1024;
 
 /// The [`Packed`] ACL id and stat of a node, and its content: heading, name and data, end to end.
@@ -176,7 +176,7 @@ fn split_long_heading(bytes: &[u8]) -> (usize, &[u8]) {
 pub struct Znode {
     pub(super) parent: NodeId,
     pub(super) first_child: NodeId,
-    /// The next child of the same parent; in a free place, the next free place.
+    /// The next child of the same parent.
     pub(super) next_sibling: NodeId,
     /// The previous child of the same parent; the first child's points at the last.
     pub(super) prev_sibling: NodeId,

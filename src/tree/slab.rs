@@ -1,34 +1,38 @@
-//! The nodes' places, in chunks that frozen views share and writers copy when they touch them.
+//! The nodes' places, in chunks that frozen views share.
 //! Knows links and names, nothing of what a transaction means.
 
 use std::sync::Arc;
 
+use super::chunk::{CHUNK, Chunk};
 use super::node::{NodeId, Znode};
 
-/// Nodes that are shared and copied together.
-pub(super) const CHUNK: usize = 64;
+const ALL_VACANT: u64 = u64::MAX;
+/// One step of merging ends after it has freed this many bytes.
+const MERGE_BYTES: usize = 512 << 10;
 
 /// Cloning is cheap: a pointer a chunk. The clone does not see later changes.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Slab {
-    chunks: Vec<Arc<[Znode; CHUNK]>>,
-    /// Head of the list of free places, linked by `next_sibling`.
-    free: NodeId,
+    chunks: Vec<Chunk>,
+    /// For each chunk, a bit for each vacant place.
+    vacant: Vec<u64>,
+    /// The chunks that have a vacant place, and those that have copies.
+    with_space: Vec<usize>,
+    with_copies: Vec<usize>,
+    outdated_bytes: usize,
     used: usize,
+    /// Counts the clones. It is dropped after their chunks.
+    views: Arc<()>,
 }
 
 impl Slab {
-    pub fn new() -> Self {
-        Self { chunks: Vec::new(), free: NodeId::NONE, used: 0 }
-    }
-
     /// Nodes that exist.
     pub fn len(&self) -> usize {
         self.used
     }
 
     pub fn get(&self, id: NodeId) -> &Znode {
-        &self.chunks[id.0 as usize / CHUNK][id.0 as usize % CHUNK]
+        self.chunks[id.0 as usize / CHUNK].get(id.0 as usize % CHUNK)
     }
 
     /// Whether a node's path is this one, which is not the root's.
@@ -47,20 +51,64 @@ impl Slab {
     }
 
     pub fn get_mut(&mut self, id: NodeId) -> &mut Znode {
-        let chunk = Arc::make_mut(&mut self.chunks[id.0 as usize / CHUNK]);
-        &mut chunk[id.0 as usize % CHUNK]
+        let index = id.0 as usize / CHUNK;
+        let chunk = &mut self.chunks[index];
+        let had_copies = chunk.has_copies();
+        let before = self.outdated_bytes;
+        let node = chunk.get_mut(id.0 as usize % CHUNK, &mut self.outdated_bytes);
+        if !had_copies && self.outdated_bytes > before {
+            self.with_copies.push(index);
+        }
+        node
+    }
+
+    /// The memory of the versions that only views need.
+    pub fn outdated_bytes(&self) -> usize {
+        self.outdated_bytes
+    }
+
+    pub fn can_merge(&self) -> bool {
+        !self.with_copies.is_empty() && Arc::strong_count(&self.views) == 1
+    }
+
+    /// Frees some of the outdated versions, unless a view exists.
+    pub fn merge_step(&mut self) {
+        let goal = self.outdated_bytes.saturating_sub(MERGE_BYTES);
+        while self.outdated_bytes > goal
+            && self.can_merge()
+            && let Some(index) = self.with_copies.pop()
+        {
+            self.outdated_bytes -= self.chunks[index].merge();
+            self.release_if_unused(index);
+        }
+    }
+
+    fn is_unused(&self, index: usize) -> bool {
+        self.vacant[index] == ALL_VACANT && !self.chunks[index].has_copies()
+    }
+
+    fn release_if_unused(&mut self, index: usize) {
+        if self.is_unused(index) {
+            self.chunks[index] = Chunk::released();
+        }
     }
 
     /// Puts a node into a free place.
     pub fn add(&mut self, node: Znode) -> NodeId {
-        if self.free == NodeId::NONE {
-            self.add_chunk(&mut Vec::new());
+        if self.with_space.is_empty() {
+            self.push(Chunk::released(), 0);
         }
-        let id = self.free;
-        let place = self.get_mut(id);
-        let next = place.next_sibling;
-        *place = node;
-        self.free = next;
+        let index = self.with_space[self.with_space.len() - 1];
+        if self.is_unused(index) {
+            self.chunks[index] = Chunk::new(std::iter::empty());
+        }
+        let place = self.vacant[index].trailing_zeros() as usize;
+        self.vacant[index] &= !(1 << place);
+        if self.vacant[index] == 0 {
+            self.with_space.pop();
+        }
+        let id = NodeId((index * CHUNK + place) as u32);
+        *self.get_mut(id) = node;
         self.used += 1;
         id
     }
@@ -73,32 +121,33 @@ impl Slab {
     /// Moves these nodes into a new chunk, and leaves the rest of its places free. A temporary
     /// buffer for each chunk would fragment the heap.
     pub fn add_chunk(&mut self, nodes: &mut Vec<Znode>) {
-        let (start, len) = (self.places(), nodes.len());
+        let used = nodes.len();
+        self.push(Chunk::new(nodes.drain(..)), used);
+    }
+
+    fn push(&mut self, chunk: Chunk, used: usize) {
+        let start = self.places();
         assert!(start + CHUNK < u32::MAX as usize, "no more than 2^32 nodes, {start} in use");
-        assert!(len <= CHUNK, "{len} nodes do not fit into a chunk");
-        let vacant = (start + len..start + CHUNK).map(|place| {
-            let mut node = Znode::vacant();
-            let last = place + 1 == start + CHUNK;
-            node.next_sibling = if last { self.free } else { NodeId(place as u32 + 1) };
-            node
-        });
-        let chunk: Arc<[Znode]> = nodes.drain(..).chain(vacant).collect();
-        let chunk = Arc::try_from(chunk).expect("a chunk is full");
-        self.chunks.push(chunk);
-        self.used += len;
-        if len < CHUNK {
-            self.free = NodeId((start + len) as u32);
+        if used < CHUNK {
+            self.with_space.push(self.chunks.len());
         }
+        self.chunks.push(chunk);
+        self.vacant.push(ALL_VACANT.unbounded_shl(used as u32));
+        self.used += used;
     }
 
     /// Frees a place; the node must be unlinked and without children.
     pub fn free(&mut self, id: NodeId) {
-        let next = std::mem::replace(&mut self.free, id);
         let place = self.get_mut(id);
         assert!(!place.is_vacant() && place.child_count == 0, "node {} cannot be freed", id.0);
         *place = Znode::vacant();
-        place.next_sibling = next;
+        let index = id.0 as usize / CHUNK;
+        if self.vacant[index] == 0 {
+            self.with_space.push(index);
+        }
+        self.vacant[index] |= 1 << (id.0 as usize % CHUNK);
         self.used -= 1;
+        self.release_if_unused(index);
     }
 
     /// Makes `child` the last child of `parent`.
@@ -181,5 +230,50 @@ impl Slab {
             end -= name.len() + 1;
         }
         String::from_utf8(path).expect("the names of nodes are UTF-8")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tree::{AclId, EphemeralKind};
+
+    fn znode(data: &[u8]) -> Znode {
+        Znode::new("n", EphemeralKind::Void, Some(data), AclId::OPEN, &Default::default())
+    }
+
+    #[test]
+    fn a_write_copies_one_znode_and_views_share_the_rest() {
+        let mut slab = Slab::default();
+        let ids = [(); 3].map(|()| slab.add(znode(b"old")));
+        let shared = |a: &Slab, b: &Slab| ids.map(|id| std::ptr::eq(a.get(id), b.get(id)));
+        let first = slab.clone();
+        *slab.get_mut(ids[0]) = znode(b"new");
+        let second = slab.clone();
+        *slab.get_mut(ids[1]) = znode(b"new");
+        slab.merge_step();
+        assert_eq!(shared(&slab, &first), [false, false, true]);
+        assert_eq!(shared(&slab, &second), [true, false, true]);
+        *slab.get_mut(ids[0]) = znode(b"end");
+        assert_eq!([&first, &second].map(|it| it.get(ids[0]).data().unwrap()), [b"old", b"new"]);
+        drop((first, second));
+        assert!(slab.outdated_bytes() > 0);
+        slab.merge_step();
+        assert_eq!(slab.outdated_bytes(), 0);
+        assert_eq!(ids.map(|id| slab.get(id).data().unwrap()), [b"end", b"new", b"old"]);
+    }
+
+    #[test]
+    fn vacant_chunks_are_released_and_used_again() {
+        let mut slab = Slab::default();
+        for has_view in [false, true, false] {
+            let ids: Vec<_> = (0..3 * CHUNK).map(|_| slab.add(znode(b""))).collect();
+            assert_eq!((slab.places(), slab.outdated_bytes()), (3 * CHUNK, 0));
+            let view = has_view.then(|| slab.clone());
+            ids.into_iter().for_each(|id| slab.free(id));
+            drop(view);
+            slab.merge_step();
+            assert!(slab.chunks.iter().all(|it| std::ptr::eq(it.get(0), Chunk::released().get(0))));
+        }
     }
 }

@@ -520,13 +520,11 @@ impl Watches {
         self.data.added + self.child.added
     }
 
-    /// The data watches of each watcher. The paths are shared, so this is cheaper than a copy.
-    pub(crate) fn shared_paths(&self) -> Vec<(WatcherId, Vec<Arc<str>>)> {
-        self.data
-            .by_watcher
-            .iter()
-            .map(|(w, paths)| (*w, paths.iter().cloned().collect()))
-            .collect()
+    /// [`Self::by_watcher`], with paths that can be shared.
+    pub(crate) fn shared_paths(
+        &self,
+    ) -> impl Iterator<Item = (WatcherId, impl Iterator<Item = &Arc<str>>)> {
+        self.data.by_watcher.iter().map(|(watcher, paths)| (*watcher, paths.iter()))
     }
 
     /// Watches in both tables, one per path and watcher: the metric `watch_count`.

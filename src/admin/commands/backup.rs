@@ -5,12 +5,14 @@ mod transactions;
 
 use std::fmt;
 use std::fs::File;
+use std::io::{self, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::{Command, Method, failure, respond};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Content, Request, Response};
+use crate::base::memory_gauge::MemoryGauge;
 use crate::base::metrics::ServerMetrics;
 use crate::config::Config;
 use crate::storage::{SnapshotFile, snapshot};
@@ -169,12 +171,30 @@ impl Backup {
         }
         let options = *context.db.read().tree.options();
         let max_field = context.config.jute_max_record() as usize;
-        let tree = snapshot::read_upload(body, options, max_field).map_err(|e| e.to_string())?;
+        let upload = Upload { body, memory: &context.view.memory };
+        let tree = snapshot::read_upload(upload, options, max_field).map_err(|e| e.to_string())?;
         let zxid = check_zxid(tree.last_zxid()).map_err(|e| e.to_string())?;
         self.exclusively(|| match context.status.restore(tree) {
             true => Ok(zxid),
             false => Err("Snapshot in progress or server shutting down. Retry later".to_owned()),
         })
+    }
+}
+
+/// Fails before the uploaded tree, which is built beside the current one, exhausts the memory.
+struct Upload<'a, R> {
+    body: R,
+    memory: &'a MemoryGauge,
+}
+
+impl<R: Read> Read for Upload<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.memory.is_exhausted() {
+            let message = "Not enough memory for the snapshot beside the current data. Stop the \
+                           server and run 'ironkeeper restore', or add memory";
+            return Err(io::Error::new(io::ErrorKind::OutOfMemory, message));
+        }
+        self.body.read(buffer)
     }
 }
 

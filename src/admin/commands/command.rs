@@ -37,6 +37,7 @@ type Run<S> = fn(&mut Call<'_, '_, '_, S>) -> Response;
 
 enum Action<S> {
     Query(Query),
+    Open(Run<S>),
     Read(Run<S>),
     Audited(Run<S>),
     Privileged(Run<S>),
@@ -100,6 +101,11 @@ impl<S> Command<S> {
     /// A GET command for anyone who can connect.
     pub const fn query(names: &'static [&'static str], query: Query) -> Self {
         Self::new(names, Method::Get, Action::Query(query))
+    }
+
+    /// Like [`Self::query`], but the command builds the response.
+    pub const fn open(names: &'static [&'static str], run: Run<S>) -> Self {
+        Self::new(names, Method::Get, Action::Open(run))
     }
 
     /// A GET command that must itself check [`Call::ids`] against the ACLs of what it shows.
@@ -175,7 +181,10 @@ impl<S> Command<S> {
         }
         Ok(match self.action {
             Action::Query(query) => respond(200, name, query(context, request)),
-            Action::Read(run) | Action::Audited(run) | Action::Privileged(run) => run(call),
+            Action::Open(run)
+            | Action::Read(run)
+            | Action::Audited(run)
+            | Action::Privileged(run) => run(call),
         })
     }
 
@@ -185,7 +194,7 @@ impl<S> Command<S> {
             return Err(Denied::OtherSite);
         }
         match self.action {
-            Action::Query(_) => {}
+            Action::Query(_) | Action::Open(_) => {}
             Action::Read(_) => call.ids = access::reader_ids(call.context, call.request)?,
             Action::Audited(_) => call.ids = access::operator_ids(call.context, call.request)?,
             Action::Privileged(_) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::admin::facts::{AdminContext, PathsBySession, by_path};
+use crate::admin::facts::AdminContext;
 use crate::admin::http::Request;
 use crate::admin::json::Json;
 use crate::admin::monitor::{self, mode};
@@ -41,15 +41,7 @@ pub fn configuration(context: &AdminContext) -> Fields {
     CONFIGURATION.iter().map(|(key, name)| ((*key).to_owned(), value(name))).collect()
 }
 
-pub fn connections(context: &AdminContext, brief: bool) -> Fields {
-    let all = context.connections();
-    fields([
-        ("connections", Json::List(all.iter().map(|c| connection(c, brief)).collect())),
-        ("secure_connections", Json::List(Vec::new())),
-    ])
-}
-
-fn connection(c: &ConnInfo, brief: bool) -> Json {
+pub fn connection(c: &ConnInfo, brief: bool) -> Json {
     let count = |n: u64| Json::from(n as i64);
     let mut all = fields([
         ("remote_socket_address", java_text::host_and_port(c.peer).into()),
@@ -81,12 +73,9 @@ pub fn directories(context: &AdminContext) -> Fields {
     fields([("datadir_size", (data as i64).into()), ("logdir_size", (log as i64).into())])
 }
 
-pub fn dump(context: &AdminContext) -> Fields {
+pub fn expiring_sessions(context: &AdminContext) -> Fields {
     let expiring = context.sessions().map(|dump| expiries(dump, context.status.epoch()));
-    fields([
-        ("expiry_time_to_session_ids", Json::object(expiring.unwrap_or_default())),
-        ("session_id_to_ephemeral_paths", paths(context.ephemerals())),
-    ])
+    fields([("expiry_time_to_session_ids", Json::object(expiring.unwrap_or_default()))])
 }
 
 /// The sessions that this server tracks, by expiry time in milliseconds since the Unix epoch.
@@ -101,10 +90,6 @@ fn expiries(dump: SessionDump, epoch: i64) -> Vec<(i64, Json)> {
         by_time.entry(time + epoch).or_default().extend(sessions);
     }
     by_time.into_iter().map(|(time, ids)| (time, Json::list(ids))).collect()
-}
-
-fn paths(by_session: PathsBySession) -> Json {
-    Json::object(by_session.into_iter().map(|(session, paths)| (session, Json::list(paths))))
 }
 
 pub fn environment() -> Fields {
@@ -293,17 +278,6 @@ pub fn watch_summary(context: &AdminContext) -> Fields {
         ("num_paths", summary.paths.into()),
         ("num_total_watches", summary.watches.into()),
     ])
-}
-
-pub fn watches(context: &AdminContext) -> Fields {
-    fields([("session_id_to_watched_paths", paths(context.watches()))])
-}
-
-pub fn watches_by_path(context: &AdminContext) -> Fields {
-    let watches = context.watches();
-    let by_path =
-        by_path(&watches).into_iter().map(|(path, sessions)| (path, Json::list(sessions)));
-    fields([("path_to_session_ids", Json::object(by_path))])
 }
 
 pub fn zab_state(context: &AdminContext) -> Fields {

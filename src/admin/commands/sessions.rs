@@ -6,20 +6,25 @@ use std::io::Read;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Call, Command, Fields, Method};
+use super::{Call, Command, Method, listings};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Request, Response};
 use crate::admin::json::Json;
-use crate::admin::{NOT_SERVING, Value, access};
+use crate::admin::{NOT_SERVING, Value, access, rows};
+use crate::base::listing::Listing;
+use crate::base::memory_gauge::NoMemory;
 use crate::base::sys;
 use crate::pipeline::{CloseReason, ToIo};
 use crate::replica::driver::Input;
-use crate::session::parse_session_id;
+use crate::session::{SessionDump, parse_session_id};
 use crate::wire::Id;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::privileged(&["close_session"], Method::Post, close_session),
-    Command::query(&["sessions"], sessions),
+    Command::open(&["sessions"], |call| match call.context.sessions() {
+        Some(tracker) => listings::respond(call, sessions(call.context, call.request, &tracker)),
+        None => call.failure(200, NOT_SERVING),
+    }),
     Command::privileged(&["shed_connections", "shed"], Method::Post, shed_connections),
 ];
 
@@ -45,10 +50,12 @@ struct SessionFacts {
 /// The sessions that this server is responsible for: its clients', its local sessions and, unless
 /// it has a leader, all global sessions. `connections` shows the same to anyone, except for the
 /// identities, which therefore need the authorization of a privileged command.
-fn sessions(context: &AdminContext, request: &Request) -> Fields {
-    let Some(tracker) = context.sessions() else {
-        return vec![("error".to_owned(), NOT_SERVING.into())];
-    };
+fn sessions(
+    context: &AdminContext,
+    request: &Request,
+    tracker: &SessionDump,
+) -> Result<Listing, NoMemory> {
+    rows::reserve_for_sessions(context)?;
     let is_leader = matches!(context.status.role().mode, "leader" | "standalone");
     let ids = access::operator_ids(context, request);
     let shows_identities = ids.and_then(|ids| access::check(context, request, &ids)).is_ok();
@@ -57,7 +64,7 @@ fn sessions(context: &AdminContext, request: &Request) -> Fields {
     for id in tracker.local.iter().flat_map(|local| &local.sets).flat_map(|(_, ids)| ids) {
         all.entry(*id).or_default().is_local = true;
     }
-    for connection in context.connections().iter().filter(|it| it.session != 0) {
+    for connection in rows::connections(context)?.iter().filter(|it| it.session != 0) {
         let session = all.entry(connection.session).or_default();
         let ids = identities.as_ref().and_then(|all| all.get(&connection.id));
         session.client = Some(connection.peer.to_string());
@@ -75,23 +82,23 @@ fn sessions(context: &AdminContext, request: &Request) -> Fields {
         }
     }
     drop(db);
-    let describe = |(id, session): (i64, SessionFacts)| {
+    let describe = |(id, session): &(i64, SessionFacts)| {
         Json::object([
             ("id", format!("{id:#x}").into()),
             ("local", session.is_local.into()),
             ("timeout_ms", Json::optional(session.timeout_ms.map(i64::from))),
             ("ephemerals", session.ephemerals.into()),
-            ("client", Json::optional(session.client)),
-            ("identities", Json::optional(session.identities)),
+            ("client", Json::optional(session.client.clone())),
+            ("identities", Json::optional(session.identities.clone())),
         ])
     };
     let fields = [
         ("is_leader", is_leader.into()),
         ("local_sessions_enabled", tracker.local.is_some().into()),
         ("shows_identities", shows_identities.into()),
-        ("sessions", Json::list(all.into_iter().map(describe))),
     ];
-    fields.map(|(key, value)| (key.to_owned(), value)).into()
+    let fields = listings::entries(fields.map(|(key, value)| (key.to_owned(), value)).into());
+    Ok(fields.then(listings::list("sessions", all.into_iter().collect(), describe)))
 }
 
 /// `scheme:name`, without password hashes, and without the address that every connection has.

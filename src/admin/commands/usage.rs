@@ -94,6 +94,9 @@ fn du(call: &Call<'_, '_, '_>) -> Result<Response, Response> {
     if !viewer.may_read(acl) {
         return Err(call.failure(403, format!("No READ permission on {path}")));
     }
+    if context.view.memory.views_are_costly() {
+        return Err(call.failure(503, "Memory is short during a snapshot or scan. Retry later"));
+    }
     let busy =
         || format!("Too many du commands: {MAX_WALKS} are running. Retry when they are done");
     let _permit = WalkPermit::acquire().ok_or_else(|| call.failure(429, busy()))?;

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 
 use super::connection::HttpConnection;
+use crate::base::background;
+use crate::base::listing::Listing;
 
 /// The buffer size for sending a file.
 const CHUNK: usize = 64 << 10;
@@ -23,6 +25,7 @@ pub struct Response {
 #[derive(Debug)]
 pub enum Content {
     Text(String),
+    Listing(Listing),
     /// A file and the number of bytes to send from it.
     File(File, u64),
 }
@@ -53,6 +56,7 @@ impl Response {
     ) -> io::Result<()> {
         let len = match &self.content {
             Content::Text(text) => text.len() as u64,
+            Content::Listing(listing) => listing.text_len() as u64,
             Content::File(_, len) => *len,
         };
         let mut head = format!(
@@ -72,6 +76,10 @@ impl Response {
             _ if head_only => connection.write_all(head.as_bytes()),
             // A single write, so that a small response fits in one packet.
             Content::Text(text) => connection.write_all((head + &text).as_bytes()),
+            Content::Listing(listing) => Listing::from(head).then(listing).try_for_each(|chunk| {
+                background::yield_cpu();
+                connection.write_all(chunk.as_bytes())
+            }),
             Content::File(file, len) => {
                 connection.write_all(head.as_bytes())?;
                 let (mut rest, mut chunk) = (file.take(len), vec![0; CHUNK]);

@@ -4,22 +4,20 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::admin::facts::{PathsBySession, by_path};
 use crate::admin::java_text::{address, date};
-use crate::base::background;
+use crate::admin::rows::{PathSession, SessionPath};
+use crate::base::listing::Listing;
 use crate::net::ConnInfo;
 use crate::tree::WatchSummary;
 
 /// One line per connection. `brief` omits the session details.
-pub fn lines(connections: &[ConnInfo], brief: bool) -> String {
-    let mut out = String::new();
-    for c in connections {
+pub fn lines(connections: Vec<ConnInfo>, brief: bool) -> Listing {
+    Listing::of(connections, move |_, c, out| {
         let (peer, ops) = (address(c.peer), c.interest_ops);
         let counts = format!("queued={},recved={},sent={}", c.queued, c.received, c.sent);
         let session = if brief || c.session == 0 { String::new() } else { session_part(c) };
-        out += &format!(" {peer}[{ops:x}]({counts}{session})\n");
-    }
-    out
+        writeln!(out, " {peer}[{ops:x}]({counts}{session})")
+    })
 }
 
 fn session_part(c: &ConnInfo) -> String {
@@ -65,26 +63,22 @@ pub fn watch_summary(summary: WatchSummary) -> String {
     format!("{connections} connections watching {paths} paths\nTotal watches:{watches}\n")
 }
 
-pub fn watches_by_session(watches: &PathsBySession) -> String {
-    let mut out = String::new();
-    for (session, paths) in watches {
-        let _ = writeln!(out, "0x{session:x}");
-        for path in paths {
-            background::step();
-            let _ = writeln!(out, "\t{path}");
+pub fn watches_by_session(watches: Vec<SessionPath>) -> Listing {
+    let lines = Listing::of(watches, |previous, (session, path), out| {
+        if previous.is_none_or(|(other, _)| other != session) {
+            writeln!(out, "0x{session:x}")?;
         }
-    }
-    out + "\n"
+        writeln!(out, "\t{path}")
+    });
+    lines.then("\n")
 }
 
-pub fn watches_by_path(watches: &PathsBySession) -> String {
-    let mut out = String::new();
-    for (path, sessions) in by_path(watches) {
-        let _ = writeln!(out, "{path}");
-        for session in sessions {
-            background::step();
-            let _ = writeln!(out, "\t0x{session:x}");
+pub fn watches_by_path(watches: Vec<PathSession>) -> Listing {
+    let lines = Listing::of(watches, |previous, (path, session), out| {
+        if previous.is_none_or(|(other, _)| other != path) {
+            writeln!(out, "{path}")?;
         }
-    }
-    out + "\n"
+        writeln!(out, "\t0x{session:x}")
+    });
+    lines.then("\n")
 }

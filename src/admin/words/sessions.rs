@@ -3,9 +3,9 @@
 
 use std::fmt::Write as _;
 
-use crate::admin::facts::PathsBySession;
 use crate::admin::java_text::date;
-use crate::base::background;
+use crate::admin::rows::SessionPath;
+use crate::base::listing::Listing;
 use crate::session::{ExpiryDump, GlobalDump, SessionDump};
 
 /// The session tracker's part. `epoch` is the origin of its clock, in ms since the Unix epoch.
@@ -41,14 +41,13 @@ fn expiring(dump: &ExpiryDump, epoch: i64, out: &mut String) {
 }
 
 /// Ephemeral znodes grouped by owner session.
-pub fn ephemerals(owners: &PathsBySession) -> String {
-    let mut out = format!("Sessions with Ephemerals ({}):\n", owners.len());
-    for (session, paths) in owners {
-        let _ = writeln!(out, "0x{session:x}:");
-        for path in paths {
-            background::step();
-            let _ = writeln!(out, "\t{path}");
+pub fn ephemerals(znodes: Vec<SessionPath>) -> Listing {
+    let owners = znodes.chunk_by(|a, b| a.0 == b.0).count();
+    let lines = Listing::of(znodes, |previous, (session, path), out| {
+        if previous.is_none_or(|(other, _)| other != session) {
+            writeln!(out, "0x{session:x}:")?;
         }
-    }
-    out
+        writeln!(out, "\t{path}")
+    });
+    Listing::from(format!("Sessions with Ephemerals ({owners}):\n")).then(lines)
 }

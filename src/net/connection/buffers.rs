@@ -15,6 +15,11 @@ pub(super) const LARGE: usize = 16 << 10;
 /// Usage is rounded down to this, so that ordinary traffic does not take the budget's lock.
 const GRANULE: usize = 4 << 10;
 
+/// The most input that is buffered for a client that reads no replies.
+const READ_AHEAD_MAX: usize = 256 << 20;
+/// What one read of the socket can leave over.
+const UNCOUNTED_INPUT: usize = 2 * LARGE;
+
 /// Sizes are in bytes.
 #[derive(Debug, Default)]
 pub(super) struct Reservations {
@@ -69,6 +74,15 @@ impl Connection {
     pub(super) fn output_is_full(&self) -> bool {
         let limit = if self.memory_is_scarce { LARGE } else { OUTPUT_PAUSE };
         self.unsent().len() >= limit || self.expected_replies() >= OUTPUT_PAUSE
+    }
+
+    /// Whether requests wait until the client reads its replies, and more of them may be buffered.
+    pub(crate) fn awaits_reader(&self) -> bool {
+        !self.unsent().is_empty()
+            && (self.output_is_full() || self.long_read.is_some())
+            && self.phase == Phase::Open
+            && self.fate == Fate::Alive
+            && self.input.len() < READ_AHEAD_MAX
     }
 
     /// Reserves memory for a request once a part of it is `received`: a length alone costs a peer
@@ -160,7 +174,8 @@ impl Connection {
         }
         let (unsent, granted) = (self.unsent().len(), self.reserved(|r| r.granted));
         let replies = unsent.saturating_sub(self.events).max(self.expected_replies());
-        let [messages, events] = [replies + granted, self.events].map(|n| n - n % GRANULE);
+        let ahead = self.input.len().saturating_sub(granted + LARGE + UNCOUNTED_INPUT);
+        let [messages, events] = [replies + granted, self.events + ahead].map(|n| n - n % GRANULE);
         let Some(reserved) = &self.reserved else {
             return Usage { messages, events, ..Usage::default() };
         };

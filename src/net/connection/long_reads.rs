@@ -81,7 +81,9 @@ impl Connection {
                 let limit = LOCKED_WORK.max(ZNODE_COST / 4 * round.view.state.tree.freeze_cost());
                 let cost = round.view.cost(self.session, op, body, limit);
                 round.work += cost;
-                (cost > limit).then(|| State::Waiting(body.into()))
+                // Outdated znodes are freed only once no view is left.
+                let freezes = cost > limit && !round.server.memory.views_are_costly();
+                freezes.then(|| State::Waiting(body.into()))
             }
         };
         let received = round.received;

@@ -3,6 +3,7 @@
 
 use crate::base::memory_limit::MemoryLimit;
 use crate::tree::DataTree;
+use crate::wire::ErrorCode;
 
 /// In bytes of [`DataTree::memory_bytes`].
 #[derive(Debug, Clone, Copy)]
@@ -10,12 +11,17 @@ pub(super) struct GrowthLimit {
     pub(super) clients: usize,
     /// For ACLs and `/zookeeper`, which operators change to stop the growth or to replace a member.
     pub(super) operators: usize,
+    pub(super) error: ErrorCode,
 }
 
 impl GrowthLimit {
     pub(super) fn new(limit: MemoryLimit, tree: &DataTree) -> Self {
-        let clients = limit.data_after(tree.live_bytes());
-        Self { clients, operators: clients.max(tree.memory_bytes()).saturating_add(clients / 512) }
+        let clients = limit.data();
+        let operators = clients.max(tree.memory_bytes()).saturating_add(clients / 512);
+        // QuotaExceeded crashes clients before 3.7, so it is sent only on request, as in Java.
+        let error =
+            if limit.is_configured() { ErrorCode::QuotaExceeded } else { ErrorCode::SystemError };
+        Self { clients, operators, error }
     }
 
     pub(super) fn at(self, path: &str) -> usize {

@@ -344,14 +344,15 @@ impl Step<'_> {
         if self.refusal_log.allows(self.now) {
             log::warn!(
                 "Memory limit reached: znodes may use {} MB. Writes that add data fail with \
-                 QuotaExceeded, such as that of session {:#x} to {path:?}. Delete data \
+                 {:?}, such as that of session {:#x} to {path:?}. Delete data \
                  ('ironkeeper du' finds it), or add memory (see memoryLimitMb)",
                 limit >> 20,
+                self.growth_limit.error,
                 self.request.session
             );
         }
         self.metrics.quota_exceeded_error_per_namespace.open().add_to_namespace(path, 1);
-        Err(ErrorCode::QuotaExceeded)
+        Err(self.growth_limit.error)
     }
 
     /// Refuses what goes over a hard limit; a soft one is worth a warning a minute.

@@ -133,8 +133,8 @@ impl World {
 #[test]
 fn the_memory_limit_refuses_only_growth() {
     let mut world = World::new();
-    let (empty, full) = (world.tree.live_bytes(), ErrorCode::QuotaExceeded.code());
-    world.prep.limit_memory(MemoryLimit::configured(10 << 20), &world.tree);
+    let (empty, full) = (world.tree.memory_bytes(), ErrorCode::QuotaExceeded.code());
+    world.prep.limit_memory(MemoryLimit::configured(5 << 20), &world.tree);
     let resize = |len| {
         let data = Some(vec![7; len].into());
         (code::SET_DATA, SetDataRequest { path: "/large".into(), data, version: -1 }.to_bytes())
@@ -155,7 +155,7 @@ fn the_memory_limit_refuses_only_growth() {
     assert!((0..200).any(|_| world.run(ME, create("/zookeeper/n", 3)).err == full));
     world.must(ME, multi(vec![delete("/large", -1), create("/instead", 1)]));
     world.must(ME, close());
-    assert_eq!(world.tree.live_bytes(), empty);
+    assert_eq!(world.tree.memory_bytes(), empty);
 }
 
 fn id(scheme: &str, id: &str) -> Id {

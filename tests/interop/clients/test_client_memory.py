@@ -1,6 +1,7 @@
 """Client buffers and watches stay within the memory limit; oversized messages are named."""
 
 import contextlib
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -58,7 +59,7 @@ def test_stalled_clients_are_closed_and_others_are_served(server, stall, long):
     healthy.socket.settimeout(60)
     tree.must(healthy, wire.CREATE, create("/large", bytes(900_000)))
     tree.must(healthy, wire.CREATE, create("/medium", bytes(30_000)))
-    stalled = [tree.client(server) for _ in range(80 if long else 16)]
+    stalled = [tree.client(server) for _ in range(160 if long else 70)]
     for connection in stalled:
         connection.socket.sendall(STALLS[stall])
     server.wait_logged(BUFFERS_FULL)
@@ -85,9 +86,38 @@ def test_a_paused_reader_is_not_closed_while_no_request_waits(server):
         tree.must(other, wire.CREATE, create(f"/{n:0900000}"))
     paused.send(wire.GET_CHILDREN, get("/"))
     server.wait_logged("Reply exceeds jute.maxbuffer")
-    time.sleep(1)  # The pause under test: twice what counts as a stall.
+    time.sleep(2.5)  # The pause under test: more than what counts as a stall.
     tree.must(other, wire.GET_DATA, get("/"))
     assert len(failover.next_frame(paused)) > 14 * 900_000
+
+
+def test_paused_readers_are_served_while_memory_is_free(server):
+    writer, *paused = [tree.client(server) for _ in range(21)]
+    tree.must(writer, wire.CREATE, create("/large", bytes(900_000)))
+    for connection in paused:
+        connection.send(*LARGE_READS[0])
+    time.sleep(2.5)  # The pause under test: more than what counts as a stall.
+    assert all(len(failover.next_frame(connection)) > 900_000 for connection in paused)
+
+
+def test_a_client_may_send_all_requests_before_it_reads(lab):
+    client, value = tree.client(lab.server(zk.OURS, {"forceSync": "no"}).start()), bytes(900_000)
+    client.socket.settimeout(60)
+    tree.must(client, wire.CREATE, create("/large", value))
+    client.socket.sendall(frames(*LARGE_READS, *[(wire.SET_DATA, set_data("/", value))] * 40))
+    sizes = [len(failover.next_frame(client)) - 84 for _ in range(60)]
+    assert sizes == [4 + len(value)] * 20 + [0] * 40
+
+
+def test_listings_larger_than_the_memory_are_streamed(server):
+    paths = [f"/{n:010000}" for n in range(80)]
+    clients = [tree.client(server) for _ in range(90)]
+    for client in clients:
+        tree.must(client, wire.SET_WATCHES, wire.i64(0) + i32(0) + wire.strings(paths) + i32(0))
+    with socket.create_connection(("127.0.0.1", server.port), 60) as link:
+        link.sendall(b"wchc")
+        assert sum(line.startswith(b"\t/") for line in link.makefile("rb")) == 80 * 90
+    assert megabytes(server, "VmHWM") < LIMIT_MB
 
 
 def test_a_burst_of_events_above_the_limit_reaches_every_watcher(server):

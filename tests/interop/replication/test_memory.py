@@ -19,7 +19,7 @@ from wire import buffer, create, flag, i32, multi, string
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
-BAD_ARGUMENTS, QUOTA_EXCEEDED = -8, -125
+SYSTEM_ERROR, BAD_ARGUMENTS, QUOTA_EXCEEDED = -1, -8, -125
 LARGE = bytes(900_000)
 DISCARDING = "Discarding znode data from memory"
 HANGING_SNAPSHOT = r"""
@@ -53,7 +53,8 @@ def call(client, kind, body):
     if reply is None:
         raise ConnectionError("no reply")
     if kind == wire.MULTI and reply[16:20] == i32(wire.ERROR):
-        return QUOTA_EXCEEDED if i32(QUOTA_EXCEEDED) in reply[16:] else wire.ERROR
+        codes = (reply[at : at + 4] for at in range(25, len(reply) - 9, 13))
+        return next(int.from_bytes(code, "big", signed=True) for code in codes if any(code))
     return int.from_bytes(reply[12:16], "big", signed=True)
 
 
@@ -62,12 +63,12 @@ def rewrite(client, path, times=1):
         assert call(client, wire.SET_DATA, string(path) + buffer(LARGE) + i32(-1)) == 0
 
 
-def fill(client, prefix, data=LARGE, per_multi=1):
+def fill(client, prefix, data=LARGE, per_multi=1, refusal=SYSTEM_ERROR):
     """Creates znodes until that is refused. Returns a path of each acknowledged request."""
     for n in range(2000):
         batch = [(wire.CREATE, create(f"{prefix}{n}-{i}", data)) for i in range(per_multi)]
         if error := call(client, wire.MULTI, multi(*batch)):
-            assert error == QUOTA_EXCEEDED
+            assert error == refusal
             return [f"{prefix}{done}-0" for done in range(n)]
     raise AssertionError("growth is not refused")
 
@@ -96,17 +97,17 @@ def test_rewriting_a_large_znode_takes_little_memory(lab, long):
 def test_the_leader_refuses_growth_and_learners_catch_up(lab):
     """Server 1 has a lower limit than the leader, and server 2 has none."""
     ensemble = lab.ensemble([zk.OURS] * 3, flags=[SLOW_DETECTION])
-    for server, megabytes in zip(ensemble, (32, 0, 48)):
+    for server, megabytes in zip(ensemble, (40, "0", "48Mi")):
         with_metrics(server).config["memoryLimitMb"] = megabytes
     small, unlimited, leader = ensemble.start_led_by_last()
     client = tree.client(unlimited)
-    paths = fill(client, "/n")
-    assert len(paths) == 14
-    leader.wait_logged("Memory limit reached: znodes may use 12 MB")
+    paths = fill(client, "/n", refusal=QUOTA_EXCEEDED)
+    assert len(paths) == 29
+    leader.wait_logged("Memory limit reached: znodes may use 25 MB")
     assert gauges(leader, "memory_limit_bytes")["total"] == 48 << 20
     assert gauges(unlimited, "memory_limit_bytes") == {}
     used = gauges(leader, "memory_used_bytes")
-    assert (used["znodes"] // len(LARGE), used["recent_transactions"] // len(LARGE)) == (14, 1)
+    assert (used["znodes"] // len(LARGE), used["recent_transactions"] // len(LARGE)) == (29, 1)
 
     tree.must(tree.client(small), wire.CREATE, create("/more", LARGE), QUOTA_EXCEEDED)
     tree.must(client, wire.DELETE, string(paths.pop()) + i32(-1))
@@ -141,7 +142,7 @@ def test_a_tree_that_does_not_fit_twice(lab, confine, leader_kind):
     ensemble = lab.ensemble([zk.OURS, zk.OURS, leader_kind], {"initLimit": 60}, flags)
     confine(ensemble[1], ensemble[2])
     ensemble.start_led_by_last()
-    client, paths = tree.client(ensemble[1]), [f"/{n}" for n in range(170)]
+    client, paths = tree.client(ensemble[1]), [f"/{n}" for n in range(190)]
     for path in paths:
         assert call(client, wire.CREATE, create(path, LARGE)) == 0
     ensemble[1].wait_logged("Memory is nearly full: the largest consumers are znodes")
@@ -299,7 +300,7 @@ def full(lab, confine, authority, request):
         server.wait_serving(300)
     assert_everywhere(ensemble, large, LARGE)
     assert_everywhere(ensemble, small, bytes(200))
-    tree.must(tree.client(ensemble[1]), wire.CREATE, create("/more", LARGE), QUOTA_EXCEEDED)
+    tree.must(tree.client(ensemble[1]), wire.CREATE, create("/more", LARGE), SYSTEM_ERROR)
 
 
 def test_a_small_server_survives_all_loads_in_the_memory_that_znodes_leave(lab, confine):

@@ -1,0 +1,92 @@
+//! Collects the rows of the listings whose length clients control, if memory is free for them.
+
+use std::collections::HashMap;
+use std::iter;
+use std::sync::{Arc, Mutex};
+
+use super::facts::AdminContext;
+use crate::base::background;
+use crate::base::memory_gauge::NoMemory;
+use crate::net::ConnInfo;
+
+pub(crate) type SessionPath = (i64, Arc<str>);
+pub(crate) type PathSession = (Arc<str>, i64);
+
+/// The memory of an ephemeral's row, without the text of its path.
+const EPHEMERAL_BYTES: usize = 72;
+/// The memory of a session's row, and of what it is collected from.
+const SESSION_BYTES: usize = 256;
+
+pub(super) fn connections(context: &AdminContext) -> Result<Vec<ConnInfo>, NoMemory> {
+    let count = context.clients.totals().connections as usize;
+    context.view.memory.reserve(2 * count * size_of::<ConnInfo>())?;
+    Ok(context.connections())
+}
+
+pub(super) fn reserve_for_sessions(context: &AdminContext) -> Result<(), NoMemory> {
+    context.view.memory.reserve(context.db.read().tree.sessions().len() * SESSION_BYTES)
+}
+
+/// The data watches, sorted.
+pub(super) fn watches_by_session(context: &AdminContext) -> Result<Vec<SessionPath>, NoMemory> {
+    watches(context, |session, path| (session, path))
+}
+
+pub(super) fn watches_by_path(context: &AdminContext) -> Result<Vec<PathSession>, NoMemory> {
+    watches(context, |session, path| (path, session))
+}
+
+fn watches<T: Ord>(
+    context: &AdminContext,
+    row: fn(i64, Arc<str>) -> T,
+) -> Result<Vec<T>, NoMemory> {
+    let sessions: HashMap<_, _> =
+        connections(context)?.iter().map(|c| (c.id.0, c.session)).collect();
+    let db = context.db.read();
+    let watches = db.watches();
+    let count = watches.summary().watches;
+    context.view.memory.reserve(count * size_of::<T>())?;
+    let mut rows = Vec::with_capacity(count);
+    for (watcher, paths) in watches.shared_paths() {
+        if let Some(session) = sessions.get(&watcher.0).filter(|session| **session != 0) {
+            rows.extend(paths.map(|path| row(*session, Arc::clone(path))));
+        }
+    }
+    drop(watches);
+    drop(db);
+    background::sort(&mut rows);
+    Ok(rows)
+}
+
+/// Sorted. The paths are copied, since a slow receiver must not keep a frozen view.
+pub(super) fn ephemerals(context: &AdminContext) -> Result<Vec<SessionPath>, NoMemory> {
+    // Concurrent callers could all reserve the same memory, since they fill it slowly.
+    static COLLECTING: Mutex<()> = Mutex::new(());
+    let _collecting = COLLECTING.lock();
+    let db = context.db.read();
+    let tree = db.tree.freeze();
+    let owners = db.tree.shared_ephemerals();
+    drop(db);
+    // Release the sets first, before a write has to copy one.
+    let mut znodes = Vec::new();
+    for (session, owned) in owners {
+        let ids: Vec<_> = owned.iter().inspect(|_| background::step()).copied().collect();
+        znodes.push((session, ids));
+    }
+    let mut bytes = 0;
+    for id in znodes.iter().flat_map(|(_, ids)| ids) {
+        background::step();
+        let line = iter::successors(Some(*id), |id| tree.node(*id).parent());
+        bytes +=
+            EPHEMERAL_BYTES + line.map(|id| 1 + tree.node(id).name_bytes().len()).sum::<usize>();
+    }
+    context.view.memory.reserve(bytes)?;
+    let mut rows = Vec::new();
+    for (session, ids) in znodes {
+        let paths = ids.into_iter().inspect(|_| background::step()).map(|id| tree.path_of(id));
+        rows.extend(paths.map(|path| (session, path.into())));
+    }
+    drop(tree);
+    background::sort(&mut rows);
+    Ok(rows)
+}

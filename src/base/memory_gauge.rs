@@ -1,0 +1,130 @@
+//! The memory limit and the last measurement of free memory, for all threads. Sizes are in bytes.
+
+use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use super::memory_limit::MemoryLimit;
+
+/// Slowed writes take this long to fill a margin.
+const SECONDS_PER_MARGIN: f64 = 4.0;
+/// Well below session timeouts, since pings wait for earlier writes.
+const MAX_WRITE_DELAY: Duration = Duration::from_millis(500);
+
+/// A smaller reservation always succeeds, so that operators can see what takes the memory.
+const SMALL_BYTES: usize = 256 << 10;
+
+/// The bytes that could not be reserved.
+#[derive(Debug)]
+pub(crate) struct NoMemory(usize);
+
+impl fmt::Display for NoMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Not enough free memory: this listing needs {} KB. Retry later", self.0 >> 10)
+    }
+}
+
+impl std::error::Error for NoMemory {}
+
+#[derive(Debug)]
+pub(crate) struct MemoryGauge {
+    is_configured: bool,
+    total: AtomicUsize,
+    free: AtomicUsize,
+    /// The versions of znodes that only frozen views need.
+    outdated: AtomicUsize,
+}
+
+impl MemoryGauge {
+    pub fn new(limit: MemoryLimit) -> Self {
+        let total = limit.total().unwrap_or(usize::MAX);
+        let is_configured = limit.is_configured();
+        Self { is_configured, total: total.into(), free: total.into(), outdated: 0.into() }
+    }
+
+    pub fn limit(&self) -> MemoryLimit {
+        let total = self.total.load(Relaxed);
+        if self.is_configured {
+            MemoryLimit::configured(total)
+        } else {
+            MemoryLimit::detected(total)
+        }
+    }
+
+    pub fn free(&self) -> usize {
+        self.free.load(Relaxed)
+    }
+
+    pub fn record(&self, total: usize, used: usize) {
+        self.total.store(total, Relaxed);
+        self.free.store(total.saturating_sub(used), Relaxed);
+    }
+
+    pub fn outdated(&self) -> usize {
+        self.outdated.load(Relaxed)
+    }
+
+    pub fn record_outdated(&self, bytes: usize) {
+        if self.outdated() != bytes {
+            self.outdated.store(bytes, Relaxed);
+        }
+    }
+
+    /// Counts `bytes` as used until the next measurement, unless that would exhaust the memory.
+    pub fn reserve(&self, bytes: usize) -> Result<(), NoMemory> {
+        let take = |free: usize| {
+            let left = free.saturating_sub(bytes);
+            (!self.limit().is_exhausted(left)).then_some(left)
+        };
+        let is_granted =
+            bytes < SMALL_BYTES || self.free.fetch_update(Relaxed, Relaxed, take).is_ok();
+        if is_granted { Ok(()) } else { Err(NoMemory(bytes)) }
+    }
+
+    pub fn is_short(&self) -> bool {
+        self.limit().is_short(self.free())
+    }
+
+    pub fn is_exhausted(&self) -> bool {
+        self.limit().is_exhausted(self.free())
+    }
+
+    /// Whether memory is short, and the end of all frozen views would help.
+    pub fn views_are_costly(&self) -> bool {
+        self.is_short() && self.outdated() > self.limit().margin() / 2
+    }
+
+    pub fn views_must_end(&self) -> bool {
+        self.is_exhausted() && self.views_are_costly()
+    }
+
+    /// How long to wait after logging `bytes`, so that frozen views can end in time.
+    pub fn write_delay(&self, bytes: u64) -> Option<Duration> {
+        self.views_are_costly().then(|| {
+            let margins = bytes as f64 / self.limit().margin() as f64;
+            Duration::from_secs_f64(margins * SECONDS_PER_MARGIN).min(MAX_WRITE_DELAY)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_are_slowed_before_views_end_and_only_if_that_helps() {
+        let gauge = MemoryGauge::new(MemoryLimit::detected(256 << 20));
+        let rows = [
+            (220, 99, None, false),
+            (230, 9, Some(250), false),
+            (245, 9, Some(250), true),
+            (255, 1, None, false),
+        ];
+        for (used, outdated, delay, must_end) in rows {
+            gauge.record(256 << 20, used << 20);
+            gauge.record_outdated(outdated << 20);
+            assert_eq!(gauge.write_delay(512 << 10), delay.map(Duration::from_millis));
+            assert_eq!(gauge.views_must_end(), must_end);
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Places for znodes that frozen views share. While they do, a write goes to a copy of that one
+//! znode. The copies are merged back once no view is left.
+
+use std::sync::{Arc, LazyLock};
+
+use super::footprint::znode_bytes;
+use super::node::Znode;
+
+/// The number of places.
+pub(super) const CHUNK: usize = u64::BITS as usize;
+
+type Copies = [Option<Arc<Znode>>; CHUNK];
+
+#[derive(Debug, Clone)]
+pub(super) struct Chunk {
+    places: Arc<[Znode; CHUNK]>,
+    /// These take precedence. Later views share them too.
+    copies: Option<Arc<Copies>>,
+}
+
+impl Chunk {
+    /// The places after these znodes are vacant.
+    pub fn new(nodes: impl ExactSizeIterator<Item = Znode>) -> Self {
+        let vacant = (nodes.len()..CHUNK).map(|_| Znode::vacant());
+        let places: Arc<[Znode]> = nodes.chain(vacant).collect();
+        Self { places: places.try_into().expect("the znodes fit into a chunk"), copies: None }
+    }
+
+    /// Vacant places that take no memory, and must not be written.
+    pub fn released() -> Self {
+        static VACANT: LazyLock<Chunk> = LazyLock::new(|| Chunk::new(std::iter::empty()));
+        VACANT.clone()
+    }
+
+    #[inline]
+    pub fn get(&self, place: usize) -> &Znode {
+        if let Some(copies) = &self.copies
+            && let Some(copy) = &copies[place]
+        {
+            return copy;
+        }
+        &self.places[place]
+    }
+
+    /// Adds the memory of an outdated version to `outdated`, if this leaves one.
+    #[inline]
+    pub fn get_mut(&mut self, place: usize, outdated: &mut usize) -> &mut Znode {
+        if self.has_copies() || Arc::strong_count(&self.places) > 1 {
+            return self.copy(place, outdated);
+        }
+        &mut Arc::make_mut(&mut self.places)[place]
+    }
+
+    #[cold]
+    fn copy(&mut self, place: usize, outdated: &mut usize) -> &mut Znode {
+        let copies = self.copies.get_or_insert_with(|| {
+            *outdated += size_of::<Copies>();
+            Arc::new([const { None }; CHUNK])
+        });
+        let copy = Arc::make_mut(copies)[place].get_or_insert_with(|| {
+            *outdated += bytes(&self.places[place]);
+            Arc::new(self.places[place].clone())
+        });
+        Arc::make_mut(copy)
+    }
+
+    pub fn has_copies(&self) -> bool {
+        self.copies.is_some()
+    }
+
+    /// Frees the outdated versions, and returns their memory. No view should share this chunk.
+    pub fn merge(&mut self) -> usize {
+        let Some(copies) = self.copies.take() else { return 0 };
+        let mut freed = size_of::<Copies>();
+        let places = Arc::make_mut(&mut self.places);
+        for (place, copy) in places.iter_mut().zip(Arc::unwrap_or_clone(copies)) {
+            if let Some(copy) = copy {
+                freed += bytes(place);
+                *place = Arc::unwrap_or_clone(copy);
+            }
+        }
+        freed
+    }
+}
+
+fn bytes(node: &Znode) -> usize {
+    znode_bytes(if node.is_vacant() { 0 } else { node.name_bytes().len() + node.data_len() })
+}
