@@ -190,7 +190,8 @@ pub fn give_back_memory() {
     unsafe { libc::malloc_trim(0) };
 }
 
-/// Lets every thread reuse what any other has freed. Call before the first thread starts.
+/// Lets every thread reuse what any other has freed, as `MALLOC_ARENA_MAX=1` does. Call before the
+/// first thread starts.
 pub(crate) fn use_one_heap() {
     // SAFETY: no memory is passed.
     #[cfg(target_env = "gnu")]

@@ -197,7 +197,8 @@ impl Link {
         }
         if !state.closed && self.takes_needed_memory(&state) {
             log::warn!(
-                "Peer is too slow for the free memory: {} bytes are queued for it. Closing the link",
+                "Peer is too slow for the free memory: {} bytes are queued for it. Closing the \
+                 link",
                 state.bytes
             );
             state.closed = true;

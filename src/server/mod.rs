@@ -231,7 +231,6 @@ impl Server {
     ) -> Result<Self, Failure> {
         let storage = boot::storage_settings(&config);
         let (tree, boot, stats, state) = load_data(&config, &storage)?;
-        let last_logged = boot.last_logged;
         let mut policy = boot::snapshot_policy(&config);
         policy.logged(stats.txns, stats.txn_bytes);
 
@@ -240,10 +239,8 @@ impl Server {
         let db = Arc::new(Db::new(tree, watches));
         let ((events, arrivals), links) = (Arrivals::new()?, Links::default());
         let status = Arc::new(Status::of_server(events.clone(), started));
-        let view = ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms);
-        let (limit, source) = memory_detection::find_limit(&config);
-        memory_detection::log_limit(limit, source);
-        let view = Arc::new(view.with_memory_limit(limit));
+        let view = server_view(&config);
+        let limit = view.memory_limit();
         let client_tls = clients.tls.clone();
         let (net, context) =
             open_front_end(&config, clients, &db, &metrics, &status, &view, &events)?;
@@ -259,11 +256,10 @@ impl Server {
             memory: Arc::clone(&view.memory),
             slow: Duration::from_millis(config.fsync_warning_threshold_ms.max(0) as u64),
         };
-        let (orders, log) = log_thread::start(storage.clone(), members, last_logged, reports)?;
+        let (orders, log) = log_thread::start(storage.clone(), members, boot.last_logged, reports)?;
         let purge = purge_plan(&config);
-        let gauge = Arc::clone(&view.memory);
         let snapshots =
-            Snapshots::start(&storage, purge, gauge, &files, events.clone(), metrics.shard())?;
+            Snapshots::start(&storage, purge, &view.memory, &files, &events, metrics.shard())?;
         let admin_server = admin::start_admin_server(&context, https, client_tls)?;
         let http = [admin_server, admin::start_metrics(&context)?];
         let auth = Arc::clone(&context.auth);
@@ -310,6 +306,13 @@ impl Server {
         // The process ends: there is no need to take the tree to pieces, which takes its time.
         std::mem::forget(self.db);
     }
+}
+
+fn server_view(config: &Config) -> Arc<ServerView> {
+    let (limit, source) = memory_detection::find_limit(config);
+    memory_detection::log_limit(limit, source);
+    let view = ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms);
+    Arc::new(view.with_memory_limit(limit))
 }
 
 fn load_data(

@@ -53,9 +53,9 @@ impl Snapshots {
     pub fn start(
         settings: &StorageSettings,
         purge: Option<PurgePlan>,
-        memory: Arc<MemoryGauge>,
+        memory: &Arc<MemoryGauge>,
         files: &FileMonitor,
-        events: mailbox::Sender<Input>,
+        events: &mailbox::Sender<Input>,
         metrics: Arc<ServerMetrics>,
     ) -> io::Result<Self> {
         let (settings, manifest) = (settings.clone(), Arc::clone(&files.manifest));
@@ -65,11 +65,12 @@ impl Snapshots {
             .unwrap_or_else(|e| log::warn!("Failed to remove unfinished files: {e}"));
         // The node asks for one snapshot at a time.
         let (jobs, receiver) = bounded(1);
-        let gauge = Arc::clone(&memory);
+        let gauge = Arc::clone(memory);
+        let events = events.clone();
         thread::Builder::new().name("snapshot".into()).spawn(move || {
             run(&settings, purge, &manifest, &receiver, &events, &metrics, &gauge)
         })?;
-        Ok(Self { jobs, memory })
+        Ok(Self { jobs, memory: Arc::clone(memory) })
     }
 
     pub fn take(&self, tree: FrozenTree, whom: Option<SnapshotFor>) {

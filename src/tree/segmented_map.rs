@@ -4,7 +4,7 @@
 use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
-use std::{iter, vec};
+use std::iter;
 
 use crate::base::hash::Seed;
 
@@ -12,8 +12,6 @@ use crate::base::hash::Seed;
 const SEGMENT_LEN: usize = 256;
 
 type Segment<K, V> = HashMap<K, V, Seed>;
-pub(crate) type IntoIter<K, V> =
-    iter::Flatten<iter::Chain<iter::Once<Segment<K, V>>, vec::IntoIter<Segment<K, V>>>>;
 
 #[derive(Debug)]
 pub(crate) struct SegmentedMap<K, V> {
@@ -130,11 +128,6 @@ impl<K: Hash + Eq, V> SegmentedMap<K, V> {
             self.len += segment.len();
         }
     }
-
-    /// Frees each segment once its entries have been taken.
-    pub fn into_entries(self) -> IntoIter<K, V> {
-        iter::once(self.first).chain(self.rest).flatten()
-    }
 }
 
 #[cfg(test)]
@@ -158,6 +151,6 @@ mod tests {
         }
         assert!(map.rest.iter().all(|segment| segment.capacity() < 16));
         assert_eq!(map.len(), 1);
-        assert!(map.into_entries().eq([(key(0), 0)]));
+        assert!(map.iter().eq([(&key(0), &0)]));
     }
 }

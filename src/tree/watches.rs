@@ -11,7 +11,7 @@ use crate::wire::proto::SetWatches2;
 use crate::wire::{Acl, EventType};
 
 use super::ancestors::{parent, self_and_ancestors};
-use super::segmented_map::{self, SegmentedMap};
+use super::segmented_map::SegmentedMap;
 use super::{DataTree, PREFETCH_GROUP, Trigger};
 use crate::base::cache;
 use crate::base::hash::Seed;
@@ -20,7 +20,7 @@ use crate::base::hash::Seed;
 const PATH_BYTES: usize = 112;
 const WATCH_BYTES: usize = 48;
 /// What a path needs in addition once it has had two watchers: the first node of their map.
-const SHARED_BYTES: usize = 128;
+const SHARED_BYTES: usize = 208;
 
 /// The bytes of a watch that has its path to itself.
 fn weight(path: &str) -> usize {
@@ -63,11 +63,18 @@ impl Modes {
     }
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Watch {
+    modes: Modes,
+    /// Of the path in the watcher's [`WatchedPaths`].
+    position: u32,
+}
+
 /// The watchers of one path: mostly one, sometimes thousands.
 #[derive(Debug)]
 enum Watchers {
-    One(WatcherId, Modes),
-    Many(BTreeMap<WatcherId, Modes>),
+    One(WatcherId, Watch),
+    Many(BTreeMap<WatcherId, Watch>),
 }
 
 impl Watchers {
@@ -75,27 +82,27 @@ impl Watchers {
         PATH_BYTES + path.len() + if matches!(self, Self::Many(_)) { SHARED_BYTES } else { 0 }
     }
 
-    fn get(&self, watcher: WatcherId) -> Option<Modes> {
+    fn get(&self, watcher: WatcherId) -> Option<Watch> {
         match self {
-            Self::One(w, modes) => (*w == watcher).then_some(*modes),
+            Self::One(w, watch) => (*w == watcher).then_some(*watch),
             Self::Many(map) => map.get(&watcher).copied(),
         }
     }
 
-    /// Sets a watcher's modes; none at all removes it. Returns whether anybody is left.
-    fn set(&mut self, watcher: WatcherId, modes: Modes) -> bool {
+    fn set(&mut self, watcher: WatcherId, watch: Watch) {
         match self {
-            Self::One(w, old) if *w == watcher => *old = modes,
+            Self::One(w, old) if *w == watcher => *old = watch,
             Self::One(w, old) => {
-                *self = Self::Many(BTreeMap::from([(*w, *old), (watcher, modes)]));
+                *self = Self::Many(BTreeMap::from([(*w, *old), (watcher, watch)]));
             }
-            Self::Many(map) => _ = map.insert(watcher, modes),
+            Self::Many(map) => _ = map.insert(watcher, watch),
         }
-        if modes.0 != 0 {
-            return true;
-        }
+    }
+
+    /// Returns whether any watcher is left.
+    fn remove(&mut self, watcher: WatcherId) -> bool {
         match self {
-            Self::One(..) => false,
+            Self::One(w, _) => *w != watcher,
             Self::Many(map) => {
                 map.remove(&watcher);
                 !map.is_empty()
@@ -103,18 +110,18 @@ impl Watchers {
         }
     }
 
-    /// Uses up the standard watches. Calls `told` with everybody here, and whether that was all
-    /// they had. Returns whether anybody is left.
-    fn spend(&mut self, mut told: impl FnMut(WatcherId, bool)) -> bool {
-        let mut stays = |watcher: WatcherId, modes: &mut Modes| {
-            *modes = modes.without(Modes::STANDARD);
-            told(watcher, modes.0 == 0);
-            modes.0 != 0
+    /// Uses up the standard watches. Calls `told` with each watcher and what remains of its watch.
+    /// Returns whether anybody is left.
+    fn spend(&mut self, mut told: impl FnMut(WatcherId, Watch)) -> bool {
+        let mut stays = |watcher: WatcherId, watch: &mut Watch| {
+            watch.modes = watch.modes.without(Modes::STANDARD);
+            told(watcher, *watch);
+            watch.modes.0 != 0
         };
         match self {
-            Self::One(watcher, modes) => stays(*watcher, modes),
+            Self::One(watcher, watch) => stays(*watcher, watch),
             Self::Many(map) => {
-                map.retain(|watcher, modes| stays(*watcher, modes));
+                map.retain(|watcher, watch| stays(*watcher, watch));
                 !map.is_empty()
             }
         }
@@ -122,17 +129,16 @@ impl Watchers {
 
     fn iter(&self) -> impl Iterator<Item = (WatcherId, Modes)> {
         let (one, many) = match self {
-            Self::One(watcher, modes) => (Some((*watcher, *modes)), None),
+            Self::One(watcher, watch) => (Some((watcher, watch)), None),
             Self::Many(map) => (None, Some(map)),
         };
-        one.into_iter().chain(many.into_iter().flatten().map(|(w, m)| (*w, *m)))
+        one.into_iter().chain(many.into_iter().flatten()).map(|(w, watch)| (*w, watch.modes))
     }
 }
 
 /// One manager. The text of a path is shared between the two maps.
 #[derive(Debug)]
 struct Table {
-    seed: Seed,
     by_path: SegmentedMap<Arc<str>, Watchers>,
     by_watcher: PathsOf,
     /// Entries: a path and a watcher.
@@ -150,7 +156,6 @@ struct Table {
 impl Table {
     fn new(seed: Seed) -> Self {
         Self {
-            seed,
             by_path: SegmentedMap::new(seed),
             by_watcher: SegmentedMap::new(seed),
             path_bytes: 0,
@@ -162,41 +167,44 @@ impl Table {
     }
 
     fn get(&self, path: &str, watcher: WatcherId) -> Modes {
-        self.by_path.get(path).and_then(|w| w.get(watcher)).unwrap_or(Modes(0))
+        self.by_path.get(path).and_then(|w| w.get(watcher)).map_or(Modes(0), |watch| watch.modes)
     }
 
     fn add(&mut self, path: &str, watcher: WatcherId, mode: Modes) {
-        let (path, old) = match self.by_path.get_key_value(path) {
-            Some((path, watchers)) => (path.clone(), watchers.get(watcher).unwrap_or(Modes(0))),
-            None => (path.into(), Modes(0)),
+        let known = self.by_path.get_key_value(path);
+        let old = known.and_then(|(_, watchers)| watchers.get(watcher));
+        let is_known = known.is_some();
+        let path = known.map_or_else(|| path.into(), |(path, _)| Arc::clone(path));
+        let watch = match old {
+            Some(old) if old.modes.has_any(mode) => return,
+            Some(old) => Watch { modes: Modes(old.modes.0 | mode.0), ..old },
+            None => Watch { modes: mode, position: self.add_entry(watcher, Arc::clone(&path)) },
         };
-        let new = Modes(old.0 | mode.0);
-        if new == old {
-            return;
-        }
-        if let Some(watchers) = self.by_path.get_mut(&path) {
-            self.path_bytes -= watchers.bytes(&path);
-            watchers.set(watcher, new);
-            self.path_bytes += watchers.bytes(&path);
-        } else {
-            let watchers = Watchers::One(watcher, new);
-            self.path_bytes += watchers.bytes(&path);
-            self.by_path.insert(path.clone(), watchers);
-        }
         if mode == Modes::RECURSIVE {
             *self.recursive.entry(path.clone()).or_default() += 1;
         }
-        if old.0 == 0 {
-            self.count += 1;
-            self.added += (weight(&path) / weight("")) as u64;
-            if let Some(watched) = self.by_watcher.get_mut(&watcher) {
-                watched.insert(path);
-            } else {
-                let mut watched = WatchedPaths::new(self.seed);
-                watched.insert(path);
-                self.by_watcher.insert(watcher, watched);
-            }
+        if is_known && let Some(watchers) = self.by_path.get_mut(&path) {
+            self.path_bytes -= watchers.bytes(&path);
+            watchers.set(watcher, watch);
+            self.path_bytes += watchers.bytes(&path);
+        } else {
+            let watchers = Watchers::One(watcher, watch);
+            self.path_bytes += watchers.bytes(&path);
+            self.by_path.insert(path, watchers);
         }
+    }
+
+    /// Puts a path on the list of a watcher, and returns its position.
+    fn add_entry(&mut self, watcher: WatcherId, path: Arc<str>) -> u32 {
+        self.count += 1;
+        self.added += (weight(&path) / weight("")) as u64;
+        if let Some(watched) = self.by_watcher.get_mut(&watcher) {
+            return watched.insert(path);
+        }
+        let mut watched = WatchedPaths::default();
+        let position = watched.insert(path);
+        self.by_watcher.insert(watcher, watched);
+        position
     }
 
     fn bytes(&self) -> usize {
@@ -209,20 +217,20 @@ impl Table {
 
     /// Takes modes away. Returns whether there was anything to take.
     fn remove(&mut self, path: &str, watcher: WatcherId, modes: Modes) -> bool {
-        let old = self.get(path, watcher);
-        let new = old.without(modes);
-        if new == old {
+        let Some(watchers) = self.by_path.get_mut(path) else { return false };
+        let Some(old) = watchers.get(watcher).filter(|old| old.modes.has_any(modes)) else {
             return false;
-        }
-        if let Some(watchers) = self.by_path.get_mut(path)
-            && !watchers.set(watcher, new)
-        {
-            self.remove_path(path);
-        }
-        self.taken(path, old, new);
+        };
+        let new = old.modes.without(modes);
         if new.0 == 0 {
-            forget(&mut self.by_watcher, watcher, path);
+            forget(&mut self.by_watcher, watcher, path, old.position);
+            if !watchers.remove(watcher) {
+                self.remove_path(path);
+            }
+        } else {
+            watchers.set(watcher, Watch { modes: new, ..old });
         }
+        self.taken(path, old.modes, new);
         true
     }
 
@@ -244,13 +252,16 @@ impl Table {
     }
 
     fn detach(&mut self, watcher: WatcherId) -> DetachedPaths {
-        let watched = self.by_watcher.remove(&watcher).unwrap_or(WatchedPaths::new(self.seed));
+        let watched = self.by_watcher.remove(&watcher).unwrap_or_default();
         self.detached_weight += watched.weight;
-        DetachedPaths { len: watched.paths.len(), paths: watched.paths.into_entries() }
+        DetachedPaths {
+            len: watched.paths.len() - watched.vacant.len(),
+            paths: watched.paths.into_iter(),
+        }
     }
 
     fn remove_detached(&mut self, watcher: WatcherId, detached: &mut DetachedPaths, limit: usize) {
-        let paths: Vec<_> = detached.paths.by_ref().take(limit).map(|(path, ())| path).collect();
+        let paths: Vec<_> = detached.paths.by_ref().flatten().take(limit).collect();
         detached.len -= paths.len();
         for (i, path) in paths.iter().enumerate() {
             if i % PREFETCH_GROUP == 0 {
@@ -260,10 +271,10 @@ impl Table {
             // The watch may have fired since it was detached.
             let Some(watchers) = self.by_path.get_mut(path) else { continue };
             let Some(old) = watchers.get(watcher) else { continue };
-            if !watchers.set(watcher, Modes(0)) {
+            if !watchers.remove(watcher) {
                 self.remove_path(path);
             }
-            self.taken(path, old, Modes(0));
+            self.taken(path, old.modes, Modes(0));
         }
     }
 
@@ -272,11 +283,11 @@ impl Table {
     fn collect(&mut self, path: &str, found: &mut Vec<WatcherId>) {
         found.clear();
         if let Some(watchers) = self.by_path.get_mut(path) {
-            let left = watchers.spend(|watcher, spent| {
+            let left = watchers.spend(|watcher, rest| {
                 found.push(watcher);
-                if spent {
+                if rest.modes.0 == 0 {
                     self.count -= 1;
-                    forget(&mut self.by_watcher, watcher, path);
+                    forget(&mut self.by_watcher, watcher, path, rest.position);
                 }
             });
             if !left {
@@ -305,37 +316,47 @@ impl Table {
 type PathsOf = SegmentedMap<WatcherId, WatchedPaths>;
 
 /// The paths of one watcher in one table, and the sum of their [`weight`]s.
-#[derive(Debug)]
+/// Unlike a hash set, a list is filled and freed in the order of memory.
+#[derive(Debug, Default)]
 struct WatchedPaths {
-    paths: SegmentedMap<Arc<str>, ()>,
+    paths: Vec<Option<Arc<str>>>,
+    vacant: Vec<u32>,
     weight: usize,
 }
 
 impl WatchedPaths {
-    fn new(seed: Seed) -> Self {
-        Self { paths: SegmentedMap::new(seed), weight: 0 }
-    }
-
-    fn insert(&mut self, path: Arc<str>) {
+    fn insert(&mut self, path: Arc<str>) -> u32 {
         self.weight += weight(&path);
-        self.paths.insert(path, ());
+        if let Some(position) = self.vacant.pop() {
+            self.paths[position as usize] = Some(path);
+            return position;
+        }
+        self.paths.push(Some(path));
+        self.paths.len() as u32 - 1
     }
 
     fn iter(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.paths.iter().map(|(path, ())| path)
+        self.paths.iter().flatten()
     }
 }
 
 #[derive(Debug)]
 struct DetachedPaths {
-    paths: segmented_map::IntoIter<Arc<str>, ()>,
+    paths: std::vec::IntoIter<Option<Arc<str>>>,
     len: usize,
 }
 
 /// Takes a path off the list of a watcher.
-fn forget(by_watcher: &mut PathsOf, watcher: WatcherId, path: &str) {
+fn forget(by_watcher: &mut PathsOf, watcher: WatcherId, path: &str, position: u32) {
     let Some(watched) = by_watcher.get_mut(&watcher) else { return };
-    watched.weight -= watched.paths.remove(path).map_or(0, |()| weight(path));
+    // The position may be one in a list that has been detached.
+    if let Some(entry) = watched.paths.get_mut(position as usize)
+        && entry.as_deref() == Some(path)
+    {
+        *entry = None;
+        watched.vacant.push(position);
+        watched.weight -= weight(path);
+    }
     if watched.weight == 0 {
         by_watcher.remove(&watcher);
     }

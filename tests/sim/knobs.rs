@@ -1,6 +1,8 @@
 //! What a seed draws before its history begins: sizes, speeds, and which faults happen how often
 //! ("swarm testing": each history has some kinds of fault and lacks others).
 
+use ironkeeper::replica::Replica;
+
 use super::damage::{DAMAGES, Damage};
 use super::differential::Incident;
 use super::disks::DiskLoss;
@@ -152,6 +154,8 @@ pub struct Knobs {
     pub damages: Vec<Damage>,
     /// `failoverTimeoutMs`.
     pub failover_ms: i64,
+    /// One server has memory for only a few znodes.
+    pub has_small_member: bool,
     /// The servers without fast failover, one bit each.
     pub legacy: u64,
     /// `tickTime`, `initLimit` and `syncLimit`.
@@ -216,6 +220,7 @@ impl Knobs {
             static_client_port: rng.chance(500),
             loss: None,
             damages: Vec::new(),
+            has_small_member: false,
             failover_ms: rng.pick(&[0, 150, 150, 400, 400, 3_000]),
             legacy: 0,
             tick_ms: TICK_MS,
@@ -240,6 +245,15 @@ impl Knobs {
             _ => 0,
         };
         knobs
+    }
+
+    pub fn limit_memory(&self, s: usize, replica: Replica) -> Replica {
+        match s {
+            // As leader, it refuses some of the writes that the others accept.
+            2 if self.has_small_member => replica.with_memory(3_500),
+            _ if s % 2 == 1 => replica.with_no_memory_for_two_trees(),
+            _ => replica,
+        }
     }
 
     pub fn failover_of(&self, s: usize) -> i64 {

@@ -389,7 +389,7 @@ impl World {
         let settings = NodeSettings { quorum: Some(quorum), ..server.settings.clone() };
         let node = Replica::new(settings, metrics, policy, boot).with_member_state(state);
         let node = node.with_failover_timeout(self.knobs.failover_of(s));
-        let node = if s % 2 == 1 { node.with_no_memory_for_two_trees() } else { node };
+        let node = self.knobs.limit_memory(s, node);
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
         files.into_iter().for_each(|files| worker.keep_members(files));
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));

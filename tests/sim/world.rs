@@ -152,6 +152,7 @@ impl World {
         } else if seed >= disks::SEEDS {
             knobs.draw_loss(&mut rng);
         }
+        knobs.has_small_member = seed < outages::SEEDS && seed % 4 == 3;
         limit(&mut knobs);
         trace!(0, "seed {seed}: {knobs:?}");
         trace::forget_alarms();

@@ -49,6 +49,8 @@ fn status(context: &AdminContext) -> Fields {
     let is_recovering = context.status.inspect(|replica| replica.member_state().is_recovering());
     let is_writable = sys::check_access(disk::parent(Path::new(&config.config_path))).is_ok();
     let zxid = context.db.read().tree.last_zxid();
+    let limit = context.view.memory_limit();
+    let data_bytes = context.db.read().tree.memory_bytes();
     let fields = [
         ("version", full_version().into()),
         ("zxid", zxid.into()),
@@ -56,6 +58,8 @@ fn status(context: &AdminContext) -> Fields {
         ("membership", Json::optional(context.membership().map(|it| it.to_string()))),
         ("reconfig_enabled", Json::Flag(config.reconfig_enabled)),
         ("standalone_enabled", Json::Flag(config.standalone_enabled)),
+        ("data_bytes", data_bytes.into()),
+        ("data_limit_bytes", Json::optional(limit.total().map(|_| limit.data()))),
         ("config_writable", Json::Flag(is_writable)),
     ];
     fields.map(|(key, value)| (key.to_owned(), value)).into()

@@ -19,7 +19,7 @@ use crate::wire::{Id, code};
 
 /// A longer setWatches is split into batches.
 const SET_WATCHES_BYTES: usize = 4 << 10;
-const PATHS_PER_BATCH: usize = 64;
+const PATHS_PER_BATCH: usize = 128;
 /// The length prefix and the header, which is all of the reply to a setWatches.
 const EMPTY_REPLY_BYTES: usize = 20;
 
