@@ -190,6 +190,8 @@ struct Upload<'a, R> {
 impl<R: Read> Read for Upload<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.memory.is_exhausted() {
+            // Most clients read no response before they have sent everything.
+            io::copy(&mut self.body, &mut io::sink())?;
             let message = "Not enough memory for the snapshot beside the current data. Stop the \
                            server and run 'ironkeeper restore', or add memory";
             return Err(io::Error::new(io::ErrorKind::OutOfMemory, message));

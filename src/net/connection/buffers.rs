@@ -20,6 +20,9 @@ const READ_AHEAD_MAX: usize = 256 << 20;
 /// What one read of the socket can leave over.
 const UNCOUNTED_INPUT: usize = 2 * LARGE;
 
+/// A reply from another thread is built in a growing buffer, and then copied to the output.
+const COPIES: usize = 3;
+
 /// Sizes are in bytes.
 #[derive(Debug, Default)]
 pub(super) struct Reservations {
@@ -173,7 +176,7 @@ impl Connection {
             return Usage::default();
         }
         let (unsent, granted) = (self.unsent().len(), self.reserved(|r| r.granted));
-        let replies = unsent.saturating_sub(self.events).max(self.expected_replies());
+        let replies = unsent.saturating_sub(self.events).max(COPIES * self.expected_replies());
         let ahead = self.input.len().saturating_sub(granted + LARGE + UNCOUNTED_INPUT);
         let [messages, events] = [replies + granted, self.events + ahead].map(|n| n - n % GRANULE);
         let Some(reserved) = &self.reserved else {

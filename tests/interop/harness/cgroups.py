@@ -27,13 +27,16 @@ class MemoryCgroup:
             self.path.mkdir()
         except OSError as error:
             unavailable(f"cannot create a memory cgroup: {error}")
-        limit = self.path / ("memory.max" if is_v2 else "memory.limit_in_bytes")
-        limit.write_text(str(megabytes << 20))
+        self.limit = self.path / ("memory.max" if is_v2 else "memory.limit_in_bytes")
+        self.resize(megabytes)
         swap = self.path / ("memory.swap.max" if is_v2 else "memory.swappiness")
         if swap.exists():
             swap.write_text("0")
         self.events = self.path / ("memory.events" if is_v2 else "memory.oom_control")
         server.launcher = ["sh", "-c", 'echo 0 > "$0" && exec "$@"', self.path / "cgroup.procs"]
+
+    def resize(self, megabytes):
+        self.limit.write_text(str(megabytes << 20))
 
     def close(self):
         """Stops the server. Returns how often the kernel has killed it."""

@@ -1,16 +1,22 @@
 """The memory limit: what is refused, what keeps working, and that the kernel kills no server."""
 
 import contextlib
+import functools
+import http.client
 import itertools
+import os
+import random
 import re
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 import wire
-from harness import client_tls, tree, zk
+from harness import client_tls, quorum_tls, tree, zk
+from harness.admin_server import SUPER, wait_for_http
 from harness.cgroups import MemoryCgroup
 from harness.disks import Disk, build_library
 from harness.ensembles import SLOW_DETECTION, put, synced, wait_leader_among
@@ -32,6 +38,20 @@ HANGING_SNAPSHOT = r"""
 int rename(const char *from, const char *to) {
     while (strstr(to, "/snapshot.") && truncate(getenv("HANGS"), 1) == 0) usleep(10000);
     return renameat(AT_FDCWD, from, AT_FDCWD, to);
+}
+"""
+HANGING_SNAPSHOT_WRITE = r"""
+#define _GNU_SOURCE
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t at) {
+    char thread[16];
+    prctl(PR_GET_NAME, thread);
+    while (!strcmp(thread, "snapshot") && truncate(getenv("HANGS"), 1) == 0) usleep(10000);
+    return syscall(SYS_pwrite64, fd, bytes, len, at);
 }
 """
 
@@ -97,17 +117,17 @@ def test_rewriting_a_large_znode_takes_little_memory(lab, long):
 def test_the_leader_refuses_growth_and_learners_catch_up(lab):
     """Server 1 has a lower limit than the leader, and server 2 has none."""
     ensemble = lab.ensemble([zk.OURS] * 3, flags=[SLOW_DETECTION])
-    for server, megabytes in zip(ensemble, (40, "0", "48Mi")):
+    for server, megabytes in zip(ensemble, (32, 0, "33Mi")):
         with_metrics(server).config["memoryLimitMb"] = megabytes
     small, unlimited, leader = ensemble.start_led_by_last()
     client = tree.client(unlimited)
     paths = fill(client, "/n", refusal=QUOTA_EXCEEDED)
-    assert len(paths) == 29
-    leader.wait_logged("Memory limit reached: znodes may use 25 MB")
-    assert gauges(leader, "memory_limit_bytes")["total"] == 48 << 20
+    assert len(paths) == 15
+    leader.wait_logged("Memory limit reached: znodes may use 13 MB")
+    assert gauges(leader, "memory_limit_bytes")["total"] == 33 << 20
     assert gauges(unlimited, "memory_limit_bytes") == {}
     used = gauges(leader, "memory_used_bytes")
-    assert (used["znodes"] // len(LARGE), used["recent_transactions"] // len(LARGE)) == (29, 1)
+    assert (used["znodes"] // len(LARGE), used["recent_transactions"] // len(LARGE)) == (15, 1)
 
     tree.must(tree.client(small), wire.CREATE, create("/more", LARGE), QUOTA_EXCEEDED)
     tree.must(client, wire.DELETE, string(paths.pop()) + i32(-1))
@@ -121,6 +141,55 @@ def test_the_leader_refuses_growth_and_learners_catch_up(lab):
     assert_everywhere(ensemble, paths, LARGE)
     reads = multi(*((wire.GET_DATA, string(path) + flag(False)) for path in paths))
     tree.must(tree.client(small), wire.MULTI_READ, reads, BAD_ARGUMENTS)
+
+
+def test_the_limit_follows_the_cgroup_and_the_answer_depends_only_on_the_data(lab):
+    server = lab.server(zk.OURS, {"forceSync": "no"})
+    cgroup = MemoryCgroup(server, 64)
+    try:
+        client = tree.client(server.start())
+        client.socket.settimeout(60)
+        queue = [f"/q{n}" for n in range(15_000)]
+        assert call(client, wire.MULTI, multi(*((wire.CREATE, create(p)) for p in queue))) == 0
+        deletes = ((wire.DELETE, string(path) + i32(-1)) for path in queue)
+        assert call(client, wire.MULTI, multi(*deletes)) == 0
+        assert len(fill(client, "/a")) == 44
+        cgroup.resize(72)
+        zk.wait_for("growth", lambda: call(client, wire.CREATE, create("/more", LARGE)) == 0, 60, 1)
+        assert len(fill(client, "/b")) == 7
+    finally:
+        assert cgroup.close() == 0
+
+
+def test_a_hung_snapshot_and_a_restore_give_way(lab):
+    config = zk.with_http({"memoryLimitMb": 40, "forceSync": "no"})
+    enabled = [f"-Dzookeeper.admin.{name}.enabled=true" for name in ("snapshot", "restore")]
+    server = lab.server(zk.OURS, config, [tree.SUPER, *enabled])
+    disk = Disk(server, build_library(lab.directory / "hangs.so", HANGING_SNAPSHOT_WRITE))
+    client = tree.client(server.start())
+    client.socket.settimeout(60)
+    paths = fill(client, "/n", refusal=QUOTA_EXCEEDED)
+    wait_for_http(server)
+    backup = server.http("/commands/snapshot", "GET", SUPER)[2]
+    status, _, text = server.http("/commands/restore", "POST", SUPER, backup)
+    assert status == 500 and b"Not enough memory for the snapshot" in text
+
+    disk.hang()
+    link = http.client.HTTPConnection(server.host, server.config["admin.serverPort"])
+
+    def snapshot_hangs():
+        link.close()
+        link.request("GET", "/commands/snapshot", headers=SUPER)
+        return disk.marker.stat().st_size > 0
+
+    with contextlib.closing(link):
+        zk.wait_for("a snapshot", snapshot_hangs, 60, 0.5)
+    for path in paths:
+        rewrite(client, path)
+    disk.resume()
+    server.wait_logged("Snapshot aborted")
+    server.kill()
+    assert_everywhere([server.start()], paths, LARGE)
 
 
 @pytest.fixture
@@ -228,7 +297,7 @@ def leave_replies_unread(connect):
 
 def leak_watches(connect):
     client = connect()
-    for first in range(0, 900_000, 5000):
+    for first in range(0, 2_000_000, 5000):
         missing = wire.strings([f"/missing/{n:040}" for n in range(first, first + 5000)])
         call(client, wire.SET_WATCHES, wire.i64(0) + i32(0) + missing + i32(0))
 
@@ -243,8 +312,8 @@ LOADS = [
 ]
 
 
-def run(load, server):
-    with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
+def run(load, server, tolerated=OSError):
+    with contextlib.ExitStack() as sockets, contextlib.suppress(tolerated):
 
         def connect():
             port = server.config.get("secureClientPort", server.port)
@@ -291,7 +360,7 @@ def full(lab, confine, authority, request):
             server.client_context = client_tls.context(authority)
     confine(*ensemble)
     ensemble.start_led_by_last()[3].wait_logged("Memory limit: 256 MB (from the cgroup)")
-    client, large = tree.client(ensemble[1]), ["/state", *(f"/large{n}" for n in range(60))]
+    client, large = tree.client(ensemble[1]), ["/state", *(f"/large{n}" for n in range(150))]
     for path, data in [("/count", b""), (LONG_PATH, b""), *((path, LARGE) for path in large)]:
         assert call(client, wire.CREATE, create(path, data)) == 0
     small = fill(client, "/small", bytes(200), 1000)
@@ -354,3 +423,125 @@ def test_three_small_servers_survive_all_loads_a_leader_change_and_a_snap(full):
     assert int(leader.mntr()["snap_count"]) > 0
     # After a lost write, a version would be acknowledged twice.
     assert acknowledged == sorted(set(acknowledged))
+
+
+class Mix:
+    """Legitimate loads on a tree of `megabytes`, half of it in small znodes."""
+
+    def __init__(self, server, megabytes):
+        half = int(megabytes * (1 << 19))
+        self.large = [f"/large{n}" for n in range(half // len(LARGE))]
+        self.small = [f"/{n:07}" for n in range(half // (104 + 7 + 200))]
+        self.versions = []
+        client = tree.client(server)
+        client.socket.settimeout(120)
+        for path in self.large:
+            assert call(client, wire.CREATE, create(path, LARGE)) == 0
+        for first in range(0, len(self.small), 1000):
+            batch = [(wire.CREATE, create(p, bytes(200))) for p in self.small[first : first + 1000]]
+            assert call(client, wire.MULTI, multi(*batch)) == 0
+
+    @staticmethod
+    def reply(client):
+        reply = client.read()
+        client.log.clear()
+        if reply is None:
+            raise ConnectionError("no reply")
+        assert reply[12:16] == i32(0)
+        return reply
+
+    def rewrite(self, rng, server, connect):
+        client = connect()
+        for path in rng.choices(self.large, k=30):
+            client.send(wire.SET_DATA, string(path) + buffer(LARGE) + i32(-1))
+            self.versions.append((path, self.reply(client)[48:52]))
+            data = buffer(bytes(rng.randrange(150, 250))) + i32(-1)
+            batch = [(wire.SET_DATA, string(p) + data) for p in rng.choices(self.small, k=500)]
+            assert call(client, wire.MULTI, multi(*batch)) == 0
+
+    def drain_a_queue(self, rng, server, connect):
+        client, parent = connect(), rng.choice(self.small)
+        paths = [f"{parent}/{rng.getrandbits(64)}" for _ in range(5000)]
+        assert call(client, wire.MULTI, multi(*((wire.CREATE, create(p)) for p in paths))) == 0
+        deletes = ((wire.DELETE, string(path) + i32(-1)) for path in paths)
+        assert call(client, wire.MULTI, multi(*deletes)) == 0
+
+    def pause(self, rng, server, connect):
+        clients = [connect() for _ in range(40)]
+        for client in clients:
+            client.send(wire.GET_DATA, string(rng.choice(self.large)) + flag(False))
+        time.sleep(1.5)  # The pause under test.
+        for client in clients:
+            self.reply(client)
+
+    def pipeline(self, rng, server, connect):
+        client, paths = connect(), rng.choices(self.large, k=12)
+        for path in paths:
+            client.send(wire.GET_DATA, string(path) + flag(False))
+        for path in paths:
+            client.send(wire.SET_DATA, string(path) + buffer(LARGE) + i32(-1))
+        for _ in 2 * paths:
+            self.reply(client)
+
+    def list_watches(self, rng, server, connect):
+        missing = wire.strings([f"/missing/{n:090}" for n in range(5000)])
+        for _ in range(40):
+            call(connect(), wire.SET_WATCHES, wire.i64(0) + i32(0) + missing + i32(0))
+        response = server.http("/commands/" + rng.choice(["watches", "watches_by_path"]))
+        if response is None or response[0] != 200:
+            raise ConnectionError("no listing")
+
+    def start(self, pool, rng, servers, tolerated):
+        loads = [
+            self.rewrite,
+            self.rewrite,
+            self.drain_a_queue,
+            self.pause,
+            self.pipeline,
+            self.list_watches,
+        ]
+        running = []
+        for load in loads:
+            server = rng.choice(servers)
+            bound = functools.partial(load, random.Random(rng.random()), server)
+            running.append(pool.submit(run, bound, server, tolerated))
+        return running
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("percent", [75, 7.5])
+def test_a_seeded_mix(lab, confine, authority, percent):
+    """Each round kills the leader, which gets a SNAP under load. Only a full server may refuse."""
+    seed = int(os.environ.get("MEMORY_SEED", random.randrange(1 << 30)))
+    print(f"MEMORY_SEED={seed}")
+    rng = random.Random(seed)
+    config = {"initLimit": 60, "syncLimit": 15, "snapshotSizeFactor": -1, "snapCount": 100}
+    config |= quorum_tls.TLS_ONLY | quorum_tls.stores(authority)
+    ensemble = lab.ensemble([zk.OURS] * 3, config, [SLOW_DETECTION])
+    for server in ensemble:
+        server.config |= zk.with_http(
+            client_tls.settings(authority, secureClientPort=zk.free_port())
+        )
+        server.client_context = client_tls.context(authority)
+    confine(*ensemble)
+    mix = Mix(ensemble.start_led_by_last()[3], (256 - 16) * percent / 100)
+    with ThreadPoolExecutor(6) as pool:
+        for _ in range(3):
+            killed = ensemble.leader(300)
+            survivors = [server for server in ensemble if server is not killed]
+            killed.kill()
+            rewrite(tree.client(wait_leader_among(survivors, 300)), mix.large[0], 12)
+            for server in survivors:
+                server.wait_serving(300)
+            running = mix.start(pool, rng, survivors, OSError if percent > 70 else ())
+            killed.start(wait=False)
+            for load in running:
+                load.result()
+            killed.wait_serving(300)
+    assert len(set(mix.versions)) == len(mix.versions) > 0
+    for server in ensemble:
+        client = synced(server)
+        for path, version in mix.versions:
+            client.send(wire.EXISTS, string(path) + flag(False))
+            assert mix.reply(client)[48:52] >= version
+    assert_everywhere(ensemble, mix.large, LARGE)
