@@ -23,7 +23,7 @@ use crate::config::load::Loaded;
 use crate::config::{self, Address, Config, Severity, WILDCARD};
 use crate::server::boot::{self, StorageSettings};
 use crate::server::logging::{self, one_line};
-use crate::server::preflight;
+use crate::server::{memory_detection, preflight};
 use crate::storage::{Disk, layout};
 use crate::transport::{dns, listener};
 use crate::tree::DataTree;
@@ -287,6 +287,18 @@ impl Report {
             ..=0 => format!("Data directory {dir} has no data yet"),
             _ => format!("Data directory {dir} has data up to zxid 0x{zxid:x}: {nodes} znodes"),
         });
+        let (limit, source) = memory_detection::find_limit(config);
+        let Some(total) = limit.total().filter(|_| zxid > 0) else { return };
+        let [used, allowed, total] = [tree.memory_bytes(), limit.data(), total].map(|it| it >> 20);
+        let sizes = format!("it takes {used} MB, and may take {allowed} of {total} MB ({source})");
+        if tree.memory_bytes() <= limit.data() {
+            self.facts.push(format!("The data fits into memory: {sizes}"));
+        } else {
+            self.warnings.push(format!(
+                "The data does not fit into memory: {sizes}. As leader, this server would refuse \
+                 writes that add data. Add memory, or delete data"
+            ));
+        }
     }
 
     /// `server` is the process that uses the data directory. It may hold the ports.

@@ -10,9 +10,9 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / "interop"), str(TESTS / "golden")]
 
-import wire  # noqa: E402
-from harness import tree, zk  # noqa: E402
-from harness.cgroups import MemoryCgroup  # noqa: E402
+import wire
+from harness import tree, zk
+from harness.cgroups import MemoryCgroup
 
 # Small, because Java keeps the last 500 transactions in memory.
 BATCH_BYTES = 10_000

@@ -16,6 +16,7 @@ pub(super) enum Refusal {
     NotAVoter(i64),
     NotServing(i64),
     NoSuccessor,
+    LacksMemory(i64),
     CarriesTunnel(i64),
     ReconfigDisabled(i64),
     ConfigReadOnly(i64),
@@ -51,6 +52,11 @@ impl fmt::Display for Refusal {
             Self::NotAVoter(id) => write!(f, "Server {id} cannot lead: it has no vote"),
             Self::NotServing(id) => write!(f, "Server {id} is not serving. Name another voter"),
             Self::CarriesTunnel(id) => write!(f, "Server {id} is the one in --via. Use another"),
+            Self::LacksMemory(id) => write!(
+                f,
+                "Server {id} has too little memory for the data, and would refuse writes. Add \
+                 memory, or delete data"
+            ),
             Self::NoSuccessor => f.write_str("No other voter is serving. Start one first"),
             Self::ReconfigDisabled(id) => write!(
                 f,

@@ -1,5 +1,6 @@
 //! `ironkeeper leader transfer`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::health;
@@ -46,7 +47,7 @@ fn transfer(arguments: &Arguments) -> Result<Report> {
     }
     check_successor(&survey, leader.id, target)?;
     let admin = remote.admin(leader)?;
-    let target = choose_successor(&remote, &survey, leader.id, target);
+    let target = choose_successor(&remote, &survey, leader.id, target)?;
     if arguments.has(DRY_RUN.long) {
         admin.check_access()?;
         let successor =
@@ -63,17 +64,37 @@ fn choose_successor(
     survey: &Survey,
     leader: i64,
     named: Option<i64>,
-) -> Option<i64> {
+) -> Result<Option<i64>> {
     let mut alerts = health::of_members(remote, survey);
     alerts.remove(&leader);
     if alerts.values().all(Vec::is_empty) {
-        return named;
+        return Ok(named);
     }
-    let id = named.or_else(|| health::best_successor(survey, &alerts, &[leader].into()))?;
+    let full = lacking_memory(remote, survey, leader);
+    let best = |excluded: &BTreeSet<i64>| {
+        health::best_successor(survey, &alerts, &(excluded | &[leader].into()))
+    };
+    let Some(id) = named.or_else(|| best(&full)).or_else(|| best(&BTreeSet::new())) else {
+        return Ok(None);
+    };
+    if full.contains(&id) {
+        return Err(Refusal::LacksMemory(id).into());
+    }
     for alert in alerts.get(&id).into_iter().flatten() {
         progress(format_args!("Warning: server {id} is degraded. {alert}"));
     }
-    Some(id)
+    Ok(Some(id))
+}
+
+/// The members that would refuse writes which the leader accepts. They all have an alert.
+fn lacking_memory(remote: &Remote, survey: &Survey, leader: i64) -> BTreeSet<i64> {
+    let is_full = |member: &&Surveyed| {
+        let status = member.status(remote).unwrap_or(Json::Null);
+        let limit = status.at("data_limit_bytes").as_i64();
+        limit.is_some() && status.at("data_bytes").as_i64() >= limit
+    };
+    let full: BTreeSet<_> = survey.serving().filter(is_full).map(|it| it.member.id).collect();
+    if full.contains(&leader) { BTreeSet::new() } else { full }
 }
 
 fn check_successor(survey: &Survey, leader: i64, target: Option<i64>) -> Result<()> {

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import wire
-from harness import client_tls, quorum_tls, tree, zk
+from harness import client_tls, operator_commands, quorum_tls, tree, zk
 from harness.admin_server import SUPER, wait_for_http
 from harness.cgroups import MemoryCgroup
 from harness.disks import Disk, build_library
@@ -141,6 +141,21 @@ def test_the_leader_refuses_growth_and_learners_catch_up(lab):
     assert_everywhere(ensemble, paths, LARGE)
     reads = multi(*((wire.GET_DATA, string(path) + flag(False)) for path in paths))
     tree.must(tree.client(small), wire.MULTI_READ, reads, BAD_ARGUMENTS)
+
+
+def test_operator_commands_know_a_member_with_too_little_memory(lab):
+    cluster = operator_commands.Cluster(lab, config={"failoverTimeoutMs": 600000, "syncLimit": 60})
+    cluster[1].config["memoryLimitMb"] = "1G"
+    cluster[2].config["memoryLimitMb"] = "32M"
+    client = tree.client(cluster.start()[2])
+    client.socket.settimeout(60)
+    for n in range(15):
+        assert call(client, wire.CREATE, create(f"/{n}", LARGE)) == 0
+    assert "Server 2: Memory is nearly full" in cluster.run("member", "list").stdout
+    assert "too little memory" in cluster.run("leader", "transfer", 2, code=3).stderr
+    assert cluster.json("leader", "transfer", "--dry-run")["leader"] == 1
+    for n, text in (1, "may take 806 of 1024 MB"), (2, "The data does not fit into memory"):
+        assert text in operator_commands.run("check", cluster[n].config_file(), code=None).stdout
 
 
 def test_the_limit_follows_the_cgroup_and_the_answer_depends_only_on_the_data(lab):
