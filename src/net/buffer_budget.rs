@@ -96,7 +96,9 @@ impl BufferBudget {
     /// Sets how much may be used in addition to the current requests and replies.
     pub fn set_spare(&mut self, bytes: usize, is_short: bool) {
         // Events leave as much free as they take, since their buffers are copied as they grow.
-        self.limit = self.messages.saturating_add(bytes).max(self.share);
+        let most = self.messages.saturating_add(bytes);
+        // Messages never raise the limit: a reservation takes no memory yet.
+        self.limit = self.limit.clamp(bytes, most).max(self.share);
         self.is_short = is_short;
         self.rebalance();
     }
@@ -304,7 +306,7 @@ mod tests {
         let ([holder, waiter, watcher, _], mut budget) = (IDS, BufferBudget::new(100, 10));
         budget.report(holder, reply(51, 1));
         budget.report(waiter, Usage { wanted: 1, ..Usage::default() });
-        budget.set_spare(149, false);
+        budget.set_spare(200, false);
         budget.report(watcher, events(120, 0));
         assert_eq!(budget.to_notify, [waiter]);
         budget.set_spare(120, true);

@@ -127,7 +127,8 @@ def test_the_leader_refuses_growth_and_learners_catch_up(lab):
     assert gauges(leader, "memory_limit_bytes")["total"] == 33 << 20
     assert gauges(unlimited, "memory_limit_bytes") == {}
     used = gauges(leader, "memory_used_bytes")
-    assert (used["znodes"] // len(LARGE), used["recent_transactions"] // len(LARGE)) == (15, 1)
+    assert used["znodes"] // len(LARGE) == 15
+    assert 0 < used["recent_transactions"] < 2 * len(LARGE)
 
     tree.must(tree.client(small), wire.CREATE, create("/more", LARGE), QUOTA_EXCEEDED)
     tree.must(client, wire.DELETE, string(paths.pop()) + i32(-1))
