@@ -61,9 +61,9 @@ impl MemoryLimit {
         free.saturating_sub(3 * self.margin())
     }
 
-    /// The part of `free` that client buffers may take.
+    /// The part of `free` that client buffers may take. The rest is for the gaps between them.
     pub(crate) fn for_buffers(self, free: usize) -> usize {
-        free.saturating_sub(self.margin() / 2 * 3)
+        free.saturating_sub(self.margin()) / 5 * 4
     }
 
     /// The largest data tree that is kept whole while its replacement is loaded.
