@@ -1,7 +1,5 @@
 //! The reference of all settings, printed from the table. Pure.
 
-use std::fmt::Write as _;
-
 use super::rule::Place;
 use super::table::{Config, FAMILIES, IGNORED, Setting, TABLE};
 use super::tls::TLS_KEYS;
@@ -9,9 +7,9 @@ use super::tls::TLS_KEYS;
 const INTRODUCTION: &str = "\
 # Settings
 
-Set a value in `zoo.cfg` as `name=value`, or as a system property (`-Dname=value`) in
-`SERVER_JVMFLAGS`. Each entry says which forms it accepts. If both are present, `zoo.cfg` takes
-precedence. Changes take effect when the server restarts.
+Set a value in `zoo.cfg` as `name=value`, or in `SERVER_JVMFLAGS` with the prefix `-Dzookeeper.…`,
+unless its entry says otherwise. `zoo.cfg` takes precedence. Changes take effect at a restart.
+A setting without a default is unset. Numbers may be negative only where the entry says so.
 
 `ironkeeper config-reference` prints this page.
 ";
@@ -51,26 +49,44 @@ pub fn reference() -> String {
         }
     }
     out.push_str(IGNORED_SETTINGS);
-    for name in IGNORED {
-        out.push_str(&format!("- {name}\n"));
-    }
+    let ignored: Vec<String> = IGNORED.iter().map(|name| format!("`{name}`")).collect();
+    out.push_str(&ignored.join(",\n"));
+    out.push('\n');
     out
 }
 
 fn describe(out: &mut String, setting: &Setting, defaults: &Config) {
     let name = setting.name;
-    let place = match setting.place {
-        Place::File => "zoo.cfg".to_owned(),
-        Place::FileOrProperty | Place::Property => format!("zoo.cfg or -Dzookeeper.{name}"),
-        Place::PropertyOrBare => format!("zoo.cfg, -Dzookeeper.{name} or -D{name}"),
-        Place::Bare => format!("-D{name} only"),
-    };
-    let (meaning, allowed, default) =
-        (setting.meaning, (setting.allowed)(), (setting.show)(defaults));
-    let default = if default.is_empty() { "none" } else { &default };
-    // Writing to a String cannot fail.
-    let _ = writeln!(
-        out,
-        "- **{name}** – {meaning}.\n  Default: {default}. Allowed: {allowed}. Set in: {place}."
-    );
+    out.push_str(&format!("- **{name}** – {}.", setting.meaning));
+    if setting.why_no_effect().is_none() {
+        let default = (setting.show)(defaults);
+        if !default.is_empty() {
+            out.push_str(&format!(" Default: {default}."));
+        }
+        if let Some(allowed) = restriction(&(setting.allowed)()) {
+            out.push_str(&format!(" Allowed: {allowed}."));
+        }
+        match setting.place {
+            Place::File => out.push_str(" Only in zoo.cfg."),
+            Place::FileOrProperty | Place::Property => {}
+            Place::PropertyOrBare => out.push_str(&format!(" Also as -D{name}.")),
+            Place::Bare => out.push_str(&format!(" Only as -D{name}.")),
+        }
+    }
+    out.push('\n');
+}
+
+/// The allowed values of a setting, without what follows from its type.
+fn restriction(allowed: &str) -> Option<String> {
+    let mut allowed = allowed.replace("an integer from ", "");
+    // The last is the largest size in KiB.
+    for max in [i64::from(i32::MAX), i64::MAX, i64::MAX / 1024] {
+        allowed = allowed
+            .replace(&format!("-{max} to "), "up to ")
+            .replace(&format!("up to {max}"), "any integer")
+            .replace(&format!(" to {max}"), " or more");
+    }
+    let types =
+        ["any string", "a path", "'true' or 'false'", "any integer", "0 or more", "0 to 65535"];
+    if types.contains(&allowed.as_str()) { None } else { Some(allowed) }
 }

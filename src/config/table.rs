@@ -285,7 +285,7 @@ settings! {
     multi_read_max_response_bytes: i64 = 0, Property "multiRead.maxResponseBytes",
         Whole(-LONG..=LONG),
         "Maximum total size, in bytes, of the data and child names that one multiRead returns. A \
-         larger one fails with BadArguments. 0 or less means no limit";
+         larger one fails with BadArguments. 0 or less leaves only the built-in limit";
     prefer_ipv4_stack: bool = false, Bare "java.net.preferIPv4Stack", FLAG,
         "Restricts the wildcard address to IPv4, and does not resolve a hostname to IPv6 if it has \
          an IPv4 address";
@@ -483,7 +483,8 @@ settings! {
          closes the connection. Required in an ensemble";
     connect_to_learner_master_limit: u32 = 0, File "connectToLearnerMasterLimit", Whole(0..=UINT),
         "Time, in ticks, for which a learner retries connecting to the leader or an observer \
-         master. 0 means initLimit. The time is capped at 2 seconds";
+         master. 0 means initLimit. The first attempt, and any that is refused, ends after \
+         at most 2 seconds";
     election_alg: u32 = 3, File "electionAlg", Whole(3..=3),
         "Leader election algorithm. Only 3, fast leader election, is supported";
     peer_type: PeerRole = PeerRole::Participant, File "peerType", RoleName,
@@ -648,8 +649,8 @@ settings! {
         "Format of the server log. With json, each line is a JSON object";
     admin_require_proven_identity: bool = true, Property "admin.requireProvenIdentity",
         Strict(FLAG),
-        "If false, world:anyone can take and restore snapshots of a protected server, subject to \
-         the ACL of the root znode";
+        "If false, world:anyone can run privileged commands, such as snapshot and restore, on a \
+         protected server, subject to the ACL of the root znode";
     metrics_https_port: i32 = -1, File "metricsProvider.httpsPort", Or(-1, Whole(1..=65_535)),
         "Port of the Prometheus endpoint over HTTPS, or -1 for none. With HTTPS, \
          metricsProvider.httpPort has no default";

@@ -2,6 +2,8 @@
 //! settings and identifiers in backticks or code blocks must exist; write anything else without
 //! backticks. Every code block in the manual must be run or parsed by a test.
 
+mod figures;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -43,7 +45,7 @@ static INDEX: LazyLock<Index> = LazyLock::new(|| {
     for file in &files {
         paths.extend(Path::new(file).ancestors().map(|path| format!("/{}", path.display())));
         let is_code = !file.ends_with(".md") && !file.starts_with("tests/golden/");
-        if is_code && file != "tests/documents/main.rs" {
+        if is_code && !file.starts_with("tests/documents/") {
             names.extend(words(&read(file)).map(|name| name.trim_matches(['.', '-']).to_owned()));
         }
     }
@@ -270,7 +272,8 @@ fn messages_on_the_troubleshooting_page_exist() {
     let files = INDEX.files.iter().filter(is_product).filter(|file| !file.ends_with("tests.rs"));
     let code: String = files.map(|file| read(file)).collect();
     let page = read("conf/docs/troubleshooting.md");
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    let cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('|').next());
+    let rows = cells.flat_map(|cell| cell.split('`').step_by(2));
     let (found, missing): (Vec<&str>, Vec<&str>) = rows.partition(|phrase| code.contains(phrase));
     assert!(found.len() > 50, "only {} messages found", found.len());
     assert_eq!(missing, [""; 0]);

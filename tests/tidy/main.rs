@@ -20,7 +20,7 @@ const LAYERS: [&str; 20] = [
     "pipeline", "replica", "net", "peer", "admin", "server", "client", "cli", "bench", "tools",
 ];
 /// The files of `src` that belong to no layer.
-const ROOTS: [&str; 4] = ["ARCHITECTURE.md", "compat.rs", "lib.rs", "main.rs"];
+const ROOTS: [&str; 5] = ["ARCHITECTURE.md", "COMPATIBILITY.md", "compat.rs", "lib.rs", "main.rs"];
 const PURE: [&str; 8] =
     ["wire", "config", "tree", "session", "auth", "quorum", "pipeline", "replica"];
 /// The files of pure layers that are their shells.

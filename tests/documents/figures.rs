@@ -1,0 +1,141 @@
+//! Compares the limits and defaults that the manual states with the constants in the source text.
+//! The defaults of settings need no row, because their page is generated.
+
+use super::read;
+
+/// Each paragraph is a page and its figures. A row has a file in `src`, a constant, an optional
+/// divisor, and the page's text with `{}` for the value. A `Duration` counts in milliseconds.
+const FIGURES: &str = "\
+differences
+net/connection.rs EVENTS_MAX MB: leaves {} MB of watch events
+pipeline/read.rs MAX_MULTI_REPLY MB: reply exceeds {} MB
+net/connection/authentication.rs IDS_MAX KB: {} KiB of identities
+net/acceptor.rs RESERVED_FILES: Only {} file descriptors
+net/handshakes.rs HANDSHAKE_TIMEOUT_MS s: handshake takes {} s
+wire/election.rs MAX_FRAME KB: `reconfig` exceeds {} KB
+admin/http/mod.rs MAX_CONNECTIONS: has {} connections
+server/watchdog.rs BEATS: hangs for {} s
+server/watchdog.rs LOG_BEATS: transaction log for {} s
+
+operations
+replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s
+session/lease.rs LEASE_MS s: confirmed its leader for {} s
+session/lease.rs LEASE_MS s: no quorum for over {} s
+session/lease.rs LEASE_MS s: is down for over {} s
+session/lease.rs GRACE_MS s: Up to {} s later
+session/lease.rs GRACE_MS s: no sooner than {} s plus
+session/lease.rs GRACE_MS s: can last {} s plus
+peer/mesh/peer.rs PROBE_INTERVAL: probe each other every {} ms
+net/connection/buffers.rs LARGE KB: Those of {} KB or more
+net/buffer_budget.rs STALL_MS s: KB in {} s
+net/buffer_budget.rs SHORT_STALL_MS s: in {} s if memory is short
+
+recovery
+replica/vote_eligibility.rs GRACE_MS s: reachable within {} s
+storage/epoch_floor.rs JUMP: skips {} epochs
+server/file_monitor.rs MIN_SCRUB_PAUSE s: every {} s to
+server/file_monitor.rs MAX_SCRUB_PAUSE h: to {} h
+
+backup-and-restore
+tools/backup/subtree.rs MAX_ADVANCE million: more than {} million such steps
+tools/backup/plan.rs MAX_OPTIONAL_ADVANCE: more than {} steps
+
+commands
+tools/remote/options.rs MAX_TIMEOUT_SECONDS: response at most {} |
+tools/remote/options.rs DEFAULT_TIMEOUT s: | {} | | `--json`
+tools/remote/options.rs ADMIN_PORT: Port {} on each
+tools/remote.rs UNHEALTHY: | {} | A report
+admin/commands/transfer.rs TIMEOUT s: does not lead within {} s
+
+monitoring
+replica/election_history.rs MAX_ELECTIONS: last {} elections
+net/sampler.rs WINDOW_SECONDS: last {} seconds
+net/sampler.rs TARGET_SAMPLES: about {} samples
+admin/commands/usage.rs MAX_WALKS: at most {} such commands
+admin/health.rs MAX_FOLLOWER_LAG: `max_follower_lag > {}`
+admin/health.rs MAX_SNAPSHOTS: `snapshot_files > {}`
+admin/health.rs EXPIRY_WARNING_DAYS: within {} days
+admin/tree_scan/limits.rs WARNING_PERCENT: used {}% of its sequence
+admin/tree_scan/limits.rs ZNODES_PER_STEP: further {} znodes
+server/logging.rs MAX_MESSAGE_BYTES KB: limited to {} KiB
+
+security
+tools/remote/admin.rs MAX_JSON_BYTES MB: JSON response may have {} MiB
+client/security.rs MAX_ANSWER_BYTES MB: word may have {} MiB
+admin/http/tunnel.rs LIMIT: up to {} tunnels
+tls/trust.rs MAX_CHAIN_LENGTH: at most {} certificates
+
+settings
+net/options.rs MAX_HANDSHAKES: closed. 0 or less means {}.
+config/mod.rs MIN_EXTRA: Values below {} are raised
+replica/attempts.rs CONNECT_MS s: ends after at most {} seconds
+server/peers.rs RETRY_FOR s: ends after at most {} seconds
+quorum/election.rs QUORUM_IN_SIGHT_INTERVAL s: waits at most {} second
+
+installation
+base/memory_limit.rs RESERVED MB: after {} MB for the program
+
+troubleshooting
+admin/health.rs MIN_FREE_BYTES MB: Less than {} MB is free
+server/exit.rs UNEXPECTED_ERROR: | {} | Unexpected error
+server/exit.rs INVALID_INVOCATION: | {} | Invalid arguments
+server/exit.rs UNABLE_TO_ACCESS_DATADIR: | {} | The data directory
+server/exit.rs TXNLOG_ERROR: | {} | A disk error
+server/exit.rs UNABLE_TO_BIND_QUORUM_PORT: | {} | The election port";
+
+/// Evaluates a `Duration`, or shifts, sums and products of numbers and the constants in `source`.
+fn evaluate(source: &str, expression: &str) -> Option<f64> {
+    let value = |part: &str| evaluate(source, part);
+    if let Some(seconds) = expression.strip_prefix("Duration::from_secs(") {
+        Some(value(seconds.strip_suffix(')')?)? * 1e3)
+    } else if let Some(millis) = expression.strip_prefix("Duration::from_millis(") {
+        value(millis.strip_suffix(')')?)
+    } else if let Some((left, right)) = expression.split_once(" << ") {
+        Some(value(left)? * f64::from(1 << right.parse::<u8>().ok()?))
+    } else if let Some((left, right)) = expression.split_once(" + ") {
+        Some(value(left)? + value(right)?)
+    } else if let Some((left, right)) = expression.split_once(" * ") {
+        Some(value(left)? * value(right)?)
+    } else if let Some((_, rest)) = source.split_once(&format!("const {expression}:")) {
+        let (definition, _) = rest.split_once(';')?;
+        value(definition.split_once('=')?.1.trim())
+    } else {
+        expression.replace('_', "").parse().ok()
+    }
+}
+
+/// The text that a row requires of its page.
+fn expected_text(row: &str) -> Option<String> {
+    let (location, text) = row.split_once(": ")?;
+    let mut fields = location.split(' ');
+    let source = read(&format!("src/{}", fields.next()?));
+    let value = evaluate(&source, fields.next()?)?;
+    let divisor = match fields.next() {
+        None => 1,
+        Some("s") => 1_000,
+        Some("h") => 3_600_000,
+        Some("KB") => 1 << 10,
+        Some("MB") => 1 << 20,
+        Some("million") => 1_000_000,
+        Some(_) => return None,
+    };
+    Some(text.replace("{}", &(value / f64::from(divisor)).to_string()))
+}
+
+#[test]
+fn figures_in_the_manual_match_the_source() {
+    let mut errors = Vec::new();
+    for paragraph in FIGURES.split("\n\n") {
+        let (page, rows) = paragraph.split_once('\n').unwrap();
+        // Line breaks and commas, as in 65,536, do not matter.
+        let text = read(&format!("conf/docs/{page}.md")).replace('\n', " ").replace(',', "");
+        for row in rows.lines() {
+            match expected_text(row) {
+                Some(expected) if text.contains(&format!(" {expected}")) => {}
+                Some(expected) => errors.push(format!("{page}.md lacks \"{expected}\" ({row})")),
+                None => errors.push(format!("cannot evaluate {row}")),
+            }
+        }
+    }
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
+}
