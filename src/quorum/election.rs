@@ -716,7 +716,10 @@ impl Election {
         };
         let wait = self.settings.finalize_wait.saturating_mul(self.wait_factor);
         let finalize_at = *self.finalize_at.get_or_insert(now.saturating_add(wait));
-        if now >= finalize_at || self.all_heard(&supporters) {
+        // The others may still reach a better candidate. Without fast failover, under which this
+        // one would yield, the same early decision could fail forever.
+        let may_decide_early = self.wait_factor == 1 || self.are_votes_repeated;
+        if now >= finalize_at || may_decide_early && self.all_heard(&supporters) {
             self.decide(self.vote, supporters, out);
         }
     }
