@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::failover::SEARCH_HOLD_MS;
 use super::forwarded::SyncSender;
 use super::hold::{Hold, LoggedTxn, Tenure, Unfinished};
 use super::pending::{Pending, PendingRequests};
@@ -101,7 +102,7 @@ impl Replica {
             return;
         }
         let count = self.connections.len();
-        self.connections.retain(out, |session, _| !cx.db.tree.sessions().contains_key(&session));
+        self.connections.close_global(&cx.db.tree, out);
         let closed = count - self.connections.len();
         if closed > 0 {
             log::info!("Closing {closed} held client connections: {reason}");
@@ -206,6 +207,8 @@ impl Replica {
         let lease = hold.tenure.lease;
         if now >= failover.hold_deadline(hold.since, lease, !self.role.is_vacant()) {
             self.connections.retain(out, |_, _| false);
+        } else if self.role.is_vacant() && now - hold.since >= SEARCH_HOLD_MS {
+            self.connections.close_global(&cx.db.tree, out);
         } else if now - lease >= LEASE_MS {
             self.connections.close_unleased(lease, cx, out);
         }

@@ -155,6 +155,11 @@ impl Connections {
         self.activity = activity;
     }
 
+    /// Keeps only local sessions, which cannot move to another server.
+    pub fn close_global(&mut self, tree: &DataTree, out: &mut Outputs) {
+        self.retain(out, |session, _| !tree.sessions().contains_key(&session));
+    }
+
     /// Forgets the sessions that have ended without a transaction on this server.
     pub fn prune_activity(&mut self, tree: &DataTree) {
         self.activity

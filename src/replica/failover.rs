@@ -10,7 +10,7 @@ use crate::wire::session_report::SessionReport;
 
 /// How long connections are held while no leader is in sight, ms. A server cannot tell an outage
 /// of the network from its own isolation, in which its clients are better off elsewhere.
-const SEARCH_HOLD_MS: i64 = 4_000;
+pub(super) const SEARCH_HOLD_MS: i64 = 4_000;
 
 /// What a former leader knew of sessions when a quorum last confirmed it.
 pub(super) struct Handover {
@@ -97,7 +97,7 @@ impl Failover {
     /// not heard from a leader for `syncLimit`.
     pub fn hold_deadline(&self, since: i64, lease: i64, has_found_leader: bool) -> i64 {
         let limit = self.sync_limit_ms.max(LEASE_MS);
-        if has_found_leader { since + limit } else { (since + SEARCH_HOLD_MS).min(lease + limit) }
+        if has_found_leader { since + limit } else { lease + limit }
     }
 }
 

@@ -15,7 +15,7 @@ use ironkeeper::pipeline::history::CommittedLog;
 use ironkeeper::pipeline::prep::PrepOptions;
 use ironkeeper::pipeline::read::ReadView;
 use ironkeeper::pipeline::{ConnId, IoEvent, ToIo};
-use ironkeeper::replica::driver::{Driver, Host, Output};
+use ironkeeper::replica::internals::{Driver, Host, Output};
 use ironkeeper::replica::{Boot, Event, LogOrder, NodeSettings, Now, Replica};
 use ironkeeper::server::boot;
 use ironkeeper::storage::{LogCommand, SnapshotPolicy};
