@@ -9,7 +9,7 @@ use crate::replica::Replica;
 /// A session's entries in the tree, the session table and the expiry queue.
 const SESSION_BYTES: usize = 128;
 
-/// In bytes, by the server's own count.
+/// In bytes, by the server's own count. `other` is what it has measured beyond that.
 pub(super) struct MemoryUse {
     /// The limit of the server and that of its znodes, unless they are disabled.
     pub limits: Option<(usize, usize)>,
@@ -23,7 +23,7 @@ impl MemoryUse {
         let replica = responds.then(|| context.status.inspect(Replica::memory));
         let replica = replica.flatten().unwrap_or_default();
         let (limit, db) = (context.view.memory_limit(), context.db.read());
-        let structures = vec![
+        let mut structures = vec![
             ("znodes", db.tree.memory_bytes()),
             ("outdated_znodes", db.tree.outdated_bytes()),
             ("sessions", db.tree.sessions().len() * SESSION_BYTES),
@@ -33,14 +33,18 @@ impl MemoryUse {
             ("log_queue", replica.log_queue),
             ("peer_queues", context.view.peer_queues.load(Relaxed)),
         ];
+        let counted: usize = structures.iter().map(|(_, bytes)| bytes).sum();
+        let measured =
+            limit.total().map_or(0, |total| total.saturating_sub(context.view.memory.free()));
+        structures.push(("other", measured.saturating_sub(counted)));
         Self { limits: limit.total().map(|total| (total, limit.data())), structures }
     }
 
-    /// Warns when the znodes reach 80 % of their limit, or all structures 75 % of the server's.
+    /// Warns when the znodes reach 80 % of their limit, or all structures 7/8 of the server's.
     pub fn alert(mut self) -> Option<String> {
         let ((total, data), znodes) = (self.limits?, self.structures[0].1);
         let used: usize = self.structures.iter().map(|(_, bytes)| bytes).sum();
-        if znodes < data / 5 * 4 && used < total / 4 * 3 {
+        if znodes < data / 5 * 4 && used < total / 8 * 7 {
             return None;
         }
         self.structures.sort_by_key(|(_, bytes)| Reverse(*bytes));
@@ -70,6 +74,6 @@ mod tests {
         };
         assert_eq!([alert(Some(96), 76, 30), alert(None, 900, 900)], [None, None]);
         assert!(alert(Some(96), 77, 0).unwrap().contains("are znodes 77 MB, b 2 MB, a 1 MB. "));
-        assert!(alert(Some(96), 50, 140).unwrap().contains("are watches 140 MB, znodes 50 MB, b"));
+        assert!(alert(Some(96), 50, 175).unwrap().contains("are watches 175 MB, znodes 50 MB, b"));
     }
 }

@@ -76,8 +76,9 @@ impl MemoryGauge {
             let left = free.saturating_sub(bytes);
             (!self.limit().is_exhausted(left)).then_some(left)
         };
-        let is_granted =
-            bytes < SMALL_BYTES || self.free.fetch_update(Relaxed, Relaxed, take).is_ok();
+        let is_granted = bytes < SMALL_BYTES
+            || self.limit() == MemoryLimit::NONE
+            || self.free.fetch_update(Relaxed, Relaxed, take).is_ok();
         if is_granted { Ok(()) } else { Err(NoMemory(bytes)) }
     }
 
@@ -110,6 +111,18 @@ impl MemoryGauge {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reservations_add_up_until_the_next_measurement() {
+        let gauge = MemoryGauge::new(MemoryLimit::detected(256 << 20));
+        for _ in 0..2 {
+            gauge.record(256 << 20, 220 << 20);
+            assert_eq!(
+                [20 << 20, 1 << 20, 1].map(|bytes| gauge.reserve(bytes).is_ok()),
+                [true, false, true]
+            );
+        }
+    }
 
     #[test]
     fn writes_are_slowed_before_views_end_and_only_if_that_helps() {

@@ -47,12 +47,12 @@ pub(super) fn start(gauge: Arc<MemoryGauge>, clients: Clients) -> io::Result<()>
         lowest: 0,
     };
     let run = move || {
+        let mut used = 0;
         loop {
             monitor.follow_limit();
-            if let Some(used) = monitor.used_after_trim() {
-                monitor.gauge.record(monitor.total(), used);
-                clients.adapt_to_free_memory();
-            }
+            used = monitor.used_after_trim().unwrap_or(used);
+            monitor.gauge.record(monitor.total(), used);
+            clients.adapt_to_free_memory();
             let interval = Duration::from_millis((monitor.gauge.free() / BYTES_PER_MS) as u64);
             thread::sleep(interval.clamp(MIN_INTERVAL, MAX_INTERVAL));
         }
