@@ -92,16 +92,22 @@ impl MemoryGauge {
 
     /// Whether memory is short, and the end of all frozen views would help.
     pub fn views_are_costly(&self) -> bool {
-        self.is_short() && self.outdated() > self.limit().margin() / 2
+        self.is_costly(self.outdated())
+    }
+
+    fn is_costly(&self, bytes: usize) -> bool {
+        self.is_short() && bytes > self.limit().margin() / 2
     }
 
     pub fn views_must_end(&self) -> bool {
         self.is_exhausted() && self.views_are_costly()
     }
 
-    /// How long to wait after logging `bytes`, so that frozen views can end in time.
-    pub fn write_delay(&self, bytes: u64) -> Option<Duration> {
-        self.views_are_costly().then(|| {
+    /// How long to wait after logging `bytes`, so that frozen views can end in time. What is
+    /// `queued` for peers counts too, since a learner takes it only after its snapshot.
+    pub fn write_delay(&self, bytes: u64, queued: usize) -> Option<Duration> {
+        let held = if self.outdated() > 0 { self.outdated() + queued } else { 0 };
+        self.is_costly(held).then(|| {
             let margins = bytes as f64 / self.limit().margin() as f64;
             Duration::from_secs_f64(margins * SECONDS_PER_MARGIN).min(MAX_WRITE_DELAY)
         })
@@ -136,8 +142,11 @@ mod tests {
         for (used, outdated, delay, must_end) in rows {
             gauge.record(256 << 20, used << 20);
             gauge.record_outdated(outdated << 20);
-            assert_eq!(gauge.write_delay(512 << 10), delay.map(Duration::from_millis));
+            assert_eq!(gauge.write_delay(512 << 10, 0), delay.map(Duration::from_millis));
             assert_eq!(gauge.views_must_end(), must_end);
         }
+        assert!(gauge.write_delay(1, 9 << 20).is_some());
+        gauge.record_outdated(0);
+        assert!(gauge.write_delay(1, 9 << 20).is_none(), "a slow peer alone slows nothing");
     }
 }

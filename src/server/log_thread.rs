@@ -3,6 +3,7 @@
 //! failed fsync has lost. Java: `SyncRequestProcessor`.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Condvar};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -14,9 +15,9 @@ use super::log_orders::Packed;
 use super::peers::{Links, wait_until_handled};
 use crate::base::busy_clock;
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
-use crate::base::memory_gauge::MemoryGauge;
 use crate::base::metrics::ServerMetrics;
 use crate::base::{background, large_snapshot};
+use crate::net::ServerView;
 use crate::quorum::leader::LinkId;
 use crate::replica::driver::Input;
 use crate::replica::{Event, LinkCommand, LogOrder};
@@ -33,7 +34,7 @@ pub struct Reports {
     pub metrics: Arc<ServerMetrics>,
     /// `fsync.warningthresholdms`.
     pub slow: Duration,
-    pub memory: Arc<MemoryGauge>,
+    pub view: Arc<ServerView>,
 }
 
 /// The way to the log thread.
@@ -157,7 +158,8 @@ impl LogThread {
             None => {}
         }
         // To every role, this is a slow disk, so it needs no backpressure of its own.
-        if let Some(delay) = self.reports.memory.write_delay(logged) {
+        let view = &self.reports.view;
+        if let Some(delay) = view.memory.write_delay(logged, view.peer_queues.load(Relaxed)) {
             thread::sleep(delay);
         }
         Ok(())

@@ -253,7 +253,7 @@ impl Server {
             links: links.clone(),
             files: Arc::clone(&files),
             metrics: metrics.shard(),
-            memory: Arc::clone(&view.memory),
+            view: Arc::clone(&view),
             slow: Duration::from_millis(config.fsync_warning_threshold_ms.max(0) as u64),
         };
         let (orders, log) = log_thread::start(storage.clone(), members, boot.last_logged, reports)?;
