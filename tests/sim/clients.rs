@@ -421,6 +421,8 @@ impl World {
                     self.client_reconfigured(c, &header, &mut r);
                 }
                 self.coverage.acked_writes += u64::from(header.err == 0);
+                self.coverage.refused_for_memory +=
+                    u64::from(header.err == ErrorCode::SystemError.code());
                 self.coverage.failed_writes += u64::from(header.err != 0);
                 self.checks.acked(session, asked.xid, op, header.zxid, header.err, asked.at);
                 if op == code::CLOSE_SESSION {

@@ -68,6 +68,7 @@ coverage! {
     acked_writes: 10_000,
     unknown_writes: 100,
     failed_writes: 100,
+    refused_for_memory: 1,
     reads: 1_000,
     watch_events: 100,
     sessions: 200,

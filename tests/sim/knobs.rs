@@ -250,7 +250,7 @@ impl Knobs {
     pub fn limit_memory(&self, s: usize, replica: Replica) -> Replica {
         match s {
             // As leader, it refuses some of the writes that the others accept.
-            2 if self.has_small_member => replica.with_memory(3_500),
+            2 if self.has_small_member => replica.with_memory(2_500),
             _ if s % 2 == 1 => replica.with_no_memory_for_two_trees(),
             _ => replica,
         }

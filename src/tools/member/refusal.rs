@@ -16,7 +16,6 @@ pub(super) enum Refusal {
     NotAVoter(i64),
     NotServing(i64),
     NoSuccessor,
-    LacksMemory(i64),
     CarriesTunnel(i64),
     ReconfigDisabled(i64),
     ConfigReadOnly(i64),
@@ -52,11 +51,6 @@ impl fmt::Display for Refusal {
             Self::NotAVoter(id) => write!(f, "Server {id} cannot lead: it has no vote"),
             Self::NotServing(id) => write!(f, "Server {id} is not serving. Name another voter"),
             Self::CarriesTunnel(id) => write!(f, "Server {id} is the one in --via. Use another"),
-            Self::LacksMemory(id) => write!(
-                f,
-                "Server {id} has too little memory for the data, and would refuse writes. Add \
-                 memory, or delete data"
-            ),
             Self::NoSuccessor => f.write_str("No other voter is serving. Start one first"),
             Self::ReconfigDisabled(id) => write!(
                 f,
@@ -124,6 +118,19 @@ impl From<Refusal> for remote::Error {
         Self::refused(refusal)
     }
 }
+
+/// The server that cannot become the leader, because its memory is full.
+#[derive(Debug)]
+pub(super) struct LacksMemory(pub i64);
+
+impl fmt::Display for LacksMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(id) = self;
+        write!(f, "Server {id} has too little memory, and would refuse writes. Give it more")
+    }
+}
+
+impl std::error::Error for LacksMemory {}
 
 /// Why this host cannot run the new server.
 #[derive(Debug, PartialEq, Eq)]

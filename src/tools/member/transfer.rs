@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::health;
-use super::refusal::Refusal;
+use super::refusal::{LacksMemory, Refusal};
 use super::survey::{Needs, Survey, Surveyed, parse_id};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand};
@@ -78,7 +78,7 @@ fn choose_successor(
         return Ok(None);
     };
     if full.contains(&id) {
-        return Err(Refusal::LacksMemory(id).into());
+        return Err(Error::refused(LacksMemory(id)));
     }
     for alert in alerts.get(&id).into_iter().flatten() {
         progress(format_args!("Warning: server {id} is degraded. {alert}"));
