@@ -7,6 +7,7 @@ from signal import SIGKILL, SIGSTOP, SIGTERM
 
 from harness import failover, quorum_sasl, zk
 from harness.latency import slow_links
+from harness.network import SUBNET
 from matrix.clients import LONG_SESSION_SECONDS, Session
 from matrix.cluster import KERBEROS_PRINCIPAL, Cluster, between, links
 
@@ -19,7 +20,7 @@ HUNG = 3600
 TLS = {"sslQuorum": "true"}
 RECONFIG = {"reconfigEnabled": "true", "standaloneEnabled": "false", "skipACL": "yes"}
 SECURE = TLS | quorum_sasl.ALL
-KERBEROS = quorum_sasl.ALL | {KERBEROS_PRINCIPAL: "zkquorum/localhost"}
+KERBEROS = quorum_sasl.ALL | {KERBEROS_PRINCIPAL: f"zkquorum/{SUBNET}1"}
 LOCAL_SESSIONS = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": "true"}
 
 
