@@ -118,10 +118,11 @@ fn run(
                 // The log is not rolled for a snapshot that an operator has requested.
                 let record = |file| finish_repair(settings, manifest, file, whom.is_none());
                 manifest.end_snapshot(&saved.as_ref().map(record).unwrap_or_default());
+                // Before the reply, so that a restore which follows it is not refused.
+                let _ = events.send(Event::SnapshotDone { zxid }.into());
                 if let Some(whom) = whom {
                     (whom.0)(saved);
                 }
-                let _ = events.send(Event::SnapshotDone { zxid }.into());
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,

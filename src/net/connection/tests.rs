@@ -184,7 +184,7 @@ fn first_bytes_of_a_connection() {
 fn random_bytes_do_no_harm() {
     let mut random = Random(1);
     for _ in 0..3000 {
-        let mut world = if random.next() % 4 == 0 { World::new() } else { World::open() };
+        let mut world = if random.below(4) == 0 { World::new() } else { World::open() };
         for _ in 0..random.next() % 8 {
             let junk: Vec<u8> = (0..random.next() % 60).map(|_| random.next() as u8).collect();
             match random.next() % 3 {
