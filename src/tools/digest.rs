@@ -1,7 +1,7 @@
 //! `ironkeeper digest`: hashes passwords for digest ACLs and for the superuser, with the algorithm
 //! that the server's system properties select. Java: `DigestAuthenticationProvider.main`.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, BufRead, IsTerminal, Read};
 use std::process::ExitCode;
 
 use super::{input_files, print};
@@ -70,22 +70,36 @@ fn print_digests(arguments: &[String]) -> ExitCode {
 }
 
 fn all_credentials(arguments: &[String]) -> io::Result<Vec<String>> {
+    // With several users, a skipped line would give one the password of the next.
+    let skips_blank_lines = arguments.len() == 1;
+    arguments.iter().map(|argument| credentials(argument, skips_blank_lines)).collect()
+}
+
+/// Reads no further than it must, since the writer may keep the pipe open.
+fn piped_password(input: impl BufRead, skips_blank_lines: bool) -> io::Result<String> {
     const MAX_INPUT_BYTES: u64 = 16 << 20;
-    let mut input = Vec::new();
-    if !io::stdin().is_terminal() && arguments.iter().any(|argument| !argument.contains(':')) {
-        io::stdin().take(MAX_INPUT_BYTES).read_to_end(&mut input)?;
+    let mut input = input.take(MAX_INPUT_BYTES);
+    loop {
+        let mut line = Vec::new();
+        let is_end = input.read_until(b'\n', &mut line)? == 0;
+        let is_utf16 = matches!(line[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        if is_utf16 {
+            input.read_to_end(&mut line)?;
+        }
+        let unusable = |error| io::Error::other(format!("Cannot use standard input: {error}"));
+        let password = input_files::passwords_in(&line).map_err(unusable)?.into_iter().next();
+        if password.is_some() || is_end || !skips_blank_lines {
+            return Ok(password.unwrap_or_default());
+        }
     }
-    let unusable = |error| io::Error::other(format!("Cannot use standard input: {error}"));
-    let mut piped = input_files::passwords_in(&input).map_err(unusable)?.into_iter();
-    arguments.iter().map(|argument| credentials(argument, &mut piped)).collect()
 }
 
 /// `user:password` for an argument. A password on standard input stays out of the process list.
-fn credentials(argument: &str, piped: &mut impl Iterator<Item = String>) -> io::Result<String> {
+fn credentials(argument: &str, skips_blank_lines: bool) -> io::Result<String> {
     let (user, password) = match argument.split_once(':') {
         Some((user, password)) => (user, password.to_owned()),
         None if io::stdin().is_terminal() => (argument, prompt(argument)?),
-        None => (argument, piped.next().unwrap_or_default()),
+        None => (argument, piped_password(io::stdin().lock(), skips_blank_lines)?),
     };
     match password.is_empty() {
         true => Err(io::Error::other(format!(
@@ -126,6 +140,15 @@ fn read_keys(input: impl io::BufRead) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_piped_password_takes_only_its_own_line() {
+        let mut input = &b"a\n\n\nc\nrest"[..];
+        let passwords =
+            [false, false, true].map(|skips| piped_password(&mut input, skips).unwrap());
+        assert_eq!(passwords, ["a", "", "c"]);
+        assert_eq!(input, b"rest");
+    }
 
     #[test]
     fn a_typed_password_can_be_edited() {
