@@ -108,7 +108,7 @@ fn examine(Loaded { config, errors }: Loaded) -> Report {
         let storage = boot::storage_settings(&config);
         let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];
         let server = processes::working_on(&dirs[1], &status::pid_file(&config))
-            .or_else(|| processes::started_with(Path::new(&config.config_path)));
+            .or_else(|| super::data_dirs::running_server(&config));
         report.facts.extend(server.iter().map(|it| format!("Data directory in use by {it}")));
         report
             .warnings

@@ -98,13 +98,25 @@ pub(super) fn common_owner(owners: [Option<Owner>; 2]) -> Result<Option<Owner>, 
     }
 }
 
+/// Any user can give a process a server's arguments, so its user must have access to the data too.
+pub(super) fn running_server(config: &Config) -> Option<processes::Process> {
+    let server = processes::started_with(Path::new(&config.config_path))?;
+    let Some(user) = Owner::of(&fs::metadata(format!("/proc/{}", server.id)).ok()?) else {
+        return Some(server);
+    };
+    let data = fs::metadata(boot::storage_settings(config).layout.snap_dir()).ok()?;
+    let is_owner = Owner::of(&data).is_some_and(|owner| owner.uid == user.uid);
+    let is_shared = matches!(Sharing::of(&data), Sharing::Group(gid) if user.is_in_group(gid));
+    (is_owner || is_shared).then_some(server)
+}
+
 /// For root, the user that runs the server: that of its process, or else the owner of its data.
 /// `None` if that is root too, and for other callers.
 pub(super) fn service_user(config: &Config) -> Option<Owner> {
     if effective_uid() != 0 || config.data_dir.as_os_str().is_empty() {
         return None;
     }
-    match processes::started_with(Path::new(&config.config_path)) {
+    match running_server(config) {
         Some(server) => Owner::of(&fs::metadata(format!("/proc/{}", server.id)).ok()?),
         None => DataDirs::open(config).ok()?.owner,
     }

@@ -9,7 +9,7 @@ use super::CONFIG;
 use crate::cli::out;
 use crate::config::Config;
 use crate::tools::environment::Environment;
-use crate::tools::{data_dirs, owner, processes};
+use crate::tools::{data_dirs, owner};
 
 const CONFIG_LINK: &str = "etc/zookeeper";
 
@@ -44,13 +44,17 @@ pub(super) fn run(java: &Path, directory: &Path) -> io::Result<()> {
 }
 
 fn adopt_logs(java: &Path, config: &Config, logs: &Path) -> io::Result<()> {
-    let in_use = processes::started_with(Path::new(&config.config_path)).and_then(|server| {
+    let in_use = data_dirs::running_server(config).and_then(|server| {
         let named = server.properties().filter(|(name, _)| *name == "zookeeper.log.dir").last();
         named.map(|(_, dir)| PathBuf::from(dir)).filter(|dir| dir.is_absolute())
     });
     let user = data_dirs::service_user(config);
-    match in_use.unwrap_or_else(|| java.join("logs")).canonicalize() {
-        Ok(existing) => {
+    let named = in_use.unwrap_or_else(|| java.join("logs"));
+    match named.canonicalize() {
+        Ok(resolved) => {
+            // Another user's link must not become one that root trusts.
+            let existing =
+                if owner::Resolved::new(&named)?.has_foreign_link() { named } else { resolved };
             out!("Adopted log directory: {}", existing.display());
             link(logs, &existing)
         }

@@ -82,5 +82,14 @@ def test_an_adopted_installation_is_checked_as_the_service_user(home):
     assert f"Using config: {config}" in report
     assert "The server would start." in report
     assert list(config.parent.iterdir()) == [config]
+    impostor = [
+        "sh",
+        "-c",
+        "read line",
+        "org.apache.zookeeper.server.quorum.QuorumPeerMain",
+        config,
+    ]
+    with subprocess.Popen(impostor, stdin=subprocess.PIPE, user=4321, cwd="/"):
+        assert script("check") == report
     config.chmod(0o600)
     assert "would not start" in script("check")
