@@ -186,7 +186,8 @@ def test_who_is_not_supported_any_more_counts_it(lab, each_kind):
     lost.kill()
     lost.config["server.3"] = leader.config["server.3"]
     lost.start(wait=False)
-    zk.wait_for("it to lead", lambda: leader.mode() == "leader")
+    # After that failure, ours may yield to the other server.
+    leader.wait_serving()
     assert int(leader.mntr()["quit_leading_due_to_disloyal_voter"]) > 0
 
 
