@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::memory_limit::MemoryLimit;
 
-/// Slowed writes take this long to fill a margin.
-const SECONDS_PER_MARGIN: f64 = 4.0;
+/// At any moment, slowed writes would take this long to fill the memory that views may still use.
+const SECONDS_TO_FILL: f64 = 16.0;
 /// Well below session timeouts, since pings wait for earlier writes.
 const MAX_WRITE_DELAY: Duration = Duration::from_millis(500);
 
@@ -108,8 +108,9 @@ impl MemoryGauge {
     pub fn write_delay(&self, bytes: u64, queued: usize) -> Option<Duration> {
         let held = if self.outdated() > 0 { self.outdated() + queued } else { 0 };
         self.is_costly(held).then(|| {
-            let margins = bytes as f64 / self.limit().margin() as f64;
-            Duration::from_secs_f64(margins * SECONDS_PER_MARGIN).min(MAX_WRITE_DELAY)
+            let left = self.limit().for_views(self.free()).max(1);
+            Duration::from_secs_f64(bytes as f64 / left as f64 * SECONDS_TO_FILL)
+                .min(MAX_WRITE_DELAY)
         })
     }
 }
@@ -135,14 +136,15 @@ mod tests {
         let gauge = MemoryGauge::new(MemoryLimit::detected(256 << 20));
         let rows = [
             (220, 99, None, false),
-            (230, 9, Some(250), false),
-            (245, 9, Some(250), true),
+            (232, 9, Some(125), false),
+            (236, 9, Some(250), false),
+            (245, 9, Some(500), true),
             (255, 1, None, false),
         ];
         for (used, outdated, delay, must_end) in rows {
             gauge.record(256 << 20, used << 20);
             gauge.record_outdated(outdated << 20);
-            assert_eq!(gauge.write_delay(512 << 10, 0), delay.map(Duration::from_millis));
+            assert_eq!(gauge.write_delay(64 << 10, 0), delay.map(Duration::from_millis));
             assert_eq!(gauge.views_must_end(), must_end);
         }
         assert!(gauge.write_delay(1, 9 << 20).is_some());

@@ -56,6 +56,11 @@ impl MemoryLimit {
         free < 2 * self.margin()
     }
 
+    /// The part of `free` that is left until background work is aborted.
+    pub(crate) fn for_views(self, free: usize) -> usize {
+        free.saturating_sub(2 * self.margin())
+    }
+
     /// The part of `free` that watches may take. They stay, so they leave enough for other work.
     pub(crate) fn for_watches(self, free: usize) -> usize {
         free.saturating_sub(3 * self.margin())

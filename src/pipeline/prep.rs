@@ -246,6 +246,10 @@ impl Prep {
         self.growth_limit = GrowthLimit::new(limit, tree);
     }
 
+    pub(crate) fn set_memory_critical(&mut self, is_critical: bool) {
+        self.growth_limit.is_critical = is_critical;
+    }
+
     /// The zxid given out last.
     pub fn last_zxid(&self) -> i64 {
         self.last_zxid

@@ -32,10 +32,10 @@ pub enum Input {
     RepairFiles,
     /// The bytes that are left on the log's disk.
     FreeLogSpace(u64),
-    /// The limit has changed, or whether memory is short.
+    /// The limit has changed, or memory is or was short.
     Memory {
         limit: MemoryLimit,
-        is_short: bool,
+        free: usize,
     },
 }
 
@@ -117,8 +117,8 @@ impl Driver {
         &mut self.replica
     }
 
-    pub(crate) fn outdated_bytes(&self) -> usize {
-        self.db.read().tree.outdated_bytes()
+    pub(crate) fn db(&self) -> &Db {
+        &self.db
     }
 
     /// When to run the next batch even without inputs, in ms from `now`.
@@ -256,7 +256,7 @@ impl Replica {
             Input::Query(query) => query(self, cx),
             Input::TransferLeadership(to, reply) => reply(self.transfer_leadership(to, cx, out)),
             Input::CloseSession(session, reply) => reply(self.close_session(session, cx, out)),
-            Input::Memory { limit, is_short } => self.on_memory(limit, is_short, &cx.db.tree),
+            Input::Memory { limit, free } => self.on_memory(limit, free, &cx.db.tree),
             Input::RepairFiles => self.repair_files(cx, out),
             Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),
         }

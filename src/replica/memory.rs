@@ -23,12 +23,10 @@ impl Replica {
         self
     }
 
-    pub(super) fn on_memory(&mut self, limit: MemoryLimit, is_short: bool, tree: &DataTree) {
-        let divisor = if is_short { 8 } else { 1 };
+    pub(super) fn on_memory(&mut self, limit: MemoryLimit, free: usize, tree: &DataTree) {
+        let divisor = if limit.is_short(free) { 8 } else { 1 };
         self.commits.limit_recent(limit.recent_transactions() / divisor);
-        if limit == self.memory_limit {
-            return;
-        }
+        let is_new = limit != self.memory_limit;
         self.memory_limit = limit;
         self.max_outgoing_bytes = limit.outgoing_data();
         let sequencer = match &mut self.role {
@@ -37,7 +35,10 @@ impl Replica {
             _ => None,
         };
         if let Some(sequencer) = sequencer {
-            sequencer.prep.limit_memory(limit, tree);
+            if is_new {
+                sequencer.prep.limit_memory(limit, tree);
+            }
+            sequencer.prep.set_memory_critical(free < limit.margin());
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::arrivals::Arrivals;
 use super::boot::StorageSettings;
+use super::defragmentation::Defragmentation;
 use super::exit;
 use super::file_monitor::FileMonitor;
 use super::keepalive::Keepalive;
@@ -53,23 +54,28 @@ impl CommitThread {
         let mut driver = Driver::start(replica, db, &mut self);
         let files = Arc::clone(&self.files);
         let mut log_limiter = LogLimiter::per_minute();
+        let mut defragmentation = Defragmentation::default();
         let mut known_memory = None;
         loop {
             let sleep = Duration::from_millis(driver.sleep_ms(self.now()) as u64);
             if let Err(e) = arrivals.wait(sleep, self.peers.as_ref()) {
                 exit::on_bug(&format!("the commit thread cannot wait for events: {e}"));
             }
-            self.keepalive.iter().for_each(|keepalive| keepalive.begin_batch());
+            if let Some(keepalive) = &self.keepalive {
+                keepalive.begin_batch();
+            }
+            defragmentation.step(driver.db(), &self.view.memory);
             let inputs = batch(&mut arrivals).chain(iter::from_fn(|| files.next_input()));
             let limit = self.view.memory.limit();
-            let is_short = self.view.memory.is_short();
+            let free = self.view.memory.free();
+            let is_short = limit.is_short(free);
             let has_changed = known_memory.replace((limit, is_short)) != Some((limit, is_short));
-            let change = has_changed.then_some(Input::Memory { limit, is_short });
+            let change = (has_changed || is_short).then_some(Input::Memory { limit, free });
             let inputs = change.into_iter().chain(inputs);
             if busy_clock::COMMIT.measure(|| driver.run_batch(inputs, &mut self)).is_break() {
                 break;
             }
-            self.view.memory.record_outdated(driver.outdated_bytes());
+            self.view.memory.record_outdated(driver.db().read().tree.outdated_bytes());
             if self.view.is_behind() && log_limiter.allows(self.now().mono) {
                 log::warn!("{BEHIND}");
             }

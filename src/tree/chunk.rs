@@ -9,6 +9,9 @@ use super::node::Znode;
 /// The number of places.
 pub(super) const CHUNK: usize = u64::BITS as usize;
 
+/// The gap that a larger znode leaves consists mostly of whole pages, which can be returned.
+const MAX_MOVED_BYTES: usize = 32 << 10;
+
 type Copies = [Option<Arc<Znode>>; CHUNK];
 
 #[derive(Debug, Clone)]
@@ -62,6 +65,18 @@ impl Chunk {
             Arc::new(self.places[place].clone())
         });
         Arc::make_mut(copy)
+    }
+
+    /// Moves this chunk and its small znodes to new heap blocks, unless a view has them. Returns
+    /// the bytes moved.
+    pub fn reallocate(&mut self) -> usize {
+        if Arc::strong_count(&self.places) > 1 {
+            return 0;
+        }
+        let is_small = |node: &Znode| bytes(node) <= MAX_MOVED_BYTES;
+        let copy = |node: &Znode| if is_small(node) { node.deep_copy() } else { node.clone() };
+        self.places = Self::new(self.places.iter().map(copy)).places;
+        self.places.iter().filter(|node| is_small(node)).map(bytes).sum()
     }
 
     pub fn has_copies(&self) -> bool {

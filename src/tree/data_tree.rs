@@ -299,6 +299,11 @@ impl DataTree {
         self.slab.merge_step();
     }
 
+    /// Moves about `bytes` of znodes to new heap blocks. Starts at 0; returns where to continue.
+    pub(crate) fn reallocate(&mut self, from: usize, bytes: usize) -> Option<usize> {
+        self.slab.reallocate(from, bytes)
+    }
+
     /// False after [`Self::discard_data`].
     pub(crate) fn has_data(&self) -> bool {
         self.sample_step.is_none()

@@ -187,6 +187,15 @@ pub struct Znode {
 }
 
 impl Znode {
+    /// A clone that shares no heap block with this znode.
+    pub(super) fn deep_copy(&self) -> Self {
+        let mut copy = self.clone();
+        if let Blob::Shared(shared) = &mut copy.blob {
+            Arc::make_mut(&mut shared.content);
+        }
+        copy
+    }
+
     pub(super) fn new(
         name: &str,
         kind: EphemeralKind,

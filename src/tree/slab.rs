@@ -83,6 +83,18 @@ impl Slab {
         }
     }
 
+    /// Moves about `bytes` of znodes, from chunk `from` on. Returns where to continue.
+    pub fn reallocate(&mut self, from: usize, bytes: usize) -> Option<usize> {
+        let mut moved = 0;
+        for (index, chunk) in self.chunks.iter_mut().enumerate().skip(from) {
+            if moved >= bytes {
+                return Some(index);
+            }
+            moved += chunk.reallocate();
+        }
+        None
+    }
+
     fn is_unused(&self, index: usize) -> bool {
         self.vacant[index] == ALL_VACANT && !self.chunks[index].has_copies()
     }

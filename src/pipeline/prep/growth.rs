@@ -12,6 +12,8 @@ pub(super) struct GrowthLimit {
     /// For ACLs and `/zookeeper`, which operators change to stop the growth or to replace a member.
     pub(super) operators: usize,
     pub(super) error: ErrorCode,
+    /// The process is about to be killed, so a large tree must not grow, whatever its count.
+    pub(super) is_critical: bool,
 }
 
 impl GrowthLimit {
@@ -21,10 +23,16 @@ impl GrowthLimit {
         // QuotaExceeded crashes clients before 3.7, so it is sent only on request, as in Java.
         let error =
             if limit.is_configured() { ErrorCode::QuotaExceeded } else { ErrorCode::SystemError };
-        Self { clients, operators, error }
+        Self { clients, operators, error, is_critical: false }
     }
 
     pub(super) fn at(self, path: &str) -> usize {
-        if path.starts_with("/zookeeper/") { self.operators } else { self.clients }
+        if path.starts_with("/zookeeper/") {
+            self.operators
+        } else if self.is_critical {
+            self.clients / 2
+        } else {
+            self.clients
+        }
     }
 }

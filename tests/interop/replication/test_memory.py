@@ -177,6 +177,23 @@ def test_the_limit_follows_the_cgroup_and_the_answer_depends_only_on_the_data(la
         assert cgroup.close() == 0
 
 
+@pytest.mark.parametrize(("size", "least"), [(2000, 400), (300, 150)])
+def test_a_fragmented_heap_kills_no_server(lab, size, least):
+    """Defragmentation frees the gaps of 2 KB. With smaller ones, growth may be refused early."""
+    server = lab.server(zk.OURS, {"forceSync": "no"})
+    cgroup = MemoryCgroup(server, 128)
+    try:
+        client = tree.client(server.start())
+        client.socket.settimeout(60)
+        for n in range(len(fill(client, "/a", bytes(size), 200))):
+            half = random.Random(n).sample(range(200), 100)
+            deletes = ((wire.DELETE, string(f"/a{n}-{i}") + i32(-1)) for i in half)
+            assert call(client, wire.MULTI, multi(*deletes)) == 0
+        assert len(fill(client, "/b", bytes(20_000), 5)) > least
+    finally:
+        assert cgroup.close() == 0
+
+
 def test_a_hung_snapshot_and_a_restore_give_way(lab):
     config = zk.with_http({"memoryLimitMb": 40, "forceSync": "no"})
     enabled = [f"-Dzookeeper.admin.{name}.enabled=true" for name in ("snapshot", "restore")]
