@@ -165,7 +165,8 @@ impl HealthSnapshot {
     }
 
     fn no_leader(&self) -> Option<String> {
-        let (seconds, voters) = (self.leaderless_ms / 1_000, self.voters);
+        let seconds = self.leaderless_ms / 1_000;
+        let voters = self.voters;
         let cause = match self.list_unreachable().as_str() {
             "" => format!("All {voters} voters are reachable; check their logs for the cause"),
             list => format!("Cannot reach {} of {voters} voters: {list}", self.unreachable.len()),
@@ -181,7 +182,8 @@ impl HealthSnapshot {
 
     fn low_disk_space(&self) -> Option<String> {
         let i = (0..2).find(|i| self.free[*i] < MIN_FREE_BYTES)?;
-        let (dir, megabytes) = (&self.dirs[i], self.free[i] >> 20);
+        let dir = &self.dirs[i];
+        let megabytes = self.free[i] >> 20;
         Some(format!(
             "Low disk space: {megabytes} MB free in {dir}. The server will exit if the disk \
              fills up"
@@ -189,7 +191,8 @@ impl HealthSnapshot {
     }
 
     fn snapshot_failures(&self) -> Option<String> {
-        let (count, dir) = (self.failed_snapshots, &self.dirs[0]);
+        let count = self.failed_snapshots;
+        let dir = &self.dirs[0];
         (count > 0).then(|| {
             format!(
                 "Snapshots are failing: not enough disk space in {dir} (failed attempts: {count}). \
@@ -199,7 +202,8 @@ impl HealthSnapshot {
     }
 
     fn slow_disk(&self) -> Option<String> {
-        let (count, dir) = (self.slow_fsyncs, &self.dirs[1]);
+        let count = self.slow_fsyncs;
+        let dir = &self.dirs[1];
         (count > 0).then(|| {
             format!(
                 "Slow fsync: {count} recent fsyncs in {dir} exceeded fsync.warningthresholdms, \
@@ -234,7 +238,8 @@ impl HealthSnapshot {
     }
 
     fn too_many_snapshots(&self) -> Option<String> {
-        let (count, dir) = (self.snapshots, &self.dirs[0]);
+        let count = self.snapshots;
+        let dir = &self.dirs[0];
         let action = "Set autopurge.purgeInterval=24 to delete old ones";
         (!self.autopurge_enabled && count > MAX_SNAPSHOTS)
             .then(|| format!("Autopurge is disabled: {count} snapshots in {dir}. {action}"))
@@ -272,7 +277,8 @@ fn diagnose(reason: &Option<UnreachableCause>) -> &str {
 
 /// Summarizes rejected clients by limit, and names the address with the most rejections.
 fn rejected_clients(rejected: &BTreeMap<Box<str>, i64>) -> Option<String> {
-    let (mut by_limit, mut by_address) = (BTreeMap::new(), BTreeMap::new());
+    let mut by_limit = BTreeMap::new();
+    let mut by_address = BTreeMap::new();
     for (key, count) in rejected {
         let (limit, address) = key.split_once(' ')?;
         *by_limit.entry(limit).or_insert(0) += count;

@@ -22,7 +22,8 @@ impl MemoryUse {
     pub fn of(context: &AdminContext, responds: bool) -> Self {
         let replica = responds.then(|| context.status.inspect(Replica::memory));
         let replica = replica.flatten().unwrap_or_default();
-        let (limit, db) = (context.view.memory_limit(), context.db.read());
+        let limit = context.view.memory_limit();
+        let db = context.db.read();
         let mut structures = vec![
             ("znodes", db.tree.memory_bytes()),
             ("outdated_znodes", db.tree.outdated_bytes()),

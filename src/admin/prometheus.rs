@@ -153,7 +153,9 @@ impl Exposition {
                 // Java exports this on every follower, not only on observer masters.
                 let none = (mode(state) == "follower" && name == "synced_observers").then_some(0);
                 let value = value.or(none.map(Value::Whole));
-                value.into_iter().for_each(|value| text.single(name, "gauge", &value));
+                if let Some(value) = value {
+                    text.single(name, "gauge", &value);
+                }
             }
             text.quotas(&state.tree.quotas);
         }
@@ -187,7 +189,8 @@ impl Exposition {
             &now.unacknowledged,
             &baseline.unacknowledged,
         );
-        let (reads, writes) = (&now.read_per_namespace, &now.write_per_namespace);
+        let reads = &now.read_per_namespace;
+        let writes = &now.write_per_namespace;
         text.keyed("read_per_namespace", &BASIC, reads, &baseline.read_per_namespace);
         text.keyed("write_per_namespace", &BASIC, writes, &baseline.write_per_namespace);
         text

@@ -116,7 +116,8 @@ impl crate::base::fuzzing::Parsers {
     pub fn http_response(bytes: &[u8]) -> bool {
         let ((socket, _peer), mut body) = (crate::base::fuzzing::socket_with(bytes), Vec::new());
         let Ok(mut response) = exchange(socket, b"", Duration::MAX) else { return false };
-        let (expected, read) = (response.remaining, response.read_to_end(&mut body));
+        let expected = response.remaining;
+        let read = response.read_to_end(&mut body);
         read.inspect(|n| assert!(expected.is_none_or(|length| length == *n as u64))).is_ok()
     }
 }

@@ -134,7 +134,8 @@ pub(crate) fn bind_wildcard(socket: OwnedFd, port: u16) -> io::Result<TcpListene
     set_option::<libc::c_int>(socket.as_fd(), libc::SOL_SOCKET, libc::SO_REUSEADDR, &1)?;
     // SAFETY: all zeros is a valid value: the wildcard address.
     let mut address: libc::sockaddr_in6 = unsafe { std::mem::zeroed() };
-    (address.sin6_family, address.sin6_port) = (libc::AF_INET6 as _, port.to_be());
+    address.sin6_family = libc::AF_INET6 as _;
+    address.sin6_port = port.to_be();
     let len = size_of_val(&address) as libc::socklen_t;
     // SAFETY: `address` is live and has that length.
     call(|| unsafe { libc::bind(socket.as_raw_fd(), (&raw const address).cast(), len) })?;
@@ -162,8 +163,10 @@ pub fn name_of(address: IpAddr) -> io::Result<Option<String>> {
 
 fn name_of_socket<T>(address: &T) -> io::Result<Option<String>> {
     let mut name = [0u8; libc::NI_MAXHOST as usize];
-    let (address, len) = (std::ptr::from_ref(address).cast(), size_of::<T>() as _);
-    let (into, room) = (name.as_mut_ptr().cast(), name.len() as _);
+    let address = std::ptr::from_ref(address).cast();
+    let len = size_of::<T>() as _;
+    let into = name.as_mut_ptr().cast();
+    let room = name.len() as _;
     // SAFETY: both are live and as long as is said; no service is asked for.
     let result = unsafe {
         libc::getnameinfo(address, len, into, room, std::ptr::null_mut(), 0, libc::NI_NAMEREQD)
@@ -232,7 +235,8 @@ impl fmt::Display for LocalTime {
         const DAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
         const MONTHS: [&str; 12] =
             ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-        let (weekday, month) = (DAYS[self.weekday % 7], MONTHS[self.month % 12]);
+        let weekday = DAYS[self.weekday % 7];
+        let month = MONTHS[self.month % 12];
         let Self { year, day, hour, minute, second, zone, .. } = self;
         write!(f, "{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} {zone} {year}")
     }
@@ -302,7 +306,9 @@ pub fn peek_now(socket: &impl AsRawFd, into: &mut [u8]) -> io::Result<usize> {
 }
 
 fn recv(socket: &impl AsRawFd, into: &mut [u8], flags: libc::c_int) -> io::Result<usize> {
-    let (fd, start, len) = (socket.as_raw_fd(), into.as_mut_ptr().cast(), into.len());
+    let fd = socket.as_raw_fd();
+    let start = into.as_mut_ptr().cast();
+    let len = into.len();
     // SAFETY: `into` is writable for its length, the descriptor open as `socket` is borrowed.
     call(|| unsafe { libc::recv(fd, start, len, flags) })
 }
@@ -366,7 +372,8 @@ pub(crate) fn current_user() -> Option<(String, String)> {
     // SAFETY: all buffers outlive the call and have the stated size. After a success `found` points
     // to `entry`, whose strings are NUL-terminated in `strings`.
     unsafe {
-        let (buffer, size) = (strings.as_mut_ptr(), strings.len());
+        let buffer = strings.as_mut_ptr();
+        let size = strings.len();
         libc::getpwuid_r(libc::getuid(), entry.as_mut_ptr(), buffer, size, &mut found);
         let entry = found.as_ref()?;
         let text = |field: *mut libc::c_char| {
@@ -540,7 +547,8 @@ fn statx(fd: libc::c_int, path: &std::ffi::CStr, flags: libc::c_int) -> Option<(
 /// Fails if this process may not create files in a directory. Tries nothing.
 pub fn check_access(dir: &std::path::Path) -> io::Result<()> {
     let dir = std::ffi::CString::new(dir.as_os_str().as_encoded_bytes())?;
-    let (here, rights) = (libc::AT_FDCWD, libc::W_OK | libc::X_OK);
+    let here = libc::AT_FDCWD;
+    let rights = libc::W_OK | libc::X_OK;
     // SAFETY: `dir` ends with a zero byte.
     match call(|| unsafe { libc::faccessat(here, dir.as_ptr(), rights, libc::AT_EACCESS) }) {
         // Older container runtimes deny `faccessat2`, which the C library tries first.
@@ -595,7 +603,8 @@ pub fn write_back(file: &impl AsRawFd, offset: u64, len: u64) -> io::Result<()> 
     const FLAGS: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE
         | libc::SYNC_FILE_RANGE_WRITE
         | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    let (offset, len) = (offset as libc::off64_t, len as libc::off64_t);
+    let offset = offset as libc::off64_t;
+    let len = len as libc::off64_t;
     // SAFETY: no memory is passed; the descriptor is open as long as `file` is borrowed.
     let sync =
         |flags| call(|| unsafe { libc::sync_file_range(file.as_raw_fd(), offset, len, flags) });

@@ -251,7 +251,8 @@ impl Tokens<'_> {
             self.take(self.rest.len() - self.rest.trim_start_matches(|c| c <= ' ').len());
             let Some(after) = self.rest.strip_prefix('/') else { return };
             let mut chars = after.chars();
-            let (second, body) = (chars.next(), chars.as_str());
+            let second = chars.next();
+            let body = chars.as_str();
             let length = match second {
                 Some('*') => body.find("*/").map(|at| at + 2),
                 _ => body.find(['\n', '\r']),

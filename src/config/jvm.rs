@@ -109,7 +109,8 @@ impl Jvm {
             return Ok(Some(jaas));
         }
         let Some(home) = self.system.get("user.home") else { return Ok(None) };
-        let (path, mut jaas) = (format!("{home}/.java.login.config"), Jaas::default());
+        let path = format!("{home}/.java.login.config");
+        let mut jaas = Jaas::default();
         let Ok(bytes) = read(Path::new(&path)) else { return Ok(None) };
         let added = self.add_jaas(&mut jaas, path, &String::from_utf8_lossy(&bytes));
         Ok(added.map_err(|error| self.skipped.push(error.to_string())).ok().map(|()| jaas))

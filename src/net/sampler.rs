@@ -54,7 +54,8 @@ pub(super) fn first_path(mut op: i32, body: &[u8]) -> Option<(i32, &[u8])> {
     if matches!(op, MULTI | MULTI_READ) {
         op = r.record::<MultiHeader>().ok()?.op;
         while op == CHECK {
-            let (_path, _version) = (r.buffer().ok()?, r.i32().ok()?);
+            let _path = r.buffer().ok()?;
+            let _version = r.i32().ok()?;
             op = r.record::<MultiHeader>().ok()?.op;
         }
     }
@@ -163,7 +164,8 @@ impl Sampler {
         let last_rate = if second == window.second + 1 { window.counted - self.skip } else { 0 };
         window.earlier.push_back((window.second, std::mem::take(&mut window.samples)));
         window.earlier.retain(|(earlier, _)| *earlier >= second - WINDOW_SECONDS);
-        (window.second, window.counted) = (second, self.skip);
+        window.second = second;
+        window.counted = self.skip;
         window.weight = last_rate.div_ceil(TARGET_SAMPLES).max(1);
         window.redraw(&mut self.skip);
     }

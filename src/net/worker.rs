@@ -225,7 +225,8 @@ impl Worker {
 
     /// Reads from the ready sockets until the arena is full.
     fn read_sockets(&mut self) -> Vec<Input> {
-        let (options, in_process) = (&self.shared.options, self.shared.in_process());
+        let options = &self.shared.options;
+        let in_process = self.shared.in_process();
         let mut inputs = Vec::new();
         let mut end = 0;
         for conn in self.clients.take_ready() {
@@ -238,7 +239,8 @@ impl Worker {
                 continue;
             }
             client.last_activity = self.received;
-            let (start, mut last) = (end, false);
+            let start = end;
+            let mut last = false;
             // Deferred requests go first; otherwise input would accumulate.
             if reads_ahead || (client.readable && !client.conn.holds_requests()) {
                 match client.stream.read_now(&mut self.arena[start..start + CHUNK]) {
@@ -256,7 +258,8 @@ impl Worker {
                         client.readable = !all || client.read_closed;
                     }
                     Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                        (last, client.readable) = (true, false);
+                        last = true;
+                        client.readable = false;
                     }
                     Err(e) => {
                         client.readable = false;
@@ -445,7 +448,8 @@ impl Worker {
     /// Flushes the clients that have new replies, then gives the backlog at least as much time.
     /// Removes closed connections.
     fn write(&mut self) {
-        let (mut closed, mut cost) = (Vec::new(), 0);
+        let mut closed = Vec::new();
+        let mut cost = 0;
         for id in self.clients.take_dirty() {
             cost += self.flush(id, &mut closed);
         }

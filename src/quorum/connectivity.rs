@@ -87,7 +87,8 @@ impl Connectivity {
     }
 
     pub fn receive(&mut self, from: i64, status: PeerStatus, timeouts: &Timeouts) {
-        let (now, search) = (timeouts.running(), &mut self.search);
+        let now = timeouts.running();
+        let search = &mut self.search;
         self.peers.retain(|_, peer| now - peer.received_at < RETENTION_MS);
         search.contact_at.retain(|sid, _| self.peers.contains_key(sid));
         search.could_lead_at.retain(|sid, _| *sid == self.my_id || self.peers.contains_key(sid));
@@ -205,7 +206,8 @@ impl Connectivity {
         let now = timeouts.clock().now;
         let is_due = self.next_broadcast(timeouts).is_some_and(|at| at <= now);
         if is_due {
-            (self.announced, self.announced_at) = ((self.own.phase, self.own.can_lead), now);
+            self.announced = (self.own.phase, self.own.can_lead);
+            self.announced_at = now;
         }
         is_due
     }

@@ -146,7 +146,8 @@ impl Divergence {
 
     /// Records that the local tree matches the leader's.
     pub fn agrees(&mut self) {
-        (self.tried, self.requested_snapshot) = (None, false);
+        self.tried = None;
+        self.requested_snapshot = false;
         self.shunned.clear();
     }
 
@@ -216,7 +217,8 @@ impl Divergence {
     pub fn comes_after(&mut self, epoch_before: i64, leadership: Leadership) -> bool {
         let descends = self.lossy_epoch.take_if(|epoch| *epoch <= epoch_before).is_some();
         if descends {
-            (self.replaces_history, self.tried) = (true, Some((Remedy::TakeOver, leadership)));
+            self.replaces_history = true;
+            self.tried = Some((Remedy::TakeOver, leadership));
         }
         descends
     }
@@ -228,7 +230,8 @@ impl Divergence {
 
     /// Records that this server has joined a leader and serves.
     pub fn known(&mut self) {
-        (self.conflict, self.lossy_epoch) = (None, None);
+        self.conflict = None;
+        self.lossy_epoch = None;
     }
 
     /// Whether this server refuses to join, and abstains, because a majority lacks its data.

@@ -52,7 +52,8 @@ pub(crate) struct Timeouts {
 
 impl Timeouts {
     pub fn new(base: i64, max: i64) -> Self {
-        let (clock, expired) = (Clock::default(), VecDeque::new());
+        let clock = Clock::default();
+        let expired = VecDeque::new();
         Self { base: base.min(max), max, clock, expired, election_cost: 0, round_trip: 0, grown: 0 }
     }
 
@@ -156,10 +157,11 @@ impl DiskMonitor {
         if write != self.write {
             let latency = self.write.and_then(|completed| took.checked_div(completed.syncs));
             if let Some(latency) = latency {
-                (self.costs, self.measured_at) =
-                    ([latency * SYNCS_PER_ELECTION, self.costs[0]], now);
+                self.costs = [latency * SYNCS_PER_ELECTION, self.costs[0]];
+                self.measured_at = now;
             }
-            (self.write, self.started_at) = (write, now);
+            self.write = write;
+            self.started_at = now;
         }
     }
 

@@ -99,7 +99,8 @@ impl Recovery {
 
     pub fn mark_damaged(&mut self, last_logged: i64) {
         if !self.is(Condition::Damaged) {
-            (self.state.condition, self.state.damaged_at) = (Condition::Damaged, last_logged);
+            self.state.condition = Condition::Damaged;
+            self.state.damaged_at = last_logged;
         }
     }
 

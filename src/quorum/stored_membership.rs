@@ -169,7 +169,8 @@ fn with_initial_lines(
     files: Configured<'_>,
     stored: StoredMembership,
 ) -> Result<Choice, MissingVoters> {
-    let (my_id, lines) = (files.my_id, files.committed);
+    let my_id = files.my_id;
+    let lines = files.committed;
     let (Some(own), Some(current)) = (lines.servers.get(&my_id), stored.configs().next()) else {
         return Ok(Choice::Configured);
     };

@@ -187,7 +187,8 @@ impl Replica {
                 self.touch(session, cx.now.mono);
             }
         }
-        let (count, took) = (self.connections.len(), cx.now.mono - hold.since);
+        let count = self.connections.len();
+        let took = cx.now.mono - hold.since;
         log::info!("Resuming {count} client connections that were held for {took} ms");
         out.commands.push(Command::Serve { read_only: false });
         for (session, pending) in hold.requests.into_requests() {
@@ -203,7 +204,8 @@ impl Replica {
     /// Closes each held connection whose time has run out.
     pub(super) fn limit_hold(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let (Some(hold), Some(failover)) = (&self.hold, &self.failover) else { return };
-        let (count, now) = (self.connections.len(), cx.now.mono);
+        let count = self.connections.len();
+        let now = cx.now.mono;
         let lease = hold.tenure.lease;
         if now >= failover.hold_deadline(hold.since, lease, !self.role.is_vacant()) {
             self.connections.retain(out, |_, _| false);
@@ -213,7 +215,8 @@ impl Replica {
             self.connections.close_unleased(lease, cx, out);
         }
         if self.connections.len() < count {
-            let (closed, took) = (count - self.connections.len(), now - hold.since);
+            let closed = count - self.connections.len();
+            let took = now - hold.since;
             log::info!("Closing {closed} held client connections: no leader for {took} ms");
         }
         if self.connections.is_empty() {

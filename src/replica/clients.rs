@@ -215,13 +215,15 @@ impl Replica {
         if let Some(waiting) = self.waiting_for_leader() {
             return waiting.add(session, to, body);
         }
-        let (xid, op) = (to.xid, to.op);
+        let xid = to.xid;
+        let op = to.op;
         self.touch(session, cx.now.mono);
         if op == code::CLOSE_SESSION && self.is_local_session(session) {
             self.connections.mark_closing(session);
             return self.in_turn(session, Work::CloseLocal { to, session });
         }
-        let (auth, options) = (&self.settings.auth, &self.settings.prep);
+        let auth = &self.settings.auth;
+        let options = &self.settings.prep;
         if self.settings.eager_acl_check
             && let Err(err) = eager_acl_check(&cx.db.tree, auth, op, &body, &to.caller.ids, options)
         {

@@ -99,7 +99,8 @@ impl Replica {
     /// Checks the first transaction of a Java leader's DIFF before it is logged. Java sends no
     /// digest of the common history, and this transaction may overwrite a write that it lacks.
     pub(super) fn review_diff(&mut self, proposal: &QuorumPacket, cx: Cx<'_>, out: &mut Outputs) {
-        let (following, tree) = (self.role.following(), &cx.db.tree);
+        let following = self.role.following();
+        let tree = &cx.db.tree;
         let is_java_diff = following.epoch_before.is_none() && !following.has_snapshot;
         let is_next = tree.last_zxid() == self.log.last_zxid() && proposal.zxid > tree.last_zxid();
         if is_java_diff
@@ -201,7 +202,9 @@ impl Replica {
     /// The reason to reject the leader's snapshot, if any: it cannot descend from the local tree,
     /// and no quorum has chosen between the two histories yet.
     fn rejection_reason(&mut self, theirs: &DataTree, cx: Cx<'_>) -> Option<String> {
-        let (leadership, ours, now) = (self.leadership()?, &cx.db.tree, cx.now.mono);
+        let leadership = self.leadership()?;
+        let ours = &cx.db.tree;
+        let now = cx.now.mono;
         let leader = leadership.leader;
         // A leader syncs only after a quorum has acknowledged its epoch.
         if matches!(&self.role, Role::Following(following) if following.is_forgotten) {

@@ -100,7 +100,8 @@ pub struct Driver {
 impl Driver {
     /// Lets the replica take its first role.
     pub fn start(mut replica: Replica, db: Arc<Db>, host: &mut impl Host) -> Self {
-        let (mut out, now) = (Outputs::new(replica.settings.io_threads), host.now());
+        let mut out = Outputs::new(replica.settings.io_threads);
+        let now = host.now();
         replica.start(Cx { db: &db.read(), now }, &mut out);
         host.stepped(&replica, Cx { db: &db.read(), now }, &out.commands);
         let mut driver = Self { replica, db, out, last_batch: now.mono, is_freeing: false };
@@ -221,7 +222,9 @@ impl Driver {
     /// Watch events are queued under the write lock, so no read sees a change before them.
     fn commit(&mut self, host: &mut impl Host) {
         let Self { replica, db, out, .. } = self;
-        let (mut db, now, known) = (db.write(), host.now(), out.commands.len());
+        let mut db = db.write();
+        let now = host.now();
+        let known = out.commands.len();
         replica.commit(&mut db, now, out);
         host.applied(&db.tree);
         host.stepped(replica, Cx { db: &db, now }, &out.commands[known..]);

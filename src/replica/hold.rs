@@ -87,7 +87,8 @@ impl Hold {
         connections: &mut Connections,
         out: &mut Outputs,
     ) {
-        let (session, xid) = (record.header.client_id, record.header.cxid);
+        let session = record.header.client_id;
+        let xid = record.header.cxid;
         let is_upgrade = record.header.op == code::CREATE_SESSION;
         let mut origin = Origin::Nobody;
         if !is_upgrade && self.requests.next_write(session) == Some(xid) {

@@ -56,7 +56,8 @@ impl Replica {
                 assert!(leading.hold_round.is_none(), "a confirmation of an unestablished leader");
             }
             Role::Following(following) => {
-                let (serves, observer) = (following.serves(), following.observer);
+                let serves = following.serves();
+                let observer = following.observer;
                 let epoch = following.core.as_ref().map(|core| core.epoch());
                 assert!(!serves || epoch == Some(self.epochs.current()), "an unjoined epoch");
                 assert!(observer || following.logs, "a follower without a log");

@@ -51,7 +51,8 @@ impl Membership {
     }
 
     pub fn configs(&self) -> Configs {
-        let (committed, last_seen) = (Arc::clone(&self.committed), Arc::clone(&self.last_seen));
+        let committed = Arc::clone(&self.committed);
+        let last_seen = Arc::clone(&self.last_seen);
         Configs { committed, last_seen }
     }
 

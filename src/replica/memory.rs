@@ -18,7 +18,8 @@ pub(crate) struct ReplicaMemory {
 
 impl Replica {
     pub(crate) fn with_memory_limit(mut self, limit: MemoryLimit) -> Self {
-        (self.memory_limit, self.max_outgoing_bytes) = (limit, limit.outgoing_data());
+        self.memory_limit = limit;
+        self.max_outgoing_bytes = limit.outgoing_data();
         self.commits.limit_recent(limit.recent_transactions());
         self
     }

@@ -326,7 +326,8 @@ impl Replica {
         let master = master.filter(|_| connectivity.phase() == Phase::Serving);
         let master = master.map(|monitor| monitor.next_deadline(timeouts));
         let learners = self.role.learner_monitor().map(LearnerMonitor::next_round);
-        let (limits, status) = (self.next_limit_check(), self.connectivity_deadline());
+        let limits = self.next_limit_check();
+        let status = self.connectivity_deadline();
         [master, learners, limits, status].into_iter().flatten().min()
     }
 }

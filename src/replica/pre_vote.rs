@@ -47,7 +47,8 @@ impl Replica {
         self.lease()?;
         match &self.role {
             Role::Leading(leading) => {
-                let (core, now) = (&leading.core, timeouts.clock().now);
+                let core = &leading.core;
+                let now = timeouts.clock().now;
                 let is_lost = |link| {
                     // A follower that is still syncing sends its status instead of heartbeats.
                     let is_syncing = !leading.monitor.covers(link, timeouts);
@@ -84,7 +85,8 @@ impl Replica {
     }
 
     fn update_connectivity(&mut self, cx: Cx<'_>) {
-        let (my_id, verifier) = (self.settings.my_id, self.membership.verifier());
+        let my_id = self.settings.my_id;
+        let verifier = self.membership.verifier();
         let (leader, is_alone) = match &self.role {
             Role::Leading(leading) => (Some(my_id), leading.core.is_alone()),
             Role::Following(following) => (Some(following.leader), false),

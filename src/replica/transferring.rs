@@ -73,7 +73,8 @@ impl Replica {
         if leading.transfer.is_some() || leading.core.is_reconfiguring() {
             return Err(TransferError::Busy);
         }
-        let (verifier, voters) = (self.membership.verifier(), self.responsive_voters());
+        let verifier = self.membership.verifier();
+        let voters = self.responsive_voters();
         let mut eligible = voters.into_iter().filter(|(sid, _)| verifier.may_lead(*sid));
         let (successor, link) = match target {
             Some(sid) if sid == self.settings.my_id => return Ok(sid),

@@ -25,7 +25,8 @@ impl Keepalive {
     /// Returns `None` if the server sends no heartbeats.
     pub fn start(node: &Replica, links: &Links) -> io::Result<Option<Arc<Self>>> {
         let Some(interval_ms) = node.heartbeat_interval() else { return Ok(None) };
-        let (keepalive, links) = (Arc::<Self>::default(), links.clone());
+        let keepalive = Arc::<Self>::default();
+        let links = links.clone();
         let weak = Arc::downgrade(&keepalive);
         thread::Builder::new().name("keepalive".into()).spawn(move || {
             let mut last_phase = 0;

@@ -28,7 +28,10 @@ pub fn start(db: Arc<Db>, clients: Clients, limit: MemoryLimit) -> std::io::Resu
     let idle = IDLE_INTERVAL.mul_f64(step as f64 / TRIM_BYTES as f64);
     let watch = move || {
         let mut baseline = Baseline(sys::free_memory());
-        let (mut pause, mut due, mut peak, mut size) = (idle, Instant::now(), 0, 0);
+        let mut pause = idle;
+        let mut due = Instant::now();
+        let mut peak = 0;
+        let mut size = 0;
         let mut client_peak = 0;
         loop {
             thread::sleep(pause);
@@ -48,7 +51,8 @@ pub fn start(db: Arc<Db>, clients: Clients, limit: MemoryLimit) -> std::io::Resu
                 continue;
             }
             let free = sys::free_memory();
-            (peak, due) = (size, start + start.elapsed() * MEASUREMENT_SPACING);
+            peak = size;
+            due = start + start.elapsed() * MEASUREMENT_SPACING;
             if baseline.has_grown(free, step as u32) {
                 sys::give_back_memory();
                 baseline = Baseline(sys::free_memory());

@@ -199,8 +199,10 @@ pub(crate) fn address_warnings(config: &Config) -> Vec<AddressWarning> {
             lookups.extend(thread::Builder::new().spawn(lookup).map(|it| (server.id, peer, it)));
         }
     }
-    let (mut warnings, mut taken) = (Vec::new(), BTreeMap::new());
-    let (mut loopback, mut has_remote_member) = (None, false);
+    let mut warnings = Vec::new();
+    let mut taken = BTreeMap::new();
+    let mut loopback = None;
+    let mut has_remote_member = false;
     for (id, peer, lookup) in lookups {
         let host = peer.host.clone();
         let Ok(Some(ip)) = lookup.join() else {

@@ -35,7 +35,8 @@ impl DataDir<'_> {
     }
 
     fn consistent_prefix(&self, limit: i64) -> Result<DataTree> {
-        let (disk, watermark) = (self.disk, self.readable_watermark());
+        let disk = self.disk;
+        let watermark = self.readable_watermark();
         let snapshots = snap_store::snapshots(disk, &self.layout.snap_dir())?;
         let base = snapshots.iter().find_map(|f| snap_store::load(disk, f, self.options.tree).ok());
         let mut has_base = base.is_some();
@@ -45,7 +46,8 @@ impl DataDir<'_> {
             .advance(disk)
             .or_else(|e| if self.is_damage(&e) { Ok(false) } else { Err(e) })?
         {
-            let (last, next) = (tree.last_zxid(), cursor.record().zxid);
+            let last = tree.last_zxid();
+            let next = cursor.record().zxid;
             let has_gap = cursor.gap().is_some()
                 || watermark.has_gap(last, next).unwrap_or(!has_base && !is_first(next))
                 || snapshots.iter().any(|file| last < file.zxid && file.zxid < next - 1);
@@ -76,7 +78,9 @@ impl DataDir<'_> {
     /// Makes the salvaged tree the server's data, and sets damaged files aside. A crash leaves the
     /// directory marked as damaged, and the command can be repeated.
     pub fn accept_loss(&self, is_member: bool) -> Result<()> {
-        let (disk, layout, dir) = (self.disk, self.layout, self.layout.snap_dir());
+        let disk = self.disk;
+        let layout = self.layout;
+        let dir = self.layout.snap_dir();
         let Salvage { mut tree, damage } = self.salvage()?;
         let known = self.highest_epoch()?.max(epoch_of(tree.last_zxid()));
         let mut state = self.state_during_replacement(known)?;
@@ -92,7 +96,8 @@ impl DataDir<'_> {
             set_aside::replace(disk, layout, &tree.freeze(), self.options.snapshot)?;
         }
         layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;
-        (state.condition, state.scope) = (Condition::Intact, None);
+        state.condition = Condition::Intact;
+        state.scope = None;
         state.committed.clear();
         // A standalone server with epoch files was a member, and may become one again.
         if is_member || self.readable_epoch(epoch::ACCEPTED) > 0 {

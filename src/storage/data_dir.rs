@@ -54,7 +54,8 @@ impl DataDir<'_> {
     /// If another program has moved on, leaves the directory as if only that program had used it.
     /// This precedes every other step, since it decides which history is current.
     pub(super) fn discard_obsolete_state(&self) -> Result<()> {
-        let (disk, layout) = (self.disk, self.layout);
+        let disk = self.disk;
+        let layout = self.layout;
         let state = MemberState::read(disk, layout).unwrap_or_default();
         if !state.is_obsolete(disk, layout) {
             return Ok(());
@@ -98,7 +99,8 @@ impl DataDir<'_> {
 
     /// Opens the directory of an ensemble member. A damaged one gets an empty tree at zxid −1.
     pub fn open_member(&self, force_sync: bool) -> Result<(Recovered, Epochs, MemberState)> {
-        let (disk, layout) = (self.disk, self.layout);
+        let disk = self.disk;
+        let layout = self.layout;
         layout.prepare(disk, self.options.create_dirs)?;
         self.discard_obsolete_state()?;
         set_aside::finish(disk, layout)?;
@@ -112,7 +114,8 @@ impl DataDir<'_> {
             Ok(Some(loaded)) => loaded,
             Ok(None) => self.recovering("found before the last restart"),
             Err(error) if self.is_damage(&error) => {
-                (state.condition, state.damaged_at) = (Condition::Damaged, watermark.zxid);
+                state.condition = Condition::Damaged;
+                state.damaged_at = watermark.zxid;
                 state.scope = Some(Scope::UNLIMITED);
                 state.save(disk, layout)?;
                 self.recovering(&error.finding())
@@ -143,7 +146,8 @@ impl DataDir<'_> {
         mark: &mut Watermark,
         state: &mut MemberState,
     ) -> Result<Option<(Recovered, Epochs)>> {
-        let (disk, dir) = (self.disk, self.layout.snap_dir());
+        let disk = self.disk;
+        let dir = self.layout.snap_dir();
         *mark = Watermark::load_for_replay(disk, self.layout).inspect_err(|_| {
             *state = MemberState::load(disk, self.layout).unwrap_or_default();
         })?;
@@ -157,7 +161,8 @@ impl DataDir<'_> {
             state.condition = Condition::Intact;
         }
         self.check_files_exist(state)?;
-        let (current, accepted) = (self.epoch(epoch::CURRENT)?, self.epoch(epoch::ACCEPTED)?);
+        let current = self.epoch(epoch::CURRENT)?;
+        let accepted = self.epoch(epoch::ACCEPTED)?;
         current.map_or(Ok(()), |current| self.check_epoch(current, mark))?;
         let recovered = self.load_with(mark)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
@@ -185,7 +190,8 @@ impl DataDir<'_> {
             // The next start must not take for a gap what this one has put down to Java's charset.
             mark.add_boundary(mark.zxid, zxid);
         }
-        (mark.zxid, mark.current_epoch) = (recovered.last_zxid, epochs.current);
+        mark.zxid = recovered.last_zxid;
+        mark.current_epoch = epochs.current;
         Ok(Some((recovered, epochs)))
     }
 

@@ -120,11 +120,16 @@ impl MemberState {
         let [current, accepted] = [epoch::CURRENT, epoch::ACCEPTED]
             .map(|name| epoch::read(disk, &layout.snap_dir(), name).ok().flatten());
         let has_later = |dir: &Path, zxid_of: fn(&str) -> Option<i64>| {
-            disk.list(dir).iter().flatten().any(|file| zxid_of(&file.name) > Some(scope.zxid))
+            disk.list(dir)
+                .iter()
+                .flatten()
+                .any(|file| zxid_of(&file.name).is_some_and(|zxid| zxid > scope.zxid))
         };
-        let (log_dir, snap_dir) = (layout.log_dir(), layout.snap_dir());
+        let log_dir = layout.log_dir();
+        let snap_dir = layout.snap_dir();
+        let is_later = |epoch: Option<i64>| epoch.is_some_and(|epoch| epoch > scope.epoch);
         // One epoch file alone may be corrupt.
-        current.min(accepted) > Some(scope.epoch)
+        is_later(current) && is_later(accepted)
             || self.has_order() && accepted.is_some_and(|epoch| epoch < scope.epoch)
             || has_later(&log_dir, layout::log_zxid)
             || self.has_order() && has_later(&snap_dir, layout::snapshot_zxid)
@@ -192,7 +197,8 @@ impl MemberState {
 
     /// Derives the keys that release 793a6fb does not write.
     fn upgraded(self, disk: &dyn Disk, layout: &Layout) -> Self {
-        let (mark, dir) = (Watermark::load(disk, layout).unwrap_or_default(), layout.snap_dir());
+        let mark = Watermark::load(disk, layout).unwrap_or_default();
+        let dir = layout.snap_dir();
         let joined = mark.current_epoch;
         let scope = match self.condition {
             Condition::Intact => None,

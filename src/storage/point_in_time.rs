@@ -269,7 +269,8 @@ impl History {
 
     /// Tries older snapshots if one is corrupt, or fuzzy beyond the target.
     fn replay_to(&self, disk: &dyn Disk, zxid: Option<i64>, options: TreeOptions) -> Result<State> {
-        let (mut first, mut unreadable) = (None, 0);
+        let mut first = None;
+        let mut unreadable = 0;
         for file in self.snapshots.iter().filter(|file| zxid.is_none_or(|z| file.zxid <= z)) {
             let outcome = self.replay_from(disk, file, zxid, options);
             match &outcome {
@@ -297,7 +298,8 @@ impl History {
         let mut cursor = self.cursor_after(file.zxid);
         let mut is_reached = target == Some(file.zxid);
         while !is_reached && cursor.advance(disk)? {
-            let (last, next) = (replay.tree.last_zxid(), cursor.record().zxid);
+            let last = replay.tree.last_zxid();
+            let next = cursor.record().zxid;
             if !self.is_adjacent(last, next)? {
                 replay.unproven.push((last, next));
             }
@@ -482,7 +484,8 @@ pub(crate) struct Position {
 impl Position {
     /// Reads all logs, because a clock can go back anywhere in them.
     pub fn of(disk: &dyn Disk, logs: &[(i64, PathBuf)], time: i64) -> Self {
-        let (mut position, mut highest) = (Self::default(), -1);
+        let mut position = Self::default();
+        let mut highest = -1;
         for stamp in stamps(disk, logs) {
             match (stamp.time > time, position.after) {
                 // Java can log a transaction twice.

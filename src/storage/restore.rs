@@ -60,7 +60,8 @@ impl DataDir<'_> {
 
     /// The snapshot of a restore that was interrupted after its commit point.
     pub fn interrupted_restore(&self) -> Option<SnapshotFile> {
-        let (disk, dir) = (self.disk, self.layout.snap_dir());
+        let disk = self.disk;
+        let dir = self.layout.snap_dir();
         let state = MemberState::load(disk, self.layout).ok()?;
         let snapshot = set_aside::pending_snapshot(disk, &dir).ok()?.or_else(|| {
             log_files(disk, &self.layout.log_dir()).ok().filter(Vec::is_empty)?;
@@ -86,7 +87,9 @@ impl DataDir<'_> {
 
     /// Makes `tree` the server's data, and sets the previous logs and snapshots aside.
     pub fn restore(&self, tree: &mut DataTree, restore: Restore) -> Result<()> {
-        let (disk, layout, dir) = (self.disk, self.layout, self.layout.snap_dir());
+        let disk = self.disk;
+        let layout = self.layout;
+        let dir = self.layout.snap_dir();
         self.discard_obsolete_state()?;
         set_aside::finish(disk, layout)?;
         let source_epoch = restore.source_epoch.max(epoch_of(tree.last_zxid()));

@@ -231,7 +231,8 @@ impl Report {
             if let Ok(free) = sys::free_space(existing)
                 && free < LOW_DISK_SPACE.max(2 * newest)
             {
-                let (dir, free) = (dir.display(), free >> 20);
+                let dir = dir.display();
+                let free = free >> 20;
                 self.warnings.push(format!(
                     "Low disk space: {free} MB free in {dir}. The server will exit if the disk \
                      fills up. Free some space, or set autopurge.purgeInterval=24"
@@ -281,7 +282,8 @@ impl Report {
     }
 
     fn describe_data(&mut self, config: &Config, tree: &DataTree) {
-        let (zxid, nodes) = (tree.last_zxid(), tree.node_count());
+        let zxid = tree.last_zxid();
+        let nodes = tree.node_count();
         let dir = config.data_dir.display();
         self.facts.push(match zxid {
             ..=0 => format!("Data directory {dir} has no data yet"),

@@ -100,11 +100,12 @@ impl Resolved {
             return Ok(resolved);
         }
         let mut rest = path::absolute(Path::new(".").join(path))?;
-        let (mut options, mut links) = (File::options(), 0);
+        let mut options = File::options();
+        let mut links = 0;
         options.read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW);
         while let Some(name) = rest.iter().next() {
-            let (next, mut after) =
-                (resolved.pinned.join(name), PathBuf::from_iter(rest.iter().skip(1)));
+            let next = resolved.pinned.join(name);
+            let mut after = PathBuf::from_iter(rest.iter().skip(1));
             let handle = match options.open(&next) {
                 Ok(handle) => handle,
                 Err(error) => {
@@ -123,7 +124,8 @@ impl Resolved {
                 resolved.obstacle = Some(Obstacle::Link);
                 break;
             } else {
-                (after, links) = (fs::read_link(next)?.join(after), links + 1);
+                after = fs::read_link(next)?.join(after);
+                links = links + 1;
             }
             rest = after;
         }

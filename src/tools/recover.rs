@@ -107,7 +107,8 @@ fn recover_in(
     config: &Config,
     dry_run: bool,
 ) -> Result<(), RecoverError> {
-    let (layout, no_data) = (&storage.layout, RecoverError::NoData(config.data_dir.clone()));
+    let layout = &storage.layout;
+    let no_data = RecoverError::NoData(config.data_dir.clone());
     if !storage.disk.is_dir(&layout.snap_dir()) {
         return Err(no_data);
     }
@@ -117,7 +118,8 @@ fn recover_in(
     let data_dir = storage.data_dir(&|| 0);
     let salvage = DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage()?;
     salvage.damage.iter().for_each(|damage| out!("Corruption: {}", damage.finding()));
-    let (zxid, znodes) = (salvage.tree.last_zxid(), salvage.tree.node_count());
+    let zxid = salvage.tree.last_zxid();
+    let znodes = salvage.tree.node_count();
     if zxid <= 0 {
         return Err(no_data);
     }

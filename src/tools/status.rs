@@ -66,7 +66,9 @@ pub(super) fn report(arguments: &[String], as_json: bool) -> ExitCode {
     let response = security.and_then(|security| ask(&host, port, "srvr", &security));
     match response.iter().flat_map(|text| text.lines()).find(|line| line.contains("Mode")) {
         Some(mode) => {
-            recovery_alert(&config).iter().for_each(|alert| err!("{alert}"));
+            if let Some(alert) = recovery_alert(&config) {
+                err!("{alert}");
+            }
             say(mode);
             if as_json {
                 out!("{}", Json::object([("mode", mode.trim_start_matches("Mode: ").into())]));
@@ -142,7 +144,8 @@ fn explain_failure(
     port: u16,
     response: &io::Result<String>,
 ) -> String {
-    let (pid_file, data) = (pid_file(config), config.data_dir.display());
+    let pid_file = pid_file(config);
+    let data = config.data_dir.display();
     let server = processes::working_on(&boot::storage_settings(config).layout.log_dir(), &pid_file);
     let first_line = response.as_ref().map_or("", |text| text.lines().next().unwrap_or_default());
     let is_own = server.as_ref().is_some_and(|server| server.has_port(port));

@@ -100,10 +100,8 @@ fn process(options: &Options, path: &Path) -> io::Result<()> {
         return Err(io::Error::other("invalid magic number: not a transaction log"));
     }
     let mut out = super::stdout();
-    let (version, database) = (u32::from_be_bytes([header[4], header[5], header[6], header[7]]), {
-        let id = header[8..].iter().fold(0, |id, byte| id << 8 | u64::from(*byte));
-        id as i64
-    });
+    let version = u32::from_be_bytes([header[4], header[5], header[6], header[7]]);
+    let database = header[8..].iter().fold(0, |id, byte| id << 8 | u64::from(*byte)) as i64;
     writeln!(
         out,
         "ZooKeeper Transactional Log File with dbid {database} txnlog format version {version}"
@@ -164,7 +162,8 @@ fn recover(
     let target = with_suffix(path, ".fixed");
     let mut copy = BufWriter::new(owner::with_file(&target, |path| File::create_new(path))?);
     copy.write_all(header)?;
-    let (mut count, mut fixed) = (0, 0);
+    let mut count = 0;
+    let mut fixed = 0;
     while let Some((mut frame, complete)) = next_record(log)? {
         if !frame.has_valid_checksum() {
             let what = if options.yes { "CRC FIXED" } else { "CRC ERROR" };
@@ -214,7 +213,8 @@ fn chop(
 ) -> io::Result<()> {
     let target = with_suffix(path, &format!(".chopped{last}"));
     let mut copy = Vec::from(header);
-    let (mut count, mut before) = (0, None);
+    let mut count = 0;
+    let mut before = None;
     while let Some((frame, complete)) = next_record(log)? {
         complete?;
         let zxid = TxnRecord::from_bytes(&frame.txn).map_err(io::Error::other)?.header.zxid;

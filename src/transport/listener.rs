@@ -89,8 +89,8 @@ pub fn wait_for_name<T>(
     name: &str,
     mut bind: impl FnMut() -> io::Result<T>,
 ) -> io::Result<T> {
-    let (began, mut backoff) =
-        (Instant::now(), Backoff::new(BIND_RETRY_DELAYS[0], BIND_RETRY_DELAYS[1]));
+    let began = Instant::now();
+    let mut backoff = Backoff::new(BIND_RETRY_DELAYS[0], BIND_RETRY_DELAYS[1]);
     let mut log_limiter = LogLimiter::per_minute();
     loop {
         match bind() {
@@ -233,7 +233,8 @@ impl Shared {
     fn accept(&self, mut poll: Poll, mut on_accept: impl FnMut(Arrival)) {
         let mut events = Events::with_capacity(16);
         loop {
-            let (mut port, mut pause) = (0, None);
+            let mut port = 0;
+            let mut pause = None;
             while let Some(arrival) = self.next(port) {
                 match arrival {
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => port += 1,
@@ -242,7 +243,8 @@ impl Shared {
                     Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                     Err(e) => {
                         on_accept(Err(e));
-                        (port, pause) = (port + 1, Some(ACCEPT_RETRY_DELAY));
+                        port = port + 1;
+                        pause = Some(ACCEPT_RETRY_DELAY);
                     }
                     Ok(peer) => on_accept(Ok(peer)),
                 }
@@ -271,11 +273,12 @@ impl Shared {
         mut missing: Vec<Address>,
         mut on_failure: impl FnMut(&io::Error, Duration),
     ) {
-        let (began, mut backoff) =
-            (Instant::now(), Backoff::new(BIND_RETRY_DELAYS[0], BIND_RETRY_DELAYS[1]));
+        let began = Instant::now();
+        let mut backoff = Backoff::new(BIND_RETRY_DELAYS[0], BIND_RETRY_DELAYS[1]);
         let mut log_limiter = LogLimiter::per_minute();
         loop {
-            let (mut failure, is_due) = (None, log_limiter.allows(sys::monotonic_ms()));
+            let mut failure = None;
+            let is_due = log_limiter.allows(sys::monotonic_ms());
             missing.retain(|address| {
                 let Err(e) = self.open(generation, address) else { return false };
                 if is_due {

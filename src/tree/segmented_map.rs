@@ -92,7 +92,8 @@ impl<K: Hash + Eq, V> SegmentedMap<K, V> {
 
     /// Adds a segment. Its keys all come from the one whose position lacks its highest bit.
     fn split(&mut self) {
-        let (seed, last) = (*self.first.hasher(), self.rest.len() + 1);
+        let seed = *self.first.hasher();
+        let last = self.rest.len() + 1;
         let old = self.segment_mut(last - (1 << last.ilog2()));
         let mut new = HashMap::with_capacity_and_hasher(old.len() / 2, seed);
         new.extend(old.extract_if(|key, _| position(seed, key, last) == last));

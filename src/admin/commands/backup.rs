@@ -50,7 +50,8 @@ impl RateLimiter {
 
     fn try_acquire(&mut self, now: Instant) -> bool {
         if now > self.started + self.interval {
-            (self.started, self.has_permit) = (now, true);
+            self.started = now;
+            self.has_permit = true;
         }
         std::mem::take(&mut self.has_permit)
     }
@@ -77,7 +78,8 @@ const NOT_STANDALONE: &str = "Restore is not supported on an ensemble member. St
 
 impl Backup {
     pub fn new(config: &Config, metrics: Arc<ServerMetrics>) -> Self {
-        let (interval, now) = (config.admin_rate_limiter_interval_ms.into(), Instant::now());
+        let interval = config.admin_rate_limiter_interval_ms.into();
+        let now = Instant::now();
         let state = BackupState {
             // Java interprets the setting as microseconds for snapshots.
             snapshots: RateLimiter::new(Duration::from_micros(interval), now),

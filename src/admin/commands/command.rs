@@ -158,7 +158,9 @@ impl<S> Command<S> {
         alias: &str,
         call: &mut Call<'_, '_, '_, S>,
     ) -> Result<Response, Response> {
-        let (context, request, name) = (call.context, call.request, call.name);
+        let context = call.context;
+        let request = call.request;
+        let name = call.name;
         let authorized = self.authorize(call);
         // As in Java, a leader with `leaderServes=no` runs commands too.
         if self.requires_serving && context.serving() == Serving::No && !context.has_quorum() {

@@ -208,7 +208,8 @@ pub fn reset_observer_stats(context: &AdminContext) -> Fields {
 
 pub fn server_stats(context: &AdminContext) -> Fields {
     let state = context.state();
-    let (net, mode) = (&state.net, mode(&state));
+    let net = &state.net;
+    let mode = mode(&state);
     let sizes = |last: i64, min: i64, max: i64| {
         let sizes =
             [("last_buffer_size", last), ("min_buffer_size", min), ("max_buffer_size", max)];

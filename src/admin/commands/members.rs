@@ -124,7 +124,8 @@ fn may_reconfigure(call: &Call<'_, '_, '_>) -> bool {
 /// the caller is interrupted.
 fn exit_when_removed(call: &mut Call<'_, '_, '_>) -> Response {
     static DEADLINE: AtomicI64 = AtomicI64::new(i64::MIN);
-    let (config, status) = (Arc::clone(&call.context.config), Arc::clone(&call.context.status));
+    let config = Arc::clone(&call.context.config);
+    let status = Arc::clone(&call.context.status);
     let Some(id) = config.server_id.filter(|_| config.distributed) else {
         return call.failure(409, "A standalone server cannot be removed");
     };

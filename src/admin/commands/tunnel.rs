@@ -26,8 +26,8 @@ fn tunnel(call: &mut Call<'_, '_, '_>) -> Response {
     if !call.ids.iter().any(|id| id.scheme == "super") {
         return call.failure(403, "Not authorized: only a superuser may open a tunnel");
     }
-    let (config, membership) =
-        (&call.context.config, call.context.membership().unwrap_or_default());
+    let config = &call.context.config;
+    let membership = call.context.membership().unwrap_or_default();
     let own = own_addresses(config, &membership);
     let Some(requested) = call.parameter("address") else {
         let addresses = own.iter().map(|(key, address)| (*key, address.to_string().into()));
@@ -68,8 +68,8 @@ fn own_addresses(config: &Config, membership: &QuorumConfig) -> BTreeMap<&'stati
 fn targets(own: &BTreeMap<&str, Address>, membership: &QuorumConfig) -> Vec<Address> {
     let mut all: Vec<Address> = own.values().cloned().collect();
     for server in membership.servers.values() {
-        let (host, listed) =
-            (server.peer_host(), server.client.iter().chain(&server.secure_client));
+        let host = server.peer_host();
+        let listed = server.client.iter().chain(&server.secure_client);
         all.extend(listed.map(|bound| bound.reachable_on(host)));
         all.extend(own.values().map(|address| Address::new(host, address.port)));
     }

@@ -124,7 +124,8 @@ fn du(call: &Call<'_, '_, '_>) -> Result<Response, Response> {
 fn query(call: &Call<'_, '_, '_>) -> Result<Query, Response> {
     let number = |name: &str, default: usize, range: RangeInclusive<usize>| {
         let value = call.parameter(name).map_or(Some(default), |text| text.parse().ok());
-        let (min, max) = (range.start(), range.end());
+        let min = range.start();
+        let max = range.end();
         let invalid = || call.failure(400, format!("Invalid {name}: expected {min} to {max}"));
         value.filter(|value| range.contains(value)).ok_or_else(invalid)
     };
@@ -133,7 +134,8 @@ fn query(call: &Call<'_, '_, '_>) -> Result<Query, Response> {
         Some("znodes") => true,
         Some(_) => return Err(call.failure(400, "Invalid sort: expected bytes or znodes")),
     };
-    let (depth, limit) = (number("depth", 1, 1..=MAX_DEPTH)?, number("limit", 10, 1..=MAX_ROWS)?);
+    let depth = number("depth", 1, 1..=MAX_DEPTH)?;
+    let limit = number("limit", 10, 1..=MAX_ROWS)?;
     Ok(Query { depth, limit, by_znodes })
 }
 

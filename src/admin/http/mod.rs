@@ -104,7 +104,8 @@ impl HttpServer {
                 "Too many HTTP connections: rejected {peer}, all {MAX_CONNECTIONS} are busy"
             );
         };
-        let (server, served) = (Arc::clone(self), Arc::clone(&connection));
+        let server = Arc::clone(self);
+        let served = Arc::clone(&connection);
         let serve = move || {
             if let Err(e) = server.serve(&served, peer, port) {
                 log::debug!("Closed HTTP connection from {peer}: {e}");
@@ -207,7 +208,8 @@ impl crate::base::fuzzing::Parsers {
     pub fn http_requests(bytes: &[u8]) -> bool {
         let (socket, _peer) = crate::base::fuzzing::socket_with(bytes);
         let connection = HttpConnection::new(socket.into(), Instant::now());
-        let (mut input, mut is_valid) = (Input::new(&connection, Duration::from_secs(60)), false);
+        let mut input = Input::new(&connection, Duration::from_secs(60));
+        let mut is_valid = false;
         while let Ok(Some(Ok(request))) = Request::read(&mut input, [127, 0, 0, 1].into()) {
             is_valid = io::copy(&mut request.body(&mut input), &mut io::sink()).is_ok();
             if !is_valid || !request.wants_keep_alive() {

@@ -135,11 +135,13 @@ impl Request {
             }
             _ => path,
         };
-        let (mut parameters, mut pairs) = (BTreeMap::new(), Vec::new());
+        let mut parameters = BTreeMap::new();
+        let mut pairs = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let decoded = |text: &str| decode(&text.replace('+', " "));
-            let (name, value) = (decoded(name)?, decoded(value)?);
+            let name = decoded(name)?;
+            let value = decoded(value)?;
             parameters.entry(name.clone()).or_insert(value.clone());
             pairs.push((name, value));
         }

@@ -222,7 +222,8 @@ impl Library {
             return Ok(status);
         }
         let texts = [(status, 1), (minor, 2)].map(|(code, kind)| {
-            let (mut more, mut text) = (0, Buffer::EMPTY);
+            let mut more = 0;
+            let mut text = Buffer::EMPTY;
             // SAFETY: all pointers are valid for the duration of the call.
             unsafe {
                 (self.gss_display_status)(
@@ -240,7 +241,8 @@ impl Library {
     }
 
     fn name(&self, principal: &str) -> Result<Name, String> {
-        let (mut minor, mut name) = (0, null_mut());
+        let mut minor = 0;
+        let mut name = null_mut();
         let kind = Oid::new(PRINCIPAL);
         // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
@@ -359,7 +361,8 @@ impl Credentials {
         let values = KeyValues { count: elements.len() as u32, elements: elements.as_ptr() };
         let kerberos = Oid::new(KERBEROS);
         let mechanisms = OidSet { count: 1, elements: &kerberos };
-        let (mut minor, mut handle) = (0, null_mut());
+        let mut minor = 0;
+        let mut handle = null_mut();
         // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             (library.gss_acquire_cred_from)(
@@ -418,7 +421,9 @@ impl Context {
         token: &[u8],
     ) -> Result<(Vec<u8>, bool), String> {
         let library = library()?;
-        let (mut minor, mut output, mut name) = (0, Buffer::EMPTY, Name(null_mut()));
+        let mut minor = 0;
+        let mut output = Buffer::EMPTY;
+        let mut name = Name(null_mut());
         // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             (library.gss_accept_sec_context)(
@@ -439,7 +444,8 @@ impl Context {
         let status = library.check("Kerberos authentication failed", status, minor)?;
         let is_established = status & CONTINUE_NEEDED == 0;
         if is_established {
-            let (mut minor, mut text) = (0, Buffer::EMPTY);
+            let mut minor = 0;
+            let mut text = Buffer::EMPTY;
             // SAFETY: all pointers are valid for the duration of the call.
             let status =
                 unsafe { (library.gss_display_name)(&mut minor, name.0, &mut text, null_mut()) };
@@ -459,7 +465,8 @@ impl Context {
     ) -> Result<(Vec<u8>, bool), String> {
         let library = library()?;
         let name = library.name(to)?;
-        let (mut minor, mut output) = (0, Buffer::EMPTY);
+        let mut minor = 0;
+        let mut output = Buffer::EMPTY;
         // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             (library.gss_init_sec_context)(
@@ -495,7 +502,8 @@ impl Context {
     /// Adds integrity protection to a message, without encrypting it.
     pub fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, String> {
         let library = library()?;
-        let (mut minor, mut wrapped) = (0, Buffer::EMPTY);
+        let mut minor = 0;
+        let mut wrapped = Buffer::EMPTY;
         // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             let message = Buffer::new(message);
@@ -509,7 +517,8 @@ impl Context {
     /// Verifies a wrapped message and returns its contents.
     pub fn unwrap(&self, wrapped: &[u8]) -> Result<Vec<u8>, String> {
         let library = library()?;
-        let (mut minor, mut message) = (0, Buffer::EMPTY);
+        let mut minor = 0;
+        let mut message = Buffer::EMPTY;
         // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             let wrapped = Buffer::new(wrapped);

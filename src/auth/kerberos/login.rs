@@ -66,7 +66,8 @@ pub fn connect(keys: &KerberosKeys, to: &str) -> Result<Initiator, String> {
 }
 
 fn initiator(credentials: Credentials, to: &str) -> Initiator {
-    let (context, to) = (libgssapi::Context::default(), Some(to.to_owned()));
+    let context = libgssapi::Context::default();
+    let to = Some(to.to_owned());
     Initiator::new(Box::new(GssContext { context, credentials: Arc::new(credentials), to }))
 }
 
@@ -108,7 +109,9 @@ pub(crate) fn begin(
 /// starts.
 pub fn apply_system_properties(defines: &[(String, String)]) {
     let file = defines.iter().rfind(|(name, _)| name == "java.security.krb5.conf");
-    file.into_iter().for_each(|(_, file)| libgssapi::use_config(file));
+    if let Some((_, file)) = file {
+        libgssapi::use_config(file);
+    }
 }
 
 /// Builds the mapping from principals to user names.

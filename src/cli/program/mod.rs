@@ -232,7 +232,8 @@ impl Subcommand {
 
     /// Prints a usage error and the command's forms.
     pub fn report(&self, error: &UsageError) -> ExitCode {
-        let (name, usage) = (self.name, self.usage());
+        let name = self.name;
+        let usage = self.usage();
         err!("ironkeeper {name}: {error}\n{usage}\nRun 'ironkeeper {name} --help' for details.");
         ExitCode::from(INVALID_INVOCATION)
     }

@@ -21,11 +21,13 @@ impl Connection {
             Err(e) => return self.close(Level::Warn, format_args!("Malformed auth packet: {e}")),
         };
         let data = packet.auth.unwrap_or_default();
-        let (ip, counts) = (self.peer.ip(), &mut round.tally.auth);
+        let ip = self.peer.ip();
+        let counts = &mut round.tally.auth;
         let answer = round.view.auth.authenticate(&packet.scheme, ip, &data, counts);
         match answer.and_then(|ids| self.with_ids(ids).ok_or(AuthError::Failed)) {
             Ok(ids) => {
-                let (session, peer) = (self.session, self.peer);
+                let session = self.session;
+                let peer = self.peer;
                 log::info!(
                     "Session {session:#x}: auth success for scheme {} and address {peer}",
                     packet.scheme

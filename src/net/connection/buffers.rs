@@ -46,7 +46,8 @@ pub(super) struct Reservations {
 impl Connection {
     /// The connection keeps a copy, so that the state cannot change during a [`Self::feed`].
     pub(crate) fn set_memory_state(&mut self, is_scarce: bool, writes_are_full: bool) {
-        (self.memory_is_scarce, self.writes_are_full) = (is_scarce, writes_are_full);
+        self.memory_is_scarce = is_scarce;
+        self.writes_are_full = writes_are_full;
     }
 
     fn reserved(&self, bytes: impl FnOnce(&Reservations) -> usize) -> usize {
@@ -129,7 +130,8 @@ impl Connection {
         if self.phase == Phase::Open
             && let Some((header, body)) = frame.split_at_checked(8)
         {
-            let (xid, op) = (BigEndian::read_i32(header), BigEndian::read_i32(&header[4..]));
+            let xid = BigEndian::read_i32(header);
+            let op = BigEndian::read_i32(&header[4..]);
             let must_queue = self.writes_are_full && self.reserved(|r| r.granted_write) == 0;
             if must_queue && body.len() >= LARGE && op::is_write(op) {
                 self.reserved.get_or_insert_default().wanted_write = body.len();
@@ -152,7 +154,9 @@ impl Connection {
             }
         }
         if let Some(reserved) = &mut self.reserved {
-            (reserved.granted, reserved.granted_write, reserved.replies) = (0, 0, replies);
+            reserved.granted = 0;
+            reserved.granted_write = 0;
+            reserved.replies = replies;
         }
         true
     }
@@ -164,7 +168,8 @@ impl Connection {
         if (awaits_input || !self.unsent().is_empty()) && self.buffer_usage().bytes() > 0 {
             let reserved = self.reserved.get_or_insert_default();
             if reserved.since.is_none() || reserved.transferred >= LARGE {
-                (reserved.since, reserved.transferred) = (Some(now), 0);
+                reserved.since = Some(now);
+                reserved.transferred = 0;
             }
         } else if let Some(reserved) = &mut self.reserved {
             reserved.since = None;
@@ -175,7 +180,8 @@ impl Connection {
         if self.fate == Fate::Dead {
             return Usage::default();
         }
-        let (unsent, granted) = (self.unsent().len(), self.reserved(|r| r.granted));
+        let unsent = self.unsent().len();
+        let granted = self.reserved(|r| r.granted);
         let replies = unsent.saturating_sub(self.events).max(COPIES * self.expected_replies());
         let ahead = self.input.len().saturating_sub(granted + LARGE + UNCOUNTED_INPUT);
         let [messages, events] = [replies + granted, self.events + ahead].map(|n| n - n % GRANULE);
@@ -197,13 +203,16 @@ impl Connection {
     /// Frees the output buffer's sent and unused parts, if they are most of it.
     pub(crate) fn compact_output(&mut self) {
         if self.output.capacity() > 3 * self.unsent().len() + GRANULE {
-            (self.output, self.sent) = (self.unsent().to_vec(), 0);
+            self.output = self.unsent().to_vec();
+            self.sent = 0;
         }
     }
 
     /// Frees the buffers of a closed connection, whose stream must not be written again.
     pub(crate) fn discard_buffers(&mut self) {
-        (self.output, self.sent) = (Vec::new(), 0);
-        (self.input, self.taken) = (Vec::new(), 0);
+        self.output = Vec::new();
+        self.sent = 0;
+        self.input = Vec::new();
+        self.taken = 0;
     }
 }

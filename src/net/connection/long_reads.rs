@@ -129,7 +129,9 @@ impl Connection {
         }
         let mut read = self.long_read.take()?;
         let LongRead { xid, op, received, .. } = *read;
-        let (conn, session, ids) = (self.id, self.session, Arc::clone(&self.ids));
+        let conn = self.id;
+        let session = self.session;
+        let ids = Arc::clone(&self.ids);
         let viewer = Viewer { conn, session, ids: &ids };
         let is_held = round.serving == Serving::No;
         match &mut read.state {
@@ -181,7 +183,8 @@ impl Connection {
         if self.fate == Fate::Alive {
             self.replied(xid, op, zxid, received, reply.len(), round);
             if self.unsent().is_empty() {
-                (self.output, self.sent) = (reply, 0);
+                self.output = reply;
+                self.sent = 0;
             } else {
                 self.output.extend_from_slice(&reply);
             }

@@ -124,7 +124,8 @@ impl Connection {
             round.tally.large_bytes -= bytes as i64;
         }
         if index > 0 {
-            let (zxid, then_close) = (entry.zxid, entry.then_close);
+            let zxid = entry.zxid;
+            let then_close = entry.then_close;
             slot.work = SlotState::Answered { frame: frame.into(), zxid, then_close };
             return;
         }

@@ -24,7 +24,8 @@ impl Connection {
             let len = frame.len();
             return self.close(Level::Warn, format_args!("Request too short: {len} bytes"));
         }
-        let (xid, op) = (BigEndian::read_i32(frame), BigEndian::read_i32(&frame[4..]));
+        let xid = BigEndian::read_i32(frame);
+        let op = BigEndian::read_i32(&frame[4..]);
         let body = &frame[8..];
         match op {
             code::AUTH => return self.auth_packet(xid, body, round),
@@ -68,7 +69,8 @@ impl Connection {
         body: &[u8],
         round: &mut Round<'_>,
     ) {
-        let (slots, output) = (self.slots.len(), self.output.len());
+        let slots = self.slots.len();
+        let output = self.output.len();
         self.dispatch(xid, op, body, round);
         let sample = Sample {
             weight,

@@ -238,8 +238,9 @@ fn receive(stream: &Stream, expected: i32, deadline: Instant) -> io::Result<Vec<
     let mut stream = stream.until(deadline);
     let mut head = [0; 16];
     stream.read_exact(&mut head)?;
-    let (magic, status, length) =
-        (BE::read_u64(&head), BE::read_i32(&head[8..]), BE::read_i32(&head[12..]));
+    let magic = BE::read_u64(&head);
+    let status = BE::read_i32(&head[8..]);
+    let length = BE::read_i32(&head[12..]);
     let length = usize::try_from(length.max(0)).unwrap_or_default();
     if magic != MAGIC || length > TOKEN_MAX {
         return Err(io::Error::other("the peer sent an invalid SASL packet"));

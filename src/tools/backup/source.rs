@@ -65,7 +65,9 @@ impl Loaded {
         for (last, next) in replay.unproven {
             warn(HistoryError::Unproven { last, next });
         }
-        let (zxid, time, source) = (replay.tree.last_zxid(), replay.time, absolute(&source.path));
+        let zxid = replay.tree.last_zxid();
+        let time = replay.time;
+        let source = absolute(&source.path);
         let highest_epoch = highest_epoch.max(epoch_of(zxid));
         Self { tree: replay.tree, zxid, time, highest_epoch, source, logged_zxid: None }
     }
@@ -109,7 +111,8 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
 /// All that a snapshot shows of its time. Each server stamps `/zookeeper/config` itself.
 fn newest_mtime(tree: &DataTree) -> Option<i64> {
     let frozen = tree.freeze();
-    let (mut walk, mut newest) = (frozen.walk(), 0);
+    let mut walk = frozen.walk();
+    let mut newest = 0;
     while let Some(node) = walk.next_node() {
         if !node.path.starts_with(b"/zookeeper/") {
             newest = newest.max(node.stat.mtime);
@@ -256,7 +259,7 @@ impl Source {
         // A slow clock may have dated the snapshot before the changes in it.
         if let (Point::Time(time), None) = (self.point, loaded.time)
             && time.ms != generation.from
-            && newest_mtime(&loaded.tree) > Some(time.ms)
+            && newest_mtime(&loaded.tree).is_some_and(|mtime| mtime > time.ms)
         {
             return Err(Error::UnprovenTime.near([(zxid, Some(generation.from))]));
         }
@@ -290,7 +293,8 @@ fn state_in(
 
 /// The newest generation that holds a zxid, or the latest state.
 fn select(store: &Store, zxid: Option<i64>) -> Result<&Generation> {
-    let (generations, ranges) = (&store.manifest.generations, store.manifest.ranges());
+    let generations = &store.manifest.generations;
+    let ranges = store.manifest.ranges();
     let holds = |generation: &&Generation| {
         zxid.is_none_or(|zxid| (generation.snapshot.zxid()..=generation.last_zxid).contains(&zxid))
     };

@@ -79,7 +79,8 @@ struct Transactions {
 impl Transactions {
     /// Returns `None` for a server that lacks the command.
     fn request(admin: &Admin, after: Option<i64>) -> Result<Option<Self>> {
-        let (started, text) = (Instant::now(), after.map(|zxid| format!("{zxid:#x}")));
+        let started = Instant::now();
+        let text = after.map(|zxid| format!("{zxid:#x}"));
         let parameters = Vec::from_iter(text.as_deref().map(|text| ("after", text)));
         loop {
             let requested = time::now();
@@ -88,7 +89,7 @@ impl Transactions {
                 body => body?,
             };
             let last_zxid = header(&body, "last_zxid", parse_zxid)?;
-            if Some(last_zxid) >= after || started.elapsed() > LAG_TIMEOUT {
+            if after.is_none_or(|after| last_zxid >= after) || started.elapsed() > LAG_TIMEOUT {
                 let time = header(&body, "time", |text| text.parse().ok())?;
                 return Ok(Some(Self {
                     last_zxid,
@@ -273,7 +274,8 @@ impl Backup {
 
     fn note_gap(&mut self, gap: Option<Gap>) {
         let Some((gap, newest)) = gap.zip(self.newest()) else { return };
-        let (zxid, time) = (newest.last_zxid, time::format(newest.until));
+        let zxid = newest.last_zxid;
+        let time = time::format(newest.until);
         warn(format_args!("gap in the backup after zxid {zxid:#x} ({time}). {gap}"));
         self.gap = Some(gap.to_string());
     }
@@ -337,7 +339,8 @@ impl Backup {
         let entry = self.store.add(number, layout::log_name(first.zxid), file)?;
         self.update_newest(|newest| {
             newest.logs.push(entry);
-            (newest.last_zxid, newest.digest) = (replay.tree.last_zxid(), replay.tree.digest());
+            newest.last_zxid = replay.tree.last_zxid();
+            newest.digest = replay.tree.digest();
             // This also corrects what an earlier run has read from a fast clock.
             newest.from = newest.from.min(first.time);
             newest.until = transactions.until.max(replay.time.unwrap_or(0));
@@ -405,7 +408,8 @@ impl Backup {
     }
 
     fn request_snapshot(&self) -> Result<Response> {
-        let (started, mut waiting) = (Instant::now(), Progress::start());
+        let started = Instant::now();
+        let mut waiting = Progress::start();
         loop {
             match self.admin.download("snapshot", &[("streaming", "true")]) {
                 Err(error) if is_busy(&error) && started.elapsed() < BUSY_TIMEOUT => {
@@ -424,11 +428,14 @@ impl Backup {
         time: i64,
         is_continuous: bool,
     ) -> Result<()> {
-        let (last_zxid, digest) = (tree.last_zxid(), tree.digest());
+        let last_zxid = tree.last_zxid();
+        let digest = tree.digest();
         let number = self.newest().map_or(1, |newest| newest.number.saturating_add(1));
         let snapshot =
             self.store.add(number, layout::snapshot_name(last_zxid, compression), file)?;
-        let (from, until, logs) = (time, time, Vec::new());
+        let from = time;
+        let until = time;
+        let logs = Vec::new();
         let generation =
             Generation { number, is_continuous, from, until, last_zxid, digest, snapshot, logs };
         self.store.manifest.generations.push(generation);
@@ -451,7 +458,8 @@ impl Backup {
         }
         text += &restore_points(manifest);
         let range = |range: &Range| {
-            let (times, zxid) = (range.times.unwrap_or_default(), |zxid| format!("{zxid:#x}"));
+            let times = range.times.unwrap_or_default();
+            let zxid = |zxid| format!("{zxid:#x}");
             Json::object([
                 ("from", time::format(times.0).into()),
                 ("until", time::format(times.1).into()),
@@ -498,13 +506,16 @@ fn replay_log(
     path: &Path,
     digest: i64,
 ) -> std::result::Result<(Stamp, usize), HistoryError> {
-    let (mut log, mut first, mut count) = (LogFile::open(&RealDisk, path)?, None, 0);
+    let mut log = LogFile::open(&RealDisk, path)?;
+    let mut first = None;
+    let mut count = 0;
     while log.advance()? {
         let zxid = log.record().zxid;
         if !replay.apply(log.record())? {
             return Err(HistoryError::DigestMismatch(zxid));
         }
-        (first, count) = (first.or(replay.time.map(|time| Stamp { zxid, time })), count + 1);
+        first = first.or(replay.time.map(|time| Stamp { zxid, time }));
+        count = count + 1;
     }
     let is_complete = log.position() == log.size() && replay.tree.digest() == digest;
     let first = first.filter(|_| is_complete);
@@ -513,7 +524,8 @@ fn replay_log(
 
 /// Reads a snapshot to its end. Java does not say how it is compressed, but its first byte does.
 fn read_snapshot(input: impl Read, zxid: i64) -> io::Result<(DataTree, Compression)> {
-    let (mut input, options) = (BufReader::new(input), tree_options());
+    let mut input = BufReader::new(input);
+    let options = tree_options();
     let read = |input: &mut dyn Read| snapshot::read_file(input, zxid, options);
     let loaded = match input.fill_buf()?.first() {
         Some(byte) if *byte == GZIP_MAGIC[0] => {

@@ -13,9 +13,11 @@ use crate::storage::point_in_time::Position;
 
 /// The zxid of the state at `time`, and the generation that holds it.
 pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
-    let (mut found, mut before_gap) = (None, None);
+    let mut found = None;
+    let mut before_gap = None;
     for run in store.manifest.runs() {
-        let (first, last) = (&run[0], &run[run.len() - 1]);
+        let first = &run[0];
+        let last = &run[run.len() - 1];
         let logs: Vec<_> = run.iter().flat_map(|generation| store.logs(generation)).collect();
         let Position { before, after, again } = Position::of(&RealDisk, &logs, time);
         if let Some(again) = again {

@@ -68,7 +68,8 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
         data_dir.restore(&mut loaded.tree, restore)?;
         if restore.is_member { data_dir.keep_membership(&membership) } else { Ok(()) }
     });
-    let (path, point) = (source.path.display().to_string(), loaded.describe());
+    let path = source.path.display().to_string();
+    let point = loaded.describe();
     server.audit("restore", &[("source", &path), ("point", &point)], outcome.is_ok());
     let report = outcome.map(|()| report(&config, &loaded, dry_run));
     // Freeing a large tree takes a while, and the process is about to exit.
@@ -162,7 +163,8 @@ fn warn_of_running_peers(config: &Config) {
 }
 
 fn report(config: &Config, loaded: &Loaded, dry_run: bool) -> Report {
-    let (znodes, point) = (loaded.tree.node_count(), loaded.describe());
+    let znodes = loaded.tree.node_count();
+    let point = loaded.describe();
     let (verb, next_step) = match (dry_run, config.distributed) {
         (true, _) => ("Dry run: would restore", ""),
         (false, false) => ("Restored", "Start the server."),

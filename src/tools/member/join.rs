@@ -220,7 +220,8 @@ fn join(arguments: &Arguments) -> Result<Report> {
 
 impl Join<'_> {
     fn as_new_member(&self, mut server: ServerSpec, template: &Template) -> Result<Report> {
-        let (membership, group) = (&self.survey.membership, self.request.group);
+        let membership = &self.survey.membership;
+        let group = self.request.group;
         let provision = |server: &ServerSpec| {
             let members = change::with(membership, server, group)?;
             Provision::new(&self.host, template, &members, server.id)
@@ -247,7 +248,8 @@ impl Join<'_> {
 
     /// This host has joined before, or replaces a member that has lost its disk.
     fn as_listed_member(&self, server: &ServerSpec, template: &Template) -> Result<Report> {
-        let (config, host) = (&self.installed.config, &self.host);
+        let config = &self.installed.config;
+        let host = &self.host;
         let in_use =
             || Refusal::AddressInUse { id: server.id, address: server.addresses[0].quorum() };
         if self.request.id.is_some_and(|id| id != server.id) {
@@ -292,7 +294,8 @@ impl Join<'_> {
 
     /// Replaces this host's server, and waits until the new one has caught up.
     fn install(&self, provision: &Provision, server: &ServerSpec) -> Result<()> {
-        let (host, path) = (&self.host, provision.config_path());
+        let host = &self.host;
+        let path = provision.config_path();
         progress(format_args!("Writing {} for server {}", path.display(), server.id));
         host.stop(&provision.user).map_err(Error::failed)?;
         // A client may have written to the old server in the meantime.
@@ -358,7 +361,8 @@ fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -
     let session = authorized_session(remote, survey)?;
     change::with(&survey.membership, server, request.group)?;
     ids::claim(&session, server)?;
-    let (address, zxid) = (remote.client_address(own)?, survey.leader_zxid());
+    let address = remote.client_address(own)?;
+    let zxid = survey.leader_zxid();
     wait(remote, &config, (server.id, &address), "its log", |state| {
         state.is_serving() && state.zxid >= zxid
     })?;
@@ -399,7 +403,8 @@ fn wait(
     is_done: impl Fn(&State) -> bool,
 ) -> Result<()> {
     let sync = Duration::from_millis(u64::from(config.init_limit) * u64::from(config.tick_time_ms));
-    let (started, mut progress) = (Instant::now(), Progress::start());
+    let started = Instant::now();
+    let mut progress = Progress::start();
     loop {
         let reason = match State::ask(remote, address) {
             Ok(state) if is_done(&state) => return Ok(()),

@@ -153,7 +153,8 @@ impl Row {
             Ok(state) => state.mode.as_deref().unwrap_or("not serving"),
             Err(_) => "unreachable",
         };
-        let (health, error) = (health.to_owned(), response.clone().err());
+        let health = health.to_owned();
+        let error = response.clone().err();
         let state = response.unwrap_or_default();
         Self {
             id: None,

@@ -85,7 +85,8 @@ fn describe(removed: &Surveyed, has_exited: bool) -> String {
         (false, true) => "Warning: it serves clients until you stop it",
         (false, false) => "Warning: if it runs again, it serves clients until you stop it",
     };
-    let (id, host) = (removed.member.id, remote::printable(&removed.member.host));
+    let id = removed.member.id;
+    let host = remote::printable(&removed.member.host);
     format!("Removed server {id}\n{state}. On {host}, {CLEAN_UP}\n")
 }
 

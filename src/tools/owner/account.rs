@@ -31,7 +31,8 @@ impl Account {
         // SAFETY: all buffers outlive the call and have the stated size. After a success `found`
         // points to `entry`, whose strings are in `strings`.
         let entry = unsafe {
-            let (buffer, size) = (strings.as_mut_ptr(), strings.len());
+            let buffer = strings.as_mut_ptr();
+            let size = strings.len();
             libc::getpwuid_r(uid, entry.as_mut_ptr(), buffer, size, &mut found);
             found.as_ref()
         };
@@ -39,7 +40,8 @@ impl Account {
             let gid = if file_gid == 0 { NOGROUP } else { file_gid };
             return Self { uid, gid, groups: Vec::new() };
         };
-        let (gid, mut count) = (entry.pw_gid, MAX_GROUPS);
+        let gid = entry.pw_gid;
+        let mut count = MAX_GROUPS;
         let mut groups = vec![gid; MAX_GROUPS as usize];
         // SAFETY: the name is NUL-terminated, and `groups` has `count` elements.
         unsafe { libc::getgrouplist(entry.pw_name, gid, groups.as_mut_ptr(), &mut count) };

@@ -97,7 +97,8 @@ impl Writer {
     /// Gives a file of this process to those who may write to `dir`: its group, or everybody, and
     /// the represented user. The server may be any of them.
     pub fn share(&self, file: &File, dir: &Metadata) -> io::Result<()> {
-        let (own, sharing) = (file.metadata()?, Sharing::of(dir));
+        let own = file.metadata()?;
+        let sharing = Sharing::of(dir);
         let access = if own.is_dir() { 0o7 } else { 0o6 };
         let added = match sharing {
             Sharing::None => 0,

@@ -206,7 +206,8 @@ impl Admin {
         let mut bytes = Vec::new();
         response.take(MAX_JSON_BYTES).read_to_end(&mut bytes).map_err(|e| self.unreachable(&e))?;
         if bytes.len() as u64 == MAX_JSON_BYTES {
-            let (url, limit) = (&self.url, MAX_JSON_BYTES >> 20);
+            let url = &self.url;
+            let limit = MAX_JSON_BYTES >> 20;
             return Err(Error::failed(format!("AdminServer {url}: response exceeds {limit} MiB")));
         }
         interpret(status, &decode(bytes)).map_err(|mut error| {

@@ -20,7 +20,8 @@ pub(super) fn read(arguments: &Arguments) -> Result<Option<Digest>> {
         let file = file.filter(|_| arguments.is_on_command_line("password-file"));
         return file.map_or(Ok(None), |_| Err(Error::usage("--password-file requires --user")));
     };
-    let (origin, variable) = (arguments.origin("user"), load::variable(PASSWORD_VARIABLE));
+    let origin = arguments.origin("user");
+    let variable = load::variable(PASSWORD_VARIABLE);
     if user.is_empty() || user.contains(|c: char| c == ':' || c.is_control()) {
         return Err(Error::usage(format!(
             "{origin} takes only a name. Pass the password with --password-file"

@@ -114,7 +114,8 @@ impl Settings {
         }
         if !self.names_admins {
             self.admin_template = Url { address: address("admin_address")?, ..via.clone() };
-            (self.admins, self.names_admins) = (vec![self.admin_template.clone()], true);
+            self.admins = vec![self.admin_template.clone()];
+            self.names_admins = true;
         }
         Ok(())
     }

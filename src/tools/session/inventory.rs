@@ -130,7 +130,8 @@ fn view(member: &Member, admin: &Admin) -> Result<View> {
 fn own_view(server: i64, response: &Json) -> View {
     let text = |json: &Json| json.as_str().map(str::to_owned);
     let session = |json: &Json| {
-        let (client, is_local) = (text(json.at("client")), json.at("local").is_true());
+        let client = text(json.at("client"));
+        let is_local = json.at("local").is_true();
         let identities = Some(json.at("identities")).filter(|names| **names != Json::Null);
         Some(Session {
             id: parse_session_id(json.at("id").as_str()?)?,

@@ -81,7 +81,8 @@ fn committed_state(context: &AdminContext) -> Option<(i64, i64, i64)> {
 
 /// For a server with `digest.enabled=false`.
 fn compute_digest(tree: &FrozenTree) -> i64 {
-    let (mut walk, mut sum) = (tree.walk(), 0_i64);
+    let mut walk = tree.walk();
+    let mut sum = 0_i64;
     while let Some(node) = walk.next_node() {
         let path = String::from_utf8_lossy(node.path);
         sum = sum.wrapping_add(node_digest(&path, node.data, &node.stat));
