@@ -109,6 +109,7 @@ impl Driver {
         driver
     }
 
+    #[cfg(feature = "internals")]
     pub fn replica(&self) -> &Replica {
         &self.replica
     }

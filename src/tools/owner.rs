@@ -125,7 +125,7 @@ impl Resolved {
                 break;
             } else {
                 after = fs::read_link(next)?.join(after);
-                links = links + 1;
+                links += 1;
             }
             rest = after;
         }

@@ -243,7 +243,7 @@ impl Shared {
                     Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                     Err(e) => {
                         on_accept(Err(e));
-                        port = port + 1;
+                        port += 1;
                         pause = Some(ACCEPT_RETRY_DELAY);
                     }
                     Ok(peer) => on_accept(Ok(peer)),

@@ -515,7 +515,7 @@ fn replay_log(
             return Err(HistoryError::DigestMismatch(zxid));
         }
         first = first.or(replay.time.map(|time| Stamp { zxid, time }));
-        count = count + 1;
+        count += 1;
     }
     let is_complete = log.position() == log.size() && replay.tree.digest() == digest;
     let first = first.filter(|_| is_complete);
