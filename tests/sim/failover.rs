@@ -27,6 +27,7 @@ fn healthy(seed: u64, adjust: impl FnOnce(&mut Knobs)) -> World {
         (knobs.ring, knobs.last_counter, knobs.log_backlog) = (500, LAST_COUNTER, LOG_BACKLOG);
         (knobs.clients, knobs.think, knobs.depth) = (10, 30_000, 8);
         (knobs.session_timeouts, knobs.closes_sessions) = (vec![10_000], false);
+        knobs.has_small_member = false;
         adjust(knobs);
     });
     world.chaos = false;
