@@ -157,6 +157,11 @@ impl Replica {
                 self.on_report(from, &mut notification, cx, out);
                 if let Some(status) = status {
                     self.on_status((from, &notification), status, cx, out);
+                    // A delayed transfer can appoint a second leader, which supports no other.
+                    if status.phase == Phase::Electing && notification.state == ServerState::Leading
+                    {
+                        self.as_waiting_leader(|core, out| core.supporter_looks(from, out));
+                    }
                     // No server should join a leader on the word of one that suspects it.
                     if status.phase == Phase::Suspecting {
                         return;
