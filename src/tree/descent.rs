@@ -41,6 +41,7 @@ impl DataTree {
         let (Some(ours), Some(theirs)) = (
             self.creations(step, committed, |path, stat| {
                 later.has_lost(path, stat, committed, stat.czxid - 1)
+                    || self.has_missed_creation(later, path, stat)
             }),
             later.creations(step, committed, |path, stat| {
                 self.has_lost(path, stat, committed, committed)
@@ -95,6 +96,16 @@ impl DataTree {
             true => last.min(self.last_zxid),
             false => epoch_start(epoch_of(self.last_zxid)),
         }
+    }
+
+    /// Whether `later` has another znode at this path, from a transaction that this tree must have
+    /// applied. With one transaction of an epoch, a history has all earlier ones that survive.
+    fn has_missed_creation(&self, later: &DataTree, path: &str, own: &StatPersisted) -> bool {
+        let Some(id) = later.lookup(path) else { return false };
+        let created = later.node(id).persisted().czxid;
+        counter_of(self.last_zxid) != 0
+            && created != own.czxid
+            && (1..=self.last_zxid).contains(&created)
     }
 
     /// Whether a znode of the other tree lacks a `committed` update here, or is missing although
@@ -237,6 +248,23 @@ mod tests {
     fn one_missing_znode_proves_divergence() {
         let (ours, theirs) = (tree([1, 3], 0), tree([1, 2, 3, 4], 0));
         assert_eq!(ours.descent_of(&theirs), Descent::Impossible, "/n2 was never deleted");
+    }
+
+    #[test]
+    fn a_path_that_was_created_again_proves_divergence_only_within_the_own_history() {
+        let last = epoch_start(3) + 9;
+        let ours = tree([1, last], 0);
+        for (created, expected) in
+            [(last - 1, Descent::Impossible), (last + 1, Descent::NothingLeft)]
+        {
+            let mut theirs = tree([], 0);
+            let path = "/n1".into();
+            let acl = Vec::new().into();
+            let txn = CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 };
+            apply(&mut theirs, created, 0, &Txn::Create(txn));
+            create(&mut theirs, epoch_start(7) + 1, 0);
+            assert_eq!(ours.descent_of(&theirs), expected);
+        }
     }
 
     #[test]
