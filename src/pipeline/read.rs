@@ -10,10 +10,10 @@ use std::borrow::Cow;
 
 use super::{ConnId, reply};
 use crate::auth::{AuthSchemes, mask_digests};
-use crate::tree::{AclId, DataTree, DbState, NodeId, WatchKind, WatcherId, Znode, set_watches};
+use crate::tree::{AclId, DataTree, DbState, NodeId, WatchKind, WatcherId, Znode, restore_watches};
 use crate::wire::jute::Result as Decoded;
 use crate::wire::op::WatcherType;
-use crate::wire::proto::{MultiHeader, SetWatches, SetWatches2};
+use crate::wire::proto::MultiHeader;
 use crate::wire::{DecodeError, ErrorCode, Id, Put, Reader, Record, code, perms};
 
 #[doc(hidden)]
@@ -352,17 +352,17 @@ impl<'a> ReadView<'a> {
         r: &mut Reader<'_>,
         out: &mut Vec<u8>,
     ) -> ReadResult {
-        let request = match op {
-            code::SET_WATCHES2 => r.record()?,
-            _ => {
-                let SetWatches { relative_zxid, data, exist, child } = r.record()?;
-                let none = SetWatches2::default();
-                SetWatches2 { relative_zxid, data, exist, child, ..none }
+        let seen = r.i64()?;
+        let mut lists: [Vec<_>; 5] = Default::default();
+        for paths in &mut lists[..watch_batches::list_count(op)] {
+            for _ in 0..r.count()?.unwrap_or(0) {
+                paths.push(r.str()?);
             }
-        };
+        }
         let mut watches = self.state.watches();
         let watcher = WatcherId(viewer.conn.0);
-        for (kind, path) in set_watches(self.tree(), &mut watches, watcher, &request) {
+        let missed = restore_watches(self.tree(), &mut watches, watcher, seen, lists.each_ref());
+        for (kind, path) in missed {
             // As for a connected client, the watch is used up even if its event is withheld.
             if !matches!(self.lookup_readable(viewer, &path), Err(ErrorCode::NoAuth)) {
                 reply::event(out, kind, &path, -1);

@@ -14,8 +14,8 @@ use crate::wire::{
 
 use super::data_tree::{CONFIG_NODE, DataTree, split_path};
 use super::digest::ZxidDigest;
+use super::index::PREFETCH_GROUP;
 use super::node::{CONTAINER_OWNER, NodeId, ttl_owner};
-use super::prefetch::PREFETCH_GROUP;
 use super::quota;
 
 /// What applying one (sub-)transaction gave; replies are built of it. Java: `ProcessTxnResult`.

@@ -5,6 +5,7 @@
 //! a write for longer than it takes to move 1/1024 of the slots, and never touches a node.
 
 use std::hash::{BuildHasher, Hasher};
+use std::hint::black_box;
 use std::sync::Arc;
 
 use super::node::NodeId;
@@ -18,6 +19,8 @@ pub(super) fn hash_path(seed: Seed, path: impl AsRef<[u8]>) -> u64 {
 }
 
 pub(super) const SEGMENTS: usize = 1024;
+/// The number of paths that are prefetched together.
+pub(crate) const PREFETCH_GROUP: usize = 32;
 
 #[derive(Debug, Clone, Copy)]
 struct Slot {
@@ -162,9 +165,23 @@ impl Index {
     }
 
     /// Loads the slot at which [`Self::find`] starts, and returns an arbitrary number.
-    pub fn touch(&self, hash: u64) -> u32 {
+    fn touch(&self, hash: u64) -> u32 {
         let slots = &self.segments[Self::segment(hash)].slots;
         slots.get(home(slots, hash as u32)).map_or(0, |slot| slot.tag)
+    }
+
+    /// Loads the slots of the first [`PREFETCH_GROUP`] hashes, and returns the probable id of each.
+    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) -> [Option<NodeId>; PREFETCH_GROUP] {
+        let mut group = [0; PREFETCH_GROUP];
+        let len = group.iter_mut().zip(hashes).map(|(to, hash)| *to = hash).count();
+        // A single cache miss has nothing to overlap with.
+        let group = if len < 2 { &[] } else { &group[..len] };
+        black_box(group.iter().fold(0, |sum, hash| sum ^ self.touch(*hash)));
+        let mut ids = [None; PREFETCH_GROUP];
+        for (id, hash) in ids.iter_mut().zip(group) {
+            *id = self.find(*hash, |_| true);
+        }
+        ids
     }
 
     /// Adds a node; false if there is one under `hash` for which `is_it` holds.
@@ -198,6 +215,12 @@ impl Index {
             twice = twice.or(segment.insert_all(slots, &mut same));
         }
         twice
+    }
+
+    pub fn replace(&mut self, hash: u64, old: NodeId, new: NodeId) {
+        let segment = &mut self.segments[Self::segment(hash)];
+        let i = segment.position(hash as u32, |id| id == old).expect("the old id is in the index");
+        Arc::make_mut(&mut segment.slots)[i].node = new;
     }
 
     pub fn remove(&mut self, hash: u64, node: NodeId) {

@@ -19,6 +19,7 @@ mod frozen;
 mod index;
 mod node;
 mod packed;
+mod path_map;
 mod prefetch;
 mod quota;
 mod sample;
@@ -38,13 +39,13 @@ pub(crate) use digest::digest_after_stat_change;
 pub use digest::{DIGEST_VERSION, ZxidDigest, content_crc, digest_with_stat, node_digest};
 pub(crate) use footprint::znode_bytes;
 pub use frozen::{FrozenNode, FrozenTree, Walk};
+pub(crate) use index::PREFETCH_GROUP;
 pub use node::{
     CONTAINER_OWNER, EphemeralKind, MAX_TTL, NodeId, OwnerRules, Znode, ttl_of, ttl_owner,
 };
-pub(crate) use prefetch::PREFETCH_GROUP;
 pub use quota::{LIMITS, QUOTA_ROOT, QuotaBreach, STATS, StatsTrack, limits_path, stats_path};
 pub(crate) use segmented_map::SegmentedMap;
-pub(crate) use watches::DetachedWatches;
+pub(crate) use watches::{DetachedWatches, restore_watches};
 pub use watches::{WatchKind, WatchSummary, WatcherId, Watches, set_watches};
 
 #[doc(hidden)]

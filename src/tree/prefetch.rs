@@ -6,29 +6,16 @@
 use std::hint::black_box;
 
 use super::data_tree::DataTree;
-use super::index::hash_path;
+use super::index::{PREFETCH_GROUP, hash_path};
 use super::node::{NodeId, Znode};
 use crate::base::cache;
-
-/// The number of znodes that are loaded together.
-pub(crate) const PREFETCH_GROUP: usize = 32;
 
 impl DataTree {
     /// Prefetches the znodes of the first [`PREFETCH_GROUP`] paths. Has no visible effect.
     pub(crate) fn prefetch<'a>(&self, paths: impl Iterator<Item = &'a [u8]>) {
-        let (mut hashes, mut ids) = ([0; PREFETCH_GROUP], [self.root; PREFETCH_GROUP]);
-        let hash = |(hash, path): (&mut u64, _)| *hash = hash_path(self.options.seed, path);
-        let len = hashes.iter_mut().zip(paths).map(hash).count();
-        if len < 2 {
-            return;
-        }
-        let (hashes, ids) = (&hashes[..len], &mut ids[..len]);
-        black_box(hashes.iter().fold(0, |sum, hash| sum ^ self.index.touch(*hash)));
-        for (id, hash) in ids.iter_mut().zip(hashes) {
-            *id = self.index.find(*hash, |_| true).unwrap_or(self.root);
-        }
-        black_box(ids.iter().fold(0, |sum, id| sum ^ self.node(*id).digest));
-        cache::prefetch(ids.iter().map(|id| self.node(*id).block()));
+        let ids = self.index.prefetch(paths.map(|path| hash_path(self.options.seed, path)));
+        black_box(ids.iter().flatten().fold(0, |sum, id| sum ^ self.node(*id).digest));
+        cache::prefetch(ids.iter().flatten().map(|id| self.node(*id).block()));
     }
 
     /// Visits the children of a znode, oldest first, and prefetches their names.

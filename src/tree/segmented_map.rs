@@ -56,18 +56,11 @@ impl<K: Hash + Eq, V> SegmentedMap<K, V> {
         position.checked_sub(1).map_or(&mut self.first, |i| &mut self.rest[i])
     }
 
-    pub fn get_key_value<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
-    where
-        K: Borrow<Q>,
-    {
-        self.position(key).checked_sub(1).map_or(&self.first, |i| &self.rest[i]).get_key_value(key)
-    }
-
     pub fn get<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
-        self.get_key_value(key).map(|(_, value)| value)
+        self.position(key).checked_sub(1).map_or(&self.first, |i| &self.rest[i]).get(key)
     }
 
     pub fn get_mut<Q: Hash + Eq + ?Sized>(&mut self, key: &Q) -> Option<&mut V>

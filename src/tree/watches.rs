@@ -11,9 +11,9 @@ use crate::wire::proto::SetWatches2;
 use crate::wire::{Acl, EventType};
 
 use super::ancestors::{parent, self_and_ancestors};
+use super::path_map::PathMap;
 use super::segmented_map::SegmentedMap;
 use super::{DataTree, PREFETCH_GROUP, Trigger};
-use crate::base::cache;
 use crate::base::hash::Seed;
 
 /// The average heap bytes of a watched path without its text, and of each watch on it.
@@ -139,7 +139,7 @@ impl Watchers {
 /// One manager. The text of a path is shared between the two maps.
 #[derive(Debug)]
 struct Table {
-    by_path: SegmentedMap<Arc<str>, Watchers>,
+    by_path: PathMap<Watchers>,
     by_watcher: PathsOf,
     /// Entries: a path and a watcher.
     count: usize,
@@ -156,7 +156,7 @@ struct Table {
 impl Table {
     fn new(seed: Seed) -> Self {
         Self {
-            by_path: SegmentedMap::new(seed),
+            by_path: PathMap::new(seed),
             by_watcher: SegmentedMap::new(seed),
             path_bytes: 0,
             detached_weight: 0,
@@ -171,40 +171,30 @@ impl Table {
     }
 
     fn add(&mut self, path: &str, watcher: WatcherId, mode: Modes) {
-        let known = self.by_path.get_key_value(path);
-        let old = known.and_then(|(_, watchers)| watchers.get(watcher));
-        let is_known = known.is_some();
-        let path = known.map_or_else(|| path.into(), |(path, _)| Arc::clone(path));
-        let watch = match old {
+        let (known_path, watchers) = self.by_path.get_mut(path).unzip();
+        let path = known_path.map_or_else(|| path.into(), Arc::clone);
+        let watch = match watchers.as_ref().and_then(|watchers| watchers.get(watcher)) {
             Some(old) if old.modes.has_any(mode) => return,
             Some(old) => Watch { modes: Modes(old.modes.0 | mode.0), ..old },
-            None => Watch { modes: mode, position: self.add_entry(watcher, Arc::clone(&path)) },
+            None => {
+                self.count += 1;
+                self.added += (weight(&path) / weight("")) as u64;
+                let position = remember(&mut self.by_watcher, watcher, Arc::clone(&path));
+                Watch { modes: mode, position }
+            }
         };
         if mode == Modes::RECURSIVE {
             *self.recursive.entry(path.clone()).or_default() += 1;
         }
-        if is_known && let Some(watchers) = self.by_path.get_mut(&path) {
+        if let Some(watchers) = watchers {
             self.path_bytes -= watchers.bytes(&path);
             watchers.set(watcher, watch);
             self.path_bytes += watchers.bytes(&path);
         } else {
             let watchers = Watchers::One(watcher, watch);
             self.path_bytes += watchers.bytes(&path);
-            self.by_path.insert(path, watchers);
+            self.by_path.insert_new(path, watchers);
         }
-    }
-
-    /// Puts a path on the list of a watcher, and returns its position.
-    fn add_entry(&mut self, watcher: WatcherId, path: Arc<str>) -> u32 {
-        self.count += 1;
-        self.added += (weight(&path) / weight("")) as u64;
-        if let Some(watched) = self.by_watcher.get_mut(&watcher) {
-            return watched.insert(path);
-        }
-        let mut watched = WatchedPaths::default();
-        let position = watched.insert(path);
-        self.by_watcher.insert(watcher, watched);
-        position
     }
 
     fn bytes(&self) -> usize {
@@ -217,7 +207,7 @@ impl Table {
 
     /// Takes modes away. Returns whether there was anything to take.
     fn remove(&mut self, path: &str, watcher: WatcherId, modes: Modes) -> bool {
-        let Some(watchers) = self.by_path.get_mut(path) else { return false };
+        let Some((_, watchers)) = self.by_path.get_mut(path) else { return false };
         let Some(old) = watchers.get(watcher).filter(|old| old.modes.has_any(modes)) else {
             return false;
         };
@@ -248,7 +238,14 @@ impl Table {
     }
 
     fn remove_path(&mut self, path: &str) {
-        self.path_bytes -= self.by_path.remove(path).map_or(0, |watchers| watchers.bytes(path));
+        self.update_path(path, |_| false);
+    }
+
+    /// Lets `keeps` change the watchers of a path, and removes the path if it returns false.
+    fn update_path(&mut self, path: &str, keeps: impl FnOnce(&mut Watchers) -> bool) {
+        if let Some(removed) = self.by_path.update(path, keeps) {
+            self.path_bytes -= removed.bytes(path);
+        }
     }
 
     fn detach(&mut self, watcher: WatcherId) -> DetachedPaths {
@@ -265,16 +262,18 @@ impl Table {
         detached.len -= paths.len();
         for (i, path) in paths.iter().enumerate() {
             if i % PREFETCH_GROUP == 0 {
-                cache::prefetch(paths[i..].iter().take(PREFETCH_GROUP).map(|p| p.as_bytes()));
+                self.by_path.prefetch_for_removal(&paths[i..]);
             }
             self.detached_weight -= weight(path);
+            let mut old = None;
+            self.update_path(path, |watchers| {
+                old = watchers.get(watcher);
+                watchers.remove(watcher)
+            });
             // The watch may have fired since it was detached.
-            let Some(watchers) = self.by_path.get_mut(path) else { continue };
-            let Some(old) = watchers.get(watcher) else { continue };
-            if !watchers.remove(watcher) {
-                self.remove_path(path);
+            if let Some(old) = old {
+                self.taken(path, old.modes, Modes(0));
             }
-            self.taken(path, old.modes, Modes(0));
         }
     }
 
@@ -282,7 +281,7 @@ impl Table {
     /// watches are used up by it.
     fn collect(&mut self, path: &str, found: &mut Vec<WatcherId>) {
         found.clear();
-        if let Some(watchers) = self.by_path.get_mut(path) {
+        if let Some((_, watchers)) = self.by_path.get_mut(path) {
             let left = watchers.spend(|watcher, rest| {
                 found.push(watcher);
                 if rest.modes.0 == 0 {
@@ -344,6 +343,17 @@ impl WatchedPaths {
 struct DetachedPaths {
     paths: std::vec::IntoIter<Option<Arc<str>>>,
     len: usize,
+}
+
+/// Puts a path on the list of a watcher, and returns its position.
+fn remember(by_watcher: &mut PathsOf, watcher: WatcherId, path: Arc<str>) -> u32 {
+    if let Some(watched) = by_watcher.get_mut(&watcher) {
+        return watched.insert(path);
+    }
+    let mut watched = WatchedPaths::default();
+    let position = watched.insert(path);
+    by_watcher.insert(watcher, watched);
+    position
 }
 
 /// Takes a path off the list of a watcher.
@@ -580,34 +590,47 @@ pub fn set_watches(
     watcher: WatcherId,
     request: &SetWatches2,
 ) -> Vec<(EventType, String)> {
+    let SetWatches2 { relative_zxid, data, exist, child, persistent, persistent_recursive } =
+        request;
+    let lists = [data, exist, child, persistent, persistent_recursive];
+    restore_watches(tree, watches, watcher, *relative_zxid, lists)
+}
+
+/// [`set_watches`] with paths that may be borrowed. `seen` is the client's last zxid.
+pub(crate) fn restore_watches<P: AsRef<str>>(
+    tree: &DataTree,
+    watches: &mut Watches,
+    watcher: WatcherId,
+    seen: i64,
+    [data, exist, child, persistent, persistent_recursive]: [&Vec<P>; 5],
+) -> Vec<(EventType, String)> {
     let mut missed = Vec::new();
-    let seen = request.relative_zxid;
-    let mut check =
-        |paths: &[String], kind: WatchKind, event: &dyn Fn(&str) -> Option<EventType>| {
-            for (i, path) in paths.iter().enumerate() {
-                if i % PREFETCH_GROUP == 0 {
-                    tree.prefetch(paths[i..].iter().map(String::as_bytes));
-                }
+    let mut check = |paths: &[P], kind: WatchKind, event: &dyn Fn(&str) -> Option<EventType>| {
+        for group in paths.chunks(PREFETCH_GROUP) {
+            let group = group.iter().map(P::as_ref);
+            let table = if kind == WatchKind::Child { &watches.child } else { &watches.data };
+            table.by_path.prefetch(group.clone().map(str::as_bytes));
+            tree.prefetch(group.clone().map(str::as_bytes));
+            for path in group {
                 match event(path) {
-                    Some(event) => missed.push((event, path.clone())),
+                    Some(event) => missed.push((event, path.to_owned())),
                     None => watches.add(path, watcher, kind),
                 }
             }
-        };
+        }
+    };
     let stat = |path: &str| tree.lookup(path).map(|id| tree.node(id).persisted());
-    check(&request.data, WatchKind::Data, &|path| match stat(path) {
+    check(data, WatchKind::Data, &|path| match stat(path) {
         None => Some(EventType::NodeDeleted),
         Some(stat) => (stat.mzxid > seen).then_some(EventType::NodeDataChanged),
     });
-    check(&request.exist, WatchKind::Data, &|path| {
-        tree.lookup(path).map(|_| EventType::NodeCreated)
-    });
-    check(&request.child, WatchKind::Child, &|path| match stat(path) {
+    check(exist, WatchKind::Data, &|path| tree.lookup(path).map(|_| EventType::NodeCreated));
+    check(child, WatchKind::Child, &|path| match stat(path) {
         None => Some(EventType::NodeDeleted),
         Some(stat) => (stat.pzxid > seen).then_some(EventType::NodeChildrenChanged),
     });
-    check(&request.persistent, WatchKind::Persistent, &|_| None);
-    check(&request.persistent_recursive, WatchKind::PersistentRecursive, &|_| None);
+    check(persistent, WatchKind::Persistent, &|_| None);
+    check(persistent_recursive, WatchKind::PersistentRecursive, &|_| None);
     missed
 }
 

@@ -184,7 +184,9 @@ impl Connection {
         let granted = self.reserved(|r| r.granted);
         let replies = unsent.saturating_sub(self.events).max(COPIES * self.expected_replies());
         let ahead = self.input.len().saturating_sub(granted + LARGE + UNCOUNTED_INPUT);
-        let [messages, events] = [replies + granted, self.events + ahead].map(|n| n - n % GRANULE);
+        let round_down = |bytes| bytes - bytes % GRANULE;
+        let messages = round_down(replies + granted);
+        let events = round_down(self.events + ahead);
         let Some(reserved) = &self.reserved else {
             return Usage { messages, events, ..Usage::default() };
         };

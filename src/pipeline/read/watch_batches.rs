@@ -4,6 +4,11 @@
 use crate::wire::jute::Result as Decoded;
 use crate::wire::{Put, Reader, code};
 
+/// The number of lists of paths in a request.
+pub(super) fn list_count(op: i32) -> usize {
+    if op == code::SET_WATCHES2 { 5 } else { 3 }
+}
+
 /// The paths of a setWatches request that have not been handled yet.
 #[derive(Debug)]
 pub(crate) struct WatchBatches {
@@ -18,7 +23,7 @@ impl WatchBatches {
         let mut r = Reader::new(body);
         r.i64()?;
         let mut lists = Vec::new();
-        for _ in 0..if op == code::SET_WATCHES2 { 5 } else { 3 } {
+        for _ in 0..list_count(op) {
             let count = r.count()?.unwrap_or(0);
             lists.push((count, body.len() - r.rest().len()));
             (0..count).try_for_each(|_| r.buffer().map(drop))?;
