@@ -188,6 +188,29 @@ fn a_transfer_disconnects_no_client() {
 }
 
 #[test]
+fn the_successors_of_two_transfers_do_not_wait_for_each_other() {
+    for seed in 0..SEEDS {
+        let mut world = healthy(seed, |knobs| knobs.voters = 3);
+        let first = world.leader().expect("a leader");
+        let paused = (first + 1) % 3;
+        let resumes_at = world.now + 4 * SECOND;
+        world.servers[paused].paused_until = resumes_at;
+        assert!(world.transfer_leadership(first, Some(paused as i64 + 1)));
+        world.run(resumes_at - 10 * MS, |_| false);
+
+        let second = world.leader().expect("a leader without the paused server");
+        assert!(world.transfer_leadership(second, None));
+        world.servers[second].paused_until = resumes_at + 10 * SECOND;
+        let leaders = world.coverage.leaders;
+        assert!(
+            world.run(resumes_at + 3 * SECOND, |w| w.coverage.leaders > leaders),
+            "seed {seed}"
+        );
+        world.finish();
+    }
+}
+
+#[test]
 fn zxid_rollover_disconnects_no_client() {
     for seed in 0..SEEDS {
         let mut world = healthy(seed, |knobs| knobs.last_counter = 300);
