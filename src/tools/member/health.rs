@@ -19,6 +19,7 @@ pub(super) fn alerts(
         let alerts = health.at("alerts").items().iter().filter_map(Json::as_str);
         return Some(alerts.map(str::to_owned).collect());
     }
+    // IronKeeper resyncs after a mismatch, so its count says nothing about the present.
     let from_admin = || {
         let metrics = admin?.query("monitor").ok()?;
         let count = metrics.at(DIGEST_MISMATCHES).as_f64()?;
@@ -32,14 +33,14 @@ pub(super) fn alerts(
     };
     let count = from_admin().or_else(from_client_port)?;
     let alert = format!(
-        "Digest mismatch: its data has differed from the leader's {count} times. Stop it, move its \
-         version-2 directories away, and start it to resync"
+        "Digest mismatch: its data has differed from the leader's {count} times. If a quorum has no \
+         mismatch, stop it, move its version-2 directories away, and start it to resync. Otherwise \
+         the leader's data may be wrong: copy every member's data and compare it first"
     );
     Some(if count > 0.0 { vec![alert] } else { Vec::new() })
 }
 
-/// IronKeeper resyncs after a mismatch, so its count says nothing about the present.
-fn is_java(version: &str) -> bool {
+pub(super) fn is_java(version: &str) -> bool {
     !version.contains("ironkeeper")
 }
 

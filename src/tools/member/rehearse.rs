@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use super::change::{self, MAX_ID};
-use super::health::DIGEST_MISMATCHES;
+use super::health::{self, DIGEST_MISMATCHES};
 use super::refusal::HostRefusal;
 use super::survey::{Needs, POLL_INTERVAL, State, Survey};
 use super::template::Template;
@@ -72,7 +72,12 @@ fn rehearse(arguments: &Arguments) -> Result<Report> {
     drop(remote.session()?);
     let zxid = Survey::with_leader(remote, Needs::Network)?.leader_zxid().unwrap_or(0);
     catch_up(&observer, admin, zxid, limit)?;
-    report(&observer, admin, sync_time)
+    // An equal digest says little if the members disagree with their leader.
+    let mut alerts = Vec::new();
+    for (id, own) in health::of_members(remote, survey) {
+        alerts.extend(own.iter().map(|alert| format!("Server {id}: {alert}")));
+    }
+    report(&observer, admin, sync_time, alerts)
 }
 
 fn local_failure(error: io::Error) -> Error {
@@ -135,14 +140,22 @@ fn catch_up(observer: &Observer, admin: &Admin, zxid: i64, limit: Duration) -> R
     Ok(())
 }
 
-fn report(observer: &Observer, admin: &Admin, sync_time: Duration) -> Result<Report> {
+fn report(
+    observer: &Observer,
+    admin: &Admin,
+    sync_time: Duration,
+    mut alerts: Vec<String>,
+) -> Result<Report> {
     let health = admin.query("health")?;
     let metrics = admin.query("monitor")?;
     let metric = |name| metrics.at(name).as_i64().unwrap_or(0);
     let (is_equal, verdict) = if metric(DIGEST_MISMATCHES) > 0 {
         (
             Some(false),
-            format!("differs from the leader's. The log ends with:\n{}", observer.log_tail()),
+            format!(
+                "differs from the leader's. The observer has logged:\n{}",
+                observer.first_mismatch()
+            ),
         )
     } else if health.at("digest_verified").is_true() {
         (Some(true), "equal to the leader's".to_owned())
@@ -157,7 +170,8 @@ fn report(observer: &Observer, admin: &Admin, sync_time: Duration) -> Result<Rep
         sync_time.as_secs_f64(),
         memory >> 20,
     );
-    for alert in health.at("alerts").items().iter().filter_map(Json::as_str) {
+    alerts.extend(health.at("alerts").items().iter().filter_map(Json::as_str).map(str::to_owned));
+    for alert in &alerts {
         text += &format!("Alert: {alert}\n");
     }
     let json = Json::object([
@@ -165,7 +179,7 @@ fn report(observer: &Observer, admin: &Admin, sync_time: Duration) -> Result<Rep
         ("znodes", znodes.into()),
         ("sync_ms", (sync_time.as_millis() as i64).into()),
         ("peak_memory_bytes", memory.into()),
-        ("alerts", health.at("alerts").clone()),
+        ("alerts", Json::list(alerts)),
     ]);
     Ok(Report { is_healthy: is_equal == Some(true), ..Report::new(text, json) })
 }

@@ -8,6 +8,7 @@ use super::refusal::{LacksMemory, Refusal};
 use super::survey::{Needs, Survey, Surveyed, parse_id};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand};
+use crate::replica::TransferError;
 use crate::tools::remote::{self, Admin, DRY_RUN, Error, Remote, Report, Result, progress};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -50,6 +51,7 @@ fn transfer(arguments: &Arguments) -> Result<Report> {
     let target = choose_successor(&remote, &survey, leader.id, target)?;
     if arguments.has(DRY_RUN.long) {
         admin.check_access()?;
+        check_no_java_voter(&survey)?;
         let successor =
             target.map_or("the most up-to-date follower".into(), |id| format!("server {id}"));
         return report(format!("Would transfer leadership to {successor}"), target, false);
@@ -95,6 +97,18 @@ fn lacking_memory(remote: &Remote, survey: &Survey, leader: i64) -> BTreeSet<i64
     };
     let full: BTreeSet<_> = survey.serving().filter(is_full).map(|it| it.member.id).collect();
     if full.contains(&leader) { BTreeSet::new() } else { full }
+}
+
+/// Predicts the leader's refusal.
+fn check_no_java_voter(survey: &Survey) -> Result<()> {
+    for voter in survey.members.iter().filter(|it| survey.is_voter(it.member.id)) {
+        if let Ok(state) = &voter.state
+            && state.version.as_deref().is_some_and(health::is_java)
+        {
+            return Err(Error::refused(TransferError::LegacyVoter(voter.member.id)));
+        }
+    }
+    Ok(())
 }
 
 fn check_successor(survey: &Survey, leader: i64, target: Option<i64>) -> Result<()> {

@@ -75,11 +75,22 @@ impl Observer {
         Some(peak.strip_suffix("kB")?.trim().parse::<i64>().ok()? << 10)
     }
 
+    /// The log line that has the zxid and the digests, or else the end of the log.
+    pub fn first_mismatch(&self) -> String {
+        let log = self.log();
+        let line = log.lines().find(|line| line.contains("Digests are not matching"));
+        line.map_or_else(|| self.log_tail(), str::to_owned)
+    }
+
     pub fn log_tail(&self) -> String {
         const LINES: usize = 12;
-        let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
+        let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(LINES)..].join("\n")
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.dir.join("log")).unwrap_or_default()
     }
 }
 
