@@ -438,7 +438,7 @@ impl Connection {
             );
             return self.flush_and_close();
         }
-        log::debug!(
+        log::info!(
             "Established session 0x{session:x} with negotiated timeout {timeout_ms} for client {}",
             self.peer
         );

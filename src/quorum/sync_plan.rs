@@ -86,6 +86,17 @@ pub enum SyncPlan {
     Snap,
 }
 
+impl SyncPlan {
+    /// As in Java's log.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Diff { .. } => "DIFF",
+            Self::Trunc { .. } => "TRUNC",
+            Self::Snap => "snapshot",
+        }
+    }
+}
+
 /// Where the transactions that a learner lacks are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {

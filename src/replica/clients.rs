@@ -164,6 +164,7 @@ impl Replica {
         let valid = if is_local {
             sessions.touch_session(session, request.timeout, now)
         } else {
+            log::info!("Revalidating client: {session:#x}");
             match &mut self.role {
                 // Whether it lives only a leader knows.
                 Role::Following(f) => return f.revalidate(session, conn, request.timeout),
@@ -221,6 +222,9 @@ impl Replica {
         if op == code::CLOSE_SESSION && self.is_local_session(session) {
             self.connections.mark_closing(session);
             return self.in_turn(session, Work::CloseLocal { to, session });
+        }
+        if op == code::CLOSE_SESSION {
+            log::info!("Submitting global closeSession request for session {session:#x}");
         }
         let auth = &self.settings.auth;
         let options = &self.settings.prep;

@@ -160,7 +160,10 @@ impl Replica {
                     self.on_transfer(packet.zxid, out);
                     continue;
                 }
-                (packet::DIFF, Role::Following(_)) => self.apply_uncommitted(i64::MAX, out),
+                (packet::DIFF, Role::Following(_)) => {
+                    log::info!("Getting a diff from the leader {:#x}", packet.zxid);
+                    self.apply_uncommitted(i64::MAX, out);
+                }
                 (packet::TRUNC, Role::Following(f)) if f.master == f.leader => {
                     self.review_truncation(packet.zxid, cx.now, out);
                 }

@@ -345,8 +345,9 @@ impl Replica {
         };
         log::info!(
             "Synchronizing with Learner sid: {sid} peerLastZxid={:#x} lastProcessedZxid={last:#x} \
-             plan={plan:x?}",
-            peer.last
+             plan={plan:x?}. Sending {}",
+            peer.last,
+            plan.name()
         );
         let is_snap = matches!(plan, SyncPlan::Snap);
         let kind = if is_snap { SyncKind::Snapshot } else { SyncKind::Transactions };

@@ -258,6 +258,7 @@ impl Replica {
                 election::Output::Decided { state, vote, supporters } => {
                     self.on_decided(state, vote, cx, out);
                     if let Role::Leading(leading) = &mut self.role {
+                        log::info!("Elected by supporters, sids: {supporters:?}");
                         leading.core.elected_by(supporters);
                     }
                 }

@@ -117,12 +117,29 @@ def test_a_slow_request_is_logged(lab):
 
 def test_the_log_level_changes_without_a_restart(lab):
     cluster = Cluster(lab, [zk.OURS]).start()
-    server, sessions = cluster[1], []
+    server, lines = cluster[1], []
     assert cluster.http(server, "set_log_level?level=loud", "POST")[0] == 400
     for level in ("debug", "default", "debug"):
         assert cluster.http(server, f"set_log_level?level={level}", "POST")[0] == 200
-        link, session = connect(server)
+        link, _ = connect(server)
+        host, port = link.getsockname()
         link.close()
-        sessions.append(f"Established session {session:#x}")
-    server.wait_logged(sessions[2])
-    assert [line in server.log.read_text() for line in sessions] == [True, False, True]
+        lines.append(f"Accepted socket connection from {host}:{port}")
+    server.wait_logged(lines[2])
+    assert [line in server.log.read_text() for line in lines] == [True, False, True]
+
+
+def test_a_session_and_an_election_can_be_followed_in_the_log(lab):
+    cluster = Cluster(lab, [zk.OURS] * 2).start()
+    client = cluster.client(cluster[1])
+    session = client.client_id[0]
+    cluster[1].wait_logged(f"Established session {session:#x}")
+    cluster[1].stop()
+    cluster[1].start()
+    cluster[1].wait_logged(f"Revalidating client: {session:#x}")
+    zk.wait_for("the client", lambda: client.connected)
+    client.stop()
+    cluster[1].wait_logged(f"Submitting global closeSession request for session {session:#x}")
+    cluster[1].wait_logged("Getting a diff from the leader")
+    cluster[2].wait_logged("Sending DIFF")
+    cluster[2].wait_logged("Elected by supporters, sids: {1, 2}")
