@@ -143,6 +143,15 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
     files.committed.clone()
 }
 
+/// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an
+/// IP address that the original still dials, and the newer configuration would then merge the two.
+/// Only initial lines prove this: otherwise, members may know each other by different names.
+pub(crate) fn is_foreign(own: Configured<'_>, has_data: bool, theirs: &QuorumConfig) -> bool {
+    own.is_initial
+        && !shares_server(own.committed, theirs)
+        && (has_data || has_other_host(own, theirs))
+}
+
 impl StoredMembership {
     fn of(
         files: Configured<'_>,

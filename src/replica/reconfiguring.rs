@@ -9,6 +9,7 @@ use crate::pipeline::commit::Work;
 use crate::quorum::election;
 use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembership};
 use crate::storage::{LogCommand, MemberOrder};
+use crate::wire::election::Notification;
 use crate::wire::election::ServerState;
 use crate::wire::{epoch_of, epoch_start};
 
@@ -33,6 +34,24 @@ impl Replica {
     pub(crate) fn with_initial_membership(mut self, is_initial: bool) -> Self {
         self.membership.has_initial_lines = is_initial;
         self
+    }
+
+    /// Whether a vote comes from a copy of this ensemble, or from the original of this copy.
+    pub(super) fn is_foreign(&self, vote: &Notification, cx: Cx<'_>) -> bool {
+        let own = Configured {
+            my_id: self.settings.my_id,
+            committed: &self.membership.committed,
+            proposed: None,
+            is_initial: self.membership.has_initial_lines && self.reconfig_enabled(),
+        };
+        let text = vote.config.as_ref().filter(|_| own.is_initial);
+        let Some(Ok(theirs)) = text.map(|text| QuorumConfig::parse(text, true)) else {
+            return false;
+        };
+        // A reconfiguration may replace every server.
+        let next = Configured { committed: &self.membership.last_seen, ..own };
+        let has_data = cx.db.tree.last_zxid() > 0;
+        [own, next].into_iter().all(|own| stored_membership::is_foreign(own, has_data, &theirs))
     }
 
     /// Before the first vote, catches up with reconfigurations that the configuration files lack.

@@ -1,5 +1,7 @@
 """The member state applies only to the data that it was written for, and its remedies work."""
 
+import socket
+import struct
 import subprocess
 import zlib
 
@@ -273,6 +275,36 @@ def test_a_lagging_copy_does_not_learn_the_original_membership(lab, joins):
     address = ":".join(line_of(source, 2).split(":")[:2])
     for server in copy:
         assert address not in server.log.read_text() + membership(server)
+
+
+@pytest.mark.parametrize("newer", ("original", "copy"))
+def test_a_reused_address_does_not_merge_a_copy_with_the_original(lab, newer):
+    config = {"reconfigEnabled": "true", "initialMembership": "true"}
+    source, copy = (corruption.new_ensemble(lab, config=config) for _ in range(2))
+    paths = write(source.start(), "before")
+    assert_all_serve(source, paths)
+    kill(*source)
+    for original, server in zip(source, copy, strict=True):
+        histories.restore(histories.backup(original), server)
+    running, waiting = (source, copy) if newer == "original" else (copy, source)
+    start(running[1], running[2])
+    launch(waiting[3])
+
+    # What server 1 sends to the address that its own server 3 had last.
+    host, _, port = line_of(running, 1).split(";")[0].split(":")[:3]
+    caller = f"{host}:{port}"
+    port = int(line_of(waiting, 3).split(";")[0].split(":")[2])
+    zk.wait_for("the election port", lambda: zk.is_listening(port))
+    with socket.create_connection((host, port)) as link:
+        link.sendall(struct.pack(">qqi", -65536, 1, len(caller)) + caller.encode())
+    wait_logged(running[1], "Ignoring a vote from server 3 of another ensemble")
+
+    assert not waiting[3].mode()
+    start(waiting[1], waiting[2], running[3])
+    for ensemble, other in ((source, copy), (copy, source)):
+        assert_all_serve(ensemble, paths)
+        address = ":".join(line_of(other, 2).split(":")[:2])
+        assert not any(address in membership(server) for server in ensemble)
 
 
 def test_a_restore_keeps_the_membership_that_it_ran_under(lab):
