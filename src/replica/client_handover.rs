@@ -207,9 +207,12 @@ impl Replica {
         let count = self.connections.len();
         let now = cx.now.mono;
         let lease = hold.tenure.lease;
-        if now >= failover.hold_deadline(hold.since, lease, !self.role.is_vacant()) {
+        let is_over = now >= failover.hold_deadline(hold.since, lease, !self.role.is_vacant());
+        // TCP's backoff can make a link time out after the network is back. A local session cannot
+        // move, so it gets time for a new link.
+        if is_over && now - hold.since >= LEASE_MS {
             self.connections.retain(out, |_, _| false);
-        } else if self.role.is_vacant() && now - hold.since >= SEARCH_HOLD_MS {
+        } else if is_over || (self.role.is_vacant() && now - hold.since >= SEARCH_HOLD_MS) {
             self.connections.close_global(&cx.db.tree, out);
         } else if now - lease >= LEASE_MS {
             self.connections.close_unleased(lease, cx, out);

@@ -162,6 +162,25 @@ fn a_lost_upgrade_of_a_local_session_is_repeated() {
 }
 
 #[test]
+fn local_sessions_survive_a_link_that_times_out_just_before_it_is_back() {
+    for seed in 0..SEEDS {
+        let mut world = healthy(seed, |knobs| {
+            knobs.observers = 0;
+            knobs.local_sessions = true;
+            knobs.session_timeouts = vec![40_000];
+            knobs.idle_clients = knobs.clients;
+        });
+        let follower = (world.leader().expect("a leader") + 1) % world.knobs.voters;
+        let connections = world.connections_without(None);
+        world.isolate(follower);
+        world.wait((world.knobs.sync_limit * world.knobs.tick_ms) as Time * MS + 300 * MS);
+        world.heal(0);
+        world.wait(3 * SECOND);
+        world.assert_still_connected(&connections, seed);
+    }
+}
+
+#[test]
 fn a_reconfiguration_that_only_the_leader_has_logged_disconnects_only_its_sender() {
     for seed in 0..SEEDS {
         let mut world = healthy(seed, |k| (k.ring, k.reconfig, k.observers) = (5_000, true, 0));
