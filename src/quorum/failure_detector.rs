@@ -371,6 +371,8 @@ pub(crate) struct MasterMonitor {
     lease_age: Option<i64>,
     /// The master's timestamp in its offer.
     offered_at: Option<i64>,
+    /// Whether the master has heard the answer to its offer. Until then it sends only PINGs.
+    has_echo: bool,
 }
 
 impl MasterMonitor {
@@ -384,17 +386,24 @@ impl MasterMonitor {
             confirmed_at: synced_at,
             lease_age: None,
             offered_at: None,
+            has_echo: false,
         }
     }
 
     pub fn heard(&mut self, clock: Clock) {
         self.heard = clock.running;
+        if !self.has_echo
+            && let Some(age) = &mut self.lease_age
+        {
+            *age = clock.now - self.confirmed_at;
+        }
     }
 
     pub fn on_heartbeat(&mut self, heartbeat: Heartbeat, clock: Clock) -> HeartbeatReply {
         self.sent = clock.now;
         self.allowance = heartbeat.allowance;
         self.offered_at.get_or_insert(heartbeat.sent_at);
+        self.has_echo |= heartbeat.echo.is_some();
         // The heartbeat was sent after the reply that it echoes.
         if let (Some(echo), Some(age)) = (heartbeat.echo, heartbeat.lease_age) {
             self.confirmed_at = self.confirmed_at.max(echo.min(clock.now) - age);
@@ -565,5 +574,20 @@ mod tests {
         run_until(&mut timeouts, 5_000);
         assert_eq!([1, 2].map(|link| monitor.has_timed_out(link, &timeouts)), [true, false]);
         assert_eq!([1, 2].map(|link| monitor.confirmed_at(link)), [Some(0), None]);
+    }
+
+    #[test]
+    fn the_lease_of_a_master_that_never_hears_the_answer_to_its_offer_gets_old() {
+        let timeouts = Timeouts::new(400, 10_000);
+        let at = |now| Clock { now, running: now };
+        for (echo, is_old) in [(None, true), (Some(0), false)] {
+            let mut monitor = MasterMonitor::new(0, at(0));
+            let offer = LearnerMonitor::default().offer(1, Some(0), at(0));
+            monitor.on_heartbeat(Heartbeat { echo, ..offer }, at(0));
+            monitor.heard(at(1_000));
+            assert!(!monitor.reports_old_lease(&timeouts));
+            monitor.heard(at(2_000));
+            assert_eq!(monitor.reports_old_lease(&timeouts), is_old);
+        }
     }
 }
