@@ -217,7 +217,7 @@ impl World {
                 }
             }
             Incident::ClosedQuorumPort => {
-                self.knobs.environment.closed_quorum_ports.insert(best);
+                self.knobs.environment.closes_next_quorum_port = true;
                 self.crash(leader, Unsynced::Kept);
             }
             Incident::ClosedElectionPort => {

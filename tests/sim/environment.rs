@@ -23,6 +23,8 @@ pub struct Environment {
     pub handshakes: u64,
     /// The servers that reject new connections on that port.
     pub closed_quorum_ports: BTreeSet<usize>,
+    /// Closes the port of whoever is elected next. That can differ between two compared histories.
+    pub closes_next_quorum_port: bool,
     pub closed_election_ports: BTreeSet<usize>,
 }
 

@@ -100,6 +100,12 @@ impl World {
     // ---- quorum links ----------------------------------------------------------------------
 
     pub fn try_connect(&mut self, dial: Dial) {
+        if self.is_accepted(dial)
+            && dial.port != OBSERVER_MASTER_PORT
+            && std::mem::take(&mut self.knobs.environment.closes_next_quorum_port)
+        {
+            self.knobs.environment.closed_quorum_ports.insert(dial.to);
+        }
         if self.is_accepted(dial) {
             let setup = self.knobs.environment.connection_setup(dial.s, dial.to);
             self.after(setup, Action::Connected(dial));
