@@ -63,7 +63,7 @@ impl MemoryLimit {
 
     /// The part of `free` that watches may take. They stay, so they leave enough for other work.
     pub(crate) fn for_watches(self, free: usize) -> usize {
-        free.saturating_sub(3 * self.margin())
+        free.saturating_sub(4 * self.margin())
     }
 
     /// The part of `free` that client buffers may take. The rest is for the gaps between them.

@@ -116,7 +116,9 @@ impl BufferBudget {
     }
 
     pub fn writes_are_full(&self) -> bool {
-        self.writes > self.write_limit
+        // A leader holds several copies of the writes of every server.
+        let limit = if self.is_short { self.write_limit / 4 } else { self.write_limit };
+        self.writes > limit
     }
 
     /// The connection to close, unless one more attempt to write to it makes progress.

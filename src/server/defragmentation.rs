@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::base::memory_gauge::MemoryGauge;
+use crate::base::sys;
 use crate::tree::Db;
 
 const MAX_STEP_BYTES: usize = 8 << 20;
@@ -31,8 +32,10 @@ impl Defragmentation {
             return;
         }
         self.zxid = zxid;
-        let bytes = MAX_STEP_BYTES.min(memory.limit().margin() / 2);
+        let bytes = (memory.limit().margin().min(memory.free()) / 2).clamp(1, MAX_STEP_BYTES);
         let next = db.write().tree.reallocate(self.position, bytes);
+        // The gaps that were filled may have been returned before, so a step can add to the use.
+        sys::give_back_memory();
         self.work += started.elapsed();
         self.position = next.unwrap_or(0);
         if next.is_none() {
