@@ -3,6 +3,7 @@
 use super::*;
 use crate::auth::AuthConfig;
 use crate::tree::{Db, Seed, TreeOptions, Watches};
+use crate::wire::proto::SetWatches;
 use crate::wire::proto::{
     AclResponse, Children2Response, ChildrenResponse, ClientInfo, GetDataResponse, PathRequest,
     ReadRequest, ReplyHeader, WatchRequest, WatcherEvent,
