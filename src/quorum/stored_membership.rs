@@ -146,8 +146,15 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
 /// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an
 /// IP address that the original still dials, and the newer configuration would then merge the two.
 /// Only initial lines prove this: otherwise, members may know each other by different names.
-pub(crate) fn is_foreign(own: Configured<'_>, has_data: bool, theirs: &QuorumConfig) -> bool {
+pub(crate) fn is_foreign(
+    own: Configured<'_>,
+    has_data: bool,
+    from: i64,
+    theirs: &QuorumConfig,
+) -> bool {
+    let is_joining = theirs.version == 0 && !own.committed.servers.contains_key(&from);
     own.is_initial
+        && !is_joining
         && !shares_server(own.committed, theirs)
         && (has_data || has_other_host(own, theirs))
 }
@@ -263,7 +270,10 @@ fn shares_server(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
 }
 
 fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
-    config.servers.get(&server.id).is_some_and(|entry| entry.addresses == server.addresses)
+    let lowercase = |it: &PeerAddress| PeerAddress { host: it.host.to_lowercase(), ..it.clone() };
+    config.servers.get(&server.id).is_some_and(|entry| {
+        entry.addresses.iter().map(lowercase).eq(server.addresses.iter().map(lowercase))
+    })
 }
 
 fn has_wildcard(server: &ServerSpec) -> bool {

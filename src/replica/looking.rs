@@ -149,11 +149,8 @@ impl Replica {
 
     pub(super) fn on_election_event(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
         let event = match event {
-            Event::Vote { from, notification } if self.is_foreign(&notification, cx) => {
-                return log::warn!(
-                    "Ignoring a vote from server {from} of another ensemble: its configuration has \
-                     no address in common with this one. An IP address may have been reused"
-                );
+            Event::Vote { from, notification } if self.is_foreign(from, &notification, cx) => {
+                return self.election.log_foreign_vote(from, cx.now.mono);
             }
             Event::Vote { from, mut notification } => {
                 let support = data_report::take_failover_support(&mut notification);

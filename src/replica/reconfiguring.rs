@@ -37,7 +37,7 @@ impl Replica {
     }
 
     /// Whether a vote comes from a copy of this ensemble, or from the original of this copy.
-    pub(super) fn is_foreign(&self, vote: &Notification, cx: Cx<'_>) -> bool {
+    pub(super) fn is_foreign(&self, from: i64, vote: &Notification, cx: Cx<'_>) -> bool {
         let own = Configured {
             my_id: self.settings.my_id,
             committed: &self.membership.committed,
@@ -51,7 +51,9 @@ impl Replica {
         // A reconfiguration may replace every server.
         let next = Configured { committed: &self.membership.last_seen, ..own };
         let has_data = cx.db.tree.last_zxid() > 0;
-        [own, next].into_iter().all(|own| stored_membership::is_foreign(own, has_data, &theirs))
+        [own, next]
+            .into_iter()
+            .all(|own| stored_membership::is_foreign(own, has_data, from, &theirs))
     }
 
     /// Before the first vote, catches up with reconfigurations that the configuration files lack.

@@ -227,9 +227,21 @@ fn a_repair_keeps_the_stored_membership_only_under_initial_lines_at_the_same_add
 fn a_vote_is_foreign_only_if_initial_lines_share_no_server_with_it() {
     let lines = config("h", 4, 0);
     let own = Configured { my_id: 4, committed: &lines, proposed: None, is_initial: true };
-    assert!(is_foreign(own, true, &config("copy", 3, FIVE)));
-    assert!(is_foreign(own, false, &config("copy", 4, FIVE)));
-    assert!(!is_foreign(own, false, &config("alias", 3, FIVE)), "a new server may use other names");
-    assert!(!is_foreign(own, true, &parse("server.1=h1:1:2 server.4=moved:1:2")));
-    assert!(!is_foreign(Configured { is_initial: false, ..own }, true, &config("alias", 4, FIVE)));
+    assert!(is_foreign(own, true, 1, &config("copy", 3, FIVE)));
+    assert!(is_foreign(own, false, 1, &config("copy", 4, FIVE)));
+    assert!(
+        !is_foreign(own, false, 1, &config("alias", 3, FIVE)),
+        "a new server may use other names"
+    );
+    assert!(!is_foreign(own, true, 1, &parse("server.1=h1:1:2 server.4=moved:1:2")));
+    assert!(!is_foreign(
+        Configured { is_initial: false, ..own },
+        true,
+        1,
+        &config("alias", 4, FIVE)
+    ));
+    assert!(!is_foreign(own, true, 1, &config("H", 4, FIVE)));
+    assert!(!is_foreign(own, true, 5, &config("alias", 5, 0)), "server 5 is joining");
+    assert!(is_foreign(own, true, 5, &config("copy", 5, FIVE)));
+    assert!(is_foreign(own, true, 1, &config("copy", 4, 0)));
 }
