@@ -181,6 +181,33 @@ fn local_sessions_survive_a_link_that_times_out_just_before_it_is_back() {
 }
 
 #[test]
+fn an_observer_with_local_sessions_waits_for_its_observer_master() {
+    for seed in 0..SEEDS {
+        let mut world = healthy(seed, |knobs| {
+            knobs.observers = 1;
+            knobs.observer_masters = true;
+            knobs.local_sessions = true;
+            knobs.session_timeouts = vec![40_000];
+            knobs.idle_clients = knobs.clients;
+        });
+        let observer = world.knobs.voters;
+        let is_master = |s: &usize| {
+            world
+                .wires
+                .values()
+                .any(|wire| wire.is_open_at_learner() && wire.connects(observer, *s))
+        };
+        let master = (0..observer).find(is_master).expect("an observer master");
+        let connections = world.connections_without(None);
+        world.isolate(master);
+        world.wait(4 * SECOND);
+        world.heal(0);
+        world.wait(3 * SECOND);
+        world.assert_still_connected(&connections, seed);
+    }
+}
+
+#[test]
 fn a_reconfiguration_that_only_the_leader_has_logged_disconnects_only_its_sender() {
     for seed in 0..SEEDS {
         let mut world = healthy(seed, |k| (k.ring, k.reconfig, k.observers) = (5_000, true, 0));
