@@ -51,8 +51,8 @@ pub(crate) struct Recovery {
     peers: BTreeMap<i64, Peer>,
     /// When the last review began, monotonic ms.
     reviewed_at: i64,
-    /// The last epoch in which the history may have a reconfiguration.
-    reconfig_epoch: i64,
+    /// The highest zxid at which the history may have a reconfiguration.
+    reconfig_zxid: i64,
 }
 
 impl Recovery {
@@ -64,7 +64,7 @@ impl Recovery {
             saved: Some(saved),
             peers: BTreeMap::new(),
             reviewed_at: 0,
-            reconfig_epoch: -1,
+            reconfig_zxid: -1,
         }
     }
 
@@ -146,7 +146,9 @@ impl Recovery {
         assert!(!self.is_recovering(), "serving while {:?}", self.state.condition);
         self.remember(config);
         // Only when it matters, so that an ordinary election does not wait for this file.
-        if self.state.config_epoch <= self.reconfig_epoch {
+        let supersedes_reconfig = self.reconfig_zxid > config.version;
+        let is_outdated = self.state.config_epoch <= epoch_of(self.reconfig_zxid);
+        if is_outdated && (supersedes_reconfig || !self.is_saved()) {
             self.state.config_epoch = epoch;
         }
         self.peers.clear();
@@ -183,7 +185,7 @@ impl Recovery {
     }
 
     pub fn may_have_logged_reconfig(&mut self, zxid: i64) {
-        self.reconfig_epoch = self.reconfig_epoch.max(epoch_of(zxid));
+        self.reconfig_zxid = self.reconfig_zxid.max(zxid);
     }
 
     /// Ends a survivor's right to lead alone once a quorum of voters is reachable. No peer gets its

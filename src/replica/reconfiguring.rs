@@ -58,8 +58,10 @@ impl Replica {
 
     /// Before the first vote, catches up with reconfigurations that the configuration files lack.
     pub(super) fn adopt_stored_membership(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        if cx.db.tree.config().is_some() {
-            self.recovery.may_have_logged_reconfig(self.log.last_zxid());
+        for text in [cx.db.tree.previous_config(), cx.db.tree.config()].into_iter().flatten() {
+            if let Ok(config) = QuorumConfig::parse(text, true) {
+                self.recovery.may_have_logged_reconfig(config.version);
+            }
         }
         if !self.reconfig_enabled() {
             return;

@@ -135,3 +135,16 @@ fn an_ensemble_starts_over_only_if_every_voter_is_known_to_be_empty() {
         assert!(!starts_over(0, Some(third)), "{third:?}");
     }
 }
+
+#[test]
+fn an_election_saves_the_state_only_if_it_supersedes_a_reconfiguration() {
+    let config = QuorumConfig::parse("server.1=a:1:2\nversion=100000005", false).unwrap();
+    for (logged, saved_epoch) in [(config.version, None), (config.version + 1, Some(2))] {
+        let mut recovery = Recovery::new(1, MemberState::default());
+        recovery.may_have_logged_reconfig(logged);
+        recovery.serving(&config, 1);
+        assert!(recovery.take_change(1).is_some());
+        recovery.serving(&config, 2);
+        assert_eq!(recovery.take_change(2).map(|state| state.config_epoch), saved_epoch);
+    }
+}
