@@ -49,14 +49,20 @@ impl Knobs {
 }
 
 impl World {
-    pub fn outages(&mut self) {
-        self.bounds = Some(Bounds::new(self.servers.len()));
+    fn wait_for_sessions(&mut self) {
         while !self.clients.iter().all(|client| self.is_in_session(client)) {
             assert!(self.now < 20 * SECOND, "the clients get no sessions");
             self.observe(100 * MS);
         }
+    }
+
+    pub fn outages(&mut self) {
+        self.bounds = Some(Bounds::new(self.servers.len()));
+        self.wait_for_sessions();
         let time = self.rng.range(100 * MS, 500 * MS);
         self.observe(time);
+        // A client with a short session can time out before its first ping.
+        self.wait_for_sessions();
         let dead = self.kill_client();
         self.bounds().client_died(dead);
         match self.rng.below(8) {
