@@ -61,6 +61,12 @@ impl Knobs {
         self.local_sessions && time + self.environment.election() > ping_timeout
     }
 
+    /// A trade-off in the manual: a lease that two distant, lossy links relay can be too old.
+    fn may_drop_observer_clients(&self) -> bool {
+        let is_distant = self.environment.delays.values().all(|delay| *delay >= 200 * MS);
+        self.observer_masters && is_distant && self.environment.loss > 0
+    }
+
     pub fn draw_differential(&mut self, rng: &mut Rng) {
         use Incident::*;
         self.draw_outages(rng);
@@ -111,7 +117,8 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
     let fast = world.run_incident();
     let Knobs { incident, environment, local_sessions, reconfig, legacy, .. } = &world.knobs;
     let is_slower = |fast: Time, baseline: Time| fast > baseline * 3 / 2 + environment.election();
-    let drops_clients = fast.lost_connections > baseline.lost_connections;
+    let drops_clients = fast.lost_connections > baseline.lost_connections
+        && !world.knobs.may_drop_observer_clients();
     let loses_sessions = fast.lost_sessions > 0 && baseline.lost_sessions == 0;
     let checks = [
         ("no leader", fast.outage.max(baseline.outage) >= FOREVER),
