@@ -341,6 +341,8 @@ impl Replica {
         let reconfig = matches!(record.txn, Txn::Reconfig(_));
         if reconfig && !following.serves() {
             following.synced_config = proposed_config(&record);
+        }
+        if reconfig {
             self.recovery.may_have_logged_reconfig(zxid);
         }
         if is_session_move(&record) {
@@ -384,6 +386,7 @@ impl Replica {
             "Getting a snapshot from leader {zxid:#x}: received {} znodes",
             tree.node_count()
         );
+        self.record_stored_reconfigs(&tree);
         self.abandon_hold_with_tree("the leader has sent a snapshot", out);
         let set_aside = self.sets_history_aside();
         if set_aside {

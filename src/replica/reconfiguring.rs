@@ -9,6 +9,7 @@ use crate::pipeline::commit::Work;
 use crate::quorum::election;
 use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembership};
 use crate::storage::{LogCommand, MemberOrder};
+use crate::tree::DataTree;
 use crate::wire::election::Notification;
 use crate::wire::election::ServerState;
 use crate::wire::{epoch_of, epoch_start};
@@ -56,13 +57,19 @@ impl Replica {
             .all(|own| stored_membership::is_foreign(own, has_data, from, &theirs))
     }
 
+    /// Call for each tree that is loaded or received. Covers all that a restart could adopt.
+    pub(super) fn record_stored_reconfigs(&mut self, tree: &DataTree) {
+        let proposed = self.recovery.state().proposed.as_str();
+        let texts = [tree.previous_config(), tree.config(), Some(proposed)].into_iter().flatten();
+        let configs = texts.filter_map(|text| QuorumConfig::parse(text, true).ok());
+        if let Some(version) = configs.map(|config| config.version).max().filter(|it| *it > 0) {
+            self.recovery.may_have_logged_reconfig(version);
+        }
+    }
+
     /// Before the first vote, catches up with reconfigurations that the configuration files lack.
     pub(super) fn adopt_stored_membership(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        for text in [cx.db.tree.previous_config(), cx.db.tree.config()].into_iter().flatten() {
-            if let Ok(config) = QuorumConfig::parse(text, true) {
-                self.recovery.may_have_logged_reconfig(config.version);
-            }
-        }
+        self.record_stored_reconfigs(&cx.db.tree);
         if !self.reconfig_enabled() {
             return;
         }

@@ -307,6 +307,43 @@ def test_a_reused_address_does_not_merge_a_copy_with_the_original(lab, newer):
         assert not any(address in membership(server) for server in ensemble)
 
 
+def test_a_superseded_reconfiguration_from_a_snapshot_is_not_revived(lab):
+    ensemble = corruption.new_ensemble(lab, config={"reconfigEnabled": "true"})
+    for server in ensemble:
+        server.flags = [*server.flags, "-Dzookeeper.forceSnapshotSync=true"]
+        server.keeps_config = True
+    lagging, *others = ensemble.start_led_by_last()
+
+    def add_observer_and_elect(number):
+        lagging.stop()
+        address = f"127.0.0.1:{zk.free_port()}:{zk.free_port()}"
+        reconfigure(ensemble, f"server.{number}={address}:observer;{zk.free_port()}", None)
+        write(others, f"added-{number}")
+        for server in others:
+            server.stop()
+        start(*others)
+        write(others, f"elected-{number}")
+
+    def reset_files(server, is_enabled):
+        server.stop()
+        server.flags = [flag for flag in server.flags if "forceSnapshotSync" not in flag]
+        corruption.remove(server.directory.glob("zoo.cfg*"))
+        server.config["reconfigEnabled"] = is_enabled
+
+    add_observer_and_elect(4)
+    start(lagging)
+    add_observer_and_elect(5)
+    for server in ensemble:
+        reset_files(server, "false")
+        start(server)
+        ensemble.wait_serving()
+    write(ensemble, "static")
+    for server in ensemble:
+        reset_files(server, "true")
+    start(*ensemble)
+    assert [membership(server).count("server.") for server in ensemble] == [3] * 3
+
+
 def test_a_restore_keeps_the_membership_that_it_ran_under(lab):
     ensemble, paths = grown_to_five(lab)
     volume, pair = histories.backup(ensemble[5]), ensemble.servers[:2]
