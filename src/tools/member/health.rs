@@ -33,9 +33,9 @@ pub(super) fn alerts(
     };
     let count = from_admin().or_else(from_client_port)?;
     let alert = format!(
-        "Digest mismatch: its data has differed from the leader's {count} times. If a quorum has no \
-         mismatch, stop it, move its version-2 directories away, and start it to resync. Otherwise \
-         the leader's data may be wrong: copy every member's data and compare it first"
+        "Digest mismatch: its data has differed from the leader's {count} times. If a quorum has \
+         no mismatch, stop it, move its version-2 directories away, and start it to resync. \
+         Otherwise the leader's data may be wrong: copy every member's data and compare it first"
     );
     Some(if count > 0.0 { vec![alert] } else { Vec::new() })
 }
