@@ -247,6 +247,10 @@ impl Connectivity {
         self.contact(sid, timeouts).is_some_and(|status| status.can_lead)
     }
 
+    pub fn leads_quorum(&self, sid: i64, timeouts: &Timeouts) -> bool {
+        self.contact(sid, timeouts).is_some_and(|it| it.can_lead && it.phase == Phase::Serving)
+    }
+
     pub fn is_excluded(&self, sid: i64, timeouts: &Timeouts) -> bool {
         let could_lead_at = self.search.could_lead_at.get(&sid);
         let is_suspect = self.search.suspect == Some(sid) && could_lead_at.is_none();

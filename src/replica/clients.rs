@@ -82,8 +82,7 @@ impl Replica {
 
     fn on_io(&mut self, event: IoEvent, cx: Cx<'_>, out: &mut Outputs) {
         match event {
-            // A client that waited here would lose the time that it has to reach another server.
-            IoEvent::Connect { conn, .. } if self.hold.is_some() || self.is_partitioned(cx) => {
+            IoEvent::Connect { conn, request, .. } if !self.admits(request.session_id, cx) => {
                 close_unserved(conn, out);
             }
             IoEvent::Connect { conn, addr, request } => {
@@ -105,6 +104,12 @@ impl Replica {
                 self.commits.push(Work::Forget(conn));
             }
         }
+    }
+
+    /// A client that waited for the leader would lose the time that it has to reach another server.
+    /// An existing local session needs no leader, and is valid nowhere else.
+    fn admits(&self, session: i64, cx: Cx<'_>) -> bool {
+        self.hold.is_none() && (!self.is_partitioned(cx) || self.is_local_session(session))
     }
 
     /// The connection may have been closed since its I/O thread heard the client.

@@ -238,10 +238,7 @@ impl Replica {
         let following = self.role.following();
         if following.master != following.leader {
             // Changing to another observer master costs the connections, so it is not hurried.
-            // Local sessions would end with them, so it then waits as long as Java does.
-            let settings = &self.settings;
-            let sync_limit_ms = settings.tick_ms * settings.sync_limit;
-            heartbeat.allowance += if settings.local_sessions { sync_limit_ms } else { LEASE_MS };
+            heartbeat.allowance += LEASE_MS;
         }
         let is_offer = following.master_monitor.is_none();
         let new = || MasterMonitor::new(following.synced_at, clock);

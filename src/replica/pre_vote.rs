@@ -212,7 +212,7 @@ impl Replica {
     fn failure(&self, excluded: &BTreeSet<i64>) -> Option<String> {
         let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
         let has_failed = match &self.role {
-            _ if !connectivity.is_viable() => false,
+            _ if !connectivity.is_viable() || self.keeps_link_for_local_sessions() => false,
             _ if self.role_serves() => return self.suspicion(),
             Role::Following(following) => excluded.contains(&following.leader),
             Role::Leading(leading) => {
@@ -224,6 +224,17 @@ impl Replica {
         };
         let reason = "election timeout: the new leader, its disk or its quorum is unresponsive";
         has_failed.then(|| reason.into())
+    }
+
+    /// The clients behind an observer master resume only in a new epoch, and a local session ends
+    /// with its connection. So under a working leader, both links get `syncLimit`, as in Java.
+    fn keeps_link_for_local_sessions(&self) -> bool {
+        let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
+            return false;
+        };
+        self.settings.local_sessions
+            && (f.master != f.leader || !self.role.learner_links().is_empty())
+            && failover.connectivity.leads_quorum(f.leader, &failover.timeouts)
     }
 
     /// When [`Replica::review_connectivity`] is due.

@@ -138,7 +138,10 @@ impl World {
         self.after(think.max(100), Action::Client { c });
         let now = self.now;
         let client = &self.clients[c];
-        let Some(conn) = client.conn else { return self.client_connect(c) };
+        let Some(conn) = client.conn else {
+            let s = self.next_server(c);
+            return self.client_connect(c, s);
+        };
         let patience = if self.knobs.incident.is_some() && self.conns[&conn].session == 0 {
             // The connect timeout of Java's client.
             self.knobs.session_timeouts[0] as u64 / self.servers.len() as u64
@@ -175,8 +178,15 @@ impl World {
         client.last_server
     }
 
-    fn client_connect(&mut self, c: usize) {
-        let s = self.next_server(c);
+    /// A client replaces its connection with one to the same server. Returns the new one.
+    pub fn reconnect(&mut self, serial: u64) -> u64 {
+        let Conn { client, s, .. } = self.conns[&serial];
+        self.client_hangs_up(serial);
+        self.client_connect(client, s);
+        self.clients[client].conn.expect("a server that accepts connections")
+    }
+
+    fn client_connect(&mut self, c: usize, s: usize) {
         let delay = self.delay(20 * MS);
         let timeout = match self.clients[c].session {
             0 => self.rng.pick(&self.knobs.session_timeouts),

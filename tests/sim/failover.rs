@@ -13,10 +13,10 @@ use super::network::ordered;
 use super::trace;
 use super::world::{MS, SECOND, Time, World};
 
-const SEEDS: u64 = 8;
+pub const SEEDS: u64 = 8;
 
 /// A healthy ensemble of three or five voters under load, with the sample file's time limits.
-fn healthy(seed: u64, adjust: impl FnOnce(&mut Knobs)) -> World {
+pub fn healthy(seed: u64, adjust: impl FnOnce(&mut Knobs)) -> World {
     trace::capture_logs();
     let mut world = World::new(seed, |knobs| {
         knobs.voters = if seed.is_multiple_of(2) { 3 } else { 5 };
@@ -40,7 +40,7 @@ impl World {
         self.blocked.insert((0, from, to));
     }
 
-    fn wait(&mut self, time: Time) {
+    pub fn wait(&mut self, time: Time) {
         self.run(self.now + time, |_| false);
     }
 
@@ -50,13 +50,13 @@ impl World {
     }
 
     /// The sessions on all servers but `failed`, with their connections.
-    fn connections_without(&self, failed: Option<usize>) -> BTreeSet<u64> {
+    pub fn connections_without(&self, failed: Option<usize>) -> BTreeSet<u64> {
         let survivors = self.conns.iter().filter(|(_, conn)| Some(conn.s) != failed);
         survivors.map(|(serial, _)| *serial).collect()
     }
 
     #[track_caller]
-    fn assert_still_connected(&self, connections: &BTreeSet<u64>, seed: u64) {
+    pub fn assert_still_connected(&self, connections: &BTreeSet<u64>, seed: u64) {
         assert!(!connections.is_empty());
         let is_lost = |serial: &&u64| !self.conns.contains_key(serial);
         let lost: Vec<_> = connections.iter().filter(is_lost).collect();
@@ -158,52 +158,6 @@ fn a_lost_upgrade_of_a_local_session_is_repeated() {
         world.wait(2 * SECOND);
         world.assert_still_connected(&connections, seed);
         world.finish();
-    }
-}
-
-#[test]
-fn local_sessions_survive_a_link_that_times_out_just_before_it_is_back() {
-    for seed in 0..SEEDS {
-        let mut world = healthy(seed, |knobs| {
-            knobs.observers = 0;
-            knobs.local_sessions = true;
-            knobs.session_timeouts = vec![40_000];
-            knobs.idle_clients = knobs.clients;
-        });
-        let follower = (world.leader().expect("a leader") + 1) % world.knobs.voters;
-        let connections = world.connections_without(None);
-        world.isolate(follower);
-        world.wait((world.knobs.sync_limit * world.knobs.tick_ms) as Time * MS + 300 * MS);
-        world.heal(0);
-        world.wait(3 * SECOND);
-        world.assert_still_connected(&connections, seed);
-    }
-}
-
-#[test]
-fn an_observer_with_local_sessions_waits_for_its_observer_master() {
-    for seed in 0..SEEDS {
-        let mut world = healthy(seed, |knobs| {
-            knobs.observers = 1;
-            knobs.observer_masters = true;
-            knobs.local_sessions = true;
-            knobs.session_timeouts = vec![40_000];
-            knobs.idle_clients = knobs.clients;
-        });
-        let observer = world.knobs.voters;
-        let is_master = |s: &usize| {
-            world
-                .wires
-                .values()
-                .any(|wire| wire.is_open_at_learner() && wire.connects(observer, *s))
-        };
-        let master = (0..observer).find(is_master).expect("an observer master");
-        let connections = world.connections_without(None);
-        world.isolate(master);
-        world.wait(4 * SECOND);
-        world.heal(0);
-        world.wait(3 * SECOND);
-        world.assert_still_connected(&connections, seed);
     }
 }
 

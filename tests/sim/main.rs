@@ -27,6 +27,7 @@ mod environment;
 mod failover;
 mod faults;
 mod knobs;
+mod local_sessions;
 mod long_batches;
 mod network;
 mod outages;

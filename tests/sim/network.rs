@@ -364,6 +364,14 @@ impl World {
         }
     }
 
+    /// What is queued on a learner's link waits for TCP's next retransmission. New links work.
+    pub fn back_off_links_of(&mut self, s: usize, time: Time) {
+        let wires = self.wires.values_mut().filter(|wire| wire.ends[0].s == s);
+        for (arrival, _) in wires.flat_map(|wire| &mut wire.flows).flatten() {
+            *arrival = self.now + time;
+        }
+    }
+
     /// The process at one end of its links is gone.
     pub fn abandon_wires(&mut self, s: usize) {
         let silent = self.servers[s].silent;
