@@ -18,7 +18,7 @@ use crate::wire::election::{Abstention, Notification, ServerState};
 /// up. Java doubles up to a minute, even when everybody needed is there.
 const QUORUM_IN_SIGHT_INTERVAL: u64 = 1_000;
 
-/// Bounds the growth of the wait for a better candidate, to a second by default.
+/// Bounds the growth of a candidate's wait for a better one, to a second by default.
 const MAX_WAIT_FACTOR: u64 = 5;
 
 /// The notification format we speak.
@@ -273,7 +273,7 @@ impl Election {
 
     /// A role may have failed because a better vote was still in transit.
     pub(crate) fn set_failed_attempts(&mut self, count: u32) {
-        self.wait_factor = MAX_WAIT_FACTOR.min(1 + u64::from(count));
+        self.wait_factor = 1 + u64::from(count);
     }
 
     pub(crate) fn set_votes_repeated(&mut self, are_repeated: bool) {
@@ -714,11 +714,15 @@ impl Election {
             self.finalize_at = None;
             return;
         };
-        let wait = self.settings.finalize_wait.saturating_mul(self.wait_factor);
+        // A supporter that decides too early begins a new round, which restarts every wait, so it
+        // could prevent an election forever. Its own wait is free: the winner's next vote ends it.
+        let awaits_winner = self.are_votes_repeated && self.vote.leader != self.settings.sid;
+        let most = if awaits_winner { u64::MAX } else { MAX_WAIT_FACTOR };
+        let wait = self.settings.finalize_wait.saturating_mul(self.wait_factor.min(most));
         let finalize_at = *self.finalize_at.get_or_insert(now.saturating_add(wait));
-        // The others may still reach a better candidate. Without fast failover, under which this
-        // one would yield, the same early decision could fail forever.
-        let may_decide_early = self.wait_factor == 1 || self.are_votes_repeated;
+        // The others may still reach a better candidate. Only one that yields after a failure,
+        // which needs fast failover, cannot repeat the same mistake.
+        let may_decide_early = self.wait_factor == 1 || self.are_votes_repeated && !awaits_winner;
         if now >= finalize_at || may_decide_early && self.all_heard(&supporters) {
             self.decide(self.vote, supporters, out);
         }

@@ -95,6 +95,21 @@ fn a_start_tells_every_other_voter_our_candidacy() {
     assert_eq!(notification.config.as_ref(), Some(&election.config_text));
 }
 
+/// Server 2 may still hear the better server 3, and every new round would restart its wait.
+#[test]
+fn after_a_failure_a_supporter_waits_for_the_winner() {
+    for (failures, is_early) in [(0, true), (1, false)] {
+        let mut election = looking(1);
+        election.set_votes_repeated(true);
+        election.set_failed_attempts(failures);
+        step(&mut election, Event::Disconnected { sid: 3 });
+        let early = decided(&hear(&mut election, 2, says(Looking, 2)));
+        assert_eq!(early.is_some(), is_early);
+        let late = decided(&hear(&mut election, 2, says(Leading, 2)));
+        assert_eq!(early.or(late), Some((Following, 2)));
+    }
+}
+
 #[test]
 fn a_better_vote_is_taken_over_and_told_a_worse_one_is_not() {
     let better = [
