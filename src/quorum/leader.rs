@@ -206,6 +206,8 @@ pub struct LeaderCore {
     /// After a reconfiguration took the leadership away: no more commits.
     may_commit: bool,
     deadline: i64,
+    /// How long a step of discovery or synchronization may take, ms. At least `initLimit`.
+    step_limit: i64,
     next_ping: i64,
     /// Pings go out twice a tick, the quorum is checked once.
     odd_half_tick: bool,
@@ -221,7 +223,7 @@ impl LeaderCore {
         now: i64,
         out: &mut Vec<LeaderOutput>,
     ) -> Self {
-        let deadline = now + settings.tick_ms * settings.init_limit;
+        let step_limit = settings.tick_ms * settings.init_limit;
         let Configs { committed, last_seen } = configs;
         let is_later = last_seen.version > committed.version;
         let mut core = Self {
@@ -252,7 +254,8 @@ impl LeaderCore {
             confirmations: Confirmations::default(),
             oracle: None,
             may_commit: true,
-            deadline,
+            deadline: now + step_limit,
+            step_limit,
             next_ping: now + settings.tick_ms / 2,
             odd_half_tick: true,
             settings,
@@ -708,15 +711,21 @@ impl LeaderCore {
 
     /// Gives up learners that are silent, or that get proposals and do not acknowledge them.
     fn drop_silent(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
-        let init = self.settings.tick_ms * self.settings.init_limit;
         let sync = self.settings.tick_ms * self.settings.sync_limit;
-        let mut given_up = learners::silent(&self.learners, now, init, sync);
+        let mut given_up = learners::silent(&self.learners, now, self.step_limit, sync);
+        if given_up.iter().any(|(link, _)| self.learners[link].stage == Stage::Syncing) {
+            self.grow_step_limit(self.step_limit);
+        }
         let last_proposed = self.last_proposed;
         for (link, l) in &mut self.learners {
             let owes = last_proposed > l.acked.max(l.joined_at);
             if l.stage == Stage::Active && !l.observer && owes {
                 let (zxid, since) = *l.unacked.get_or_insert((last_proposed, now));
-                if l.acked < zxid && now - since > sync {
+                // While the quorum waits for this write, an election would only add fsyncs.
+                if l.undoes && zxid > self.last_committed {
+                    l.awaited_at = now.min(since + (learners::FSYNC_FACTOR - 1) * sync);
+                }
+                if l.acked < zxid && now - since.max(l.awaited_at) > sync {
                     given_up.push((
                         *link,
                         format!("ACK timeout: server {} has not acknowledged {zxid:#x}", l.sid),
@@ -754,7 +763,13 @@ impl LeaderCore {
     }
 
     fn extend_deadline(&mut self, now: i64) {
-        self.deadline = now + self.settings.tick_ms * self.settings.init_limit;
+        self.deadline = now + self.step_limit;
+    }
+
+    /// Allows later steps more time, since one has failed after `took` ms.
+    pub(crate) fn grow_step_limit(&mut self, took: i64) {
+        let init = self.settings.tick_ms * self.settings.init_limit;
+        self.step_limit = learners::step_limit(init, took);
     }
 
     fn links(&self, wanted: impl Fn(&Learner) -> bool) -> Vec<LinkId> {

@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::learners::step_limit;
 use super::observation::violation;
 use crate::wire::quorum::{
     LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, QuorumPacket, Revalidated, TreeState, packet,
@@ -199,6 +200,8 @@ pub struct LearnerCore {
     /// link breaks now (ZOOKEEPER-3642, 5094).
     tree_in_doubt: bool,
     heard: i64,
+    /// What failed attempts add to each timeout before UPTODATE, ms.
+    extra_ms: i64,
 }
 
 impl LearnerCore {
@@ -235,7 +238,14 @@ impl LearnerCore {
             epoch_durable: false,
             tree_in_doubt: false,
             heard: now,
+            extra_ms: 0,
         }
+    }
+
+    /// Allows each step more time, since an earlier attempt has failed after `took` ms.
+    pub(crate) fn grow_step_limit(&mut self, took: i64) {
+        let init = self.settings.tick_ms * self.settings.init_limit;
+        self.extra_ms = step_limit(init, took) - init;
     }
 
     pub fn is_serving(&self) -> bool {
@@ -309,7 +319,8 @@ impl LearnerCore {
             Phase::AwaitsUpToDate | Phase::Serving => self.settings.sync_limit,
             _ => self.settings.init_limit,
         };
-        let limit = ticks * self.settings.tick_ms;
+        let extra = if self.is_serving() { 0 } else { self.extra_ms };
+        let limit = ticks * self.settings.tick_ms + extra;
         if now - self.heard > limit {
             let reason =
                 format!("read timeout: no packet from the leader for {} ms", now - self.heard);

@@ -42,6 +42,15 @@ pub(super) enum Stage {
 /// How much longer than it was sent a history may take to be installed.
 const INSTALL_FACTOR: i64 = 10;
 
+/// A step takes up to this many times Java's fsyncs: Java syncs no directories, and has no state
+/// files.
+pub(super) const FSYNC_FACTOR: i64 = 4;
+
+/// What replaces `initLimit` after an attempt that has failed after `took`; all in ms.
+pub(crate) fn step_limit(init: i64, took: i64) -> i64 {
+    (2 * took).min(FSYNC_FACTOR * init).max(init)
+}
+
 #[derive(Debug)]
 pub(super) struct Learner {
     pub sid: i64,
@@ -62,6 +71,8 @@ pub(super) struct Learner {
     pub joined_at: i64,
     /// Oldest proposal sent and not acknowledged: zxid and when it was noted, ms.
     pub unacked: Option<(i64, i64)>,
+    /// When that proposal was last seen to lack a quorum, which postpones its ACK timeout; ms.
+    pub awaited_at: i64,
     /// How it is or was synchronised.
     pub sync: Option<SyncKind>,
     /// The last confirmation round that it has answered.
@@ -84,6 +95,7 @@ impl Learner {
             sync_began: now,
             joined_at: 0,
             unacked: None,
+            awaited_at: now,
             sync: None,
             echoed_round: 0,
         }

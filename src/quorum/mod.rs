@@ -19,7 +19,7 @@ pub mod election;
 pub(crate) mod failure_detector;
 pub mod leader;
 pub mod learner;
-mod learners;
+pub(crate) mod learners;
 pub(crate) mod observation;
 pub mod observer_master;
 pub(crate) mod recovery;

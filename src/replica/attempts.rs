@@ -2,6 +2,7 @@
 //! yields, and the timeouts grow. See "Who may lead" in `PROTOCOL.md`.
 
 use super::{Replica, Role};
+use crate::quorum::learners::step_limit;
 
 /// How long a learner tries to reach its leader at first, ms.
 const CONNECT_MS: i64 = 2_000;
@@ -18,10 +19,12 @@ impl Replica {
             _ => return 0,
         };
         self.election.failed_attempts = MAX_DOUBLINGS.min(self.election.failed_attempts + 1);
+        let took = self.now - started;
+        self.election.longest_attempt = self.election.longest_attempt.max(took);
         let init_limit_ms = self.settings.tick_ms * self.settings.init_limit;
         if let Some(failover) = &mut self.failover {
-            let took = failover.timeouts.clock().now - started;
-            failover.timeouts.attempt_failed(took, init_limit_ms);
+            let limit = step_limit(init_limit_ms, self.election.longest_attempt);
+            failover.timeouts.attempt_failed(took, limit);
             if is_candidate {
                 failover.connectivity.candidacy_failed();
             }
@@ -36,6 +39,7 @@ impl Replica {
 
     pub(super) fn record_successful_attempt(&mut self) {
         self.election.failed_attempts = 0;
+        self.election.longest_attempt = 0;
         if let Some(failover) = &mut self.failover {
             failover.timeouts.attempt_succeeded();
         }

@@ -252,6 +252,7 @@ impl Driver {
 
 impl Replica {
     fn handle(&mut self, input: Input, cx: Cx<'_>, out: &mut Outputs) {
+        self.now = cx.now.mono;
         if let Some(failover) = &mut self.failover {
             failover.timeouts.advance(cx.now.mono);
         }

@@ -19,6 +19,8 @@ pub(super) struct ElectionState {
     unavailable_since: Option<i64>,
     /// The roles that have ended before they were established, since this server last served.
     pub failed_attempts: u32,
+    /// How long the longest of them lasted, ms.
+    pub longest_attempt: i64,
     pub history: ElectionHistory,
     foreign_votes: Option<LogLimiter>,
 }

@@ -93,7 +93,8 @@ impl Replica {
             Role::Following(f) if f.link == link => {
                 let settings = LearnerSettings { observer: f.observer, ..settings };
                 f.voted_epoch = settings.voted_epoch;
-                f.core = Some(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
+                let core = f.core.insert(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
+                core.grow_step_limit(self.election.longest_attempt);
             }
             _ => out.link(link, super::LinkCommand::Close),
         }

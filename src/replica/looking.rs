@@ -34,7 +34,8 @@ impl Replica {
         }
         self.role.learner_links().into_iter().for_each(|link| out.link(link, LinkCommand::Close));
         let role = std::mem::replace(&mut self.role, Role::Draining(Draining::default()));
-        let (mut next, is_planned) = (Draining::default(), self.membership.appointed.is_some());
+        let mut next = Draining { snapshot_source: role.snapshot_source(), ..Draining::default() };
+        let is_planned = self.membership.appointed.is_some();
         let level = if is_planned { Level::Info } else { Level::Warn };
         let unfinished = match role {
             Role::Leading(leading) => {

@@ -137,6 +137,8 @@ pub struct Replica {
     memory_limit: MemoryLimit,
     /// A larger tree loses its data while it is being replaced.
     max_outgoing_bytes: usize,
+    /// The time of the latest input, monotonic ms.
+    now: i64,
     role: Role,
     log: LogTracker,
     epochs: EpochTracker,
@@ -170,6 +172,7 @@ impl Replica {
         let stage =
             CommitStage::new(boot.recent, Arc::clone(&settings.auth), settings.audit.clone());
         Self {
+            now: 0,
             role: Role::Draining(Draining::default()),
             log: LogTracker::new(boot.last_logged, settings.log_backlog),
             epochs: EpochTracker::new(boot.accepted_epoch, boot.current_epoch),

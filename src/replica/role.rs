@@ -36,6 +36,8 @@ pub(super) struct Draining {
     pub looks_at: Option<i64>,
     /// The backup that a standalone server is restoring.
     pub restored: Option<Restoration>,
+    /// The master of the ended role, if its snapshot has replaced this server's history.
+    pub snapshot_source: Option<i64>,
 }
 
 /// The state of a server that takes part in an election.
@@ -147,6 +149,16 @@ impl Role {
         match self {
             Self::Leading(leading) => Some(&mut leading.horizon),
             Self::Following(following) => Some(&mut following.observer_horizon),
+            _ => None,
+        }
+    }
+
+    /// The master whose snapshot precedes the pending writes of the log. Those complete even if the
+    /// master has stopped waiting for them.
+    pub fn snapshot_source(&self) -> Option<i64> {
+        match self {
+            Self::Following(following) => following.has_snapshot.then_some(following.master),
+            Self::Draining(draining) => draining.snapshot_source,
             _ => None,
         }
     }

@@ -105,8 +105,10 @@ impl Replica {
     pub(super) fn mark_damaged(&mut self) {
         self.recovery.mark_damaged(self.log.last_zxid());
         self.snapshots.cancel_scheduled();
-        if let Role::Following(following) = &mut self.role {
-            following.has_snapshot = false;
+        match &mut self.role {
+            Role::Following(following) => following.has_snapshot = false,
+            Role::Draining(draining) => draining.snapshot_source = None,
+            _ => {}
         }
     }
 
@@ -114,11 +116,10 @@ impl Replica {
     /// NEWLEADER.
     pub(super) fn on_epoch_joined(&mut self) {
         self.recovery.joined_epoch();
-        if let Role::Following(following) = &self.role
-            && following.has_snapshot
+        if let Some(master) = self.role.snapshot_source()
             && self.recovery.is_recovering()
         {
-            let (master, zxid) = (following.master, self.log.last_zxid());
+            let zxid = self.log.last_zxid();
             log::info!("Recovery complete: resynced from server {master} up to zxid {zxid:#x}");
             self.recovery.resynced(self.membership.committed());
         }

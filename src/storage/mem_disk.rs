@@ -64,6 +64,7 @@ struct State {
     mounts: BTreeSet<PathBuf>,
     /// Changing operations so far.
     ops: u64,
+    syncs: u64,
     fault: Option<(u64, Fault)>,
     power_off: bool,
     /// Handles opened before the last crash are dead.
@@ -111,6 +112,12 @@ impl MemDisk {
     /// Changing operations (writes, syncs, names) so far.
     pub fn ops(&self) -> u64 {
         self.lock().ops
+    }
+
+    /// Syncs of files and directories so far.
+    #[cfg(feature = "internals")]
+    pub fn syncs(&self) -> u64 {
+        self.lock().syncs
     }
 
     #[cfg(feature = "internals")]
@@ -473,6 +480,7 @@ impl Disk for MemDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.simple_op()?;
+        state.syncs += 1;
         let changes = state.unsynced_names.remove(dir).unwrap_or_default();
         let removes = changes.iter().any(|change| matches!(change, NameChange::Remove(_)));
         for change in &changes {
@@ -556,6 +564,7 @@ impl DiskFile for MemFile {
     fn sync_data(&mut self) -> io::Result<Duration> {
         let mut state = self.state()?;
         state.simple_op()?;
+        state.syncs += 1;
         let file = &mut state.files[self.id];
         for change in std::mem::take(&mut file.unsynced) {
             change.apply(&mut file.durable);

@@ -51,14 +51,16 @@ struct Outcome {
 }
 
 impl Knobs {
-    /// A trade-off in the manual: the leader is replaced, and clients time out before they resume.
+    /// A trade-off in the manual: the leader is replaced, and clients time out before they resume,
+    /// or use a legacy observer, which holds no connections.
     fn may_lose_local_sessions(&self) -> bool {
         let Some(Incident::LeaderPaused(time) | Incident::LeaderIsolated(time)) = self.incident
         else {
             return false;
         };
         let ping_timeout = self.session_timeouts[0] as Time * MS / 3;
-        self.local_sessions && time + self.environment.election() > ping_timeout
+        let is_late = time + self.environment.election() > ping_timeout;
+        self.local_sessions && (is_late || self.legacy != 0)
     }
 
     /// A trade-off in the manual: a lease that two distant, lossy links relay can be too old.

@@ -34,6 +34,7 @@ mod outages;
 mod reconfig;
 mod rng;
 mod server;
+mod slow_disks;
 mod trace;
 mod world;
 

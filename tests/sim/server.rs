@@ -19,7 +19,7 @@ use ironkeeper::replica::{
 use ironkeeper::server::boot::{self, StorageSettings};
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, MemDisk, Unsynced};
 use ironkeeper::storage::{
-    Layout, LogCommand, LogEvent, LogOptions, LogWorker, MemberOrder, MemberState, RecoveryOptions,
+    Layout, LogCommand, LogEvent, LogOptions, LogWorker, MemberState, RecoveryOptions,
     SnapshotOptions, SnapshotPolicy, StorageError, purge, quarantine, snap_store,
 };
 use ironkeeper::tree::{DataTree, Db, FrozenTree, OwnerRules, Seed, TreeOptions, Watches};
@@ -75,6 +75,8 @@ pub struct Process {
     wake_token: u64,
     /// When the current batch ends.
     pub busy_until: Time,
+    /// The outputs of a batch that saves the member state wait until this time.
+    pub state_saved_at: Time,
     pub published: Published,
     worker: LogWorker,
     orders: VecDeque<LogOrder>,
@@ -402,6 +404,7 @@ impl World {
             wake_at: Time::MAX,
             wake_token: 0,
             busy_until: 0,
+            state_saved_at: 0,
             published: Published::default(),
             worker,
             orders: VecDeque::new(),
@@ -582,7 +585,11 @@ impl World {
     }
 
     fn save_member_state(&mut self, s: usize, state: &MemberState) {
-        self.block_commit_thread(s, 2 * self.knobs.environment.fsync);
+        let time = 2 * self.knobs.environment.fsync;
+        self.block_commit_thread(s, time);
+        if let Some(p) = &mut self.servers[s].process {
+            p.state_saved_at = self.now + time;
+        }
         let storage = &self.servers[s].storage;
         if let Err(error) = state.save(&*storage.disk, &storage.layout) {
             self.disk_failed(s, &error);
@@ -675,12 +682,14 @@ impl World {
     pub fn log_thread(&mut self, s: usize, inc: u64) {
         trace::turn(self.now, s + 1);
         let stands = self.servers[s].paused_until.max(self.servers[s].disk_hangs_until);
+        let stands = stands.max(self.servers[s].process(inc).map_or(0, |p| p.state_saved_at));
         if stands > self.now {
             return self.at(stands, Action::Log { s, inc });
         }
         let most = self.rng.range(1, self.knobs.batch.max(4));
         let delay = self.delay(self.knobs.log_delay);
         let fsync = self.servers[s].fsync(self.now);
+        let syncs = self.servers[s].disk.syncs();
         let Some(p) = self.servers[s].process(inc) else { return };
         if p.orders.is_empty() {
             p.log_busy = false;
@@ -704,11 +713,11 @@ impl World {
                 None => break,
             }
         }
-        let delay = delay + fsync * fsyncs(&commands);
         let mut reports = Vec::new();
         if let Err(error) = p.worker.execute(commands, &mut reports) {
             return self.disk_failed(s, &error);
         }
+        let delay = delay + fsync * (self.servers[s].disk.syncs() - syncs);
         let done = reports.iter().rev().find_map(|report| match report {
             LogEvent::Durable(token) => Some(*token),
             _ => None,
@@ -797,17 +806,6 @@ impl World {
         let nth = self.rng.range(1, 12);
         self.servers[s].disk.fail(nth, DiskFault::PowerCut);
     }
-}
-
-/// A replaced file and its directory are synced separately. Appends share one fsync.
-fn fsyncs(commands: &[LogCommand]) -> u64 {
-    let files = commands.iter().map(|command| match command {
-        LogCommand::SetAcceptedEpoch { .. } | LogCommand::SetCurrentEpoch { .. } => 2,
-        LogCommand::Members(MemberOrder::Propose(_)) => 2,
-        LogCommand::Members(MemberOrder::Activate { .. }) => 4,
-        _ => 0,
-    });
-    files.sum::<u64>() + u64::from(commands.iter().any(|c| matches!(c, LogCommand::Append { .. })))
 }
 
 fn purge_old(storage: &StorageSettings) -> Result<(), StorageError> {

@@ -179,6 +179,40 @@ mod tests {
         assert_eq!(*zxid, last);
     }
 
+    /// Both followers answer pings. Server 3 acknowledges nothing, and `syncLimit` is 10 s.
+    #[test]
+    fn the_ack_timeout_is_postponed_while_no_quorum_has_the_proposal() {
+        let three = "server.1=h1:2:3\nserver.2=h2:2:3\nserver.3=h3:2:3\nversion=0";
+        let config = Arc::new(QuorumConfig::parse(three, false).unwrap());
+        for (is_ours, quorum_at, expected) in
+            [(true, Some(0), 11), (true, Some(15), 25), (true, None, 41), (false, None, 11)]
+        {
+            let mut core = leader();
+            core.verifier = QuorumVerifier::new(Arc::clone(&config));
+            for link in [2, 3] {
+                core.connected(link, 0);
+                let learner = core.learners.get_mut(&link).unwrap();
+                learner.sid = link as i64;
+                learner.stage = Stage::Active;
+                learner.undoes = is_ours;
+            }
+            let zxid = epoch_start(1) + 1;
+            let mut out = Vec::new();
+            core.propose(zxid, Arc::from(&b"txn"[..]), &mut out);
+            core.logged(zxid, &mut out);
+            let dropped_at = (0..60).find(|second| {
+                let now = second * 1_000;
+                core.learners.values_mut().for_each(|learner| learner.heard = now);
+                if quorum_at == Some(*second) {
+                    core.packet(2, QuorumPacket::bare(packet::ACK, zxid), now, &mut out);
+                }
+                core.tick(now, &mut out);
+                !core.learners.contains_key(&3)
+            });
+            assert_eq!(dropped_at, Some(expected), "{is_ours} {quorum_at:?}");
+        }
+    }
+
     /// Two followers acknowledge all that this server, whose disk hangs, has not logged.
     #[test]
     fn a_leader_that_is_behind_waits_for_its_log_for_a_tick_and_hands_over() {

@@ -1,0 +1,101 @@
+//! Scripted histories in which the fsyncs of one step exceed `initLimit` or `syncLimit`, although
+//! Java's fewer ones do not. The limits are those of the container image.
+
+use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
+
+use super::failover::healthy;
+use super::knobs::{FixedRequest, Knobs};
+use super::world::{SECOND, Time, World};
+
+const FSYNCS: [Time; 3] = [SECOND, 2 * SECOND, 3 * SECOND];
+/// Each combination of the number of voters, reconfiguration and fast failover.
+const SEEDS: u64 = 8;
+
+fn ensemble(seed: u64, fsync: Time, adjust: impl FnOnce(&mut Knobs)) -> World {
+    healthy(seed, |knobs| {
+        knobs.tick_ms = 2_000;
+        knobs.init_limit = 5;
+        knobs.sync_limit = 2;
+        knobs.reconfig = seed & 2 == 0;
+        knobs.failover_ms = if seed & 4 == 0 { 400 } else { 0 };
+        knobs.environment.fsync = fsync;
+        knobs.observers = 0;
+        knobs.snap_count = 100_000;
+        knobs.log_limit = 0;
+        // A client's first connect timeout is shorter than these fsyncs.
+        knobs.clients = usize::from(fsync == 0);
+        knobs.idle_clients = 0;
+        knobs.fixed_request = Some(FixedRequest::LargeWrite);
+        knobs.session_timeouts = vec![40_000];
+        adjust(knobs);
+    })
+}
+
+impl World {
+    fn crash_follower(&mut self) -> usize {
+        let follower = (self.leader().expect("a leader") + 1) % self.knobs.voters;
+        self.crash(follower, Unsynced::Kept);
+        follower
+    }
+
+    fn all_serve(&self) -> bool {
+        self.servers.iter().all(|server| server.process.as_ref().is_some_and(|p| p.serving))
+    }
+}
+
+#[test]
+fn a_new_ensemble_forms() {
+    for fsync in FSYNCS {
+        for seed in 0..SEEDS {
+            let mut world = ensemble(seed, fsync, |_| {});
+            assert!(world.run(70 * fsync, World::all_serve), "seed {seed}, fsync {fsync}");
+        }
+    }
+}
+
+/// A Java leader would not wait longer for a second one.
+#[test]
+fn a_replaced_disk_needs_one_snapshot() {
+    for fsync in FSYNCS {
+        for seed in 0..SEEDS {
+            let mut world = ensemble(seed, 0, |knobs| knobs.idle_clients = 1);
+            let follower = world.crash_follower();
+            world.servers[follower].replace_disk(MemDisk::new());
+            world.servers[follower].slow_disk = (fsync, Time::MAX);
+            if world.knobs.reconfig {
+                world.set_up(follower);
+            }
+            let snapshots = world.coverage.snaps;
+            world.start(follower);
+            assert!(world.run(30 * fsync, World::all_serve), "seed {seed}, fsync {fsync}");
+            assert_eq!(world.coverage.snaps, snapshots + 1, "seed {seed}, fsync {fsync}");
+        }
+    }
+}
+
+#[test]
+fn a_follower_that_needs_a_snapshot_in_every_attempt_joins() {
+    for seed in 0..SEEDS {
+        let mut world = ensemble(seed, 0, |knobs| {
+            knobs.ring = 5;
+            knobs.size_factor = 0.0;
+        });
+        let follower = world.crash_follower();
+        world.wait(2 * SECOND);
+        world.servers[follower].slow_disk = (2 * SECOND, Time::MAX);
+        world.start(follower);
+        assert!(world.run(120 * SECOND, World::all_serve), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_new_log_file_causes_no_election() {
+    for seed in 0..SEEDS {
+        let mut world = ensemble(seed, 0, |knobs| knobs.log_limit = 1);
+        let before = world.coverage;
+        world.servers.iter_mut().for_each(|server| server.slow_disk = (2 * SECOND, Time::MAX));
+        world.wait(60 * SECOND);
+        assert_eq!(world.coverage.leaders, before.leaders, "seed {seed}");
+        assert!(world.coverage.acked_writes > before.acked_writes + 10, "seed {seed}");
+    }
+}
