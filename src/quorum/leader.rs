@@ -711,11 +711,10 @@ impl LeaderCore {
 
     /// Gives up learners that are silent, or that get proposals and do not acknowledge them.
     fn drop_silent(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
+        let init = self.settings.tick_ms * self.settings.init_limit;
         let sync = self.settings.tick_ms * self.settings.sync_limit;
-        let mut given_up = learners::silent(&self.learners, now, self.step_limit, sync);
-        if given_up.iter().any(|(link, _)| self.learners[link].stage == Stage::Syncing) {
-            self.grow_step_limit(self.step_limit);
-        }
+        let mut given_up =
+            learners::silent(&self.learners, now, (init, sync), &mut self.step_limit);
         let last_proposed = self.last_proposed;
         for (link, l) in &mut self.learners {
             let owes = last_proposed > l.acked.max(l.joined_at);
@@ -764,6 +763,14 @@ impl LeaderCore {
 
     fn extend_deadline(&mut self, now: i64) {
         self.deadline = now + self.step_limit;
+    }
+
+    /// This server has sent no pings for the last `ms`, so its learners had nothing to answer.
+    pub(crate) fn discount_own_stall(&mut self, ms: i64) {
+        let sync = self.settings.tick_ms * self.settings.sync_limit;
+        for learner in self.learners.values_mut().filter(|l| l.stage == Stage::Active) {
+            learner.heard += ms.min(sync);
+        }
     }
 
     /// Allows later steps more time, since one has failed after `took` ms.

@@ -281,10 +281,20 @@ pub(super) fn ends_sync(
 }
 
 /// Those from whom nothing was heard for too long, and why they are given up. Times in ms.
-pub(super) fn silent(learners: &Learners, now: i64, init: i64, sync: i64) -> Vec<(LinkId, String)> {
+/// A timeout during a sync grows `step`, which begins as `init`.
+pub(super) fn silent(
+    learners: &Learners,
+    now: i64,
+    (init, sync): (i64, i64),
+    step: &mut i64,
+) -> Vec<(LinkId, String)> {
+    let allowed = *step;
     let is_over =
-        |l: &Learner| l.may_be_silent_for(init, sync).is_some_and(|limit| now - l.heard > limit);
+        |l: &Learner| l.may_be_silent_for(allowed, sync).is_some_and(|limit| now - l.heard > limit);
     let silent = learners.iter().filter(|(_, l)| is_over(l));
+    if silent.clone().any(|(_, l)| l.stage == Stage::Syncing) {
+        *step = step_limit(init, allowed);
+    }
     let why = |l: &Learner| {
         format!("read timeout: no packet from server {} for {} ms", l.sid, now - l.heard)
     };

@@ -94,6 +94,8 @@ pub struct ObserverMasterCore {
     /// In the order in which the leader answers. Those of links that are gone stay, too.
     revalidations: VecDeque<Revalidation>,
     next_ping: i64,
+    /// How long a step of synchronization may take, ms. At least `initLimit`.
+    step_limit: i64,
 }
 
 impl ObserverMasterCore {
@@ -107,6 +109,7 @@ impl ObserverMasterCore {
     ) -> Self {
         Self {
             next_ping: now + settings.tick_ms / 2,
+            step_limit: settings.tick_ms * settings.init_limit,
             settings,
             epoch,
             config,
@@ -371,8 +374,8 @@ impl ObserverMasterCore {
     /// Call several times a tick.
     pub fn tick(&mut self, now: i64, out: &mut Vec<ObserverMasterOutput>) {
         let ObserverMasterSettings { tick_ms, init_limit, sync_limit, .. } = self.settings;
-        let (init, sync) = (tick_ms * init_limit, tick_ms * sync_limit);
-        for (link, reason) in learners::silent(&self.learners, now, init, sync) {
+        let limits = (tick_ms * init_limit, tick_ms * sync_limit);
+        for (link, reason) in learners::silent(&self.learners, now, limits, &mut self.step_limit) {
             self.close(link, reason, out);
         }
         if now >= self.next_ping {

@@ -5,7 +5,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::clients::CloseSessionError;
-use super::{Command, Cx, Event, LinkCommand, LogOrder, Now, Outputs, Replica, TransferError};
+use super::{
+    Command, Cx, Event, LinkCommand, LogOrder, Now, Outputs, Replica, Role, TransferError,
+};
 use crate::base::memory_limit::MemoryLimit;
 use crate::pipeline::ToIo;
 use crate::quorum::leader::LinkId;
@@ -95,6 +97,8 @@ pub struct Driver {
     last_batch: i64,
     /// Whether the next batch has outdated znodes to free.
     is_freeing: bool,
+    /// Whether the last batch has waited for the disk.
+    has_saved_state: bool,
 }
 
 impl Driver {
@@ -104,7 +108,14 @@ impl Driver {
         let now = host.now();
         replica.start(Cx { db: &db.read(), now }, &mut out);
         host.stepped(&replica, Cx { db: &db.read(), now }, &out.commands);
-        let mut driver = Self { replica, db, out, last_batch: now.mono, is_freeing: false };
+        let mut driver = Self {
+            replica,
+            db,
+            out,
+            last_batch: now.mono,
+            is_freeing: false,
+            has_saved_state: false,
+        };
         driver.deliver(host);
         driver
     }
@@ -163,6 +174,11 @@ impl Driver {
             replica.handle(input, cx, out);
             host.stepped(replica, cx, &out.commands[known..]);
         };
+        if std::mem::take(&mut self.has_saved_state)
+            && let Role::Leading(leading) = &mut replica.role
+        {
+            leading.core.discount_own_stall(now.mono - *last_batch);
+        }
         if let Some(ms) = pause(std::mem::replace(last_batch, now.mono), now.mono) {
             log::warn!(
                 "Detected pause in process or host machine of approximately {ms} ms. Session \
@@ -239,6 +255,7 @@ impl Driver {
     fn deliver_orders(&mut self, host: &mut impl Host) {
         let Self { replica, out, .. } = self;
         if replica.take_member_state().is_some() {
+            self.has_saved_state = true;
             host.execute(Output::SaveMemberState(replica.member_state()), replica);
         }
         for (link, commands) in std::mem::take(&mut out.links) {

@@ -2,10 +2,11 @@
 //! Java's fewer ones do not. The limits are those of the container image.
 
 use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
+use ironkeeper::wire::proto::ReconfigRequest;
 
 use super::failover::healthy;
 use super::knobs::{FixedRequest, Knobs};
-use super::world::{SECOND, Time, World};
+use super::world::{MS, SECOND, Time, World};
 
 const FSYNCS: [Time; 3] = [SECOND, 2 * SECOND, 3 * SECOND];
 /// Each combination of the number of voters, reconfiguration and fast failover.
@@ -97,5 +98,39 @@ fn a_new_log_file_causes_no_election() {
         world.wait(60 * SECOND);
         assert_eq!(world.coverage.leaders, before.leaders, "seed {seed}");
         assert!(world.coverage.acked_writes > before.acked_writes + 10, "seed {seed}");
+    }
+}
+
+/// The leader and then its followers save their member state, and answer no ping meanwhile.
+#[test]
+fn a_reconfiguration_causes_no_election() {
+    for seed in (0..SEEDS).filter(|seed| seed & 2 == 0) {
+        let mut world = ensemble(seed, 0, |knobs| knobs.idle_clients = 1);
+        let leaders = world.coverage.leaders;
+        world.knobs.environment.fsync = 1_200 * MS;
+        world.servers.iter_mut().for_each(|server| server.slow_disk = (1_200 * MS, Time::MAX));
+        let follower = (world.leader().expect("a leader") + 1) % world.knobs.voters;
+        let leaving = Some((follower + 1).to_string());
+        let request = ReconfigRequest { joining: None, leaving, new_members: None, config_id: -1 };
+        assert!(world.ask_for_reconfig(&request));
+        world.wait(60 * SECOND);
+        assert_eq!(world.members.servers.len(), world.knobs.voters - 1, "seed {seed}");
+        assert_eq!(world.coverage.leaders, leaders, "seed {seed}");
+    }
+}
+
+#[test]
+fn an_observer_joins_its_observer_master() {
+    for seed in 0..SEEDS {
+        let mut world = ensemble(seed, 0, |knobs| {
+            knobs.observers = 1;
+            knobs.observer_masters = true;
+            knobs.idle_clients = 1;
+        });
+        let observer = world.knobs.voters;
+        world.crash(observer, Unsynced::Kept);
+        world.servers[observer].slow_disk = (6 * SECOND, Time::MAX);
+        world.start(observer);
+        assert!(world.run(120 * SECOND, World::all_serve), "seed {seed}");
     }
 }
