@@ -59,6 +59,7 @@ pub(crate) struct LocalState {
     /// Its weight and its data allow it to lead.
     pub is_eligible: bool,
     pub disk_wait: i64,
+    pub disk_timeout: i64,
     /// Its epoch and last zxid, or its abstention.
     pub log: (i64, i64),
 }
@@ -141,7 +142,7 @@ impl Connectivity {
         let leads = local.leader == Some(self.my_id);
         self.own.log = local.log;
         self.own.phase = local.phase;
-        self.own.disk_wait = local.disk_wait * FULL_TIMEOUT / timeouts.election_timeout().max(1);
+        self.own.disk_wait = local.disk_wait * FULL_TIMEOUT / local.disk_timeout.max(1);
         let is_hung = self.own.disk_wait >= FULL_TIMEOUT;
         let recently = self.hung_at.filter(|at| !timeouts.has_passed(*at));
         self.hung_at = is_hung.then_some(timeouts.running()).or(recently);
@@ -305,6 +306,7 @@ mod tests {
         leader: None,
         is_eligible: true,
         disk_wait: 0,
+        disk_timeout: 400,
         log: (0, 0),
     };
 
@@ -380,7 +382,8 @@ mod tests {
         for now in (0..2_000).step_by(10) {
             timeouts.iter_mut().for_each(|timeouts| timeouts.advance(now));
             for (from, disk_wait) in [0, 0, now].into_iter().enumerate() {
-                let local = LocalState { disk_wait, leader: Some(0), ..ELECTING };
+                let disk_timeout = timeouts[from].election_timeout();
+                let local = LocalState { disk_wait, disk_timeout, leader: Some(0), ..ELECTING };
                 servers[from].update(local, &five_voters(), &timeouts[from]);
                 for to in (0..3).filter(|to| *to != from) {
                     let status = servers[from].next_status(to as i64, &timeouts[from]);

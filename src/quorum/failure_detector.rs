@@ -25,6 +25,8 @@ const FREE_TIMEOUTS: usize = 2;
 const MAX_TIMEOUTS: usize = 32;
 /// An election writes two epoch files in sequence, and syncs each file and its directory.
 const SYNCS_PER_ELECTION: i64 = 4;
+/// The longest write begins a log file, and then replaces an epoch file.
+const SYNCS_PER_WRITE: i64 = 6;
 const ROUND_TRIPS_PER_ELECTION: i64 = 6;
 
 /// The monotonic time, and the time for which this server has been running.
@@ -67,7 +69,7 @@ impl Timeouts {
         self.clock.running - since >= self.election_timeout()
     }
 
-    /// How long a candidate, a voter or a disk may be unresponsive.
+    /// How long a candidate or a voter may be unresponsive.
     pub fn election_timeout(&self) -> i64 {
         self.timeout(2 * self.round_trip).max(self.grown)
     }
@@ -170,6 +172,13 @@ impl DiskMonitor {
     pub fn election_cost(&self) -> i64 {
         let [last, previous] = self.costs;
         if self.pending_at - self.measured_at < last { last } else { last.min(previous) }
+    }
+
+    /// How long a write may take before the disk counts as hung.
+    pub fn timeout(&self, timeouts: &Timeouts) -> i64 {
+        let [last, previous] = self.costs;
+        let longest_write = last.min(previous) / SYNCS_PER_ELECTION * SYNCS_PER_WRITE;
+        timeouts.election_timeout().max(longest_write.min(timeouts.max))
     }
 
     /// How long `write` has been the oldest pending one.
@@ -588,6 +597,24 @@ mod tests {
             assert!(!monitor.reports_old_lease(&timeouts));
             monitor.heard(at(2_000));
             assert_eq!(monitor.reports_old_lease(&timeouts), is_old);
+        }
+    }
+
+    #[test]
+    fn only_a_disk_that_stays_slow_gets_time_for_its_longest_write() {
+        for (latencies, expected) in
+            [([1, 1], 400), ([1, 1_500], 400), ([1_500, 1_500], 9_000), ([3_000, 3_000], 10_000)]
+        {
+            let mut disk = DiskMonitor::default();
+            let mut now = 0;
+            for (token, latency) in (1..).zip(latencies) {
+                let write = Some(DiskWrite { token, syncs: 1 });
+                disk.observe(write, now);
+                now += latency;
+                disk.observe(write, now);
+                disk.observe(None, now);
+            }
+            assert_eq!(disk.timeout(&Timeouts::new(400, 10_000)), expected, "{latencies:?}");
         }
     }
 }

@@ -37,7 +37,7 @@ impl Replica {
 
     fn is_disk_hung(&self) -> bool {
         self.failover.as_ref().is_some_and(|Failover { timeouts, disk, .. }| {
-            disk.wait(self.log.current_write(), timeouts.running()) >= timeouts.election_timeout()
+            disk.wait(self.log.current_write(), timeouts.running()) >= disk.timeout(timeouts)
         }) && self.has_fast_failover()
     }
 
@@ -103,7 +103,8 @@ impl Replica {
             return;
         };
         let disk_wait = disk.wait(self.log.current_write(), timeouts.running());
-        let local = LocalState { phase, leader, is_eligible, disk_wait, log };
+        let disk_timeout = disk.timeout(timeouts);
+        let local = LocalState { phase, leader, is_eligible, disk_wait, disk_timeout, log };
         timeouts.set_round_trip(connectivity.round_trip(&verifier));
         connectivity.update(local, &verifier, timeouts);
     }
