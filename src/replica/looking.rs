@@ -161,8 +161,8 @@ impl Replica {
                 self.on_report(from, &mut notification, cx, out);
                 if let Some(status) = status {
                     self.on_status((from, &notification), status, cx, out);
-                    // A delayed transfer can appoint a second leader, which supports no other.
-                    if status.phase == Phase::Electing && notification.state == ServerState::Leading
+                    // A delayed vote or transfer can produce a second leader, and split the voters.
+                    if status.phase == Phase::Electing && notification.leader != self.settings.my_id
                     {
                         self.as_waiting_leader(|core, out| core.supporter_looks(from, out));
                     }

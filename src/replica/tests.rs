@@ -848,3 +848,16 @@ fn a_restored_tree_is_served_once_it_is_on_disk() {
         |order: &LogOrder| matches!(order, LogOrder::Do(LogCommand::Append { zxid: 78, .. }));
     assert!(bench.host.out.log.iter().any(appended), "{:?}", bench.host.out.log);
 }
+
+#[test]
+fn a_candidate_does_not_wait_for_a_supporter_that_follows_another() {
+    let members = "server.1=h1:1:2\nserver.2=h2:1:2\nserver.3=h3:1:2\nversion=0";
+    let electing = format!("{members}\n#status 2 true 0 1 0 false 0 false 0 0");
+    for (followed, keeps_leading) in [(2, true), (3, false)] {
+        let mut bench = Bench::new(2, members);
+        bench.step(Event::PeerDisconnected { sid: 3 });
+        bench.vote_for(2, (1, ServerState::Looking), None);
+        bench.vote_for(followed, (1, ServerState::Following), Some(electing.clone()));
+        assert_eq!(matches!(bench.replica().role, Role::Leading(_)), keeps_leading);
+    }
+}
