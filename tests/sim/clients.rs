@@ -57,6 +57,8 @@ pub struct Client {
     heard: Time,
     sent: Time,
     pub last_server: usize,
+    /// Those that a server has reported as expired.
+    pub lost_sessions: Vec<i64>,
     /// Version of the configuration that it saw last.
     config_seen: i64,
 }
@@ -98,6 +100,7 @@ pub struct Conn {
 impl Client {
     pub fn new() -> Self {
         Self {
+            lost_sessions: Vec::new(),
             conn: None,
             session: 0,
             passwd: [0; 16],
@@ -374,6 +377,7 @@ impl World {
         let client = &mut self.clients[c];
         if id == 0 {
             self.coverage.sessions_expired += 1;
+            client.lost_sessions.push(client.session);
             client.session = 0;
             client.passwd = [0; 16];
             return self.client_hangs_up(conn);

@@ -45,7 +45,7 @@ struct Outcome {
     startup: Time,
     /// The longest time without an acknowledged write.
     outage: Time,
-    lost_sessions: u64,
+    lost_sessions: Vec<i64>,
     /// Of the clients that only ping.
     lost_connections: usize,
 }
@@ -53,14 +53,15 @@ struct Outcome {
 impl Knobs {
     /// A trade-off in the manual: the leader is replaced, and clients time out before they resume,
     /// or use a legacy observer, which holds no connections.
-    fn may_lose_local_sessions(&self) -> bool {
+    fn may_lose_local_session(&self, session: i64) -> bool {
         let Some(Incident::LeaderPaused(time) | Incident::LeaderIsolated(time)) = self.incident
         else {
             return false;
         };
         let ping_timeout = self.session_timeouts[0] as Time * MS / 3;
         let is_late = time + self.environment.election() > ping_timeout;
-        self.local_sessions && (is_late || self.legacy != 0)
+        let owner = (session >> 56) - 1;
+        self.local_sessions && (is_late || self.legacy == 1 << owner)
     }
 
     /// A trade-off in the manual: a lease that two distant, lossy links relay can be too old.
@@ -121,12 +122,14 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
     let is_slower = |fast: Time, baseline: Time| fast > baseline * 3 / 2 + environment.election();
     let drops_clients = fast.lost_connections > baseline.lost_connections
         && !world.knobs.may_drop_observer_clients();
-    let loses_sessions = fast.lost_sessions > 0 && baseline.lost_sessions == 0;
+    let is_accepted =
+        |id: &i64| world.checks.is_local(*id) && world.knobs.may_lose_local_session(*id);
+    let loses_sessions = !fast.lost_sessions.iter().all(is_accepted);
     let checks = [
         ("no leader", fast.outage.max(baseline.outage) >= FOREVER),
         ("slow startup", is_slower(fast.startup, baseline.startup)),
         ("slow election", is_slower(fast.outage, baseline.outage)),
-        ("lost session", loses_sessions && !world.knobs.may_lose_local_sessions()),
+        ("lost session", loses_sessions && baseline.lost_sessions.is_empty()),
         ("lost connection", drops_clients && *incident == Some(Incident::LaggingObserver)),
     ];
     // With a legacy voter, both histories have the same mode and differ only by chance.
@@ -153,7 +156,7 @@ impl World {
         self.run(self.now + self.knobs.environment.election(), |_| false);
         let connections =
             Vec::from_iter(self.clients[ACTIVE_CLIENTS..].iter().flat_map(|c| c.conn));
-        let expired = self.coverage.sessions_expired;
+        self.clients.iter_mut().for_each(|client| client.lost_sessions.clear());
         let mut written_at = self.now;
         let removed =
             self.leader().filter(|_| self.knobs.incident == Some(Incident::LeaderRemoved));
@@ -179,7 +182,8 @@ impl World {
                 break;
             }
         }
-        outcome.lost_sessions = self.coverage.sessions_expired - expired;
+        outcome.lost_sessions =
+            self.clients.iter().flat_map(|c| &c.lost_sessions).copied().collect();
         outcome.lost_connections =
             connections.iter().filter(|conn| !self.conns.contains_key(conn)).count();
         outcome
