@@ -96,7 +96,12 @@ impl Timeouts {
 
     /// Waiting for as long as an election takes costs at most twice the better of the two choices.
     pub fn set_election_cost(&mut self, cost: i64) {
-        self.election_cost = cost.min(self.max / 2);
+        self.election_cost = cost;
+    }
+
+    /// The limit of an election cost that is assumed rather than measured.
+    pub fn max_assumed_cost(&self) -> i64 {
+        self.max / 2
     }
 
     pub fn clock(&self) -> Clock {
@@ -121,7 +126,7 @@ impl Timeouts {
         // Each of the two measurements can include a stall.
         let round_trip = self.round_trip.min(allowance / 2);
         let cost = self.election_cost + ROUND_TRIPS_PER_ELECTION * round_trip;
-        (base.max(cost.min(self.max / 2)) + allowance).min(self.max)
+        (base.max(cost) + allowance).min(self.max)
     }
 
     pub fn record_expiry(&mut self) {
@@ -169,9 +174,10 @@ impl DiskMonitor {
 
     /// A single slow write counts only for the length of one election, since an idle server has no
     /// later write to correct it.
-    pub fn election_cost(&self) -> i64 {
+    pub fn election_cost(&self, timeouts: &Timeouts) -> i64 {
         let [last, previous] = self.costs;
-        if self.pending_at - self.measured_at < last { last } else { last.min(previous) }
+        let is_recent = self.pending_at - self.measured_at < last;
+        last.min(if is_recent { previous.max(timeouts.max_assumed_cost()) } else { previous })
     }
 
     /// How long a write may take before the disk counts as hung.
@@ -553,7 +559,7 @@ mod tests {
             disk.observe(write, 10 + took);
             assert_eq!([write, None].map(|write| disk.wait(write, 10 + took)), [took, 0]);
             disk.observe(None, 130 + took);
-            timeouts.set_election_cost(disk.election_cost());
+            timeouts.set_election_cost(disk.election_cost(&timeouts));
             assert_eq!(timeouts.timeout(0), expected);
         }
     }
@@ -566,7 +572,7 @@ mod tests {
             for (write, after) in [(write, 0), (write, 400), (None, 400), (None, 2_000)] {
                 disk.observe(write, start + after);
             }
-            assert_eq!(disk.election_cost(), expected);
+            assert_eq!(disk.election_cost(&Timeouts::new(400, 10_000)), expected);
         }
     }
 

@@ -17,9 +17,10 @@ impl Replica {
         // No connection is held across an election that a reconfiguration in flight survives.
         let drops_clients =
             self.membership.is_changing_in(self.epochs.current()) && self.role_serves();
-        let Some(failover) = &mut self.failover else { return };
-        failover.disk.observe(self.log.current_write(), failover.timeouts.running());
-        let cost = if drops_clients { i64::MAX } else { failover.disk.election_cost() };
+        let Some(Failover { timeouts, disk, .. }) = &mut self.failover else { return };
+        disk.observe(self.log.current_write(), timeouts.running());
+        let least = if drops_clients { timeouts.max_assumed_cost() } else { 0 };
+        let cost = disk.election_cost(timeouts).max(least);
         let cost = if cost > 0 && self.has_fast_failover() { cost } else { 0 };
         if let Some(failover) = &mut self.failover {
             failover.timeouts.set_election_cost(cost);

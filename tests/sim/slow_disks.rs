@@ -101,6 +101,25 @@ fn a_new_log_file_causes_no_election() {
     }
 }
 
+/// An election would take several times as long as the pause.
+#[test]
+fn a_pause_within_sync_limit_causes_no_election() {
+    for seed in 0..SEEDS {
+        let mut world = ensemble(seed, 0, |knobs| knobs.sync_limit = 5);
+        world.servers.iter_mut().for_each(|server| server.slow_disk = (2 * SECOND, Time::MAX));
+        world.wait(20 * SECOND);
+        let leaders = world.coverage.leaders;
+        let leader = world.leader().expect("a leader");
+        world.servers[leader].paused_until = world.now + 7 * SECOND;
+        world.wait(40 * SECOND);
+        assert_eq!(
+            (world.leader(), world.coverage.leaders),
+            (Some(leader), leaders),
+            "seed {seed}"
+        );
+    }
+}
+
 /// The leader and then its followers save their member state, and answer no ping meanwhile.
 #[test]
 fn a_reconfiguration_causes_no_election() {
