@@ -579,6 +579,25 @@ mod tests {
         link.close();
     }
 
+    #[test]
+    fn any_bytes_of_a_snapshot_or_a_proposal_are_progress() {
+        let mut snap = QuorumPacket::bare(packet::SNAP, 1).to_bytes();
+        snapshot::write_stream(&big_tree().freeze(), &mut snap).unwrap();
+        let mut diff = QuorumPacket::bare(packet::DIFF, 1).to_bytes();
+        put_committed(&mut diff, 1, vec![7; 1_000]);
+        for bytes in [snap, diff] {
+            let [near, far] = fake_tls::connected_pair(Stream::from);
+            let (reports, reported) = unbounded();
+            let (link, _poll) = start(near, move |_, event| _ = reports.send(event));
+            for (n, part) in bytes.chunks(20).take(5).enumerate() {
+                (&far).write_all(part).unwrap();
+                let event = reported.recv_timeout(DEADLINE).unwrap();
+                assert_eq!(matches!(event, LinkEvent::Progress), n > 0, "{event:?}");
+            }
+            link.close();
+        }
+    }
+
     /// Its vote is missing in the next election until then.
     #[test]
     fn a_peer_that_takes_a_snapshot_is_let_go_when_the_link_closes() {

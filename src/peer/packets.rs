@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use mio::{Interest, Registry, Token};
 
-use super::link_settings::LinkSettings;
+use super::link_settings::{FIRST_LEARNER_LINK, LinkSettings};
 use super::progress::TransferProgress;
 use crate::base::{background, large_snapshot};
 use crate::quorum::leader::LinkId;
@@ -26,14 +26,11 @@ use crate::wire::{DecodeError, Reader, Record};
 pub const CATCHING_UP: Duration = Duration::from_millis(10);
 
 /// Bytes asked of the socket at once.
-const READ_BYTES: usize = 64 << 10;
+pub(crate) const READ_BYTES: usize = 64 << 10;
 
 /// Bytes of a learner's packet beside its data: a client's identities, of which our own servers
 /// take 64 KiB.
 pub const MAX_AUTHINFO: usize = 1 << 20;
-
-/// Bytes of a long transfer after which there is progress to be reported.
-pub(crate) const PROGRESS_BYTES: usize = 64 << 10;
 
 /// Packets as they arrive: complete ones only, so that nobody waits for half of the next.
 pub struct PacketReader {
@@ -50,9 +47,13 @@ impl PacketReader {
         Self { input, buf: Vec::new(), start: 0, end: 0, max_packet }
     }
 
+    fn unread(&self) -> &[u8] {
+        &self.buf[self.start..self.end]
+    }
+
     /// The next packet if all of it is here.
     fn buffered(&mut self) -> io::Result<Option<QuorumPacket>> {
-        let mut reader = Reader::new(&self.buf[self.start..self.end]);
+        let mut reader = Reader::new(self.unread());
         match QuorumPacket::read(&mut reader) {
             Ok(packet) => {
                 self.start = self.end - reader.rest().len();
@@ -112,7 +113,7 @@ impl Read for PacketReader {
         if self.start == self.end {
             self.fill()?;
         }
-        let buffered = &self.buf[self.start..self.end];
+        let buffered = self.unread();
         let n = buffered.len().min(out.len());
         out[..n].copy_from_slice(&buffered[..n]);
         self.start += n;
@@ -175,6 +176,10 @@ fn read_batch(
     }
     if !packets.is_empty() {
         report(id, LinkEvent::Packets(packets));
+    } else if id < FIRST_LEARNER_LINK && input.unread().starts_with(&packet::PROPOSAL.to_be_bytes())
+    {
+        // Part of any other packet could precede DIFF, where progress means a snapshot.
+        report(id, LinkEvent::Progress);
     }
     Ok(steady)
 }
@@ -182,7 +187,7 @@ fn read_batch(
 fn read_snapshot(
     id: LinkId,
     zxid: i64,
-    input: &mut (impl Read + Send),
+    input: &mut PacketReader,
     settings: &LinkSettings,
     report: &(impl Fn(LinkId, LinkEvent) + Sync),
 ) -> io::Result<Box<DataTree>> {
@@ -191,29 +196,27 @@ fn read_snapshot(
         return Err(io::Error::other("this server is still writing its own snapshot"));
     }
     let progress = TransferProgress::new(id, "of the leader's snapshot received");
-    let mut input = ProgressReader { id, input, report, unreported: 0, progress };
+    let mut input = ProgressReader { id, input, report, progress };
     let read = || snapshot::read_stream(&mut input, zxid, settings.tree_options);
     background::run("snapshot-link", read)?.map(Box::new)
 }
 
-/// Counts what is read off a long transfer and reports progress.
-struct ProgressReader<'a, R, F> {
+/// Reports each read from the socket, however short: a slow link is not a silent one.
+struct ProgressReader<'a, F> {
     id: LinkId,
-    input: &'a mut R,
+    input: &'a mut PacketReader,
     report: &'a F,
-    unreported: usize,
     progress: TransferProgress,
 }
 
-impl<R: Read, F: Fn(LinkId, LinkEvent)> Read for ProgressReader<'_, R, F> {
+impl<F: Fn(LinkId, LinkEvent)> Read for ProgressReader<'_, F> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let n = self.input.read(buf)?;
-        self.unreported += n;
-        if self.unreported >= PROGRESS_BYTES {
-            self.progress.add(std::mem::take(&mut self.unreported));
+        if self.input.unread().is_empty() {
+            self.input.fill()?;
+            self.progress.add(self.input.unread().len());
             (self.report)(self.id, LinkEvent::Progress);
         }
-        Ok(n)
+        self.input.read(buf)
     }
 }
 

@@ -21,7 +21,7 @@ use crate::config::{Address, Config, PeerAddress, QuorumConfig, WILDCARD};
 use crate::peer::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
 use crate::peer::link_stats::LinkStats;
 use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
-use crate::peer::packets::PROGRESS_BYTES;
+use crate::peer::packets::READ_BYTES;
 use crate::peer::security::{PeerAcceptor, PeerSecurity};
 use crate::quorum::leader::LinkId;
 use crate::replica::driver::Input;
@@ -322,7 +322,7 @@ impl Shared {
             let bytes: usize = match &event {
                 LinkEvent::Packets(packets) => packets.iter().map(|p| p.payload().len()).sum(),
                 // A SNAP must not get ahead of the discarding of the tree that it replaces.
-                LinkEvent::Progress if link < FIRST_LEARNER_LINK => PROGRESS_BYTES,
+                LinkEvent::Progress if link < FIRST_LEARNER_LINK => READ_BYTES,
                 _ => 0,
             };
             let _ = events.send(Event::Link { link, event }.into());

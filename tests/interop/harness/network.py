@@ -96,6 +96,12 @@ class Network:
         except (OSError, subprocess.CalledProcessError) as error:
             unavailable(f"cannot limit a link's bandwidth with tc: {error}")
 
+    def limit_receive_window(self, number, size):
+        """Applies to the server's new TCP connections."""
+        enter = ["nsenter", f"--net={self.servers[number - 1].namespace}"]
+        script = f"echo 4096 {size} {size} >/proc/sys/net/ipv4/tcp_rmem"
+        subprocess.run([*enter, "sh", "-c", script], check=True)
+
     def heal(self):
         for host in self.servers:
             host.run("iptables -F")

@@ -140,6 +140,8 @@ def test_a_slow_link(lab, quorum_kind, network):
     ensemble[number].kill()
     shutil.rmtree(ensemble[number].version_2)
     network.slow_down(number, "1mbit")
+    # A larger window overflows the queue, and lost retransmissions can stall TCP for initLimit.
+    network.limit_receive_window(number, 32_768)
     snapshots = int(leader.mntr()["snap_count"])
     ensemble[number].start(wait=False)
     ensemble[number].wait_serving(40)
