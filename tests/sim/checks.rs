@@ -243,9 +243,11 @@ impl Checks {
         assert!(self.sessions.insert(session), "session {session:#x} was given out twice");
     }
 
-    /// Whether no transaction has created the session.
+    /// Whether no committed transaction has created the session.
     pub fn is_local(&self, session: i64) -> bool {
-        !self.session_born.contains_key(&session)
+        let committed = self.proposals.iter().filter(|(zxid, _)| self.is_committed(**zxid));
+        let mut headers = committed.map(|(_, proposal)| record(&proposal.bytes).header);
+        !headers.any(|header| header.op == code::CREATE_SESSION && header.client_id == session)
     }
 
     pub fn written(&mut self, session: i64, s: usize, asked_at: Time) {
@@ -318,7 +320,8 @@ impl Checks {
 
     fn check_acks(&self, chain: &BTreeMap<i64, TxnRecord>) {
         // That a local session is closed is no transaction.
-        let is_txn = |a: &&Acked| a.op != code::CLOSE_SESSION || !self.is_local(a.session);
+        let is_local = |session| !self.session_born.contains_key(&session);
+        let is_txn = |a: &&Acked| a.op != code::CLOSE_SESSION || !is_local(a.session);
         for a in self.acked.iter().filter(is_txn) {
             let Some(record) = chain.get(&a.zxid) else {
                 panic!(
