@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use super::learners::{self, Learner, LearnerMessage, Learners, Stage};
 use super::observation::violation;
+use super::step_limit::{FSYNC_FACTOR, StepLimit};
 use super::sync_plan::{LearnerLog, OnDisk};
 use super::verifier::QuorumVerifier;
 use crate::base::buffer_pool;
@@ -206,8 +207,7 @@ pub struct LeaderCore {
     /// After a reconfiguration took the leadership away: no more commits.
     may_commit: bool,
     deadline: i64,
-    /// How long a step of discovery or synchronization may take, ms. At least `initLimit`.
-    step_limit: i64,
+    step_limit: StepLimit,
     next_ping: i64,
     /// Pings go out twice a tick, the quorum is checked once.
     odd_half_tick: bool,
@@ -223,7 +223,7 @@ impl LeaderCore {
         now: i64,
         out: &mut Vec<LeaderOutput>,
     ) -> Self {
-        let step_limit = settings.tick_ms * settings.init_limit;
+        let deadline = now + settings.tick_ms * settings.init_limit;
         let Configs { committed, last_seen } = configs;
         let is_later = last_seen.version > committed.version;
         let mut core = Self {
@@ -254,8 +254,8 @@ impl LeaderCore {
             confirmations: Confirmations::default(),
             oracle: None,
             may_commit: true,
-            deadline: now + step_limit,
-            step_limit,
+            deadline,
+            step_limit: StepLimit::default(),
             next_ping: now + settings.tick_ms / 2,
             odd_half_tick: true,
             settings,
@@ -722,7 +722,7 @@ impl LeaderCore {
                 let (zxid, since) = *l.unacked.get_or_insert((last_proposed, now));
                 // While the quorum waits for this write, an election would only add fsyncs.
                 if l.undoes && zxid > self.last_committed {
-                    l.awaited_at = now.min(since + (learners::FSYNC_FACTOR - 1) * sync);
+                    l.awaited_at = now.min(since + (FSYNC_FACTOR - 1) * sync);
                 }
                 if l.acked < zxid && now - since.max(l.awaited_at) > sync {
                     given_up.push((
@@ -762,7 +762,7 @@ impl LeaderCore {
     }
 
     fn extend_deadline(&mut self, now: i64) {
-        self.deadline = now + self.step_limit;
+        self.deadline = now + self.step_limit.ms(self.settings.tick_ms * self.settings.init_limit);
     }
 
     /// This server has sent no pings for the last `ms`, so its learners had nothing to answer.
@@ -773,10 +773,8 @@ impl LeaderCore {
         }
     }
 
-    /// Allows later steps more time, since one has failed after `took` ms.
-    pub(crate) fn grow_step_limit(&mut self, took: i64) {
-        let init = self.settings.tick_ms * self.settings.init_limit;
-        self.step_limit = learners::step_limit(init, took);
+    pub(crate) fn set_step_limit(&mut self, limit: StepLimit) {
+        self.step_limit = limit;
     }
 
     fn links(&self, wanted: impl Fn(&Learner) -> bool) -> Vec<LinkId> {

@@ -12,8 +12,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::learners::step_limit;
 use super::observation::violation;
+use super::step_limit::StepLimit;
 use crate::wire::quorum::{
     LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, QuorumPacket, Revalidated, TreeState, packet,
     read_inform_and_activate,
@@ -200,8 +200,8 @@ pub struct LearnerCore {
     /// link breaks now (ZOOKEEPER-3642, 5094).
     tree_in_doubt: bool,
     heard: i64,
-    /// What failed attempts add to each timeout before UPTODATE, ms.
-    extra_ms: i64,
+    /// What it adds to `initLimit` is added to each timeout before UPTODATE.
+    step_limit: StepLimit,
 }
 
 impl LearnerCore {
@@ -238,14 +238,12 @@ impl LearnerCore {
             epoch_durable: false,
             tree_in_doubt: false,
             heard: now,
-            extra_ms: 0,
+            step_limit: StepLimit::default(),
         }
     }
 
-    /// Allows each step more time, since an earlier attempt has failed after `took` ms.
-    pub(crate) fn grow_step_limit(&mut self, took: i64) {
-        let init = self.settings.tick_ms * self.settings.init_limit;
-        self.extra_ms = step_limit(init, took) - init;
+    pub(crate) fn set_step_limit(&mut self, limit: StepLimit) {
+        self.step_limit = limit;
     }
 
     pub fn is_serving(&self) -> bool {
@@ -319,7 +317,8 @@ impl LearnerCore {
             Phase::AwaitsUpToDate | Phase::Serving => self.settings.sync_limit,
             _ => self.settings.init_limit,
         };
-        let extra = if self.is_serving() { 0 } else { self.extra_ms };
+        let init = self.settings.tick_ms * self.settings.init_limit;
+        let extra = if self.is_serving() { 0 } else { self.step_limit.ms(init) - init };
         let limit = ticks * self.settings.tick_ms + extra;
         if now - self.heard > limit {
             let reason =

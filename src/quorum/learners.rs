@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::observation::violation;
+use super::step_limit::StepLimit;
 use super::sync_plan::LearnerLog;
 use crate::wire::quorum::{
     ForwardedRequest, LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, PROTOCOL_VERSION, QuorumPacket,
@@ -41,15 +42,6 @@ pub(super) enum Stage {
 
 /// How much longer than it was sent a history may take to be installed.
 const INSTALL_FACTOR: i64 = 10;
-
-/// A step takes up to this many times Java's fsyncs: Java syncs no directories, and has no state
-/// files.
-pub(super) const FSYNC_FACTOR: i64 = 4;
-
-/// What replaces `initLimit` after an attempt that has failed after `took`; all in ms.
-pub(crate) fn step_limit(init: i64, took: i64) -> i64 {
-    (2 * took).min(FSYNC_FACTOR * init).max(init)
-}
 
 #[derive(Debug)]
 pub(super) struct Learner {
@@ -281,19 +273,19 @@ pub(super) fn ends_sync(
 }
 
 /// Those from whom nothing was heard for too long, and why they are given up. Times in ms.
-/// A timeout during a sync grows `step`, which begins as `init`.
+/// A timeout during a sync grows `step`.
 pub(super) fn silent(
     learners: &Learners,
     now: i64,
     (init, sync): (i64, i64),
-    step: &mut i64,
+    step: &mut StepLimit,
 ) -> Vec<(LinkId, String)> {
-    let allowed = *step;
+    let allowed = step.ms(init);
     let is_over =
         |l: &Learner| l.may_be_silent_for(allowed, sync).is_some_and(|limit| now - l.heard > limit);
     let silent = learners.iter().filter(|(_, l)| is_over(l));
     if silent.clone().any(|(_, l)| l.stage == Stage::Syncing) {
-        *step = step_limit(init, allowed);
+        step.record_failure(allowed);
     }
     let why = |l: &Learner| {
         format!("read timeout: no packet from server {} for {} ms", l.sid, now - l.heard)

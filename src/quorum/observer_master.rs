@@ -10,6 +10,7 @@ use super::learners::{
     self, Learner, LearnerMessage, Learners, LinkId, Stage, SyncKind, SyncLimits,
 };
 use super::observation::violation;
+use super::step_limit::StepLimit;
 use super::sync_plan::{LearnerLog, OnDisk};
 use crate::config::QuorumConfig;
 use crate::wire::quorum::{
@@ -94,8 +95,7 @@ pub struct ObserverMasterCore {
     /// In the order in which the leader answers. Those of links that are gone stay, too.
     revalidations: VecDeque<Revalidation>,
     next_ping: i64,
-    /// How long a step of synchronization may take, ms. At least `initLimit`.
-    step_limit: i64,
+    step_limit: StepLimit,
 }
 
 impl ObserverMasterCore {
@@ -109,7 +109,7 @@ impl ObserverMasterCore {
     ) -> Self {
         Self {
             next_ping: now + settings.tick_ms / 2,
-            step_limit: settings.tick_ms * settings.init_limit,
+            step_limit: StepLimit::default(),
             settings,
             epoch,
             config,

@@ -2,7 +2,7 @@
 //! yields, and the timeouts grow. See "Who may lead" in `PROTOCOL.md`.
 
 use super::{Replica, Role};
-use crate::quorum::learners::step_limit;
+use crate::quorum::step_limit::StepLimit;
 
 /// How long a learner tries to reach its leader at first, ms.
 const CONNECT_MS: i64 = 2_000;
@@ -20,11 +20,10 @@ impl Replica {
         };
         self.election.failed_attempts = MAX_DOUBLINGS.min(self.election.failed_attempts + 1);
         let took = self.now - started;
-        self.election.longest_attempt = self.election.longest_attempt.max(took);
+        self.election.step_limit.record_failure(took);
         let init_limit_ms = self.settings.tick_ms * self.settings.init_limit;
         if let Some(failover) = &mut self.failover {
-            let limit = step_limit(init_limit_ms, self.election.longest_attempt);
-            failover.timeouts.attempt_failed(took, limit);
+            failover.timeouts.attempt_failed(took, self.election.step_limit.ms(init_limit_ms));
             if is_candidate {
                 failover.connectivity.candidacy_failed();
             }
@@ -39,7 +38,7 @@ impl Replica {
 
     pub(super) fn record_successful_attempt(&mut self) {
         self.election.failed_attempts = 0;
-        self.election.longest_attempt = 0;
+        self.election.step_limit = StepLimit::default();
         if let Some(failover) = &mut self.failover {
             failover.timeouts.attempt_succeeded();
         }

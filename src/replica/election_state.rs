@@ -7,6 +7,7 @@ use super::election_history::ElectionHistory;
 use super::events::UnreachableCause;
 use crate::base::log_limiter::LogLimiter;
 use crate::quorum::election::{Election, Output};
+use crate::quorum::step_limit::StepLimit;
 use crate::wire::election::Notification;
 
 #[derive(Default)]
@@ -19,8 +20,7 @@ pub(super) struct ElectionState {
     unavailable_since: Option<i64>,
     /// The roles that have ended before they were established, since this server last served.
     pub failed_attempts: u32,
-    /// How long the longest of them lasted, ms.
-    pub longest_attempt: i64,
+    pub step_limit: StepLimit,
     pub history: ElectionHistory,
     foreign_votes: Option<LogLimiter>,
 }

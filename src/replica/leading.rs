@@ -50,7 +50,7 @@ impl Replica {
             cx.now.mono,
             &mut cores_out,
         );
-        core.grow_step_limit(self.election.longest_attempt);
+        core.set_step_limit(self.election.step_limit);
         core.expect_history_of(self.voters_with_history());
         core.set_oracle(self.membership.oracle(), cx.now.mono, &mut cores_out);
         let leading = Leading::new(core, cores_out, mine.current_epoch, cx.now.mono);

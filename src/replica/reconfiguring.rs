@@ -10,8 +10,7 @@ use crate::quorum::election;
 use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembership};
 use crate::storage::{LogCommand, MemberOrder};
 use crate::tree::DataTree;
-use crate::wire::election::Notification;
-use crate::wire::election::ServerState;
+use crate::wire::election::{Notification, ServerState};
 use crate::wire::{epoch_of, epoch_start};
 
 /// An election takes a few hundred milliseconds if a quorum is reachable.
