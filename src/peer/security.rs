@@ -4,6 +4,7 @@
 
 mod hosts;
 mod login;
+mod tickets;
 mod tls;
 
 use std::io;
@@ -103,6 +104,13 @@ impl PeerSecurity {
     ) -> io::Result<()> {
         let host = addresses.first().map_or("", |address| &address.host);
         self.login.as_ref().map_or(Ok(()), |login| login.log_in(stream, host, deadline))
+    }
+
+    /// Prepares for a later [`Self::log_in`], without blocking.
+    pub(crate) fn prefetch_ticket(&self, addresses: &[Address]) {
+        if let (Some(login), Some(address)) = (&self.login, addresses.first()) {
+            login.prefetch_ticket(&address.host);
+        }
     }
 
     /// Authenticates the peer of an incoming connection with SASL, if enabled.

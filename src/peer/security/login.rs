@@ -3,6 +3,7 @@
 //! Java: `SaslQuorumAuthServer`, `SaslQuorumAuthLearner`, `QuorumAuth`.
 
 use std::io::{self, Read, Write};
+use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use byteorder::{BE, ByteOrder, WriteBytesExt};
 use crossbeam_channel::bounded;
 
 use super::hosts::MemberHosts;
+use super::tickets::TicketPrefetcher;
 use crate::auth::base64;
 use crate::auth::digest_md5::{self, Answer, Service};
 use crate::auth::kerberos::login;
@@ -43,6 +45,7 @@ pub struct PeerLogin {
     method: Method,
     own: Option<OwnLogin>,
     ticket_cache: Option<String>,
+    prefetcher: OnceLock<io::Result<TicketPrefetcher>>,
     /// Whether to reject peers that do not authenticate.
     is_required: bool,
     /// The Kerberos principal of other servers; `_HOST` is replaced with the peer's hostname.
@@ -60,6 +63,7 @@ impl PeerLogin {
             method: method.map_err(ConfigError::other)?,
             own: users.own.clone(),
             ticket_cache: learner_ticket_cache(config),
+            prefetcher: OnceLock::new(),
             is_required: config.quorum_server_require_sasl,
             principal: config.quorum_service_principal.clone(),
         }))
@@ -74,14 +78,19 @@ impl PeerLogin {
             }
             Some(OwnLogin::Kerberos(keys)) => {
                 let principal = self.principal_of(host, keys);
-                log_in_with_kerberos(
-                    stream,
-                    keys,
-                    self.ticket_cache.as_deref(),
-                    &principal,
-                    deadline,
-                )
+                let cache = self.ticket_cache.as_deref();
+                log_in_with_kerberos(stream, keys, cache, &principal, deadline)?;
+                self.prefetch_ticket(host);
+                Ok(())
             }
+        }
+    }
+
+    pub fn prefetch_ticket(&self, host: &str) {
+        let Some(OwnLogin::Kerberos(keys)) = &self.own else { return };
+        let start = || TicketPrefetcher::start(keys.clone(), self.ticket_cache.clone());
+        if let Ok(prefetcher) = self.prefetcher.get_or_init(start) {
+            prefetcher.prefetch(self.principal_of(host, keys));
         }
     }
 

@@ -252,16 +252,25 @@ def test_expired_tickets_are_replaced(lab, quorum_kind, realm):
 
 
 def test_valid_tickets_need_no_kdc(lab, only_ours, realm, request):
-    member, lifetime = f"cached/127.0.0.1@{REALM}", 40
-    keytab = realm.keytab(member, life=f"{lifetime}s")
-    file = lab.directory / "jaas.conf"
-    file.write_text("".join(section(f"Quorum{n}", keytab, member) for n in ("Server", "Learner")))
+    """Server 1 has never connected to server 2, its next leader: the higher id connects."""
+    lifetime = 40
     config = CONFIG | QUORUM_SASL | {"quorum.auth.kerberos.servicePrincipal": "cached/_HOST"}
-    ensemble = lab.ensemble([zk.OURS] * 3, config, flags(realm, file)).start_led_by_last()
+    ensemble = lab.ensemble([zk.OURS] * 3, config, apart=True)
+    for server in ensemble:
+        member = f"cached/{server.host}@{REALM}"
+        keytab = realm.keytab(member, life=f"{lifetime}s")
+        sections = [section(name, keytab, member) for name in ("QuorumServer", "QuorumLearner")]
+        file = server.directory / "jaas.conf"
+        file.write_text("".join(sections))
+        server.flags = flags(realm, file)
+    ensemble[1].start(wait=False)
+    ensemble[3].start()
+    ensemble[2].start()
     renewal = time.time() + lifetime / 2 + 1
     zk.wait_for("the tickets to be due for renewal", lambda: time.time() > renewal, lifetime)
     realm.kdc.send_signal(signal.SIGSTOP)
     request.addfinalizer(lambda: realm.kdc.send_signal(signal.SIGCONT))
     ensemble[3].kill()
-    put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/later")
+    assert wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
+    put(synced(ensemble[2]), "/later")
     ensemble[3].start(wait=False).wait_logged("Kerberos KDC is not responding")
