@@ -228,14 +228,13 @@ impl Replica {
         has_failed.then(|| reason.into())
     }
 
-    /// The clients behind an observer master resume only in a new epoch, and a local session ends
-    /// with its connection. So under a working leader, both links get `syncLimit`, as in Java.
+    /// A local session ends with its connection, which may not outlast the setup of a new link. So
+    /// under a working leader, the link gets `syncLimit`, as in Java.
     fn keeps_link_for_local_sessions(&self) -> bool {
         let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
             return false;
         };
         self.settings.local_sessions
-            && (f.master != f.leader || !self.role.learner_links().is_empty())
             && failover.connectivity.leads_quorum(f.leader, &failover.timeouts)
     }
 

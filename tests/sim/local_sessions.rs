@@ -36,6 +36,22 @@ fn they_survive_a_link_that_times_out_just_before_it_is_back() {
     }
 }
 
+/// A client could time out while a new link is being set up.
+#[test]
+fn a_follower_keeps_its_link_through_a_short_partition() {
+    for seed in 0..SEEDS {
+        let mut world = ensemble(seed, 0);
+        let follower = (world.leader().expect("a leader") + 1) % world.knobs.voters;
+        let links = world.next_wire;
+        world.isolate(follower);
+        world.wait(4 * SECOND);
+        world.back_off_links_of(follower, SECOND);
+        world.heal(0);
+        world.wait(4 * SECOND);
+        assert_eq!(world.next_wire, links, "seed {seed}");
+    }
+}
+
 #[test]
 fn they_survive_a_partition_of_an_observer_or_its_master() {
     for seed in 0..SEEDS {
