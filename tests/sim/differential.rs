@@ -9,7 +9,7 @@ use super::environment::Environment;
 use super::knobs::{FixedRequest, Knobs};
 use super::network::ordered;
 use super::rng::Rng;
-use super::trace::{self, trace};
+use super::trace::trace;
 use super::world::{MS, SECOND, Time, World};
 
 /// The first seed of these histories.
@@ -19,8 +19,6 @@ const SAMPLE: Time = 100 * MS;
 /// An outage of this length counts as permanent.
 const FOREVER: Time = 150 * SECOND;
 const ACTIVE_CLIENTS: usize = 3;
-/// How often each mode is repeated after a violation.
-const SCHEDULES: u64 = 1_000;
 
 /// Each leaves a quorum that can elect a leader. Those without a time are not repaired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,9 +45,7 @@ struct Outcome {
     startup: Time,
     /// The longest time without an acknowledged write.
     outage: Time,
-    lost_sessions: usize,
-    /// Those of them that a trade-off in the manual covers.
-    accepted_losses: usize,
+    lost_sessions: Vec<i64>,
     /// Of the clients that only ping.
     lost_connections: usize,
 }
@@ -114,80 +110,39 @@ impl Knobs {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
-enum Violation {
-    SlowStartup,
-    SlowElection,
-    LostSession,
-    LostConnection,
-}
-
-impl Violation {
-    const ALL: [Self; 4] =
-        [Self::SlowStartup, Self::SlowElection, Self::LostSession, Self::LostConnection];
-
-    fn occurs(self, outcome: &Outcome, baseline: &Outcome, knobs: &Knobs) -> bool {
-        let limit = |baseline: Time| baseline * 3 / 2 + knobs.environment.election();
-        match self {
-            Self::SlowStartup => outcome.startup > limit(baseline.startup),
-            Self::SlowElection => outcome.outage > limit(baseline.outage),
-            Self::LostSession => {
-                outcome.lost_sessions > outcome.accepted_losses && baseline.lost_sessions == 0
-            }
-            Self::LostConnection => {
-                knobs.incident == Some(Incident::LaggingObserver)
-                    && outcome.lost_connections > baseline.lost_connections
-                    && !knobs.may_drop_observer_clients()
-            }
-        }
-    }
-}
-
 pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
-    let new_world = |is_fast: bool| {
-        World::new(seed, |knobs| {
-            limit(knobs);
-            if !is_fast {
-                knobs.failover_ms = 0;
-            }
-        })
-    };
-    let baseline = new_world(false).run_incident();
-    let mut world = new_world(true);
+    let mut world = World::new(seed, |knobs| {
+        limit(knobs);
+        knobs.failover_ms = 0;
+    });
+    let baseline = world.run_incident();
+    let mut world = World::new(seed, limit);
     let fast = world.run_incident();
-    world.finish();
-    let knobs = &world.knobs;
+    let Knobs { incident, environment, local_sessions, reconfig, legacy, .. } = &world.knobs;
+    let is_slower = |fast: Time, baseline: Time| fast > baseline * 3 / 2 + environment.election();
+    let drops_clients = fast.lost_connections > baseline.lost_connections
+        && !world.knobs.may_drop_observer_clients();
+    let is_accepted =
+        |id: &i64| world.checks.is_local(*id) && world.knobs.may_lose_local_session(*id);
+    let loses_sessions = !fast.lost_sessions.iter().all(is_accepted);
+    let checks = [
+        ("no leader", fast.outage.max(baseline.outage) >= FOREVER),
+        ("slow startup", is_slower(fast.startup, baseline.startup)),
+        ("slow election", is_slower(fast.outage, baseline.outage)),
+        ("lost session", loses_sessions && baseline.lost_sessions.is_empty()),
+        ("lost connection", drops_clients && *incident == Some(Incident::LaggingObserver)),
+    ];
     // With a legacy voter, both histories have the same mode and differ only by chance.
-    if knobs.legacy.trailing_zeros() < knobs.voters as u32 {
-        return world.coverage;
-    }
-    for violation in Violation::ALL.into_iter().filter(|v| v.occurs(&fast, &baseline, knobs)) {
-        // A trace shows only the two histories above.
-        let schedules = if trace::is_on() { 0 } else { SCHEDULES };
-        let [with, without] = [true, false].map(|is_fast| {
-            let outcomes = (0..schedules).map(|schedule| {
-                let mut world = new_world(is_fast);
-                world.rng = Rng::new(schedule);
-                world.run_incident()
-            });
-            Vec::from_iter(outcomes.filter(|outcome| violation.occurs(outcome, &baseline, knobs)))
-        });
-        let is_as_bad = without.iter().any(|other| !violation.occurs(&fast, other, knobs));
-        let (with, without) = (with.len(), without.len());
-        let summary = format!(
-            "{violation:?} after {:?}: {fast:?} against {baseline:?}, and in {with} of {schedules} \
-             other schedules with fast failover, {without} without",
-            knobs.incident
+    let has_legacy_voter = legacy.trailing_zeros() < world.knobs.voters as u32;
+    for (violation, has_occurred) in if has_legacy_voter { &checks[..1] } else { &checks } {
+        assert!(
+            !has_occurred,
+            "{violation} after {incident:?}: {fast:?} against {baseline:?}; local sessions \
+             {local_sessions}, reconfig {reconfig}, legacy {legacy:#b}, {environment:?}"
         );
-        assert!(is_as_bad && !is_more_frequent(with, without), "{summary}; {knobs:?}");
-        println!("IN BOTH MODES, seed {seed}: {summary}");
     }
+    world.finish();
     world.coverage
-}
-
-/// Whether one count exceeds the other by over two standard deviations.
-fn is_more_frequent(count: usize, other: usize) -> bool {
-    count.saturating_sub(other).pow(2) > 4 * (count + other)
 }
 
 impl World {
@@ -222,14 +177,13 @@ impl World {
                 self.blocked.clear();
                 self.knobs.environment.bandwidth.clear();
             }
-            let is_late = self.now >= end + FOREVER || outcome.outage >= FOREVER;
-            assert!(!is_late, "no leader in {:?}", self.knobs);
+            if self.now >= end + FOREVER {
+                outcome.outage = FOREVER;
+                break;
+            }
         }
-        let lost = self.clients.iter().flat_map(|client| client.lost_sessions.iter().copied());
-        let is_accepted =
-            |id: &i64| self.checks.is_local(*id) && self.knobs.may_lose_local_session(*id);
-        outcome.lost_sessions = lost.clone().count();
-        outcome.accepted_losses = lost.filter(is_accepted).count();
+        outcome.lost_sessions =
+            self.clients.iter().flat_map(|c| &c.lost_sessions).copied().collect();
         outcome.lost_connections =
             connections.iter().filter(|conn| !self.conns.contains_key(conn)).count();
         outcome
