@@ -257,9 +257,7 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
         loop {
             let (items, closed) = {
                 let mut state = self.outbox.lock();
-                if std::mem::take(&mut state.long) {
-                    self.output.set_write_timeout(self.settings.write_timeout)?;
-                }
+                state.long = false;
                 let written = state.writing.take().unwrap_or_default();
                 self.settings.waiting.fetch_sub(written, Relaxed);
                 while state.items.is_empty() && !state.closed {
@@ -335,8 +333,6 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
             return Err(io::Error::other("the link is closed"));
         }
         state.long = true;
-        // A sync may stall for `initLimit`. The role then closes the link, which ends the write.
-        self.output.clear_write_timeout()?;
         let progress = TransferProgress::new(self.id, what);
         let Self { id, output, outbox, report, .. } = self;
         Ok(Progressing { id: *id, output, outbox, report, progress })
@@ -419,7 +415,8 @@ fn put_committed(batch: &mut Vec<u8>, zxid: i64, txn: impl Into<Arc<[u8]>>) {
     QuorumPacket::bare(packet::COMMIT, zxid).write(batch);
 }
 
-/// Reports progress whenever the kernel has taken some.
+/// Reports progress whenever the kernel has taken some, at the latest when a write has timed out
+/// with only part of it taken.
 struct Progressing<'a, F> {
     id: LinkId,
     output: &'a Stream,

@@ -184,10 +184,6 @@ impl Stream {
         self.socket.set_write_timeout(Some(timeout))
     }
 
-    pub(crate) fn clear_write_timeout(&self) -> io::Result<()> {
-        self.socket.set_write_timeout(None)
-    }
-
     /// Enables TCP keepalive.
     pub fn set_keepalive(&self) -> io::Result<()> {
         sys::set_keepalive(self.socket.as_fd())
