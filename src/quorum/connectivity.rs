@@ -112,10 +112,17 @@ impl Connectivity {
         self.search.contact_at.remove(&sid);
     }
 
-    /// The round-trip time to the most distant voter.
-    pub fn round_trip(&self, verifier: &JointVerifier) -> i64 {
+    /// The round-trip time to the most distant voter that has not stopped answering. The only
+    /// sample of one that has may include a partition, and no later one corrects it.
+    pub fn round_trip(&self, verifier: &JointVerifier, timeouts: &Timeouts) -> i64 {
+        let has_stopped = |sid, round_trip| {
+            self.search.contact_at.get(sid).is_some_and(|at| timeouts.is_overdue(*at, round_trip))
+        };
         let voters = self.peers.iter().filter(|(sid, _)| verifier.is_voter(**sid));
-        voters.filter_map(|(_, peer)| peer.round_trip).max().unwrap_or_default()
+        voters
+            .filter_map(|(sid, peer)| peer.round_trip.filter(|ms| !has_stopped(sid, *ms)))
+            .max()
+            .unwrap_or_default()
     }
 
     /// Ranks this server after all others, as a Lamport clock does.
@@ -416,6 +423,25 @@ mod tests {
                 let candidates = (0..3).filter(|sid| servers[0].can_lead(*sid, &timeouts));
                 assert_eq!(Vec::from_iter(candidates), Vec::from_iter(first..=last));
             }
+        }
+    }
+
+    #[test]
+    fn a_late_answer_counts_as_distance_only_while_answers_keep_arriving() {
+        for (answers, expected) in [(1, 0), (usize::MAX, 640)] {
+            let (mut server, mut timeouts) = (Connectivity::new(0), Timeouts::new(400, 10_000));
+            server.update(ELECTING, &five_voters(), &timeouts);
+            let mut sent = Vec::new();
+            for step in 0..32_usize {
+                timeouts.advance(timeouts.clock().now + 80);
+                sent.push(server.next_status(1, &timeouts).sequence);
+                if let Some(answered) = step.checked_sub(8).filter(|n| *n < answers) {
+                    let status = PeerStatus { echo: sent[answered], ..PeerStatus::default() };
+                    server.receive(1, status, &timeouts);
+                    assert_eq!(server.round_trip(&five_voters(), &timeouts), 640);
+                }
+            }
+            assert_eq!(server.round_trip(&five_voters(), &timeouts), expected);
         }
     }
 

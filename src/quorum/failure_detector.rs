@@ -69,6 +69,11 @@ impl Timeouts {
         self.clock.running - since >= self.election_timeout()
     }
 
+    /// Whether a peer at this distance should have answered again since this running time.
+    pub fn is_overdue(&self, since: i64, round_trip: i64) -> bool {
+        self.clock.running - since >= self.timeout(0) + 2 * round_trip.min(INITIAL_ALLOWANCE)
+    }
+
     /// How long a candidate or a voter may be unresponsive.
     pub fn election_timeout(&self) -> i64 {
         self.timeout(2 * self.round_trip).max(self.grown)

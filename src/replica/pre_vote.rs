@@ -106,7 +106,7 @@ impl Replica {
         let disk_wait = disk.wait(self.log.current_write(), timeouts.running());
         let disk_timeout = disk.timeout(timeouts);
         let local = LocalState { phase, leader, is_eligible, disk_wait, disk_timeout, log };
-        timeouts.set_round_trip(connectivity.round_trip(&verifier));
+        timeouts.set_round_trip(connectivity.round_trip(&verifier, timeouts));
         connectivity.update(local, &verifier, timeouts);
     }
 
