@@ -56,8 +56,13 @@ impl PeerSecurity {
     /// Updates the member hosts from the committed and the last seen configuration.
     pub fn set_members(&self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
         let members = committed.servers.values().chain(last_seen.servers.values());
-        let hosts = members.flat_map(|member| &member.addresses).map(|own| own.host.clone());
+        let hosts =
+            members.clone().flat_map(|member| &member.addresses).map(|own| own.host.clone());
         *self.hosts.lock() = hosts.collect();
+        if let Some(login) = &self.login {
+            let addresses = members.filter_map(|member| member.addresses.first());
+            login.prefetch_tickets(addresses.map(|address| address.host.as_str()));
+        }
     }
 
     /// Warns if an unauthenticated port has a public address. Resolves names in the background.
@@ -104,13 +109,6 @@ impl PeerSecurity {
     ) -> io::Result<()> {
         let host = addresses.first().map_or("", |address| &address.host);
         self.login.as_ref().map_or(Ok(()), |login| login.log_in(stream, host, deadline))
-    }
-
-    /// Prepares for a later [`Self::log_in`], without blocking.
-    pub(crate) fn prefetch_ticket(&self, addresses: &[Address]) {
-        if let (Some(login), Some(address)) = (&self.login, addresses.first()) {
-            login.prefetch_ticket(&address.host);
-        }
     }
 
     /// Authenticates the peer of an incoming connection with SASL, if enabled.

@@ -129,6 +129,8 @@ struct Library {
     gss_release_buffer: unsafe extern "C" fn(*mut u32, *mut Buffer) -> u32,
     krb5_init_context: unsafe extern "C" fn(*mut Handle) -> u32,
     krb5_free_context: unsafe extern "C" fn(Handle) -> u32,
+    krb5_cc_resolve: unsafe extern "C" fn(Handle, *const c_char, *mut Handle) -> u32,
+    krb5_cc_destroy: unsafe extern "C" fn(Handle, Handle) -> u32,
     krb5_get_default_realm: unsafe extern "C" fn(Handle, *mut *mut c_char) -> u32,
     krb5_free_default_realm: unsafe extern "C" fn(Handle, *mut c_char) -> u32,
 }
@@ -158,6 +160,8 @@ impl Library {
             gss_release_buffer: resolve(library, c"gss_release_buffer")?,
             krb5_init_context: resolve(library, c"krb5_init_context")?,
             krb5_free_context: resolve(library, c"krb5_free_context")?,
+            krb5_cc_resolve: resolve(library, c"krb5_cc_resolve")?,
+            krb5_cc_destroy: resolve(library, c"krb5_cc_destroy")?,
             krb5_get_default_realm: resolve(library, c"krb5_get_default_realm")?,
             krb5_free_default_realm: resolve(library, c"krb5_free_default_realm")?,
         })
@@ -280,6 +284,24 @@ pub fn default_realm() -> String {
     }
 }
 
+/// Destroys a ticket cache. If that fails, its tickets remain until they expire.
+pub(crate) fn destroy_cache(name: &str) {
+    let (Ok(library), Ok(name)) = (library(), CString::new(name)) else { return };
+    let mut context = null_mut();
+    let mut cache = null_mut();
+    // SAFETY: both handles are used only between their creation and their release. The library
+    // counts the references of other threads to the cache.
+    unsafe {
+        if (library.krb5_init_context)(&mut context) != 0 {
+            return;
+        }
+        if (library.krb5_cc_resolve)(context, name.as_ptr(), &mut cache) == 0 {
+            (library.krb5_cc_destroy)(context, cache);
+        }
+        (library.krb5_free_context)(context);
+    }
+}
+
 /// The name of a replay cache in memory, where Java keeps it too. The library's default is a file
 /// in /var/tmp, which may be read-only or full. `None` if the environment selects a cache, or if
 /// the host does not allow this one.
@@ -324,10 +346,14 @@ impl Credentials {
         acquire(memory_replay_cache().as_deref()).or_else(|_| acquire(None))
     }
 
-    /// The tickets that [`Self::to_connect`] has obtained. Given the keytab, the library would wait
-    /// for the KDC once half of their lifetime has passed.
-    pub(crate) fn already_obtained(principal: Option<&str>) -> Result<Self, String> {
-        Self::to_connect(Some("MEMORY:empty"), principal)
+    /// Initiator credentials from `cache`, which the library fills from the keytab.
+    pub(crate) fn of_key_tab(
+        key_tab: &str,
+        principal: Option<&str>,
+        cache: &str,
+    ) -> Result<Self, String> {
+        let store = [("client_keytab", Some(key_tab)), ("ccache", Some(cache))];
+        Self::acquire(INITIATE, principal, &store)
     }
 
     /// Initiator credentials from a ticket cache.

@@ -97,12 +97,23 @@ pub(crate) fn begin(
             return begun;
         }
     }
-    if keys.key_tab.is_none() {
-        return first_step(connect(keys, to)?);
-    }
-    Credentials::already_obtained(keys.principal.as_deref())
-        .and_then(|credentials| first_step(initiator(credentials, to)))
-        .or_else(|_| first_step(connect(keys, to)?))
+    let Some(key_tab) = &keys.key_tab else { return first_step(connect(keys, to)?) };
+    let with_key_tab = |key_tab| {
+        Credentials::of_key_tab(key_tab, keys.principal.as_deref(), &own_cache(keys, to))
+            .and_then(|credentials| first_step(initiator(credentials, to)))
+    };
+    // Given the keytab, the library waits for the KDC once half of a ticket's lifetime has passed.
+    with_key_tab("MEMORY:empty").or_else(|_| with_key_tab(key_tab))
+}
+
+/// Discards the tickets that [`begin`] has obtained from the keytab for this service principal.
+pub(crate) fn discard_tickets(keys: &KerberosKeys, to: &str) {
+    libgssapi::destroy_cache(&own_cache(keys, to));
+}
+
+/// Each service has its own ticket cache, since a new ticket-granting ticket empties a cache.
+fn own_cache(keys: &KerberosKeys, to: &str) -> String {
+    format!("MEMORY:{} to {to}", keys.principal.as_deref().unwrap_or_default())
 }
 
 /// Applies the system property `java.security.krb5.conf`. Call it only before any other thread

@@ -343,11 +343,7 @@ impl Peer {
             self.shared.emit(event, || lock(&self.state).closed);
         }
         // It may be our leader next.
-        let addresses = lock(&self.state).addresses.clone();
-        if self.is_member() {
-            self.shared.config.security.prefetch_ticket(&addresses);
-        }
-        connect::remember(addresses);
+        connect::remember(lock(&self.state).addresses.clone());
         let peer = self.clone();
         let builder = std::thread::Builder::new().name(format!("election-reader-{}", self.sid));
         match builder.spawn(move || peer.read(&stream, generation)) {

@@ -2,8 +2,9 @@
 //! first on a learner link, and follows the handshake on an election connection.
 //! Java: `SaslQuorumAuthServer`, `SaslQuorumAuthLearner`, `QuorumAuth`.
 
+use std::fmt;
 use std::io::{self, Read, Write};
-use std::sync::OnceLock;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use byteorder::{BE, ByteOrder, WriteBytesExt};
 use crossbeam_channel::bounded;
 
 use super::hosts::MemberHosts;
-use super::tickets::TicketPrefetcher;
+use super::tickets::Tickets;
 use crate::auth::base64;
 use crate::auth::digest_md5::{self, Answer, Service};
 use crate::auth::kerberos::login;
@@ -43,13 +44,23 @@ const FAILED: i32 = -1;
 #[derive(Debug)]
 pub struct PeerLogin {
     method: Method,
-    own: Option<OwnLogin>,
-    ticket_cache: Option<String>,
-    prefetcher: OnceLock<io::Result<TicketPrefetcher>>,
+    own: Option<OwnCredentials>,
     /// Whether to reject peers that do not authenticate.
     is_required: bool,
     /// The Kerberos principal of other servers; `_HOST` is replaced with the peer's hostname.
     principal: String,
+}
+
+enum OwnCredentials {
+    Password { user: String, password: String },
+    Kerberos(Arc<Tickets>),
+}
+
+/// Hides the password.
+impl fmt::Debug for OwnCredentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OwnCredentials").finish_non_exhaustive()
+    }
 }
 
 impl PeerLogin {
@@ -59,11 +70,15 @@ impl PeerLogin {
             SaslUsers::Passwords(users) => Ok(Method::Passwords(users.clone(), sys::random)),
             SaslUsers::Kerberos(keys) => login::acceptor(keys).map(Method::Kerberos),
         };
+        let own = users.own.clone().map(|own| match own {
+            OwnLogin::Password { user, password } => OwnCredentials::Password { user, password },
+            OwnLogin::Kerberos(keys) => {
+                OwnCredentials::Kerberos(Tickets::new(keys, learner_ticket_cache(config)))
+            }
+        });
         Ok(Some(Self {
             method: method.map_err(ConfigError::other)?,
-            own: users.own.clone(),
-            ticket_cache: learner_ticket_cache(config),
-            prefetcher: OnceLock::new(),
+            own,
             is_required: config.quorum_server_require_sasl,
             principal: config.quorum_service_principal.clone(),
         }))
@@ -73,24 +88,20 @@ impl PeerLogin {
     pub fn log_in(&self, stream: &Stream, host: &str, deadline: Instant) -> io::Result<()> {
         match &self.own {
             None => Ok(()),
-            Some(OwnLogin::Password { user, password }) => {
+            Some(OwnCredentials::Password { user, password }) => {
                 log_in_with_password(stream, (user, password), deadline)
             }
-            Some(OwnLogin::Kerberos(keys)) => {
-                let principal = self.principal_of(host, keys);
-                let cache = self.ticket_cache.as_deref();
-                log_in_with_kerberos(stream, keys, cache, &principal, deadline)?;
-                self.prefetch_ticket(host);
-                Ok(())
+            Some(OwnCredentials::Kerberos(tickets)) => {
+                let principal = self.principal_of(host, tickets.keys());
+                log_in_with_kerberos(stream, tickets, &principal, deadline)
             }
         }
     }
 
-    pub fn prefetch_ticket(&self, host: &str) {
-        let Some(OwnLogin::Kerberos(keys)) = &self.own else { return };
-        let start = || TicketPrefetcher::start(keys.clone(), self.ticket_cache.clone());
-        if let Ok(prefetcher) = self.prefetcher.get_or_init(start) {
-            prefetcher.prefetch(self.principal_of(host, keys));
+    /// Prepares for a later [`Self::log_in`] to these hosts, without blocking.
+    pub fn prefetch_tickets<'a>(&self, hosts: impl Iterator<Item = &'a str>) {
+        if let Some(OwnCredentials::Kerberos(tickets)) = &self.own {
+            tickets.keep_for(hosts.map(|host| self.principal_of(host, tickets.keys())).collect());
         }
     }
 
@@ -153,20 +164,18 @@ fn log_in_with_password(
 
 fn log_in_with_kerberos(
     stream: &Stream,
-    keys: &KerberosKeys,
-    ticket_cache: Option<&str>,
+    tickets: &Tickets,
     to: &str,
     deadline: Instant,
 ) -> io::Result<()> {
-    let begun = warning_of_slow_kdc(to, || login::begin(keys, ticket_cache, to));
+    let begun = warning_of_slow_kdc(to, || tickets.begin(to));
     let (mut initiator, mut token) = begun.map_err(io::Error::other)?;
     loop {
         send(stream, IN_PROGRESS, Some(&token))?;
         let expected = if initiator.is_done() { SUCCESS } else { IN_PROGRESS };
         let reply = receive(stream, expected, deadline).inspect_err(|error| {
             if error.kind() == io::ErrorKind::PermissionDenied {
-                // The peer may have a new key. This renews old tickets for the next attempt.
-                let _ = warning_of_slow_kdc(to, || login::connect(keys, to));
+                tickets.rejected_by(to);
             }
         })?;
         if initiator.is_done() {

@@ -45,10 +45,18 @@ class Realm:
             self._run("kadmin.local", "-q", f"ktadd -k {path} {principal}")
         return path
 
+    def rotate(self, principal, keytab):
+        """Gives the principal a new key, and removes the old one from its keytab."""
+        self._run("kadmin.local", "-q", f"ktadd -k {keytab} {principal}")
+        self._run("kadmin.local", "-q", f"ktremove -k {keytab} {principal} old")
+
     def logins(self, principal):
         """How many ticket-granting tickets the principal has been issued."""
+        return self.tickets(principal, "krbtgt/")
+
+    def tickets(self, principal, service):
         lines = (self.directory / "kdc.log").read_text().splitlines()
-        return sum("ISSUE" in line and f"{principal} for krbtgt/" in line for line in lines)
+        return sum("ISSUE" in line and f"{principal} for {service}" in line for line in lines)
 
     def close(self):
         self.kdc.kill()

@@ -243,26 +243,60 @@ def test_expired_tickets_are_replaced(lab, quorum_kind, realm):
         for key in ("server.1", "server.2", "server.3"):
             server.config[key] = server.config[key].replace("127.0.0.1", "LocalHost", 1)
     ensemble.start_led_by_last()
+    before = realm.logins(member)
     end = time.time() + seconds + 1
     zk.wait_for("the tickets to expire", lambda: time.time() > end)
-    before = realm.logins(member)
     ensemble[3].kill()
     put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/later")
     assert realm.logins(member) > before
 
 
+def create_principal(realm, server, service, life="1d"):
+    """Gives the server a principal of its own. Returns that and its keytab."""
+    member = f"{service}/{server.host}@{REALM}"
+    keytab = realm.keytab(member, life=life)
+    sections = [section(name, keytab, member) for name in ("QuorumServer", "QuorumLearner")]
+    file = server.directory / "jaas.conf"
+    file.write_text("".join(sections))
+    server.flags = flags(realm, file)
+    return member, keytab
+
+
+def ensemble_of(lab, service):
+    """Server 1 does not connect to server 2 until that leads: the higher id connects."""
+    config = CONFIG | QUORUM_SASL | {"quorum.auth.kerberos.servicePrincipal": f"{service}/_HOST"}
+    return lab.ensemble([zk.OURS] * 3, config, apart=True)
+
+
+def test_a_failed_prefetch_is_retried(lab, only_ours, realm):
+    ensemble = ensemble_of(lab, "late")
+    first, _ = create_principal(realm, ensemble[1], "late")
+    third, _ = create_principal(realm, ensemble[3], "late")
+    ensemble[1].start(wait=False)
+    zk.wait_for("the first tickets", lambda: realm.tickets(first, third))
+    second, _ = create_principal(realm, ensemble[2], "late")
+    zk.wait_for("the missing ticket", lambda: realm.tickets(first, second), 60)
+    assert realm.tickets(first, third) == 1
+
+
+def test_a_ticket_for_an_old_key_is_replaced(lab, only_ours, realm):
+    ensemble = ensemble_of(lab, "rotated")
+    (first, _), (second, keytab), _ = (create_principal(realm, s, "rotated") for s in ensemble)
+    ensemble[1].start(wait=False)
+    ensemble[3].start()
+    zk.wait_for("the ticket", lambda: realm.tickets(first, second))
+    realm.rotate(second, keytab)
+    ensemble[2].start()
+    ensemble[3].kill()
+    assert wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
+    assert realm.tickets(first, second) > 1
+
+
 def test_valid_tickets_need_no_kdc(lab, only_ours, realm, request):
-    """Server 1 has never connected to server 2, its next leader: the higher id connects."""
     lifetime = 40
-    config = CONFIG | QUORUM_SASL | {"quorum.auth.kerberos.servicePrincipal": "cached/_HOST"}
-    ensemble = lab.ensemble([zk.OURS] * 3, config, apart=True)
+    ensemble = ensemble_of(lab, "cached")
     for server in ensemble:
-        member = f"cached/{server.host}@{REALM}"
-        keytab = realm.keytab(member, life=f"{lifetime}s")
-        sections = [section(name, keytab, member) for name in ("QuorumServer", "QuorumLearner")]
-        file = server.directory / "jaas.conf"
-        file.write_text("".join(sections))
-        server.flags = flags(realm, file)
+        create_principal(realm, server, "cached", f"{lifetime}s")
     ensemble[1].start(wait=False)
     ensemble[3].start()
     ensemble[2].start()
