@@ -276,6 +276,14 @@ pub fn shutdown_socket(socket: &impl AsRawFd) -> io::Result<()> {
     call(|| unsafe { libc::shutdown(socket.as_raw_fd(), libc::SHUT_RDWR) }).map(drop)
 }
 
+/// Waits until the socket is writable or closed, or the timeout expires.
+pub(crate) fn wait_writable(socket: &impl AsRawFd, timeout: Duration) -> io::Result<()> {
+    let mut entry = libc::pollfd { fd: socket.as_raw_fd(), events: libc::POLLOUT, revents: 0 };
+    let ms = timeout.as_millis().try_into().unwrap_or(libc::c_int::MAX);
+    // SAFETY: `entry` is one valid element, and the descriptor is open while `socket` is borrowed.
+    call(|| unsafe { libc::poll(&mut entry, 1, ms) }).map(drop)
+}
+
 /// Sends what the socket takes without waiting, whatever its mode; the number of bytes taken.
 pub fn send_now(socket: &impl AsRawFd, bytes: &[u8]) -> io::Result<usize> {
     const FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;

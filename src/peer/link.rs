@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use mio::Registry;
 
@@ -35,7 +35,7 @@ pub use crate::compat::link::*;
 /// More at once than this is a long transfer.
 const LONG_BYTES: usize = 1 << 20;
 
-/// A larger write could block for longer than a learner may go without progress.
+/// The most that a long transfer writes between two progress reports.
 const PROGRESS_BYTES: usize = 64 << 10;
 
 /// How much may wait for a peer while `waiting` bytes do for all of them: as much as is left, so
@@ -104,6 +104,19 @@ impl Link {
         up: impl FnOnce() + Send + 'static,
         report: impl Fn(LinkId, LinkEvent) + Send + Sync + Clone + 'static,
     ) -> io::Result<Self> {
+        let stall_limit = settings.write_timeout;
+        Self::with_stall_limit(id, stream, settings, stall_limit, up, report)
+    }
+
+    /// As [`Self::start`]. A long transfer may make no progress for `stall_limit`.
+    pub(crate) fn with_stall_limit(
+        id: LinkId,
+        stream: Stream,
+        settings: LinkSettings,
+        stall_limit: Duration,
+        up: impl FnOnce() + Send + 'static,
+        report: impl Fn(LinkId, LinkEvent) + Send + Sync + Clone + 'static,
+    ) -> io::Result<Self> {
         stream.set_write_timeout(settings.write_timeout)?;
         let stream = Arc::new(stream);
         let learner = stream.peer_socket_address().ok().filter(|_| id >= FIRST_LEARNER_LINK);
@@ -130,6 +143,7 @@ impl Link {
             output: stream,
             outbox,
             settings: settings.clone(),
+            stall_limit,
             report: report.clone(),
         };
         thread::Builder::new().name(format!("link-{id}-write")).spawn(move || {
@@ -249,6 +263,7 @@ struct Writer<F> {
     output: Arc<Stream>,
     outbox: Arc<Outbox>,
     settings: LinkSettings,
+    stall_limit: Duration,
     report: F,
 }
 
@@ -334,8 +349,7 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
         }
         state.long = true;
         let progress = TransferProgress::new(self.id, what);
-        let Self { id, output, outbox, report, .. } = self;
-        Ok(Progressing { id: *id, output, outbox, report, progress })
+        Ok(Progressing { writer: self, progress })
     }
 
     fn write_long(&mut self, item: LinkCommand) -> io::Result<()> {
@@ -415,22 +429,20 @@ fn put_committed(batch: &mut Vec<u8>, zxid: i64, txn: impl Into<Arc<[u8]>>) {
     QuorumPacket::bare(packet::COMMIT, zxid).write(batch);
 }
 
-/// Reports progress whenever the kernel has taken some, at the latest when a write has timed out
-/// with only part of it taken.
+/// Reports progress whenever the kernel has taken some.
 struct Progressing<'a, F> {
-    id: LinkId,
-    output: &'a Stream,
-    outbox: &'a Outbox,
-    report: &'a F,
+    writer: &'a Writer<F>,
     progress: TransferProgress,
 }
 
 impl<F: Fn(LinkId, LinkEvent)> Write for Progressing<'_, F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let n = self.output.write(&bytes[..bytes.len().min(PROGRESS_BYTES)])?;
-        self.outbox.taken.fetch_add(n, Relaxed);
+        let Writer { id, output, outbox, stall_limit, report, .. } = self.writer;
+        let part = &bytes[..bytes.len().min(PROGRESS_BYTES)];
+        let n = output.write_until(part, Instant::now() + *stall_limit)?;
+        outbox.taken.fetch_add(n, Relaxed);
         self.progress.add(n);
-        (self.report)(self.id, LinkEvent::Progress);
+        report(*id, LinkEvent::Progress);
         Ok(n)
     }
 
@@ -443,7 +455,6 @@ impl<F: Fn(LinkId, LinkEvent)> Write for Progressing<'_, F> {
 mod tests {
     use std::io::Read;
     use std::net::TcpStream;
-    use std::time::Duration;
 
     use crossbeam_channel::unbounded;
     use mio::{Events, Poll};

@@ -62,6 +62,8 @@ struct Shared {
     links: Links,
     /// How long the leader may be out of reach before the election starts again.
     patience: Duration,
+    /// How long a sync may make no progress.
+    stall_limit: Duration,
     security: Arc<PeerSecurity>,
 }
 
@@ -103,12 +105,15 @@ impl Peers {
             security.warn_of_open_ports(ports);
         }
         let limit = u64::from(config.connect_to_learner_master_limit.max(1));
+        let init_limit = Duration::from_millis(tick * u64::from(config.init_limit));
+        let stall_limit = init_limit + settings.write_timeout;
         Ok(Self {
             shared: Shared {
                 settings,
                 events,
                 links,
                 patience: Duration::from_millis(tick * limit),
+                stall_limit,
                 security,
             },
             my_id,
@@ -337,7 +342,7 @@ impl Shared {
         };
         // Held until the link can be found: its first event may be answered at once.
         let mut links = self.links.lock();
-        let link = Link::start(id, stream, settings, up, report)?;
+        let link = Link::with_stall_limit(id, stream, settings, self.stall_limit, up, report)?;
         links.insert(id, Arc::new(link));
         Ok(())
     }

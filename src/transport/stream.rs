@@ -22,6 +22,8 @@ use crate::tls;
 /// protocol version or an ASCII letter.
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
+const WRITE_RETRY: Duration = Duration::from_millis(100);
+
 /// A plaintext or TLS connection.
 #[derive(Debug)]
 pub struct Stream {
@@ -258,6 +260,21 @@ impl Stream {
         match written {
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
             written => written,
+        }
+    }
+
+    /// Blocks until some bytes are written or the deadline passes. Unlike a blocking write, it does
+    /// not wait for a third of the send buffer to drain, which takes long on a slow link.
+    pub(crate) fn write_until(&self, bytes: &[u8], deadline: Instant) -> io::Result<usize> {
+        loop {
+            let written = self.write_now(bytes)?;
+            if written > 0 || bytes.is_empty() {
+                return Ok(written);
+            }
+            if Instant::now() >= deadline {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            sys::wait_writable(&self.socket, WRITE_RETRY)?;
         }
     }
 
@@ -546,6 +563,28 @@ mod tests {
                     });
                 }
             });
+        }
+    }
+
+    #[test]
+    fn a_write_that_has_timed_out_can_be_repeated() {
+        let sent: Vec<u8> = (0..16u32 << 20).map(|i| (i / 7) as u8).collect();
+        for connect in KINDS {
+            let [near, far] = connect();
+            let mut rest = &sent[..];
+            let mut write_rest = |timeout| {
+                while !rest.is_empty() {
+                    rest = &rest[near.write_until(rest, Instant::now() + timeout)?..];
+                }
+                io::Result::Ok(())
+            };
+            assert_eq!(write_rest(Duration::ZERO).unwrap_err().kind(), io::ErrorKind::TimedOut);
+            let mut got = vec![0; sent.len()];
+            thread::scope(|scope| {
+                scope.spawn(|| (&far).read_exact(&mut got).unwrap());
+                write_rest(Duration::from_secs(60)).unwrap();
+            });
+            assert!(got == sent);
         }
     }
 

@@ -150,6 +150,30 @@ def test_a_slow_link(lab, quorum_kind, network):
     assert int(leader.mntr()["snap_count"]) == snapshots + 1
 
 
+def test_a_snapshot_may_stall_for_init_limit(lab, only_ours, network):
+    config = {"tickTime": TICK, "initLimit": 120, "syncLimit": 4}
+    ensemble = lab.ensemble([zk.OURS] * 3, config, network=network).start_led_by_last()
+    follower, leader = ensemble[1], ensemble[3]
+    follower.kill()
+    shutil.rmtree(follower.version_2)
+    filler = KazooClient(leader.address)
+    filler.start(30)
+    for n in range(12):
+        filler.create(f"/filler-{n}", random.randbytes(500_000))
+    filler.stop()
+    filler.close()
+    network.slow_down(1, "1mbit")
+    snapshots = int(leader.mntr()["snap_count"])
+    follower.start(wait=False)
+    zk.wait_for("the transfer", lambda: int(leader.mntr()["snap_count"]) > snapshots)
+    follower.pause()
+    network.heal()
+    time.sleep(5 * config["syncLimit"] * TICK / 1000)
+    follower.resume()
+    follower.wait_serving(40)
+    assert int(leader.mntr()["snap_count"]) == snapshots + 1
+
+
 def test_cut_one_way(cluster, network):
     """The leader hears nobody, but is heard."""
     ensemble, clients = cluster
