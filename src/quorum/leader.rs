@@ -713,8 +713,7 @@ impl LeaderCore {
     fn drop_silent(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
         let init = self.settings.tick_ms * self.settings.init_limit;
         let sync = self.settings.tick_ms * self.settings.sync_limit;
-        let mut given_up =
-            learners::silent(&self.learners, now, (init, sync), &mut self.step_limit);
+        let mut given_up = learners::silent(&self.learners, now, (init, sync), self.step_limit);
         let last_proposed = self.last_proposed;
         for (link, l) in &mut self.learners {
             let owes = last_proposed > l.acked.max(l.joined_at);

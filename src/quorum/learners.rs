@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::observation::violation;
-use super::step_limit::StepLimit;
+use super::step_limit::{FSYNC_FACTOR, StepLimit};
 use super::sync_plan::LearnerLog;
 use crate::wire::quorum::{
     ForwardedRequest, LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, PROTOCOL_VERSION, QuorumPacket,
@@ -114,12 +114,14 @@ impl Learner {
 
     /// Ms for which it may say nothing; `None`: it has nothing to say. Who was sent a great deal
     /// has a great deal to install. (Java's is given up after initLimit, and begins anew.)
-    fn may_be_silent_for(&self, init: i64, sync: i64) -> Option<i64> {
+    fn may_be_silent_for(&self, init: i64, sync: i64, step: StepLimit) -> Option<i64> {
+        // Installing takes an IronKeeper learner more fsyncs than a Java one.
+        let install = if self.undoes { FSYNC_FACTOR * init } else { step.ms(init) };
         match self.stage {
             Stage::Active => Some(sync),
             Stage::Synced => None,
-            Stage::Syncing => Some(init.max(INSTALL_FACTOR * (self.heard - self.sync_began))),
-            _ => Some(init),
+            Stage::Syncing => Some(install.max(INSTALL_FACTOR * (self.heard - self.sync_began))),
+            _ => Some(step.ms(init)),
         }
     }
 }
@@ -273,20 +275,16 @@ pub(super) fn ends_sync(
 }
 
 /// Those from whom nothing was heard for too long, and why they are given up. Times in ms.
-/// A timeout during a sync grows `step`.
 pub(super) fn silent(
     learners: &Learners,
     now: i64,
     (init, sync): (i64, i64),
-    step: &mut StepLimit,
+    step: StepLimit,
 ) -> Vec<(LinkId, String)> {
-    let allowed = step.ms(init);
-    let is_over =
-        |l: &Learner| l.may_be_silent_for(allowed, sync).is_some_and(|limit| now - l.heard > limit);
+    let is_over = |l: &Learner| {
+        l.may_be_silent_for(init, sync, step).is_some_and(|limit| now - l.heard > limit)
+    };
     let silent = learners.iter().filter(|(_, l)| is_over(l));
-    if silent.clone().any(|(_, l)| l.stage == Stage::Syncing) {
-        step.record_failure(allowed);
-    }
     let why = |l: &Learner| {
         format!("read timeout: no packet from server {} for {} ms", l.sid, now - l.heard)
     };

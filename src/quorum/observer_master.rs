@@ -95,7 +95,6 @@ pub struct ObserverMasterCore {
     /// In the order in which the leader answers. Those of links that are gone stay, too.
     revalidations: VecDeque<Revalidation>,
     next_ping: i64,
-    step_limit: StepLimit,
 }
 
 impl ObserverMasterCore {
@@ -109,7 +108,6 @@ impl ObserverMasterCore {
     ) -> Self {
         Self {
             next_ping: now + settings.tick_ms / 2,
-            step_limit: StepLimit::default(),
             settings,
             epoch,
             config,
@@ -375,7 +373,7 @@ impl ObserverMasterCore {
     pub fn tick(&mut self, now: i64, out: &mut Vec<ObserverMasterOutput>) {
         let ObserverMasterSettings { tick_ms, init_limit, sync_limit, .. } = self.settings;
         let limits = (tick_ms * init_limit, tick_ms * sync_limit);
-        for (link, reason) in learners::silent(&self.learners, now, limits, &mut self.step_limit) {
+        for (link, reason) in learners::silent(&self.learners, now, limits, StepLimit::default()) {
             self.close(link, reason, out);
         }
         if now >= self.next_ping {

@@ -75,17 +75,20 @@ fn a_replaced_disk_needs_one_snapshot() {
 }
 
 #[test]
-fn a_follower_that_needs_a_snapshot_in_every_attempt_joins() {
+fn a_follower_installs_a_snapshot_under_load_in_one_attempt() {
     for seed in 0..SEEDS {
         let mut world = ensemble(seed, 0, |knobs| {
             knobs.ring = 5;
-            knobs.size_factor = 0.0;
+            knobs.size_factor = -1.0;
         });
         let follower = world.crash_follower();
-        world.wait(2 * SECOND);
+        let writes = world.coverage.acked_writes;
+        assert!(world.run(60 * SECOND, |world| world.coverage.acked_writes > writes + 50));
         world.servers[follower].slow_disk = (2 * SECOND, Time::MAX);
+        let snapshots = world.coverage.snaps;
         world.start(follower);
         assert!(world.run(120 * SECOND, World::all_serve), "seed {seed}");
+        assert_eq!(world.coverage.snaps, snapshots + 1, "seed {seed}");
     }
 }
 
