@@ -254,8 +254,9 @@ impl Login {
             );
             io::Error::new(io::ErrorKind::PermissionDenied, text)
         };
-        let (mut initiator, first) =
-            login::begin(keys, self.ticket_cache.as_deref(), &to).map_err(denied)?;
+        let (_ticket, (mut initiator, first)) =
+            login::begin(keys, self.ticket_cache.as_deref(), &to)
+                .map_err(|e| denied(e.to_string()))?;
         let mut token = exchange(connection, &first).map_err(|e| denied(e.to_string()))?;
         while !initiator.is_done() {
             let answer = initiator.answer(&token).map_err(denied)?;

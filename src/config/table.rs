@@ -451,7 +451,7 @@ settings! {
          there";
     kerberos_min_relogin_time_ms: u32 = 60_000, Property "kerberos.minReLoginTimeMs",
         Whole(0..=UINT),
-        "no effect: missing or expired tickets are requested within 30 s";
+        "no effect: tickets are replaced when they have expired";
     security_auth_to_local: String = text("DEFAULT"), Property "security.auth_to_local", Text,
         "Rules that map Kerberos principals to short user names";
 }

@@ -7,6 +7,7 @@ use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::fs::File;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::ptr::{null, null_mut};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, OnceLock};
 
 use crate::base::sys;
@@ -73,6 +74,17 @@ struct Library {
         *mut Handle,
         *mut Handle,
         *mut u32,
+    ) -> u32,
+    gss_store_cred_into: unsafe extern "C" fn(
+        *mut u32,
+        Handle,
+        c_int,
+        *const Oid,
+        u32,
+        u32,
+        *const KeyValues,
+        *mut Handle,
+        *mut c_int,
     ) -> u32,
     gss_release_cred: unsafe extern "C" fn(*mut u32, *mut Handle) -> u32,
     gss_import_name: unsafe extern "C" fn(*mut u32, *const Buffer, *const Oid, *mut Handle) -> u32,
@@ -147,6 +159,7 @@ impl Library {
         }
         Ok(Self {
             gss_acquire_cred_from: resolve(library, c"gss_acquire_cred_from")?,
+            gss_store_cred_into: resolve(library, c"gss_store_cred_into")?,
             gss_release_cred: resolve(library, c"gss_release_cred")?,
             gss_import_name: resolve(library, c"gss_import_name")?,
             gss_display_name: resolve(library, c"gss_display_name")?,
@@ -284,24 +297,6 @@ pub fn default_realm() -> String {
     }
 }
 
-/// Destroys a ticket cache. If that fails, its tickets remain until they expire.
-pub(crate) fn destroy_cache(name: &str) {
-    let (Ok(library), Ok(name)) = (library(), CString::new(name)) else { return };
-    let mut context = null_mut();
-    let mut cache = null_mut();
-    // SAFETY: both handles are used only between their creation and their release. The library
-    // counts the references of other threads to the cache.
-    unsafe {
-        if (library.krb5_init_context)(&mut context) != 0 {
-            return;
-        }
-        if (library.krb5_cc_resolve)(context, name.as_ptr(), &mut cache) == 0 {
-            (library.krb5_cc_destroy)(context, cache);
-        }
-        (library.krb5_free_context)(context);
-    }
-}
-
 /// The name of a replay cache in memory, where Java keeps it too. The library's default is a file
 /// in /var/tmp, which may be read-only or full. `None` if the environment selects a cache, or if
 /// the host does not allow this one.
@@ -346,21 +341,6 @@ impl Credentials {
         acquire(memory_replay_cache().as_deref()).or_else(|_| acquire(None))
     }
 
-    /// Initiator credentials from `cache`, which the library fills from the keytab.
-    pub(crate) fn of_key_tab(
-        key_tab: &str,
-        principal: Option<&str>,
-        cache: &str,
-    ) -> Result<Self, String> {
-        let store = [("client_keytab", Some(key_tab)), ("ccache", Some(cache))];
-        Self::acquire(INITIATE, principal, &store)
-    }
-
-    /// Initiator credentials from a ticket cache.
-    pub(crate) fn in_cache(cache: &str, principal: Option<&str>) -> Result<Self, String> {
-        Self::acquire(INITIATE, principal, &[("ccache", Some(cache))])
-    }
-
     /// Initiator credentials. Their ticket expires, so acquire them again for each connection.
     pub fn to_connect(key_tab: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
         // Without a keytab, the default ticket cache is used, as filled by `kinit`.
@@ -400,10 +380,13 @@ impl Credentials {
                 if elements.is_empty() { null() } else { &values },
                 &mut handle,
                 null_mut(),
-                null_mut(),
+                // Asking for the lifetime makes the library log in now, not on first use.
+                &mut 0,
             )
         };
-        let key_tab = store[0].1.unwrap_or("the default keytab");
+        let default =
+            if usage == ACCEPT { "the default keytab" } else { "the default ticket cache" };
+        let key_tab = store[0].1.unwrap_or(default);
         library.check(
             &format!("cannot acquire Kerberos credentials from {key_tab}"),
             status,
@@ -418,6 +401,81 @@ impl Drop for Credentials {
         if let Ok(library) = library() {
             // SAFETY: the library has allocated the handle, and this is its only owner.
             unsafe { (library.gss_release_cred)(&mut 0, &mut self.0) };
+        }
+    }
+}
+
+/// A private ticket cache with a ticket-granting ticket.
+#[derive(Debug)]
+pub(crate) struct MemoryCache(CString);
+
+impl MemoryCache {
+    fn empty() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let name = format!("MEMORY:ironkeeper-{}", NEXT.fetch_add(1, Relaxed));
+        Self(CString::new(name).expect("a name without NUL"))
+    }
+
+    pub fn log_in(key_tab: &str, principal: Option<&str>) -> Result<Self, String> {
+        let cache = Self::empty();
+        cache.acquire(key_tab, principal)?;
+        Ok(cache)
+    }
+
+    /// Copies the named ticket cache, or the default one.
+    pub fn copy_of(source: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
+        let library = library()?;
+        let credentials = Credentials::acquire(INITIATE, principal, &[("ccache", source)])?;
+        let cache = Self::empty();
+        let element = KeyValue { key: c"ccache".as_ptr(), value: cache.0.as_ptr() };
+        let store = KeyValues { count: 1, elements: &element };
+        let overwrites = 1;
+        let becomes_default = 0;
+        let mut minor = 0;
+        // SAFETY: all pointers are valid for the duration of the call.
+        let status = unsafe {
+            (library.gss_store_cred_into)(
+                &mut minor,
+                credentials.0,
+                INITIATE,
+                &Oid::new(KERBEROS),
+                overwrites,
+                becomes_default,
+                &store,
+                null_mut(),
+                null_mut(),
+            )
+        };
+        library.check("cannot read the Kerberos ticket cache", status, minor)?;
+        Ok(cache)
+    }
+
+    /// Given a keytab, the library would wait for the KDC once half of the lifetime has passed.
+    pub fn credentials(&self) -> Result<Credentials, String> {
+        self.acquire("MEMORY:empty", None)
+    }
+
+    fn acquire(&self, key_tab: &str, principal: Option<&str>) -> Result<Credentials, String> {
+        let store = [("client_keytab", Some(key_tab)), ("ccache", self.0.to_str().ok())];
+        Credentials::acquire(INITIATE, principal, &store)
+    }
+}
+
+impl Drop for MemoryCache {
+    fn drop(&mut self) {
+        let Ok(library) = library() else { return };
+        let mut context = null_mut();
+        let mut cache = null_mut();
+        // SAFETY: both handles are used only between their creation and their release. The library
+        // counts the references that credentials have to the cache.
+        unsafe {
+            if (library.krb5_init_context)(&mut context) != 0 {
+                return;
+            }
+            if (library.krb5_cc_resolve)(context, self.0.as_ptr(), &mut cache) == 0 {
+                (library.krb5_cc_destroy)(context, cache);
+            }
+            (library.krb5_free_context)(context);
         }
     }
 }

@@ -2,10 +2,11 @@
 //! the keytab and principal of a JAAS section. Java: `Login`, `ZooKeeperSaslServer`,
 //! `SecurityUtils`.
 
+use std::fmt;
 use std::sync::Arc;
 
 use crate::auth::kerberos::Names;
-use crate::auth::kerberos::libgssapi::{self, Credentials, default_realm};
+use crate::auth::kerberos::libgssapi::{self, Credentials, MemoryCache, default_realm};
 use crate::auth::kerberos::mechanism::{Context, Initiator};
 use crate::config::{Config, KerberosKeys, SaslUsers};
 
@@ -79,41 +80,62 @@ pub fn of_own_realm(name: &str, keys: &KerberosKeys) -> String {
     }
 }
 
-/// Like [`connect`], but uses valid tickets without renewing them. Also returns the first token.
+/// An initiator and its first token.
+pub(crate) type Exchange = (Initiator, Vec<u8>);
+
+/// A service ticket. Its cache is private, so that no stale ticket outlives the process.
+#[derive(Debug)]
+pub(crate) struct Ticket {
+    cache: MemoryCache,
+    to: String,
+}
+
+impl Ticket {
+    /// Needs the KDC only for the first exchange. Fails once the ticket has expired.
+    pub fn begin(&self) -> Result<Exchange, TicketError> {
+        let credentials = self.cache.credentials().map_err(TicketError::Login)?;
+        let mut initiator = initiator(credentials, &self.to);
+        let token = initiator.answer(&[]).map_err(TicketError::Service)?;
+        Ok((initiator, token))
+    }
+}
+
+/// The step that has failed, with the library's message.
+#[derive(Debug)]
+pub(crate) enum TicketError {
+    /// Obtaining a ticket-granting ticket.
+    Login(String),
+    Service(String),
+}
+
+impl fmt::Display for TicketError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Login(message) | Self::Service(message)) = self;
+        f.write_str(message)
+    }
+}
+
+impl std::error::Error for TicketError {}
+
+/// Obtains a new ticket for the service principal `to`, and starts an exchange with it.
 /// A named ticket cache precedes the keytab, as in Java, and rules out the default cache.
 pub(crate) fn begin(
     keys: &KerberosKeys,
     ticket_cache: Option<&str>,
     to: &str,
-) -> Result<(Initiator, Vec<u8>), String> {
-    let first_step = |mut initiator: Initiator| {
-        let token = initiator.answer(&[])?;
-        Ok((initiator, token))
+) -> Result<(Ticket, Exchange), TicketError> {
+    let principal = keys.principal.as_deref();
+    let begin_with = |cache: Result<MemoryCache, String>| {
+        let ticket = Ticket { cache: cache.map_err(TicketError::Login)?, to: to.to_owned() };
+        ticket.begin().map(|exchange| (ticket, exchange))
     };
-    if let Some(cache) = ticket_cache {
-        let begun = Credentials::in_cache(cache, keys.principal.as_deref())
-            .and_then(|credentials| first_step(initiator(credentials, to)));
-        if begun.is_ok() || keys.key_tab.is_none() {
-            return begun;
-        }
+    let from_cache = || begin_with(MemoryCache::copy_of(ticket_cache, principal));
+    let from_key_tab = |key_tab| begin_with(MemoryCache::log_in(key_tab, principal));
+    match (&keys.key_tab, ticket_cache) {
+        (None, _) => from_cache(),
+        (Some(key_tab), None) => from_key_tab(key_tab),
+        (Some(key_tab), Some(_)) => from_cache().or_else(|_| from_key_tab(key_tab)),
     }
-    let Some(key_tab) = &keys.key_tab else { return first_step(connect(keys, to)?) };
-    let with_key_tab = |key_tab| {
-        Credentials::of_key_tab(key_tab, keys.principal.as_deref(), &own_cache(keys, to))
-            .and_then(|credentials| first_step(initiator(credentials, to)))
-    };
-    // Given the keytab, the library waits for the KDC once half of a ticket's lifetime has passed.
-    with_key_tab("MEMORY:empty").or_else(|_| with_key_tab(key_tab))
-}
-
-/// Discards the tickets that [`begin`] has obtained from the keytab for this service principal.
-pub(crate) fn discard_tickets(keys: &KerberosKeys, to: &str) {
-    libgssapi::destroy_cache(&own_cache(keys, to));
-}
-
-/// Each service has its own ticket cache, since a new ticket-granting ticket empties a cache.
-fn own_cache(keys: &KerberosKeys, to: &str) -> String {
-    format!("MEMORY:{} to {to}", keys.principal.as_deref().unwrap_or_default())
 }
 
 /// Applies the system property `java.security.krb5.conf`. Call it only before any other thread

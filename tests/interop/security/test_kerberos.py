@@ -137,7 +137,9 @@ def test_a_learner_uses_the_named_ticket_cache(lab, only_ours, realm):
     learner = cached_login(realm, "QuorumLearner", keytab, principal, lab.directory / "cache")
     file.write_text(section("QuorumServer", keytab, principal) + learner)
     config = quorum_sasl.ALL | {"quorum.auth.kerberos.servicePrincipal": principal}
+    before = (lab.directory / "cache").read_bytes()
     assert lab.ensemble([zk.OURS] * 2, config, flags(realm, file)).start().leader()
+    assert (lab.directory / "cache").read_bytes() == before
 
 
 @pytest.mark.parametrize("make_shell", [java_shell, our_shell])
@@ -290,6 +292,33 @@ def test_a_ticket_for_an_old_key_is_replaced(lab, only_ours, realm):
     ensemble[3].kill()
     assert wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
     assert realm.tickets(first, second) > 1
+
+
+def test_the_prefetch_does_not_repeat_a_failed_login(lab, only_ours, realm):
+    server = ensemble_of(lab, "outdated")[1]
+    member, _ = create_principal(realm, server, "outdated")
+    realm.rotate(member, lab.directory / "undelivered.keytab")
+    server.start(wait=False).wait_logged("Failed to prefetch Kerberos tickets")
+    third_round = time.time() + 4
+    zk.wait_for("two more rounds to be due", lambda: time.time() > third_round)
+    # Without preauthentication, the KDC issues a ticket that the old key cannot decrypt.
+    assert realm.logins(member) == 1
+
+
+def test_a_rejected_ticket_is_kept_until_it_is_replaced(lab, only_ours, realm, request):
+    ensemble = ensemble_of(lab, "kept")
+    (first, _), (second, keytab), _ = (create_principal(realm, s, "kept") for s in ensemble)
+    ensemble[1].start(wait=False)
+    ensemble[3].start()
+    ensemble[2].start()
+    zk.wait_for("the ticket", lambda: realm.tickets(first, second))
+    realm.kdc.send_signal(signal.SIGSTOP)
+    request.addfinalizer(lambda: realm.kdc.send_signal(signal.SIGCONT))
+    moved = keytab.rename(keytab.with_suffix(".moved"))
+    ensemble[3].kill()
+    ensemble[2].wait_logged("Failed to authenticate using SASL")
+    moved.rename(keytab)
+    assert wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
 
 
 def test_valid_tickets_need_no_kdc(lab, only_ours, realm, request):
