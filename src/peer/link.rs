@@ -108,7 +108,7 @@ impl Link {
         Self::with_stall_limit(id, stream, settings, stall_limit, up, report)
     }
 
-    /// As [`Self::start`]. A long transfer may make no progress for `stall_limit`.
+    /// As [`Self::start`]. A sync or a long transfer may make no progress for `stall_limit`.
     pub(crate) fn with_stall_limit(
         id: LinkId,
         stream: Stream,
@@ -117,7 +117,7 @@ impl Link {
         up: impl FnOnce() + Send + 'static,
         report: impl Fn(LinkId, LinkEvent) + Send + Sync + Clone + 'static,
     ) -> io::Result<Self> {
-        stream.set_write_timeout(settings.write_timeout)?;
+        stream.set_write_timeout(stall_limit)?;
         let stream = Arc::new(stream);
         let learner = stream.peer_socket_address().ok().filter(|_| id >= FIRST_LEARNER_LINK);
         let stats = learner.map(|address| Arc::new(LinkStats::new(address)));
@@ -140,7 +140,7 @@ impl Link {
         let steady = Arc::clone(&link.steady);
         let mut writer = Writer {
             id,
-            output: stream,
+            output: Arc::clone(&stream),
             outbox,
             settings: settings.clone(),
             stall_limit,
@@ -158,7 +158,9 @@ impl Link {
             up();
             let read = packets::read_until_steady(id, &mut input, &settings, &report);
             let handed_over = read.and_then(|()| {
-                let begun = steady.begin(id, input, &settings.poll);
+                let begun = stream
+                    .set_write_timeout(settings.write_timeout)
+                    .and_then(|()| steady.begin(id, input, &settings.poll));
                 begun.map_err(|e| format!("cannot poll the socket: {e}"))
             });
             if let Err(reason) = handed_over {
