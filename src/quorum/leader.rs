@@ -713,7 +713,11 @@ impl LeaderCore {
     fn drop_silent(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
         let init = self.settings.tick_ms * self.settings.init_limit;
         let sync = self.settings.tick_ms * self.settings.sync_limit;
-        let mut given_up = learners::silent(&self.learners, now, (init, sync), self.step_limit);
+        let step = self.step_limit.ms(init);
+        // A voter that hangs must not delay the next election.
+        let install = if self.is_established() { FSYNC_FACTOR * init } else { step };
+        let limits = learners::SilenceLimits { step, install, sync };
+        let mut given_up = learners::silent(&self.learners, now, limits);
         let last_proposed = self.last_proposed;
         for (link, l) in &mut self.learners {
             let owes = last_proposed > l.acked.max(l.joined_at);
@@ -785,3 +789,5 @@ impl LeaderCore {
 mod confirmation_tests;
 #[cfg(test)]
 mod reconfig_tests;
+#[cfg(test)]
+mod timeout_tests;

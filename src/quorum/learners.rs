@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::observation::violation;
-use super::step_limit::{FSYNC_FACTOR, StepLimit};
 use super::sync_plan::LearnerLog;
 use crate::wire::quorum::{
     ForwardedRequest, LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, PROTOCOL_VERSION, QuorumPacket,
@@ -38,6 +37,17 @@ pub(super) enum Stage {
     Synced,
     /// UPTODATE is sent.
     Active,
+}
+
+/// How long a learner may be silent, ms.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SilenceLimits {
+    /// In discovery and synchronization.
+    pub step: i64,
+    /// While an IronKeeper learner installs a sync, which takes more fsyncs than in Java.
+    pub install: i64,
+    /// Once it is synced.
+    pub sync: i64,
 }
 
 /// How much longer than it was sent a history may take to be installed.
@@ -114,14 +124,14 @@ impl Learner {
 
     /// Ms for which it may say nothing; `None`: it has nothing to say. Who was sent a great deal
     /// has a great deal to install. (Java's is given up after initLimit, and begins anew.)
-    fn may_be_silent_for(&self, init: i64, sync: i64, step: StepLimit) -> Option<i64> {
-        // Installing takes an IronKeeper learner more fsyncs than a Java one.
-        let install = if self.undoes { FSYNC_FACTOR * init } else { step.ms(init) };
+    fn may_be_silent_for(&self, limits: SilenceLimits) -> Option<i64> {
+        let SilenceLimits { step, install, sync } = limits;
+        let install = if self.undoes { install } else { step };
         match self.stage {
             Stage::Active => Some(sync),
             Stage::Synced => None,
             Stage::Syncing => Some(install.max(INSTALL_FACTOR * (self.heard - self.sync_began))),
-            _ => Some(step.ms(init)),
+            _ => Some(step),
         }
     }
 }
@@ -278,12 +288,10 @@ pub(super) fn ends_sync(
 pub(super) fn silent(
     learners: &Learners,
     now: i64,
-    (init, sync): (i64, i64),
-    step: StepLimit,
+    limits: SilenceLimits,
 ) -> Vec<(LinkId, String)> {
-    let is_over = |l: &Learner| {
-        l.may_be_silent_for(init, sync, step).is_some_and(|limit| now - l.heard > limit)
-    };
+    let is_over =
+        |l: &Learner| l.may_be_silent_for(limits).is_some_and(|limit| now - l.heard > limit);
     let silent = learners.iter().filter(|(_, l)| is_over(l));
     let why = |l: &Learner| {
         format!("read timeout: no packet from server {} for {} ms", l.sid, now - l.heard)

@@ -10,7 +10,7 @@ use super::learners::{
     self, Learner, LearnerMessage, Learners, LinkId, Stage, SyncKind, SyncLimits,
 };
 use super::observation::violation;
-use super::step_limit::StepLimit;
+use super::step_limit::FSYNC_FACTOR;
 use super::sync_plan::{LearnerLog, OnDisk};
 use crate::config::QuorumConfig;
 use crate::wire::quorum::{
@@ -372,8 +372,13 @@ impl ObserverMasterCore {
     /// Call several times a tick.
     pub fn tick(&mut self, now: i64, out: &mut Vec<ObserverMasterOutput>) {
         let ObserverMasterSettings { tick_ms, init_limit, sync_limit, .. } = self.settings;
-        let limits = (tick_ms * init_limit, tick_ms * sync_limit);
-        for (link, reason) in learners::silent(&self.learners, now, limits, StepLimit::default()) {
+        let step = tick_ms * init_limit;
+        let limits = learners::SilenceLimits {
+            step,
+            install: FSYNC_FACTOR * step,
+            sync: tick_ms * sync_limit,
+        };
+        for (link, reason) in learners::silent(&self.learners, now, limits) {
             self.close(link, reason, out);
         }
         if now >= self.next_ping {

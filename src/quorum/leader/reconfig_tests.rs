@@ -8,7 +8,7 @@ use crate::wire::Record;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION};
 
 const ME: i64 = 3;
-const TICK: i64 = 100;
+pub(super) const TICK: i64 = 100;
 
 pub(super) fn config(servers: &str, version: i64) -> Arc<QuorumConfig> {
     let line = |word: &str| {
@@ -34,7 +34,7 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    fn new(committed: &Arc<QuorumConfig>, last_seen: &Arc<QuorumConfig>) -> Self {
+    pub fn new(committed: &Arc<QuorumConfig>, last_seen: &Arc<QuorumConfig>) -> Self {
         let settings = LeaderSettings {
             my_id: ME,
             tick_ms: TICK,
@@ -97,15 +97,10 @@ impl Scene {
         self.join(&[sid], packet::OBSERVERINFO);
     }
 
-    fn join(&mut self, sids: &[i64], kind: i32) {
+    pub fn begin_sync(&mut self, sids: &[i64], kind: i32, protocol_version: i32) {
         for &sid in sids {
             self.core.connected(sid as LinkId, 0);
-            let info = LearnerInfo {
-                sid,
-                protocol_version: PROTOCOL_VERSION,
-                config_version: 0,
-                last_zxid: None,
-            };
+            let info = LearnerInfo { sid, protocol_version, config_version: 0, last_zxid: None };
             self.packet(sid, QuorumPacket::new(kind, 0, info.to_bytes()));
         }
         self.core.accepted_epoch_durable(0, &mut self.out);
@@ -113,6 +108,10 @@ impl Scene {
             let epoch = 0i32.to_be_bytes().to_vec();
             self.packet(sid, QuorumPacket::new(packet::ACKEPOCH, 0, epoch));
         }
+    }
+
+    fn join(&mut self, sids: &[i64], kind: i32) {
+        self.begin_sync(sids, kind, PROTOCOL_VERSION);
         for &sid in sids {
             self.ack(sid, epoch_start(1));
         }
