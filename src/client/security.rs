@@ -11,7 +11,7 @@ use super::conn::{Connection, invalid, is_unavailable, resolve};
 use super::route;
 use crate::auth::base64;
 use crate::auth::digest_md5::Answer;
-use crate::auth::kerberos::login;
+use crate::auth::kerberos::login::{self, TicketSource};
 use crate::auth::sasl::SERVICE;
 use crate::base::sys;
 use crate::config::jvm::{JAAS_FILE, Jaas};
@@ -254,9 +254,9 @@ impl Login {
             );
             io::Error::new(io::ErrorKind::PermissionDenied, text)
         };
+        let source = TicketSource::new(keys.clone(), self.ticket_cache.clone());
         let (_ticket, (mut initiator, first)) =
-            login::begin(keys, self.ticket_cache.as_deref(), &to)
-                .map_err(|e| denied(e.to_string()))?;
+            source.request(&to).map_err(|e| denied(e.to_string()))?;
         let mut token = exchange(connection, &first).map_err(|e| denied(e.to_string()))?;
         while !initiator.is_done() {
             let answer = initiator.answer(&token).map_err(denied)?;

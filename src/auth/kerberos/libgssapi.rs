@@ -19,6 +19,8 @@ const PACKAGES: &str = "libgssapi-krb5-2 (Debian), krb5-libs (Red Hat)";
 /// The calling error and routine error fields of a major status. The other bits are informational.
 const ERRORS: u32 = 0xffff_0000;
 const CONTINUE_NEEDED: u32 = 1;
+/// The minor statuses `KRB5KDC_ERR_PREAUTH_FAILED` and `KRB5KRB_AP_ERR_BAD_INTEGRITY`.
+const WRONG_KEY: [u32; 2] = [0x96c7_3a18, 0x96c7_3a1f];
 
 const INITIATE: c_int = 1;
 const ACCEPT: c_int = 2;
@@ -322,6 +324,18 @@ impl Drop for Name {
     }
 }
 
+#[derive(Debug, Clone)]
+pub(crate) struct CredentialsError {
+    pub message: String,
+    pub is_wrong_key: bool,
+}
+
+impl From<String> for CredentialsError {
+    fn from(message: String) -> Self {
+        Self { message, is_wrong_key: false }
+    }
+}
+
 /// The credentials of a principal, for either accepting or initiating connections.
 #[derive(Debug)]
 pub struct Credentials(Handle);
@@ -338,7 +352,7 @@ impl Credentials {
             Self::acquire(ACCEPT, principal, &[("keytab", key_tab), ("rcache", cache)])
         };
         // MIT Kerberos before 1.18 rejects this type of cache.
-        acquire(memory_replay_cache().as_deref()).or_else(|_| acquire(None))
+        acquire(memory_replay_cache().as_deref()).or_else(|_| acquire(None)).map_err(|e| e.message)
     }
 
     /// Initiator credentials. Their ticket expires, so acquire them again for each connection.
@@ -346,14 +360,14 @@ impl Credentials {
         // Without a keytab, the default ticket cache is used, as filled by `kinit`.
         let cache = key_tab.map(|_| format!("MEMORY:{}", principal.unwrap_or_default()));
         let store = [("client_keytab", key_tab), ("ccache", cache.as_deref())];
-        Self::acquire(INITIATE, principal, &store)
+        Self::acquire(INITIATE, principal, &store).map_err(|e| e.message)
     }
 
     fn acquire(
         usage: c_int,
         principal: Option<&str>,
         store: &[(&str, Option<&str>)],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, CredentialsError> {
         let library = library()?;
         let name = principal.map(|principal| library.name(principal)).transpose()?;
         let given = store.iter().filter_map(|(key, value)| Some((*key, (*value)?)));
@@ -369,6 +383,7 @@ impl Credentials {
         let mechanisms = OidSet { count: 1, elements: &kerberos };
         let mut minor = 0;
         let mut handle = null_mut();
+        let mut lifetime = 0;
         // SAFETY: all pointers are valid for the duration of the call.
         let status = unsafe {
             (library.gss_acquire_cred_from)(
@@ -381,18 +396,22 @@ impl Credentials {
                 &mut handle,
                 null_mut(),
                 // Asking for the lifetime makes the library log in now, not on first use.
-                &mut 0,
+                &mut lifetime,
             )
         };
         let default =
             if usage == ACCEPT { "the default keytab" } else { "the default ticket cache" };
-        let key_tab = store[0].1.unwrap_or(default);
-        library.check(
-            &format!("cannot acquire Kerberos credentials from {key_tab}"),
-            status,
-            minor,
-        )?;
-        Ok(Self(handle))
+        let source = store[0].1.unwrap_or(default);
+        let what = format!("cannot acquire Kerberos credentials from {source}");
+        let is_wrong_key = WRONG_KEY.contains(&minor);
+        library
+            .check(&what, status, minor)
+            .map_err(|message| CredentialsError { message, is_wrong_key })?;
+        let credentials = Self(handle);
+        if usage == INITIATE && lifetime == 0 {
+            return Err(format!("{what}: the ticket has expired").into());
+        }
+        Ok(credentials)
     }
 }
 
@@ -416,16 +435,23 @@ impl MemoryCache {
         Self(CString::new(name).expect("a name without NUL"))
     }
 
-    pub fn log_in(key_tab: &str, principal: Option<&str>) -> Result<Self, String> {
+    pub fn log_in(key_tab: &str, principal: Option<&str>) -> Result<Self, CredentialsError> {
         let cache = Self::empty();
         cache.acquire(key_tab, principal)?;
         Ok(cache)
     }
 
     /// Copies the named ticket cache, or the default one.
-    pub fn copy_of(source: Option<&str>, principal: Option<&str>) -> Result<Self, String> {
+    pub fn load(source: Option<&str>, principal: Option<&str>) -> Result<Self, CredentialsError> {
+        Self::copy_of(&Credentials::acquire(INITIATE, principal, &[("ccache", source)])?)
+    }
+
+    pub fn try_clone(&self) -> Result<Self, CredentialsError> {
+        Self::copy_of(&self.credentials()?)
+    }
+
+    fn copy_of(credentials: &Credentials) -> Result<Self, CredentialsError> {
         let library = library()?;
-        let credentials = Credentials::acquire(INITIATE, principal, &[("ccache", source)])?;
         let cache = Self::empty();
         let element = KeyValue { key: c"ccache".as_ptr(), value: cache.0.as_ptr() };
         let store = KeyValues { count: 1, elements: &element };
@@ -450,12 +476,17 @@ impl MemoryCache {
         Ok(cache)
     }
 
-    /// Given a keytab, the library would wait for the KDC once half of the lifetime has passed.
-    pub fn credentials(&self) -> Result<Credentials, String> {
+    /// Fails once the ticket has expired. Given a keytab, the library would wait for the KDC after
+    /// half of its lifetime.
+    pub fn credentials(&self) -> Result<Credentials, CredentialsError> {
         self.acquire("MEMORY:empty", None)
     }
 
-    fn acquire(&self, key_tab: &str, principal: Option<&str>) -> Result<Credentials, String> {
+    fn acquire(
+        &self,
+        key_tab: &str,
+        principal: Option<&str>,
+    ) -> Result<Credentials, CredentialsError> {
         let store = [("client_keytab", Some(key_tab)), ("ccache", self.0.to_str().ok())];
         Credentials::acquire(INITIATE, principal, &store)
     }

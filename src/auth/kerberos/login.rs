@@ -2,16 +2,24 @@
 //! the keytab and principal of a JAAS section. Java: `Login`, `ZooKeeperSaslServer`,
 //! `SecurityUtils`.
 
-use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+use std::{fmt, fs};
 
 use crate::auth::kerberos::Names;
-use crate::auth::kerberos::libgssapi::{self, Credentials, MemoryCache, default_realm};
+use crate::auth::kerberos::libgssapi::{
+    self, Credentials, CredentialsError, MemoryCache, default_realm,
+};
 use crate::auth::kerberos::mechanism::{Context, Initiator};
 use crate::config::{Config, KerberosKeys, SaslUsers};
 
 #[doc(hidden)]
 pub use crate::compat::login::*;
+
+/// How long the error of a login is reused, also by the threads that have waited for it.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How old a ticket-granting ticket must be for a failed request to replace it, as in Java.
+const RELOGIN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A security context of the system library, with its credentials.
 #[derive(Debug)]
@@ -83,7 +91,8 @@ pub fn of_own_realm(name: &str, keys: &KerberosKeys) -> String {
 /// An initiator and its first token.
 pub(crate) type Exchange = (Initiator, Vec<u8>);
 
-/// A service ticket. Its cache is private, so that no stale ticket outlives the process.
+/// A service ticket. Its cache is private, so that it can be replaced alone, and does not outlive
+/// the process.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     cache: MemoryCache,
@@ -91,50 +100,125 @@ pub(crate) struct Ticket {
 }
 
 impl Ticket {
-    /// Needs the KDC only for the first exchange. Fails once the ticket has expired.
+    fn request(cache: MemoryCache, to: &str) -> Result<(Self, Exchange), TicketError> {
+        let ticket = Self { cache, to: to.to_owned() };
+        ticket.begin().map(|exchange| (ticket, exchange))
+    }
+
+    /// Starts another exchange, which needs no KDC until the ticket expires.
     pub fn begin(&self) -> Result<Exchange, TicketError> {
-        let credentials = self.cache.credentials().map_err(TicketError::Login)?;
+        let credentials = self.cache.credentials().map_err(TicketError::Cache)?;
         let mut initiator = initiator(credentials, &self.to);
         let token = initiator.answer(&[]).map_err(TicketError::Service)?;
         Ok((initiator, token))
     }
 }
 
-/// The step that has failed, with the library's message.
+/// The step that has failed.
 #[derive(Debug)]
 pub(crate) enum TicketError {
-    /// Obtaining a ticket-granting ticket.
-    Login(String),
+    Cache(CredentialsError),
+    Keytab(CredentialsError),
+    /// The request for the service ticket, with the library's message.
     Service(String),
 }
 
 impl fmt::Display for TicketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Login(message) | Self::Service(message)) = self;
-        f.write_str(message)
+        match self {
+            Self::Cache(e) => write!(f, "{}; run kinit", e.message),
+            Self::Keytab(e) if e.is_wrong_key => {
+                write!(f, "{}; the KDC has another key, so replace the keytab", e.message)
+            }
+            Self::Keytab(e) => write!(f, "{}; check the keytab and the KDC", e.message),
+            Self::Service(message) => f.write_str(message),
+        }
     }
 }
 
 impl std::error::Error for TicketError {}
 
-/// Obtains a new ticket for the service principal `to`, and starts an exchange with it.
-/// A named ticket cache precedes the keytab, as in Java, and rules out the default cache.
-pub(crate) fn begin(
-    keys: &KerberosKeys,
-    ticket_cache: Option<&str>,
-    to: &str,
-) -> Result<(Ticket, Exchange), TicketError> {
-    let principal = keys.principal.as_deref();
-    let begin_with = |cache: Result<MemoryCache, String>| {
-        let ticket = Ticket { cache: cache.map_err(TicketError::Login)?, to: to.to_owned() };
-        ticket.begin().map(|exchange| (ticket, exchange))
-    };
-    let from_cache = || begin_with(MemoryCache::copy_of(ticket_cache, principal));
-    let from_key_tab = |key_tab| begin_with(MemoryCache::log_in(key_tab, principal));
-    match (&keys.key_tab, ticket_cache) {
-        (None, _) => from_cache(),
-        (Some(key_tab), None) => from_key_tab(key_tab),
-        (Some(key_tab), Some(_)) => from_cache().or_else(|_| from_key_tab(key_tab)),
+#[derive(Debug)]
+struct KeytabLogin {
+    result: Result<MemoryCache, CredentialsError>,
+    ended_at: Instant,
+    key_tab_modified: Option<SystemTime>,
+}
+
+impl KeytabLogin {
+    fn is_current(&self, key_tab_modified: Option<SystemTime>) -> bool {
+        match &self.result {
+            Ok(cache) => cache.credentials().is_ok(),
+            // Repeated logins with a wrong key would lock the principal.
+            Err(e) if e.is_wrong_key && key_tab_modified.is_some() => {
+                self.key_tab_modified == key_tab_modified
+            }
+            Err(_) => self.ended_at.elapsed() < RETRY_INTERVAL,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct TicketSource {
+    keys: KerberosKeys,
+    ticket_cache: Option<String>,
+    /// Locked during a login, so that all threads share one.
+    last_login: Mutex<Option<KeytabLogin>>,
+}
+
+impl TicketSource {
+    pub fn new(keys: KerberosKeys, ticket_cache: Option<String>) -> Self {
+        Self { keys, ticket_cache, last_login: Mutex::default() }
+    }
+
+    pub fn keys(&self) -> &KerberosKeys {
+        &self.keys
+    }
+
+    /// Obtains a new ticket for the service principal `to`, and starts an exchange with it.
+    /// A named ticket cache precedes the keytab, as in Java, and rules out the default cache.
+    pub fn request(&self, to: &str) -> Result<(Ticket, Exchange), TicketError> {
+        match (&self.keys.key_tab, &self.ticket_cache) {
+            (None, _) => self.request_with_cache(to),
+            (Some(key_tab), None) => self.request_with_key_tab(key_tab, to),
+            (Some(key_tab), Some(_)) => {
+                self.request_with_cache(to).or_else(|_| self.request_with_key_tab(key_tab, to))
+            }
+        }
+    }
+
+    fn request_with_cache(&self, to: &str) -> Result<(Ticket, Exchange), TicketError> {
+        let cache = MemoryCache::load(self.ticket_cache.as_deref(), self.keys.principal.as_deref());
+        Ticket::request(cache.map_err(TicketError::Cache)?, to)
+    }
+
+    fn request_with_key_tab(
+        &self,
+        key_tab: &str,
+        to: &str,
+    ) -> Result<(Ticket, Exchange), TicketError> {
+        let cache = self.log_in(key_tab).map_err(TicketError::Keytab)?;
+        Ticket::request(cache, to).inspect_err(|_| {
+            // The KDC may no longer accept the ticket-granting ticket.
+            self.lock()
+                .take_if(|it| it.result.is_ok() && it.ended_at.elapsed() >= RELOGIN_INTERVAL);
+        })
+    }
+
+    /// Returns a new cache with only the ticket-granting ticket.
+    fn log_in(&self, key_tab: &str) -> Result<MemoryCache, CredentialsError> {
+        let mut last_login = self.lock();
+        let key_tab_modified = fs::metadata(key_tab).and_then(|file| file.modified()).ok();
+        last_login.take_if(|login| !login.is_current(key_tab_modified));
+        let login = last_login.get_or_insert_with(|| {
+            let result = MemoryCache::log_in(key_tab, self.keys.principal.as_deref());
+            KeytabLogin { result, ended_at: Instant::now(), key_tab_modified }
+        });
+        login.result.as_ref().map_err(Clone::clone)?.try_clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<KeytabLogin>> {
+        self.last_login.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,8 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use crate::auth::kerberos::login::{self, Exchange, Ticket, TicketError};
+use crate::auth::kerberos::login::{Exchange, Ticket, TicketError, TicketSource};
 use crate::base::backoff::Backoff;
+use crate::base::log_limiter::LogLimiter;
+use crate::base::sys;
 use crate::config::KerberosKeys;
 
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
@@ -16,8 +18,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Tickets {
-    keys: KerberosKeys,
-    ticket_cache: Option<String>,
+    source: TicketSource,
     /// By service principal.
     peers: Mutex<BTreeMap<String, Peer>>,
     prefetcher: OnceLock<Option<Thread>>,
@@ -33,19 +34,17 @@ struct Peer {
 
 impl Tickets {
     pub fn new(keys: KerberosKeys, ticket_cache: Option<String>) -> Arc<Self> {
-        Arc::new(Self { keys, ticket_cache, peers: Mutex::default(), prefetcher: OnceLock::new() })
+        let source = TicketSource::new(keys, ticket_cache);
+        Arc::new(Self { source, peers: Mutex::default(), prefetcher: OnceLock::new() })
     }
 
     pub fn keys(&self) -> &KerberosKeys {
-        &self.keys
+        self.source.keys()
     }
 
     /// Waits for the KDC unless a valid ticket is cached.
     pub fn begin(&self, to: &str) -> Result<Exchange, TicketError> {
-        match self.begin_cached(to) {
-            Some(exchange) => Ok(exchange),
-            None => self.replace(to).inspect(|_| self.wake_prefetcher()),
-        }
+        self.begin_cached(to).map_or_else(|| self.replace(to), Ok)
     }
 
     /// The peer may have a new key, which needs a new ticket.
@@ -79,7 +78,7 @@ impl Tickets {
     }
 
     fn replace(&self, to: &str) -> Result<Exchange, TicketError> {
-        let (ticket, exchange) = login::begin(&self.keys, self.ticket_cache.as_deref(), to)?;
+        let (ticket, exchange) = self.source.request(to)?;
         if let Some(peer) = self.lock().get_mut(to) {
             peer.ticket = Some(Arc::new(ticket));
             peer.needs_replacement = false;
@@ -93,7 +92,8 @@ impl Tickets {
             self.lock().iter().map(|(to, peer)| (to.clone(), peer.needs_replacement)).collect();
         for (to, needs_replacement) in peers {
             if (needs_replacement || self.begin_cached(&to).is_none())
-                && let Err(error @ TicketError::Login(_)) = self.replace(&to)
+                && let Err(error) = self.replace(&to)
+                && !matches!(error, TicketError::Service(_))
             {
                 return Err(error);
             }
@@ -121,27 +121,15 @@ impl Tickets {
     }
 }
 
-impl Drop for Tickets {
-    fn drop(&mut self) {
-        self.wake_prefetcher();
-    }
-}
-
 fn prefetch(tickets: &Weak<Tickets>) {
     let mut backoff = Backoff::new(FIRST_INTERVAL, MAX_INTERVAL);
-    // Until the principals are known.
-    thread::park();
-    while let Some(refreshed) = tickets.upgrade().map(|tickets| tickets.refresh()) {
-        match refreshed {
-            Ok(()) => thread::park_timeout(backoff.pause()),
-            Err(e) => {
-                log::warn!(
-                    "Failed to prefetch Kerberos tickets: {e}. Check the keytab and the KDC: the \
-                     next election may need both"
-                );
-                // Repeated logins with a wrong key would lock the principal.
-                thread::park();
-            }
+    let mut warnings = LogLimiter::per_minute();
+    while let Some(tickets) = tickets.upgrade() {
+        if let Err(e) = tickets.refresh()
+            && warnings.allows(sys::monotonic_ms())
+        {
+            log::warn!("Failed to prefetch Kerberos tickets for the next election: {e}");
         }
+        thread::park_timeout(backoff.pause());
     }
 }

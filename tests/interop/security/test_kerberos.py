@@ -294,15 +294,21 @@ def test_a_ticket_for_an_old_key_is_replaced(lab, only_ours, realm):
     assert realm.tickets(first, second) > 1
 
 
-def test_the_prefetch_does_not_repeat_a_failed_login(lab, only_ours, realm):
-    server = ensemble_of(lab, "outdated")[1]
-    member, _ = create_principal(realm, server, "outdated")
-    realm.rotate(member, lab.directory / "undelivered.keytab")
-    server.start(wait=False).wait_logged("Failed to prefetch Kerberos tickets")
-    third_round = time.time() + 4
-    zk.wait_for("two more rounds to be due", lambda: time.time() > third_round)
+def test_a_wrong_key_is_tried_once(lab, only_ours, realm):
+    ensemble = ensemble_of(lab, "outdated")
+    create_principal(realm, ensemble[1], "outdated")
+    member, keytab = create_principal(realm, ensemble[2], "outdated")
+    undelivered = keytab.with_suffix(".new")
+    realm.rotate(member, undelivered)
+    ensemble[1].start(wait=False)
+    ensemble[2].start(wait=False).wait_logged("replace the keytab")
+    retried = time.time() + 4
+    zk.wait_for("several retries to be due", lambda: time.time() > retried)
     # Without preauthentication, the KDC issues a ticket that the old key cannot decrypt.
     assert realm.logins(member) == 1
+    undelivered.rename(keytab)
+    ensemble[2].wait_serving(40)
+    assert realm.logins(member) == 2
 
 
 def test_a_rejected_ticket_is_kept_until_it_is_replaced(lab, only_ours, realm, request):
