@@ -268,7 +268,9 @@ impl Replica {
             matches!(self.role, Role::Following(_)) && !self.leader_changes(&old, appointed);
         // Without a quorum, the files stay as the operator wrote them. The member state has a copy.
         let has_quorum = !self.role.is_vacant();
-        if goes_on || has_quorum && config.servers.contains_key(&my_id) {
+        // A former leader may have saved it already, and still has the file of the proposal.
+        if goes_on || self.membership.is_kept() || has_quorum && config.servers.contains_key(&my_id)
+        {
             self.keep_committed(out);
         }
         self.show_config(cx);

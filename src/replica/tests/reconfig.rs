@@ -1,6 +1,7 @@
 //! Learners and candidates that meet a reconfiguration halfway.
 
 use super::*;
+use crate::storage::MemberOrder;
 use crate::wire::data_report;
 
 /// Servers 1, 3 and 4 vote; server 2, the one under test, is what `role` says.
@@ -118,6 +119,31 @@ fn a_proposal_outlives_its_epoch_only_in_a_history_that_has_it_and_no_later_epoc
     assert!(adopts_proposal(EPOCH + 1, FIRST + 1));
     assert!(!adopts_proposal(EPOCH + 1, FIRST));
     assert!(!adopts_proposal(EPOCH + 1, epoch_start(EPOCH + 1) + 1));
+}
+
+/// A leader saves a configuration before it activates it, and may step down in between.
+#[test]
+fn a_vote_that_commits_a_saved_configuration_removes_its_proposal() {
+    let next = members("participant", FIRST);
+    for (saved, is_removed) in [(FIRST, true), (0, false)] {
+        let mut bench = Bench::with(2, &members("participant", 0), |settings| {
+            settings.quorum.as_mut().unwrap().last_seen = Some(parse(&next));
+        });
+        bench.driver.replica_mut().membership.kept = saved;
+        let notification = Notification {
+            state: ServerState::Looking,
+            leader: 1,
+            zxid: FIRST,
+            election_epoch: 1,
+            peer_epoch: EPOCH,
+            version: 2,
+            config: Some(next.clone()),
+        };
+        bench.step(Event::Vote { from: 1, notification });
+        assert_eq!(bench.replica().membership.committed().version, FIRST);
+        let removes = |it: &LogCommand| matches!(it, LogCommand::Members(MemberOrder::Withdraw));
+        assert_eq!(bench.log_commands().any(removes), is_removed);
+    }
 }
 
 /// A follower that has missed the reconfiguration `missed`, and syncs while the next is pending.
