@@ -18,8 +18,11 @@ use crate::wire::election::{Abstention, Notification, ServerState};
 /// up. Java doubles up to a minute, even when everybody needed is there.
 const QUORUM_IN_SIGHT_INTERVAL: u64 = 1_000;
 
-/// Bounds the growth of a candidate's wait for a better one, to a second by default.
-const MAX_WAIT_FACTOR: u64 = 5;
+/// What each failed attempt adds to the wait for a better candidate, ms. It must cover network
+/// delay, so it does not depend on `finalize_wait`.
+const WAIT_STEP: u64 = 200;
+/// Bounds a candidate's wait, to a second by default.
+const MAX_EXTRA_WAIT: u64 = 4 * WAIT_STEP;
 
 /// The notification format we speak.
 const VERSION: i32 = 2;
@@ -139,8 +142,8 @@ pub struct Election {
     links: BTreeMap<i64, bool>,
     /// Looking voters repeat their votes in every heartbeat interval.
     are_votes_repeated: bool,
-    /// Multiplies `finalize_wait`.
-    wait_factor: u64,
+    /// Is added to `finalize_wait`.
+    extra_wait: u64,
     /// Servers that cannot lead while another one can: see `connectivity.rs`.
     excluded: BTreeSet<i64>,
     /// The current leader was appointed, so the round of `vote` says nothing about it.
@@ -177,7 +180,7 @@ impl Election {
             shunned: BTreeMap::new(),
             links: BTreeMap::new(),
             are_votes_repeated: false,
-            wait_factor: 1,
+            extra_wait: 0,
             excluded: BTreeSet::new(),
             is_appointed: false,
             state: None,
@@ -273,7 +276,7 @@ impl Election {
 
     /// A role may have failed because a better vote was still in transit.
     pub(crate) fn set_failed_attempts(&mut self, count: u32) {
-        self.wait_factor = 1 + u64::from(count);
+        self.extra_wait = WAIT_STEP * u64::from(count);
     }
 
     pub(crate) fn set_votes_repeated(&mut self, are_repeated: bool) {
@@ -717,12 +720,12 @@ impl Election {
         // A supporter that decides too early begins a new round, which restarts every wait, so it
         // could prevent an election forever. Its own wait is free: the winner's next vote ends it.
         let awaits_winner = self.are_votes_repeated && self.vote.leader != self.settings.sid;
-        let most = if awaits_winner { u64::MAX } else { MAX_WAIT_FACTOR };
-        let wait = self.settings.finalize_wait.saturating_mul(self.wait_factor.min(most));
+        let most = if awaits_winner { u64::MAX } else { MAX_EXTRA_WAIT };
+        let wait = self.settings.finalize_wait.saturating_add(self.extra_wait.min(most));
         let finalize_at = *self.finalize_at.get_or_insert(now.saturating_add(wait));
         // The others may still reach a better candidate. Only one that yields after a failure,
         // which needs fast failover, cannot repeat the same mistake.
-        let may_decide_early = self.wait_factor == 1 || self.are_votes_repeated && !awaits_winner;
+        let may_decide_early = self.extra_wait == 0 || self.are_votes_repeated && !awaits_winner;
         if now >= finalize_at || may_decide_early && self.all_heard(&supporters) {
             self.decide(self.vote, supporters, out);
         }

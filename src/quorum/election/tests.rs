@@ -95,6 +95,18 @@ fn a_start_tells_every_other_voter_our_candidacy() {
     assert_eq!(notification.config.as_ref(), Some(&election.config_text));
 }
 
+#[test]
+fn failures_lengthen_even_a_short_wait_for_a_better_candidate() {
+    for (failures, wait) in [(0, 20), (1, 220), (9, 820)] {
+        let mut election = looking(1);
+        election.settings.finalize_wait = 20;
+        election.set_failed_attempts(failures);
+        hear(&mut election, 2, says(Looking, 2));
+        assert_eq!(decided(&step_at(&mut election, Event::Tick, wait - 1)), None);
+        assert_eq!(decided(&step_at(&mut election, Event::Tick, wait)), Some((Following, 2)));
+    }
+}
+
 /// Server 2 may still hear the better server 3, and every new round would restart its wait.
 #[test]
 fn after_a_failure_a_supporter_waits_for_the_winner() {
