@@ -178,6 +178,9 @@ pub struct LearnerCore {
     epoch: i64,
     /// Proposed and not committed, in zxid order.
     pending: VecDeque<Proposal>,
+    /// What an earlier link has left in the log after `pending`, and the leader has yet to send
+    /// again. NEWLEADER is acknowledged only after that, since its ACK is followed by theirs.
+    kept: VecDeque<Proposal>,
     /// Emptied boxes of committed proposals, for reuse.
     #[expect(clippy::vec_box, reason = "the allocations are what is kept")]
     spare: Vec<Box<TxnRecord>>,
@@ -227,6 +230,7 @@ impl LearnerCore {
             phase: Phase::AwaitsLeaderInfo,
             epoch: 0,
             pending: VecDeque::new(),
+            kept: VecDeque::new(),
             spare: Vec::new(),
             appended: log.last_logged,
             committed: 0,
@@ -272,7 +276,17 @@ impl LearnerCore {
     /// Ends this learner. What it appended and has not seen committed is handed back: it is in the
     /// log, so memory must have it too before this server votes (ZOOKEEPER-2845).
     pub fn into_uncommitted(self) -> impl Iterator<Item = (Box<TxnRecord>, Arc<[u8]>)> {
-        self.pending.into_iter().map(|p| (p.record, p.bytes))
+        self.pending.into_iter().chain(self.kept).map(|p| (p.record, p.bytes))
+    }
+
+    /// Takes back what an earlier link to this leader has left uncommitted. The TRUNC that follows
+    /// then only says how much of it is committed, and the log stays as it is.
+    pub(crate) fn restore_uncommitted(
+        &mut self,
+        proposals: impl IntoIterator<Item = (TxnRecord, Arc<[u8]>)>,
+    ) {
+        let proposal = |(record, bytes)| Proposal { record: Box::new(record), bytes };
+        self.kept.extend(proposals.into_iter().map(proposal));
     }
 
     pub fn packet(&mut self, packet: QuorumPacket, now: i64, out: &mut Vec<LearnerOutput>) {
@@ -418,6 +432,12 @@ impl LearnerCore {
         }
         match packet.kind {
             packet::DIFF => self.committed = self.log.last_logged,
+            packet::TRUNC if !self.kept.is_empty() => {
+                self.committed = packet.zxid;
+                let committed = self.kept.partition_point(|p| p.zxid() <= packet.zxid);
+                self.pending.extend(self.kept.drain(..committed));
+                self.apply_committed(out);
+            }
             packet::TRUNC => {
                 self.start_over_at(packet.zxid);
                 out.push(LearnerOutput::Truncate { zxid: packet.zxid });
@@ -511,6 +531,15 @@ impl LearnerCore {
         let record = TxnRecord::read(&mut Reader::new(&bytes))
             .map_err(|e| violation!("malformed proposal: {e}"))?;
         let zxid = record.header.zxid;
+        if let Some(kept) = self.kept.front().filter(|kept| kept.zxid() <= zxid) {
+            // Servers that are restored from a copy can lead an epoch of the same number again.
+            if kept.bytes != bytes {
+                self.tree_in_doubt = true;
+                return Err(format!("proposal {zxid:#x} differs from the one in the log"));
+            }
+            self.kept.pop_front();
+            self.try_ack_newleader(out);
+        }
         if zxid > self.appended {
             if !self.is_next(zxid) {
                 out.push(LearnerOutput::WantSnapshot);
@@ -643,7 +672,8 @@ impl LearnerCore {
     }
 
     fn try_ack_newleader(&mut self, out: &mut Vec<LearnerOutput>) {
-        if self.phase != Phase::AcksNewLeader || !self.epoch_durable || !self.tree_ready {
+        let is_synced = self.epoch_durable && self.tree_ready && self.kept.is_empty();
+        if self.phase != Phase::AcksNewLeader || !is_synced {
             return;
         }
         self.phase = Phase::AwaitsUpToDate;
@@ -719,3 +749,5 @@ impl LearnerCore {
 
 #[cfg(test)]
 mod reconfig_tests;
+#[cfg(test)]
+mod rejoin_tests;

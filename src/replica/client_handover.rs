@@ -130,6 +130,25 @@ impl Replica {
         }
     }
 
+    /// A leader answers with TRUNC if this log ends with proposals that it has not committed yet,
+    /// and then sends them again. Keeping them saves nine fsyncs, which its quorum may wait for.
+    pub(super) fn keep_outstanding_proposals(&mut self, committed: i64) {
+        let (Some(hold), Role::Following(following)) = (&mut self.hold, &mut self.role) else {
+            return;
+        };
+        // An observer gets no proposals, and a reconfiguration also has effects outside the log.
+        if let Some(core) = &mut following.core
+            && hold.has_proposals_of(core.epoch(), committed)
+            && hold.uncommitted_reconfig().is_none()
+            && !following.observer
+        {
+            log::info!(
+                "Keeping the leader's outstanding proposals after {committed:#x} in the log"
+            );
+            core.restore_uncommitted(std::mem::take(&mut hold.uncommitted));
+        }
+    }
+
     /// Starts serving clients in `epoch`: at once, or when the held connections can resume.
     pub(super) fn serve_clients(
         &mut self,

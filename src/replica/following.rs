@@ -167,6 +167,7 @@ impl Replica {
                 }
                 (packet::TRUNC, Role::Following(f)) if f.master == f.leader => {
                     self.review_truncation(packet.zxid, cx.now, out);
+                    self.keep_outstanding_proposals(packet.zxid);
                 }
                 (packet::PROPOSAL | packet::INFORM, Role::Following(f)) if !f.serves() => {
                     self.review_diff(&packet, cx, out);

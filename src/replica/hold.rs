@@ -23,7 +23,7 @@ use crate::pipeline::CloseReason;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::history::{CommittedLog, digest_after};
 use crate::pipeline::outbox::IoOutbox;
-use crate::wire::{Txn, TxnDigest, TxnHeader, TxnRecord, code};
+use crate::wire::{Txn, TxnDigest, TxnHeader, TxnRecord, code, epoch_of};
 
 /// A transaction, decoded and as logged.
 pub(super) type LoggedTxn = (TxnRecord, Arc<[u8]>);
@@ -102,6 +102,14 @@ impl Hold {
         self.requests.release_deferred(session, commits);
     }
 
+    /// Whether all that the log has after `committed` was proposed in `epoch`, and none of it is
+    /// applied.
+    pub fn has_proposals_of(&self, epoch: i64, committed: i64) -> bool {
+        epoch == self.tenure.epoch
+            && epoch == epoch_of(committed)
+            && self.has_uncommitted(committed + 1)
+    }
+
     pub fn uncommitted_reconfig(&self) -> Option<&TxnHeader> {
         let mut records = self.uncommitted.iter().map(|(record, _)| record);
         records.rfind(|record| matches!(record.txn, Txn::Reconfig(_))).map(|record| &record.header)
@@ -122,6 +130,37 @@ impl Hold {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn proposals_are_kept_only_if_they_are_unapplied_and_of_the_same_epoch() {
+        let zxid = |epoch: i64, counter: i64| epoch << 32 | counter;
+        let logged = |zxid| {
+            let header = TxnHeader { zxid, ..TxnHeader::default() };
+            (TxnRecord { header, txn: Txn::Error(0), digest: None }, Arc::from([]))
+        };
+        let hold = Hold {
+            since: 0,
+            tenure: Tenure { epoch: 5, is_direct: true, lease: 0 },
+            requests: PendingRequests::default(),
+            uncommitted: [zxid(5, 8), zxid(5, 9)].map(logged).into(),
+            io: IoOutbox::new(1),
+            is_confirmed: false,
+        };
+        for (epoch, committed, expected) in [
+            (5, zxid(5, 7), true),
+            (5, zxid(5, 8), true),
+            (5, zxid(5, 6), false),
+            (5, zxid(5, 9), false),
+            (5, zxid(4, 7), false),
+            (6, zxid(5, 7), false),
+        ] {
+            assert_eq!(
+                hold.has_proposals_of(epoch, committed),
+                expected,
+                "{epoch}, {committed:#x}"
+            );
+        }
+    }
 
     #[test]
     fn connections_resume_only_where_absence_and_moves_are_provable() {

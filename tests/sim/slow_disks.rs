@@ -156,3 +156,33 @@ fn an_observer_joins_its_observer_master() {
         assert!(world.run(120 * SECOND, World::all_serve), "seed {seed}");
     }
 }
+
+/// Truncating the log and appending the same proposals again would take eleven fsyncs.
+#[test]
+fn a_follower_that_rejoins_its_leader_keeps_the_outstanding_proposals() {
+    const FSYNC: Time = 2 * SECOND;
+    for seed in (0..SEEDS).filter(|seed| seed & 4 == 0) {
+        let mut world = ensemble(seed, 0, |knobs| {
+            knobs.voters = 3;
+            knobs.sync_limit = 10;
+            knobs.clients = 12;
+            knobs.depth = 1;
+        });
+        world.servers.iter_mut().for_each(|server| server.slow_disk = (FSYNC, Time::MAX));
+        world.wait(10 * FSYNC);
+        let leader = world.leader().expect("a leader");
+        let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        // The next proposals can be committed only with `follower`.
+        world.servers[other].disk_hangs_until = world.now + 10 * FSYNC;
+        let hung_log = world.checks.log_rank(other);
+        assert!(world.run(world.now + 2 * FSYNC, |w| w.checks.log_rank(follower) > hung_log));
+        let (before, reset_at) = (world.coverage, world.now);
+        let connections = world.connections_without(Some(other));
+        world.reset_links_of(follower);
+        assert!(world.run(reset_at + 7 * FSYNC, |w| w.checks.acked_since(reset_at)), "seed {seed}");
+        assert_eq!(world.coverage.leaders, before.leaders, "seed {seed}");
+        assert_eq!(world.coverage.truncs, before.truncs + 1, "seed {seed}");
+        world.assert_still_connected(&connections, seed);
+        world.finish();
+    }
+}
