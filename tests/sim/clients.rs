@@ -146,8 +146,9 @@ impl World {
             return self.client_connect(c, s);
         };
         let patience = if self.knobs.incident.is_some() && self.conns[&conn].session == 0 {
-            // The connect timeout of Java's client.
-            self.knobs.session_timeouts[0] as u64 / self.servers.len() as u64
+            // Java's client divides its timeout among its servers, and a new client has only one.
+            let servers = if client.timeout == 0 { 1 } else { self.servers.len() };
+            self.knobs.session_timeouts[0] as u64 / servers as u64
         } else if client.session == 0 {
             800
         } else {

@@ -230,7 +230,7 @@ impl World {
                 }
             }
             Incident::ClosedQuorumPort => {
-                self.knobs.environment.closes_next_quorum_port = true;
+                self.knobs.environment.closes_elected_port = true;
                 self.crash(leader, Unsynced::Kept);
             }
             Incident::ClosedElectionPort => {

@@ -21,10 +21,11 @@ pub struct Environment {
     pub lookup: Time,
     /// The round trips of the TCP, TLS and SASL handshakes.
     pub handshakes: u64,
-    /// The servers that reject new connections on that port.
-    pub closed_quorum_ports: BTreeSet<usize>,
-    /// Closes the port of whoever is elected next. That can differ between two compared histories.
-    pub closes_next_quorum_port: bool,
+    /// The server that rejects new connections on that port.
+    pub closed_quorum_port: Option<usize>,
+    /// The closed port is that of whichever server is elected, until a follower has given up on it.
+    /// Two compared histories can elect different servers, and one may withdraw before it is tried.
+    pub closes_elected_port: bool,
     pub closed_election_ports: BTreeSet<usize>,
 }
 

@@ -100,11 +100,8 @@ impl World {
     // ---- quorum links ----------------------------------------------------------------------
 
     pub fn try_connect(&mut self, dial: Dial) {
-        if self.is_accepted(dial)
-            && dial.port != OBSERVER_MASTER_PORT
-            && std::mem::take(&mut self.knobs.environment.closes_next_quorum_port)
-        {
-            self.knobs.environment.closed_quorum_ports.insert(dial.to);
+        if self.knobs.environment.closes_elected_port && self.reaches_leader(dial) {
+            self.knobs.environment.closed_quorum_port = Some(dial.to);
         }
         if self.is_accepted(dial) {
             let setup = self.knobs.environment.connection_setup(dial.s, dial.to);
@@ -114,11 +111,21 @@ impl World {
         }
     }
 
-    fn is_accepted(&self, Dial { s, to, port, .. }: Dial) -> bool {
-        let is_closed = port != OBSERVER_MASTER_PORT
-            && self.knobs.environment.closed_quorum_ports.contains(&to);
+    fn reaches_listener(&self, Dial { s, to, port, .. }: Dial) -> bool {
         let listens = self.servers[to].process.as_ref().is_some_and(|p| p.listening == Some(port));
-        listens && !is_closed && self.reachable(s, to)
+        listens && self.reachable(s, to)
+    }
+
+    fn reaches_leader(&self, dial: Dial) -> bool {
+        self.reaches_listener(dial) && dial.port != OBSERVER_MASTER_PORT
+    }
+
+    fn meets_closed_port(&self, dial: Dial) -> bool {
+        self.reaches_leader(dial) && self.knobs.environment.closed_quorum_port == Some(dial.to)
+    }
+
+    fn is_accepted(&self, dial: Dial) -> bool {
+        self.reaches_listener(dial) && !self.meets_closed_port(dial)
     }
 
     fn retry_connect(&mut self, dial: Dial) {
@@ -127,6 +134,7 @@ impl World {
         if self.now + wait < until {
             return self.after(wait, Action::Connect(dial));
         }
+        self.knobs.environment.closes_elected_port &= !self.meets_closed_port(dial);
         self.post(s, inc, Event::LeaderUnreachable { link, reason: "connection refused".into() });
     }
 
