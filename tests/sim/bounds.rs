@@ -1,39 +1,50 @@
-//! Time bounds on elections and session expiry, which README.md states. They are checked against
-//! the true state of links, disks and clients, not against what a server believes.
+//! Time bounds on elections and session expiry, which README.md states. Their inputs are the
+//! injected faults and the replies that clients get. A *probe* is a client that stays with one
+//! server and repeats `sync`, which needs a working leader but changes no log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
+use super::clients::CLIENT_DELAY;
 use super::knobs::Fault;
-use super::trace::trace;
 use super::world::{MS, SECOND, Time, World};
 
-/// The time between two samples of the world.
+/// The time between two checks.
 pub const SAMPLE: Time = 20 * MS;
+/// The least time between two requests of a probe.
+pub const PROBE_INTERVAL: Time = 100 * MS;
+/// A server that answers this many later probes has been in contact with a leader.
+const CONTACT_PROBES: usize = 3;
+/// A longer time without a reply to any probe is an outage, unless disks are slow.
+const OUTAGE: Time = 260 * MS;
 const ELECTION: Time = 3 * SECOND;
 /// Waiting for a leader, draining the log and electing take up to four sequential fsyncs each.
 const ELECTION_FSYNCS: u64 = 12;
-/// Three heartbeats: by then a leader and its learner have the same knowledge.
-const EXCHANGE: Time = 260 * MS;
+/// What an election adds to a timeout that continues.
+const HANDOVER: Time = 260 * MS;
 const GRACE: Time = 2_500 * MS;
 
-/// A server and its incarnation.
-type ProcessId = (usize, u64);
+struct Request {
+    server: usize,
+    sent_at: Time,
+}
 
 #[derive(Default)]
 struct Session {
     timeout: Time,
-    /// The last activity that a leader can know of.
-    known: Time,
-    /// Later activity, with the process that has heard it.
-    unreported: Vec<(ProcessId, Time)>,
+    /// Its timeout counts from this time at the earliest.
+    active_at: Time,
+    /// Later requests, whose servers may have had no contact with a leader since.
+    recent: Vec<Request>,
 }
 
 /// The client that dies before the faults begin.
 #[derive(Default)]
 struct DeadClient {
     session: i64,
-    /// The time with a working leader since then, or since a restart of its timeout.
+    /// The time without an outage since then, or since a restart of its timeout.
     silence: Time,
+    /// The zxids of the transactions that would close its session.
+    expiries: Vec<i64>,
 }
 
 /// Recent stalls of a link or a disk. Servers measure them as latency, and extend their timeout.
@@ -60,9 +71,13 @@ impl Stalls {
 
 #[derive(Default)]
 pub struct Bounds {
-    /// The last time with a working leader, without a candidate, or with a new fault.
-    outage_start: Time,
-    is_working: bool,
+    /// When a probe was last answered.
+    served_at: Time,
+    /// When the last [`CONTACT_PROBES`] answered probes of each server were sent.
+    probes: Vec<VecDeque<Time>>,
+    outages: u64,
+    /// The last time with a new fault, or with faults that allow no leader.
+    excused_until: Time,
     link_stalls: BTreeMap<u64, Stalls>,
     disk_stalls: BTreeMap<usize, Stalls>,
     /// What those add to the limit of this outage.
@@ -72,10 +87,8 @@ pub struct Bounds {
     dead: DeadClient,
     /// The only faults are brief ones of the leader, one at a time, and no process exits.
     pub timeouts_continue: bool,
-    /// Since when each server has been part of the working leadership.
-    attached: Vec<Option<Time>>,
     sessions: BTreeMap<i64, Session>,
-    /// Proposals of an early expiry, by zxid. Those of a deposed leader may never commit.
+    /// Proposals of an early expiry, by zxid. Clients see only those that are committed.
     early: BTreeMap<i64, String>,
     /// The first violation of each bound, so that one does not hide the others.
     violations: BTreeMap<&'static str, String>,
@@ -84,51 +97,77 @@ pub struct Bounds {
 
 impl Bounds {
     pub fn new(servers: usize) -> Self {
-        Self { attached: vec![None; servers], ..Self::default() }
+        Self { probes: vec![VecDeque::new(); servers], ..Self::default() }
     }
 
     pub fn fault(&mut self, fault: Fault, s: usize, now: Time) {
-        self.outage_start = now;
+        self.excused_until = now;
         self.faults.push((now / MS, fault, s + 1));
     }
 
-    /// Whether an election or the expiry of this session is still to be checked.
-    pub fn waits_for(&self, session: i64) -> bool {
-        self.violations.is_empty() && (!self.is_working || self.sessions.contains_key(&session))
+    /// A process forgets what it has not reported.
+    pub fn server_restarted(&mut self, s: usize) {
+        self.sessions.values_mut().for_each(|it| it.recent.retain(|request| request.server != s));
     }
 
     pub fn client_died(&mut self, session: i64) {
-        self.dead = DeadClient { session, silence: 0 };
+        self.dead = DeadClient { session, ..DeadClient::default() };
     }
 
+    /// `srvr` shows a new leader.
     pub fn leader_changed(&mut self) {
-        self.attached.fill(None);
-        let continued = self.dead.silence.saturating_sub(EXCHANGE);
+        self.probes.iter_mut().for_each(VecDeque::clear);
+        let continued = self.dead.silence.saturating_sub(HANDOVER);
         self.dead.silence = if self.timeouts_continue { continued } else { 0 };
-    }
-
-    /// Whether all servers have been with a working leader for a few heartbeats.
-    pub fn is_whole(&self, now: Time) -> bool {
-        self.attached.iter().all(|since| since.is_some_and(|since| now - since >= EXCHANGE))
     }
 
     pub fn connected(&mut self, session: i64, timeout_ms: i32) {
         self.sessions.entry(session).or_default().timeout = timeout_ms as Time * MS;
     }
 
-    pub fn heard(&mut self, session: i64, process: ProcessId, now: Time) {
-        if let Some(session) = self.sessions.get_mut(&session) {
-            session.unreported.push((process, now));
+    pub fn sent(&mut self, session: i64, server: usize, sent_at: Time) {
+        self.sessions.entry(session).or_default().recent.push(Request { server, sent_at });
+    }
+
+    /// A connection has ended. Its requests from this time on have no reply, and may be lost.
+    pub fn disconnected(&mut self, session: i64, unanswered_since: Time) {
+        let recent = &mut self.sessions.entry(session).or_default().recent;
+        recent.retain(|request| request.sent_at < unanswered_since);
+    }
+
+    pub fn probe_answered(&mut self, server: usize, sent_at: Time, now: Time) {
+        let gap = now - std::mem::replace(&mut self.served_at, now);
+        if gap <= OUTAGE + 2 * self.fsync {
+            self.dead.silence += gap;
+        } else if !self.faults.is_empty() {
+            self.outages += 1;
+        }
+        self.allowance = 0;
+        let probes = &mut self.probes[server];
+        probes.push_back(sent_at);
+        probes.drain(..probes.len().saturating_sub(CONTACT_PROBES));
+        if probes.len() < CONTACT_PROBES {
+            return;
+        }
+        let precedes_contact =
+            |it: &mut Request| it.server == server && it.sent_at + CLIENT_DELAY < probes[0];
+        for session in self.sessions.values_mut() {
+            for request in session.recent.extract_if(.., precedes_contact) {
+                session.active_at = session.active_at.max(request.sent_at);
+            }
         }
     }
 
     /// A leader proposes the expiry of a session.
     pub fn expiring(&mut self, id: i64, zxid: i64, now: Time) {
-        let Some(Session { known, timeout, .. }) = self.sessions.get(&id) else { return };
+        if id == self.dead.session {
+            self.dead.expiries.push(zxid);
+        }
+        let Some(Session { active_at, timeout, .. }) = self.sessions.get(&id) else { return };
         // Clocks may be fast by 2 %.
-        if now - *known < *timeout * 97 / 100 {
-            let [now, known, timeout] = [now, *known, *timeout].map(|time| time / MS);
-            let text = format!("at {now} ms, session {id:#x} of {timeout} ms, heard at {known} ms");
+        if now - *active_at < *timeout * 97 / 100 {
+            let [now, active, timeout] = [now, *active_at, *timeout].map(|time| time / MS);
+            let text = format!("at {now} ms, session {id:#x} of {timeout} ms, used at {active} ms");
             self.early.insert(zxid, text);
         }
     }
@@ -150,49 +189,34 @@ impl Bounds {
     }
 
     fn check_election(&mut self, w: &World) {
-        self.allowance =
-            self.sample_stalls(w).max(if self.is_working { 0 } else { self.allowance });
-        if self.is_working || !w.has_candidate() {
-            self.outage_start = w.now;
+        self.allowance = self.sample_stalls(w).max(self.allowance);
+        if !w.has_candidate() {
+            self.excused_until = w.now;
         }
-        let outage = w.now - self.outage_start;
+        let outage = w.now - self.served_at.max(self.excused_until);
         if outage > ELECTION + self.allowance + ELECTION_FSYNCS * self.fsync {
             let text = || format!("at {} ms, for {} ms", w.now / MS, outage / MS);
             self.violations.entry("no leader").or_insert_with(text);
         }
     }
 
-    /// Call while `leader` is working.
-    fn track_activity(&mut self, w: &World, leader: usize) {
-        let db = w.servers[leader].process.as_ref().expect("a leader").db.read();
-        self.sessions.retain(|id, _| db.tree.sessions().contains_key(id));
-        let attached_for = |s: usize| self.attached[s].map_or(0, |since| w.now - since);
-        let is_alive =
-            |(s, inc): ProcessId| w.servers[s].process.as_ref().is_some_and(|p| p.inc == inc);
-        for session in self.sessions.values_mut() {
-            session.unreported.retain(|&(process, at)| {
-                let is_known = attached_for(process.0).min(w.now - at) >= EXCHANGE;
-                if is_known && is_alive(process) {
-                    session.known = session.known.max(at);
-                }
-                !is_known && is_alive(process)
-            });
-        }
+    fn has_expired_dead_client(&self, w: &World) -> bool {
+        self.dead.expiries.iter().any(|zxid| w.checks.is_committed(*zxid))
     }
 
-    /// Call while a leader is working.
     fn check_dead_client(&mut self, w: &World) {
         let Some(Session { timeout, .. }) = self.sessions.get(&self.dead.session) else { return };
-        self.dead.silence += SAMPLE;
         let tick = w.knobs.tick_ms as Time * MS;
         let mut limit = timeout + tick + GRACE + 2 * self.fsync;
         if w.knobs.observers > 0 && w.coverage.restarts > 0 {
-            // A leader that has not heard from an observer must assume a legacy one.
+            // The manual's trade-off for an observer that is down.
             limit += w.knobs.sync_limit as Time * tick;
         }
-        let awaits_former_leader = self.timeouts_continue && !self.is_whole(w.now);
+        let awaits_former_leader =
+            self.timeouts_continue && self.probes.iter().any(|it| it.len() < CONTACT_PROBES);
         // Clocks may be slow by 2 %.
-        if self.dead.silence > limit * 103 / 100 && !awaits_former_leader {
+        let is_late = self.dead.silence > limit * 103 / 100 && !awaits_former_leader;
+        if is_late && !self.has_expired_dead_client(w) {
             let [now, timeout, silence] = [w.now, *timeout, self.dead.silence].map(|t| t / MS);
             let text =
                 || format!("at {now} ms, a session of {timeout} ms, silent for {silence} ms");
@@ -204,70 +228,44 @@ impl Bounds {
 impl World {
     pub fn sample_bounds(&mut self) {
         let Some(mut bounds) = self.bounds.take() else { return };
-        let is_working = |&leader: &usize| {
-            self.leads(leader)
-                && !self.is_paused(leader)
-                && self.is_quorum(|s| self.is_healthy(s) && self.is_attached(s, leader))
-        };
-        let leader = (0..self.knobs.voters).find(is_working);
-        if std::mem::replace(&mut bounds.is_working, leader.is_some()) != leader.is_some() {
-            trace!(self.now, "working leader: {:?}", leader.map(|s| s + 1));
-            self.coverage.outages += u64::from(leader.is_none());
-        }
-        for (s, since) in bounds.attached.iter_mut().enumerate() {
-            *since = leader.filter(|l| self.is_attached(s, *l)).map(|_| since.unwrap_or(self.now));
-            bounds.fsync = bounds.fsync.max(self.servers[s].fsync(self.now));
-        }
+        let fsyncs = self.servers.iter().map(|server| server.fsync(self.now));
+        bounds.fsync = fsyncs.fold(bounds.fsync, Time::max);
         bounds.check_election(self);
-        if let Some(leader) = leader {
-            bounds.track_activity(self, leader);
-            bounds.check_dead_client(self);
-        }
+        bounds.check_dead_client(self);
         self.bounds = Some(bounds);
+    }
+
+    /// Whether an election or the expiry of the dead client's session is still to be checked.
+    pub fn has_pending_bound(&self) -> bool {
+        let bounds = self.bounds.as_ref().expect("bounds");
+        let is_served = self.now - bounds.served_at <= OUTAGE;
+        bounds.violations.is_empty() && !(is_served && bounds.has_expired_dead_client(self))
     }
 
     /// Ends the observation.
     pub fn check_bounds(&mut self) {
-        let Bounds { early, mut violations, faults, .. } = self.bounds.take().expect("bounds");
+        let Bounds { early, mut violations, faults, outages, .. } =
+            self.bounds.take().expect("bounds");
+        self.coverage.outages += outages;
         let committed = early.into_iter().find(|(zxid, _)| self.checks.is_committed(*zxid));
         violations.extend(committed.map(|(_, text)| ("early expiry", text)));
         let voters = self.knobs.voters;
         assert!(violations.is_empty(), "{violations:?} with {voters} voters after {faults:?}");
     }
 
-    fn leads(&self, s: usize) -> bool {
-        self.servers[s].process.as_ref().is_some_and(|p| p.leads_since.is_some())
-    }
-
-    /// A hung disk has no effect until something is written.
-    fn is_healthy(&self, s: usize) -> bool {
-        let server = &self.servers[s];
-        let works = server.disk_hangs_until <= self.now;
-        !self.is_paused(s) && server.process.as_ref().is_some_and(|p| works || p.log_is_idle())
-    }
-
-    fn is_quorum(&self, includes: impl Fn(usize) -> bool) -> bool {
-        (0..self.knobs.voters).filter(|s| includes(*s)).count() > self.knobs.voters / 2
-    }
-
-    fn is_attached(&self, s: usize, leader: usize) -> bool {
-        let Some(p) = &self.servers[s].process else { return false };
-        let mut wires = p.links.values().filter_map(|(wire, _)| self.wires.get(wire));
-        s == leader
-            || p.in_step
-                && self.is_healthy(s)
-                && self.reachable(s, leader)
-                && wires.any(|wire| wire.connects(s, leader))
-    }
-
     /// Whether a healthy voter has stable links to a healthy quorum, and the best log among them.
     fn has_candidate(&self) -> bool {
-        let is_fit = |s: usize| self.is_healthy(s) && self.servers[s].disk_hangs_until <= self.now;
+        let is_healthy = |s: usize| {
+            let server = &self.servers[s];
+            server.process.is_some() && !self.is_paused(s) && server.disk_hangs_until <= self.now
+        };
         let flaps = |link| self.flaps_until.get(&link).is_some_and(|until| *until > self.now);
         let is_stable = |a, b| self.reachable(a, b) && !flaps((a, b)) && !flaps((b, a));
         let rank = |s| self.checks.log_rank(s);
-        (0..self.knobs.voters).any(|c| {
-            is_fit(c) && self.is_quorum(|s| is_fit(s) && is_stable(s, c) && rank(s) <= rank(c))
+        let voters = || (0..self.knobs.voters).filter(|s| is_healthy(*s));
+        voters().any(|candidate| {
+            let supports = |s: &usize| is_stable(*s, candidate) && rank(*s) <= rank(candidate);
+            voters().filter(supports).count() > self.knobs.voters / 2
         })
     }
 }

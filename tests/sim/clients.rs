@@ -17,12 +17,16 @@ use ironkeeper::wire::proto::{
 };
 use ironkeeper::wire::{Acl, ErrorCode, Id, Put, Reader, Record, Stat, code, epoch_of};
 
+use super::bounds::PROBE_INTERVAL;
 use super::checks::{Seen, SeenRead};
 use super::knobs::FixedRequest;
 use super::trace::trace;
 use super::world::{Action, MS, SECOND, Time, World};
 
+/// The longest delay between a client and a server.
+pub const CLIENT_DELAY: Time = 20 * MS;
 const PING: i32 = -2;
+const PROBE_SESSION_MS: i32 = 10_000;
 
 /// Why a server may refuse a reconfiguration.
 const REFUSALS: [ErrorCode; 6] = [
@@ -137,6 +141,9 @@ impl World {
         if c >= self.clients.len() {
             return;
         }
+        if let Some(s) = self.knobs.probed_server(c) {
+            return self.probe_timer(c, s);
+        }
         let think = self.rng.range(self.knobs.think / 10, 2 * self.knobs.think);
         self.after(think.max(100), Action::Client { c });
         let now = self.now;
@@ -170,6 +177,22 @@ impl World {
         }
     }
 
+    /// A probe waits for each reply for as long as its connection lasts.
+    fn probe_timer(&mut self, c: usize, s: usize) {
+        self.after(PROBE_INTERVAL, Action::Client { c });
+        let client = &self.clients[c];
+        let Some(conn) = client.conn else { return self.client_connect(c, s) };
+        if self.conns[&conn].inc != self.servers[s].inc {
+            // A host that has restarted resets the connection.
+            self.client_hangs_up(conn);
+        } else if self.busy && self.is_in_session(client) && client.is_idle() {
+            let (xid, mut body) = (client.next_xid, Vec::new());
+            body.put_str("/");
+            self.clients[c].next_xid += 1;
+            self.ask(c, xid, code::SYNC, "/".into(), false, body);
+        }
+    }
+
     /// Two histories are comparable only if their clients use the same servers.
     fn next_server(&mut self, c: usize) -> usize {
         let servers = self.servers.len();
@@ -191,8 +214,9 @@ impl World {
     }
 
     fn client_connect(&mut self, c: usize, s: usize) {
-        let delay = self.delay(20 * MS);
+        let delay = self.delay(CLIENT_DELAY);
         let timeout = match self.clients[c].session {
+            0 if self.knobs.probed_server(c).is_some() => PROBE_SESSION_MS,
             0 => self.rng.pick(&self.knobs.session_timeouts),
             _ => self.clients[c].timeout,
         };
@@ -243,6 +267,9 @@ impl World {
             self.coverage.connections_lost += u64::from(client.session != 0 && conn.session != 0);
             self.coverage.unknown_writes +=
                 client.asked.iter().filter(|a| !is_read(a.op)).count() as u64;
+            if let (Some(bounds), Some(first)) = (&mut self.bounds, client.asked.front()) {
+                bounds.disconnected(conn.session, first.at);
+            }
             // No client resumes a session that it has asked to close.
             if client.asked.iter().any(|asked| asked.op == code::CLOSE_SESSION) {
                 (client.session, client.passwd) = (0, [0; 16]);
@@ -354,6 +381,10 @@ impl World {
         client.asked.push_back(Asked { xid, op, path, watch, at, seen });
         let Some(conn) = self.conns.get_mut(&serial) else { return };
         conn.up.push_back(Up::Request { xid, op, body });
+        if let Some(bounds) = self.bounds.as_mut().filter(|_| conn.inc == self.servers[conn.s].inc)
+        {
+            bounds.sent(conn.session, conn.s, at);
+        }
         let delay = conn.delay + self.rng.below(200);
         self.after(delay, Action::ToServer { conn: serial });
     }
@@ -386,6 +417,7 @@ impl World {
         if client.session == 0 {
             self.coverage.sessions += 1;
             self.checks.new_session(id);
+            self.bounds.iter_mut().for_each(|bounds| bounds.connected(id, timeout));
         } else {
             assert_eq!(client.session, id, "client {c} was given another session");
         }
@@ -420,6 +452,11 @@ impl World {
         let is_write = is_decided && !is_read(asked.op) && asked.op != code::SYNC;
         if is_write {
             self.checks.written(session, self.conns[&serial].s, asked.at);
+        }
+        if let (Some(bounds), Some(s), 0) =
+            (&mut self.bounds, self.knobs.probed_server(c), header.err)
+        {
+            bounds.probe_answered(s, asked.at, self.now);
         }
         match asked.op {
             code::PING => {}
@@ -523,7 +560,6 @@ impl World {
         let Some(conn) = self.conns.get_mut(&serial) else { return };
         let (s, inc, session) = (conn.s, conn.inc, conn.session);
         let Some(p) = self.servers[s].process(inc) else { return };
-        self.bounds.iter_mut().for_each(|bounds| bounds.heard(session, (s, inc), self.now));
         let mut events = vec![IoEvent::Touch(vec![session])];
         if is_read(op) && conn.slots.is_empty() && p.serving && !is_overdue {
             let mut frame = Vec::new();
@@ -612,9 +648,6 @@ impl World {
             ToIo::Session { conn, session, timeout_ms, passwd } => {
                 let Some(c) = self.conns.get_mut(&conn.0).filter(|c| !c.closed) else { return };
                 c.session = session;
-                if let Some(bounds) = &mut self.bounds {
-                    bounds.connected(session, timeout_ms);
-                }
                 let timeout = timeout_ms;
                 self.push_down(conn.0, Down::Session { session, timeout, passwd });
                 if session == 0 {

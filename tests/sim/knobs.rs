@@ -256,6 +256,12 @@ impl Knobs {
         }
     }
 
+    /// The server of a client that is a probe of `bounds.rs`.
+    pub fn probed_server(&self, c: usize) -> Option<usize> {
+        c.checked_sub(1)
+            .filter(|s| self.has_bounds && self.incident.is_none() && *s < self.servers())
+    }
+
     pub fn failover_of(&self, s: usize) -> i64 {
         if self.legacy & 1 << s == 0 { self.failover_ms } else { 0 }
     }

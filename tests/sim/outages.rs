@@ -41,7 +41,8 @@ impl Knobs {
         (self.link_delay, self.log_delay) = (rng.pick(&[500, 5_000]), rng.pick(&[200, 5_000]));
         (self.ring, self.last_counter, self.log_backlog) = (500, LAST_COUNTER, LOG_BACKLOG);
         (self.snap_count, self.log_limit, self.preallocate, self.batch) = (1_000, 0, 0, 256);
-        (self.clients, self.idle_clients, self.think) = (3, 2, 200 * MS);
+        // A busy client, a probe for each server, and two idle clients.
+        (self.clients, self.idle_clients, self.think) = (1 + self.servers() + 2, 2, 200 * MS);
         self.fixed_request = rng.pick(&[None, Some(FixedRequest::SetData)]);
         self.session_timeouts = vec![2 * self.tick_ms as i32, 4_000];
         (self.local_sessions, self.closes_sessions) = (false, false);
@@ -66,11 +67,11 @@ impl World {
         let dead = self.kill_client();
         self.bounds().client_died(dead);
         match self.rng.below(8) {
-            0 => self.repeated_elections(dead),
+            0 => self.repeated_elections(),
             1 => self.flapping_server(),
             n => (0..=n / 6).for_each(|_| self.overlapping_faults()),
         }
-        while self.bounds().waits_for(dead) {
+        while self.has_pending_bound() {
             assert!(self.now < 120 * SECOND, "session {dead:#x} never expires");
             self.observe(SAMPLE);
         }
@@ -108,12 +109,12 @@ impl World {
     }
 
     /// Each leader fails sooner than a session times out.
-    fn repeated_elections(&mut self, dead: i64) {
+    fn repeated_elections(&mut self) {
         let faults = [Fault::Pause, Fault::Isolate, Fault::Transfer, Fault::Stop, Fault::Kill];
         let fault = self.rng.pick(&faults);
         self.bounds().timeouts_continue = !matches!(fault, Fault::Stop | Fault::Kill);
         for _ in 0..8 {
-            if !self.bounds().waits_for(dead) {
+            if !self.has_pending_bound() {
                 return;
             }
             let time = self.rng.range(600 * MS, 1_500 * MS);

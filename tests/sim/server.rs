@@ -379,6 +379,7 @@ impl World {
         self.coverage.restarts += u64::from(server.inc > 0);
         self.coverage.started_recovering += u64::from(state.is_recovering());
         server.inc += 1;
+        self.bounds.iter_mut().for_each(|bounds| bounds.server_restarted(s));
         let mut policy = SnapshotPolicy::new(server.snap_count, 0, random);
         policy.logged(stats.txns, stats.txn_bytes);
         let StorageSettings { disk, layout, log, snapshot, .. } = server.storage.clone();
