@@ -105,7 +105,7 @@ impl World {
             .position(|s| s.process.as_ref().is_some_and(|p| p.leads_since.is_some()))
     }
 
-    fn blackout(&mut self) {
+    pub fn blackout(&mut self) {
         self.coverage.blackouts += 1;
         for s in 0..self.servers.len() {
             let unsynced = self.some_unsynced();

@@ -157,32 +157,62 @@ fn an_observer_joins_its_observer_master() {
     }
 }
 
+/// Resets the link of a follower whose log has proposals that the leader cannot commit without it.
+/// Returns that follower too.
+fn reset_link_with_outstanding_proposals(seed: u64, fsync: Time) -> (World, usize) {
+    let mut world = ensemble(seed, 0, |knobs| {
+        knobs.voters = 3;
+        knobs.failover_ms = 400;
+        knobs.sync_limit = 10;
+        knobs.clients = 12;
+        knobs.depth = 1;
+        knobs.think = 200 * MS;
+    });
+    world.servers.iter_mut().for_each(|server| server.slow_disk = (fsync, Time::MAX));
+    world.wait(10 * fsync);
+    let leader = world.leader().expect("a leader");
+    let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    world.servers[other].disk_hangs_until = world.now + 10 * fsync;
+    let hung_log = world.checks.log_rank(other);
+    assert!(world.run(world.now + 3 * fsync, |w| w.checks.log_rank(follower) > hung_log));
+    world.reset_links_of(follower);
+    (world, follower)
+}
+
 /// Truncating the log and appending the same proposals again would take eleven fsyncs.
 #[test]
 fn a_follower_that_rejoins_its_leader_keeps_the_outstanding_proposals() {
     const FSYNC: Time = 2 * SECOND;
-    for seed in (0..SEEDS).filter(|seed| seed & 4 == 0) {
-        let mut world = ensemble(seed, 0, |knobs| {
-            knobs.voters = 3;
-            knobs.sync_limit = 10;
-            knobs.clients = 12;
-            knobs.depth = 1;
-        });
-        world.servers.iter_mut().for_each(|server| server.slow_disk = (FSYNC, Time::MAX));
-        world.wait(10 * FSYNC);
-        let leader = world.leader().expect("a leader");
-        let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
-        // The next proposals can be committed only with `follower`.
-        world.servers[other].disk_hangs_until = world.now + 10 * FSYNC;
-        let hung_log = world.checks.log_rank(other);
-        assert!(world.run(world.now + 2 * FSYNC, |w| w.checks.log_rank(follower) > hung_log));
+    for seed in 0..SEEDS {
+        let (mut world, follower) = reset_link_with_outstanding_proposals(seed, FSYNC);
         let (before, reset_at) = (world.coverage, world.now);
-        let connections = world.connections_without(Some(other));
-        world.reset_links_of(follower);
+        let mut connections = world.connections_without(None);
+        connections.retain(|serial| world.conns[serial].s == follower);
         assert!(world.run(reset_at + 7 * FSYNC, |w| w.checks.acked_since(reset_at)), "seed {seed}");
         assert_eq!(world.coverage.leaders, before.leaders, "seed {seed}");
         assert_eq!(world.coverage.truncs, before.truncs + 1, "seed {seed}");
         world.assert_still_connected(&connections, seed);
+        world.finish();
+    }
+}
+
+#[test]
+fn a_second_fault_while_it_rejoins_loses_no_write() {
+    const FSYNC: Time = SECOND;
+    for seed in 0..10 * SEEDS {
+        let (mut world, follower) = reset_link_with_outstanding_proposals(seed, FSYNC);
+        let (leader, truncs) = (world.leader().expect("a leader"), world.coverage.truncs);
+        assert!(world.run(world.now + 4 * FSYNC, |w| w.coverage.truncs > truncs), "seed {seed}");
+        let delay = world.rng.pick(&[0, MS, FSYNC, 2 * FSYNC]) + world.rng.below(2 * MS);
+        world.wait(delay);
+        match seed % 5 {
+            0 => world.reset_links_of(follower),
+            1 => world.crash(follower, Unsynced::Lost),
+            2 => world.crash(leader, Unsynced::Lost),
+            3 => world.isolate(leader),
+            _ => world.blackout(),
+        }
+        world.wait(12 * FSYNC);
         world.finish();
     }
 }
