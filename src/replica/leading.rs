@@ -54,7 +54,6 @@ impl Replica {
         core.expect_history_of(self.voters_with_history());
         core.set_oracle(self.membership.oracle(), cx.now.mono, &mut cores_out);
         let leading = Leading::new(core, cores_out, mine.current_epoch, cx.now.mono);
-        self.apply_uncommitted(i64::MAX, out);
         self.role = Role::Leading(Box::new(leading));
         self.metrics.proposal_sizes.reset();
         out.commands.push(Command::ListenForLearners(Some(LearnerPort::Quorum)));
@@ -181,6 +180,9 @@ impl Replica {
             LeaderOutput::Send { link, packet } => self.send_to_learner(link, &packet, out),
             LeaderOutput::Close { link, reason } => close_learner(link, &reason, out),
             LeaderOutput::SetAcceptedEpoch(epoch) => {
+                // Not before a quorum has connected: truncating applied transactions, after a
+                // failed candidacy, would close the held connections.
+                self.apply_uncommitted(i64::MAX, out);
                 EpochTracker::write_accepted(epoch, &mut self.log, out);
             }
             LeaderOutput::SetCurrentEpoch(epoch) => {

@@ -1,6 +1,7 @@
 //! Scripted histories for local sessions, which cannot move to another server.
 
 use super::failover::{SEEDS, healthy};
+use super::knobs::FixedRequest;
 use super::world::{MS, SECOND, Time, World};
 
 /// Each client only pings. Observers use an observer master.
@@ -93,5 +94,30 @@ fn an_observer_master_does_not_wait_for_a_failed_leader() {
         assert!(world.run(world.now + SECOND, |w| w.coverage.leaders > leaders), "seed {seed}");
         world.wait(15 * SECOND);
         world.assert_still_connected(&connections, seed);
+    }
+}
+
+/// It has the longest log and wins, but the next leader truncates that log.
+#[test]
+fn they_survive_a_failed_candidacy_of_their_server() {
+    for seed in 0..SEEDS {
+        let mut world = healthy(seed, |knobs| {
+            knobs.observers = 0;
+            knobs.local_sessions = true;
+            knobs.fixed_request = Some(FixedRequest::LargeWrite);
+            knobs.clients = 40;
+            knobs.snap_count = 100_000;
+        });
+        let leader = world.leader().expect("a leader");
+        let (connections, truncs) = (world.connections_without(None), world.coverage.truncs);
+        world.isolate(leader);
+        world.wait(200 * MS);
+        world.knobs.environment.closed_quorum_port = Some(leader);
+        Vec::from_iter(world.wires.keys().copied()).into_iter().for_each(|it| world.cut_wire(it));
+        world.heal(0);
+        world.wait(5 * SECOND);
+        assert!(world.coverage.truncs > truncs, "seed {seed}");
+        world.assert_still_connected(&connections, seed);
+        world.finish();
     }
 }
