@@ -723,8 +723,9 @@ impl LeaderCore {
             let owes = last_proposed > l.acked.max(l.joined_at);
             if l.stage == Stage::Active && !l.observer && owes {
                 let (zxid, since) = *l.unacked.get_or_insert((last_proposed, now));
-                // While the quorum waits for this write, an election would only add fsyncs.
-                if l.undoes && zxid > self.last_committed {
+                // While the quorum waits for this write, or for a configuration that is saved with
+                // it, an election would only add fsyncs.
+                if l.undoes && (zxid > self.last_committed || self.pending.is_some()) {
                     l.awaited_at = now.min(since + (FSYNC_FACTOR - 1) * sync);
                 }
                 if l.acked < zxid && now - since.max(l.awaited_at) > sync {

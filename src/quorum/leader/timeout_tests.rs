@@ -1,4 +1,4 @@
-//! How long a leader waits for a learner that hangs in a sync.
+//! How long a leader waits for a learner that hangs in a sync, or does not acknowledge a proposal.
 
 use super::reconfig_tests::{Scene, TICK, config};
 use super::*;
@@ -22,4 +22,30 @@ fn only_an_ironkeeper_learner_of_an_established_leader_may_exceed_init_limit() {
     assert_eq!(closed_at(Scene::leading(&voters, &[2]), PROTOCOL_UNDOES), Some(4 * INIT_LIMIT + 1));
     assert_eq!(closed_at(Scene::leading(&voters, &[2]), PROTOCOL_VERSION), Some(INIT_LIMIT + 1));
     assert_eq!(closed_at(Scene::new(&voters, &voters), PROTOCOL_UNDOES), Some(INIT_LIMIT + 1));
+}
+
+/// Server 1 is one proposal behind when the next configuration, which needs it, is proposed.
+#[test]
+fn a_pending_reconfiguration_postpones_the_ack_timeout() {
+    const SYNC_LIMIT: i64 = 5 * TICK;
+    for (is_reconfiguring, expected) in [(false, SYNC_LIMIT + 1), (true, 4 * SYNC_LIMIT + 1)] {
+        let mut scene = Scene::leading(&config("1 2 3", 5), &[1, 2]);
+        scene.core.learners.values_mut().for_each(|learner| learner.undoes = true);
+        let first = epoch_start(1) + 1;
+        scene.propose(first);
+        scene.core.tick(0, &mut scene.out);
+        scene.core.logged(first, &mut scene.out);
+        scene.ack(2, first);
+        scene.propose(first + 1);
+        if is_reconfiguring {
+            scene.core.reconfigure(config("1 2", first + 1));
+        }
+        scene.ack(2, first + 1);
+        let closed_at = (0..10 * SYNC_LIMIT).find(|&now| {
+            scene.core.learners.values_mut().for_each(|learner| learner.heard = now);
+            scene.core.tick(now, &mut scene.out);
+            scene.out.drain(..).any(|output| matches!(output, LeaderOutput::Close { link: 1, .. }))
+        });
+        assert_eq!(closed_at, Some(expected));
+    }
 }
