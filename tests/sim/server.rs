@@ -690,6 +690,8 @@ impl World {
         let most = self.rng.range(1, self.knobs.batch.max(4));
         let delay = self.delay(self.knobs.log_delay);
         let fsync = self.servers[s].fsync(self.now);
+        // The log thread takes all that waits. Splitting it would change what a slow disk costs.
+        let most = if fsync > 0 { u64::MAX } else { most };
         let syncs = self.servers[s].disk.syncs();
         let Some(p) = self.servers[s].process(inc) else { return };
         if p.orders.is_empty() {
