@@ -51,17 +51,20 @@ struct Outcome {
 }
 
 impl Knobs {
-    /// A trade-off in the manual: the leader is replaced, and clients time out before they resume,
-    /// or use a legacy observer, which holds no connections.
+    /// Trade-offs in the manual: the leader is replaced, and clients time out before they resume;
+    /// or a legacy observer is disconnected, because the lease of its master has ended.
     fn may_lose_local_session(&self, session: i64) -> bool {
-        let Some(Incident::LeaderPaused(time) | Incident::LeaderIsolated(time)) = self.incident
-        else {
-            return false;
-        };
         let ping_timeout = self.session_timeouts[0] as Time * MS / 3;
-        let is_late = time + self.environment.election() > ping_timeout;
         let owner = (session >> 56) - 1;
-        self.local_sessions && (is_late || self.legacy == 1 << owner)
+        let is_on_legacy_server = self.legacy == 1 << owner;
+        match self.incident {
+            _ if !self.local_sessions => false,
+            Some(Incident::LeaderPaused(time) | Incident::LeaderIsolated(time)) => {
+                is_on_legacy_server || time + self.environment.election() > ping_timeout
+            }
+            Some(Incident::FollowerIsolated(_)) => is_on_legacy_server && self.observer_masters,
+            _ => is_on_legacy_server && self.may_drop_observer_clients(),
+        }
     }
 
     /// A trade-off in the manual: a lease that two distant, lossy links relay can be too old.
