@@ -8,7 +8,7 @@
 //! - A server *can lead* if it leads a quorum, or is in contact with a quorum of servers that need
 //!   a leader, whose disks respond, and that could vote for it.
 //! - A candidate *fails* if it is elected but not established, or loses that ability. It then
-//!   *yields* to any server that can lead and has failed less recently, or not at all.
+//!   *yields* to any current voter that can lead and has failed less recently, or not at all.
 //! - A server that cannot lead is *excluded* once another one has been able to for a timeout; at
 //!   once if it yields or has timed out as the leader; after a heartbeat interval if its disk has.
 //!
@@ -174,9 +174,10 @@ impl Connectivity {
         }
         let goes_first =
             |status: PeerStatus| status.can_lead && status.failure_rank < self.own.failure_rank;
+        // A voter of only the next configuration stands only if no other server can be elected.
         let has_alternative = verifier
+            .current()
             .voters()
-            .into_iter()
             .any(|sid| self.contact(sid, timeouts).is_some_and(goes_first));
         // An attempt that is under way continues.
         self.own.yields = has_alternative && !leads;
@@ -424,6 +425,31 @@ mod tests {
                 assert_eq!(Vec::from_iter(candidates), Vec::from_iter(first..=last));
             }
         }
+    }
+
+    #[test]
+    fn no_candidate_yields_to_a_server_that_is_still_joining() {
+        let config = |voters, version| {
+            let text: String =
+                (0..voters).map(|sid| format!("server.{sid}=h{sid}:1:2\n")).collect();
+            Arc::new(QuorumConfig::parse(&format!("{text}version={version}"), false).unwrap())
+        };
+        let verifier = JointVerifier::new(config(2, 1), Some(config(3, 2)));
+        let mut servers = [0, 1, 2].map(Connectivity::new);
+        let timeouts = Timeouts::new(400, 10_000);
+        for step in 0..24 {
+            if step == 12 {
+                servers[..2].iter_mut().for_each(Connectivity::candidacy_failed);
+            }
+            let from = step % 3;
+            servers[from].update(ELECTING, &verifier, &timeouts);
+            for to in (0..3).filter(|to| *to != from) {
+                let status = servers[from].next_status(to as i64, &timeouts);
+                servers[to].receive(from as i64, status, &timeouts);
+            }
+        }
+        assert!(servers[0].can_lead(2, &timeouts));
+        assert!((0..2).all(|sid| !servers[0].is_excluded(sid, &timeouts)));
     }
 
     #[test]
