@@ -31,9 +31,9 @@ def write(servers, name, count=10):
     return paths
 
 
-def run_epochs(servers, *names, count=10):
-    """Runs one epoch per name, killing the servers after each. Returns the paths written. Java
-    servers start slowly, so IronKeeper writes their files too."""
+def run_epochs(servers, *names, count=10, until=lambda: True):
+    """Runs one epoch per name, killing the servers after each, once `until` holds. Returns the
+    paths written. Java servers start slowly, so IronKeeper writes their files too."""
     paths, kinds = [], [server.kind for server in servers]
     for server in servers:
         server.become(zk.OURS)
@@ -42,6 +42,7 @@ def run_epochs(servers, *names, count=10):
         paths += write(servers, name, count)
         # The last session's close is acknowledged before the slowest server has logged it.
         zk.wait_for("equal logs", lambda: len({last_logged(server) for server in servers}) == 1)
+        zk.wait_for("the end of the epoch", until)
         kill(*servers)
     for server, kind in zip(servers, kinds):
         server.become(kind)

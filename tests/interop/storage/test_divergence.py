@@ -38,7 +38,7 @@ from harness.histories import (
     wipe_disk,
     write,
 )  # fmt: skip
-from harness.log_files import last_logged
+from harness.log_files import files, last_logged, zxid_of
 from harness.reconfig import make_standalone, reconfigure
 
 ORDERS = list(itertools.permutations((1, 2, 3)))
@@ -244,7 +244,14 @@ def test_a_log_between_two_epochs_is_lost(lab, corrupt, digests):
     """The complete history wins, although the server with the highest id has the gap."""
     flags = [] if digests else ["-Dzookeeper.digest.enabled=false"]
     ensemble = new_ensemble(lab, [zk.OURS] * 3, flags)
-    kept = run_epochs(ensemble, "one", "two", "three")
+    kept = run_epochs(ensemble, "one", "two")
+    last_lost = last_logged(ensemble[2])
+
+    def covers_lost_log():
+        """Only then does server 2 stay intact, and form a quorum with server 1."""
+        return zxid_of(files(ensemble[2], "snapshot")[-1]) >= last_lost
+
+    kept += run_epochs(ensemble, "three", until=covers_lost_log)
     for number in corrupt:
         for log in ensemble[number].version_2.glob("log.2*"):
             log.unlink()
