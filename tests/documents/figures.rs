@@ -17,6 +17,10 @@ admin/http/mod.rs MAX_CONNECTIONS: has {} connections
 server/watchdog.rs BEATS: hangs for {} s
 server/watchdog.rs LOG_BEATS: transaction log for {} s
 
+migration
+tools/member/rehearse/backlog.rs MIN_LAG s: observer lags by {} s
+tools/member/rehearse/backlog.rs MAX_UNMEASURED s: member responds for {} s
+
 operations
 replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s
 session/lease.rs LEASE_MS s: confirmed its leader for {} s

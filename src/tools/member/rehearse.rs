@@ -1,9 +1,13 @@
 //! `ironkeeper rehearse`: follows an ensemble with an observer that only its own file names.
 
+mod backlog;
 mod observer;
 mod settings;
+mod watchdog;
 
+use std::collections::BTreeSet;
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
@@ -17,6 +21,7 @@ use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::config::{QuorumConfig, ServerSpec};
 use crate::tools::remote::{self, Admin, Error, Progress, Remote, Report, Result, progress};
 use observer::Observer;
+use watchdog::Watchdog;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "rehearse",
@@ -27,9 +32,11 @@ Runs an observer in TMPDIR that syncs with a Java or IronKeeper ensemble and
 follows its traffic. Reports whether its digest equals the leader's, and its peak
 memory, and then deletes it. The membership does not change. The settings come
 from --config or a member's AdminServer; KEY=VALUE overrides one. The exit code is
-6 if the digest differs or cannot be compared.",
+6 if the digest differs or cannot be compared. If the observer falls behind, it is
+stopped to protect the leader's memory, and the exit code is 1.",
     options: &[
         Opt::value("", "duration", "SECONDS", "how long to follow the traffic (default: 60)"),
+        Opt::value("", "max-backlog", "MB", "how much the leader may have to queue (default: 32)"),
         Opt::value("", "settings", "FILE", "read KEY=VALUE lines, such as secrets, from a file"),
     ],
     run: |arguments| remote::run(arguments, rehearse),
@@ -41,43 +48,93 @@ fn rehearse(arguments: &Arguments) -> Result<Report> {
     let seconds = text.strip_suffix('s').unwrap_or(&text).parse();
     let seconds =
         seconds.map_err(|_| UsageError::invalid("--duration", &text, "expected seconds"))?;
+    let text = arguments.value("max-backlog").unwrap_or("32".to_owned());
+    let megabytes: u32 = text
+        .parse()
+        .map_err(|_| UsageError::invalid("--max-backlog", &text, "expected megabytes"))?;
     if arguments.has("via") {
         return Err(Error::usage(
             "--via cannot be used: the observer needs the ensemble's network",
         ));
     }
-    let remote = &Remote::new(arguments)?;
-    let survey = &Survey::with_leader(remote, Needs::Network)?;
+    let remote = &Arc::new(Remote::new(arguments)?);
+    let survey = &Survey::with_leader(remote, Needs::Leader)?;
     let template = settings::derive(arguments, remote, survey)?;
     let number = |key| template.settings.get(key).and_then(|it| it.parse().ok()).unwrap_or(0_u32);
     let sync_limit = Duration::from_millis(number("tickTime").into()) * number("initLimit");
     let limit = 2 * sync_limit + remote.timeout();
 
     let mut observer = Observer::prepare().map_err(local_failure)?;
-    let admin_port = configure(&observer, template, &survey.membership)?;
-    let errors = observer.check().map_err(local_failure)?;
-    if !errors.is_empty() {
-        return Err(HostRefusal::InvalidConfig(errors.join("\n")).into());
-    }
+    let admin_port = configure(&observer, template, &survey.resolved_membership())?;
+    check(&observer)?;
     progress(format_args!("Syncing an observer in {}", observer.dir.display()));
-    observer.start().map_err(local_failure)?;
     let admin = &Admin::on_loopback(admin_port, remote.timeout());
-    let started = Instant::now();
-    catch_up(&observer, admin, 0, limit)?;
-    let sync_time = started.elapsed();
+    let watchdog = Watchdog::start(remote, survey, admin, u64::from(megabytes) << 20);
+    observer.start().map_err(local_failure)?;
+    watchdog.supervise(&observer, || {
+        let started = Instant::now();
+        catch_up(&observer, admin, 0, limit)?;
+        let sync_time = started.elapsed();
+        follow(&observer, Duration::from_secs(seconds))?;
+        catch_up(&observer, admin, commit_transaction(remote, survey)?, limit)?;
+        // An equal digest says little if the members disagree with their leader.
+        let mut alerts = Vec::new();
+        for (id, own) in health::of_members(remote, survey) {
+            alerts.extend(own.iter().map(|alert| format!("Server {id}: {alert}")));
+        }
+        report(&observer, admin, sync_time, alerts)
+    })
+}
 
-    progress(format_args!("Following the ensemble for {seconds} s"));
-    thread::sleep(Duration::from_secs(seconds));
-    // A session is a transaction, so even an idle leader sends a digest.
-    drop(remote.session()?);
-    let zxid = Survey::with_leader(remote, Needs::Network)?.leader_zxid().unwrap_or(0);
-    catch_up(&observer, admin, zxid, limit)?;
-    // An equal digest says little if the members disagree with their leader.
-    let mut alerts = Vec::new();
-    for (id, own) in health::of_members(remote, survey) {
-        alerts.extend(own.iter().map(|alert| format!("Server {id}: {alert}")));
+fn check(observer: &Observer) -> Result<()> {
+    let findings = observer.check().map_err(local_failure)?;
+    // The observer's own address is a loopback address on purpose.
+    let applies = |line: &&str| !line.contains("Own hostname resolves to a loopback address");
+    findings
+        .lines()
+        .filter(|line| line.starts_with("Warning: "))
+        .filter(applies)
+        .for_each(progress);
+    let errors: Vec<_> = findings.lines().filter_map(|it| it.strip_prefix("Error: ")).collect();
+    match errors.is_empty() {
+        true => Ok(()),
+        false => Err(HostRefusal::InvalidConfig(errors.join("\n")).into()),
     }
-    report(&observer, admin, sync_time, alerts)
+}
+
+fn follow(observer: &Observer, duration: Duration) -> Result<()> {
+    progress(format_args!("Following the ensemble for {} s", duration.as_secs()));
+    let started = Instant::now();
+    while started.elapsed() < duration {
+        if !observer.is_running() {
+            let log = observer.log_tail();
+            return Err(Error::failed(format!(
+                "The observer has exited. Its log ends with:\n{log}"
+            )));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Opens a session with any member, so that even an idle leader sends a digest. Returns a zxid
+/// that includes this transaction.
+fn commit_transaction(remote: &Remote, survey: &Survey) -> Result<i64> {
+    let members: Vec<_> = survey.members.iter().map(|it| it.member.clone()).collect();
+    let zxid = |id| State::ask(remote, survey.member(id)?.address.as_ref()?).ok()?.zxid;
+    let attempt = || {
+        drop(survey.session(remote, &BTreeSet::new())?);
+        let highest = Remote::for_each(&members, |it| zxid(it.id)).into_iter().flatten().max();
+        highest.ok_or_else(|| Error::unreachable("No member is serving"))
+    };
+    let started = Instant::now();
+    loop {
+        match attempt() {
+            // An election may be in progress.
+            Err(_) if started.elapsed() < remote.timeout() => thread::sleep(POLL_INTERVAL),
+            result => return result,
+        }
+    }
 }
 
 fn local_failure(error: io::Error) -> Error {
@@ -127,10 +184,11 @@ fn catch_up(observer: &Observer, admin: &Admin, zxid: i64, limit: Duration) -> R
     let started = Instant::now();
     let mut waiting = Progress::start();
     while !State::ask_admin(admin).is_ok_and(|it| it.is_serving() && it.lag(zxid) == Some(0)) {
-        if started.elapsed() >= limit || observer.peak_memory().is_none() {
+        if started.elapsed() >= limit || !observer.is_running() {
             return Err(Error::failed(format!(
                 "The observer has not synced. Check that the members accept this host's address, \
-                 certificate and SASL login. Its log ends with:\n{}",
+                 certificate and SASL login. On a slow link, raise initLimit. Its log ends \
+                 with:\n{}",
                 observer.log_tail()
             )));
         }

@@ -21,6 +21,22 @@ pub(super) struct State {
     pub mode: Option<String>,
     pub version: Option<String>,
     pub zxid: Option<i64>,
+    /// Only in the `srvr` of a leader that has proposed a transaction.
+    pub proposal_sizes: Option<ProposalSizes>,
+}
+
+/// In bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ProposalSizes {
+    pub last: u64,
+    pub max: u64,
+}
+
+impl ProposalSizes {
+    fn parse(text: &str) -> Option<Self> {
+        let mut sizes = text.split('/');
+        Some(Self { last: sizes.next()?.parse().ok()?, max: sizes.nth(1)?.parse().ok()? })
+    }
 }
 
 impl State {
@@ -38,16 +54,18 @@ impl State {
             mode: json.at("server_stats").at("server_state").as_str().map(str::to_owned),
             version: json.at("version").as_str().map(release),
             zxid: json.at("server_stats").at("last_processed_zxid").as_i64(),
+            proposal_sizes: None,
         })
     }
 
-    fn parse(srvr: &str) -> Self {
+    pub fn parse(srvr: &str) -> Self {
         let field = |name| srvr.lines().find_map(|line| line.strip_prefix(name));
         let zxid = field("Zxid: 0x").and_then(|hex| u64::from_str_radix(hex, 16).ok());
         Self {
             mode: field("Mode: ").map(str::to_owned),
             version: field("Zookeeper version: ").map(release),
             zxid: zxid.map(|zxid| zxid as i64),
+            proposal_sizes: field("Proposal sizes last/min/max: ").and_then(ProposalSizes::parse),
         }
     }
 
@@ -102,6 +120,7 @@ impl Surveyed {
                 mode: Some("leader".to_owned()),
                 version: status.as_ref().and_then(|it| it.at("version").as_str()).map(release),
                 zxid: status.and_then(|it| it.at("zxid").as_i64()),
+                proposal_sizes: None,
             });
         }
     }
@@ -129,15 +148,16 @@ pub(super) struct Survey {
 
 impl Survey {
     pub fn of(remote: &Remote, membership: QuorumConfig) -> Self {
-        let members = Remote::for_each(&Member::all(&membership), |member| {
-            let address = client_address(remote, member);
+        let members = Remote::for_each(&remote.members_of(&membership), |member| {
+            let address = remote.client_address(member);
             let state = address.clone().and_then(|address| State::ask(remote, &address));
             let accepts_clients = state.as_ref().is_ok_and(State::is_serving);
             Surveyed { member: member.clone(), address: address.ok(), state, accepts_clients }
         });
         let is_from_outside = members.iter().all(|it| it.state.is_err());
         let mut survey = Self { membership, members, is_from_outside };
-        if is_from_outside {
+        // The client ports of members that share a host cannot be assumed.
+        if is_from_outside || survey.members.iter().any(|it| it.address.is_none()) {
             survey.ask_forwarded_ports(remote);
         }
         if survey.leader().is_none() && survey.serving().next().is_some() {
@@ -215,6 +235,14 @@ impl Survey {
         self.is_from_outside && member.state.is_err()
     }
 
+    /// The membership with hosts in place of wildcards.
+    pub fn resolved_membership(&self) -> QuorumConfig {
+        let mut membership = self.membership.clone();
+        let specs = self.members.iter().filter_map(|it| it.member.spec.clone());
+        membership.servers.extend(specs.map(|spec| (spec.id, spec)));
+        membership
+    }
+
     pub fn leader_zxid(&self) -> Option<i64> {
         self.leader()?.zxid()
     }
@@ -246,16 +274,6 @@ impl Survey {
         let addresses: Vec<Address> = others.filter_map(|it| it.address.clone()).collect();
         if addresses.is_empty() { remote.session() } else { remote.session_with(&addresses) }
     }
-}
-
-fn client_address(remote: &Remote, member: &Member) -> Result<Address> {
-    // A server may list itself with a wildcard, and then it is the one that was asked.
-    if Address::new(&member.host, 0).is_wildcard()
-        && let [only] = &remote.servers()?[..]
-    {
-        return Ok(only.clone());
-    }
-    remote.client_address(member)
 }
 
 fn no_leader() -> Error {

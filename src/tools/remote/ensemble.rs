@@ -44,6 +44,8 @@ pub struct Member {
     pub spec: Option<ServerSpec>,
     /// Another member has the same host, so default ports cannot be assumed.
     shares_host: bool,
+    /// The client port of a member that is listed with a wildcard, or why it is unknown.
+    located: Option<Result<Address>>,
 }
 
 impl Member {
@@ -53,7 +55,13 @@ impl Member {
             let host = server.peer_host();
             let on_host = config.servers.values().filter(|other| other.peer_host() == host);
             let shares_host = on_host.count() > 1;
-            Self { id: server.id, host: host.to_owned(), spec: Some(server.clone()), shares_host }
+            Self {
+                id: server.id,
+                host: host.to_owned(),
+                spec: Some(server.clone()),
+                shares_host,
+                located: None,
+            }
         };
         config.servers.values().map(member).collect()
     }
@@ -253,10 +261,65 @@ impl Remote {
     /// The members of the committed configuration. This needs a quorum.
     pub fn members(&self) -> Result<Vec<Member>> {
         if let Some(membership) = self.membership()? {
-            return Ok(Member::all(&membership));
+            return Ok(self.members_of(&membership));
         }
         let host = self.presumed_server()?.host;
-        Ok(vec![Member { id: 0, host, spec: None, shares_host: false }])
+        Ok(vec![Member { id: 0, host, spec: None, shares_host: false, located: None }])
+    }
+
+    /// The members of a configuration that a server has sent. A server may list itself with a
+    /// wildcard, which stands for its host and not for this one.
+    pub fn members_of(&self, membership: &QuorumConfig) -> Vec<Member> {
+        let is_wildcard = |host: &str| Address::new(host, 0).is_wildcard();
+        let listed = membership.servers.values().filter(|it| is_wildcard(it.peer_host()));
+        let located: BTreeMap<_, _> = listed.map(|it| (it.id, self.locate(it.id))).collect();
+        // Several wildcards work only if these servers share a host.
+        let host = located.values().flatten().next().map(|address| &address.host);
+        let mut resolved = membership.clone();
+        for address in resolved.servers.values_mut().flat_map(|it| &mut it.addresses) {
+            if let Some(host) = host.filter(|_| is_wildcard(&address.host)) {
+                address.host.clone_from(host);
+            }
+        }
+        let mut members = Member::all(&resolved);
+        for member in &mut members {
+            member.located =
+                located.get(&member.id).filter(|it| it.is_ok() || host.is_none()).cloned();
+        }
+        members
+    }
+
+    /// The client port of server `id`, among those that the options lead to.
+    fn locate(&self, id: i64) -> Result<Address> {
+        let identity = |admin: &Admin| {
+            admin.identity().ok().filter(|it| it.at("server_id").as_i64() == Some(id))
+        };
+        if self.via.is_none()
+            && let Some(admin) = self.sole_admins().find(|admin| identity(admin).is_some())
+        {
+            return self.verified_client_port(&admin);
+        }
+        let has_id = |address: &&Address| {
+            let Ok(srvr) = self.four_letter_word(address, "srvr") else { return false };
+            if srvr.contains("\nMode: ")
+                && let Ok(byte) = self.id_byte_at(address)
+            {
+                return byte == id & 0xff;
+            }
+            // It grants no session, as without a quorum.
+            let admin = self.admin_at(&self.default_url(&address.host)).ok();
+            let identity = admin.as_ref().and_then(identity);
+            identity.is_some_and(|it| has_client_port(&it, &[address.port], self.is_tls()))
+        };
+        let named = self.named_servers();
+        let found = named.iter().find(has_id);
+        // In this host's own configuration, the wildcard does stand for this host.
+        let local = named.iter().find(|it| it.is_wildcard());
+        found.or(local).cloned().ok_or_else(|| {
+            Error::unreachable(format!(
+                "Address unknown: server {id} is listed with a wildcard. Add it to --server"
+            ))
+        })
     }
 
     /// The committed membership; `None` for a standalone server.
@@ -326,6 +389,9 @@ impl Remote {
     /// A member's client port: from its `server.N` line, or else from its AdminServer, or else the
     /// port in `--server`.
     pub fn client_address(&self, member: &Member) -> Result<Address> {
+        if let Some(located) = &member.located {
+            return located.clone();
+        }
         let spec = member.spec.as_ref();
         if let Some(address) = spec.and_then(|spec| listed_client_address(spec, self.is_tls())) {
             return Ok(address);

@@ -9,8 +9,8 @@ use std::{env, fs};
 
 use crate::base::sys;
 
-/// Starts the server after a line of input, and cleans up at the end of the input. That comes
-/// however this process ends, even by SIGKILL.
+/// Starts the server after a line of input, and cleans up at the next line or at the end of the
+/// input. That comes however this process ends, even by SIGKILL.
 const SUPERVISOR: &str = r#"
 trap '' HUP INT TERM PIPE
 if read -r line; then
@@ -52,13 +52,12 @@ impl Observer {
         Ok(observer)
     }
 
-    /// The errors that `ironkeeper check` finds.
-    pub fn check(&self) -> io::Result<Vec<String>> {
+    /// The output of `ironkeeper check`.
+    pub fn check(&self) -> io::Result<String> {
         let options = format!("-XX:VMOptionsFile={}/jvm.options", self.dir.display());
         let mut check = isolated(env::current_exe()?);
         let output = check.args(["check", &options]).arg(self.dir.join("zoo.cfg")).output()?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        Ok(text.lines().filter_map(|it| it.strip_prefix("Error: ")).map(str::to_owned).collect())
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     pub fn start(&mut self) -> io::Result<()> {
@@ -66,6 +65,18 @@ impl Observer {
         input.write_all(b"\n")?;
         let output = self.supervisor.stdout.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
         BufReader::new(output).read_line(&mut self.pid).map(drop)
+    }
+
+    /// Kills the started server and deletes its directory, without waiting for that.
+    pub fn stop(&self) {
+        if let Some(mut input) = self.supervisor.stdin.as_ref() {
+            // This fails only if the supervisor has exited.
+            let _ = input.write_all(b"\n");
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.peak_memory().is_some()
     }
 
     /// The highest resident memory so far, in bytes. `None` once the server has exited.

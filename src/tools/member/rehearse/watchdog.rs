@@ -1,0 +1,84 @@
+//! Stops the observer before its backlog endangers the leader. Each server is polled by a thread
+//! of its own, so that an unresponsive one cannot delay the decision.
+
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+use std::{panic, thread};
+
+use super::backlog::Backlog;
+use super::observer::Observer;
+use crate::tools::member::survey::{POLL_INTERVAL, State, Survey};
+use crate::tools::remote::{Admin, Error, Remote, Result};
+
+/// Followers matter only if the leader changes or does not respond.
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+enum Response {
+    Member(State),
+    Observer(State),
+}
+
+pub(super) struct Watchdog {
+    responses: mpsc::Receiver<Response>,
+    /// In bytes.
+    limit: u64,
+}
+
+impl Watchdog {
+    pub fn start(remote: &Arc<Remote>, survey: &Survey, observer: &Admin, limit: u64) -> Self {
+        let (sender, responses) = mpsc::channel();
+        for address in survey.members.iter().filter_map(|it| it.address.clone()) {
+            let remote = Arc::clone(remote);
+            poll(sender.clone(), Response::Member, move || State::ask(&remote, &address));
+        }
+        let observer = observer.clone();
+        poll(sender, Response::Observer, move || State::ask_admin(&observer));
+        Self { responses, limit }
+    }
+
+    /// Runs `work`, which must return once the observer has exited.
+    pub fn supervise<T: Send>(
+        self,
+        observer: &Observer,
+        work: impl FnOnce() -> Result<T> + Send,
+    ) -> Result<T> {
+        let started = Instant::now();
+        let mut backlog = Backlog::default();
+        thread::scope(|scope| {
+            let worker = scope.spawn(work);
+            while !worker.is_finished() {
+                match self.responses.recv_timeout(POLL_INTERVAL) {
+                    Ok(Response::Member(state)) => backlog.record_member(&state, started.elapsed()),
+                    Ok(Response::Observer(state)) => backlog.record_observer(&state),
+                    Err(_) => {}
+                }
+                if let Some(risk) = backlog.risk(self.limit, started.elapsed()) {
+                    let log = observer.log_tail();
+                    observer.stop();
+                    return Err(Error::failed(format!(
+                        "The observer's log ends with:\n{log}\n{risk}"
+                    )));
+                }
+            }
+            worker.join().unwrap_or_else(|payload| panic::resume_unwind(payload))
+        })
+    }
+}
+
+/// Polls until the receiver is dropped.
+fn poll(
+    sender: mpsc::Sender<Response>,
+    response: fn(State) -> Response,
+    ask: impl Fn() -> Result<State> + Send + 'static,
+) {
+    thread::spawn(move || {
+        loop {
+            let state = ask().unwrap_or_default();
+            let is_follower = state.mode.as_deref() == Some("follower");
+            if sender.send(response(state)).is_err() {
+                return;
+            }
+            thread::sleep(if is_follower { FOLLOWER_POLL_INTERVAL } else { POLL_INTERVAL });
+        }
+    });
+}
