@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from harness import tree, zk
+from harness import zk
 from harness.operator_commands import FAILED, INVALID, UNREACHABLE, Cluster, run, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -27,10 +27,10 @@ def rehearse_on_spare_host(network, server, directory, *options):
 @pytest.mark.parametrize("phase", ["Syncing", "Following"])
 def test_a_rehearsal_leaves_when_it_falls_behind(lab, network, tmp_path, long, phase):
     kinds = [zk.JAVA if long else zk.OURS] * 2
-    ensemble = Cluster(lab, kinds, config={"initLimit": 120}, network=network).ensemble
-    ensemble.start_led_by_last()
-    leader = ensemble[2]
-    client = tree.client(leader)
+    cluster = Cluster(lab, kinds, config={"initLimit": 120}, network=network)
+    cluster.ensemble.start_led_by_last()
+    leader = cluster[2]
+    client = cluster.client(leader)
     client.create("/state")
     if phase == "Syncing":
         for number in range(8):
@@ -96,11 +96,16 @@ def test_a_wildcard_stands_for_the_member_that_lists_it(lab, network):
         return [member[field] for member in report["members"]]
 
     everyone = ["--server", cluster.ensemble.addresses]
-    via = ["--via", cluster[1].host, "--user", "super", "--password-file", cluster.password_file]
+    superuser = ["--user", "super", "--password-file", cluster.password_file]
+    via = ["--via", cluster[1].host, *superuser]
     for options in (everyone, ["--server", cluster[1].address], ["--admin", cluster[1].host], via):
         assert listed("role", *options) == ["follower", "follower", "leader"]
     assert listed("address", *everyone) == [server.address for server in cluster.servers]
-    assert run("session", "list", *everyone).stderr == ""
+    client = cluster.client(cluster[1])
+    sessions = run("session", "list", "--server", cluster[1].address, *superuser).stdout
+    (row,) = [line for line in sessions.splitlines() if hex(client.client_id[0]) in line]
+    assert network.client.ip in row
+    client.stop()
     rehearsal = run("rehearse", "--server", cluster[3].address, "--duration", 0)
     assert "Digest: equal" in rehearsal.stdout
     assert "loopback" not in rehearsal.stderr
