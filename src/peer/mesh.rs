@@ -9,6 +9,7 @@
 //! | link, one a peer | owns the peer's link: writes, dials, reports ([`peer`]) |
 //! | dial, one an attempt | resolves and connects ([`dial`]) |
 //! | probe, one a stalled link | replaces it when the network is back ([`peer`]) |
+//! | query, one per member at most | asks which process has an address ([`identify`]) |
 //! | reader, one a link | turns bytes into events ([`peer`]) |
 //!
 //! Between two servers the one with the greater id dials. The other one, when it has no
@@ -19,6 +20,7 @@
 //! get later would be stale: the election core tells a new link what holds then.
 
 mod dial;
+mod identify;
 mod listener;
 mod peer;
 
@@ -34,6 +36,7 @@ use log::{info, warn};
 use crate::base::log_limiter::LogLimiter;
 use crate::config::{Address, PeerAddress, QuorumConfig};
 use crate::peer::security::PeerSecurity;
+use crate::quorum::admission::Identities;
 use crate::replica::UnreachableCause;
 use crate::transport::Listener;
 use crate::wire::election::{Notification, write_frame};
@@ -133,6 +136,8 @@ struct Shared {
     events: Sender<MeshEvent>,
     own: Mutex<Vec<Address>>,
     peers: Mutex<BTreeMap<i64, Arc<Peer>>>,
+    /// As the replica has published them.
+    identities: Mutex<Option<Identities>>,
     closed: AtomicBool,
     /// The id that the next observer without one gets.
     next_anonymous: AtomicI64,
@@ -206,6 +211,7 @@ impl Mesh {
             events,
             own: Mutex::default(),
             peers: Mutex::default(),
+            identities: Mutex::default(),
             closed: AtomicBool::new(false),
             next_anonymous: AtomicI64::new(-1),
             same_id: Mutex::new(LogLimiter::per_minute()),
@@ -226,6 +232,22 @@ impl Mesh {
         if PeerStatus::take_from(&mut notification.clone()).is_some_and(|s| s.wants_reply) {
             peer.expect_reply();
         }
+    }
+
+    pub(crate) fn set_identities(&self, identities: Identities) {
+        *lock(&self.shared.identities) = Some(identities);
+    }
+
+    /// Asks on another thread which process listens at a member's configured address.
+    pub(crate) fn query_instance(
+        &self,
+        sid: i64,
+        answer: impl FnOnce(Option<u64>) + Send + 'static,
+    ) -> io::Result<()> {
+        let shared = self.shared.clone();
+        let addresses = shared.peer(sid).map(|peer| peer.addresses()).unwrap_or_default();
+        let query = move || answer(identify::query_instance(&shared, &addresses).ok());
+        std::thread::Builder::new().name(format!("election-query-{sid}")).spawn(query).map(drop)
     }
 
     /// Takes over a new membership: binds again if our addresses changed, dials who is new, hangs

@@ -13,6 +13,7 @@
 //!    durable.
 //! 5. At most one reconfiguration is pending.
 
+pub(crate) mod admission;
 pub(crate) mod connectivity;
 pub mod divergence;
 pub mod election;

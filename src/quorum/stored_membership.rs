@@ -146,6 +146,7 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
 /// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an
 /// IP address that the original still dials, and the newer configuration would then merge the two.
 /// Only initial lines prove this: otherwise, members may know each other by different names.
+/// This is for peers that send no identity; `admission.rs` judges the others.
 pub(crate) fn is_foreign(
     own: Configured<'_>,
     has_data: bool,
@@ -251,7 +252,9 @@ fn stored_configs(
 fn has_other_host(files: Configured<'_>, stored: &QuorumConfig) -> bool {
     let [own, entry] = [files.committed, stored].map(|it| it.servers.get(&files.my_id));
     let (Some(own), Some(entry)) = (own, entry) else { return false };
-    let is_own = |address: &PeerAddress| own.addresses.iter().any(|it| it.host == address.host);
+    let is_own = |address: &PeerAddress| {
+        own.addresses.iter().any(|it| it.host.eq_ignore_ascii_case(&address.host))
+    };
     !has_wildcard(own) && !entry.addresses.iter().any(is_own)
 }
 
@@ -270,10 +273,7 @@ fn shares_server(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
 }
 
 fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
-    let lowercase = |it: &PeerAddress| PeerAddress { host: it.host.to_lowercase(), ..it.clone() };
-    config.servers.get(&server.id).is_some_and(|entry| {
-        entry.addresses.iter().map(lowercase).eq(server.addresses.iter().map(lowercase))
-    })
+    config.servers.get(&server.id).is_some_and(|entry| entry.addresses == server.addresses)
 }
 
 fn has_wildcard(server: &ServerSpec) -> bool {

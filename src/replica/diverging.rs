@@ -131,7 +131,7 @@ impl Replica {
         }
     }
 
-    fn resync_from(&mut self, leader: i64, out: &mut Outputs) {
+    pub(super) fn resync_from(&mut self, leader: i64, out: &mut Outputs) {
         self.mark_damaged();
         Observation::Divergence.report();
         self.step_down(&format!("Data diverged from server {leader}: resyncing"), out);
@@ -241,7 +241,7 @@ impl Replica {
         self.gives_up_history() || self.divergence.is_unexplained()
     }
 
-    fn gives_up_history(&self) -> bool {
+    pub(super) fn gives_up_history(&self) -> bool {
         let is_overruled =
             self.log.last_zxid() > 0 && self.leadership().is_some_and(|l| self.is_chosen(l));
         is_overruled || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)

@@ -10,8 +10,10 @@ use super::{
 };
 use crate::base::memory_limit::MemoryLimit;
 use crate::pipeline::ToIo;
+use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
 use crate::storage::MemberState;
+use crate::storage::ensemble_id::StoredEnsemble;
 use crate::tree::{DataTree, Db};
 
 /// The longest time between two batches of a process that is not paused, ms.
@@ -30,6 +32,8 @@ pub enum Input {
     TransferLeadership(Option<i64>, Reply<Result<i64, TransferError>>),
     /// The reply says whether the session exists.
     CloseSession(i64, Reply<Result<bool, CloseSessionError>>),
+    /// Answers [`Output::QueryInstance`] for this server ID.
+    Instance(i64, Option<u64>),
     /// A file that a restart needs is lost or corrupt.
     RepairFiles,
     /// The bytes that are left on the log's disk.
@@ -51,6 +55,12 @@ impl From<Event> for Input {
 pub enum Output<'a> {
     /// Must be durable before the next output: votes and acknowledgements depend on it.
     SaveMemberState(&'a MemberState),
+    /// The log writes this after its earlier orders, and before the later ones.
+    SaveEnsembleId(StoredEnsemble),
+    /// For the election connections.
+    Identities(Identities),
+    /// Asks which process listens at the configured address of this member.
+    QueryInstance(i64),
     Link(LinkId, Vec<LinkCommand>),
     /// The host drains these.
     Log(&'a mut Vec<LogOrder>),
@@ -105,6 +115,7 @@ impl Driver {
     /// Lets the replica take its first role.
     pub fn start(mut replica: Replica, db: Arc<Db>, host: &mut impl Host) -> Self {
         let mut out = Outputs::new(replica.settings.io_threads);
+        out.random = host.random();
         let now = host.now();
         replica.start(Cx { db: &db.read(), now }, &mut out);
         host.stepped(&replica, Cx { db: &db.read(), now }, &out.commands);
@@ -258,6 +269,16 @@ impl Driver {
             self.has_saved_state = true;
             host.execute(Output::SaveMemberState(replica.member_state()), replica);
         }
+        let changes = replica.identity.as_mut().map(|it| it.take_changes()).unwrap_or_default();
+        if let Some(stored) = changes.stored {
+            host.execute(Output::SaveEnsembleId(stored), replica);
+        }
+        if let Some(identities) = changes.identities {
+            host.execute(Output::Identities(identities), replica);
+        }
+        for sid in changes.queries {
+            host.execute(Output::QueryInstance(sid), replica);
+        }
         for (link, commands) in std::mem::take(&mut out.links) {
             host.execute(Output::Link(link, commands), replica);
         }
@@ -279,6 +300,7 @@ impl Replica {
             Input::TransferLeadership(to, reply) => reply(self.transfer_leadership(to, cx, out)),
             Input::CloseSession(session, reply) => reply(self.close_session(session, cx, out)),
             Input::Memory { limit, free } => self.on_memory(limit, free, &cx.db.tree),
+            Input::Instance(sid, instance) => self.on_instance(sid, instance, cx, out),
             Input::RepairFiles => self.repair_files(cx, out),
             Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),
         }

@@ -95,6 +95,8 @@ impl Replica {
                 f.voted_epoch = settings.voted_epoch;
                 let core = f.core.insert(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
                 core.set_step_limit(self.election.step_limit);
+                let master = f.master;
+                self.introduce_to(master);
             }
             _ => out.link(link, super::LinkCommand::Close),
         }
@@ -161,6 +163,10 @@ impl Replica {
                     self.on_transfer(packet.zxid, out);
                     continue;
                 }
+                (packet::IDENTITY, Role::Following(_)) => {
+                    self.on_master_identity(&packet, out);
+                    continue;
+                }
                 (packet::DIFF, Role::Following(_)) => {
                     log::info!("Getting a diff from the leader {:#x}", packet.zxid);
                     self.apply_uncommitted(i64::MAX, out);
@@ -175,8 +181,12 @@ impl Replica {
                 _ => {}
             }
             let Role::Following(following) = &mut self.role else { return };
+            let kind = packet.kind;
             following.with_core(|core, core_out| core.packet(packet, cx.now.mono, core_out));
             self.run_learner(cx, out);
+            if kind == packet::LEADERINFO {
+                self.resync_if_foreign(out);
+            }
         }
     }
 

@@ -134,6 +134,7 @@ impl Replica {
         let mut packets = packets.into_iter().peekable();
         while let Some(packet) = packets.next() {
             if packets.peek().is_some_and(|next| is_superseded(&packet, next))
+                || self.identify_learner(link, &packet, out)
                 || self.take_learner_report(link, &packet, cx, out)
                 || self.monitor_learner(link, &packet, out)
             {
@@ -186,6 +187,7 @@ impl Replica {
                 EpochTracker::write_accepted(epoch, &mut self.log, out);
             }
             LeaderOutput::SetCurrentEpoch(epoch) => {
+                self.begin_choosing_id(epoch, out);
                 self.keep_adopted(out);
                 EpochTracker::write_current(epoch, &mut self.log, out);
                 self.report_role("", "synchronization", out);
@@ -258,6 +260,7 @@ impl Replica {
             // A transaction without effect moves all servers past the discarded zxids.
             self.decide(PrepRequest::own(0, code::CLOSE_SESSION, &[]), cx, out);
         }
+        self.advance_id(out);
         self.tell_election(epoch, cx, out);
         self.report_role("leader", "broadcast", out);
         if self.settings.leader_serves {

@@ -26,6 +26,7 @@ pub(super) enum LogMark {
     },
     AcceptedEpoch(i64),
     CurrentEpoch(i64),
+    EnsembleId,
     /// The configuration with this version is stored as the committed one.
     Config(i64),
     /// The log was truncated, or replaced by the leader's snapshot.
@@ -104,11 +105,18 @@ impl LogTracker {
         let (token, mark) = self.pending.front().filter(|_| !self.is_reloading())?;
         let syncs = match mark {
             LogMark::Appended { .. } => 1,
-            LogMark::AcceptedEpoch(_) | LogMark::CurrentEpoch(_) | LogMark::Repair => 2,
+            LogMark::AcceptedEpoch(_)
+            | LogMark::CurrentEpoch(_)
+            | LogMark::EnsembleId
+            | LogMark::Repair => 2,
             LogMark::Config(_) | LogMark::Drained | LogMark::Rolled | LogMark::Probe => 0,
             LogMark::Rewritten | LogMark::Restored => return None,
         };
         Some(DiskWrite { token: *token, syncs })
+    }
+
+    pub fn is_pending(&self, mark: LogMark) -> bool {
+        self.marks().any(|pending| *pending == mark)
     }
 
     pub fn is_reloading(&self) -> bool {

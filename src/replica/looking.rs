@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use log::Level;
 
+use super::admitting::Admission;
 use super::election_history::ElectionHistory;
 use super::hold::Unfinished;
 use super::observing::some_of;
@@ -86,6 +87,9 @@ impl Replica {
         assert!(self.role.is_vacant(), "draining before the last role has ended");
         self.end_read_only(out);
         self.election.end_role();
+        if let Some(tracker) = &mut self.identity {
+            tracker.role = Default::default();
+        }
         let reload = draining.reload;
         self.role = Role::Draining(draining);
         self.report_role("", "election", out);
@@ -150,10 +154,11 @@ impl Replica {
 
     pub(super) fn on_election_event(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
         let event = match event {
-            Event::Vote { from, notification } if self.is_foreign(from, &notification, cx) => {
-                return self.election.log_foreign_vote(from, cx.now.mono);
-            }
             Event::Vote { from, mut notification } => {
+                let admission = self.admit_vote(from, &mut notification, cx, out);
+                if admission == Admission::Rejected {
+                    return;
+                }
                 let support = data_report::take_failover_support(&mut notification);
                 self.record_support(from, support);
                 self.on_overtaking_heartbeat(from, &mut notification, cx, out);
@@ -180,6 +185,9 @@ impl Replica {
                         leading.core.discard_epoch_ack(from);
                     }
                 }
+                if admission == Admission::WithoutMembership {
+                    notification.config = None;
+                }
                 election::Event::Received { from, notification }
             }
             Event::PeerConnected { sid } => {
@@ -189,6 +197,9 @@ impl Replica {
             Event::PeerDisconnected { sid } => {
                 if let Some(f) = &mut self.failover {
                     f.connectivity.disconnected(sid);
+                }
+                if let Some(tracker) = &mut self.identity {
+                    tracker.set_has_leader(sid, None, false);
                 }
                 self.update_recovery(|recovery| recovery.disconnected(sid), cx, out);
                 self.as_waiting_leader(|core, out| core.supporter_unreachable(sid, out));
@@ -251,6 +262,9 @@ impl Replica {
         for output in self.election.step(|election, out| step(election, now, out), create) {
             match output {
                 election::Output::Send { to, mut notification } => {
+                    if let Some(identity) = self.identity_for(to) {
+                        identity.attach_to(&mut notification);
+                    }
                     self.attach_report(to, &mut notification);
                     if self.failover.is_some() {
                         data_report::attach_failover_support(&mut notification);

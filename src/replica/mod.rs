@@ -11,6 +11,7 @@ mod epochs;
 mod failover;
 mod forwarded;
 mod hold;
+mod identity;
 mod log_tracker;
 mod membership;
 mod observing;
@@ -27,10 +28,12 @@ mod settings;
 
 // Roles, and the methods of `Replica` that coordinate the components.
 mod admin_restore;
+mod admitting;
 mod attempts;
 mod client_handover;
 mod clients;
 mod diverging;
+mod ensemble_id;
 mod expiring;
 mod file_rewrite;
 mod following;
@@ -71,6 +74,7 @@ use election_state::ElectionState;
 use epochs::EpochTracker;
 use failover::Failover;
 use hold::Hold;
+use identity::IdentityTracker;
 use log_tracker::{LogMark, LogTracker};
 use membership::Membership;
 use observing::MasterChoice;
@@ -82,6 +86,7 @@ use sync_state::SyncState;
 #[doc(hidden)]
 pub use crate::compat::replica::*;
 pub(crate) use election_history::{ElectionCause, ElectionHistory};
+pub(crate) use ensemble_id::set_identity;
 pub use events::{Event, Inspection, LinkEvent, Restoration, SnapshotFor, UnreachableCause};
 pub use outputs::{Command, LearnerPort, LinkCommand, LogOrder, Outputs, RoleReport};
 pub use report::{LearnerReport, ReplicaReport};
@@ -95,7 +100,9 @@ pub use transferring::TransferError;
 pub mod internals {
     pub use crate::quorum::observation::{OBSERVER, Observation};
     pub use crate::replica::driver::{Driver, Host, Input, Output};
+    pub use crate::replica::ensemble_id::set_identity;
     pub use crate::session::lease::lease_limit;
+    pub use crate::storage::ensemble_id::StoredEnsemble;
     pub use crate::wire::heartbeat::keepalive;
 }
 
@@ -152,6 +159,7 @@ pub struct Replica {
     divergence: Divergence,
     recovery: Recovery,
     failover: Option<Failover>,
+    identity: Option<IdentityTracker>,
     /// Present while client connections are held for the next leader.
     hold: Option<Box<Hold>>,
 }
@@ -186,6 +194,7 @@ impl Replica {
             divergence: Divergence::default(),
             recovery,
             failover: None,
+            identity: None,
             hold: None,
             settings,
             metrics,
@@ -206,6 +215,7 @@ impl Replica {
             }
             Some(_) => {
                 self.adopt_stored_membership(cx, out);
+                self.start_identity();
                 self.start_looking(cx, out);
             }
         }
@@ -356,6 +366,7 @@ impl Replica {
             (LogMark::Drained, Role::Draining(Draining { reload: false, .. })) => {
                 self.take_next_role(cx, out);
             }
+            (LogMark::EnsembleId, _) => self.advance_id(out),
             (LogMark::Restored, _) => self.on_restored(),
             (LogMark::Repair | LogMark::Rolled, _) => {}
             (LogMark::Probe, _) => {

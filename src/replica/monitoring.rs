@@ -96,6 +96,9 @@ impl Replica {
         packet: &QuorumPacket,
         out: &mut Outputs,
     ) {
+        if packet.kind == packet::NEWLEADER {
+            self.on_history_sent(link, out);
+        }
         out.send(link, packet);
         let (Some(failover), packet::UPTODATE) = (&self.failover, packet.kind) else { return };
         let clock = failover.timeouts.clock();

@@ -88,7 +88,8 @@ impl Replica {
         let now = cx.now.mono;
         let serves = match event {
             LinkEvent::Packets(packets) => packets.into_iter().try_for_each(|packet| {
-                if self.take_learner_report(link, &packet, cx, out)
+                if self.identify_learner(link, &packet, out)
+                    || self.take_learner_report(link, &packet, cx, out)
                     || self.monitor_learner(link, &packet, out)
                 {
                     return Some(());

@@ -369,6 +369,9 @@ impl Replica {
         let Membership { committed, last_seen, .. } = &self.membership;
         let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
         self.recovery.copy_configs(&committed, &last_seen);
+        if let Some(tracker) = &mut self.identity {
+            tracker.set_members(&self.membership);
+        }
         let role = committed.role_of(self.settings.my_id);
         out.commands.push(Command::SetMembers { committed, last_seen });
         let verifier = self.membership.verifier();

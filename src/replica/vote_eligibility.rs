@@ -125,7 +125,7 @@ impl Replica {
         }
     }
 
-    fn serves_with_quorum(&self) -> bool {
+    pub(super) fn serves_with_quorum(&self) -> bool {
         match &self.role {
             Role::Leading(leading) => leading.authority.is_some() && !leading.core.is_alone(),
             Role::Following(following) => following.serves() && !self.recovery.is_recovering(),

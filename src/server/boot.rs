@@ -152,8 +152,9 @@ pub fn is_own_name(config: &Config, name: &str) -> bool {
         let first = |name: &str| name.split('.').next().map(str::to_ascii_lowercase);
         first(name) == first(machine)
     };
-    own.is_some_and(|own| own.addresses.iter().any(|address| address.host == name))
-        || is_machine(&host::host_facts().host_name)
+    own.is_some_and(|own| {
+        own.addresses.iter().any(|address| address.host.eq_ignore_ascii_case(name))
+    }) || is_machine(&host::host_facts().host_name)
 }
 
 /// The files that hold the ensemble's configurations. A configuration file that has the membership

@@ -10,7 +10,7 @@ use super::defragmentation::Defragmentation;
 use super::exit;
 use super::file_monitor::FileMonitor;
 use super::keepalive::Keepalive;
-use super::log_orders;
+use super::log_orders::{self, Packed};
 use super::log_thread::Orders;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
@@ -86,6 +86,16 @@ impl CommitThread {
         }
     }
 
+    fn peers(&self) -> &Peers {
+        self.peers.as_ref().expect("only ensemble members have peers")
+    }
+
+    fn send_to_log(&self, orders: Vec<Packed>) {
+        if self.log.send(orders).is_err() {
+            exit::on_bug("the transaction log thread has exited");
+        }
+    }
+
     fn carry_out(&mut self, command: Command, replica: &Replica) {
         match command {
             Command::Serve { read_only: true } => self.view.set_serving(Serving::ReadOnly),
@@ -104,9 +114,8 @@ impl CommitThread {
                 }
             }
             Command::ConnectLeader { link, addresses } => {
-                let peers = self.peers.as_ref().expect("only ensemble members have leaders");
                 let timeout = Duration::from_millis(replica.connect_timeout_ms() as u64);
-                peers.connect(link, addresses, timeout);
+                self.peers().connect(link, addresses, timeout);
             }
             other => {
                 if let Some(peers) = &mut self.peers {
@@ -146,11 +155,10 @@ impl Host for CommitThread {
                     }
                 });
             }
-            Output::Log(orders) => {
-                if self.log.send(log_orders::pack(orders)).is_err() {
-                    exit::on_bug("the transaction log thread has exited");
-                }
-            }
+            Output::Log(orders) => self.send_to_log(log_orders::pack(orders)),
+            Output::SaveEnsembleId(stored) => self.send_to_log(vec![Packed::EnsembleId(stored)]),
+            Output::Identities(identities) => self.peers().set_identities(identities),
+            Output::QueryInstance(sid) => self.peers().query_instance(sid),
             Output::RefuseClients => self.view.set_serving(Serving::No),
             Output::Client(io_thread, message) => self.clients.send(io_thread, message),
             Output::WakeClients => self.clients.wake(),

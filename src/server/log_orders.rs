@@ -5,6 +5,7 @@
 
 use crate::replica::LogOrder;
 use crate::storage::LogCommand;
+use crate::storage::ensemble_id::StoredEnsemble;
 use crate::wire::{Put, Reader};
 
 /// A larger transaction is shared instead of copied.
@@ -16,6 +17,7 @@ const PREFIX: usize = 12;
 #[derive(Debug)]
 pub enum Packed<T = LogOrder> {
     Appends(Appends),
+    EnsembleId(StoredEnsemble),
     Other(T),
 }
 
@@ -86,6 +88,7 @@ mod tests {
             let expected = format!("{orders:?}");
             let unpacked = pack(&mut orders).into_iter().flat_map(|packed| match packed {
                 Packed::Appends(run) => run.iter().map(|(zxid, txn)| append(zxid, txn)).collect(),
+                Packed::EnsembleId(_) => unreachable!(),
                 Packed::Other(order) => {
                     assert!(small_append(&order).is_none());
                     vec![order]

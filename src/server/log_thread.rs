@@ -115,6 +115,7 @@ impl LogThread {
         for order in batch {
             match order {
                 Packed::Appends(appends) => work.commands.push(Packed::Appends(appends)),
+                Packed::EnsembleId(stored) => work.commands.push(Packed::EnsembleId(stored)),
                 Packed::Other(LogOrder::Do(command)) => work.commands.push(Packed::Other(command)),
                 Packed::Other(LogOrder::Send { link, bytes }) => {
                     work.packets.entry(link).or_default().extend(bytes);
@@ -193,6 +194,9 @@ impl LogThread {
                         self.worker.append(zxid, txn, &mut reports)?;
                         appended += 1;
                     }
+                }
+                Packed::EnsembleId(stored) => {
+                    stored.save(&*self.settings.disk, &self.settings.layout)?;
                 }
                 Packed::Other(command) => {
                     appended += i64::from(matches!(command, LogCommand::Append { .. }));

@@ -50,7 +50,8 @@ use crate::peer::security::PeerSecurity;
 use crate::pipeline::IoEvent;
 use crate::pipeline::read::MAX_MULTI_REPLY;
 use crate::replica::driver::Input;
-use crate::replica::{Boot, Event, Replica};
+use crate::replica::{Boot, Event, Replica, set_identity};
+use crate::storage::ensemble_id::StoredEnsemble;
 use crate::storage::recovery::RecoveryStats;
 use crate::storage::{MemberState, StorageError, set_aside};
 use crate::tls;
@@ -201,6 +202,17 @@ fn heed_signals() -> io::Result<Receiver<()>> {
     Ok(told_to_end)
 }
 
+fn configure_replica(replica: Replica, config: &Config, storage: &StorageSettings) -> Replica {
+    let mut replica = replica
+        .with_failover_timeout(config.failover_timeout_ms())
+        .with_initial_membership(config.initial_membership());
+    if config.distributed {
+        let stored = StoredEnsemble::load(&*storage.disk, &storage.layout);
+        set_identity(&mut replica, stored, boot::random());
+    }
+    replica
+}
+
 /// A running server.
 struct Server {
     db: Arc<Db>,
@@ -267,9 +279,7 @@ impl Server {
         let mut settings = boot::node_settings(&config, auth, net.clients().io_threads());
         settings.log_backlog = limit.log_queue();
         let node = Replica::new(settings, metrics.shard(), policy, boot).with_member_state(state);
-        let node =
-            node.with_failover_timeout(config.failover_timeout_ms()).with_memory_limit(limit);
-        let node = node.with_initial_membership(config.initial_membership());
+        let node = configure_replica(node.with_memory_limit(limit), &config, &storage);
         let keepalive = Keepalive::start(&node, &links)?;
         let peers = config.distributed.then(|| {
             start_peers(&config, peer_security, &storage, links, &events, &arrivals, &view)

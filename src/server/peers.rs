@@ -23,6 +23,7 @@ use crate::peer::link_stats::LinkStats;
 use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
 use crate::peer::packets::READ_BYTES;
 use crate::peer::security::{PeerAcceptor, PeerSecurity};
+use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
 use crate::replica::driver::Input;
 use crate::replica::{Command, Event, LearnerPort, LinkCommand, LinkEvent};
@@ -170,6 +171,18 @@ impl Peers {
                 self.set_members(&committed, &last_seen);
             }
             other => log::error!("Unexpected command for the peer layer: {other:?}"),
+        }
+    }
+
+    pub fn set_identities(&self, identities: Identities) {
+        self.mesh.set_identities(identities);
+    }
+
+    pub fn query_instance(&self, sid: i64) {
+        let events = self.shared.events.clone();
+        let answer = move |instance| drop(events.send(Input::Instance(sid, instance)));
+        if let Err(e) = self.mesh.query_instance(sid, answer) {
+            exit::on_bug(&format!("cannot start a thread to check the address of a member: {e}"));
         }
     }
 

@@ -118,8 +118,8 @@ pub(crate) fn check_membership(
             stored.configs().last().map_or(0, |it| it.version)
         ),
         Choice::Relocated(_) => log::warn!(
-            "Membership relocated: the data has this server at another address, as in a copy. \
-             Forming a separate ensemble with the same voters, at the addresses in {path}"
+            "Membership relocated: the data has this server at another address, as in a copy or \
+             after a rename. Using the same voters, at the addresses in {path}"
         ),
         Choice::Removed(_) => {
             let my_id = files.my_id;
@@ -145,7 +145,7 @@ fn warn_of_foreign_data(config: &Config, tree: &DataTree) {
 
 pub(crate) fn election_addresses(members: &QuorumConfig) -> impl Iterator<Item = String> {
     let addresses = members.servers.values().flat_map(|server| &server.addresses);
-    addresses.map(|address| address.election().to_string())
+    addresses.map(|address| address.election().to_string().to_ascii_lowercase())
 }
 
 /// A problem with how the members' hostnames resolve on this host.

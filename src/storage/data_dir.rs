@@ -13,7 +13,7 @@ use super::log_reader::log_files;
 use super::member_state::{self, MemberState, Scope};
 use super::recovery::{Flaw, Recovered, RecoveryOptions, recover_verified};
 use super::watermark::{self, Watermark};
-use super::{epoch_floor, set_aside, snap_store};
+use super::{ensemble_id, epoch_floor, set_aside, snap_store};
 use crate::config::QuorumConfig;
 use crate::wire::data_report::Condition;
 use crate::wire::epoch_of;
@@ -81,10 +81,11 @@ impl DataDir<'_> {
         MemberState { committed: config.to_string(), ..state }.save(self.disk, self.layout)
     }
 
-    /// Removes `highWatermark` and `memberState`, ordered so that a crash cannot look like damage.
+    /// Removes the files of a member, ordered so that a crash cannot look like damage.
     fn forget_membership(&self) -> Result<()> {
         let remove =
             |name| layout::remove_if_present(self.disk, &self.layout.snap_dir().join(name));
+        remove(ensemble_id::FILE_NAME)?;
         if self.has(watermark::FILE_NAME) {
             MemberState::default().save(self.disk, self.layout)?;
             remove(watermark::FILE_NAME)?;

@@ -16,7 +16,7 @@ pub(crate) struct MembershipHistory {
 
 impl MembershipHistory {
     pub fn add(&mut self, config: &QuorumConfig) {
-        self.checksums.insert(checksum(config));
+        self.checksums.extend(checksums(config));
     }
 
     /// Records server lines that no reconfiguration has superseded yet.
@@ -26,7 +26,7 @@ impl MembershipHistory {
     }
 
     pub fn contains(&self, config: &QuorumConfig) -> bool {
-        self.checksums.contains(&checksum(config))
+        checksums(config).iter().any(|it| self.checksums.contains(it))
     }
 
     /// Whether it has every membership to which this server's files can be reset.
@@ -53,7 +53,8 @@ impl fmt::Display for MembershipHistory {
 }
 
 /// Covers what quorums and peer connections depend on. It is stored, so it must never change.
-fn checksum(config: &QuorumConfig) -> u32 {
+/// Hostnames are case-insensitive, but 0.3.0 knows only the checksum of their exact spelling.
+fn checksums(config: &QuorumConfig) -> [u32; 2] {
     let mut text = String::new();
     for server in config.servers.values() {
         let _ = write!(text, "{} {}", server.id, server.role);
@@ -67,12 +68,24 @@ fn checksum(config: &QuorumConfig) -> u32 {
         }
         text.push('\n');
     }
-    crc32fast::hash(text.as_bytes())
+    [text.to_ascii_lowercase(), text].map(|text| crc32fast::hash(text.as_bytes()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_case_of_a_hostname_is_no_edit() {
+        let config = |host| QuorumConfig::parse(&format!("server.1={host}:1:2"), false).unwrap();
+        let mut history = MembershipHistory::default();
+        history.add(&config("Zoo"));
+        assert_eq!(
+            ["ZOO", "zoo", "zoo1"].map(|it| history.contains(&config(it))),
+            [true, true, false]
+        );
+        assert_eq!(config("Zoo"), config("zoo"));
+    }
 
     #[test]
     fn the_stored_form_is_stable() {

@@ -27,6 +27,7 @@ pub(crate) mod compaction;
 pub mod compress;
 pub(crate) mod data_dir;
 pub mod disk;
+pub(crate) mod ensemble_id;
 pub mod epoch;
 mod epoch_floor;
 pub mod error;

@@ -5,6 +5,7 @@ pub(crate) mod data_report;
 #[doc(hidden)]
 pub mod election;
 pub(crate) mod heartbeat;
+pub(crate) mod identity;
 pub mod jute;
 pub mod op;
 pub mod path;

@@ -44,6 +44,8 @@ pub mod packet {
     pub(crate) const SESSIONS: i32 = 110;
     pub(crate) const HANDOVER: i32 = 111;
     pub(crate) const LEASES: i32 = 112;
+    /// Ours: see `wire/identity.rs`.
+    pub(crate) const IDENTITY: i32 = 113;
 
     /// The name that Java's logs use, for our logs and errors.
     pub fn name(kind: i32) -> &'static str {
@@ -72,6 +74,7 @@ pub mod packet {
             SESSIONS => "SESSIONS",
             HANDOVER => "HANDOVER",
             LEASES => "LEASES",
+            IDENTITY => "IDENTITY",
             _ => "UNKNOWN",
         }
     }

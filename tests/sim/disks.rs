@@ -34,7 +34,7 @@ const RESYNC_TIMEOUT: Time = 4 * SECOND;
 pub enum DiskLoss {
     /// A minority of the voters get older or empty disks.
     Minority,
-    /// One voter gets a disk from another ensemble while the others keep serving.
+    /// One voter gets a disk from another ensemble, while the others serve or before a cold start.
     Foreign,
     /// A majority of the voters get older or empty disks.
     Majority,
@@ -186,18 +186,26 @@ impl World {
         self.servers[s].replace_disk(if older { copies[s].copy() } else { MemDisk::new() });
     }
 
-    /// Returns the data that must survive, and the servers to start late: here, the one with the
-    /// foreign disk.
+    /// Returns the data that must survive, and the servers to start late.
     fn install_foreign_disk(&mut self) -> (MustSurvive, Vec<usize>) {
         let (disk, mut records) = foreign_disk(&mut self.rng);
         trace::forget_alarms();
+        let znodes = self.served_znodes();
         let s = self.draw_voters(1)[0];
         self.crash(s, Unsynced::Kept);
         trace!(self.now, "[{}] gets another ensemble's disk", s + 1);
         self.servers[s].replace_disk(disk);
         records.extend(self.checks.acked_records());
         let records = self.on_disks(&records);
-        (MustSurvive { records, ..MustSurvive::default() }, vec![s])
+        let required = MustSurvive { records, znodes, ..MustSurvive::default() };
+        if self.rng.chance(500) {
+            return (required, vec![s]);
+        }
+        for t in 0..self.servers.len() {
+            self.crash(t, Unsynced::Kept);
+            self.after(if t == s { 0 } else { SECOND / 10 }, Action::Restart { s: t });
+        }
+        (required, Vec::new())
     }
 
     /// Stops all servers and replaces a majority of the disks. The other servers start either at

@@ -23,6 +23,7 @@ mod coverage;
 mod damage;
 mod differential;
 mod disks;
+mod ensemble_id;
 mod environment;
 mod failover;
 mod faults;

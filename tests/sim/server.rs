@@ -11,7 +11,7 @@ use ironkeeper::peer::mesh::Members;
 use ironkeeper::pipeline::ToIo;
 use ironkeeper::quorum::election;
 use ironkeeper::quorum::leader::LinkId;
-use ironkeeper::replica::internals::{Driver, Host, Input, Output};
+use ironkeeper::replica::internals::{Driver, Host, Input, Output, StoredEnsemble, set_identity};
 use ironkeeper::replica::{
     Command, Cx, Event, LearnerPort, LinkCommand, LogOrder, NodeSettings, Now, ObserverSettings,
     QuorumSettings, Replica,
@@ -80,6 +80,8 @@ pub struct Process {
     pub published: Published,
     worker: LogWorker,
     orders: VecDeque<LogOrder>,
+    /// The log writes this before its next orders.
+    unsaved_id: Option<StoredEnsemble>,
     log_busy: bool,
     snapshot: Option<FrozenTree>,
     pub serving: bool,
@@ -160,6 +162,10 @@ impl Host for Batch<'_> {
     fn execute(&mut self, output: Output<'_>, _: &Replica) {
         match output {
             Output::SaveMemberState(state) => self.each([state], World::save_member_state),
+            Output::SaveEnsembleId(stored) => self.each([stored], World::save_ensemble_id),
+            // Each election connection has the server that its ID names.
+            Output::Identities(_) => {}
+            Output::QueryInstance(_) => unreachable!("servers have one election address"),
             Output::Link(link, commands) => {
                 self.each(commands, |w, s, c| w.link_command(s, link, c))
             }
@@ -295,6 +301,11 @@ impl Server {
         boot::accept_loss(&self.storage, true).expect("a working disk");
     }
 
+    fn write_ensemble_id(&mut self, inc: u64) -> Result<(), StorageError> {
+        let unsaved = self.process(inc).and_then(|p| p.unsaved_id.take());
+        unsaved.map_or(Ok(()), |stored| stored.save(&self.disk, &self.storage.layout))
+    }
+
     pub fn layout(&self) -> Layout {
         self.storage.layout.clone()
     }
@@ -392,7 +403,8 @@ impl World {
         let settings = NodeSettings { quorum: Some(quorum), ..server.settings.clone() };
         let node = Replica::new(settings, metrics, policy, boot).with_member_state(state);
         let node = node.with_failover_timeout(self.knobs.failover_of(s));
-        let node = self.knobs.limit_memory(s, node);
+        let mut node = self.knobs.limit_memory(s, node);
+        set_identity(&mut node, StoredEnsemble::load(&*disk, &layout), random);
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
         files.into_iter().for_each(|files| worker.keep_members(files));
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));
@@ -409,6 +421,7 @@ impl World {
             published: Published::default(),
             worker,
             orders: VecDeque::new(),
+            unsaved_id: None,
             log_busy: false,
             snapshot: None,
             serving: false,
@@ -661,7 +674,6 @@ impl World {
     }
 
     fn order(&mut self, s: usize, order: LogOrder) {
-        let inc = self.servers[s].inc;
         trace!(self.now, "[{}] log {}", s + 1, brief_order(&order));
         if let LogOrder::Do(command) = &order {
             match command {
@@ -672,6 +684,19 @@ impl World {
         }
         let Some(p) = &mut self.servers[s].process else { return };
         p.orders.push_back(order);
+        self.wake_log(s);
+    }
+
+    fn save_ensemble_id(&mut self, s: usize, stored: StoredEnsemble) {
+        trace!(self.now, "[{}] log {stored:?}", s + 1);
+        let Some(p) = &mut self.servers[s].process else { return };
+        p.unsaved_id = Some(stored);
+        self.wake_log(s);
+    }
+
+    fn wake_log(&mut self, s: usize) {
+        let Some(p) = &mut self.servers[s].process else { return };
+        let inc = p.inc;
         if !p.log_busy {
             p.log_busy = true;
             let delay = self.rng.range(5, 100);
@@ -693,6 +718,9 @@ impl World {
         // The log thread takes all that waits. Splitting it would change what a slow disk costs.
         let most = if fsync > 0 { u64::MAX } else { most };
         let syncs = self.servers[s].disk.syncs();
+        if let Err(error) = self.servers[s].write_ensemble_id(inc) {
+            return self.disk_failed(s, &error);
+        }
         let Some(p) = self.servers[s].process(inc) else { return };
         if p.orders.is_empty() {
             p.log_busy = false;

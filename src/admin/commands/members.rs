@@ -46,7 +46,8 @@ fn health(context: &AdminContext) -> Fields {
 /// What this member knows even without a quorum, and whether it can take part in a reconfiguration.
 fn status(context: &AdminContext) -> Fields {
     let config = &context.config;
-    let is_recovering = context.status.inspect(|replica| replica.member_state().is_recovering());
+    let state = context.status.inspect(|it| (it.member_state().is_recovering(), it.ensemble_id()));
+    let (is_recovering, ensemble_id) = state.unwrap_or_default();
     let is_writable = sys::check_access(disk::parent(Path::new(&config.config_path))).is_ok();
     let zxid = context.db.read().tree.last_zxid();
     let limit = context.view.memory_limit();
@@ -54,7 +55,8 @@ fn status(context: &AdminContext) -> Fields {
     let fields = [
         ("version", full_version().into()),
         ("zxid", zxid.into()),
-        ("recovering", Json::Flag(is_recovering == Some(true))),
+        ("recovering", Json::Flag(is_recovering)),
+        ("ensemble_id", Json::optional(ensemble_id.map(|id| id.to_string()))),
         ("membership", Json::optional(context.membership().map(|it| it.to_string()))),
         ("reconfig_enabled", Json::Flag(config.reconfig_enabled)),
         ("standalone_enabled", Json::Flag(config.standalone_enabled)),

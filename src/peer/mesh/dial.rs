@@ -31,20 +31,25 @@ pub(super) fn secure(
 }
 
 /// Sends our handshake, in one write: Java reads it with one read. Then logs in, if it has to.
-pub(super) fn introduce(
+pub(super) fn introduce(shared: &Shared, stream: &Stream, addresses: &[Address]) -> io::Result<()> {
+    introduce_as(shared.config.sid, shared, stream, addresses)
+}
+
+pub(super) fn introduce_as(
+    sid: i64,
     shared: &Shared,
     mut stream: &Stream,
     addresses: &[Address],
 ) -> io::Result<()> {
-    stream.write_all(&handshake(shared))?;
+    stream.write_all(&handshake(sid, shared))?;
     let deadline = Instant::now() + shared.config.silence_timeout;
     shared.config.security.log_in(stream, addresses, deadline)
 }
 
-fn handshake(shared: &Shared) -> Vec<u8> {
+fn handshake(sid: i64, shared: &Shared) -> Vec<u8> {
     let own = lock(&shared.own);
     let addresses = own.iter().map(|address| (address.host.clone(), address.port)).collect();
-    Handshake { sid: shared.config.sid, addresses }.to_bytes(shared.config.multi_address)
+    Handshake { sid, addresses }.to_bytes(shared.config.multi_address)
 }
 
 /// Seconds of silence after which the kernel asks whether the peer is still there.

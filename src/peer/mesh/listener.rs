@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use log::{error, warn};
 
-use super::{MeshEvent, Shared, dial, lock};
+use super::{MeshEvent, Shared, dial, identify, lock};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::{Address, WILDCARD};
@@ -18,6 +18,7 @@ use crate::peer::security::PeerAcceptor;
 use crate::transport::Listener;
 use crate::transport::stream::Stream;
 use crate::wire::election::{ANONYMOUS_OBSERVER, Handshake};
+use crate::wire::identity::INSTANCE_QUERY;
 
 pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
     let config = &shared.config;
@@ -77,6 +78,7 @@ fn receive(
     shared.config.security.check_login(&stream, deadline)?;
     let sid = match handshake.sid {
         ANONYMOUS_OBSERVER => shared.next_anonymous.fetch_sub(1, Ordering::Relaxed),
+        INSTANCE_QUERY => return identify::answer_query(shared, &stream),
         sid => sid,
     };
     if sid == shared.config.sid {
@@ -95,8 +97,16 @@ fn receive(
     let addresses: Vec<_> =
         handshake.addresses.into_iter().map(|(host, port)| Address { host, port }).collect();
     peer.called(from, &addresses);
+    let first = if peer.has_link() { identify::read_first(shared, &stream) } else { Ok(None) };
+    if let Ok(Some(first)) = &first
+        && identify::rejects(shared, sid, &stream, first)
+    {
+        return Ok(());
+    }
+    // The link may have ended meanwhile, and with it a peer that is no member.
+    let peer = shared.peer_or_stranger(sid)?;
     if sid > shared.config.sid {
-        peer.offer(stream);
+        peer.offer(stream, first?);
     } else {
         // Nothing more will be read, and nothing of it was meant to be answered.
         stream.shut_down();

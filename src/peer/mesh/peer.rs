@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use log::{Level, debug, error, info, warn};
 
-use super::{MeshEvent, Shared, dial, lock, spawn};
+use super::{MeshEvent, Shared, dial, identify, lock, spawn};
 use crate::base::backoff::Backoff;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
@@ -18,7 +18,7 @@ use crate::config::Address;
 use crate::replica::UnreachableCause;
 use crate::transport::connect;
 use crate::transport::stream::Stream;
-use crate::wire::election::{Notification, read_frame};
+use crate::wire::election::Notification;
 
 /// Between attempts to dial, from the first to the last.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -54,8 +54,8 @@ struct State {
     closed: bool,
     /// The frame to send next.
     outgoing: Option<Vec<u8>>,
-    /// A connection to take over as the link.
-    offered: Option<Stream>,
+    /// A connection to take over as the link, and the vote that was already read from it.
+    offered: Option<(Stream, Option<Notification>)>,
     link: Option<Arc<Stream>>,
     /// When the link was taken over.
     linked_at: Instant,
@@ -93,7 +93,7 @@ enum Reply {
 /// What the peer's thread does next.
 enum Action {
     End,
-    TakeOver(Stream),
+    TakeOver(Stream, Option<Notification>),
     HangUp,
     Write(Arc<Stream>, Vec<u8>),
     Dial(Instant, Vec<Address>),
@@ -149,8 +149,16 @@ impl Peer {
     }
 
     pub(super) fn is_connected(&self) -> bool {
+        self.is_member() && self.has_link()
+    }
+
+    pub(super) fn has_link(&self) -> bool {
         let state = lock(&self.state);
-        state.member && state.link.is_some() && !state.is_broken()
+        state.link.is_some() && !state.is_broken()
+    }
+
+    pub(super) fn addresses(&self) -> Vec<Address> {
+        lock(&self.state).addresses.clone()
     }
 
     /// Replaces what has not been sent yet.
@@ -201,7 +209,7 @@ impl Peer {
             if was_unreachable && is_stalled() {
                 let stream = dial::secure(&self.shared, socket, addresses)?;
                 dial::introduce(&self.shared, &stream, addresses)?;
-                self.offer(stream);
+                self.offer(stream, None);
             }
             break;
         }
@@ -225,8 +233,8 @@ impl Peer {
     }
 
     /// A connection that the peer made, and that is to be the link.
-    pub(super) fn offer(&self, stream: Stream) {
-        self.update(|state| state.offered = Some(stream));
+    pub(super) fn offer(&self, stream: Stream, first: Option<Notification>) {
+        self.update(|state| state.offered = Some((stream, first)));
     }
 
     /// The peer, whose id is smaller than ours, has no link to us and wants one.
@@ -278,7 +286,7 @@ impl Peer {
             match self.next_action() {
                 Action::End if self.retire() => return self.replace_link(None, &mut reader),
                 Action::End => {}
-                Action::TakeOver(stream) => self.take_over(stream, &mut reader),
+                Action::TakeOver(stream, first) => self.take_over(stream, first, &mut reader),
                 Action::HangUp => {
                     self.replace_link(None, &mut reader);
                     if lock(&self.state).flaps {
@@ -330,7 +338,12 @@ impl Peer {
     }
 
     /// Makes a connection the link, with a reader of its own.
-    fn take_over(self: &Arc<Self>, stream: Stream, reader: &mut Option<JoinHandle<()>>) {
+    fn take_over(
+        self: &Arc<Self>,
+        stream: Stream,
+        first: Option<Notification>,
+        reader: &mut Option<JoinHandle<()>>,
+    ) {
         let stream = Arc::new(stream);
         // First the link, then the news of it, then its reader: what comes in is of a link that
         // is known, and can be answered at once.
@@ -343,10 +356,10 @@ impl Peer {
             self.shared.emit(event, || lock(&self.state).closed);
         }
         // It may be our leader next.
-        connect::remember(lock(&self.state).addresses.clone());
+        connect::remember(self.addresses());
         let peer = self.clone();
         let builder = std::thread::Builder::new().name(format!("election-reader-{}", self.sid));
-        match builder.spawn(move || peer.read(&stream, generation)) {
+        match builder.spawn(move || peer.read(&stream, first, generation)) {
             Ok(thread) => {
                 log::log!(self.worth(), "Election connection established with server {}", self.sid);
                 *reader = Some(thread);
@@ -437,6 +450,9 @@ impl Peer {
             return Ok(None);
         }
         dial::introduce(&self.shared, &stream, addresses)?;
+        if !self.we_dial() {
+            identify::request_connection(&self.shared, self.sid, &stream);
+        }
         Ok(Some(stream))
     }
 
@@ -449,7 +465,7 @@ impl Peer {
         let least = if self.we_dial() { Duration::ZERO } else { ANSWER_TIME };
         state.next_dial = Instant::now() + state.backoff.pause().max(least);
         match result {
-            Ok(Some(stream)) if self.we_dial() => state.offered = Some(stream),
+            Ok(Some(stream)) if self.we_dial() => state.offered = Some((stream, None)),
             // It knows now that we are here, closes this connection and dials back.
             Ok(_) => {}
             Err(error) => {
@@ -466,18 +482,20 @@ impl Peer {
     }
 
     /// Turns what comes over a link into events, until the link ends or another takes its place.
-    fn read(&self, stream: &Stream, generation: u64) {
+    fn read(&self, stream: &Stream, mut first: Option<Notification>, generation: u64) {
         let mut reader = BufReader::new(stream);
         let stale = || lock(&self.state).generation > generation;
         while !stale() {
-            let received = read_frame(&mut reader).and_then(|frame| {
-                Notification::from_bytes(&frame)
-                    .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-            });
-            match received {
+            match first.take().map_or_else(|| identify::read_notification(&mut reader), Ok) {
                 Ok(notification) => {
                     lock(&self.state).reply = Reply::NotDue;
+                    let is_foreign = identify::is_foreign(&self.shared, self.sid, &notification);
                     self.shared.emit(MeshEvent::Received { from: self.sid, notification }, stale);
+                    if is_foreign {
+                        // The peer needs this server's vote to log the reason.
+                        std::thread::sleep(FIRST_PAUSE);
+                        break;
+                    }
                 }
                 Err(error) => {
                     if error.kind() == io::ErrorKind::InvalidData {
@@ -500,8 +518,8 @@ impl State {
         if self.closed || self.is_stray() {
             return Some(Action::End);
         }
-        if let Some(stream) = self.offered.take() {
-            return Some(Action::TakeOver(stream));
+        if let Some((stream, first)) = self.offered.take() {
+            return Some(Action::TakeOver(stream, first));
         }
         if self.is_broken() {
             return Some(Action::HangUp);

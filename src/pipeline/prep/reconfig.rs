@@ -169,7 +169,8 @@ fn join(
 fn unmistakable_addresses(server: &ServerSpec) -> Vec<Address> {
     let peers = server.addresses.iter().flat_map(|peer| [peer.quorum(), peer.election()]);
     let is_loopback = |address: &Address| {
-        address.host == "localhost" || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        address.host.eq_ignore_ascii_case("localhost")
+            || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     };
     peers
         .chain(server.client.clone())

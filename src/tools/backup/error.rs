@@ -9,6 +9,7 @@ use super::time;
 use crate::storage::StorageError;
 use crate::storage::point_in_time::{HistoryError, Stamp};
 use crate::tools::remote::{self, Kind, printable};
+use crate::wire::identity::EnsembleId;
 
 pub(super) type Result<T> = std::result::Result<T, Error>;
 
@@ -21,6 +22,11 @@ pub(super) enum Error {
     Download(io::Error),
     Locked(PathBuf),
     IsDataDirectory(PathBuf),
+    OtherEnsemble {
+        path: PathBuf,
+        backup: EnsembleId,
+        server: EnsembleId,
+    },
 
     NoManifest(PathBuf),
     Manifest(PathBuf, ManifestError),
@@ -157,6 +163,7 @@ impl Error {
             Self::IsDataDirectory(dir) => {
                 format!("{} is a data directory. Give the backup its own", dir.display())
             }
+            Self::OtherEnsemble { path, backup, server } => other_ensemble(path, *backup, *server),
             Self::NoManifest(path) | Self::Missing(path) => {
                 format!("{CORRUPT}: {} is missing", path.display())
             }
@@ -202,6 +209,14 @@ impl Error {
             }
         }
     }
+}
+
+fn other_ensemble(path: &Path, backup: EnsembleId, server: EnsembleId) -> String {
+    format!(
+        "Ensemble ID mismatch: the backup is of ensemble {backup}, but the server belongs to \
+         {server}. Use another directory. If this ensemble has replaced that one, run 'rm {}'",
+        path.display()
+    )
 }
 
 const AMBIGUOUS_ZXID: &str = "Ambiguous zxid: several histories have it. Use --to-time";

@@ -18,8 +18,11 @@ use crate::storage::point_in_time::History;
 use crate::storage::{Disk, RealDisk, SnapshotFile, disk};
 use crate::tools::owner::Writer;
 use crate::tree::{Seed, TreeOptions};
+use crate::wire::identity::EnsembleId;
 
 const LOCK_NAME: &str = "backup.lock";
+/// Not in the manifest, since earlier releases reject lines that they do not know.
+const ENSEMBLE_NAME: &str = "backup.ensemble";
 const INCOMING_NAME: &str = "backup.incoming.tmp";
 const BUFFER: usize = 256 << 10;
 
@@ -177,13 +180,39 @@ impl Store {
         Ok(Entry { name, size: written.size, crc32: written.crc32() })
     }
 
-    /// Replaces the manifest atomically and durably.
+    /// The ensemble of the newest generation, if its server has reported one.
+    fn ensemble(&self) -> Option<EnsembleId> {
+        fs::read_to_string(self.dir.join(ENSEMBLE_NAME)).ok()?.trim().parse().ok()
+    }
+
+    /// Fails if the backup is known to be of another ensemble than `server`.
+    pub fn check_ensemble(&self, server: EnsembleId) -> Result<()> {
+        match self.ensemble() {
+            Some(backup) if backup != server => {
+                Err(Error::OtherEnsemble { path: self.dir.join(ENSEMBLE_NAME), backup, server })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub fn record_ensemble(&self, id: EnsembleId) -> Result<()> {
+        if self.ensemble() == Some(id) {
+            return Ok(());
+        }
+        self.replace(ENSEMBLE_NAME, &format!("{id}\n"))
+    }
+
     pub fn commit(&self) -> Result<()> {
-        let path = self.dir.join(manifest::FILE_NAME);
+        self.replace(manifest::FILE_NAME, &self.manifest.to_text())
+    }
+
+    /// Replaces a file atomically and durably.
+    fn replace(&self, name: &str, text: &str) -> Result<()> {
+        let path = self.dir.join(name);
         let tmp = disk::tmp_name(&path);
         let write = || {
             let mut file = create_anew(self.writer, &tmp)?;
-            file.write_all(self.manifest.to_text().as_bytes())?;
+            file.write_all(text.as_bytes())?;
             file.sync_data()?;
             self.writer.rename(&tmp, &path)?;
             RealDisk.sync_dir(&self.dir)

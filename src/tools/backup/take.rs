@@ -23,6 +23,7 @@ use crate::storage::{Compression, RealDisk, layout, snapshot};
 use crate::tools::owner::{Resolved, Writer};
 use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response};
 use crate::tree::DataTree;
+use crate::wire::identity::EnsembleId;
 
 /// A server responds only when it has written its snapshot, or has checked its logs.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -143,6 +144,7 @@ struct Backup {
     keep: i64,
     /// A reading of the server's clock; `None` if it provides only snapshots.
     clock: Option<(i64, Instant)>,
+    ensemble: Option<EnsembleId>,
     /// What was saved: the znodes of a snapshot, and the number of transactions.
     znodes: Option<usize>,
     transactions: usize,
@@ -184,6 +186,9 @@ fn take(admin: &Admin, dir: &Path, writer: Writer, keep: i64) -> Result<Report> 
     }
     expired += backup.expire();
     backup.store.commit_and_prune()?;
+    if let Some(id) = backup.ensemble {
+        backup.store.record_ensemble(id)?;
+    }
     let summary = match (backup.znodes, backup.transactions) {
         (None, 0) => "Backup is up to date".to_owned(),
         (None, count) => format!("Backup complete: {count} transactions"),
@@ -202,6 +207,7 @@ pub(super) fn dry_run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> 
         }
         Step::Continue(_) | Step::Nothing => "Dry run: the backup is up to date".to_owned(),
         Step::Snapshot(gap) => {
+            backup.check_ensemble()?;
             backup.note_gap(gap);
             "Dry run: would save a snapshot".to_owned()
         }
@@ -213,7 +219,16 @@ pub(super) fn dry_run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> 
 impl Backup {
     fn new(admin: &Admin, store: Store, keep: i64) -> Self {
         let admin = admin.with_timeout(RESPONSE_TIMEOUT);
-        Self { admin, store, keep, clock: None, znodes: None, transactions: 0, gap: None }
+        Self {
+            admin,
+            store,
+            keep,
+            clock: None,
+            ensemble: None,
+            znodes: None,
+            transactions: 0,
+            gap: None,
+        }
     }
 
     fn newest(&self) -> Option<&Generation> {
@@ -236,6 +251,8 @@ impl Backup {
                  For restore points between them, restore from its data directory",
             );
         }
+        self.ensemble =
+            response.as_ref().and_then(|it| it.body.header("ensemble_id")?.parse().ok());
         let Some(newest) = self.newest() else { return Ok(Step::Snapshot(None)) };
         match newest.entries().try_for_each(|entry| self.store.check(newest.number, entry)) {
             Err(error) if error.is_corruption() => {
@@ -270,6 +287,11 @@ impl Backup {
             || latest
                 .and_then(|it| it.iter().rfind(|it| it.snapshot.zxid() <= zxid))
                 .is_some_and(holds)
+    }
+
+    /// Only a snapshot needs this: transactions prove that they continue the backup.
+    fn check_ensemble(&self) -> Result<()> {
+        self.ensemble.map_or(Ok(()), |id| self.store.check_ensemble(id))
     }
 
     fn note_gap(&mut self, gap: Option<Gap>) {
@@ -359,6 +381,7 @@ impl Backup {
 
     /// Starts a generation from a snapshot of the server.
     fn download_generation(&mut self, gap: Option<Gap>) -> Result<()> {
+        self.check_ensemble()?;
         let response = self.request_snapshot()?;
         // The snapshot is no later than this, even if one of the two hosts has a slow clock.
         let time = self.now().max(time::now());

@@ -74,7 +74,7 @@ pub(super) fn warning(config: &Config, acls: Option<Acls>) -> Option<String> {
 }
 
 fn line(name: &str, address: &Address, access: &str) -> String {
-    let is_loopback = address.host == "localhost"
+    let is_loopback = address.host.eq_ignore_ascii_case("localhost")
         || address.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
     let scope = if is_loopback { " (this host only)" } else { "" };
     format!("{name} port {address}{scope}: {access}")

@@ -55,7 +55,9 @@ pub(super) fn is_due(remote: &Remote, own: &Member) -> Result<bool> {
     let listed = Remote::for_each(&members, |it| Status::of(remote, it));
     // These may have joined later. The name of a container resolves only while it runs.
     let mut others = remote.servers()?;
-    others.retain(|it| members.iter().all(|m| m.host != it.host) && dns::resolve(it).is_ok());
+    others.retain(|it| {
+        members.iter().all(|m| !m.host.eq_ignore_ascii_case(&it.host)) && dns::resolve(it).is_ok()
+    });
     let others: Vec<_> =
         others.iter().map(|it| Status::parse(&remote.member_status_on(&it.host)?)).collect();
     decide(&own.membership, &listed, &others)

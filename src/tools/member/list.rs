@@ -120,14 +120,17 @@ fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> 
         (None, None) if is_possible => format!("Quorum unknown: {counts}"),
         (None, None) => format!("No quorum: {counts}"),
     };
+    let id = survey.ensemble_id.map(|id| id.to_string());
+    let id_line = id.as_ref().map_or(String::new(), |id| format!("Ensemble ID: {id}\n"));
     let fields = [
+        ("ensemble_id", Json::optional(id)),
         ("leader", Json::optional(leader)),
         ("config_version", format!("{:#x}", survey.membership.version).into()),
         ("voters", voters.into()),
         ("voters_serving", serving.into()),
         ("failures_tolerated", Json::optional(tolerated)),
     ];
-    (report(&rows, &summary, fields.into()), has_quorum)
+    (report(&rows, &(id_line + &summary), fields.into()), has_quorum)
 }
 
 fn of_standalone(remote: &Remote) -> Result<(Report, bool)> {

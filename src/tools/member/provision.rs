@@ -31,8 +31,8 @@ impl Installed {
     pub fn examine(local: &LocalServer, membership: &QuorumConfig) -> Self {
         let (config, _) = local.examine();
         let marked = fs::read_to_string(config.data_dir.join(MARKER)).unwrap_or_default();
-        let is_same =
-            election_addresses(membership).any(|it| marked.lines().any(|line| line == it));
+        let is_same = election_addresses(membership)
+            .any(|it| marked.lines().any(|line| line.eq_ignore_ascii_case(&it)));
         // Until the join has selected its file, another server may write to the same directory.
         let is_joining =
             is_same && config.distributed && local.path == config.data_dir.join("zoo.cfg");

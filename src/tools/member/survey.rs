@@ -10,6 +10,7 @@ use crate::cli::program::UsageError;
 use crate::config::{Address, PeerRole, QuorumConfig};
 use crate::quorum::JointVerifier;
 use crate::tools::remote::{Admin, Error, Kind, Member, Remote, Result, Session, USE_VIA};
+use crate::wire::identity::EnsembleId;
 use crate::wire::{counter_of, epoch_of};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -142,6 +143,7 @@ pub(super) enum Needs {
 pub(super) struct Survey {
     pub membership: QuorumConfig,
     pub members: Vec<Surveyed>,
+    pub ensemble_id: Option<EnsembleId>,
     /// No member responds at its own address, as from outside the ensemble's network.
     pub is_from_outside: bool,
 }
@@ -155,15 +157,28 @@ impl Survey {
             Surveyed { member: member.clone(), address: address.ok(), state, accepts_clients }
         });
         let is_from_outside = members.iter().all(|it| it.state.is_err());
-        let mut survey = Self { membership, members, is_from_outside };
+        let mut survey = Self { membership, members, ensemble_id: None, is_from_outside };
         // The client ports of members that share a host cannot be assumed.
         if is_from_outside || survey.members.iter().any(|it| it.address.is_none()) {
             survey.ask_forwarded_ports(remote);
         }
+        survey.exclude_other_ensembles(remote);
         if survey.leader().is_none() && survey.serving().next().is_some() {
             survey.members.iter_mut().for_each(|it| it.detect_dedicated_leader(remote));
         }
         survey
+    }
+
+    fn exclude_other_ensembles(&mut self, remote: &Remote) {
+        let serving: Vec<Member> = self.serving().map(|it| it.member.clone()).collect();
+        self.ensemble_id = remote.identify_ensemble(&self.membership, &serving);
+        for surveyed in &mut self.members {
+            if let Err(error) = remote.check_ensemble(&surveyed.member) {
+                surveyed.address = None;
+                surveyed.state = Err(error);
+                surveyed.accepts_clients = false;
+            }
+        }
     }
 
     /// Finds out which members the addresses in the options lead to.

@@ -22,6 +22,7 @@ use crate::client::error::CONNECTION_LOSS;
 use crate::client::{self, Client, cleartext, route, security};
 use crate::config::{Address, QuorumConfig, ServerSpec};
 use crate::session::server_of;
+use crate::wire::identity::EnsembleId;
 use crate::wire::{ErrorCode, Put, code};
 
 /// How long to retry when every server rejects a session, as they do during an election.
@@ -53,7 +54,10 @@ impl Member {
     pub fn all(config: &QuorumConfig) -> Vec<Self> {
         let member = |server: &ServerSpec| {
             let host = server.peer_host();
-            let on_host = config.servers.values().filter(|other| other.peer_host() == host);
+            let on_host = config
+                .servers
+                .values()
+                .filter(|other| other.peer_host().eq_ignore_ascii_case(host));
             let shares_host = on_host.count() > 1;
             Self {
                 id: server.id,
@@ -100,6 +104,8 @@ pub struct Remote {
     digest: Option<Digest>,
     /// The AdminServers that have been found, by server id.
     identified: Mutex<BTreeMap<i64, Admin>>,
+    /// The members at whose addresses another ensemble's server has answered.
+    foreign: Mutex<BTreeMap<i64, Error>>,
     /// The id of the member in `--via`.
     pub via: Option<i64>,
 }
@@ -131,7 +137,13 @@ impl Remote {
         security::apply_system_properties();
         cleartext::warn_with(|warning| progress(warning));
         let digest = credentials::read(arguments)?;
-        let remote = Self { settings, digest, identified: Mutex::default(), via: None };
+        let remote = Self {
+            settings,
+            digest,
+            identified: Mutex::default(),
+            foreign: Mutex::default(),
+            via: None,
+        };
         match &options::admin_urls(arguments, "via", remote.is_tls())?[..] {
             [] => Ok(remote),
             [url] => remote.tunnel_through(arguments, url),
@@ -261,10 +273,44 @@ impl Remote {
     /// The members of the committed configuration. This needs a quorum.
     pub fn members(&self) -> Result<Vec<Member>> {
         if let Some(membership) = self.membership()? {
-            return Ok(self.members_of(&membership));
+            let members = self.members_of(&membership);
+            self.identify_ensemble(&membership, &members);
+            return Ok(members);
         }
         let host = self.presumed_server()?.host;
         Ok(vec![Member { id: 0, host, spec: None, shares_host: false, located: None }])
+    }
+
+    /// The ID of the ensemble that has `membership`, if one of `members` reports it. A server with
+    /// another ID gets no further requests, so its member counts as down.
+    pub fn identify_ensemble(
+        &self,
+        membership: &QuorumConfig,
+        members: &[Member],
+    ) -> Option<EnsembleId> {
+        let text = membership.to_string();
+        let reports = Self::for_each(members, |member| {
+            let status = self.admin(member).ok()?.query("member_status").ok()?;
+            let id: EnsembleId = status.at("ensemble_id").as_str()?.parse().ok()?;
+            Some((member.id, id, status.at("membership").as_str() == Some(&text)))
+        });
+        let reports: Vec<_> = reports.into_iter().flatten().collect();
+        let support = |id: EnsembleId| reports.iter().filter(|(_, other, _)| *other == id).count();
+        let (_, own, _) = reports.iter().max_by_key(|(_, id, agrees)| (*agrees, support(*id)))?;
+        for (sid, id, _) in reports.iter().filter(|(_, id, _)| id != own) {
+            let error = Error::unreachable(format!(
+                "Ensemble ID mismatch: the server at the address of server {sid} belongs to \
+                 ensemble {id}, not to {own}. Correct that address, or remove the member"
+            ));
+            self.foreign.lock().unwrap_or_else(PoisonError::into_inner).insert(*sid, error);
+        }
+        Some(*own)
+    }
+
+    /// Fails if [`Self::identify_ensemble`] has found another ensemble at the member's address.
+    pub fn check_ensemble(&self, member: &Member) -> Result<()> {
+        let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
+        foreign.get(&member.id).cloned().map_or(Ok(()), Err)
     }
 
     /// The members of a configuration that a server has sent. A server may list itself with a
@@ -389,6 +435,7 @@ impl Remote {
     /// A member's client port: from its `server.N` line, or else from its AdminServer, or else the
     /// port in `--server`.
     pub fn client_address(&self, member: &Member) -> Result<Address> {
+        self.check_ensemble(member)?;
         if let Some(located) = &member.located {
             return located.clone();
         }
@@ -397,7 +444,9 @@ impl Remote {
             return Ok(address);
         }
         let servers = &self.settings.servers;
-        let on_host = servers.iter().find(|it| it.host == member.host && !member.shares_host);
+        let on_host = servers
+            .iter()
+            .find(|it| it.host.eq_ignore_ascii_case(&member.host) && !member.shares_host);
         if let Some(address) = on_host {
             return Ok(address.clone());
         }
@@ -470,6 +519,7 @@ impl Remote {
     /// A member's AdminServer: the one in `--admin` that reports the member's id, or else the one
     /// on the member's host. No credentials are sent before the id has matched.
     pub fn admin(&self, member: &Member) -> Result<Admin> {
+        self.check_ensemble(member)?;
         let identified = || self.identified.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(admin) = identified().get(&member.id) {
             return Ok(admin.clone());
@@ -496,7 +546,8 @@ impl Remote {
                 Err(error) if error.status.is_none() && self.is_unlisted(&admin.url) => {
                     failures.push((false, Error::new(error.kind, format!("{error}. {USE_VIA}"))));
                 }
-                Err(error) => failures.push((admin.url.address.host != member.host, error)),
+                Err(error) => failures
+                    .push((!admin.url.address.host.eq_ignore_ascii_case(&member.host), error)),
             }
         }
         let failure = failures.into_iter().min_by_key(|(is_elsewhere, _)| *is_elsewhere);

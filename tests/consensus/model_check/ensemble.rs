@@ -894,6 +894,9 @@ impl internals::Host for Batch<'_> {
             Output::RefuseClients | Output::WakeClients => {}
             // A batch takes no time here, and any packet can be delayed.
             Output::Keepalive(_) | Output::Lease(_) | Output::Backpressure(_) => {}
+            Output::SaveEnsembleId(_) | Output::Identities(_) | Output::QueryInstance(_) => {
+                unreachable!("these replicas have no identity")
+            }
             Output::Command(command) => model.command(s, command),
         }
     }

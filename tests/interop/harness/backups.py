@@ -94,10 +94,12 @@ class StallingProxy:
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                pair = [
-                    self.listener.accept()[0],
-                    socket.create_connection(("127.0.0.1", self.port)),
-                ]
+                pair = [self.listener.accept()[0]]
+                try:
+                    pair.append(socket.create_connection(("127.0.0.1", self.port)))
+                except ConnectionError:
+                    pair[0].close()
+                    continue
                 self.sockets += pair
                 for ends in (pair, pair[::-1]):
                     threading.Thread(target=self._forward, args=ends, daemon=True).start()

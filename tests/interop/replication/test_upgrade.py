@@ -6,7 +6,7 @@ from harness import releases, tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, wait_leader_among
 
 
-@pytest.fixture(params=["a0c898d", "793a6fb", "8ee3517"])
+@pytest.fixture(params=["a0c898d", "793a6fb", "8ee3517", "406def3"])
 def release(only_ours, long, request):
     if not long:
         pytest.skip("only with --long")

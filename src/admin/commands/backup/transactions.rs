@@ -40,6 +40,8 @@ pub(super) fn transactions(
     response.headers.push(("last_zxid", format!("{upto:#x}")));
     response.headers.push(("digest", digest.to_string()));
     response.headers.push(("time", time.to_string()));
+    let ensemble_id = context.status.inspect(|replica| replica.ensemble_id()).flatten();
+    response.headers.extend(ensemble_id.map(|id| ("ensemble_id", id.to_string())));
     let config = &context.config;
     let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
     let layout = Layout::new(&config.data_dir, log_dir);

@@ -1,5 +1,5 @@
 """The model-based test of operator actions.
 
 `generator` turns a seed into a history, `deployment` performs its steps on real servers, and
-`ledger` knows what they must serve.
+`ledger` knows what they must serve. `two_ensembles` draws mistakes between two deployments.
 """

@@ -1,0 +1,98 @@
+use super::*;
+
+const X: Ensemble = Ensemble { id: EnsembleId(1), epoch: 1, is_committed: true, previous: None };
+const UNRELATED: Ensemble = Ensemble { id: EnsembleId(2), ..X };
+const COPY: Ensemble = Ensemble { id: EnsembleId(3), epoch: 5, previous: Some(X.id), ..X };
+
+/// A server at `address`, whose configuration has its peer at `line`.
+fn server(address: u32, line: u32, ensemble: Option<Ensemble>) -> Identity {
+    Identity {
+        instance: address.into(),
+        address,
+        current_epoch: ensemble.map_or(0, |it| it.epoch),
+        ensemble,
+        receiver_address: Some(line),
+        ..Identity::default()
+    }
+}
+
+fn moved(identity: Identity) -> Identity {
+    Identity { is_moved: true, ..identity }
+}
+
+#[test]
+fn two_servers_agree_on_whether_they_vote_together() {
+    let member = server(1, 2, Some(X));
+    let proposed = Ensemble { is_committed: false, ..UNRELATED };
+    for (what, peer, expected) in [
+        ("a member", server(2, 1, Some(X)), true),
+        ("a member that a reconfiguration has moved", server(9, 1, Some(X)), true),
+        ("an empty disk", server(2, 1, None), true),
+        ("an ID that no quorum has stored", server(2, 1, Some(proposed)), true),
+        ("a new address in both configurations", moved(server(2, 1, Some(X))), true),
+        ("a quorum that moved while the member was down", server(2, 1, Some(COPY)), true),
+        ("a foreign disk", moved(server(2, 1, Some(UNRELATED))), false),
+        ("the disk of a copy", moved(server(2, 1, Some(COPY))), false),
+        ("a new copy with a wrong line", moved(server(9, 1, Some(X))), false),
+        ("a running copy with a wrong line", server(9, 1, Some(COPY)), false),
+        ("a new ensemble with a wrong line", server(9, 1, None), false),
+        ("a new ensemble at a reused address", server(2, 9, None), false),
+    ] {
+        assert_eq!([member.accepts(&peer), peer.accepts(&member)], [expected; 2], "{what}");
+        assert_eq!(member.admits(&peer, true), expected, "{what}");
+    }
+}
+
+#[test]
+fn the_original_is_foreign_to_a_copy_once_it_could_win_an_election() {
+    let original = Identity { current_epoch: COPY.epoch, ..moved(server(1, 2, Some(X))) };
+    assert!(!server(2, 1, Some(COPY)).accepts(&original));
+}
+
+#[test]
+fn another_name_counts_once_the_process_has_answered_at_the_configured_one() {
+    let (member, renamed) = (server(1, 2, Some(X)), moved(server(9, 1, Some(X))));
+    for (answer, expected) in [(None, false), (Some(2), false), (Some(9), true)] {
+        let member = Identity { receiver_instance: answer, ..member };
+        assert_eq!(member.accepts(&renamed), expected);
+        assert_eq!(member.allows_replacement_by(&renamed), expected);
+    }
+}
+
+#[test]
+fn a_server_without_a_vote_joins_only_a_leader_that_has_a_quorum() {
+    let leader = server(1, 2, Some(X));
+    for (learner, expected) in [
+        (moved(server(9, 1, Some(X))), true),
+        (moved(server(2, 1, Some(UNRELATED))), true),
+        (server(9, 1, Some(COPY)), false),
+    ] {
+        let learner = Identity { has_found_quorum: true, ..learner };
+        assert_eq!(leader.admits(&learner, true), expected);
+        assert!(!leader.admits(&learner, false));
+    }
+}
+
+#[test]
+fn an_empty_server_adopts_nothing_from_a_server_that_it_does_not_list() {
+    let member = server(1, 2, Some(X));
+    let empty = Identity { receiver_address: None, ..server(2, 1, None) };
+    assert!(!empty.accepts(&member) && !member.accepts(&empty));
+    assert!(Identity { current_epoch: 1, ..empty }.accepts(&member), "an upgraded member");
+}
+
+#[test]
+fn a_quorum_takes_a_new_id_only_if_it_has_none_or_has_moved() {
+    let new = Ensemble { id: EnsembleId(9), epoch: 7, is_committed: false, previous: None };
+    let proposed = Ensemble { is_committed: false, ..COPY };
+    let with = |ensemble| server(1, 2, ensemble);
+    for (quorum, expected) in [
+        ([with(None), with(None)], new),
+        ([with(None), with(Some(X))], X),
+        ([moved(with(Some(X))), with(Some(X))], X),
+        ([moved(with(Some(X))), with(None)], Ensemble { previous: Some(X.id), ..new }),
+        ([with(Some(X)), with(Some(proposed))], Ensemble { epoch: 7, ..proposed }),
+    ] {
+        assert_eq!(choose_id(&quorum, 7, new.id), expected);
+    }
+}

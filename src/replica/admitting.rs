@@ -1,0 +1,206 @@
+//! Keeps the votes and the learners of other ensembles out, by the rules of `quorum/admission.rs`.
+
+use super::identity::Learner;
+use super::leading::close_learner;
+use super::{Cx, Outputs, Replica};
+use crate::quorum::leader::LinkId;
+use crate::quorum::learner::LearnerOutput;
+use crate::storage::ensemble_id::FILE_NAME;
+use crate::wire::election::{Notification, ServerState};
+use crate::wire::identity::Identity;
+use crate::wire::quorum::{QuorumPacket, packet};
+
+/// How much of a vote may be used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Admission {
+    Whole,
+    /// The sender is no member. It gets an answer, since it may be joining or observing.
+    WithoutMembership,
+    Rejected,
+}
+
+impl Replica {
+    /// What this server tells server `sid` about itself.
+    pub(super) fn identity_for(&self, sid: i64) -> Option<Identity> {
+        let tracker = self.identity.as_ref()?;
+        Some(Identity {
+            current_epoch: self.epochs.current(),
+            has_found_quorum: tracker.has_found_quorum(sid, self.membership.verifier().current()),
+            ..tracker.for_peer(sid)
+        })
+    }
+
+    /// Removes the sender's identity from a vote, and judges it.
+    pub(super) fn admit_vote(
+        &mut self,
+        from: i64,
+        vote: &mut Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> Admission {
+        let peer = Identity::take_from(vote);
+        if peer.is_none() && self.is_foreign(from, vote, cx) {
+            self.election.log_foreign_vote(from, cx.now.mono);
+            return Admission::Rejected;
+        }
+        let is_vote = !Identity::was_notice(vote);
+        let is_looking = vote.state == ServerState::Looking;
+        if let Some(tracker) = self.identity.as_mut().filter(|_| is_vote) {
+            tracker.set_has_leader(from, peer, !is_looking);
+        }
+        let Some((own, peer)) = self.identity_for(from).zip(peer) else { return Admission::Whole };
+        let is_accepted = self.accepts(from, &own, &peer);
+        if is_vote && (is_accepted || own.has_found_quorum) {
+            return Admission::Whole;
+        }
+        if is_vote && !own.lists_peer() {
+            return Admission::WithoutMembership;
+        }
+        // The sender may join once a quorum has answered. If an open connection keeps it out, the
+        // answer goes there, and shows whether that connection is still alive.
+        if is_looking && (self.role_serves() || !is_vote) {
+            self.repeat_vote_to(from, cx, out);
+        }
+        Admission::Rejected
+    }
+
+    /// Checks the address of a peer that is not accepted, and tells the operator if that lasts.
+    fn accepts(&mut self, sid: i64, own: &Identity, peer: &Identity) -> bool {
+        let Some(tracker) = &mut self.identity else { return true };
+        let is_other_server = own.lists_peer() && peer.sid != sid;
+        if own.accepts(peer) && !is_other_server {
+            tracker.accepted(peer);
+            return true;
+        }
+        tracker.query(peer, self.now);
+        let is_joining = !own.lists_peer() && !peer.is_bound();
+        if !is_joining && tracker.should_warn(sid, peer, self.now) {
+            log::warn!("{}", self.explain_rejection(sid, own, peer));
+        }
+        false
+    }
+
+    fn explain_rejection(&self, sid: i64, own: &Identity, peer: &Identity) -> String {
+        let id = |it: &Identity| it.ensemble.map_or("none".into(), |it| it.id.to_string());
+        let my_id = own.sid;
+        let cause = if !own.lists_peer() {
+            format!("This server has no server.{sid} line. Correct the server lines of one of them")
+        } else if peer.sid != sid {
+            format!("Its myid is {}. Correct that, or the server.{sid} line here", peer.sid)
+        } else if !own.reaches(peer) {
+            format!(
+                "It is not at the address of server.{sid}. If it is a member, correct that line \
+                 here; otherwise correct its server.{my_id} line"
+            )
+        } else if !peer.reaches(own) {
+            format!(
+                "Its configuration does not have server.{my_id} at this server's address. If it is \
+                 a member, correct that line there; otherwise correct the server.{sid} line here"
+            )
+        } else {
+            format!(
+                "One of the two has the wrong data: stop it, and mount its own volume or move its \
+                 version-2 directories away. If both have the right data, stop this server and run \
+                 'rm {}/version-2/{FILE_NAME}'",
+                self.settings.data_dir
+            )
+        };
+        format!(
+            "Ignoring a vote from server {sid} of another ensemble: its ensemble ID is {}, and \
+             this server's is {}. {cause}",
+            id(peer),
+            id(own)
+        )
+    }
+
+    /// A process has answered at the configured address of server `sid`, or none has.
+    pub(super) fn on_instance(
+        &mut self,
+        sid: i64,
+        instance: Option<u64>,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        if self.identity.as_mut().is_some_and(|it| it.on_answer(sid, instance, cx.now.mono)) {
+            self.repeat_vote_to(sid, cx, out);
+        }
+    }
+
+    fn repeat_vote_to(&mut self, sid: i64, cx: Cx<'_>, out: &mut Outputs) {
+        self.with_election(cx, out, |election, _, outputs| election.repeat_to(sid, outputs));
+    }
+
+    /// Inspects a learner's packet. Returns whether the core must not see it.
+    pub(super) fn identify_learner(
+        &mut self,
+        link: LinkId,
+        packet: &QuorumPacket,
+        out: &mut Outputs,
+    ) -> bool {
+        let Some(identity) = Identity::of_packet(packet) else { return false };
+        let Some(own) = self.identity_for(identity.sid) else { return false };
+        if packet.kind == packet::IDENTITY {
+            self.on_id_stored(link, identity, out);
+            return true;
+        }
+        let is_admitted = own.admits(&identity, self.serves_with_quorum());
+        let Some(tracker) = &mut self.identity else { return false };
+        if is_admitted {
+            let links = self.role.learner_links();
+            tracker.role.learners.retain(|link, _| links.contains(link));
+            tracker.role.learners.insert(link, Learner { identity, has_history: false });
+            tracker.accepted(&identity);
+        } else {
+            tracker.query(&identity, self.now);
+            self.role.learner_disconnected(link);
+        }
+        // Also after a rejection, so that the learner can log the reason.
+        out.send(link, &own.to_packet());
+        if !is_admitted {
+            let reason = format!("server {} is not known to belong to this ensemble", identity.sid);
+            close_learner(link, &reason, out);
+        }
+        !is_admitted
+    }
+
+    /// Adds this server's identity to the first packet of its new link.
+    pub(super) fn introduce_to(&mut self, master: i64) {
+        if let Some(identity) = self.identity_for(master)
+            && let Some(LearnerOutput::Send(info)) = self.role.following().out.last_mut()
+        {
+            identity.append_to(info);
+        }
+    }
+
+    /// Handles IDENTITY from the leader or observer master. The first one precedes LEADERINFO.
+    pub(super) fn on_master_identity(&mut self, packet: &QuorumPacket, out: &mut Outputs) {
+        let sid = self.role.following().master;
+        let Some((own, master)) = self.identity_for(sid).zip(Identity::of_packet(packet)) else {
+            return;
+        };
+        let Some(tracker) = &mut self.identity else { return };
+        if tracker.role.master.replace(master).is_some() {
+            self.on_id_announced(&master, out);
+        } else if !master.admits(&own, true) && tracker.should_warn(sid, &master, self.now) {
+            log::warn!("{}", self.explain_rejection(sid, &own, &master));
+        }
+    }
+
+    /// Call after LEADERINFO, unless this server has refused to join. Only a master with a quorum
+    /// admits foreign data, and that data must not be continued by a DIFF or silently replaced.
+    pub(super) fn resync_if_foreign(&mut self, out: &mut Outputs) {
+        let Some(master) = self.identity.as_ref().and_then(|it| it.role.master) else { return };
+        if let Some(own) = self.identity_for(master.sid).filter(|own| own.is_foreign_to(&master))
+            && let Some((own_id, id)) = own.committed_id().zip(master.committed_id())
+            && !self.gives_up_history()
+        {
+            let dir = &self.settings.data_dir;
+            log::error!(
+                "Ensemble ID mismatch: the data in {dir} belongs to ensemble {own_id}, but the \
+                 configured servers are ensemble {id}. This server will resync, and keep its files \
+                 in {dir}/set-aside.*"
+            );
+            self.resync_from(master.sid, out);
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! This server's ensemble ID and addresses, and what it has learned about the identity of peers.
+
+use std::collections::BTreeMap;
+
+use super::Membership;
+use crate::base::log_limiter::LogLimiter;
+use crate::config::ServerSpec;
+use crate::quorum::QuorumVerifier;
+use crate::quorum::admission::Identities;
+use crate::quorum::leader::LinkId;
+use crate::storage::ensemble_id::{Location, StoredEnsemble};
+use crate::wire::counter_of;
+use crate::wire::identity::{Ensemble, Identity};
+
+/// How long to wait before the same process is looked for again at a member's address, ms.
+const QUERY_INTERVAL_MS: i64 = 1_000;
+/// A peer may be rejected for this long while its address is checked, ms.
+const WARN_AFTER_MS: i64 = 3_000;
+
+/// What the host has to do. [`super::Outputs`] is released, so it cannot hold these.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub stored: Option<StoredEnsemble>,
+    pub identities: Option<Identities>,
+    /// The members at whose addresses to ask which process listens.
+    pub queries: Vec<i64>,
+}
+
+/// The last question to a member's address.
+#[derive(Debug)]
+struct Query {
+    address: u32,
+    /// The process whose vote has caused it.
+    instance: u64,
+    /// Monotonic ms; `None` while it is in progress.
+    answered_at: Option<i64>,
+}
+
+/// A learner that has sent its identity.
+#[derive(Debug)]
+pub(super) struct Learner {
+    pub identity: Identity,
+    /// It has been sent this server's history, so it may store this server's ID.
+    pub has_history: bool,
+}
+
+/// The part that ends with a role.
+#[derive(Debug, Default)]
+pub(super) struct RoleIdentities {
+    /// The epoch that this server leads, once a quorum has acknowledged it.
+    pub epoch: Option<i64>,
+    pub learners: BTreeMap<LinkId, Learner>,
+    pub master: Option<Identity>,
+}
+
+/// Invariants:
+/// - The host has `identities` and `stored`, or they are in `changes`.
+/// - Only [`Self::adopt`] ends `is_moved`, so a copy stays one until a leader has accepted it.
+/// - The tables by server ID have members only.
+#[derive(Debug, Default)]
+pub(super) struct IdentityTracker {
+    identities: Identities,
+    stored: Option<StoredEnsemble>,
+    location: Location,
+    queries: BTreeMap<i64, Query>,
+    /// The members that have a leader, and that this server may join. `None` has sent no identity.
+    with_leader: BTreeMap<i64, Option<Identity>>,
+    /// The rejected process for each member's ID; all other IDs share the key `None`.
+    rejected: BTreeMap<Option<i64>, (u64, LogLimiter)>,
+    changes: Changes,
+    pub role: RoleIdentities,
+}
+
+impl IdentityTracker {
+    pub fn new(sid: i64, instance: u64, stored: Option<StoredEnsemble>) -> Self {
+        let ensemble = stored.map(|it| it.ensemble);
+        // Until `start`, so that the stored location stays.
+        let own = Identity { sid, instance, ensemble, is_moved: true, ..Identity::default() };
+        Self { identities: Identities { own, ..Identities::default() }, stored, ..Self::default() }
+    }
+
+    /// `is_in_doubt`: a restore or another program may have replaced the data that had this ID.
+    pub fn start(&mut self, membership: &Membership, is_in_doubt: bool) {
+        self.set_members(membership);
+        self.identities.own.is_moved =
+            self.stored.is_some_and(|it| it.location.is_moved_to(self.location));
+        if let Some(stored) = self.stored.filter(|_| is_in_doubt) {
+            let ensemble = Ensemble { epoch: 0, is_committed: false, ..stored.ensemble };
+            self.store(StoredEnsemble { ensemble, ..stored });
+        }
+        self.publish();
+    }
+
+    pub fn own(&self) -> &Identity {
+        &self.identities.own
+    }
+
+    pub fn for_peer(&self, sid: i64) -> Identity {
+        self.identities.for_peer(sid)
+    }
+
+    pub fn take_changes(&mut self) -> Changes {
+        std::mem::take(&mut self.changes)
+    }
+
+    fn publish(&mut self) {
+        self.changes.identities = Some(self.identities.clone());
+    }
+
+    // ---- this server -----------------------------------------------------------------------
+
+    pub fn set_members(&mut self, Membership { committed, last_seen, .. }: &Membership) {
+        let Identities { own, addresses, instances } = &mut self.identities;
+        let servers = last_seen.servers.values().chain(committed.servers.values());
+        *addresses = servers.map(|server| (server.id, checksum([server]))).collect();
+        instances.retain(|address, _| addresses.values().any(|it| it == address));
+        self.queries.retain(|sid, _| addresses.contains_key(sid));
+        self.with_leader.retain(|sid, _| addresses.contains_key(sid));
+        self.rejected.retain(|sid, _| sid.is_none_or(|sid| addresses.contains_key(&sid)));
+        // A removed server keeps its address.
+        if let Some(server) = committed.member(last_seen, own.sid) {
+            own.address = checksum([server]);
+        }
+        self.location = Location {
+            checksum: checksum(committed.servers.values()),
+            reconfig: if counter_of(committed.version) == 0 { 0 } else { committed.version },
+        };
+        if let Some(ensemble) = own.unmoved() {
+            self.adopt(ensemble);
+        }
+        self.publish();
+    }
+
+    /// Takes this ID with the current server lines. Returns whether it has to be saved.
+    pub fn adopt(&mut self, ensemble: Ensemble) -> bool {
+        self.identities.own.is_moved = false;
+        self.store(StoredEnsemble { ensemble, location: self.location });
+        self.publish();
+        self.changes.stored.is_some()
+    }
+
+    fn store(&mut self, stored: StoredEnsemble) {
+        self.identities.own.ensemble = Some(stored.ensemble);
+        if self.stored.replace(stored) != Some(stored) {
+            self.save_again();
+        }
+    }
+
+    pub fn save_again(&mut self) {
+        self.changes.stored = self.stored;
+    }
+
+    // ---- peers -----------------------------------------------------------------------------
+
+    /// Finds out whether a peer that has another name for itself is at its configured address.
+    pub fn query(&mut self, peer: &Identity, now: i64) {
+        let own = self.for_peer(peer.sid);
+        let is_due = self.queries.get(&peer.sid).is_none_or(|last| {
+            let interval = if last.instance == peer.instance { QUERY_INTERVAL_MS } else { 0 };
+            last.answered_at.is_some_and(|at| now >= at + interval)
+        });
+        if let Some(address) = own.receiver_address.filter(|_| is_due && !own.reaches(peer)) {
+            let query = Query { address, instance: peer.instance, answered_at: None };
+            self.queries.insert(peer.sid, query);
+            self.changes.queries.push(peer.sid);
+        }
+    }
+
+    /// Returns whether another process has answered than the last time.
+    pub fn on_answer(&mut self, sid: i64, instance: Option<u64>, now: i64) -> bool {
+        let Some(query) = self.queries.get_mut(&sid) else { return false };
+        query.answered_at = Some(now);
+        let Some(instance) = instance else { return false };
+        let previous = self.identities.instances.insert(query.address, instance);
+        self.publish();
+        previous != Some(instance)
+    }
+
+    /// Records the last vote of a peer, or the end of its connection.
+    pub fn set_has_leader(&mut self, sid: i64, peer: Option<Identity>, has_leader: bool) {
+        let own = self.for_peer(sid);
+        if has_leader && own.lists_peer() && peer.is_none_or(|peer| own.may_join(&peer)) {
+            self.with_leader.insert(sid, peer);
+        } else {
+            self.with_leader.remove(&sid);
+        }
+    }
+
+    /// Whether a quorum that has a leader, and the ID of server `sid`, is at the configured
+    /// addresses.
+    pub fn has_found_quorum(&self, sid: i64, voters: &QuorumVerifier) -> bool {
+        let Some(Some(peer)) = self.with_leader.get(&sid) else { return false };
+        let id = |identity: &Identity| identity.ensemble.map(|it| it.id);
+        let agrees = |voter: &Option<Identity>| voter.is_none_or(|voter| id(&voter) == id(peer));
+        voters.is_quorum(|voter| self.with_leader.get(&voter).is_some_and(agrees))
+    }
+
+    /// Records that the peer on the connection of server `sid` is rejected. Returns whether to log
+    /// that now.
+    pub fn should_warn(&mut self, sid: i64, peer: &Identity, now: i64) -> bool {
+        let own = self.for_peer(sid);
+        let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + WARN_AFTER_MS));
+        let key = own.lists_peer().then_some(sid);
+        let (instance, limiter) = self.rejected.entry(key).or_insert(fresh);
+        *instance = peer.instance;
+        limiter.allows(now)
+    }
+
+    pub fn accepted(&mut self, peer: &Identity) {
+        self.rejected.retain(|_, (instance, _)| *instance != peer.instance);
+    }
+}
+
+/// Covers server IDs and election addresses. It is stored and sent, so it must never change.
+fn checksum<'a>(servers: impl IntoIterator<Item = &'a ServerSpec>) -> u32 {
+    let mut lines = Vec::new();
+    for server in servers {
+        for address in &server.addresses {
+            lines.push(format!("{} {}", server.id, address.election()).to_ascii_lowercase());
+        }
+    }
+    lines.sort();
+    crc32fast::hash(lines.join("\n").as_bytes())
+}

@@ -1,0 +1,269 @@
+"""The ensemble ID keeps ensembles apart, and never keeps a member out."""
+
+import os
+import re
+import subprocess
+
+import pytest
+
+from harness import backups, corruption, histories, releases, zk
+from harness.corruption import assert_all_serve, current_log, new_ensemble, wait_logged
+from harness.histories import SameLeader, assert_no_alarm, kill, launch, start, write
+from harness.model.two_ensembles import TwoEnsembles
+from harness.operator_commands import REFUSED, UNHEALTHY, Cluster
+from harness.reconfig import make_standalone, reconfigure
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+
+FOREIGN = "of another ensemble"
+DYNAMIC = {"reconfigEnabled": "true"}
+
+
+def pytest_generate_tests(metafunc):
+    if "seed" in metafunc.fixturenames:
+        offset = int(os.environ.get("SIM_OFFSET", "0"))
+        default = range(offset, offset + 60) if metafunc.config.getoption("--long") else range(3)
+        metafunc.parametrize("seed", metafunc.config.getoption("--seeds") or default)
+
+
+def stored_id(server):
+    file = server.version_2 / "ensembleId"
+    fields = file.read_text().split(",") if file.exists() else []
+    return fields[0] if "true" in fields else None
+
+
+def common_id(servers):
+    def agreed():
+        ids = {stored_id(server) for server in servers}
+        return len(ids) == 1 and ids.pop()
+
+    return zk.wait_for("one committed ID", agreed)
+
+
+def serving(lab, **options):
+    """An ensemble, its znodes and its ID."""
+    ensemble = new_ensemble(lab, **options).start()
+    return ensemble, write(ensemble, f"of-{ensemble[1].port}"), common_id(ensemble)
+
+
+def move(servers, number, known_to):
+    """Gives a server other peer ports, in the configuration of the servers `known_to`."""
+    key = f"server.{number}"
+    rest = servers[number].config[key].split(":", 3)[3]
+    line = f"127.0.0.1:{zk.free_port()}:{zk.free_port()}:{rest}"
+    for server in known_to:
+        server.config[key] = line
+
+
+def run_remedy(message):
+    subprocess.run(re.search("'(rm [^']+)'", message)[1].split(), check=True)
+
+
+# ---- other ensembles ---------------------------------------------------------------------------
+
+
+def test_two_ensembles(lab, seed):
+    TwoEnsembles(lab, seed).run()
+
+
+def test_a_wrong_line_replaces_no_connection_and_both_sides_log_it(lab):
+    production, paths, own = serving(lab)
+    staging = new_ensemble(lab)
+    for server in staging:
+        server.config["server.2"] = production[2].config["server.2"]
+    # A line in the log is the only trace of a replaced connection.
+    connected = "Election connection established with server"
+    for number in (1, 3):
+        wait_logged(production[2], f"{connected} {number}")
+    with SameLeader(production):
+        start(staging[1], staging[3])
+        assert common_id([staging[1], staging[3]]) != own
+        before = current_log(production[2]).count(connected)
+        for number in (1, 3):
+            wait_logged(production[2], f"server {number} {FOREIGN}")
+            wait_logged(staging[number], f"server 2 {FOREIGN}: its ensemble ID is {own}")
+    assert current_log(production[2]).count(connected) == before
+    assert_no_alarm(production, paths)
+
+
+def test_a_foreign_disk_is_set_aside_even_without_digests(lab):
+    flags = ["-Dzookeeper.digest.enabled=false"]
+    (ensemble, paths, own), (other, foreign, _) = (serving(lab, flags=flags) for _ in range(2))
+    kill(*ensemble, *other)
+    histories.restore(other[3].version_2, ensemble[3])
+    launch(*ensemble)
+    assert_all_serve(ensemble, paths)
+    assert common_id(ensemble) == own
+    assert "Ensemble ID mismatch" in current_log(ensemble[3])
+    assert not histories.missing(next(ensemble[3].data.glob("set-aside.*")), foreign)
+
+
+def test_the_logged_command_resolves_two_ids_for_the_same_data(lab):
+    (ensemble, paths, own), (other, _, _) = serving(lab), serving(lab)
+    kill(*ensemble, *other)
+    (other[1].version_2 / "ensembleId").rename(ensemble[1].version_2 / "ensembleId")
+    pair = ensemble.servers[:2]
+    launch(*pair)
+    corruption.assert_idle_until(pair, "the remedy", lambda: FOREIGN in current_log(pair[0]))
+    pair[0].stop()
+    run_remedy(current_log(pair[0]))
+    launch(pair[0])
+    assert_all_serve(pair, paths)
+    assert common_id(pair) == own
+
+
+def test_commands_do_not_combine_ensembles(lab):
+    cluster, other = Cluster(lab).start(), Cluster(lab)
+    own, backup = common_id(cluster.servers), lab.directory / "backup"
+    write(cluster.servers, "own")
+    assert f"Ensemble ID: {own}\n" in cluster.run("member", "list").stdout
+    cluster.run("backup", backup)
+
+    cluster[3].stop()
+    other[3].port = cluster[3].port
+    other[3].config["admin.serverPort"] = cluster[3].config["admin.serverPort"]
+    for server in other.servers:
+        server.config["server.3"] = cluster[3].config["server.3"]
+    common_id(other.start().servers)
+    listed = cluster.run("member", "list", via=cluster[1], code=UNHEALTHY)
+    assert "2 of 3 voters" in listed.stdout and own in listed.stdout
+    assert "Ensemble ID mismatch" in listed.stderr
+
+    before = backups.files(backup)
+    other.run("backup", backup, "--dry-run", code=REFUSED)
+    refusal = other.run("backup", backup, code=REFUSED).stderr
+    assert backups.files(backup) == before
+    run_remedy(refusal)
+    assert other.json("backup", backup)["gap"]
+
+
+# ---- members -----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("initial", ("true", "false"))
+def test_hosts_are_renamed_one_at_a_time_while_one_is_down(lab, initial):
+    ensemble, paths, own = serving(lab, config=DYNAMIC | {"initialMembership": initial})
+    ensemble[3].stop()
+    for server in ensemble:
+        server.stop()
+        for number in (1, 2, 3):
+            line = server.config[f"server.{number}"]
+            server.config[f"server.{number}"] = line.replace("127.0.0.1", "LocalHost", 1)
+        server.start()
+    assert_no_alarm(ensemble, paths)
+    assert common_id(ensemble) == own
+
+
+def test_a_member_that_missed_the_move_of_a_quorum_completes_the_next_one(lab):
+    ensemble, paths, old = serving(lab)
+    kill(*ensemble)
+    for number in (1, 2):
+        move(ensemble, number, ensemble)
+    start(ensemble[1], ensemble[2])
+    paths += write(ensemble, "moved")
+    new = common_id(ensemble.servers[:2])
+    ensemble[2].kill()
+    start(ensemble[3])
+    start(ensemble[2])
+    assert_no_alarm(ensemble, paths)
+    assert common_id(ensemble) == new != old
+
+
+def test_members_behind_proxies_form_an_ensemble_and_replace_a_disk(lab, request):
+    """No two servers have the same name for any of them."""
+    ensemble = new_ensemble(lab)
+    for own, server in enumerate(ensemble, 1):
+        for number in (1, 2, 3):
+            _, quorum, election, rest = server.config[f"server.{number}"].split(":", 3)
+            if number != own:
+                proxy = backups.StallingProxy(int(election), 1 << 60)
+                request.addfinalizer(proxy.close)
+                election = proxy.address.split(":")[1]
+            host = "0.0.0.0" if number == own else "127.0.0.1"
+            server.config[f"server.{number}"] = f"{host}:{quorum}:{election}:{rest}"
+    paths, own = write(ensemble.start(), "before"), common_id(ensemble)
+    for server in (ensemble[1], ensemble[3]):
+        server.stop()
+        histories.wipe_disk(server)
+        server.start()
+    assert_no_alarm(ensemble, paths)
+    assert common_id(ensemble) == own
+
+
+@pytest.mark.timeout(1800)  # It may have to build the release.
+@pytest.mark.parametrize("earlier", ("java", "406def3"))
+def test_a_second_migration_after_the_other_disks_were_replaced(lab, long, earlier):
+    if not long:
+        pytest.skip("only with --long")
+    ensemble, paths, old = serving(lab)
+
+    def restart(server, program, wipe=False):
+        server.stop()
+        if wipe:
+            histories.wipe_disk(server)
+        server.program = releases.binary(program) if program == "406def3" else None
+        server.become(zk.JAVA if program == "java" else zk.OURS).start()
+        ensemble.wait_serving()
+        paths.extend(write(ensemble, f"step-{len(paths)}"))
+
+    for wipe in (False, True):
+        for server in ensemble:
+            restart(server, earlier, wipe and server is not ensemble[3])
+        for server in ensemble:
+            restart(server, "current")
+        assert_all_serve(ensemble, paths)
+        assert common_id(ensemble) == old or wipe
+
+
+@pytest.mark.parametrize("hosts", ("same", "new"))
+@pytest.mark.parametrize("command", ("restore", "recover"))
+def test_a_repair_keeps_the_id_on_the_same_hosts_only(lab, command, hosts):
+    source, paths, old = serving(lab)
+    kill(*source)
+    volume = histories.backup(source[1])
+    ensemble = source if hosts == "same" else new_ensemble(lab)
+    if command == "restore":
+        for server in ensemble:
+            backups.restore(server, volume)
+    else:
+        histories.restore(volume, ensemble[1])
+        ensemble[1].config_file()
+        corruption.recover(ensemble[1])
+        start(ensemble[1], ensemble[2])
+    launch(*(server for server in ensemble if not server.alive))
+    assert_all_serve(ensemble, paths)
+    assert (common_id(ensemble) == old) == (hosts == "same")
+
+
+def test_a_member_runs_standalone_and_grows_into_another_ensemble(lab):
+    ensemble, paths, old = serving(lab)
+    kill(*ensemble)
+    rejoin = make_standalone(ensemble[1])
+    paths += write([ensemble[1].start()], "alone")
+    ensemble[1].stop()
+    rejoin()
+    histories.wipe_disk(ensemble[2], ensemble[3])
+    start(ensemble[1], ensemble[2])
+    start(ensemble[3])
+    assert_no_alarm(ensemble, paths)
+    assert common_id(ensemble) != old
+
+
+def test_removed_servers_observe_and_join_again_with_their_old_volumes(lab):
+    ensemble = new_ensemble(lab, [zk.OURS] * 5, config=DYNAMIC)
+    lines = {n: ensemble[n].config[f"server.{n}"] for n in (4, 5)}
+    for number, server in enumerate(ensemble, 1):
+        for n, line in lines.items():
+            observer = line.replace("participant", "observer")
+            server.config[f"server.{n}"] = observer if n == number else None
+    start(*ensemble.servers[:3])
+    own, paths = common_id(ensemble.servers[:3]), []
+    for _ in range(2):
+        start(ensemble[4], ensemble[5])
+        assert common_id(ensemble) == own
+        reconfigure(ensemble, ",".join(f"server.{n}={line}" for n, line in lines.items()), None)
+        zk.wait_for("five voters", lambda: ensemble[4].mode() == ensemble[5].mode() == "follower")
+        assert_no_alarm(ensemble, paths)
+        kill(ensemble[4], ensemble[5])
+        reconfigure(ensemble, None, "4,5")
+        paths += write(ensemble, f"three-{len(paths)}")
