@@ -20,6 +20,7 @@ use crate::config::{Address, Config, PeerAddress, PeerRole, QuorumConfig, Server
 use crate::tools::input_files::settings_file;
 use crate::tools::remote::{self, DRY_RUN, Error, Kind, Progress, Remote, Report, Result};
 use crate::tools::remote::{LocalServer, Member, Session, printable, progress};
+use crate::transport::dns;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member join",
@@ -340,6 +341,14 @@ impl Join<'_> {
     }
 }
 
+/// A host that was renamed stays in the membership under its old name.
+fn is_same_server(listed: &ServerSpec, server: &ServerSpec) -> bool {
+    let resolve = |spec: &ServerSpec| -> BTreeSet<_> {
+        spec.addresses.iter().flat_map(|it| dns::resolve(&it.election())).flatten().collect()
+    };
+    listed.addresses == server.addresses || !resolve(listed).is_disjoint(&resolve(server))
+}
+
 /// Joins with a server that the caller has configured and started, as a container does.
 fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -> Result<Report> {
     // Once the server has saved a membership that lacks it, its files no longer validate.
@@ -353,7 +362,7 @@ fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -
     }
     let survey = &Survey::with_leader(remote, Needs::Network)?;
     if let Some(listed) = survey.membership.servers.get(&server.id) {
-        return match listed.addresses == server.addresses {
+        return match is_same_server(listed, server) {
             true => Ok(request.report(listed, false)),
             false => Err(Refusal::IdInUse(server.id).into()),
         };

@@ -211,6 +211,19 @@ def test_a_removed_container_joins_again_only_when_recreated(containers):
     containers.wait_ready()
 
 
+def test_a_renamed_container_is_still_a_member(containers):
+    containers.size = 2
+    containers.start(1, 2)
+    containers.wait_ready()
+    containers.cli(1, "create", "/orders")
+    containers.kill(1)
+    shutil.rmtree(containers.directory / "1/conf")
+    lines = containers.env(1)["ZOO_SERVERS"].replace("=127.0.0.1:", "=localhost:")
+    containers.start(1, ZOO_SERVERS=lines)
+    containers.wait_log(1, "Server 1 is a voter")
+    assert "orders" in containers.cli(1, "ls", "/")
+
+
 def grow_from_one_to_three(containers):
     containers.size = 1
     containers.start(1)
