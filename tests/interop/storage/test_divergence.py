@@ -271,7 +271,9 @@ def test_the_operator_keeps_the_majoritys_data(lab):
     ensemble[3].kill()
     ensemble[3].version_2.rename(ensemble[3].directory / "moved-away")
     start(ensemble[3])
-    assert_healthy(ensemble, new)
+    eventually(lambda: assert_equal_trees(ensemble.servers, new, with_config=False))
+    logged = [line for server in ensemble for line in errors(server)]
+    assert all("Rejecting diverged server 3" in line for line in logged)
 
 
 def test_the_operator_keeps_the_old_data(lab):
