@@ -108,7 +108,8 @@ pub struct Connection {
     pub stalled_since: Option<i64>,
     /// When a new session was asked for. One that comes back does not count as a request.
     session_asked: i64,
-    is_new_session: bool,
+    /// The tree may still lack writes of the session's earlier connections.
+    pub(super) has_barrier: bool,
     /// The session ID in the ConnectRequest.
     requested_session: i64,
     trace: Option<Box<slow::Trace>>,
@@ -145,7 +146,7 @@ impl Connection {
             held_back: false,
             stalled_since: None,
             session_asked: 0,
-            is_new_session: false,
+            has_barrier: false,
             requested_session: 0,
             trace: None,
             stats: Stats::default(),
@@ -407,7 +408,7 @@ impl Connection {
         self.phase = Phase::Connecting;
         self.requested_session = request.session_id;
         match request.session_id {
-            0 => (self.session_asked, self.is_new_session) = (round.received, true),
+            0 => self.session_asked = round.received,
             _ => round.tally.revalidations += 1,
         }
         round.submit.push(IoEvent::Connect { conn: self.id, addr: self.peer.ip(), request });
@@ -445,7 +446,7 @@ impl Connection {
         self.session = session;
         self.timeout_ms = timeout_ms;
         self.phase = Phase::Open;
-        if self.is_new_session {
+        if self.requested_session == 0 {
             let latency = round.now - self.session_asked;
             let zxid = round.view.state.tree.last_zxid();
             self.stats.answered(0, code::CREATE_SESSION, zxid, latency, round.now);

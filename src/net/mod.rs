@@ -107,6 +107,11 @@ impl Clients {
         self.shared.mailboxes[io_thread].leave(Mail::Commit(message));
     }
 
+    /// As [`Clients::send`], for the beginning or the end of a connection's barrier.
+    pub(crate) fn set_barrier(&self, conn: ConnId, is_pending: bool) {
+        self.shared.mailboxes[conn.io_thread()].leave(Mail::Barrier(conn, is_pending));
+    }
+
     /// Wakes the I/O threads that something has been sent to. A lone reply is written here and now.
     pub fn wake(&self) {
         for (mailbox, worker) in self.shared.mailboxes.iter().zip(&*self.workers) {

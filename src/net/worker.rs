@@ -307,6 +307,11 @@ impl Worker {
                 Mail::Commit(message) => {
                     deliver(message, &mut self.clients, &shared.memory, &mut round);
                 }
+                Mail::Barrier(conn, is_pending) => {
+                    if let Some(client) = self.clients.get_dirty(conn) {
+                        client.conn.has_barrier = is_pending;
+                    }
+                }
                 Mail::Flush(conn) => _ = self.clients.get_dirty(conn),
                 Mail::LongRead { conn, reply, zxid } => {
                     self.deferred.job_done();
@@ -409,6 +414,7 @@ impl Worker {
                 Mail::Shutdown => self.stop = true,
                 Mail::Commit(_)
                 | Mail::LongRead { .. }
+                | Mail::Barrier(..)
                 | Mail::Flush(_)
                 | Mail::Text(..)
                 | Mail::Listing(..) => {

@@ -296,6 +296,7 @@ impl Prep {
             new_config: None,
         };
         let decision = step.decide();
+        let decision = step.reject_if_moved(decision);
         let new_config = step.new_config.take();
         let decision = match self.settle(request, decision, mark) {
             Ok(decided) => Ok(decided),
@@ -420,6 +421,20 @@ impl Step<'_> {
             }
         }?;
         Ok((txn, 0))
+    }
+
+    /// An invalid request or an empty multi is decided before its session is checked. If that has
+    /// moved, the result could answer a request of the new connection that has the same xid.
+    fn reject_if_moved(&mut self, decision: Decision) -> Decision {
+        let may_be_unchecked = match &decision {
+            Ok((Txn::Multi(txns), 0)) => txns.is_empty(),
+            Ok((_, err)) => *err != 0 && *err != ErrorCode::SessionMoved.code(),
+            Err(_) => self.request.origin.caller().is_some(),
+        };
+        if may_be_unchecked && self.check_session() == Err(ErrorCode::SessionMoved) {
+            return Err(ErrorCode::SessionMoved.into());
+        }
+        decision
     }
 
     fn check_session(&mut self) -> Result<(), ErrorCode> {

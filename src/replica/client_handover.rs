@@ -12,7 +12,6 @@ use crate::pipeline::outbox::IoOutbox;
 use crate::pipeline::{CloseReason, ConnId};
 use crate::session::lease::LEASE_MS;
 use crate::tree::{CONFIG_NODE, DataTree};
-use crate::wire::code;
 
 impl Replica {
     /// The leadership under which this server serves clients, if that has fast failover.
@@ -65,6 +64,7 @@ impl Replica {
             match pending {
                 Pending::Request(to, body) => hold.requests.add(session, to, body),
                 Pending::Local(work) => self.commits.extend(hold.requests.defer(session, work)),
+                Pending::Barrier(_) => unreachable!("a connection is held before its barrier"),
             }
         }
         hold.uncommitted.extend(uncommitted);
@@ -165,10 +165,7 @@ impl Replica {
             return self.abandon_hold("the outcome of their requests is unknown", out);
         }
         match &mut self.role {
-            Role::Following(following) => {
-                following.forwarded.syncs.push_back(SyncSender::Hold);
-                following.with_core(|core, out| core.forward(0, 0, code::SYNC, ROOT, &[], out));
-            }
+            Role::Following(following) => following.sync(SyncSender::Hold),
             Role::Leading(leading) => {
                 leading.hold_round = Some(leading.core.request_confirmation(&mut leading.out));
             }
@@ -215,6 +212,7 @@ impl Replica {
                 _ if self.connections.get(session).is_none_or(|c| c.is_closing) => {}
                 Pending::Request(to, body) => self.submit(session, to, body, cx, out),
                 Pending::Local(work) => self.in_turn(session, work),
+                Pending::Barrier(_) => unreachable!("a hold has no barriers"),
             }
         }
         self.run_role(cx, out);
@@ -255,9 +253,6 @@ impl Replica {
         })
     }
 }
-
-/// The body of a `sync` of `/`.
-const ROOT: &[u8] = b"\0\0\0\x01/";
 
 fn unanswered((record, bytes): LoggedTxn) -> Work {
     Work::Txn { record, bytes, origin: Origin::Nobody }

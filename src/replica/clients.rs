@@ -2,7 +2,6 @@
 //! Java: `ZooKeeperServer.processConnectRequest`, `FollowerRequestProcessor`.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use super::connections::close_unserved;
 use super::pending::PendingRequests;
@@ -13,9 +12,7 @@ use crate::pipeline::commit::{OrderedRead, Origin, ReplyTo, Work};
 use crate::pipeline::prep::{PrepRequest, check_readable, eager_acl_check};
 use crate::pipeline::read::is_read;
 use crate::pipeline::{ClientRequest, CloseReason, ConnId, IoEvent, ToIo, log_undecodable};
-use crate::session::{Owner, check_password};
 use crate::tree::PREFETCH_GROUP;
-use crate::wire::proto::ConnectRequest;
 use crate::wire::{ErrorCode, Put, Reader, code};
 
 /// Why this server cannot close a session for an operator.
@@ -145,45 +142,6 @@ impl Replica {
         }
         let request = PrepRequest::own(session, code::CREATE_SESSION, &body);
         self.decide(PrepRequest { origin, ..request }, cx, out);
-    }
-
-    /// An older connection of the session goes first, whatever the password.
-    fn reopen_session(
-        &mut self,
-        conn: ConnId,
-        addr: IpAddr,
-        request: &ConnectRequest,
-        cx: Cx<'_>,
-        out: &mut Outputs,
-    ) {
-        let session = request.session_id;
-        self.connections.close(session, CloseReason::ClientReconnected, out);
-        if !check_password(session, request.passwd.as_deref()) {
-            log::warn!("Incorrect password from {addr} for session {session:#x}");
-            return self.connections.finish_reopen(conn, session, request.timeout, false, out);
-        }
-        let now = cx.now.mono;
-        // Who serves nobody yet does not know what sessions there are, or may not ask.
-        let Some(sessions) = self.role.sessions_mut() else { return close_unserved(conn, out) };
-        let is_local = sessions.is_local(session);
-        let valid = if is_local {
-            sessions.touch_session(session, request.timeout, now)
-        } else {
-            log::info!("Revalidating client: {session:#x}");
-            match &mut self.role {
-                // Whether it lives only a leader knows.
-                Role::Following(f) => return f.revalidate(session, conn, request.timeout),
-                role => match role.sequencer() {
-                    Some(a) => a.take_over(session, request.timeout, Owner::ThisServer, now),
-                    None => return close_unserved(conn, out),
-                },
-            }
-        };
-        if valid && !is_local && self.failover.is_some() {
-            let origin = Origin::NewSession { conn, timeout_ms: request.timeout };
-            return self.record_move(session, origin, cx, out);
-        }
-        self.connections.finish_reopen(conn, session, request.timeout, valid, out);
     }
 
     fn on_request(&mut self, request: ClientRequest, cx: Cx<'_>, out: &mut Outputs) {

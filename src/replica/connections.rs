@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::Cx;
 use super::outputs::{Command, Outputs};
-use crate::pipeline::commit::Origin;
 use crate::pipeline::{CloseReason, ConnId, ToIo};
 use crate::session::activity::Activity;
 use crate::session::generate_password;
@@ -21,8 +20,8 @@ pub(super) struct Connection {
     asked_at: Option<i64>,
     /// The session is local, and its client has sent `closeSession`.
     pub is_closing: bool,
-    /// The session has since been resumed on another connection. The current leader rejects writes
-    /// from this one, but the next leader would not.
+    /// The session may since have been resumed on another connection. The current leader then
+    /// rejects writes from this one, but the next leader would not.
     pub has_moved: bool,
 }
 
@@ -33,6 +32,10 @@ pub(super) struct Connections {
     by_session: SegmentedMap<i64, Connection>,
     /// The connections whose connect request has not been answered, and when it arrived.
     connecting: BTreeMap<ConnId, i64>,
+    /// The pending barriers by session and connection, with the session's moves since each began.
+    barriers: BTreeMap<(i64, ConnId), u32>,
+    /// Changes that the I/O threads have not been sent: whether a connection has a pending barrier.
+    pub barrier_changes: BTreeMap<ConnId, bool>,
     pub activity: Activity,
 }
 
@@ -60,6 +63,7 @@ impl Connections {
 
     pub fn disconnected(&mut self, conn: ConnId, session: i64) {
         self.connecting.remove(&conn);
+        self.barrier_changes.remove(&conn);
         if self.is_attached(session, conn) {
             self.detach(session);
         }
@@ -105,12 +109,27 @@ impl Connections {
         }
     }
 
-    /// Handles a committed session move; `origin` names the new connection if it waits for that.
-    pub fn session_moved(&mut self, session: i64, origin: &Origin, out: &mut Outputs) {
-        if let Origin::NewSession { conn, timeout_ms } = *origin {
-            self.close(session, CloseReason::ClientReconnected, out);
-            return self.attach(conn, session, timeout_ms, out);
+    /// Call before the connection is attached, and before its move can be committed.
+    pub fn begin_barrier(&mut self, session: i64, conn: ConnId) {
+        self.barriers.insert((session, conn), 0);
+        self.barrier_changes.insert(conn, true);
+    }
+
+    /// Call once all transactions before the barrier are queued.
+    pub fn end_barrier(&mut self, session: i64, conn: ConnId) {
+        if let Some(moves) = self.barriers.remove(&(session, conn))
+            && let Some(connection) = self.by_session.get_mut(&session).filter(|it| it.id == conn)
+        {
+            // One move is this connection's own. A record does not say which.
+            connection.has_moved = moves > 1;
+            self.barrier_changes.insert(conn, false);
         }
+    }
+
+    /// Handles a committed session move.
+    pub fn session_moved(&mut self, session: i64) {
+        let of_session = (session, ConnId(0))..=(session, ConnId(u64::MAX));
+        self.barriers.range_mut(of_session).for_each(|(_, moves)| *moves += 1);
         if let Some(connection) = self.by_session.get_mut(&session) {
             connection.has_moved = true;
         }
@@ -166,8 +185,10 @@ impl Connections {
             .retain(|id| self.by_session.contains_key(&id) || tree.sessions().contains_key(&id));
     }
 
-    /// Closes the connections that still wait for a session.
+    /// Closes the connections that still wait for a session or for their barrier.
     pub fn close_connecting(&mut self, out: &mut Outputs) {
+        let barriers = std::mem::take(&mut self.barriers);
+        self.retain(out, |session, connection| !barriers.contains_key(&(session, connection.id)));
         std::mem::take(&mut self.connecting).into_keys().for_each(|id| close_unserved(id, out));
     }
 
@@ -175,6 +196,7 @@ impl Connections {
     pub fn stop_serving(&mut self, out: &mut Outputs) {
         self.by_session = SegmentedMap::default();
         self.connecting.clear();
+        self.barriers.clear();
         out.commands.push(Command::StopServing);
         out.io.push_all(|| ToIo::CloseAll { reason: CloseReason::NotServing });
     }
@@ -182,4 +204,42 @@ impl Connections {
 
 pub(super) fn close_unserved(conn: ConnId, out: &mut Outputs) {
     out.io.push(conn, ToIo::Close { conn, reason: CloseReason::NotServing });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SESSION: i64 = 5;
+    const CONN: ConnId = ConnId(1);
+
+    fn reconnected() -> Connections {
+        let mut connections = Connections::default();
+        connections.begin_barrier(SESSION, CONN);
+        connections.attach(CONN, SESSION, 4_000, &mut Outputs::new(1));
+        connections
+    }
+
+    #[test]
+    fn only_one_move_before_the_barrier_is_the_connections_own() {
+        for (before, after, has_moved) in [(0, 0, false), (1, 0, false), (2, 0, true), (1, 1, true)]
+        {
+            let mut connections = reconnected();
+            connections.session_moved(SESSION + 1);
+            (0..before).for_each(|_| connections.session_moved(SESSION));
+            connections.end_barrier(SESSION, CONN);
+            (0..after).for_each(|_| connections.session_moved(SESSION));
+            assert_eq!(connections.get(SESSION).unwrap().has_moved, has_moved, "{before}, {after}");
+        }
+    }
+
+    #[test]
+    fn a_connection_outlives_its_role_only_after_its_own_barrier() {
+        for ended in [CONN, ConnId(2)] {
+            let mut connections = reconnected();
+            connections.end_barrier(SESSION, ended);
+            connections.close_connecting(&mut Outputs::new(1));
+            assert_eq!(connections.is_attached(SESSION, CONN), ended == CONN);
+        }
+    }
 }

@@ -9,7 +9,7 @@ use super::{
     Command, Cx, Event, LinkCommand, LogOrder, Now, Outputs, Replica, Role, TransferError,
 };
 use crate::base::memory_limit::MemoryLimit;
-use crate::pipeline::ToIo;
+use crate::pipeline::{ConnId, ToIo};
 use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
 use crate::storage::MemberState;
@@ -68,6 +68,9 @@ pub enum Output<'a> {
     RefuseClients,
     /// Queues a message for an I/O thread. The tree may be locked for this and `RefuseClients`.
     Client(usize, ToIo),
+    /// Queues whether a connection has a pending barrier. Its I/O thread then answers no read
+    /// except a ping. The tree may be locked.
+    Barrier(ConnId, bool),
     /// Lets the I/O threads take their messages.
     WakeClients,
     Command(Command),
@@ -318,9 +321,13 @@ impl Replica {
     }
 }
 
-fn send_to_clients(replica: &Replica, out: &mut Outputs, host: &mut impl Host) {
+/// Call after applying what is committed, which the end of a barrier promises.
+fn send_to_clients(replica: &mut Replica, out: &mut Outputs, host: &mut impl Host) {
     if out.commands.iter().any(|command| matches!(command, Command::StopServing)) {
         host.execute(Output::RefuseClients, replica);
+    }
+    for (conn, is_pending) in std::mem::take(&mut replica.connections.barrier_changes) {
+        host.execute(Output::Barrier(conn, is_pending), replica);
     }
     out.io.drain(|io_thread, message| host.execute(Output::Client(io_thread, message), replica));
 }

@@ -11,7 +11,7 @@ use super::outputs::reuse;
 use super::report::count_latency;
 use super::{Command, Cx, Following, LinkEvent, Now, Outputs, Replica, Role};
 use crate::pipeline::CloseReason;
-use crate::pipeline::commit::{Origin, Work};
+use crate::pipeline::commit::Work;
 use crate::pipeline::history::CommittedLog;
 use crate::pipeline::prep::is_session_move;
 use crate::quorum::leader::LinkId;
@@ -298,6 +298,10 @@ impl Replica {
             Some(SyncSender::Observer(link)) => {
                 out.send(link, &QuorumPacket::bare(packet::SYNC, 0));
             }
+            Some(SyncSender::Barrier(session, conn)) => {
+                following.forwarded.pending.end_barrier(session, conn, &mut self.commits);
+                self.connections.end_barrier(session, conn);
+            }
             Some(SyncSender::Hold) => self.hold.iter_mut().for_each(|h| h.is_confirmed = true),
             None => {}
         }
@@ -358,7 +362,7 @@ impl Replica {
             self.recovery.may_have_logged_reconfig(zxid);
         }
         if is_session_move(&record) {
-            self.connections.session_moved(session, &Origin::Nobody, out);
+            self.connections.session_moved(session);
         }
         if let Some(hold) = &mut self.hold {
             hold.apply((record, Arc::clone(&bytes)), &mut self.commits, &mut self.connections, out);

@@ -17,6 +17,8 @@ pub(super) enum SyncSender {
     Observer(LinkId),
     /// This server, before it resumes its held connections.
     Hold,
+    /// This server, for a connection that resumes the session.
+    Barrier(i64, ConnId),
 }
 
 /// Who has asked the leader to revalidate a session.
@@ -52,10 +54,9 @@ impl ForwardedRequests {
 
     /// Removes the request that a committed transaction answers, and returns who waits for it.
     pub fn take_origin(&mut self, record: &TxnRecord) -> Origin {
-        let (session, cxid) = (record.header.client_id, record.header.cxid);
         if record.header.op == code::CREATE_SESSION {
-            return self.new_sessions.remove(&session).unwrap_or(Origin::Nobody);
+            return self.new_sessions.remove(&record.header.client_id).unwrap_or(Origin::Nobody);
         }
-        self.pending.take_write(session, cxid).map_or(Origin::Nobody, Origin::Client)
+        self.pending.take_write(&record.header).map_or(Origin::Nobody, Origin::Client)
     }
 }

@@ -7,8 +7,8 @@
 //! 1. *An absent write can never appear.* A new epoch fixes the history of the earlier ones. In the
 //!    same epoch, the leader has closed the old link, and a `sync` waits for what it had proposed.
 //! 2. *The session has not moved,* or the write would overtake what its client has done since. A
-//!    leader logs each move as a transaction before the client may continue (`clients.rs`), and the
-//!    new leader rejects a session that has moved in its own epoch.
+//!    leader logs each move as a transaction before the new connection's requests
+//!    (`reconnecting.rs`), and the new leader rejects a session that has moved in its own epoch.
 //! 3. *Nothing that clients have seen is undone.* The uncommitted end of the log is not applied
 //!    until the leader has said how much of it survives.
 
@@ -94,7 +94,7 @@ impl Hold {
         if !is_upgrade && self.requests.next_write(session) == Some(xid) {
             // A quorum has accepted a later write, which confirms each `sync` before it.
             while self.requests.complete_sync(session, commits) {}
-            origin = self.requests.take_write(session, xid).map_or(origin, Origin::Client);
+            origin = self.requests.take_write(&record.header).map_or(origin, Origin::Client);
         } else if !is_upgrade {
             connections.close(session, CloseReason::SessionMoved, out);
         }

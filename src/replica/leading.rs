@@ -143,6 +143,8 @@ impl Replica {
             let Role::Leading(leading) = &mut self.role else { return };
             let ended = leading.core.ends_sync(link, &packet);
             let acked = (packet.kind == packet::ACK).then_some(packet.zxid);
+            leading.revalidator_has_barrier =
+                packet.kind == packet::REVALIDATE && SessionTouch::has_barrier(&packet);
             leading.core.packet(link, packet, cx.now.mono, &mut leading.out);
             self.count_syncing(ended);
             acked.into_iter().for_each(|zxid| self.count_ack(link, zxid, cx.now));
@@ -270,8 +272,9 @@ impl Replica {
         }
     }
 
-    /// Answers a learner whose client resumes a session. With fast failover the move is logged
-    /// first, so that the previous connection is not resumed after a change of leader.
+    /// Answers a learner whose client resumes a session. With fast failover the move is logged, so
+    /// that the previous connection is not resumed after a change of leader. A learner without a
+    /// barrier relies on the answer to follow the session's earlier writes.
     fn revalidate(
         &mut self,
         (link, observer): (LinkId, i64),
@@ -291,10 +294,14 @@ impl Replica {
             return;
         }
         if valid {
-            self.record_move(session_id, Origin::Nobody, cx, out);
+            self.record_move(session_id, cx, out);
         }
         if let Role::Leading(l) = &mut self.role {
-            l.core.revalidated_on_commit(link, Revalidated { session_id, valid }, &mut l.out);
+            let answer = Revalidated { session_id, valid };
+            match l.revalidator_has_barrier {
+                true => l.core.revalidated_on_confirmation(link, answer, &mut l.out),
+                false => l.core.revalidated_on_commit(link, answer, &mut l.out),
+            }
         }
     }
 

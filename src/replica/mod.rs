@@ -48,6 +48,7 @@ mod observer_master;
 mod pre_vote;
 mod proposing;
 mod reconfiguring;
+mod reconnecting;
 mod report;
 mod role;
 mod session_reports;
@@ -415,15 +416,16 @@ impl Replica {
         while let Some(sequencer) = self.role.sequencer()
             && let Some(work) = sequencer.pop_ready(round.unwrap_or_default())
         {
-            if let (Work::Txn { record, origin, .. }, Some(_)) = (&work, round) {
+            if let (Work::Txn { record, .. }, Some(_)) = (&work, round) {
                 self.metrics.commit_count.add(1);
                 count_latency(&self.metrics.quorum_ack_latency, record.header.time, now);
                 if is_session_move(record) {
-                    self.connections.session_moved(record.header.client_id, origin, out);
+                    self.connections.session_moved(record.header.client_id);
                 }
             }
             self.commits.push(work);
         }
+        self.advance_reconnects(round.unwrap_or_default(), out);
     }
 
     /// Whether [`Replica::commit`] has anything to do.

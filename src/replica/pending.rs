@@ -6,7 +6,7 @@ use super::commit_queue::CommitQueue;
 use crate::base::hash::IdMap;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{ReplyTo, Work};
-use crate::wire::code;
+use crate::wire::{TxnHeader, code};
 
 /// An unanswered request.
 pub(super) enum Pending {
@@ -14,6 +14,8 @@ pub(super) enum Pending {
     Request(ReplyTo, Box<[u8]>),
     /// A read or a rejection, which this server answers once the earlier requests are answered.
     Local(Work),
+    /// Precedes the requests of this connection, so that no earlier transaction answers them.
+    Barrier(ConnId),
 }
 
 impl Pending {
@@ -25,6 +27,7 @@ impl Pending {
                 Work::Refuse { to, .. } | Work::Dismiss { to, .. } | Work::CloseLocal { to, .. },
             ) => Some(to.conn),
             Self::Local(Work::Read(read)) => Some(read.to.conn),
+            Self::Barrier(conn) => Some(*conn),
             Self::Local(_) => None,
         }
     }
@@ -32,12 +35,12 @@ impl Pending {
     fn request(&self) -> Option<&ReplyTo> {
         match self {
             Self::Request(to, _) => Some(to),
-            Self::Local(_) => None,
+            Self::Local(_) | Self::Barrier(_) => None,
         }
     }
 }
 
-/// Invariant: each queue begins with a [`Pending::Request`], or did before the last `take_write`.
+/// Invariant: no queue begins with a [`Pending::Local`], except just after `take_write`.
 #[derive(Default)]
 pub(super) struct PendingRequests {
     by_session: IdMap<i64, VecDeque<Pending>>,
@@ -57,17 +60,39 @@ impl PendingRequests {
         None
     }
 
+    pub fn add_barrier(&mut self, session: i64, conn: ConnId) {
+        self.by_session.entry(session).or_default().push_back(Pending::Barrier(conn));
+    }
+
+    /// Removes the barrier of `conn`. The requests before it have been answered by now.
+    pub fn end_barrier(&mut self, session: i64, conn: ConnId, commits: &mut CommitQueue) {
+        if matches!(self.oldest(session), Some(Pending::Barrier(of)) if *of == conn) {
+            self.pop(session);
+            self.release_deferred(session, commits);
+        }
+    }
+
+    pub fn has_session(&self, session: i64) -> bool {
+        self.by_session.contains_key(&session)
+    }
+
     pub fn remove_session(&mut self, session: i64) {
         self.by_session.remove(&session);
     }
 
-    /// Removes the session's oldest request if it is the write with this xid. The caller queues the
+    /// Removes the session's oldest request if this transaction answers it. The caller queues the
     /// transaction and then calls [`Self::release_deferred`].
-    pub fn take_write(&mut self, session: i64, xid: i32) -> Option<ReplyTo> {
-        self.oldest(session)?.request().filter(|to| to.op != code::SYNC && to.xid == xid)?;
+    pub fn take_write(&mut self, txn: &TxnHeader) -> Option<ReplyTo> {
+        let session = txn.client_id;
+        let to = self.oldest(session)?.request()?;
+        // A leader accepts a close from any connection, and an expiry has a valid xid.
+        let is_foreign_close = txn.op == code::CLOSE_SESSION && to.op != txn.op;
+        if to.op == code::SYNC || to.xid != txn.cxid || is_foreign_close {
+            return None;
+        }
         match self.pop(session)? {
             Pending::Request(to, _) => Some(to),
-            Pending::Local(_) => None,
+            Pending::Local(_) | Pending::Barrier(_) => None,
         }
     }
 

@@ -42,16 +42,10 @@ impl Replica {
         }
     }
 
-    /// Logs that a session moves to a new connection, which `origin` names if it is a local one.
-    pub(super) fn record_move(
-        &mut self,
-        session: i64,
-        origin: Origin,
-        cx: Cx<'_>,
-        out: &mut Outputs,
-    ) {
+    /// Logs that a session moves to a new connection.
+    pub(super) fn record_move(&mut self, session: i64, cx: Cx<'_>, out: &mut Outputs) {
         if let Some(txn) = self.with_prep(cx, |prep, context| prep.record_move(session, context)) {
-            self.propose(txn, origin, cx, out);
+            self.propose(txn, Origin::Nobody, cx, out);
         }
     }
 

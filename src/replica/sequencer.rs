@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use super::hold::Unfinished;
 use super::pending::Pending;
 use super::{Cx, Now, ReplicaSettings};
+use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::Prep;
 use crate::session::{Owner, SessionTracker, Sessions, TrackerKind, first_session_id};
@@ -25,6 +26,14 @@ struct InFlight {
     body: Option<Box<[u8]>>,
 }
 
+/// A connection to this server that resumes a session.
+#[derive(Clone, Copy)]
+pub(super) struct Reconnect {
+    pub session: i64,
+    pub conn: ConnId,
+    pub timeout_ms: i32,
+}
+
 /// Turns requests into an ordered stream of transactions, and owns the sessions that it checks them
 /// against. Invariant: `in_flight` is sorted by zxid, with each transaction before other work of
 /// the same zxid.
@@ -32,6 +41,10 @@ pub struct Sequencer {
     pub prep: Prep,
     pub sessions: SessionTracker,
     in_flight: VecDeque<InFlight>,
+    /// Each is accepted with the commit of the zxid or with the round, whichever comes first.
+    unconfirmed: VecDeque<(i64, i64, Reconnect)>,
+    /// Each ends with the commit of the zxid.
+    barriers: VecDeque<(i64, Reconnect)>,
     committed: i64,
     next_reaping: i64,
     /// Containers and TTL nodes that had served their time when they were looked for.
@@ -73,7 +86,17 @@ impl Sequencer {
         let next_reaping = now.mono + settings.container_check_ms;
         let (in_flight, reapable) = (VecDeque::new(), VecDeque::new());
         let (committed, untimed_closes) = (last_zxid, 0);
-        Self { prep, sessions, in_flight, committed, next_reaping, reapable, untimed_closes }
+        Self {
+            prep,
+            sessions,
+            in_flight,
+            unconfirmed: VecDeque::new(),
+            barriers: VecDeque::new(),
+            committed,
+            next_reaping,
+            reapable,
+            untimed_closes,
+        }
     }
 
     /// A client brings its session to another server, or back to this one. A local session stays
@@ -94,6 +117,31 @@ impl Sequencer {
         let zxid = self.prep.last_zxid();
         self.in_flight.push_back(InFlight { zxid, round, session, work, body: None });
         None
+    }
+
+    pub(super) fn has_in_flight(&self, session: i64) -> bool {
+        self.in_flight.iter().rev().any(|work| work.session == session)
+    }
+
+    /// Call after proposing the session's move, whose commit is a confirmation too.
+    pub(super) fn await_confirmation(&mut self, reconnect: Reconnect, round: i64) {
+        self.unconfirmed.push_back((self.prep.last_zxid(), round, reconnect));
+    }
+
+    pub(super) fn pop_confirmed(&mut self, confirmed_round: i64) -> Option<Reconnect> {
+        let oldest = self.unconfirmed.front();
+        oldest.filter(|(zxid, round, _)| *zxid <= self.committed || *round <= confirmed_round)?;
+        self.unconfirmed.pop_front().map(|(.., reconnect)| reconnect)
+    }
+
+    pub(super) fn add_barrier(&mut self, reconnect: Reconnect) {
+        self.barriers.push_back((self.prep.last_zxid(), reconnect));
+    }
+
+    /// Removes the oldest barrier if all transactions before it are committed.
+    pub(super) fn pop_barrier(&mut self) -> Option<Reconnect> {
+        self.barriers.front().filter(|(zxid, _)| *zxid <= self.committed)?;
+        self.barriers.pop_front().map(|(_, reconnect)| reconnect)
     }
 
     pub(super) fn set_committed(&mut self, zxid: i64) {

@@ -523,6 +523,7 @@ fn observer_with_client() -> (Bench, LinkId, i64) {
     valid.put_i64(session);
     valid.put_bool(true);
     bench.hear(link, QuorumPacket::new(packet::REVALIDATE, -1, valid));
+    bench.hear(link, QuorumPacket::bare(packet::SYNC, 0));
     bench.told();
     (bench, link, session)
 }

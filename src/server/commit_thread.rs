@@ -161,6 +161,7 @@ impl Host for CommitThread {
             Output::QueryInstance(sid) => self.peers().query_instance(sid),
             Output::RefuseClients => self.view.set_serving(Serving::No),
             Output::Client(io_thread, message) => self.clients.send(io_thread, message),
+            Output::Barrier(conn, is_pending) => self.clients.set_barrier(conn, is_pending),
             Output::WakeClients => self.clients.wake(),
             Output::Keepalive(links) => {
                 if let Some(keepalive) = &self.keepalive {

@@ -24,7 +24,7 @@ pub(crate) fn closes_at(lease: i64, delivered: i64, timeout_ms: i32) -> i64 {
     (lease + LEASE_MS).max(delivered.min(lease) + i64::from(timeout_ms) * 3 / 4)
 }
 
-/// A quorum commits each connect request, which can precede the renewal of the lease.
+/// A quorum confirms each connect request, which can precede the renewal of the lease.
 pub(crate) fn new_connection_closes_at(asked_at: i64, timeout_ms: i32) -> i64 {
     asked_at + i64::from(timeout_ms) * 3 / 4
 }

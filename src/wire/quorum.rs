@@ -349,6 +349,22 @@ pub fn write_touches(touches: impl IntoIterator<Item = SessionTouch>) -> Vec<u8>
     out
 }
 
+impl SessionTouch {
+    /// A REVALIDATE whose sender waits for the session's earlier writes by itself. Java and earlier
+    /// releases ignore the added flag, and relay it as observer masters.
+    pub(crate) fn revalidation_with_barrier(self) -> QuorumPacket {
+        let mut data = self.to_bytes();
+        data.put_bool(true);
+        QuorumPacket::new(packet::REVALIDATE, -1, data)
+    }
+
+    /// Whether a REVALIDATE comes from [`Self::revalidation_with_barrier`].
+    pub(crate) fn has_barrier(revalidation: &QuorumPacket) -> bool {
+        let mut r = Reader::new(revalidation.payload());
+        Self::read(&mut r).and_then(|_| r.bool()).unwrap_or(false)
+    }
+}
+
 /// The data of the REVALIDATE with which a leader answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Revalidated {

@@ -17,6 +17,7 @@ pub struct Proposal {
     pub bytes: Arc<[u8]>,
     /// Zxid of the one before it in every log.
     pub parent: i64,
+    proposed_at: Time,
 }
 
 pub type Proposals = BTreeMap<i64, Proposal>;
@@ -25,13 +26,15 @@ pub type Proposals = BTreeMap<i64, Proposal>;
 pub type Header = [u8; 20];
 
 /// A write that a client was told the result of.
-struct Acked {
-    session: i64,
-    xid: i32,
-    op: i32,
-    zxid: i64,
-    err: i32,
-    asked_at: Time,
+pub struct Acked {
+    pub session: i64,
+    /// Its place among its client's requests on all connections.
+    pub number: i32,
+    pub xid: i32,
+    pub op: i32,
+    pub zxid: i64,
+    pub err: i32,
+    pub asked_at: Time,
 }
 
 /// A getData's answer.
@@ -77,6 +80,10 @@ pub struct Checks {
     connections: BTreeMap<u64, Vec<Seen>>,
     ended: Vec<Vec<Seen>>,
     sessions: BTreeSet<i64>,
+    /// The sessions whose xids restart on each connection.
+    reusing_xids: BTreeSet<i64>,
+    /// The zxid that each read saw, by session and request number.
+    session_reads: BTreeMap<(i64, i32), i64>,
     session_born: BTreeMap<i64, (Time, i32)>,
     /// When each session sent its last answered write, by epoch.
     last_writes: BTreeMap<(i64, i64), Time>,
@@ -169,7 +176,8 @@ impl Checks {
                 let leader = *self.leaders.entry(epoch).or_insert((s, inc));
                 assert_eq!(leader, (s, inc), "epoch {epoch:#x} has two leaders: {zxid:#x}");
                 assert!(leads.is_some(), "{zxid:#x} made by no leader");
-                self.proposals.insert(*zxid, Proposal { bytes: Arc::clone(txn), parent });
+                let proposal = Proposal { bytes: Arc::clone(txn), parent, proposed_at: now };
+                self.proposals.insert(*zxid, proposal);
                 return self.session_txn(txn, now).map(|session| (session, *zxid));
             }
             LogCommand::Truncate { zxid, .. } => {
@@ -239,7 +247,8 @@ impl Checks {
         assert_eq!(text, *known, "server {} has another configuration of this version", s + 1);
     }
 
-    pub fn new_session(&mut self, session: i64) {
+    pub fn new_session(&mut self, session: i64, reuses_xids: bool) {
+        self.reusing_xids.extend(reuses_xids.then_some(session));
         assert!(self.sessions.insert(session), "session {session:#x} was given out twice");
     }
 
@@ -254,9 +263,13 @@ impl Checks {
         self.last_writes.insert((session, self.epoch_of_server(s)), asked_at);
     }
 
-    pub fn acked(&mut self, session: i64, xid: i32, op: i32, zxid: i64, err: i32, asked_at: Time) {
-        self.last_success = self.last_success.max((err == 0).then_some(asked_at));
-        self.acked.push(Acked { session, xid, op, zxid, err, asked_at });
+    pub fn acked(&mut self, write: Acked) {
+        self.last_success = self.last_success.max((write.err == 0).then_some(write.asked_at));
+        self.acked.push(write);
+    }
+
+    pub fn session_read(&mut self, session: i64, number: i32, zxid: i64) {
+        self.session_reads.insert((session, number), zxid);
     }
 
     /// The beginnings of the records of all writes that were acknowledged: session, xid, zxid.
@@ -298,7 +311,7 @@ impl Checks {
     pub fn finish(&mut self, last: i64, digest: i64) {
         let chain = self.chain(last);
         self.check_acks(&chain);
-        check_session_order(&chain);
+        self.check_session_order(&chain);
         let changes = self.replay(&chain, digest);
         self.ended.extend(std::mem::take(&mut self.connections).into_values());
         for seen in &self.ended {
@@ -334,12 +347,42 @@ impl Checks {
             };
             let h = &record.header;
             assert_eq!((h.client_id, h.cxid), (a.session, a.xid), "{:#x} is another's", a.zxid);
+            assert!(
+                self.proposals[&a.zxid].proposed_at >= a.asked_at
+                    && number_in(&record.txn).is_none_or(|number| number == a.number)
+                    && (h.op == a.op || h.op == code::ERROR),
+                "request {} got the reply to another connection's request: {h:x?}",
+                a.number
+            );
             let err = match record.txn {
                 Txn::Error(err) => err,
                 _ => 0,
             };
             if a.op != code::MULTI {
                 assert_eq!(err, a.err, "result of {:#x}", a.zxid);
+            }
+        }
+    }
+
+    /// Every write is decided at most once, and before its session's later writes and reads, even
+    /// if those use another connection.
+    fn check_session_order(&self, chain: &BTreeMap<i64, TxnRecord>) {
+        let acked = self.acked.iter().filter(|a| a.op != code::CLOSE_SESSION);
+        let acked = BTreeMap::from_iter(acked.map(|a| (a.zxid, a.number)));
+        let mut last_numbers = BTreeMap::new();
+        for TxnRecord { header, txn, .. } in chain.values().filter(|it| it.header.cxid > 0) {
+            let session = header.client_id;
+            let number = match self.reusing_xids.contains(&session) {
+                true => number_in(txn).or(acked.get(&header.zxid).copied()),
+                false => Some(header.cxid),
+            };
+            let Some(number) = number.filter(|_| !is_rejected(txn)) else { continue };
+            if let Some(last) = last_numbers.insert(session, number) {
+                assert!(last < number, "{header:x?} follows request {last} of its session");
+            }
+            let mut later = self.session_reads.range((session, number)..(session, i32::MAX));
+            if let Some(((_, read), zxid)) = later.next() {
+                assert!(*zxid >= header.zxid, "read {read} overtakes its session's {header:x?}");
             }
         }
     }
@@ -385,21 +428,23 @@ pub fn record(bytes: &[u8]) -> TxnRecord {
     TxnRecord::read(&mut Reader::new(bytes)).expect("a whole transaction")
 }
 
-/// Every write is decided at most once, and in its session's order. A client's xids increase across
-/// its connections, so this also catches a write that overtakes the client's reconnection.
-fn check_session_order(chain: &BTreeMap<i64, TxnRecord>) {
+fn is_rejected(txn: &Txn) -> bool {
     let rejections = [ErrorCode::SessionMoved.code(), ErrorCode::SessionExpired.code()];
-    let is_rejected = |txn: &Txn| matches!(txn, Txn::Error(err) if rejections.contains(err));
-    let mut last_xids = BTreeMap::new();
-    for TxnRecord { header, txn, .. } in chain.values().filter(|record| record.header.cxid > 0) {
-        let is_rejected = match txn {
-            Txn::Multi(txns) => txns.iter().any(is_rejected),
-            txn => is_rejected(txn),
-        };
-        if !is_rejected && let Some(last) = last_xids.insert(header.client_id, header.cxid) {
-            assert!(last < header.cxid, "{header:x?} follows xid {last:#x} of its session");
-        }
+    match txn {
+        Txn::Multi(txns) => txns.iter().any(is_rejected),
+        txn => matches!(txn, Txn::Error(err) if rejections.contains(err)),
     }
+}
+
+/// The request number that a client has put into the data of a write.
+fn number_in(txn: &Txn) -> Option<i32> {
+    let data = match txn {
+        Txn::Create(txn) | Txn::Create2(txn) => txn.data.as_deref()?,
+        Txn::SetData(txn) => txn.data.as_deref()?,
+        Txn::Multi(txns) => return txns.iter().find_map(number_in),
+        _ => return None,
+    };
+    std::str::from_utf8(data).ok()?.split_once('.')?.1.parse().ok()
 }
 
 fn check_read(tree: &DataTree, read: &SeenRead) {

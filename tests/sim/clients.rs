@@ -18,7 +18,7 @@ use ironkeeper::wire::proto::{
 use ironkeeper::wire::{Acl, ErrorCode, Id, Put, Reader, Record, Stat, code, epoch_of};
 
 use super::bounds::PROBE_INTERVAL;
-use super::checks::{Seen, SeenRead};
+use super::checks::{Acked, Seen, SeenRead};
 use super::knobs::FixedRequest;
 use super::trace::trace;
 use super::world::{Action, MS, SECOND, Time, World};
@@ -40,6 +40,7 @@ const REFUSALS: [ErrorCode; 6] = [
 
 /// What a client has asked and awaits.
 struct Asked {
+    number: i32,
     xid: i32,
     op: i32,
     path: String,
@@ -56,7 +57,10 @@ pub struct Client {
     /// Negotiated, ms.
     timeout: i32,
     last_zxid: i64,
-    next_xid: i32,
+    /// Requests are numbered across connections. A write's data contains its number.
+    next_number: i32,
+    /// A request's number minus its xid.
+    xid_offset: i32,
     asked: VecDeque<Asked>,
     heard: Time,
     sent: Time,
@@ -99,6 +103,7 @@ pub struct Conn {
     delay: Time,
     /// The server has closed its end.
     closed: bool,
+    has_barrier: bool,
 }
 
 impl Client {
@@ -110,7 +115,8 @@ impl Client {
             passwd: [0; 16],
             timeout: 0,
             last_zxid: 0,
-            next_xid: 1,
+            next_number: 1,
+            xid_offset: 0,
             asked: VecDeque::new(),
             heard: 0,
             sent: 0,
@@ -186,10 +192,10 @@ impl World {
             // A host that has restarted resets the connection.
             self.client_hangs_up(conn);
         } else if self.busy && self.is_in_session(client) && client.is_idle() {
-            let (xid, mut body) = (client.next_xid, Vec::new());
+            let (number, mut body) = (client.next_number, Vec::new());
             body.put_str("/");
-            self.clients[c].next_xid += 1;
-            self.ask(c, xid, code::SYNC, "/".into(), false, body);
+            self.clients[c].next_number += 1;
+            self.ask(c, number, code::SYNC, "/".into(), false, body);
         }
     }
 
@@ -207,7 +213,12 @@ impl World {
 
     /// A client replaces its connection with one to the same server. Returns the new one.
     pub fn reconnect(&mut self, serial: u64) -> u64 {
-        let Conn { client, s, .. } = self.conns[&serial];
+        self.move_to(serial, self.conns[&serial].s)
+    }
+
+    /// A client replaces its connection with one to server `s`. Returns the new one.
+    pub fn move_to(&mut self, serial: u64, s: usize) -> u64 {
+        let client = self.conns[&serial].client;
         self.client_hangs_up(serial);
         self.client_connect(client, s);
         self.clients[client].conn.expect("a server that accepts connections")
@@ -232,6 +243,9 @@ impl World {
         client.conn = Some(serial);
         (client.heard, client.sent) = (self.now, self.now);
         client.asked.clear();
+        if restarts_xids(c) {
+            client.xid_offset = client.next_number - 1;
+        }
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: client.last_zxid,
@@ -252,6 +266,7 @@ impl World {
             down: VecDeque::new(),
             delay,
             closed: false,
+            has_barrier: false,
         };
         conn.up.push_back(Up::Connect(request));
         self.conns.insert(serial, conn);
@@ -288,9 +303,9 @@ impl World {
     }
 
     fn ask_something(&mut self, c: usize) {
-        let xid = self.clients[c].next_xid;
+        let number = self.clients[c].next_number;
         let key = format!("/ké{}", self.rng.below(4));
-        let data = Some(format!("{c}.{xid}").into_bytes().into_boxed_slice());
+        let data = Some(format!("{c}.{number}").into_bytes().into_boxed_slice());
         let acl = Some(Acl::open_unsafe());
         let create = |path: &str, flags| CreateRequest {
             path: path.into(),
@@ -344,8 +359,8 @@ impl World {
                 (code::GET_DATA, request.to_bytes(), key, watch)
             }
         };
-        self.clients[c].next_xid += 1;
-        self.ask(c, xid, op, path, watch, body);
+        self.clients[c].next_number += 1;
+        self.ask(c, number, op, path, watch, body);
     }
 
     /// Some client that has room for a request asks for a reconfiguration, another for what the
@@ -362,23 +377,24 @@ impl World {
             let client = &mut self.clients[c];
             if has_session && client.asked.len() < self.knobs.depth {
                 trace!(self.now, "client {c} wants {request:?}");
-                let xid = client.next_xid;
-                client.next_xid += 1;
-                self.ask(c, xid, op, path.clone(), false, body);
+                let number = client.next_number;
+                client.next_number += 1;
+                self.ask(c, number, op, path.clone(), false, body);
                 is_sent |= op == code::RECONFIG;
             }
         }
         is_sent
     }
 
-    fn ask(&mut self, c: usize, xid: i32, op: i32, path: String, watch: bool, body: Vec<u8>) {
+    fn ask(&mut self, c: usize, number: i32, op: i32, path: String, watch: bool, body: Vec<u8>) {
         let at = self.now;
         let seen = self.clients.iter().map(|client| client.last_zxid).max().unwrap_or_default();
         let client = &mut self.clients[c];
         let Some(serial) = client.conn else { return };
+        let xid = if op == code::PING { PING } else { number - client.xid_offset };
         trace!(at, "client {c} asks {xid}: op {op} {path}");
         client.sent = at;
-        client.asked.push_back(Asked { xid, op, path, watch, at, seen });
+        client.asked.push_back(Asked { number, xid, op, path, watch, at, seen });
         let Some(conn) = self.conns.get_mut(&serial) else { return };
         conn.up.push_back(Up::Request { xid, op, body });
         if let Some(bounds) = self.bounds.as_mut().filter(|_| conn.inc == self.servers[conn.s].inc)
@@ -416,7 +432,7 @@ impl World {
         }
         if client.session == 0 {
             self.coverage.sessions += 1;
-            self.checks.new_session(id);
+            self.checks.new_session(id, restarts_xids(c));
             self.bounds.iter_mut().for_each(|bounds| bounds.connected(id, timeout));
         } else {
             assert_eq!(client.session, id, "client {c} was given another session");
@@ -448,6 +464,9 @@ impl World {
         client.last_zxid = header.zxid;
         let session = client.session;
         self.checks.seen(serial, Seen::Reply { zxid: header.zxid });
+        if asked.op == code::GET_DATA {
+            self.checks.session_read(session, asked.number, header.zxid);
+        }
         let is_decided = header.err == 0 || header.err == ErrorCode::NoNode.code();
         let is_write = is_decided && !is_read(asked.op) && asked.op != code::SYNC;
         if is_write {
@@ -476,7 +495,9 @@ impl World {
                 self.coverage.refused_for_memory +=
                     u64::from(header.err == ErrorCode::SystemError.code());
                 self.coverage.failed_writes += u64::from(header.err != 0);
-                self.checks.acked(session, asked.xid, op, header.zxid, header.err, asked.at);
+                let ReplyHeader { xid, zxid, err } = header;
+                let Asked { number, at: asked_at, .. } = asked;
+                self.checks.acked(Acked { session, number, xid, op, zxid, err, asked_at });
                 if op == code::CLOSE_SESSION {
                     let client = &mut self.clients[c];
                     (client.session, client.passwd) = (0, [0; 16]);
@@ -561,7 +582,8 @@ impl World {
         let (s, inc, session) = (conn.s, conn.inc, conn.session);
         let Some(p) = self.servers[s].process(inc) else { return };
         let mut events = vec![IoEvent::Touch(vec![session])];
-        if is_read(op) && conn.slots.is_empty() && p.serving && !is_overdue {
+        let follows_writes = !conn.slots.is_empty() || conn.has_barrier && op != code::PING;
+        if is_read(op) && !follows_writes && p.serving && !is_overdue {
             let mut frame = Vec::new();
             let viewer = Viewer { conn: conn.id, session, ids: &[] };
             let auth = Arc::clone(&self.servers[s].settings.auth);
@@ -583,6 +605,10 @@ impl World {
             events.push(IoEvent::Request(request));
         }
         self.post(s, inc, Event::Io(events));
+    }
+
+    pub fn set_barrier(&mut self, conn: ConnId, is_pending: bool) {
+        self.conns.entry(conn.0).and_modify(|conn| conn.has_barrier = is_pending);
     }
 
     /// Sends every answer whose turn it is.
@@ -736,6 +762,11 @@ impl World {
     pub fn cut_conn(&mut self, serial: u64) {
         self.client_hangs_up(serial);
     }
+}
+
+/// Whether a client's xids start at 1 on each connection, like kazoo's. Those of Java's only grow.
+fn restarts_xids(c: usize) -> bool {
+    c % 4 == 1 || c % 4 == 2
 }
 
 fn multi(create: &CreateRequest, set: &SetDataRequest) -> Vec<u8> {

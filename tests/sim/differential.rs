@@ -119,6 +119,7 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
         knobs.failover_ms = 0;
     });
     let baseline = world.run_incident();
+    world.finish();
     let mut world = World::new(seed, limit);
     let fast = world.run_incident();
     let Knobs { incident, environment, local_sessions, reconfig, legacy, .. } = &world.knobs;

@@ -30,6 +30,7 @@ mod faults;
 mod knobs;
 mod local_sessions;
 mod long_batches;
+mod moving_clients;
 mod network;
 mod outages;
 mod reconfig;

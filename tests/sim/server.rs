@@ -180,6 +180,7 @@ impl Host for Batch<'_> {
             }
             Output::RefuseClients => self.each([Command::StopServing], World::command),
             Output::Client(_, message) => self.to_clients.push(message),
+            Output::Barrier(conn, is_pending) => self.world.set_barrier(conn, is_pending),
             Output::WakeClients => {
                 let messages = std::mem::take(&mut self.to_clients);
                 self.each(messages, World::deliver_to_client);

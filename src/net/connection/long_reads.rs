@@ -113,6 +113,7 @@ impl Connection {
         self.long_read.as_ref().is_some_and(|read| !matches!(read.state, State::Running(_)))
             && self.fate == Fate::Alive
             && self.slots.is_empty()
+            && !self.has_barrier
             // Unsent watch events must not delay it: new ones may arrive before every attempt.
             && self.unsent().len() <= self.events
     }

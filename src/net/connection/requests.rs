@@ -106,8 +106,9 @@ impl Connection {
         if self.defer_if_long(xid, op, body, round) {
             return;
         }
+        let follows_writes = !self.slots.is_empty() || self.has_barrier && op != code::PING;
         // Without a leader the tree may have uncommitted transactions.
-        if self.slots.is_empty() && round.serving != Serving::No {
+        if !follows_writes && round.serving != Serving::No {
             // Cloned because `answer` borrows the connection mutably.
             let ids = Arc::clone(&self.ids);
             return self.answer(xid, op, body, &ids, round.received, round);

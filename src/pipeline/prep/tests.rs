@@ -360,6 +360,17 @@ fn the_other_ops_check_in_java_s_order() {
 }
 
 #[test]
+fn a_moved_session_takes_precedence_over_other_results() {
+    let mut w = World::new();
+    w.sessions.set_owner(ME, Some(Owner::ThisServer)).unwrap();
+    w.owner = Owner::Learner { link: 1, observer: -1 };
+    for (request, otherwise) in [(multi(vec![]), 0), ((code::CREATE, vec![0, 0]), -5)] {
+        assert_eq!(w.err(ME, request.clone()), ErrorCode::SessionMoved.code());
+        assert_eq!(w.err(OTHER, request), otherwise);
+    }
+}
+
+#[test]
 fn a_failed_request_uses_up_a_zxid_and_has_no_digest() {
     let mut w = World::new();
     let prepared = w.run(ME, delete("/none", -1));
@@ -371,7 +382,7 @@ fn a_failed_request_uses_up_a_zxid_and_has_no_digest() {
     }
     assert_eq!(w.run(ME, (code::MULTI, vec![1])).txn, Txn::Error(-5));
     w.owner = Owner::Learner { link: 1, observer: -1 };
-    assert_eq!(w.run(ME, (code::CREATE, vec![0, 0])).txn, Txn::Error(-5), "a learner waits");
+    assert_eq!(w.run(OTHER, (code::CREATE, vec![0, 0])).txn, Txn::Error(-5), "a learner waits");
     w.owner = Owner::ThisServer;
     assert_eq!(w.prep.last_zxid(), 3);
     let prepared = w.run(ME, multi(vec![delete("/none", -1)]));

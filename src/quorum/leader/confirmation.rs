@@ -5,7 +5,7 @@
 //! One round is in flight at a time, and covers every request that arrived before it was sent. The
 //! commit of a later proposal confirms a request just as well.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::{LeaderCore, LeaderOutput, Learner, LinkId, Stage};
 use crate::wire::Record;
@@ -25,6 +25,8 @@ pub(super) struct Confirmations {
 struct PendingReply {
     zxid: i64,
     round: i64,
+    /// A round that releases the reply even without that commit.
+    sufficient_round: Option<i64>,
     link: LinkId,
     packet: QuorumPacket,
 }
@@ -57,6 +59,21 @@ impl Confirmations {
         self.release_while(out, |reply, _| reply.zxid < zxid);
     }
 
+    /// Sends the replies that need no commit. A learner matches revalidations by their order.
+    fn release_confirmed(&mut self, out: &mut Vec<LeaderOutput>) {
+        let mut blocked = BTreeSet::new();
+        self.replies.retain(|PendingReply { sufficient_round, link, packet, .. }| {
+            let is_due = sufficient_round.is_some_and(|round| round <= self.confirmed)
+                && !blocked.contains(link);
+            if is_due {
+                out.push(LeaderOutput::Send { link: *link, packet: packet.clone() });
+            } else if packet.kind == packet::REVALIDATE {
+                blocked.insert(*link);
+            }
+            !is_due
+        });
+    }
+
     fn release_while(
         &mut self,
         out: &mut Vec<LeaderOutput>,
@@ -74,7 +91,7 @@ impl LeaderCore {
     /// confirmed this leader.
     pub fn sync(&mut self, link: LinkId, out: &mut Vec<LeaderOutput>) {
         let round = self.request_confirmation(out);
-        self.reply_in_order(link, QuorumPacket::bare(packet::SYNC, 0), round, out);
+        self.reply_in_order(link, QuorumPacket::bare(packet::SYNC, 0), round, None, out);
     }
 
     /// As [`Self::revalidated`], once everything proposed so far is committed.
@@ -85,7 +102,20 @@ impl LeaderCore {
         out: &mut Vec<LeaderOutput>,
     ) {
         let packet = QuorumPacket::new(packet::REVALIDATE, 0, answer.to_bytes());
-        self.reply_in_order(link, packet, 0, out);
+        self.reply_in_order(link, packet, 0, None, out);
+    }
+
+    /// As [`Self::revalidated_on_commit`], or as soon as a quorum has confirmed this leader.
+    pub(crate) fn revalidated_on_confirmation(
+        &mut self,
+        link: LinkId,
+        answer: Revalidated,
+        out: &mut Vec<LeaderOutput>,
+    ) {
+        let packet = QuorumPacket::new(packet::REVALIDATE, 0, answer.to_bytes());
+        // The reply is queued first, since a single voter confirms the round at once.
+        self.reply_in_order(link, packet, 0, Some(self.confirmations.sent + 1), out);
+        self.request_confirmation(out);
     }
 
     fn reply_in_order(
@@ -93,10 +123,12 @@ impl LeaderCore {
         link: LinkId,
         packet: QuorumPacket,
         round: i64,
+        sufficient_round: Option<i64>,
         out: &mut Vec<LeaderOutput>,
     ) {
         let zxid = self.last_proposed;
-        self.confirmations.replies.push_back(PendingReply { zxid, round, link, packet });
+        let reply = PendingReply { zxid, round, sufficient_round, link, packet };
+        self.confirmations.replies.push_back(reply);
         self.confirmations.release(self.last_committed, out);
     }
 
@@ -138,6 +170,7 @@ impl LeaderCore {
             }
             self.confirmations.confirmed = sent;
             self.confirmations.release(self.last_committed, out);
+            self.confirmations.release_confirmed(out);
         }
     }
 }

@@ -176,3 +176,22 @@ fn a_revalidation_does_not_overtake_a_sync() {
     scene.echo(2, 1);
     assert_eq!(scene.sent_to(1), [(SYNC, 0), (REVALIDATE, 10)]);
 }
+
+#[test]
+fn a_confirmation_answers_a_learner_with_a_barrier_in_the_order_of_its_link() {
+    let mut scene = three_voters();
+    scene.propose(FIRST);
+    scene.revalidate(2, 10);
+    for (link, session_id) in [(1, 11), (2, 12)] {
+        let answer = Revalidated { session_id, valid: true };
+        scene.core.revalidated_on_confirmation(link, answer, &mut scene.out);
+        scene.sync(link);
+    }
+    assert_eq!(scene.sent_to(1), [(PING, -1)]);
+    scene.echo(2, 1);
+    assert_eq!(scene.sent_to(1), [(REVALIDATE, 11), (PING, -2)]);
+    scene.echo(2, 2);
+    assert_eq!(scene.sent_to(2), []);
+    scene.commit(FIRST);
+    assert_eq!(scene.sent_to(2), [(COMMIT, FIRST), (REVALIDATE, 10), (REVALIDATE, 12), (SYNC, 0)]);
+}

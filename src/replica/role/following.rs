@@ -16,10 +16,11 @@ use crate::replica::{LogOrder, Outputs};
 use crate::session::LearnerSessionTracker;
 use crate::session::lease::Horizon;
 use crate::tree::DataTree;
-use crate::wire::quorum::{
-    ForwardedRequest, QuorumPacket, SessionTouch, TreeState, packet, write_touches,
-};
+use crate::wire::quorum::{ForwardedRequest, QuorumPacket, SessionTouch, TreeState};
 use crate::wire::{Record, TxnRecord, code};
+
+/// The body of a `sync` of `/`.
+const ROOT: &[u8] = b"\0\0\0\x01/";
 
 /// The learner's role.
 pub struct Following {
@@ -158,12 +159,24 @@ impl Following {
         });
     }
 
-    /// Asks the leader whether the session is still valid.
+    /// Asks the leader whether the session is still valid, and adds the connection's barrier.
     pub fn revalidate(&mut self, session_id: i64, conn: ConnId, timeout: i32) {
         let client = Revalidator::Client { session: session_id, conn, timeout_ms: timeout };
         self.forwarded.revalidations.push_back(client);
-        let data = write_touches([SessionTouch { session_id, timeout }]);
-        self.send(QuorumPacket::new(packet::REVALIDATE, -1, data));
+        self.send(SessionTouch { session_id, timeout }.revalidation_with_barrier());
+        self.add_barrier(session_id, conn);
+    }
+
+    pub(in crate::replica) fn add_barrier(&mut self, session: i64, conn: ConnId) {
+        self.forwarded.pending.add_barrier(session, conn);
+        self.sync(SyncSender::Barrier(session, conn));
+    }
+
+    /// Sends a `sync` of this server's own.
+    pub(in crate::replica) fn sync(&mut self, sender: SyncSender) {
+        self.forwarded.syncs.push_back(sender);
+        // With xid 0, a Java observer master would match it to the deletion of a container.
+        self.with_core(|core, out| core.forward(0, 1, code::SYNC, ROOT, &[], out));
     }
 
     /// Forwards a client's request. It returns as a transaction, or as SYNC.

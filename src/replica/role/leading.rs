@@ -34,6 +34,8 @@ pub struct Leading {
     pub(in crate::replica) monitor: LearnerMonitor,
     /// When a quorum last confirmed this leader, ms.
     pub(in crate::replica) confirmed_at: i64,
+    /// The sender of the REVALIDATE that is being handled has a barrier.
+    pub(in crate::replica) revalidator_has_barrier: bool,
     /// The confirmation round after which the held connections resume.
     pub(in crate::replica) hold_round: Option<i64>,
     pub(in crate::replica) transfer: Option<Transfer>,
@@ -62,6 +64,7 @@ impl Leading {
             epoch_before,
             monitor: LearnerMonitor::default(),
             confirmed_at: now,
+            revalidator_has_barrier: false,
             hold_round: None,
             transfer: None,
             stalled: PendingRequests::default(),

@@ -891,7 +891,7 @@ impl internals::Host for Batch<'_> {
                 let client = &mut process.as_mut().expect("a process").client;
                 client.take_if(|c| !c.receive(&message, &mut model.checks, &mut model.coverage));
             }
-            Output::RefuseClients | Output::WakeClients => {}
+            Output::RefuseClients | Output::Barrier(..) | Output::WakeClients => {}
             // A batch takes no time here, and any packet can be delayed.
             Output::Keepalive(_) | Output::Lease(_) | Output::Backpressure(_) => {}
             Output::SaveEnsembleId(_) | Output::Identities(_) | Output::QueryInstance(_) => {
