@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::boot::StorageSettings;
 use super::disk_space::FreeSpace;
+use super::guarded_disk::GuardedDisk;
 use crate::admin::Status;
 use crate::base::sys;
 use crate::replica::driver::Input;
 use crate::replica::{Boot, Replica};
+use crate::storage::Layout;
 use crate::storage::epoch::Epochs;
 use crate::storage::manifest::{self, Expected, Finding, Manifest};
-use crate::storage::{Layout, SharedDisk};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A repair that produced no snapshot, for example on a full disk, is retried after this time.
@@ -37,7 +37,7 @@ const MAX_SCRUB_PAUSE: Duration = Duration::from_secs(6 * 3600);
 pub(crate) struct FileMonitor {
     pub manifest: Arc<Manifest>,
     pub free_space: FreeSpace,
-    disk: SharedDisk,
+    disk: Arc<GuardedDisk>,
     layout: Layout,
     status: Arc<Status>,
     is_member: bool,
@@ -45,15 +45,17 @@ pub(crate) struct FileMonitor {
 
 impl FileMonitor {
     /// Starts both threads, on the files that recovery has just read.
-    pub(crate) fn start(
-        storage: &StorageSettings,
+    pub(super) fn start(
+        disk: Arc<GuardedDisk>,
+        layout: &Layout,
         boot: &Boot,
         status: &Arc<Status>,
         is_member: bool,
     ) -> io::Result<Arc<Self>> {
-        let StorageSettings { disk, layout, .. } = storage.clone();
+        let layout = layout.clone();
         let manifest = Manifest::scan(&*disk, &layout, boot.newest_snapshot, boot.last_logged);
         let manifest = Arc::new(manifest.map_err(io::Error::other)?);
+        disk.set_manifest(&manifest);
         let (free_space, status) = (FreeSpace::new(layout.log_dir()), Arc::clone(status));
         let monitor = Arc::new(Self { manifest, free_space, disk, layout, status, is_member });
         let (checker, scrubber) = (Arc::clone(&monitor), Arc::clone(&monitor));
@@ -95,6 +97,8 @@ impl FileMonitor {
     }
 
     fn check(&self) -> Option<()> {
+        // An inaccessible directory shows in the checks of its files.
+        let _ = self.disk.check();
         self.while_settled(|expected, epochs| {
             let (disk, snap_dir) = (&*self.disk, self.layout.snap_dir());
             let mut findings = expected.check(disk);

@@ -10,6 +10,7 @@ mod defragmentation;
 pub(crate) mod disk_space;
 mod exit;
 mod file_monitor;
+mod guarded_disk;
 mod keepalive;
 mod log_orders;
 mod log_thread;
@@ -61,6 +62,7 @@ use arrivals::Arrivals;
 use boot::StorageSettings;
 use commit_thread::CommitThread;
 use file_monitor::FileMonitor;
+use guarded_disk::GuardedDisk;
 use keepalive::Keepalive;
 use log_thread::Reports;
 use peers::{Links, Peers};
@@ -85,6 +87,10 @@ struct Failure {
 impl Failure {
     fn new(code: u8, reason: impl ToString) -> Self {
         Self { code, reason: reason.to_string(), said: None }
+    }
+
+    fn inaccessible(error: StorageError) -> Self {
+        Self::data_dir("Unable to access datadir, exiting abnormally", error)
     }
 
     fn data_dir(phrase: &str, error: StorageError) -> Self {
@@ -167,9 +173,8 @@ fn start(config: Config, arguments: &[String]) -> Result<Server, Failure> {
 /// Keeps other servers off the data. If one had them until now, it may have changed the
 /// configuration that was read meanwhile.
 fn take_data(mut config: Config, arguments: &[String]) -> Result<Config, Failure> {
-    let inaccessible = |e| Failure::data_dir("Unable to access datadir, exiting abnormally", e);
     while !boot::lock_directories(&boot::storage_settings(&config), config.client_address.as_ref())
-        .map_err(inaccessible)?
+        .map_err(Failure::inaccessible)?
     {
         config = boot::read_config(arguments)?;
         boot::announce(&config);
@@ -242,7 +247,7 @@ impl Server {
         Security { clients, https, peers: peer_security }: Security,
         started: Instant,
     ) -> Result<Self, Failure> {
-        let storage = boot::storage_settings(&config);
+        let (storage, disk) = guarded_storage(&config)?;
         let (tree, boot, stats, state) = load_data(&config, &storage)?;
         let mut policy = boot::snapshot_policy(&config);
         policy.logged(stats.txns, stats.txn_bytes);
@@ -260,7 +265,7 @@ impl Server {
 
         let members = config.distributed.then(|| boot::member_files(&config)).transpose();
         let members = members.map_err(|e| Failure::new(exit::INVALID_INVOCATION, e))?;
-        let files = FileMonitor::start(&storage, &boot, &status, config.distributed)?;
+        let files = FileMonitor::start(disk, &storage.layout, &boot, &status, config.distributed)?;
         let reports = Reports {
             events: events.clone(),
             links: links.clone(),
@@ -324,6 +329,12 @@ fn server_view(config: &Config) -> Arc<ServerView> {
     memory_detection::log_limit(limit, source);
     let view = ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms);
     Arc::new(view.with_memory_limit(limit))
+}
+
+fn guarded_storage(config: &Config) -> Result<(StorageSettings, Arc<GuardedDisk>), Failure> {
+    let storage = boot::storage_settings(config);
+    let disk = Arc::new(GuardedDisk::new(&storage.layout).map_err(Failure::inaccessible)?);
+    Ok((StorageSettings { disk: disk.clone(), ..storage }, disk))
 }
 
 fn load_data(

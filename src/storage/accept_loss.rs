@@ -3,6 +3,7 @@
 
 use super::data_dir::DataDir;
 use super::error::{Result, StorageError};
+use super::last_log::{Mismatch, Problem};
 use super::log_reader::{LogCursor, files_after, log_files};
 use super::member_state::Scope;
 use super::recovery::is_first;
@@ -23,15 +24,33 @@ impl DataDir<'_> {
     /// Reads as much of the history as is consistent.
     pub fn salvage(&self) -> Result<Salvage> {
         self.discard_obsolete_state()?;
-        match self.load_with(&self.readable_watermark()) {
-            Ok(recovered) => Ok(Salvage { tree: recovered.tree, damage: None }),
-            Err(error) if self.is_damage(&error) => {
+        let mismatch = self.mismatch()?;
+        if let Some(foreign) = &mismatch
+            && let Problem::ForeignLog(_) = foreign.problem
+        {
+            return self.without_logs(foreign);
+        }
+        match (self.load_with(&self.readable_watermark()), &mismatch) {
+            // The logs lack the recorded one, and their digests show another history.
+            (Ok(recovered), Some(mismatch))
+                if recovered.stats.flaw.is_some() && recovered.tree.digest_is_conclusive() =>
+            {
+                self.without_logs(mismatch)
+            }
+            (Ok(recovered), _) => {
+                Ok(Salvage { tree: recovered.tree, damage: mismatch.map(|it| it.as_damage()) })
+            }
+            (Err(error), _) if self.is_damage(&error) => {
                 let limit =
                     if let StorageError::Gap { last, .. } = error { last } else { i64::MAX };
                 Ok(Salvage { tree: self.consistent_prefix(limit)?, damage: Some(error) })
             }
-            Err(error) => Err(error),
+            (Err(error), _) => Err(error),
         }
+    }
+
+    fn without_logs(&self, mismatch: &Mismatch<'_>) -> Result<Salvage> {
+        Ok(Salvage { tree: self.consistent_prefix(0)?, damage: Some(mismatch.as_damage()) })
     }
 
     fn consistent_prefix(&self, limit: i64) -> Result<DataTree> {

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use super::disk::{self, Disk};
 use super::epoch::{self, Epochs};
 use super::error::{Result, StorageError};
+use super::last_log::{self, Mismatch, Problem};
 use super::layout::{self, Layout};
 use super::log_reader::log_files;
 use super::member_state::{self, MemberState, Scope};
@@ -16,7 +17,7 @@ use super::watermark::{self, Watermark};
 use super::{ensemble_id, epoch_floor, set_aside, snap_store};
 use crate::config::QuorumConfig;
 use crate::wire::data_report::Condition;
-use crate::wire::epoch_of;
+use crate::wire::{counter_of, epoch_of};
 
 /// A server's directories, and how to read them.
 #[derive(Clone, Copy)]
@@ -31,11 +32,40 @@ pub(crate) struct DataDir<'a> {
 impl DataDir<'_> {
     /// Loads the database; fails if a transaction is known to be missing.
     pub fn load(&self) -> Result<Recovered> {
+        self.check_member_dirs()?;
         self.load_with(&Watermark::load_for_replay(self.disk, self.layout)?)
     }
 
     pub(super) fn load_with(&self, watermark: &Watermark) -> Result<Recovered> {
         recover_verified(self.disk, self.layout, self.options, self.clock, Some(watermark))
+    }
+
+    /// Whether `dataDir` and `dataLogDir` fail to belong together. This precedes recovery, which
+    /// modifies logs.
+    pub(super) fn mismatch(&self) -> Result<Option<Mismatch<'_>>> {
+        self.layout.prepare(self.disk, self.options.create_dirs)?;
+        set_aside::finish(self.disk, self.layout)?;
+        last_log::forget_if_wiped(self.disk, self.layout)?;
+        let mismatch = last_log::check(self.disk, self.layout)?;
+        // Recovery then reports missing snapshots, with Java's message.
+        let needs_snapshot = !self.options.trust_empty && self.newest_log()? > 0;
+        Ok(mismatch.filter(|it| !(needs_snapshot && it.problem == Problem::MissingSnapshots)))
+    }
+
+    fn check_standalone_dirs(&self) -> Result<()> {
+        self.mismatch()?.map_or(Ok(()), |mismatch| Err(mismatch.as_refusal()))
+    }
+
+    /// The watermark decides whether a member's log is missing, since a leader may have had it
+    /// truncated. An operator who deletes the watermark vouches for the logs.
+    fn check_member_dirs(&self) -> Result<()> {
+        let Some(mismatch) = self.mismatch()? else { return Ok(()) };
+        let is_damage = match mismatch.problem {
+            Problem::MissingLog(_) => false,
+            Problem::ForeignLog(_) => self.has(watermark::FILE_NAME),
+            Problem::MissingSnapshots => self.newest_log()? > 0,
+        };
+        if is_damage { Err(mismatch.as_damage()) } else { Ok(()) }
     }
 
     /// A standalone server has no peer to resync from, so damage is an error. Its history now
@@ -46,7 +76,19 @@ impl DataDir<'_> {
         if MemberState::load(self.disk, self.layout)?.condition == Condition::Damaged {
             return Err(StorageError::corrupt(&path, 0, "it marks this server as recovering"));
         }
+        self.check_standalone_dirs()?;
         let recovered = self.load()?;
+        last_log::refresh(self.disk, self.layout, recovered.last_zxid)?;
+        if counter_of(recovered.last_zxid.max(0)) > 0
+            && self.newest_log()? == 0
+            && !last_log::exists(self.disk, self.layout)
+        {
+            log::warn!(
+                "Starting from a snapshot alone: {} has no transaction log. Unless you have \
+                 restored that snapshot, stop the server, and check dataLogDir and its mount",
+                self.layout.log_dir().display()
+            );
+        }
         self.forget_membership()?;
         Ok(recovered)
     }
@@ -106,8 +148,13 @@ impl DataDir<'_> {
         self.discard_obsolete_state()?;
         set_aside::finish(disk, layout)?;
         let has_epochs = self.has(epoch::CURRENT) || self.has(epoch::ACCEPTED);
+        if !has_epochs && !self.has(member_state::FILE_NAME) && last_log::exists(disk, layout) {
+            // A standalone server is becoming a member, so no peer has its data yet.
+            self.check_standalone_dirs()?;
+        }
         if !has_epochs && log_files(disk, &layout.log_dir())?.is_empty() {
             // A script that knows only Java's files has wiped or restored the directory.
+            last_log::forget(disk, layout)?;
             self.forget_membership()?;
         }
         let (mut watermark, mut state) = Default::default();
@@ -165,7 +212,9 @@ impl DataDir<'_> {
         let current = self.epoch(epoch::CURRENT)?;
         let accepted = self.epoch(epoch::ACCEPTED)?;
         current.map_or(Ok(()), |current| self.check_epoch(current, mark))?;
+        self.check_member_dirs()?;
         let recovered = self.load_with(mark)?;
+        last_log::refresh(disk, self.layout, recovered.last_zxid)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
         // A standalone server's backup is of epoch 0, and unlike its directory has no logs.
         let is_backup = recovered.last_zxid > 0 && recovered.stats.log_files == 0;

@@ -19,7 +19,7 @@ use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::txnlog::{Committed, LogOptions, TxnLog};
 use super::watermark::WatermarkWriter;
-use super::{epoch, epoch_floor};
+use super::{epoch, epoch_floor, last_log};
 use crate::tree::FrozenTree;
 use crate::wire::counter_of;
 
@@ -208,6 +208,10 @@ impl LogWorker {
             self.watermark.before_new_log()?;
         }
         let committed = self.log.commit()?;
+        if let Some(log) = self.log.take_new_log() {
+            let is_member = self.watermark.has_file();
+            last_log::record(&*self.disk, &self.layout, log, self.log.is_synced(), is_member)?;
+        }
         if committed.bytes > 0 {
             self.watermark.raise(self.log.last_zxid(), begins_file)?;
             out.push(LogEvent::Committed(committed));
@@ -253,8 +257,10 @@ impl LogWorker {
     }
 
     /// ZOOKEEPER-4837: a snapshot from beyond the cut would bring back what was cut off.
+    /// The recorded log may be cut off too.
     fn remove_snapshots_after(&self, zxid: i64) -> Result<()> {
         let dir = self.layout.snap_dir();
+        last_log::forget(&*self.disk, &self.layout)?;
         for snapshot in snap_store::snapshots(&*self.disk, &dir)? {
             if snapshot.zxid > zxid {
                 excluded_files::retain(&*self.disk, &snapshot.path, Reason::Truncated)?;

@@ -13,6 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::disk::{Disk, SECTOR};
 use super::epoch::{self, Epochs};
 use super::error::Result;
+use super::last_log::LogId;
 use super::layout::{self, Layout};
 use super::log_reader::{files_after, log_files};
 use super::member_state::{self, MemberState};
@@ -166,6 +167,7 @@ struct State {
     /// Logs that begin at or before this zxid are entirely covered by a snapshot.
     rolled_at: i64,
     writing_snapshot: bool,
+    newest_log: Option<LogId>,
     /// Reported, and not yet superseded.
     defective: BTreeSet<PathBuf>,
 }
@@ -190,6 +192,15 @@ impl Manifest {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn log_created(&self, log: LogId) {
+        self.lock().newest_log = Some(log);
+    }
+
+    /// The last log that this process has created.
+    pub(crate) fn newest_log(&self) -> Option<LogId> {
+        self.lock().newest_log
     }
 
     /// Records a commit to the log that begins with `first`.

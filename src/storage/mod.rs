@@ -32,6 +32,7 @@ pub mod epoch;
 mod epoch_floor;
 pub mod error;
 pub(crate) mod excluded_files;
+pub(crate) mod last_log;
 pub mod layout;
 pub mod log_range;
 pub mod log_reader;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::disk::{Disk, parent};
 use super::error::{Result, StorageError};
 use super::excluded_files::{Reason, retain};
+use super::last_log;
 use super::layout::{self, Layout};
 use super::log_reader::logs_and_copies;
 use super::snap_store::SnapshotFile;
@@ -20,6 +21,7 @@ pub fn superseded_by(
     snapshot: &SnapshotFile,
     defective: &[PathBuf],
 ) -> Result<()> {
+    last_log::restore_copy(disk, layout)?;
     let covered = |zxid: &i64| *zxid <= snapshot.zxid;
     for path in defective.iter().filter(|path| **path != snapshot.path) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use super::disk::{Disk, Existing};
 use super::error::{Result, StorageError};
 use super::excluded_files;
+use super::last_log;
 use super::layout::{self, Layout, VERSION_DIR};
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use crate::tree::FrozenTree;
@@ -70,6 +71,7 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
     let Some((folder, name)) = files.iter().find_map(|file| parse_marker(&file.name)) else {
         return Ok(None);
     };
+    last_log::forget(disk, layout)?;
     for root in roots(layout) {
         let from = root.join(VERSION_DIR);
         let names = history_files(disk, &from).map_err(StorageError::io("listing", &from))?;

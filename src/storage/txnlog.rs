@@ -14,8 +14,9 @@ use super::adler::adler32;
 use super::disk::{Disk, DiskFile, Existing, FileReader, KEPT_BUFFER, SMALL_WRITE, SharedDisk};
 use super::error::{Result, StorageError};
 use super::excluded_files::{self, Reason};
+use super::last_log::LogId;
 use super::layout;
-use super::log_reader::{BATCH_LIMIT, END_OF_RECORD, HEADER, LogFile, logs_and_copies};
+use super::log_reader::{BATCH_LIMIT, END_OF_RECORD, HEADER, LogFile, RawTxn, logs_and_copies};
 use super::manifest::{ExpectedLog, Manifest, finding};
 use super::quarantine;
 use super::snap_store::{self, SnapshotFile};
@@ -58,6 +59,9 @@ pub struct TxnLog {
     /// Records that wait for the next commit, and the zxid of the first.
     batch: Vec<u8>,
     batch_first: i64,
+    /// Identifies a log that begins with the batch.
+    batch_id: Option<LogId>,
+    new_log: Option<LogId>,
     last_zxid: i64,
     /// A write or fsync has failed: what the medium holds is unknown, nothing more is accepted.
     failed: bool,
@@ -87,6 +91,8 @@ impl TxnLog {
             file: None,
             batch: Vec::new(),
             batch_first: 0,
+            batch_id: None,
+            new_log: None,
             last_zxid,
             failed: false,
             manifest: None,
@@ -106,6 +112,15 @@ impl TxnLog {
     /// Whether the next commit creates a file.
     pub(super) fn begins_file(&self) -> bool {
         self.file.is_none()
+    }
+
+    /// The log that was created since the last call, if any.
+    pub(super) fn take_new_log(&mut self) -> Option<LogId> {
+        self.new_log.take()
+    }
+
+    pub(super) fn is_synced(&self) -> bool {
+        self.options.force_sync
     }
 
     /// Bytes that wait for the next commit.
@@ -134,6 +149,7 @@ impl TxnLog {
         assert!(!txn.is_empty() && txn.len() < i32::MAX as usize, "a txn of {} bytes", txn.len());
         if self.batch.is_empty() {
             self.batch_first = zxid;
+            self.batch_id = Some(LogId::of(RawTxn { zxid, bytes: txn }));
         }
         self.last_zxid = zxid;
         self.batch.extend_from_slice(&i64::from(adler32(txn)).to_be_bytes());
@@ -228,6 +244,10 @@ impl TxnLog {
         let create = || create().map_err(StorageError::io("appending to", path));
         let file = layout::recreating(disk, &self.dir, create)?;
         let (inode, path) = (disk.stat(path).ok().map(|stat| stat.inode), path.into());
+        self.new_log = self.batch_id;
+        if let Some((manifest, log)) = self.manifest.as_ref().zip(self.new_log) {
+            manifest.log_created(log);
+        }
         self.batch.splice(0..0, HEADER);
         self.file =
             Some(OpenFile { path, file, first_zxid, inode, position: 0, size: 0, zeroed: 0 });

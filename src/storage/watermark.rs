@@ -137,6 +137,10 @@ impl WatermarkWriter {
         Self { file: disk.open_write(&path).ok(), path, mark, force_sync, has_new_boundary: false }
     }
 
+    pub fn has_file(&self) -> bool {
+        self.file.is_some()
+    }
+
     /// Records that `next` is appended after `last`.
     pub fn appended(&mut self, last: i64, next: i64) {
         if self.force_sync && epoch_of(last) != epoch_of(next) {

@@ -1,0 +1,285 @@
+//! The `lastLog` file in `dataDir`, which identifies the newest transaction log, and its copy in
+//! `dataLogDir`. They show at startup whether the two directories belong together. A log is
+//! identified by its content, so it can be moved or copied. Format and rules: `FORMATS.md`.
+//!
+//! The record may be outdated, because it is not synced and other programs ignore it. It is written
+//! after the transaction that it names, and removed before the history is truncated or replaced.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use super::disk::{self, Disk, Existing};
+use super::error::{Result, StorageError};
+use super::layout::{self, Layout};
+use super::log_reader::{LogCursor, RawTxn, log_files};
+use super::snap_store;
+
+/// Session, cxid, zxid and time: the part of a transaction that every program encodes alike.
+const IDENTIFYING_BYTES: usize = 28;
+
+/// Identifies a log by its first transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LogId {
+    zxid: i64,
+    checksum: u32,
+}
+
+impl LogId {
+    pub(super) fn of(RawTxn { zxid, bytes }: RawTxn<'_>) -> Self {
+        Self { zxid, checksum: crc32fast::hash(bytes.get(..IDENTIFYING_BYTES).unwrap_or(bytes)) }
+    }
+
+    /// The newest log in `dir`; `None` if there is none, or its first transaction is unreadable.
+    pub(crate) fn newest(disk: &dyn Disk, dir: &Path) -> Option<Self> {
+        let (zxid, _) = log_files(disk, dir).ok()?.pop()?;
+        Some(Self::of(LogCursor::at(disk, dir, zxid).ok()??.record()))
+    }
+}
+
+/// The content of both files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Record {
+    log: LogId,
+    /// False with `forceSync=no`: a power failure may then keep the record and lose the log.
+    is_durable: bool,
+}
+
+impl Record {
+    /// The length is fixed, so that one write within a sector replaces a record.
+    fn to_text(self) -> String {
+        let LogId { zxid, checksum } = self.log;
+        let body = format!("{zxid:016x} {checksum:08x} {}", u8::from(self.is_durable));
+        format!("{body} {:08x}\n", crc32fast::hash(body.as_bytes()))
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(bytes).ok()?;
+        let mut fields = text.split(' ');
+        let zxid = i64::from_str_radix(fields.next()?, 16).ok().filter(|zxid| *zxid >= 0)?;
+        let checksum = u32::from_str_radix(fields.next()?, 16).ok()?;
+        let record = Self { log: LogId { zxid, checksum }, is_durable: fields.next()? == "1" };
+        (record.to_text() == text).then_some(record)
+    }
+
+    /// An invalid file counts as absent: a crash during its creation leaves one.
+    fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Self>> {
+        Ok(layout::read_if_present(disk, path)?.and_then(|bytes| Self::parse(&bytes)))
+    }
+
+    fn write(self, disk: &dyn Disk, path: &Path, sync: bool) -> Result<()> {
+        match self.overwrite(disk, path, sync) {
+            // The server outlasts a full or deleted directory, and the next log is recorded again.
+            Err(e) if disk::is_full(e.kind()) || e.kind() == ErrorKind::NotFound => {
+                log::warn!("Failed to record the newest log in {}: {e}", path.display());
+                Ok(())
+            }
+            written => written.map_err(StorageError::io("writing", path)),
+        }
+    }
+
+    fn overwrite(self, disk: &dyn Disk, path: &Path, sync: bool) -> io::Result<()> {
+        // Any other file may be a link to something else, or belong to another user.
+        let existing = disk.open_write(path).ok().filter(|file| {
+            let mut bytes = [0; 64];
+            file.read_at(0, &mut bytes).is_ok_and(|len| Self::parse(&bytes[..len]).is_some())
+        });
+        let mut file = match existing {
+            Some(file) => file,
+            None => remove(disk, path).and_then(|()| disk.create(path, Existing::Replace))?,
+        };
+        file.write_at(0, self.to_text().as_bytes())?;
+        if sync {
+            file.sync_data()?;
+            disk.sync_dir(disk::parent(path))?;
+        }
+        Ok(())
+    }
+}
+
+fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    disk.remove(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
+}
+
+fn record_path(layout: &Layout) -> PathBuf {
+    layout.snap_dir().join("lastLog")
+}
+
+fn copy_path(layout: &Layout) -> PathBuf {
+    layout.log_dir().join("lastLog.copy")
+}
+
+/// Records a log after its first commit. Only the first record of a standalone server is synced:
+/// an outdated one still shows that there was a log, and so does a member's high watermark.
+pub(super) fn record(
+    disk: &dyn Disk,
+    layout: &Layout,
+    log: LogId,
+    is_durable: bool,
+    is_member: bool,
+) -> Result<()> {
+    let (record, path) = (Record { log, is_durable }, record_path(layout));
+    let sync = is_durable && !is_member && Record::read(disk, &path)?.is_none();
+    record.write(disk, &copy_path(layout), false)?;
+    record.write(disk, &path, sync)
+}
+
+/// Updates the record after a recovery up to `last_zxid`, which has synced the newest log. Writes
+/// nothing if the record is current.
+pub(super) fn refresh(disk: &dyn Disk, layout: &Layout, last_zxid: i64) -> Result<()> {
+    let newest = LogId::newest(disk, &layout.log_dir());
+    for path in [copy_path(layout), record_path(layout)] {
+        match (Record::read(disk, &path)?.map(|record| record.log), newest) {
+            (recorded, Some(log)) if recorded != newest => {
+                Record { log, is_durable: true }.write(disk, &path, true)?;
+            }
+            (Some(recorded), None) if recorded.zxid > last_zxid => {
+                layout::remove_if_present(disk, &path)?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn exists(disk: &dyn Disk, layout: &Layout) -> bool {
+    disk.stat(&record_path(layout)).is_ok()
+}
+
+/// Removes the record. The caller syncs the snapshot directory.
+pub(super) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    let path = record_path(layout);
+    remove(disk, &path).map_err(StorageError::io("removing", &path))
+}
+
+/// Removes the record if a script that knows only Java's files has emptied both directories.
+pub(super) fn forget_if_wiped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    let (path, copy) = (record_path(layout), copy_path(layout));
+    if exists(disk, layout)
+        && snap_store::snapshots(disk, &layout.snap_dir())?.is_empty()
+        && log_files(disk, &layout.log_dir())?.is_empty()
+    {
+        // The copy alone would show a missing `dataDir`.
+        layout::remove_if_present(disk, &copy)?;
+        layout::remove_if_present(disk, &path)?;
+    }
+    Ok(())
+}
+
+/// Marks a recreated log directory as this server's, once a snapshot has superseded the lost logs.
+pub(super) fn restore_copy(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    let path = copy_path(layout);
+    match (Record::read(disk, &record_path(layout))?, Record::read(disk, &path)?) {
+        (Some(record), None) => record.write(disk, &path, true),
+        _ => Ok(()),
+    }
+}
+
+/// How the directories contradict the record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Problem {
+    /// The logs lack the transaction with this zxid.
+    MissingLog(i64),
+    /// The logs have another transaction with this zxid.
+    ForeignLog(i64),
+    /// `dataLogDir` has been used, but `dataDir` has no snapshot.
+    MissingSnapshots,
+}
+
+/// Directories that do not belong together.
+#[derive(Debug)]
+pub(super) struct Mismatch<'a> {
+    pub problem: Problem,
+    layout: &'a Layout,
+    /// Whether a snapshot has data that `ironkeeper recover` can keep.
+    is_recoverable: bool,
+}
+
+impl Mismatch<'_> {
+    /// The error of a member, which resyncs.
+    pub fn as_damage(&self) -> StorageError {
+        StorageError::Epoch(self.to_string())
+    }
+
+    /// The error of a server that has no peer to resync from.
+    pub fn as_refusal(&self) -> StorageError {
+        let (setting, file) = match self.problem {
+            Problem::MissingSnapshots => ("dataDir", copy_path(self.layout)),
+            _ => ("dataLogDir", record_path(self.layout)),
+        };
+        let recover = match self.is_recoverable {
+            true => " If the log is lost, accept that with 'ironkeeper recover CONFIG'.",
+            false => "",
+        };
+        StorageError::Datadir(format!(
+            "{self}. Mount the right disk, or correct {setting}.{recover} To start from the \
+             files as they are, delete {}",
+            file.display()
+        ))
+    }
+}
+
+impl fmt::Display for Mismatch<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (snap_dir, log_dir) = (self.layout.snap_dir(), self.layout.log_dir());
+        let (snap_dir, log_dir) = (snap_dir.display(), log_dir.display());
+        match self.problem {
+            Problem::MissingLog(zxid) => write!(
+                f,
+                "Missing transaction log: the data in {snap_dir} had log.{zxid:x}, which is \
+                 missing or empty in {log_dir}"
+            ),
+            Problem::ForeignLog(zxid) => write!(
+                f,
+                "Foreign transaction log: transaction {zxid:#x} in {log_dir} is not the one that \
+                 was logged for the data in {snap_dir}"
+            ),
+            Problem::MissingSnapshots => write!(
+                f,
+                "Missing snapshots: a server has used {log_dir}, but {snap_dir} has no snapshot"
+            ),
+        }
+    }
+}
+
+/// Compares the directories with the record, and changes nothing.
+pub(super) fn check<'a>(disk: &dyn Disk, layout: &'a Layout) -> Result<Option<Mismatch<'a>>> {
+    let copy = Record::read(disk, &copy_path(layout))?;
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
+    let problem = match Record::read(disk, &record_path(layout))? {
+        Some(record) => check_log(disk, layout, record, copy)?,
+        None if copy.is_some() && snapshots.is_empty() && layout.snap_dir() != layout.log_dir() => {
+            Some(Problem::MissingSnapshots)
+        }
+        None => None,
+    };
+    let is_recoverable = snapshots.iter().any(|file| file.zxid > 0);
+    Ok(problem.map(|problem| Mismatch { problem, layout, is_recoverable }))
+}
+
+fn check_log(
+    disk: &dyn Disk,
+    layout: &Layout,
+    record: Record,
+    copy: Option<Record>,
+) -> Result<Option<Problem>> {
+    let (log_dir, zxid) = (layout.log_dir(), record.log.zxid);
+    match LogCursor::at(disk, &log_dir, zxid) {
+        Ok(Some(found)) if LogId::of(found.record()) == record.log => return Ok(None),
+        Ok(Some(_)) => return Ok(Some(Problem::ForeignLog(zxid))),
+        Ok(None) => {}
+        // Recovery reports an unreadable log if it needs that file.
+        Err(_) => return Ok(None),
+    }
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
+    let newest_log = log_files(disk, &log_dir)?.pop().map(|(first, _)| first);
+    let is_own_dir = copy.is_some_and(|copy| copy.log == record.log);
+    let is_purged = (is_own_dir || newest_log > Some(zxid))
+        && snapshots.iter().any(|file| file.zxid >= zxid && snap_store::is_whole(disk, file));
+    let is_unsynced = !record.is_durable && (copy.is_some() || newest_log.is_some());
+    Ok((!is_purged && !is_unsynced).then_some(Problem::MissingLog(zxid)))
+}
+
+#[cfg(test)]
+#[path = "last_log_tests.rs"]
+mod tests;

@@ -1,0 +1,187 @@
+//! Tests which pairs of directories a standalone server opens, on an in-memory disk.
+
+use super::*;
+use crate::storage::data_dir::DataDir;
+use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
+use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
+use crate::tree::DataTree;
+use crate::wire::{Record as _, Txn, TxnHeader, TxnRecord, code};
+
+struct Server {
+    disk: MemDisk,
+    layout: Layout,
+    options: RecoveryOptions,
+    log: LogOptions,
+}
+
+fn txn(zxid: i64, time: i64) -> Vec<u8> {
+    let header = TxnHeader { client_id: 1, cxid: 1, zxid, time, op: code::ERROR };
+    TxnRecord { header, txn: Txn::Error(-101), digest: None }.to_bytes()
+}
+
+impl Server {
+    fn new() -> Self {
+        let layout = Layout::new("/data", Some("/logs".into()));
+        let log = LogOptions { preallocate: 0, ..LogOptions::default() };
+        Self { disk: MemDisk::new(), layout, options: RecoveryOptions::default(), log }
+    }
+
+    fn dir(&self) -> DataDir<'_> {
+        DataDir { disk: &self.disk, layout: &self.layout, options: &self.options, clock: &|| 0 }
+    }
+
+    fn open(&self) -> Result<DataTree> {
+        Ok(self.dir().open_standalone()?.tree)
+    }
+
+    /// Starts, and commits one transaction to a new log. Returns its zxid.
+    fn run(&self) -> Result<i64> {
+        let last = self.open()?.last_zxid();
+        let (disk, layout, zxid) = (self.disk.shared(), self.layout.clone(), last + 1);
+        let mut worker = LogWorker::new(disk, layout, self.log, self.options.snapshot, last);
+        let append = LogCommand::Append { zxid, txn: txn(zxid, 0).into() };
+        worker.execute([append, LogCommand::Flush(1)], &mut Vec::new()).map(|()| zxid)
+    }
+
+    /// Writes a log without recording it, as Java does.
+    fn log_unrecorded(&self, zxid: i64) {
+        let mut log = TxnLog::new(self.disk.shared(), self.layout.log_dir(), self.log, zxid - 1);
+        log.append(zxid, &txn(zxid, 1));
+        log.commit().unwrap();
+    }
+
+    /// Replaces all logs with a snapshot.
+    fn compact(&self) -> Result<()> {
+        let tree = self.open()?.freeze();
+        compaction::compact(&self.disk, &self.layout, &tree, self.options.snapshot, &mut 0)
+    }
+
+    fn remove(&self, path: &str) {
+        layout::remove_if_present(&self.disk, Path::new(path)).unwrap();
+    }
+
+    fn assert_refused(&self, phrase: &str) {
+        let before = self.disk.files();
+        let error = self.open().map(drop).unwrap_err().to_string();
+        assert!(error.starts_with(phrase), "{error}");
+        assert_eq!(self.disk.files(), before);
+    }
+}
+
+/// Cuts the power at each operation of `steps`, and passes what survives to `verify`.
+fn crash_at_each_step(
+    prepare: impl Fn() -> Server,
+    steps: impl Fn(&Server) -> Result<()>,
+    verify: impl Fn(Server),
+) {
+    for unsynced in [Unsynced::Lost, Unsynced::Kept].into_iter().chain((0..8).map(Unsynced::Some)) {
+        for step in 1.. {
+            let server = prepare();
+            server.disk.fail(step, Fault::PowerCut);
+            let result = steps(&server);
+            if !server.disk.is_powered_off() {
+                result.unwrap();
+                break;
+            }
+            server.disk.crash(unsynced);
+            verify(server);
+        }
+    }
+}
+
+#[test]
+fn no_crash_locks_out_the_own_directories() {
+    let steps = |server: &Server| {
+        server.run()?;
+        server.run()?;
+        server.compact()?;
+        server.run().map(drop)
+    };
+    crash_at_each_step(Server::new, steps, |mut server| {
+        server.run().unwrap();
+        server.disk.crash(Unsynced::Lost);
+        server.layout.data_log_dir = "/unmounted".into();
+        server.assert_refused("Missing transaction log");
+    });
+}
+
+#[test]
+fn a_wipe_of_only_logs_and_snapshots_gives_a_new_server() {
+    let wiped = || {
+        let server = Server::new();
+        server.run().unwrap();
+        server.open().unwrap();
+        server.disk.crash(Unsynced::Kept);
+        server.remove("/logs/version-2/log.1");
+        server.remove("/data/version-2/snapshot.0");
+        server
+    };
+    crash_at_each_step(wiped, |it| it.open().map(drop), |it| assert_eq!(it.run().unwrap(), 1));
+}
+
+#[test]
+fn an_interrupted_recovery_never_replays_a_foreign_log() {
+    let foreign = || {
+        let server = Server::new();
+        server.run().unwrap();
+        server.compact().unwrap();
+        server.run().unwrap();
+        server.disk.open(&record_path(&server.layout)).unwrap().sync_data().unwrap();
+        server.remove("/logs/version-2/log.2");
+        server.log_unrecorded(2);
+        server.assert_refused("Foreign transaction log");
+        server
+    };
+    crash_at_each_step(
+        foreign,
+        |it| it.dir().accept_loss(false),
+        |server| {
+            assert_ne!(server.dir().salvage().unwrap().tree.last_zxid(), 2);
+            server.dir().accept_loss(false).unwrap();
+            server.run().unwrap();
+        },
+    );
+}
+
+#[test]
+fn another_program_may_purge_the_recorded_log() {
+    let server = Server::new();
+    server.run().unwrap();
+    server.compact().unwrap();
+    server.log_unrecorded(2);
+    server.remove("/logs/version-2/lastLog.copy");
+    assert_eq!(server.open().unwrap().last_zxid(), 2);
+    server.remove("/logs/version-2/log.2");
+    server.assert_refused("Missing transaction log");
+}
+
+#[test]
+fn an_unsynced_log_may_be_lost_but_not_its_directory() {
+    let mut server = Server::new();
+    server.log.force_sync = false;
+    server.run().unwrap();
+    server.remove("/logs/version-2/log.1");
+    assert_eq!(server.run().unwrap(), 1);
+    server.layout.data_log_dir = "/unmounted".into();
+    server.assert_refused("Missing transaction log");
+}
+
+#[test]
+fn a_standalone_server_needs_its_log_to_become_a_member() {
+    let mut server = Server::new();
+    server.run().unwrap();
+    server.layout.data_log_dir = "/unmounted".into();
+    assert!(matches!(server.dir().open_member(true), Err(StorageError::Datadir(_))));
+    server.layout.data_log_dir = "/logs".into();
+    assert_eq!(server.dir().open_member(true).unwrap().0.last_zxid, 1);
+}
+
+#[test]
+fn a_restart_and_a_later_log_need_no_fsync() {
+    let server = Server::new();
+    server.run().unwrap();
+    let before = server.disk.syncs();
+    refresh(&server.disk, &server.layout, 1).unwrap();
+    record(&server.disk, &server.layout, LogId { zxid: 2, checksum: 0 }, true, false).unwrap();
+    assert_eq!(server.disk.syncs(), before);
+}

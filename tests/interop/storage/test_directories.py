@@ -1,0 +1,218 @@
+"""dataDir and dataLogDir must belong together: at startup, and when a mount covers one of them."""
+
+import contextlib
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import wire
+from harness import corruption, tree, zk
+from harness.corruption import assert_all_serve, recover
+from harness.prerequisites import unavailable
+from harness.sessions import sees
+
+pytestmark = corruption.ours_only
+
+MISSING, FOREIGN = "Missing transaction log", "Foreign transaction log"
+
+
+def put(server, path):
+    tree.must(tree.client(server), wire.CREATE, wire.create(path, b"data"))
+
+
+def logs(server):
+    return server.directory / "logs"
+
+
+def with_log_dir(server):
+    server.config |= {"dataLogDir": logs(server), "preAllocSize": 64}
+    return server
+
+
+def stopped(lab, name="own"):
+    """A standalone server with /NAME-snapshot in a snapshot, and /NAME-log only in its log."""
+    server = with_log_dir(lab.server(zk.OURS))
+    put(server.start(), f"/{name}-snapshot")
+    server.kill()
+    server.start()
+    zk.wait_for("a snapshot", lambda: list(server.version_2.glob("snapshot.[1-9]")))
+    put(server, f"/{name}-log")
+    server.kill()
+    return server
+
+
+def contents(*directories):
+    return {file: file.read_bytes() for it in directories for file in it.glob("version-2/*")}
+
+
+def check(server):
+    command = [zk.binary(), "check", server.config_file()]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+
+
+def assert_refused(server, phrase):
+    directories = [Path(server.config[key] or server.data) for key in ("dataDir", "dataLogDir")]
+    before = contents(*directories)
+    checked = check(server)
+    assert checked.returncode != 0 and phrase in checked.stdout + checked.stderr
+    assert server.start(wait=False).process.wait(20) == 3
+    assert phrase in server.tail(1)
+    assert contents(*directories) == before
+
+
+def delete_named_file(server):
+    Path(re.search(r"delete (/.*)", server.tail(1))[1]).unlink()
+
+
+@contextlib.contextmanager
+def mounted(source, target):
+    if subprocess.run(["mount", "--bind", source, target], check=False).returncode:
+        unavailable("cannot mount")
+    try:
+        yield
+    finally:
+        subprocess.run(["umount", "--lazy", target], check=True)
+
+
+def test_a_standalone_server_starts_only_with_both_its_directories(lab):
+    server, other = stopped(lab), stopped(lab, "other")
+    outdated = shutil.copytree(logs(server), lab.directory / "outdated")
+    server.flags.append("-Dzookeeper.snapshot.trust.empty=true")
+    config = dict(server.config)
+    for key, value, phrase in (
+        ("dataLogDir", lab.directory / "unmounted", MISSING),
+        ("dataLogDir", None, MISSING),
+        ("dataLogDir", logs(other), FOREIGN),
+        ("dataDir", lab.directory / "unmounted", "Missing snapshots"),
+        ("dataDir", other.data, FOREIGN),
+    ):
+        server.config = config | {key: value}
+        assert_refused(server, phrase)
+    server.config = config
+    assert sees(server.start(), "/own-log")
+    server.kill()
+    server.config["dataLogDir"] = outdated
+    assert_refused(server, MISSING)
+
+
+@pytest.mark.parametrize("remedy", [recover, delete_named_file])
+def test_a_snapshot_alone_needs_one_command(lab, remedy):
+    server = stopped(lab)
+    shutil.rmtree(logs(server))
+    assert_refused(server, "ironkeeper recover")
+    remedy(server)
+    assert sees(server.start(), "/own-snapshot") and not sees(server, "/own-log")
+
+
+def test_a_snapshot_in_new_directories_needs_none(lab):
+    source, server = stopped(lab), with_log_dir(lab.server(zk.OURS))
+    server.version_2.mkdir()
+    shutil.copy(max(source.version_2.glob("snapshot.*")), server.version_2)
+    assert sees(server.start(), "/own-snapshot")
+    server.wait_logged("Starting from a snapshot alone")
+
+
+def test_logs_alone_need_one_command(lab):
+    server = stopped(lab)
+    shutil.rmtree(server.version_2)
+    assert_refused(server, "No snapshot found, but there are log entries")
+    server.flags.append("-Dzookeeper.snapshot.trust.empty=true")
+    assert_refused(server, "Missing snapshots")
+    delete_named_file(server)
+    assert sees(server.start(), "/own-log")
+
+
+def test_recover_sets_a_foreign_log_aside(lab):
+    server, other = stopped(lab), stopped(lab, "other")
+    server.config["dataLogDir"] = logs(other)
+    assert_refused(server, FOREIGN)
+    assert FOREIGN in recover(server)
+    assert sees(server.start(), "/own-snapshot") and not sees(server, "/other-log")
+    assert list(logs(other).glob("set-aside.*/version-2/log.1"))
+
+
+def test_logs_can_be_moved(lab):
+    server = stopped(lab)
+    for target in (lab.directory / "new", server.data, logs(server)):
+        (target / "version-2").mkdir(parents=True, exist_ok=True)
+        for file in list(server.config["dataLogDir"].glob("version-2/log.*")):
+            file.rename(target / "version-2" / file.name)
+        server.config["dataLogDir"] = target
+        assert sees(server.start(), "/own-log")
+        server.kill()
+
+
+def test_java_continues_and_purges_the_log(lab):
+    server = stopped(lab)
+    ours = list(logs(server).glob("version-2/log.*"))
+    put(server.become(zk.JAVA).start(), "/java")
+    server.kill()
+    corruption.remove(ours)
+    assert sees(server.become(zk.OURS).start(), "/java") and sees(server, "/own-log")
+
+
+def test_a_member_with_a_foreign_log_resyncs(lab):
+    """The foreign log is longer, so it would win the election."""
+    own, other = (lab.ensemble([zk.OURS] * 3) for _ in range(2))
+    for ensemble, paths in ((own, ["/own"]), (other, ["/a", "/b", "/c"])):
+        for server in ensemble:
+            with_log_dir(server)
+        ensemble.start_led_by_last()
+        for path in paths:
+            put(ensemble[3], path)
+        ensemble.stop()
+    own[3].config["dataLogDir"] = logs(other[3])
+    checked = check(own[3])
+    assert FOREIGN in checked.stdout + checked.stderr
+    assert_all_serve(own.start(), ["/own"])
+    own[3].wait_logged(FOREIGN)
+    own[3].stop()
+    assert check(own[3]).returncode == 0
+
+
+@pytest.mark.parametrize("then", ["idle", "write", "stop"])
+@pytest.mark.parametrize("key", ["dataDir", "dataLogDir"])
+def test_files_that_a_mount_brings_in_are_not_superseded(lab, key, then):
+    """Nothing warns the server at startup: the data has no record, as if it came from Java."""
+    server = stopped(lab)
+    corruption.remove(list(server.directory.rglob("lastLog*")))
+    if key == "dataDir":
+        shutil.copytree(logs(server), server.data, dirs_exist_ok=True)
+        server.config["dataLogDir"] = None
+    mount_point = Path(server.config[key])
+    disk = mount_point.rename(lab.directory / "disk")
+    before = contents(disk)
+    client = tree.client(server.start())
+    with mounted(disk, mount_point):
+        if then == "write":
+            with pytest.raises((OSError, EOFError, AssertionError)):
+                tree.must(client, wire.CREATE, wire.create("/late", b""))
+        elif then == "stop":
+            server.process.terminate()
+        assert server.process.wait(20) == 10
+        assert "Data directory replaced" in server.tail()
+        assert contents(disk) == before
+        if key == "dataLogDir":
+            # The client's session has begun another history.
+            assert_refused(server, FOREIGN)
+            delete_named_file(server)
+        assert sees(server.start(), "/own-log")
+        server.kill()
+
+
+@pytest.mark.parametrize("is_copy", [False, True], ids=["empty", "copy"])
+def test_a_mount_without_other_data_is_repaired(lab, is_copy):
+    server, disk = with_log_dir(lab.server(zk.OURS)).start(), lab.directory / "disk"
+    put(server, "/first")
+    disk.mkdir()
+    if is_copy:
+        shutil.copytree(logs(server), disk, dirs_exist_ok=True)
+    put(server, "/second")
+    with mounted(disk, logs(server)):
+        server.wait_logged("Data files repaired")
+        server.kill()
+        assert sees(server.start(), "/second")
+        server.kill()
