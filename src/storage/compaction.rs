@@ -8,7 +8,7 @@ use super::error::{Result, StorageError};
 use super::layout::Layout;
 use super::log_reader::{LogFile, files_after, log_files, logs_and_copies};
 use super::snap_store::{self, SnapshotOptions};
-use super::{purge, txnlog, verify};
+use super::{last_log, purge, txnlog, verify};
 use crate::tree::FrozenTree;
 
 /// Compacts the files from which recovery has just built `tree`. No log may be open. `newest` is
@@ -32,6 +32,7 @@ pub(crate) fn compact(
         }
         *newest = snap_store::save(disk, &snap_dir, tree, options)?.zxid;
     }
+    last_log::forget(disk, layout)?;
     remove_covered(disk, layout, *newest, newest.saturating_add(1))
 }
 

@@ -166,13 +166,14 @@ pub(super) fn forget_if_wiped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-/// Marks a recreated log directory as this server's, once a snapshot has superseded the lost logs.
+/// Makes both files equal and durable, so that the recorded log may be absent once a snapshot has
+/// superseded it.
 pub(super) fn restore_copy(disk: &dyn Disk, layout: &Layout) -> Result<()> {
-    let path = copy_path(layout);
-    match (Record::read(disk, &record_path(layout))?, Record::read(disk, &path)?) {
-        (Some(record), None) => record.write(disk, &path, true),
-        _ => Ok(()),
-    }
+    let path = record_path(layout);
+    let Some(record) = Record::read(disk, &path)? else { return Ok(()) };
+    record.write(disk, &copy_path(layout), true)?;
+    let synced = disk.open(&path).and_then(|mut file| file.sync_data());
+    synced.map(drop).map_err(StorageError::io("syncing", &path))
 }
 
 /// How the directories contradict the record.

@@ -147,7 +147,11 @@ fn an_interrupted_recovery_never_replays_a_foreign_log() {
 fn another_program_may_purge_the_recorded_log() {
     let server = Server::new();
     server.run().unwrap();
-    server.compact().unwrap();
+    let tree = server.open().unwrap().freeze();
+    snap_store::save(&server.disk, &server.layout.snap_dir(), &tree, server.options.snapshot)
+        .unwrap();
+    server.remove("/logs/version-2/log.1");
+    assert_eq!(server.open().unwrap().last_zxid(), 1);
     server.log_unrecorded(2);
     server.remove("/logs/version-2/lastLog.copy");
     assert_eq!(server.open().unwrap().last_zxid(), 2);

@@ -228,7 +228,7 @@ fn the_end_of_the_log_is_made_good() {
         let mem = written(3, &[]);
         mem.poke(&dirs().log_dir().join("log.4"), 0, bytes);
         assert_eq!(recovered(&mem).unwrap().last_zxid, 3);
-        assert_eq!(names(&mem, dirs().log_dir()), ["log.1"]);
+        assert_eq!(names(&mem, dirs().log_dir()), ["lastLog.copy", "log.1"]);
     }
     // Half a record: cut off, whole records stay.
     let mem = written(3, &[]);
@@ -429,7 +429,13 @@ fn a_fetched_snapshot_takes_the_place_of_a_longer_log() {
     assert!(history(&got.tree).iter().all(|(_, data)| data == "leader's"));
     assert_eq!(
         names(&mem, dirs().snap_dir()),
-        ["snapshot.0", "snapshot.3", "snapshot.5", "truncated.20261219T124102.snapshot.6"]
+        [
+            "lastLog",
+            "snapshot.0",
+            "snapshot.3",
+            "snapshot.5",
+            "truncated.20261219T124102.snapshot.6"
+        ]
     );
 }
 
@@ -481,7 +487,11 @@ fn many_appends_are_one_write_and_one_sync() {
     }
     let (before, mut events) = (mem.ops(), Vec::new());
     worker.execute(commands, &mut events).unwrap();
-    assert_eq!(mem.ops() - before, 6, "create, write, extend, zeros, fdatasync, directory");
+    assert_eq!(
+        mem.ops() - before,
+        8,
+        "create, write, extend, zeros, fdatasync, directory, 2 lastLog"
+    );
     assert!(matches!(events[0], LogEvent::Committed(c) if c.bytes > 99 * 100));
     assert_eq!(events[1..], (2..=100).map(LogEvent::Durable).collect::<Vec<_>>());
 }

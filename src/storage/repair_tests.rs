@@ -350,7 +350,7 @@ fn compaction_loses_nothing_whenever_it_is_interrupted() {
         store.mem.fail(nth, fault);
         let done = compaction::compact(&store.mem, &dirs(), &tree(9), options, &mut 8).is_ok();
         assert_eq!(store.restart(Unsynced::Some(nth)), 9);
-        assert!(!done || store.names("") == ["snapshot.9"]);
+        assert!(!done || store.names("") == ["lastLog.copy", "snapshot.9"]);
         done
     });
 }

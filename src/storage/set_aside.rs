@@ -263,9 +263,10 @@ mod tests {
         tree
     }
 
-    /// The names and contents of the files in a directory.
+    /// The names and contents of the files in a directory, except those that are not synced.
     fn files(mem: &MemDisk, dir: &Path) -> Vec<(String, Vec<u8>)> {
         let names = mem.list(dir).unwrap().into_iter().map(|file| file.name);
+        let names = names.filter(|name| !name.starts_with("lastLog"));
         names.map(|name| (name.clone(), mem.peek(&dir.join(name)).unwrap())).collect()
     }
 
@@ -349,6 +350,7 @@ mod tests {
     }
 
     fn check_replaced(mem: &MemDisk, layout: &Layout, before: [Vec<(String, Vec<u8>)>; 2]) {
+        assert!(!last_log::exists(mem, layout));
         for (root, mut before) in roots(layout).into_iter().zip(before) {
             before.retain(|(name, _)| !name.ends_with("Epoch"));
             assert_eq!(files(mem, &root.join("set-aside.20261219T124102/version-2")), before);

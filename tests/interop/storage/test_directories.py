@@ -49,7 +49,7 @@ def contents(*directories):
 
 
 def check(server):
-    command = [zk.binary(), "check", server.config_file()]
+    command = [zk.binary(), "check", *server.flags, server.config_file()]
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
@@ -201,6 +201,16 @@ def test_files_that_a_mount_brings_in_are_not_superseded(lab, key, then):
             delete_named_file(server)
         assert sees(server.start(), "/own-log")
         server.kill()
+
+
+@pytest.mark.parametrize("fault", ["mv data gone", "mv logs gone", "rm logs/version-2/log.*"])
+def test_a_repair_of_either_directory_permits_the_next_start(lab, fault):
+    server = with_log_dir(lab.server(zk.OURS)).start()
+    put(server, "/kept")
+    subprocess.run(["sh", "-ec", fault], cwd=server.directory, check=True)
+    server.wait_logged("Data files repaired")
+    server.kill()
+    assert sees(server.start(), "/kept")
 
 
 @pytest.mark.parametrize("is_copy", [False, True], ids=["empty", "copy"])
