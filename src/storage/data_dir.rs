@@ -78,7 +78,7 @@ impl DataDir<'_> {
         }
         self.check_standalone_dirs()?;
         let recovered = self.load()?;
-        last_log::refresh(self.disk, self.layout, recovered.last_zxid)?;
+        last_log::refresh(self.disk, self.layout, recovered.last_zxid, false)?;
         if counter_of(recovered.last_zxid.max(0)) > 0
             && self.newest_log()? == 0
             && !last_log::exists(self.disk, self.layout)
@@ -148,7 +148,7 @@ impl DataDir<'_> {
         self.discard_obsolete_state()?;
         set_aside::finish(disk, layout)?;
         let has_epochs = self.has(epoch::CURRENT) || self.has(epoch::ACCEPTED);
-        if !has_epochs && !self.has(member_state::FILE_NAME) && last_log::exists(disk, layout) {
+        if !has_epochs && last_log::is_of_standalone(disk, layout)? {
             // A standalone server is becoming a member, so no peer has its data yet.
             self.check_standalone_dirs()?;
         }
@@ -214,7 +214,7 @@ impl DataDir<'_> {
         current.map_or(Ok(()), |current| self.check_epoch(current, mark))?;
         self.check_member_dirs()?;
         let recovered = self.load_with(mark)?;
-        last_log::refresh(disk, self.layout, recovered.last_zxid)?;
+        last_log::refresh(disk, self.layout, recovered.last_zxid, true)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
         // A standalone server's backup is of epoch 0, and unlike its directory has no logs.
         let is_backup = recovered.last_zxid > 0 && recovered.stats.log_files == 0;

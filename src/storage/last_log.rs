@@ -43,13 +43,15 @@ struct Record {
     log: LogId,
     /// False with `forceSync=no`: a power failure may then keep the record and lose the log.
     is_durable: bool,
+    is_member: bool,
 }
 
 impl Record {
     /// The length is fixed, so that one write within a sector replaces a record.
     fn to_text(self) -> String {
         let LogId { zxid, checksum } = self.log;
-        let body = format!("{zxid:016x} {checksum:08x} {}", u8::from(self.is_durable));
+        let [is_durable, is_member] = [self.is_durable, self.is_member].map(u8::from);
+        let body = format!("{zxid:016x} {checksum:08x} {is_durable} {is_member}");
         format!("{body} {:08x}\n", crc32fast::hash(body.as_bytes()))
     }
 
@@ -58,7 +60,9 @@ impl Record {
         let mut fields = text.split(' ');
         let zxid = i64::from_str_radix(fields.next()?, 16).ok().filter(|zxid| *zxid >= 0)?;
         let checksum = u32::from_str_radix(fields.next()?, 16).ok()?;
-        let record = Self { log: LogId { zxid, checksum }, is_durable: fields.next()? == "1" };
+        let is_durable = fields.next()? == "1";
+        let is_member = fields.next()? == "1";
+        let record = Self { log: LogId { zxid, checksum }, is_durable, is_member };
         (record.to_text() == text).then_some(record)
     }
 
@@ -118,7 +122,7 @@ pub(super) fn record(
     is_durable: bool,
     is_member: bool,
 ) -> Result<()> {
-    let (record, path) = (Record { log, is_durable }, record_path(layout));
+    let (record, path) = (Record { log, is_durable, is_member }, record_path(layout));
     let sync = is_durable && !is_member && Record::read(disk, &path)?.is_none();
     record.write(disk, &copy_path(layout), false)?;
     record.write(disk, &path, sync)
@@ -126,14 +130,21 @@ pub(super) fn record(
 
 /// Updates the record after a recovery up to `last_zxid`, which has synced the newest log. Writes
 /// nothing if the record is current.
-pub(super) fn refresh(disk: &dyn Disk, layout: &Layout, last_zxid: i64) -> Result<()> {
+pub(super) fn refresh(
+    disk: &dyn Disk,
+    layout: &Layout,
+    last_zxid: i64,
+    is_member: bool,
+) -> Result<()> {
     let newest = LogId::newest(disk, &layout.log_dir());
     for path in [copy_path(layout), record_path(layout)] {
-        match (Record::read(disk, &path)?.map(|record| record.log), newest) {
-            (recorded, Some(log)) if recorded != newest => {
-                Record { log, is_durable: true }.write(disk, &path, true)?;
+        match (Record::read(disk, &path)?, newest) {
+            (recorded, Some(log))
+                if recorded.is_none_or(|it| it.log != log || it.is_member != is_member) =>
+            {
+                Record { log, is_durable: true, is_member }.write(disk, &path, true)?;
             }
-            (Some(recorded), None) if recorded.zxid > last_zxid => {
+            (Some(recorded), None) if recorded.log.zxid > last_zxid => {
                 layout::remove_if_present(disk, &path)?;
             }
             _ => {}
@@ -144,6 +155,10 @@ pub(super) fn refresh(disk: &dyn Disk, layout: &Layout, last_zxid: i64) -> Resul
 
 pub(super) fn exists(disk: &dyn Disk, layout: &Layout) -> bool {
     disk.stat(&record_path(layout)).is_ok()
+}
+
+pub(super) fn is_of_standalone(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    Ok(Record::read(disk, &record_path(layout))?.is_some_and(|record| !record.is_member))
 }
 
 /// Removes the record. The caller syncs the snapshot directory.

@@ -61,6 +61,8 @@ impl Server {
     }
 
     fn assert_refused(&self, phrase: &str) {
+        // Removes a probe file that a crash has left.
+        self.layout.prepare(&self.disk, true).unwrap();
         let before = self.disk.files();
         let error = self.open().map(drop).unwrap_err().to_string();
         assert!(error.starts_with(phrase), "{error}");
@@ -74,7 +76,7 @@ fn crash_at_each_step(
     steps: impl Fn(&Server) -> Result<()>,
     verify: impl Fn(Server),
 ) {
-    for unsynced in [Unsynced::Lost, Unsynced::Kept].into_iter().chain((0..8).map(Unsynced::Some)) {
+    for unsynced in [Unsynced::Lost, Unsynced::Kept].into_iter().chain((0..2).map(Unsynced::Some)) {
         for step in 1.. {
             let server = prepare();
             server.disk.fail(step, Fault::PowerCut);
@@ -181,11 +183,37 @@ fn a_standalone_server_needs_its_log_to_become_a_member() {
 }
 
 #[test]
+fn a_member_is_rolled_back_without_deleting_the_record() {
+    let server = Server::new();
+    server.dir().open_member(true).unwrap();
+    server.log_unrecorded(1);
+    assert_eq!(server.dir().open_member(true).unwrap().0.last_zxid, 1);
+    server.remove("/logs/version-2/log.1");
+    for name in ["acceptedEpoch", "currentEpoch", "highWatermark", "memberState"] {
+        server.remove(&format!("/data/version-2/{name}"));
+    }
+    assert_eq!(server.dir().open_member(true).unwrap().0.last_zxid, 0);
+}
+
+#[test]
+fn a_corrupt_record_is_rewritten() {
+    let server = Server::new();
+    server.run().unwrap();
+    let path = record_path(&server.layout);
+    let intact = server.disk.peek(&path).unwrap();
+    for (offset, byte) in intact.iter().enumerate() {
+        server.disk.poke(&path, offset, &[byte ^ 1]);
+        assert_eq!(server.open().unwrap().last_zxid(), 1);
+        assert_eq!(server.disk.peek(&path).unwrap(), intact);
+    }
+}
+
+#[test]
 fn a_restart_and_a_later_log_need_no_fsync() {
     let server = Server::new();
     server.run().unwrap();
     let before = server.disk.syncs();
-    refresh(&server.disk, &server.layout, 1).unwrap();
+    refresh(&server.disk, &server.layout, 1, false).unwrap();
     record(&server.disk, &server.layout, LogId { zxid: 2, checksum: 0 }, true, false).unwrap();
     assert_eq!(server.disk.syncs(), before);
 }

@@ -266,7 +266,7 @@ mod tests {
     /// The names and contents of the files in a directory, except those that are not synced.
     fn files(mem: &MemDisk, dir: &Path) -> Vec<(String, Vec<u8>)> {
         let names = mem.list(dir).unwrap().into_iter().map(|file| file.name);
-        let names = names.filter(|name| !name.starts_with("lastLog"));
+        let names = names.filter(|name| !name.starts_with("lastLog") && name != ".movable");
         names.map(|name| (name.clone(), mem.peek(&dir.join(name)).unwrap())).collect()
     }
 
@@ -328,10 +328,9 @@ mod tests {
                 match recover(&mem, layout, &RecoveryOptions::default(), &|| 0).unwrap().last_zxid {
                     7 if !done => {
                         old += 1;
-                        let is_probe = |name: &str| name == "snapshot.5.tmp" || name == ".movable";
                         for (root, before) in roots(layout).iter().zip(&before) {
                             let mut now = files(&mem, &root.join(VERSION_DIR));
-                            now.retain(|(name, _)| !is_probe(name));
+                            now.retain(|(name, _)| name != "snapshot.5.tmp");
                             assert_eq!(now, *before);
                         }
                     }

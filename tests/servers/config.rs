@@ -453,7 +453,7 @@ fn clients_leave_files_for_the_server_s_own_needs() {
     // Each log file and snapshot is one more.
     let files = || fs::read_dir(server.dir.join("data/version-2")).unwrap().count();
     let deadline = Instant::now() + DEADLINE;
-    while files() < 10 {
+    while files() < 12 {
         assert!(Instant::now() < deadline, "{} files", files());
         let request = SetDataRequest { path: "/".into(), data: None, version: -1 };
         let (reply, _) = client.call(code::SET_DATA, |body| request.write(body)).unwrap();

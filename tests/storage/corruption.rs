@@ -54,7 +54,7 @@ fn corrupt_each_byte(compression: Compression, last: i64) -> (u32, u32, Vec<Stri
     let (dirs, tree) = (layout("/data", "/log"), dump(&tree));
     let (mut detected, mut harmless, mut failures) = (0, 0, Vec::new());
     for dir in [dirs.log_dir(), dirs.snap_dir()] {
-        for file in disk.list(&dir).unwrap() {
+        for file in disk.list(&dir).unwrap().iter().filter(|it| !it.name.starts_with("lastLog")) {
             let path = dir.join(&file.name);
             let bytes = disk.peek(&path).unwrap();
             let used = bytes.iter().rposition(|b| *b != 0).unwrap() + 20;
