@@ -475,9 +475,32 @@ pub fn ignore_hangup() {
 
 /// Lets every other thread of the process go first; for this thread alone, on Linux.
 pub fn lower_thread_priority() -> io::Result<()> {
+    if !survives_setpriority() {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
     // SAFETY: no memory is passed; 0 is the calling thread.
     let result = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 10) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// A system call filter may kill the caller instead of returning an error, as systemd's does by
+/// default. A filter cannot be read, so a child process tries the call, once.
+pub(crate) fn survives_setpriority() -> bool {
+    static SURVIVES: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
+    // SAFETY: the child makes only system calls and never returns; `status` outlives `waitpid`.
+    *SURVIVES.get_or_init(|| unsafe {
+        if libc::prctl(libc::PR_GET_SECCOMP) == 0 {
+            return true;
+        }
+        let child = libc::fork();
+        if child == 0 {
+            libc::prctl(libc::PR_SET_DUMPABLE, 0_usize);
+            libc::setpriority(libc::PRIO_PROCESS, 0, 10);
+            libc::_exit(0);
+        }
+        let mut status = 0;
+        child > 0 && call(|| libc::waitpid(child, &mut status, 0)).is_ok() && status == 0
+    })
 }
 
 /// Locks an open file or directory against everybody else, for as long as it is open; of kind

@@ -24,6 +24,7 @@ mod peers;
 #[path = "../../tests/support/port.rs"]
 pub(crate) mod port;
 pub(crate) mod preflight;
+mod readiness;
 mod snapshot_pipe;
 mod snapshots;
 mod watchdog;
@@ -126,6 +127,8 @@ pub fn run(arguments: &[String]) -> ! {
     memory_detection::configure_allocator();
     exit::heed_panics();
     sys::ignore_hangup();
+    // This may fork, which is cheap only before the data is loaded.
+    sys::survives_setpriority();
     login::apply_system_properties(&load::words(arguments).defines);
     // Before there is any other thread: the signals would be for that one, too.
     let told_to_end = heed_signals();
@@ -142,6 +145,7 @@ pub fn run(arguments: &[String]) -> ! {
         let told_to_end = told_to_end?;
         let server = start(config?, arguments)?;
         tell("serverStart", "success");
+        readiness::notify();
         // The other end is gone only with the process.
         let _ = told_to_end.recv();
         tell("serverStop", "invoked");
