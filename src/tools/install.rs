@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use super::{owner, reference};
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
+use crate::storage::disk::{self, Disk, RealDisk};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "install",
@@ -51,8 +52,10 @@ const SCRIPTS: &[(&str, &str)] = files! {
 const TEXTS: &[(&str, &str)] = files! {
     "LICENSE"
     "conf/package/zookeeper.service"
+    "conf/package/zookeeper.service.d/hardening.conf"
     "conf/zoo_sample.cfg"
 };
+const WAIT_FOR_DISKS: &str = include_str!("../../conf/package/wait-for-disks");
 const NOTICE: &str = include_str!("../../conf/NOTICE");
 /// The manual, which is installed in `docs`.
 const PAGES: &[(&str, &str)] = files! {
@@ -102,6 +105,9 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
 }
 
 fn install(directory: &Path) -> io::Result<()> {
+    // If this is interrupted, old scripts and an old unit work with the new program.
+    replace_file(&directory.join("bin/ironkeeper"), 0o755, File::open(std::env::current_exe()?)?)?;
+    replace_file(&directory.join("libexec/wait-for-disks"), 0o755, WAIT_FOR_DISKS.as_bytes())?;
     for (name, text) in SCRIPTS {
         replace_file(&directory.join(name), 0o755, text.as_bytes())?;
     }
@@ -124,7 +130,7 @@ fn install(directory: &Path) -> io::Result<()> {
     if !is_adopted && config.symlink_metadata().is_err() {
         write_text(&config, CONFIG.1)?;
     }
-    replace_file(&directory.join("bin/ironkeeper"), 0o755, File::open(std::env::current_exe()?)?)
+    Ok(())
 }
 
 fn in_docs(page: &str) -> String {
@@ -141,21 +147,23 @@ fn write_text(path: &Path, text: &str) -> io::Result<()> {
     replace_file(path, 0o644, text.as_bytes())
 }
 
-/// Replaces the file by renaming, because the old one may be executing.
+/// Replaces the file by renaming, because the old one may be executing. After a power cut it is
+/// either the old or the new one.
 fn replace_file(path: &Path, mode: u32, mut content: impl Read) -> io::Result<()> {
     owner::with_file(path, |path| {
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder)?;
-        }
+        let folder = disk::parent(path);
+        RealDisk.create_dir_all(folder)?;
         let new = path.with_extension("new");
         // If a leftover cannot be removed, creating the file fails.
         let _ = fs::remove_file(&new);
         let mut file = File::create_new(&new)?;
         io::copy(&mut content, &mut file)?;
         file.set_permissions(Permissions::from_mode(mode))?;
+        file.sync_all()?;
         // A program cannot be executed while it is open for writing.
         drop(file);
-        fs::rename(&new, path)
+        fs::rename(&new, path)?;
+        RealDisk.sync_dir(folder)
     })
 }
 

@@ -104,7 +104,10 @@ impl Host {
     pub fn start(&self, config: &Path, user: &User) -> io::Result<()> {
         match &self.service {
             Service::Systemd { unit, .. } => {
-                run(Command::new("systemctl").args(["enable", "--now"]).arg(unit)).map(drop)
+                if unit.is_absolute() {
+                    install_unit(unit)?;
+                }
+                run(Command::new("systemctl").args(["enable", "--now", UNIT])).map(drop)
             }
             Service::Script if self.is_running(config) => Ok(()),
             Service::Script => self.run_script("start", user),
@@ -179,6 +182,14 @@ impl Host {
         }
         unix::symlink(config, &link).map_err(about(&link))
     }
+}
+
+/// Copies a unit and its drop-ins: systemd reads them before it mounts other file systems.
+fn install_unit(unit: &Path) -> io::Result<()> {
+    const UNIT_DIR: &str = "/etc/systemd/system";
+    let drop_ins = Some(unit.with_extension("service.d")).filter(|dir| dir.exists());
+    run(Command::new("cp").arg("-r").args(drop_ins).arg(unit).arg(UNIT_DIR))?;
+    run(Command::new("sync").args(["-f", UNIT_DIR])).map(drop)
 }
 
 /// The unit that runs `script`, if this process can control it.

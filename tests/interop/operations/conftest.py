@@ -39,3 +39,14 @@ def machines(request, lab, network, release):
                     f"--- log on {machine.name}:\n{machine.run('journalctl -n 300', check=False)}"
                 )
             machine.close()
+
+
+@pytest.fixture
+def debian_packages(lab, long):
+    """Debian's ZooKeeper packages, which are downloaded only with --long."""
+    if not long:
+        pytest.skip("only with --long")
+    directory = lab.directory / "debians"
+    directory.mkdir()
+    subprocess.run(["apt-get", "download", "zookeeper", "zookeeperd"], cwd=directory, check=True)
+    return list(directory.iterdir())

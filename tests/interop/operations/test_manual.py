@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import subprocess
 import tarfile
 
 import pytest
@@ -261,17 +260,6 @@ def test_migration_from_java_and_rollback(machines, network):
     run_page("conf/docs/migration.md", machines, BEFORE)
     outputs = run_on("ps -C java,ironkeeper -o comm=", members)
     assert outputs == ["java\n"] * 3, "every machine must run Java again"
-
-
-@pytest.fixture
-def debian_packages(lab, long):
-    """Debian's ZooKeeper packages, which are downloaded only with --long."""
-    if not long:
-        pytest.skip("only with --long")
-    directory = lab.directory / "debians"
-    directory.mkdir()
-    subprocess.run(["apt-get", "download", "zookeeper", "zookeeperd"], cwd=directory, check=True)
-    return list(directory.iterdir())
 
 
 @pytest.mark.parametrize("size", [1], indirect=True)

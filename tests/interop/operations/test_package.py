@@ -145,6 +145,7 @@ def test_install_upgrade_remove_and_purge(machine):
     assert_removed(machine)
     assert "here" in machine.run(f"{INSTALL}{WAIT}grep edited {CONFIG}; zkCli.sh get /kept")
     assert service(machine) == "enabled active"
+    assert is_hardened(machine)
 
     # The quick start keeps a member's configuration in dataDir, which survives a purge.
     machine.run(f"cp {CONFIG} /var/lib/zookeeper/; dpkg --purge ironkeeper")
@@ -160,14 +161,32 @@ def test_install_upgrade_remove_and_purge(machine):
 
 
 @pytest.mark.parametrize("size", [1], indirect=True)
-def test_an_inherited_environment_file_runs_as_its_owner(machine):
-    machine.run("""mkdir -p /etc/zookeeper/old
-        printf 'dataDir=/var/lib/zookeeper\\nclientPort=2181\\n' > /etc/zookeeper/old/zoo.cfg
-        echo 'JAVA_OPTS=-Duid=$(id -u)' > /etc/zookeeper/old/environment
-        chown 54321 /etc/zookeeper/old/environment""")
-    assert "SERVER_JVMFLAGS='-Duid=54321'" in machine.run(
-        f"{INSTALL}cat /etc/zookeeper/conf/java.env"
-    )
+def test_the_package_starts_nothing_beside_another_installation(machine):
+    unit = "/etc/systemd/system/zookeeper.service"
+    machine.write(unit, "[Service]\nExecStart=sleep infinity\n")
+    machine.run("systemctl start zookeeper")
+    before = main_pid(machine)
+    assert f"cannot account for {unit}" in machine.run(INSTALL + "dpkg --remove ironkeeper")
+    assert main_pid(machine) == before
+    machine.run(f"systemctl stop zookeeper; rm {unit}; mkdir -p /var/lib/zookeeper/version-2")
+    assert "ironkeeper migrate" in machine.run(INSTALL)
+    machine.run("! systemctl start zookeeper")
+    assert service(machine) == "disabled inactive"
+    assert machine.run("find /var/lib/zookeeper -printf '%u '") == "root root "
+
+    machine.run("""rm -r /var/lib/zookeeper; mkdir -p /etc/zookeeper/old; cd /etc/zookeeper/old
+        touch zoo.cfg; echo 'touch /tmp/sourced' > environment; chown 54321 environment""")
+    assert "account for /etc/zookeeper/old/zoo.cfg" in machine.run("dpkg-reconfigure ironkeeper")
+    machine.run("""cp /usr/share/zookeeper/zoo.cfg /etc/zookeeper/conf_ironkeeper/
+        dpkg-reconfigure ironkeeper; test ! -e /tmp/sourced""")
+    assert service(machine) == "enabled active"
+
+    machine.run(f"systemctl disable zookeeper; dpkg --remove ironkeeper; {INSTALL}")
+    assert service(machine) == "disabled inactive"
+
+
+def is_hardened(machine):
+    return "yes" in machine.run("systemctl show --property NoNewPrivileges zookeeper")
 
 
 def assert_removed(machine):
@@ -196,12 +215,12 @@ def test_the_quick_start_applies_to_the_package(only_long, machines):
 
 
 @pytest.fixture
-def released_package(only_long, lab):
-    """The last release's binary, packaged by its own scripts from the Git history."""
-    released = releases.binary(releases.LAST)
+def released_package(only_long, lab, commit):
+    """A release's binary, packaged by its own scripts from the Git history."""
+    released = releases.binary(commit)
     directory = lab.directory / "released"
     directory.mkdir()
-    archive = subprocess.check_output(["git", "archive", releases.LAST], cwd=zk.REPO)
+    archive = subprocess.check_output(["git", "archive", commit], cwd=zk.REPO)
     subprocess.run(["tar", "-x"], input=archive, cwd=directory, check=True)
     build = [directory / "conf/package/debian", released, directory]
     return subprocess.check_output(build, text=True).strip()
@@ -209,6 +228,7 @@ def released_package(only_long, lab):
 
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize("state", ["enabled active", "disabled inactive"])
+@pytest.mark.parametrize("commit", ["793a6fb", "406def3"])
 def test_upgrade_from_the_release(released_package, lab, machine, state):
     shutil.copy(released_package, lab.directory / "shared/released.deb")
     machine.run(f"dpkg --install /mnt/released.deb\n{WAIT}zkCli.sh create /kept here")
@@ -217,6 +237,66 @@ def test_upgrade_from_the_release(released_package, lab, machine, state):
         machine.run("systemctl disable --now zookeeper")
     machine.run(INSTALL)
     assert (service(machine), machine.run(f"cat {CONFIG}")) == (state, config)
+    assert not is_hardened(machine)
     assert "here" in machine.run(f"systemctl start zookeeper\n{WAIT}zkCli.sh get /kept")
     machine.run("test ! -L /usr/bin/ironkeeper; dpkg --remove ironkeeper")
     assert_removed(machine)
+
+
+# Java is installed, but not under the package name that these depend on.
+DEBIAN_FILES = "dpkg --force-depends --force-unsafe-io --install /mnt/zookeeper_*.deb\n"
+DEBIAN_SERVICE = "dpkg --force-depends --force-unsafe-io --install /mnt/zookeeperd_*.deb\n"
+SELECT_OTHER = "update-alternatives --install /etc/zookeeper/conf zookeeper-conf /srv/other 50"
+# Changes in /etc/zookeeper/conf_example, by a part of the reason for the refusal.
+OTHER_LAYOUTS = {
+    "/srv/other/zoo.cfg": f"cp -r . /srv/other; {SELECT_OTHER}",
+    "account for /etc/zookeeper/conf.": "rm ../conf; cp -r . ../conf",
+    "conf_example has another": "chmod 750 .",
+    "environment has another": "echo touch /tmp/sourced >> environment; chown nobody environment",
+    "ZOOCFG has": "echo ZOOCFG=/srv/zoo.cfg >> environment",
+    "JAVA_TOOL_OPTIONS has": "echo export JAVA_TOOL_OPTIONS=-Da=b >> environment",
+    "init.d/zookeeper has": "echo >> /etc/init.d/zookeeper",
+    "other configuration files": "echo JAVA_OPTS=@/srv/arguments >> environment",
+    "reconfiguration": "echo reconfigEnabled=true >> zoo.cfg",
+    "relative": "echo dataDir=data >> zoo.cfg",
+    "not ASCII": "echo dataLogDir=/srv/数据 >> zoo.cfg",
+    "/var/lib/zookeeper/version-2.": "echo dataDir=/srv >> zoo.cfg",
+    "no server has run": "rmdir /var/lib/zookeeper/version-2",
+    "currentEpoch": "echo 1 > /var/lib/zookeeper/version-2/currentEpoch",
+    "has found errors": "echo tickTime=2s >> zoo.cfg",
+}
+
+
+@pytest.fixture
+def debian_host(debian_packages, lab, machine):
+    """Has Debian's packages, with an enabled service that is not running."""
+    for file in debian_packages:
+        shutil.copy(file, lab.directory / "shared")
+    machine.run(f"""{DEBIAN_FILES}echo dataDir=/var/lib/zookeeper >> {CONFIG}
+        echo 7 > /etc/zookeeper/conf/myid
+        install -d -o zookeeper /var/lib/zookeeper/version-2
+        printf '#!/bin/sh\\nexit 101' | install /dev/stdin /usr/sbin/policy-rc.d
+        {DEBIAN_SERVICE}rm /usr/sbin/policy-rc.d""")
+    return machine
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+@pytest.mark.parametrize("reason", OTHER_LAYOUTS)
+def test_only_debians_stock_layout_is_replaced(debian_host, reason):
+    debian_host.run(f"cd /etc/zookeeper/conf_example; {OTHER_LAYOUTS[reason]}")
+    output = debian_host.run(f"! {INSTALL}")
+    assert reason in output, output
+    assert "ironkeeper migrate" in output
+    debian_host.run("dpkg --configure ironkeeper; ! systemctl start zookeeper")
+    assert service(debian_host) == "disabled inactive"
+    debian_host.run("test ! -e /etc/zookeeper/conf_ironkeeper/zoo.cfg -a ! -e /tmp/sourced")
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+def test_a_second_replacement_takes_the_current_files_and_state(debian_host):
+    debian_host.run(INSTALL)
+    assert service(debian_host) == "enabled active"
+    debian_host.run(f"""dpkg --remove ironkeeper; {DEBIAN_FILES}{DEBIAN_SERVICE}
+        echo '# later' >> {CONFIG}; systemctl disable zookeeper; {INSTALL}grep later {CONFIG}""")
+    assert service(debian_host) == "disabled inactive"
+    assert debian_host.run("cat /var/lib/zookeeper/myid") == "7\n"
