@@ -70,15 +70,18 @@ def assert_a_start_waits_for_disks(machine):
 
 
 def assert_a_filter_may_forbid_thread_priorities(machine):
-    warning = "Failed to lower the priority of the snapshot thread: permission denied"
-    assert warning not in machine.run("journalctl --sync; journalctl")
+    def priorities():
+        pid = machine.run("systemctl show --value --property MainPID zookeeper")
+        return set(map(int, machine.run(f"ps -L -o nice= -p {pid}").split()))
+
+    zk.wait_for("a thread with a low priority", lambda: max(priorities()) >= 10)
     configure(machine, "snapCount=2")
     kills = "[Service]\nSystemCallFilter=~@resources\nSystemCallErrorNumber=\n"
     machine.write(f"{DROP_INS}/override.conf", kills)
     machine.run(f"""{RESTART}
         until ls /var/lib/zookeeper/version-2/snapshot.[1-9]*; do zkCli.sh create -s /a; done""")
     assert machine.run("systemctl show --value --property NRestarts zookeeper") == "0\n"
-    zk.wait_for("the warning", lambda: warning in machine.run("journalctl"))
+    assert len(priorities()) == 1
 
 
 def assert_a_start_needs_a_valid_configuration_but_no_quorum(machine):
