@@ -199,7 +199,8 @@ impl IdentityTracker {
     /// that now.
     pub fn should_warn(&mut self, sid: i64, peer: &Identity, now: i64) -> bool {
         let own = self.for_peer(sid);
-        let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + WARN_AFTER_MS));
+        let delay = if own.has_other_id(peer) { 0 } else { WARN_AFTER_MS };
+        let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + delay));
         let key = own.lists_peer().then_some(sid);
         let (instance, limiter) = self.rejected.entry(key).or_insert(fresh);
         *instance = peer.instance;
