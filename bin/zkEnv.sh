@@ -11,6 +11,9 @@
 # set SERVER_JVMFLAGS, CLIENT_JVMFLAGS and JVMFLAGS, from which the program reads system properties
 # (-Dname=value). Java is not needed: JAVA_HOME, CLASSPATH and heap sizes have no effect.
 
+# When it runs as sh, bash before 5.1 has no process substitution.
+set +o posix
+
 ZOOBINDIR="${ZOOBINDIR:-/usr/bin}"
 ZOOKEEPER_PREFIX="${ZOOBINDIR}/.."
 
