@@ -111,6 +111,8 @@ pub struct AuthSchemes {
     sasl: Option<SaslServer>,
     /// Kept with the other access rules, which every thread that answers reads shares.
     pub(crate) multi_read_limits: MultiReadLimits,
+    /// `multi.create2Enabled`. The released `PrepOptions` cannot gain a field.
+    pub(crate) multi_create2: bool,
 }
 
 impl AuthSchemes {
@@ -122,6 +124,7 @@ impl AuthSchemes {
             providers: vec![Box::new(IpProvider)],
             sasl: None,
             multi_read_limits: MultiReadLimits::NONE,
+            multi_create2: true,
         };
         if !config.digest_disabled {
             let digest = DigestProvider::new(config.digest_alg, config.super_digest)?;

@@ -392,6 +392,10 @@ settings! {
         Whole(0..=LONG),
         "Time, in milliseconds, after which a container znode that never had a child is deleted. 0 \
          keeps such znodes";
+} methods {
+    multi_create2_enabled: bool = true, Property "multi.create2Enabled", Strict(FLAG),
+        "If false, a create2 in a multi is logged as a create and returns no stat, as in ZooKeeper \
+         before 3.7.2 and 3.8.2. Those releases can then follow this server and read its log";
 }
 "Authentication and ACLs" {
     skip_acl: bool = false, Property "skipACL", YES,

@@ -364,6 +364,7 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
     };
     let mut registry = AuthSchemes::new(&settings)?;
     registry.multi_read_limits = config.multi_read_limits();
+    registry.multi_create2 = config.multi_create2_enabled();
     if has_client_tls(config) {
         // ACLs without the scheme would lock out who is known by a certificate.
         registry.register(Box::new(X509Provider::new(settings.x509_super_user)));
