@@ -166,6 +166,7 @@ print_environment() { # READER NAME...
   }
   for zoo_file in "${@:2}"; do
     zoo_dir="$ZOOCFGDIR"
+    [[ "$zoo_file" != /* ]] || zoo_dir="${zoo_file%/*}" zoo_file="${zoo_file##*/}"
     [[ -d "$zoo_dir" || "$zoo_dir" != "$zoo_opened" ]] || zoo_dir=/dev/fd/3
     [[ -x "$zoo_dir" && (-r "$zoo_dir/$zoo_file" || ! -e "$zoo_dir/$zoo_file") ]] || return
     eval "$("$zoo_reader" "$zoo_dir/$zoo_file")" >&2
@@ -199,7 +200,7 @@ import_environment() { # NAME...
   script="$(
     declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOO_IMPORTED ZOO_LIMIT ZOOCFGDIR ${ZOOCFG:+ZOOCFG}
     declare -f "$reader" locate_config print_environment
-  ); print_environment $reader $*"
+  ); print_environment $reader $(printf '%q ' "$@")"
   while IFS= read -r -d '' entry; do
     if [[ "$entry" =~ ^($ZOO_IMPORTED)= ]]; then
       export "${entry?}"
@@ -231,6 +232,12 @@ fi
 ZOO_ENV_DROPPED=""
 ZOO_ENV_LIMITS=()
 ZOO_ENV_WRITER=""
+# The zookeeper-env.sh that 'ironkeeper migrate' writes names what Java's launcher used: more files
+# to source, more variables with JVM options, fixed options, and the server's working directory.
+ZOO_JAVA_FILES=()
+ZOO_JAVA_VARIABLES=()
+ZOO_JAVA_FLAGS=""
+ZOO_WORKING_DIR=""
 if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
   ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})"
   [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$ZOOCFGDIR/zookeeper-env.sh")"
@@ -238,13 +245,27 @@ fi
 if [ -n "$ZOO_ENV_WRITER" ]; then
   import_environment zookeeper-env.sh java.env
 else
-  # zookeeper-env.sh may have changed ZOOCFGDIR.
-  locate_config
-  if [ -f "$ZOOCFGDIR/java.env" ]; then
-    ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/java.env")"
-    [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$ZOOCFGDIR/java.env")"
-    [ -z "$ZOO_ENV_WRITER" ] || import_environment java.env
-  fi
+  for zoo_name in "${ZOO_JAVA_VARIABLES[@]}"; do
+    export "$zoo_name=${!zoo_name}"
+    ZOO_IMPORTED+="|$zoo_name"
+  done
+  zoo_sourced=()
+  for zoo_file in "${ZOO_JAVA_FILES[@]}" java.env; do
+    # The previous file may have changed ZOOCFGDIR.
+    locate_config
+    zoo_path="$zoo_file"
+    [[ "$zoo_path" = /* ]] || zoo_path="$ZOOCFGDIR/$zoo_file"
+    [ -f "$zoo_path" ] || continue
+    # The writer of an earlier file can influence this one.
+    zoo_sourced+=("$zoo_path")
+    ZOO_ENV_WRITER="$(other_writer "${zoo_sourced[@]}")"
+    [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$zoo_path")"
+    [ -z "$ZOO_ENV_WRITER" ] || import_environment "$zoo_file"
+  done
+  for zoo_name in "${ZOO_JAVA_VARIABLES[@]}"; do
+    ZOO_JAVA_FLAGS+=" ${!zoo_name}"
+  done
+  [ -z "$ZOO_JAVA_FLAGS" ] || SERVER_JVMFLAGS="$ZOO_JAVA_FLAGS $SERVER_JVMFLAGS"
 fi
 
 ZOO_LOG_DIR="${ZOO_LOG_DIR:-$ZOOKEEPER_PREFIX/logs}"

@@ -33,6 +33,11 @@ case "$2" in
   *) ZOOCFG="$ZOOCFGDIR/$2" ;;
 esac
 
+if [ -n "$ZOO_WORKING_DIR" ]; then
+  [[ "$ZOOCFG" = /* ]] || ZOOCFG="$PWD/$ZOOCFG"
+  cd "$ZOO_WORKING_DIR" 2> /dev/null || :
+fi
+
 if [ -n "$JMXPORT" ]; then
   echo "JMXPORT is ignored: IronKeeper does not support JMX" >&2
 fi
@@ -77,6 +82,23 @@ is_default_config() {
     "tickTime=2000 dataDir=/tmp/zookeeper clientPort=2181 admin.serverAddress=127.0.0.1 " ]
 }
 
+# Anywhere but in Java's working directory, a relative path would name an empty data directory.
+require_working_directory() {
+  [[ -n "$ZOO_WORKING_DIR" && ! . -ef "$ZOO_WORKING_DIR" ]] || return 0
+  [[ "$(setting dataDir)" = /* && "$(setting dataLogDir)" = /* ]] && return
+  echo "Error: cannot enter $ZOO_WORKING_DIR, to which the data directories are relative" >&2
+  exit 1
+}
+
+# Other launchers pass these variables to the JVM, and they may hold security settings.
+warn_of_ignored_variables() {
+  local name
+  for name in JAVA_OPTS KAFKA_OPTS EXTRA_ARGS PULSAR_EXTRA_OPTS; do
+    [[ "${!name}" =~ -D|@ && "$SERVER_JVMFLAGS $JVMFLAGS" != *"${!name}"* ]] || continue
+    echo "Warning: $name is ignored. Add its system properties to SERVER_JVMFLAGS." >&2
+  done
+}
+
 # Gets ready for a start: the program, and the directories. With autocreate disabled those of the
 # data must exist.
 prepare() {
@@ -87,9 +109,11 @@ $ZOO_ENV_DROPPED. Start the server as that user, or make root the file's only wr
   fi
   if is_default_config; then
     echo "Warning: this is the unchanged default configuration: a standalone server with its data \
-in /tmp. To replace a Java server, run 'ironkeeper install --adopt' first." >&2
+in /tmp. To replace a Java server, run 'ironkeeper migrate'." >&2
   fi
+  warn_of_ignored_variables
   build_ironkeeper "$ZOOCFG"
+  require_working_directory
   find_pid_file
   if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ]; then
     require_directory data "$(setting dataDir)"
@@ -227,6 +251,8 @@ case "$1" in
   check)
     require_config
     require_ironkeeper
+    warn_of_ignored_variables
+    require_working_directory
     set_words
     export ZOOPIDFILE ZOO_ENV_SOURCED=1
     [ -z "$JMXPORT" ] || SERVER_WORDS+=("-Dcom.sun.management.jmxremote.port=$JMXPORT")

@@ -38,20 +38,13 @@ impl std::error::Error for OptionsError {}
 
 /// Returns the options in ascending order of precedence, and the errors of the sources that had to
 /// be skipped. `script_variables` are those that Apache's scripts put on the command line.
-pub(super) fn collect(
+pub(crate) fn collect(
     arguments: &[String],
     script_variables: &[&str],
     variable: &dyn Fn(&str) -> String,
     read: Read<'_>,
 ) -> (CommandLine, Vec<OptionsError>) {
-    let mut collector =
-        Collector { line: CommandLine::default(), errors: Vec::new(), read, argfiles: true };
-    for token in collector.split("JAVA_TOOL_OPTIONS", &variable("JAVA_TOOL_OPTIONS")) {
-        collector.vm_option("JAVA_TOOL_OPTIONS", token);
-    }
-    for token in collector.split("JDK_JAVA_OPTIONS", &variable("JDK_JAVA_OPTIONS")) {
-        collector.launcher_option("JDK_JAVA_OPTIONS", token);
-    }
+    let mut collector = Collector::start(variable, read);
     for argument in arguments {
         if argument.len() > 1 && argument.starts_with('-') {
             collector.vm_option("the command line", argument.clone());
@@ -65,10 +58,27 @@ pub(super) fn collect(
             collector.launcher_option(name, token.to_owned());
         }
     }
-    for token in collector.split("_JAVA_OPTIONS", &variable("_JAVA_OPTIONS")) {
-        collector.vm_option("_JAVA_OPTIONS", token);
+    collector.finish(variable)
+}
+
+/// As [`collect`], for the arguments of `java` itself. The main class and its arguments are among
+/// the `jvm_options`, in order.
+pub(crate) fn of_jvm(
+    arguments: &[String],
+    variable: &dyn Fn(&str) -> String,
+    read: Read<'_>,
+) -> (CommandLine, Vec<OptionsError>) {
+    let mut collector = Collector::start(variable, read);
+    for argument in arguments {
+        collector.launcher_option("the command line", argument.clone());
     }
-    (collector.line, collector.errors)
+    collector.finish(variable)
+}
+
+/// A line of an `@argfile` that yields exactly this option.
+pub(crate) fn argfile_line(option: &str) -> String {
+    let escaped = option.replace('\\', "\\\\").replace('"', "\\\"");
+    format!("\"{}\"\n", escaped.replace('\n', "\\n").replace('\r', "\\r"))
 }
 
 struct Collector<'a> {
@@ -79,7 +89,28 @@ struct Collector<'a> {
     argfiles: bool,
 }
 
-impl Collector<'_> {
+impl<'a> Collector<'a> {
+    /// Takes the variables that precede the command line.
+    fn start(variable: &dyn Fn(&str) -> String, read: Read<'a>) -> Self {
+        let mut collector =
+            Self { line: CommandLine::default(), errors: Vec::new(), read, argfiles: true };
+        for token in collector.split("JAVA_TOOL_OPTIONS", &variable("JAVA_TOOL_OPTIONS")) {
+            collector.vm_option("JAVA_TOOL_OPTIONS", token);
+        }
+        for token in collector.split("JDK_JAVA_OPTIONS", &variable("JDK_JAVA_OPTIONS")) {
+            collector.launcher_option("JDK_JAVA_OPTIONS", token);
+        }
+        collector
+    }
+
+    /// Takes the variable that follows the command line.
+    fn finish(mut self, variable: &dyn Fn(&str) -> String) -> (CommandLine, Vec<OptionsError>) {
+        for token in self.split("_JAVA_OPTIONS", &variable("_JAVA_OPTIONS")) {
+            self.vm_option("_JAVA_OPTIONS", token);
+        }
+        (self.line, self.errors)
+    }
+
     /// An option that passes through the `java` launcher, which expands `@argfiles`.
     fn launcher_option(&mut self, source: &str, token: String) {
         self.argfiles &= token != "--disable-@files";
@@ -145,7 +176,7 @@ impl Collector<'_> {
 
 /// Splits an `@argfile`: `#` starts a comment, a line break ends a quote, and a backslash is an
 /// escape only inside quotes.
-fn split_argfile(text: &str) -> Vec<String> {
+pub(crate) fn split_argfile(text: &str) -> Vec<String> {
     let is_line_break = |c: &char| matches!(c, '\n' | '\r');
     let (mut tokens, mut token, mut quote) = (Vec::new(), String::new(), None);
     // A comment discards the part of a token that follows its last quote.

@@ -18,7 +18,7 @@ use crate::base::sys;
 
 /// Environment variables that hold JVM options, `-Dname=value` words among them; the later
 /// counts.
-const FLAG_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
+pub(crate) const FLAG_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
 
 /// The words of the command line (`arguments`), of the flag variables and of the JVM's own
 /// variables and option files, sorted. Options that cannot be read are left out.
@@ -116,7 +116,12 @@ pub fn config_read_by(words: &CommandLine, read: Read<'_>) -> Result<Config, Con
 
 /// As [`config`], as far as the configuration can be read, with all that is wrong with it.
 pub fn examine(words: &CommandLine) -> (Config, Vec<ConfigError>) {
-    let (draft, companions) = draft(words, predefined_properties(), &|path| fs::read(path));
+    examine_read_by(words, &|path| fs::read(path))
+}
+
+/// As [`examine`], with the files that `read` returns.
+pub(crate) fn examine_read_by(words: &CommandLine, read: Read<'_>) -> (Config, Vec<ConfigError>) {
+    let (draft, companions) = draft(words, predefined_properties(), read);
     draft.settle(&companions)
 }
 

@@ -13,7 +13,7 @@ mod expand;
 mod files;
 mod jaas;
 pub(crate) mod jvm;
-mod jvm_options;
+pub(crate) mod jvm_options;
 mod jvm_security;
 pub mod launch;
 pub mod load;

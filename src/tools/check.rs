@@ -13,7 +13,7 @@ use std::{fs, io};
 
 use super::dry_run_disk::DryRunDisk;
 use super::processes::{self, Process};
-use super::{data_dirs, environment, owner, status};
+use super::{data_dirs, environment, owner, running, status};
 use crate::admin::Json;
 use crate::auth::kerberos::login;
 use crate::base::sys;
@@ -78,6 +78,8 @@ fn check(arguments: &[String]) -> Report {
     if owner::effective_uid() != 0 {
         login::apply_system_properties(&Vec::from_iter(config.properties.clone()));
     }
+    let running = running::Server::of(&config);
+    let examine = |loaded| examine(loaded, running.as_ref());
     let Some(user) = data_dirs::service_user(&config) else { return examine(load()) };
     match owner::act_as(Some(user), || examine(load())) {
         Ok(mut report) => {
@@ -92,7 +94,7 @@ fn check(arguments: &[String]) -> Report {
     }
 }
 
-fn examine(Loaded { config, errors }: Loaded) -> Report {
+fn examine(Loaded { config, errors }: Loaded, running: Option<&running::Server>) -> Report {
     dns::configure(&config);
     let mut report = Report::default();
     report.errors.extend(errors.iter().map(ToString::to_string));
@@ -113,9 +115,10 @@ fn examine(Loaded { config, errors }: Loaded) -> Report {
         report
             .warnings
             .extend(data_dirs::check_working_directory(&config).err().map(|it| it.to_string()));
-        report
-            .warnings
-            .extend(server.as_ref().and_then(|it| changes::lost_properties(&config, it)));
+        if let Some(running) = running {
+            report.warnings.extend(running.lost_properties(&config));
+            report.errors.extend(running.other_data(&dirs[1]).map(|it| it.to_string()));
+        }
         report.check_data(&config, storage, &dirs, server.is_some());
         report.check_ports(&config, server.as_ref());
     }

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use super::{
     backup, check, compare, digest, environment, four_letter_word, input_files, install, member,
-    purge, recover, reference, session, set_aside, settings, snapshots, status, txn_log, usage,
-    znodes,
+    migrate, purge, recover, reference, session, set_aside, settings, snapshots, status, txn_log,
+    usage, znodes,
 };
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, JSON, Subcommand, UsageError};
@@ -46,6 +46,7 @@ const UTILITIES: &[Subcommand] = &[
     digest::SUBCOMMAND,
     input_files::SUBCOMMAND,
     install::SUBCOMMAND,
+    migrate::SUBCOMMAND,
     bench::SUBCOMMAND,
 ];
 

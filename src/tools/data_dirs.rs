@@ -98,16 +98,18 @@ pub(super) fn common_owner(owners: [Option<Owner>; 2]) -> Result<Option<Owner>, 
     }
 }
 
-/// Any user can give a process a server's arguments, so its user must have access to the data too.
 pub(super) fn running_server(config: &Config) -> Option<processes::Process> {
-    let server = processes::started_with(Path::new(&config.config_path))?;
-    let Some(user) = Owner::of(&fs::metadata(format!("/proc/{}", server.id)).ok()?) else {
-        return Some(server);
-    };
-    let data = fs::metadata(boot::storage_settings(config).layout.snap_dir()).ok()?;
-    let is_owner = Owner::of(&data).is_some_and(|owner| owner.uid == user.uid);
-    let is_shared = matches!(Sharing::of(&data), Sharing::Group(gid) if user.is_in_group(gid));
-    (is_owner || is_shared).then_some(server)
+    processes::started_with(Path::new(&config.config_path)).filter(|it| has_access(it, config))
+}
+
+/// Any user can give a process a server's arguments, so its user must have access to the data too.
+pub(super) fn has_access(server: &processes::Process, config: &Config) -> bool {
+    let Ok(process) = fs::metadata(format!("/proc/{}", server.id)) else { return false };
+    let Some(user) = Owner::of(&process) else { return true };
+    fs::metadata(boot::storage_settings(config).layout.snap_dir()).is_ok_and(|data| {
+        let is_owner = Owner::of(&data).is_some_and(|owner| owner.uid == user.uid);
+        is_owner || matches!(Sharing::of(&data), Sharing::Group(gid) if user.is_in_group(gid))
+    })
 }
 
 /// For root, the user that runs the server: that of its process, or else the owner of its data.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fmt, fs, io};
 
-use super::owner;
+use super::{owner, running};
 use crate::cli::err;
 use crate::cli::program::{Arguments, PASSWORD_VARIABLE, UsageError};
 use crate::config::load;
@@ -246,7 +246,5 @@ fn source(directory: &Path) -> io::Result<Result<BTreeMap<String, String>, Ignor
     if !output.status.success() || output.stdout.is_empty() {
         return Err(io::Error::other(format!("the shell stopped early ({})", output.status)));
     }
-    let text = String::from_utf8_lossy(&output.stdout);
-    let variables = text.split('\0').filter_map(|entry| entry.split_once('='));
-    Ok(Ok(variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
+    Ok(Ok(running::variables(&output.stdout)))
 }

@@ -1,7 +1,8 @@
 //! `ironkeeper install DIRECTORY`: writes a complete installation from files embedded in the
 //! program. This makes `cargo install` sufficient, and `conf/package/build` packages the result.
 
-mod adopt;
+pub(super) mod adopt;
+pub(super) mod launcher;
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -104,7 +105,7 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     })
 }
 
-fn install(directory: &Path) -> io::Result<()> {
+pub(super) fn install(directory: &Path) -> io::Result<()> {
     // If this is interrupted, old scripts and an old unit work with the new program.
     replace_file(&directory.join("bin/ironkeeper"), 0o755, File::open(std::env::current_exe()?)?)?;
     replace_file(&directory.join("libexec/wait-for-disks"), 0o755, WAIT_FOR_DISKS.as_bytes())?;

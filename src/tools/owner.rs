@@ -10,8 +10,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{self, Path, PathBuf};
 
-use account::Account;
-pub(super) use account::effective_uid;
+pub(super) use account::{Account, effective_uid, use_default_umask};
 pub(super) use writer::Writer;
 
 /// Linux's limit for one path.

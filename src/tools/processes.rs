@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Process {
     pub id: u32,
-    arguments: Vec<String>,
+    pub arguments: Vec<String>,
 }
 
 impl Process {
@@ -28,9 +28,26 @@ impl Process {
         self.arguments.iter().any(is_main)
     }
 
-    /// The system properties on its command line.
-    pub fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.arguments.iter().filter_map(|argument| argument.strip_prefix("-D")?.split_once('='))
+    /// A file in its directory in `/proc`.
+    pub fn file(&self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.id).into()
+    }
+
+    /// A field of its `status`.
+    pub fn status(&self, field: &str) -> Option<String> {
+        let status = fs::read_to_string(self.file("status")).ok()?;
+        let value = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+        Some(value.trim().to_owned())
+    }
+
+    /// The program that it executes, which an upgrade may have replaced since.
+    pub fn program(&self) -> Option<PathBuf> {
+        let path = fs::read_link(self.file("exe")).ok()?;
+        Some(path.to_str()?.trim_end_matches(" (deleted)").into())
+    }
+
+    pub fn parent(&self) -> Option<Self> {
+        Self::of(self.status("PPid")?.parse().ok()?)
     }
 
     /// A path as the process sees it, if its mounts and working directory can be inspected.
@@ -90,13 +107,18 @@ pub fn working_on(dir: &Path, pid_file: &Path) -> Option<Process> {
 pub fn started_with(config: &Path) -> Option<Process> {
     let file = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino())).ok();
     let wanted = file(config)?;
-    let ids = fs::read_dir("/proc").ok()?.flatten();
-    let ids = ids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let uses_config = |it: &Process| {
         it.arguments.iter().any(|argument| file(&it.resolve(argument)) == Some(wanted))
     };
-    let is_local = |it: &Process| pid_namespace_depth(it.id) == pid_namespace_depth("self");
-    ids.filter_map(Process::of).find(|it| it.is_server() && is_local(it) && uses_config(it))
+    all().find(|it| it.is_server() && uses_config(it))
+}
+
+/// Every process, except those of containers.
+pub fn all() -> impl Iterator<Item = Process> {
+    let ids = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = ids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let depth = pid_namespace_depth("self");
+    ids.filter_map(Process::of).filter(move |it| pid_namespace_depth(it.id) == depth)
 }
 
 /// Greater for a container's process than for the host's. Every user can read it.

@@ -87,7 +87,7 @@ pub(super) fn report(arguments: &[String], as_json: bool) -> ExitCode {
 
 /// Uses the server's own keystore and truststore unless the environment names others. Skips the
 /// hostname check, since the query usually goes to localhost, and the revocation checks.
-fn own_security(config: &Config) -> io::Result<Security> {
+pub(super) fn own_security(config: &Config) -> io::Result<Security> {
     let mut properties = config.properties.clone();
     for check in ["hostnameVerification", "crl", "ocsp"] {
         properties.insert(format!("zookeeper.ssl.{check}"), "false".into());

@@ -6,29 +6,82 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::CONFIG;
-use crate::cli::out;
+use super::launcher::{self, Launcher};
+use crate::cli::{err, out};
 use crate::config::Config;
+use crate::storage::disk;
 use crate::tools::environment::Environment;
+use crate::tools::running::Server;
 use crate::tools::{data_dirs, owner};
 
+/// What Kafka and Pulsar call `zoo.cfg`.
+const OTHER_NAMES: [&str; 2] = ["zookeeper.properties", "zookeeper.conf"];
 const CONFIG_LINK: &str = "etc/zookeeper";
 
 pub(super) fn is_adopted(directory: &Path) -> bool {
     directory.join(CONFIG_LINK).is_symlink() && !directory.join("conf").exists()
 }
 
-/// `java` is an installation, or its configuration directory.
+/// `java` is an installation, its configuration directory or its configuration file.
 pub(super) fn run(java: &Path, directory: &Path) -> io::Result<()> {
-    let java = std::path::absolute(java)?;
-    let config_dir = Some(java.join("conf")).filter(|it| it.is_dir()).unwrap_or(java.clone());
+    let directory = &std::path::absolute(directory)?;
+    let (java, config_dir) = locate(java)?;
     let environment = Environment::of(config_dir.clone())?;
-    if !config_dir.is_dir() || !environment.config.is_file() {
+    let others = OTHER_NAMES.map(|name| config_dir.join(name));
+    let mut files = [&java, &environment.config].into_iter().chain(&others);
+    let Some(file) = files.find(|it| it.is_file()) else {
         return Err(io::Error::other(format!(
-            "no zoo.cfg in {}. Give --adopt the Java installation, or its configuration directory",
+            "no zoo.cfg in {}. Give --adopt the Java installation, or its configuration file",
             config_dir.display()
         )));
+    };
+    let arguments = [file.display().to_string()];
+    let config = environment.load(&arguments).config;
+    data_dirs::check_working_directory(&config).map_err(io::Error::other)?;
+    let running = Server::of(&config).filter(|it| data_dirs::has_access(&it.process, &config));
+    check_unconfigured(directory)?;
+    let is_relative = |dir: &Path| dir.is_relative() && !dir.as_os_str().is_empty();
+    let needs_working_dir = is_relative(&config.data_dir) || is_relative(&config.data_log_dir);
+    let adopted = if *file == environment.config && !needs_working_dir {
+        config_dir
+    } else {
+        let launcher = match &running {
+            Some(server) => Launcher::of(&server.setup),
+            None => Launcher::new(file, &std::env::current_dir()?),
+        };
+        launcher::check_directory(directory).map_err(io::Error::other)?;
+        launcher.write(directory)?
+    };
+    use_config_dir(directory, &adopted)?;
+    out!("Adopted configuration: {}", file.display());
+    if let Some(server) = &running
+        && let Some(lost) =
+            server.lost_properties(&Environment::of(adopted)?.load(&arguments).config)
+    {
+        err!("Warning: {lost}");
     }
-    let config = environment.load(&[environment.config.display().to_string()]).config;
+    adopt_logs(&java, running.and_then(|it| it.setup.log_dir()), &config, &directory.join("logs"))
+}
+
+/// The absolute path of `java`, and its configuration directory.
+fn locate(java: &Path) -> io::Result<(PathBuf, PathBuf)> {
+    let mut java = std::path::absolute(java)?;
+    let config_dir = match ["conf", "config"].into_iter().find(|it| java.join(it).is_dir()) {
+        Some(name) => {
+            // A link to the current version is about to be pointed at the new installation.
+            if !owner::Resolved::new(&java)?.has_foreign_link() {
+                java = java.canonicalize()?;
+            }
+            java.join(name)
+        }
+        None if java.is_file() => disk::parent(&java).into(),
+        None => java.clone(),
+    };
+    Ok((java, config_dir))
+}
+
+/// Fails if the installation has a configuration that is not the default one.
+pub(in crate::tools) fn check_unconfigured(directory: &Path) -> io::Result<()> {
     let default_dir = directory.join("conf");
     let is_default = fs::read(directory.join(CONFIG.0)).is_ok_and(|it| it == CONFIG.1.as_bytes());
     if default_dir.exists() && !is_default {
@@ -37,17 +90,21 @@ pub(super) fn run(java: &Path, directory: &Path) -> io::Result<()> {
             "{dir} has its own configuration. Move it away first"
         )));
     }
-    link(&directory.join(CONFIG_LINK), &config_dir)?;
-    owner::with_file(&default_dir, set_aside)?;
-    out!("Adopted configuration: {}", environment.config.display());
-    adopt_logs(&java, &config, &directory.join("logs"))
+    Ok(())
 }
 
-fn adopt_logs(java: &Path, config: &Config, logs: &Path) -> io::Result<()> {
-    let in_use = data_dirs::running_server(config).and_then(|server| {
-        let named = server.properties().filter(|(name, _)| *name == "zookeeper.log.dir").last();
-        named.map(|(_, dir)| PathBuf::from(dir)).filter(|dir| dir.is_absolute())
-    });
+/// Makes `config_dir` the configuration directory of the installation's scripts.
+pub(in crate::tools) fn use_config_dir(directory: &Path, config_dir: &Path) -> io::Result<()> {
+    link(&directory.join(CONFIG_LINK), config_dir)?;
+    owner::with_file(&directory.join("conf"), set_aside)
+}
+
+fn adopt_logs(
+    java: &Path,
+    in_use: Option<PathBuf>,
+    config: &Config,
+    logs: &Path,
+) -> io::Result<()> {
     let user = data_dirs::service_user(config);
     let named = in_use.unwrap_or_else(|| java.join("logs"));
     match named.canonicalize() {
@@ -70,7 +127,7 @@ fn link(path: &Path, target: &Path) -> io::Result<()> {
         return Ok(());
     }
     owner::with_file(path, |path| {
-        fs::create_dir_all(crate::storage::disk::parent(path))?;
+        fs::create_dir_all(disk::parent(path))?;
         set_aside(path)?;
         unix::symlink(target, path)
     })

@@ -2,7 +2,11 @@
 #![allow(unsafe_code)]
 
 use std::mem::MaybeUninit;
-use std::{io, ptr};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::{ffi, fs, io, ptr};
 
 /// The ID of the unprivileged group.
 const NOGROUP: u32 = 65_534;
@@ -14,12 +18,18 @@ pub fn effective_uid() -> u32 {
     unsafe { libc::geteuid() }
 }
 
+/// Makes the files and directories that this process creates readable by the server's user.
+pub fn use_default_umask() {
+    // SAFETY: the call has no pointers and cannot fail.
+    unsafe { libc::umask(0o022) };
+}
+
 /// The IDs that decide about access to files.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
-    uid: u32,
-    gid: u32,
-    groups: Vec<u32>,
+    pub uid: u32,
+    pub gid: u32,
+    pub groups: Vec<u32>,
 }
 
 impl Account {
@@ -72,6 +82,38 @@ impl Account {
             let text = format!("cannot act as UID {}: {error}. Run this as that user", self.uid);
             io::Error::new(error.kind(), text)
         })
+    }
+
+    /// Makes `command` run as this user for good, in `dir`, without the caller's terminal and open
+    /// files. `open_files` is its limit of file descriptors.
+    pub fn confine(
+        &self,
+        command: &mut Command,
+        dir: &Path,
+        umask: u32,
+        open_files: u64,
+    ) -> io::Result<()> {
+        let Self { uid, gid, groups } = self.clone();
+        let dir = ffi::CString::new(dir.as_os_str().as_bytes())?;
+        let names = fs::read_dir("/proc/self/fd")?.flatten().map(|it| it.file_name());
+        let descriptors: Vec<i32> = names.filter_map(|it| it.to_str()?.parse().ok()).collect();
+        let limit = libc::rlimit { rlim_cur: open_files, rlim_max: open_files };
+        // SAFETY: the closure allocates nothing, and owns what its pointers refer to.
+        unsafe {
+            command.pre_exec(move || {
+                for descriptor in descriptors.iter().filter(|it| **it > libc::STDERR_FILENO) {
+                    libc::fcntl(*descriptor, libc::F_SETFD, libc::FD_CLOEXEC);
+                }
+                libc::umask(umask);
+                checked(libc::setsid())?;
+                checked(libc::setrlimit(libc::RLIMIT_NOFILE, &limit))?;
+                checked(libc::setgroups(groups.len(), groups.as_ptr()))?;
+                checked(libc::setgid(gid))?;
+                checked(libc::setuid(uid))?;
+                checked(libc::chdir(dir.as_ptr())).map(drop)
+            });
+        }
+        Ok(())
     }
 
     fn assume(&self) -> io::Result<()> {

@@ -57,7 +57,7 @@ systemctl start zookeeper
 until zkServer.sh status; do sleep 1; done
 """
 LOSE_DATA = "systemctl stop zookeeper\nrm -r /var/lib/zookeeper/*"
-# A minimal stand-in for Apache's release: its server, and a script to start and stop it.
+# A minimal stand-in for Apache's release: its server, and a script to start it.
 JAVA_SERVER = """
 mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf,logs} /var/lib/zookeeper
 cd /opt/apache-zookeeper-3.9.5-bin
@@ -78,11 +78,7 @@ case $1 in
   start)
     java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp 'lib/*' \\
       org.apache.zookeeper.server.quorum.QuorumPeerMain $PWD/conf/zoo.cfg &> logs/out &
-    echo $! > logs/pid
-    ;;
-  stop)
-    kill "$(cat logs/pid)"
-    tail --pid "$(cat logs/pid)" -f /dev/null
+    echo $! > /var/lib/zookeeper/zookeeper_server.pid
     ;;
   status)
     exec 3<> /dev/tcp/localhost/2181
@@ -249,9 +245,8 @@ def test_migration_from_java_and_rollback(machines, network):
     members = [machines[name] for name in ENSEMBLE]
     for machine in members:
         run_on(JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5")), [machine])
-    first = machines["zoo1"]
     serves = "/opt/apache-zookeeper-3.9.5-bin/bin/zkServer.sh status"
-    zk.wait_for("Java's ensemble", lambda: "Mode: " in first.run(serves, check=False), 120)
+    zk.wait_for("Java's ensemble", lambda: all("Mode: " in it for it in run_on(serves, members, False)), 120)
     client = KazooClient(f"{network.servers[0].ip}:2181")
     client.start(40)
     client.create("/before", b"written by Java's clients")

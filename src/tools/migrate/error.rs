@@ -1,0 +1,213 @@
+//! Why a migration is refused, or fails.
+
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
+
+use crate::config::jvm_options::OptionsError;
+use crate::tools::install::launcher::UnsafeDirectory;
+use crate::tools::running::OtherData;
+
+pub type Result<T> = std::result::Result<T, Error>;
+
+#[derive(Debug)]
+pub enum Error {
+    Refused(Refusal),
+    Io(PathBuf, io::Error),
+    Command {
+        command: String,
+        output: String,
+    },
+    Overridden {
+        unit: String,
+    },
+    NotRunning(&'static str),
+    Timeout(&'static str),
+    DoesNotStop(u32),
+    Differs(Vec<String>),
+    Behind {
+        zxid: i64,
+        expected: i64,
+    },
+    /// The switch failed, and the named program serves again.
+    Undone(&'static str),
+    NotUndone(Box<Error>),
+}
+
+/// Nothing has been stopped.
+#[derive(Debug)]
+pub enum Refusal {
+    NotRoot,
+    Locked,
+    UnsafeDirectory(UnsafeDirectory),
+    DirectoryInUse(PathBuf),
+    NoServer,
+    /// The process ID, user and configuration file of each.
+    SeveralServers(Vec<(u32, u32, PathBuf)>),
+    NotServing,
+    Unobservable(&'static str),
+    Options(OptionsError),
+    Changed(PathBuf),
+    UnitChanged(String),
+    NoWayBack(PathBuf),
+    OtherData(OtherData),
+    NoData(PathBuf),
+    Plugin(String),
+    WouldDiffer(Vec<String>),
+    CheckFailed,
+    Downtime(Downtime),
+    OtherSupervisor {
+        command: String,
+        uid: u32,
+        is_installed: bool,
+    },
+    NoRecord(PathBuf),
+    StaleCommand(Vec<String>),
+    UnreadableLog,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Downtime {
+    Standalone,
+    /// The other voters that were not seen to serve.
+    NoQuorum(Vec<i64>),
+    OldVersion(i64),
+}
+
+impl Error {
+    pub fn exit_code(&self) -> u8 {
+        if matches!(self, Self::Refused(_)) { 3 } else { 1 }
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+pub trait Context<T> {
+    /// Names the file or program that an I/O error is about.
+    fn at(self, path: impl AsRef<Path>) -> Result<T>;
+}
+
+impl<T> Context<T> for io::Result<T> {
+    fn at(self, path: impl AsRef<Path>) -> Result<T> {
+        self.map_err(|error| Error::Io(path.as_ref().into(), error))
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused(refusal) => write!(f, "{}\nNothing was stopped.", refusal.text()),
+            Self::Io(path, error) => write!(f, "Cannot use {}: {error}", path.display()),
+            Self::Command { command, output } => write!(f, "Command failed: {command}: {output}"),
+            Self::Overridden { unit } => {
+                write!(f, "Another drop-in overrides ours. See 'systemctl cat {unit}'")
+            }
+            Self::NotRunning(name) => write!(f, "{name} is not running. See its log"),
+            Self::Timeout(name) => write!(f, "{name} did not serve within --timeout. See its log"),
+            Self::DoesNotStop(pid) => write!(f, "Process {pid} did not stop within --timeout"),
+            Self::Differs(names) => {
+                write!(f, "The started server differs in: {}", names.join(", "))
+            }
+            Self::Behind { zxid, expected } => {
+                write!(f, "The started server lacks data: zxid {zxid:#x} is before {expected:#x}")
+            }
+            Self::Undone(name) => write!(f, "Switch undone: {name} serves again."),
+            Self::NotUndone(error) => write!(
+                f,
+                "{error}\nSwitch not undone: this server may be down. Remove the cause, then run \
+                 'ironkeeper migrate' again, with --rollback for Java."
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+const NO_SERVER: &str = "No Java server found. Start it first, or correct --pid. Servers in containers are not migrated";
+const NOT_SERVING: &str = "Java is not serving: its configured client port reports no mode to \
+    'srvr'. Wait until it has joined its ensemble";
+const UNREADABLE_LOG: &str = "Java may lose transactions: multi.create2Enabled is no longer \
+    false. Upgrade Java to 3.7.2, 3.8.2 or later, stop this server, and repeat the command";
+
+impl Refusal {
+    fn text(&self) -> String {
+        match self {
+            Self::NotRoot => "Permission denied. Run 'ironkeeper migrate' as root".into(),
+            Self::Locked => "Another migration is running on this host. Wait for it".into(),
+            Self::UnsafeDirectory(error) => error.to_string(),
+            Self::DirectoryInUse(dir) => {
+                format!("Another server uses {dir:?}. Give this one its own --directory")
+            }
+            Self::NoServer => NO_SERVER.into(),
+            Self::SeveralServers(servers) => {
+                let rows = servers
+                    .iter()
+                    .map(|(pid, uid, file)| format!("\n  --pid {pid}  UID {uid}  {file:?}"));
+                format!("Several Java servers are running. Choose one:{}", String::from_iter(rows))
+            }
+            Self::NotServing => NOT_SERVING.into(),
+            Self::Unobservable(what) => {
+                format!("Cannot determine Java's {what}. Migrate with 'ironkeeper install --adopt'")
+            }
+            Self::Options(error) => error.to_string(),
+            Self::Changed(path) => format!(
+                "Changed since Java started: {path:?}. Java may be using other settings. Review \
+                 the change, and restart Java"
+            ),
+            Self::UnitChanged(unit) => format!(
+                "Changed since Java started: {unit}. Review 'systemctl cat', run 'systemctl \
+                 daemon-reload', and restart Java"
+            ),
+            Self::NoWayBack(file) => format!("Java could not return: {file:?} is gone. Restart it"),
+            Self::OtherData(error) => error.to_string(),
+            Self::NoData(dir) => format!(
+                "Wrong data directory: the server's user finds no data in {dir:?}. Set dataDir \
+                 and dataLogDir to the absolute paths of Java's directories"
+            ),
+            Self::Plugin(name) => {
+                format!("Java classes cannot be loaded: {name}. Remove it, and restart Java")
+            }
+            Self::WouldDiffer(names) => format!(
+                "The new server would differ in: {}. Make the environment files agree with Java's \
+                 command line, or restart Java if they have changed",
+                names.join(", ")
+            ),
+            Self::CheckFailed => "The check has failed. Correct the errors above".into(),
+            Self::Downtime(why) => format!("Downtime: {why}. To proceed, pass --allow-downtime"),
+            Self::OtherSupervisor { command, uid, is_installed } => format!(
+                "Unknown supervisor: Java has neither a systemd unit of its own nor a PID file of \
+                 zkServer.sh. {} Java, and have your supervisor run this as UID {uid}:\n  {command}",
+                if *is_installed { "Stop" } else { "Repeat without --dry-run, then stop" }
+            ),
+            Self::NoRecord(dir) => {
+                format!("No migration is recorded in {dir:?}. Check --directory")
+            }
+            Self::StaleCommand(names) => format!(
+                "Java's recorded command line is outdated in: {}. Stop this server, start Java \
+                 with its own zkServer.sh, and repeat the command",
+                names.join(", ")
+            ),
+            Self::UnreadableLog => UNREADABLE_LOG.into(),
+        }
+    }
+}
+
+impl fmt::Display for Downtime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Standalone => f.write_str("this is a standalone server"),
+            Self::NoQuorum(ids) if ids.is_empty() => f.write_str("every quorum needs this server"),
+            Self::NoQuorum(ids) => {
+                write!(f, "no quorum would remain, because servers {ids:?} were not seen to serve")
+            }
+            Self::OldVersion(id) => write!(
+                f,
+                "server {id} runs a release before 3.7, which must not serve clients together \
+                 with IronKeeper. Upgrade it, or stop all clients until every member is switched"
+            ),
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Works out how to start IronKeeper in Java's place, and proves it with the real scripts.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
+
+use super::error::{Context, Refusal, Result};
+use super::facts;
+use super::invocation::Invocation;
+use super::record::{self, Record, Supervisor};
+use super::status::{self, Status};
+use super::systemd::{self, Membership};
+use crate::base::sys;
+use crate::cli::out;
+use crate::config::jvm::Properties;
+use crate::config::jvm_options::argfile_line;
+use crate::config::load::FLAG_VARIABLES;
+use crate::tools::install::launcher::{self, Launcher};
+use crate::tools::install::{self, adopt};
+use crate::tools::processes;
+use crate::tools::running::{self, Server, Setup, Variables};
+
+const OPTIONS_FILE: &str = "jvm.options";
+/// dpkg has this file while Debian's package is installed.
+const DEBIAN_PACKAGE: &str = "/var/lib/dpkg/info/zookeeper.list";
+
+pub struct Plan {
+    pub java: Server,
+    /// `None` if it is unknown, and before the trial.
+    pub supervisor: Option<Supervisor>,
+    status: Status,
+    invocation: Invocation,
+    membership: Membership,
+    /// The variables that the unit sets.
+    environment: Variables,
+    launcher: Launcher,
+    /// Java's system properties that none of the launcher's sources yields.
+    fixed: Properties,
+    pid_file: PathBuf,
+}
+
+impl Plan {
+    pub fn new(mut java: Server) -> Result<Self> {
+        if let Some(error) = java.setup.option_errors.pop() {
+            return Err(Refusal::Options(error).into());
+        }
+        if java.setup.config.config_text.is_empty() {
+            return Err(Refusal::Unobservable("configuration file").into());
+        }
+        if java.process.arguments.iter().any(|it| it.contains(char::REPLACEMENT_CHARACTER)) {
+            return Err(Refusal::Unobservable("arguments, which are not UTF-8").into());
+        }
+        let program = java.setup.working_dir.join(&java.process.arguments[0]);
+        if java.process.arguments[0].contains('/') && !program.exists() {
+            return Err(Refusal::NoWayBack(program).into());
+        }
+        let status = status::of(&java).ok_or(Refusal::NotServing)?;
+        facts::confirm(&java)?;
+        if (status.mode == "standalone") == java.setup.config.distributed {
+            return Err(Refusal::Unobservable("membership: its mode contradicts its files").into());
+        }
+        let invocation = Invocation::of(&java).ok_or(Refusal::Unobservable("limits"))?;
+        let mut launcher =
+            java.account.act(|| launcher_of(&java.setup)).at(java.setup.config_file())?;
+        let membership = systemd::membership(&java.process)?;
+        let mut environment = Variables::new();
+        if let Membership::Dedicated(unit) = &membership {
+            let files = unit.environment_files();
+            let texts = files.iter().flat_map(fs::read);
+            environment = unit.environment(texts.map(|it| String::from_utf8_lossy(&it).into()));
+            let is_read = |file: &PathBuf| {
+                files.iter().any(|it| it == file || running::is_same_file(it, file))
+            };
+            launcher.files.retain(|file| !is_read(file));
+            let expanded = unit.option_variables(&environment);
+            launcher.variables.retain(|name| !expanded.contains(name));
+            launcher.variables.extend(expanded);
+        }
+        let (supervisor, fixed, pid_file) = Default::default();
+        Ok(Self {
+            java,
+            supervisor,
+            status,
+            invocation,
+            membership,
+            environment,
+            launcher,
+            fixed,
+            pid_file,
+        })
+    }
+
+    /// Completes the plan for `directory` with an installation in `trial`, prints it, and checks it.
+    pub fn try_out(&mut self, trial: &Path, directory: &Path) -> Result<()> {
+        self.install(trial)?;
+        self.add_missing_options(trial)?;
+        let setup = self.predict(trial)?;
+        self.find_supervisor(&setup, directory)?;
+        self.print(directory);
+        let account = &self.java.account;
+        let differences = facts::differences(
+            &facts::of(&self.java.setup, account)?,
+            &facts::of(&setup, account)?,
+        );
+        if !differences.is_empty() {
+            return Err(Refusal::WouldDiffer(differences).into());
+        }
+        let script = trial.join("bin/zkServer.sh");
+        let mut bash = self.invocation.shell(trial, &self.environment)?;
+        let check = bash.arg(&script).arg("check").output().at(&script)?;
+        out!("\n{}\n", String::from_utf8_lossy(&[check.stderr, check.stdout].concat()).trim_end());
+        if check.status.success() { Ok(()) } else { Err(Refusal::CheckFailed.into()) }
+    }
+
+    /// Refers to Java's option files where possible, and fixes the properties that remain.
+    fn add_missing_options(&mut self, trial: &Path) -> Result<()> {
+        let variables = self.predict(trial)?.variables;
+        let flags = FLAG_VARIABLES.iter().filter_map(|name| variables.get(*name));
+        let flags = Vec::from_iter(flags.flat_map(|it| it.split_whitespace()));
+        let files =
+            self.java.process.arguments.iter().filter(|it| facts::option_file(it).is_some());
+        let files =
+            files.filter(|it| !flags.contains(&it.as_str()) && !it.contains(char::is_whitespace));
+        self.launcher.flags.extend(files.cloned());
+        let present = self.predict(trial)?.properties();
+        self.fixed = self.java.setup.properties();
+        self.fixed.retain(|name, _| !present.contains_key(name));
+        if status::of_members(&self.java)?.values().any(Status::drops_create2_in_multi) {
+            self.fixed.insert(facts::CREATE2.into(), "false".into());
+        }
+        Ok(())
+    }
+
+    /// What the scripts in `installation` would start.
+    fn predict(&self, installation: &Path) -> Result<Setup> {
+        self.write_launcher(installation)?;
+        self.invocation.predict(installation, &self.environment)
+    }
+
+    fn find_supervisor(&mut self, setup: &Setup, directory: &Path) -> Result<()> {
+        let named =
+            setup.variables.get("ZOOPIDFILE").filter(|it| !it.is_empty()).map(PathBuf::from);
+        let pid_file = named.unwrap_or(setup.config.data_dir.join("zookeeper_server.pid"));
+        self.pid_file = setup.working_dir.join(pid_file);
+        let listed =
+            self.java.account.act(|| processes::listed(&self.pid_file)).at(&self.pid_file)?;
+        self.supervisor = match &self.membership {
+            Membership::Dedicated(unit) => Some(Supervisor::Systemd {
+                unit: unit.name.clone(),
+                drop_in: unit.drop_in(directory, &self.invocation),
+            }),
+            Membership::None if listed == Some(self.java.process.id) => Some(Supervisor::Script),
+            Membership::None | Membership::Shared => None,
+        };
+        Ok(())
+    }
+
+    /// Installs durably, since the next boot may depend on it.
+    pub fn install(&self, directory: &Path) -> Result<()> {
+        let config_dir = self.write_launcher(directory)?;
+        adopt::use_config_dir(directory, &config_dir).at(directory)?;
+        install::install(directory).at(directory)?;
+        let logs = directory.join("logs");
+        fs::create_dir_all(&logs).at(&logs)?;
+        if !logs.is_symlink() {
+            lchown(&logs, Some(self.java.account.uid), None).at(&logs)?;
+            fs::set_permissions(&logs, fs::Permissions::from_mode(0o700)).at(&logs)?;
+        }
+        config_dir.ancestors().try_for_each(record::sync)
+    }
+
+    fn write_launcher(&self, directory: &Path) -> Result<PathBuf> {
+        let file = directory.join(launcher::DIR).join(OPTIONS_FILE);
+        let mut launcher = self.launcher.clone();
+        if !self.fixed.is_empty() {
+            launcher.flags.insert(0, format!("@{}", file.display()));
+        }
+        let config_dir = launcher.write(directory).at(directory)?;
+        let lines =
+            self.fixed.iter().map(|(name, value)| argfile_line(&format!("-D{name}={value}")));
+        record::write_private(&file, self.java.account.uid, String::from_iter(lines).as_bytes())?;
+        Ok(config_dir)
+    }
+
+    pub fn record(self, supervisor: Supervisor) -> Result<Record> {
+        Ok(Record {
+            is_complete: false,
+            supervisor,
+            java: self.invocation,
+            java_drops_create2: self.status.drops_create2_in_multi(),
+            pid_file: self.pid_file,
+            facts: facts::of(&self.java.setup, &self.java.account)?,
+            zxid: status::of(&self.java).ok_or(Refusal::NotServing)?.last_transaction(),
+        })
+    }
+
+    fn print(&self, directory: &Path) {
+        let Server { process, account, setup, .. } = &self.java;
+        let version = self.status.version.map(|it| it.to_string()).join(".");
+        out!(
+            "Java server: {process}, release {version}, {}, UID {}",
+            self.status.mode,
+            account.uid
+        );
+        out!("Configuration: {}", setup.config_file().display());
+        out!("Working directory: {}", self.invocation.working_dir.display());
+        out!("Installation: {}", directory.display());
+        let java_env = self.launcher.config_dir.join("java.env");
+        for file in self.launcher.files.iter().chain([&java_env]).filter(|it| it.exists()) {
+            out!("Environment file: {}", file.display());
+        }
+        let variables = self.launcher.variables.iter().map(String::as_str).chain(FLAG_VARIABLES);
+        out!("System properties from: {}", Vec::from_iter(variables).join(", "));
+        if !self.fixed.is_empty() {
+            let file = directory.join(launcher::DIR).join(OPTIONS_FILE);
+            let names = Vec::from_iter(self.fixed.keys().cloned()).join(", ");
+            out!("System properties saved in {}: {names}", file.display());
+        }
+        match &self.supervisor {
+            Some(Supervisor::Systemd { unit, drop_in }) => {
+                out!("Restart {unit} with {}:", systemd::drop_in_path(unit).display());
+                drop_in.lines().skip(1).for_each(|line| out!("  {line}"));
+            }
+            Some(Supervisor::Script) => out!(
+                "Warning: No unit manages this server. Whatever starts Java at boot must run \
+                 {}/bin/zkServer.sh instead",
+                directory.display()
+            ),
+            None => {}
+        }
+        out!("JMX, JVM agents, heap options and log4j settings will no longer apply.");
+        if self.status.mode == "leader" {
+            out!(
+                "Warning: This is the leader. Migrate it last, so that there is only one election"
+            );
+        }
+        if Path::new(DEBIAN_PACKAGE).exists() {
+            out!(
+                "Warning: Keep Debian's zookeeper and zookeeperd packages. Removing them deletes \
+                 myid, and purging them deletes the data"
+            );
+        }
+    }
+}
+
+/// Call this as the server's user.
+fn launcher_of(java: &Setup) -> Launcher {
+    let mut launcher = Launcher::of(java);
+    let log_dir = java.log_dir().filter(|dir| sys::check_access(dir).is_ok());
+    launcher.defaults.extend(log_dir.map(|dir| ("ZOO_LOG_DIR", dir)));
+    launcher
+}

@@ -1,0 +1,154 @@
+//! What a migration needs once Java has stopped. Only root can read the file, since it has Java's
+//! command line and environment.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+use super::error::{Context, Refusal, Result};
+use super::facts::{self, Facts};
+use super::invocation::Invocation;
+use crate::admin::Json;
+use crate::storage::disk;
+use crate::tools::owner::Account;
+use crate::tools::running::Variables;
+
+const FILE: &str = "etc/migration.json";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Supervisor {
+    Systemd { unit: String, drop_in: String },
+    Script,
+}
+
+#[derive(Debug)]
+pub struct Record {
+    /// IronKeeper has passed the verification, and no rollback has begun.
+    pub is_complete: bool,
+    pub supervisor: Supervisor,
+    pub java: Invocation,
+    pub java_drops_create2: bool,
+    pub pid_file: PathBuf,
+    pub facts: Facts,
+    /// A transaction that the server must have.
+    pub zxid: i64,
+}
+
+impl Record {
+    pub fn load(directory: &Path) -> Result<Option<Self>> {
+        let path = directory.join(FILE);
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            text => text.at(&path)?,
+        };
+        let record = Json::parse(&text).ok().and_then(|json| Self::from_json(&json));
+        record.map(Some).ok_or(io::ErrorKind::InvalidData.into()).at(&path)
+    }
+
+    pub fn save(&self, directory: &Path) -> Result<()> {
+        write_private(&directory.join(FILE), 0, self.to_json().to_string().as_bytes())
+    }
+
+    pub fn delete(directory: &Path) -> Result<()> {
+        remove_durably(&directory.join(FILE))
+    }
+
+    /// Without a unit, Java is started with its recorded command line, which lacks later edits.
+    pub fn check_java_command(&self, directory: &Path) -> Result<()> {
+        if self.supervisor != Supervisor::Script {
+            return Ok(());
+        }
+        let current = self.java.predict(directory, &Variables::new())?;
+        let mut outdated =
+            facts::differences(&self.facts, &facts::of(&current, &self.java.account)?);
+        outdated.retain(|name| name.starts_with("-D") || name == facts::CONFIG_FILE);
+        if outdated.is_empty() { Ok(()) } else { Err(Refusal::StaleCommand(outdated).into()) }
+    }
+
+    fn to_json(&self) -> Json {
+        let path = |it: &Path| Json::from(it.display().to_string());
+        let number = |it: u32| Json::from(i64::from(it));
+        let map = |it: &Facts| Json::object(it.iter().map(|(key, it)| (key, it.as_str().into())));
+        let java = &self.java;
+        let mut fields = vec![
+            ("complete", self.is_complete.into()),
+            ("uid", number(java.account.uid)),
+            ("gid", number(java.account.gid)),
+            ("groups", Json::list(java.account.groups.iter().copied().map(number))),
+            ("working_dir", path(&java.working_dir)),
+            ("umask", number(java.umask)),
+            ("open_files", (java.open_files as i64).into()),
+            ("arguments", Json::list(java.arguments.clone())),
+            ("variables", map(&java.variables)),
+            ("output", path(&java.output)),
+            ("drops_create2", self.java_drops_create2.into()),
+            ("pid_file", path(&self.pid_file)),
+            ("facts", map(&self.facts)),
+            ("zxid", self.zxid.into()),
+        ];
+        if let Supervisor::Systemd { unit, drop_in } = self.supervisor.clone() {
+            fields.extend([("unit", unit.into()), ("drop_in", drop_in.into())]);
+        }
+        Json::object(fields)
+    }
+
+    fn from_json(json: &Json) -> Option<Self> {
+        let text = |it: &Json| it.as_str().map(str::to_owned);
+        let number = |it: &Json| u32::try_from(it.as_i64()?).ok();
+        let map = |it: &Json| -> Option<Facts> {
+            it.fields().iter().map(|(key, it)| Some((key.clone(), text(it)?))).collect()
+        };
+        let java = Invocation {
+            account: Account {
+                uid: number(json.at("uid"))?,
+                gid: number(json.at("gid"))?,
+                groups: json.at("groups").items().iter().map(number).collect::<Option<_>>()?,
+            },
+            working_dir: text(json.at("working_dir"))?.into(),
+            umask: number(json.at("umask"))?,
+            open_files: json.at("open_files").as_i64()?.try_into().ok()?,
+            arguments: json.at("arguments").items().iter().map(text).collect::<Option<_>>()?,
+            variables: map(json.at("variables"))?,
+            output: text(json.at("output"))?.into(),
+        };
+        Some(Self {
+            is_complete: json.at("complete").is_true(),
+            supervisor: match text(json.at("unit")) {
+                Some(unit) => Supervisor::Systemd { unit, drop_in: text(json.at("drop_in"))? },
+                None => Supervisor::Script,
+            },
+            java,
+            java_drops_create2: json.at("drops_create2").is_true(),
+            pid_file: text(json.at("pid_file"))?.into(),
+            facts: map(json.at("facts"))?,
+            zxid: json.at("zxid").as_i64()?,
+        })
+    }
+}
+
+/// Durably replaces a file in a directory of root's. Only `uid` can read it.
+pub fn write_private(path: &Path, uid: u32, mut content: impl io::Read) -> Result<()> {
+    let mut write = || {
+        let new = disk::tmp_name(path);
+        _ = fs::remove_file(&new);
+        let mut file = File::options().write(true).create_new(true).mode(0o400).open(&new)?;
+        io::copy(&mut content, &mut file)?;
+        fchown(&file, Some(uid), None)?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    };
+    write().at(path)?;
+    sync(disk::parent(path))
+}
+
+pub fn remove_durably(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.at(path).and_then(|()| sync(disk::parent(path))),
+    }
+}
+
+pub fn sync(path: &Path) -> Result<()> {
+    File::open(path).and_then(|it| it.sync_all()).at(path)
+}

@@ -1,0 +1,156 @@
+//! What servers report to `srvr`, the one command that needs no permission, and whether the
+//! ensemble can spare a member.
+
+use std::collections::BTreeMap;
+use std::net::UdpSocket;
+use std::sync::Arc;
+
+use super::error::{Downtime, Refusal, Result};
+use crate::client::security::Security;
+use crate::config::{Address, Config, ServerSpec, WILDCARD};
+use crate::quorum::QuorumVerifier;
+use crate::tools::four_letter_word;
+use crate::tools::running::Server;
+
+#[derive(Debug, Clone)]
+pub struct Status {
+    pub version: [u32; 3],
+    pub mode: String,
+    pub zxid: i64,
+}
+
+impl Status {
+    /// `None` unless the server accepts writes.
+    fn parse(reply: &str) -> Option<Self> {
+        let field = |name| reply.lines().find_map(|line| line.strip_prefix(name));
+        let version = field("Zookeeper version: ")?.split(|c: char| !c.is_ascii_digit());
+        Some(Self {
+            version: Vec::from_iter(version.take(3).flat_map(str::parse)).try_into().ok()?,
+            mode: field("Mode: ").filter(|mode| *mode != "read-only")?.to_owned(),
+            zxid: u64::from_str_radix(field("Zxid: 0x")?, 16).ok()? as i64,
+        })
+    }
+
+    /// 0 if unknown: the zxid with which an epoch starts belongs to no transaction.
+    pub fn last_transaction(&self) -> i64 {
+        if self.zxid as u32 == 0 { 0 } else { self.zxid }
+    }
+
+    /// ZOOKEEPER-4026.
+    pub fn drops_create2_in_multi(&self) -> bool {
+        self.version < [3, 7, 2] || ([3, 8, 0]..[3, 8, 2]).contains(&self.version)
+    }
+}
+
+/// `None` unless this very process serves.
+pub fn of(server: &Server) -> Option<Status> {
+    let config = &server.setup.config;
+    let (address, is_tls) = client_address(&config.client_address, &config.secure_client_address)?;
+    let host = if address.host == WILDCARD { "127.0.0.1" } else { &address.host };
+    server.has_client_ports().then(|| ask(server, host, address.port, is_tls))?
+}
+
+/// The members that serve, by ID. `server` must be one of them.
+pub fn of_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
+    let config = &server.setup.config;
+    let own = (config.server_id.unwrap_or_default(), of(server).ok_or(Refusal::NotServing)?);
+    let others = config.quorum.servers.values().filter(|it| it.id != own.0);
+    let others = others.filter_map(|member| Some((member.id, of_member(server, member)?)));
+    Ok(others.chain([own.clone()]).collect())
+}
+
+fn of_member(server: &Server, member: &ServerSpec) -> Option<Status> {
+    let config = &server.setup.config;
+    let host = member.peer_host();
+    let is_local = |host: &str| UdpSocket::bind((host, 0)).is_ok();
+    if is_local(host) {
+        let port = member.addresses.first()?.election().port;
+        let mut local = Server::all().filter(|it| it.setup.config.server_id == Some(member.id));
+        return of(&local.find(|it| it.process.has_port(port))?);
+    }
+    if let Some((address, is_tls)) = client_address(&member.client, &member.secure_client) {
+        let host = if is_local(&address.host) { host } else { &address.host };
+        return ask(server, host, address.port, is_tls);
+    }
+    // Members usually have the same client port, but one reply must not count for two of them.
+    let (own, is_tls) = client_address(&config.client_address, &config.secure_client_address)?;
+    let is_alone = config.quorum.servers.values().filter(|it| it.peer_host() == host).count() == 1;
+    is_alone.then(|| ask(server, host, own.port, is_tls))?
+}
+
+/// An address, and whether it needs TLS.
+fn client_address<'a>(
+    plain: &'a Option<Address>,
+    secure: &'a Option<Address>,
+) -> Option<(&'a Address, bool)> {
+    plain.as_ref().map(|it| (it, false)).or(secure.as_ref().map(|it| (it, true)))
+}
+
+/// Asks as the user of `server`, with its keystore.
+fn ask(server: &Server, host: &str, port: u16, is_tls: bool) -> Option<Status> {
+    let ask = || {
+        let mut config = server.setup.config.clone();
+        for (name, path) in &mut config.properties {
+            if name.ends_with("Store.location") || name.ends_with("Store.passwordPath") {
+                *path = server.setup.working_dir.join(&*path).display().to_string();
+            }
+        }
+        let security = match is_tls {
+            true => crate::tools::status::own_security(&config)?,
+            false => Security::default(),
+        };
+        four_letter_word::ask(host, port, "srvr", &security)
+    };
+    Status::parse(&server.account.act(ask).ok()?.ok()?)
+}
+
+/// Why switching the server with this configuration interrupts the service, if it does.
+pub fn downtime(config: &Config, serving: &BTreeMap<i64, Status>) -> Option<Downtime> {
+    if !config.distributed {
+        return Some(Downtime::Standalone);
+    }
+    if let Some((id, _)) = serving.iter().find(|(_, it)| it.version < [3, 7, 0]) {
+        return Some(Downtime::OldVersion(*id));
+    }
+    let votes = |id| serving.get(&id).is_some_and(|it| ["leader", "follower"].contains(&&*it.mode));
+    let verifier = QuorumVerifier::new(Arc::new(config.quorum.clone()));
+    let remains = verifier.is_quorum(|id| votes(id) && Some(id) != config.server_id);
+    (!remains).then(|| Downtime::NoQuorum(verifier.voters().filter(|id| !votes(*id)).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::QuorumConfig;
+
+    fn status(version: &str, mode: &str) -> Option<Status> {
+        Status::parse(&format!("Zookeeper version: {version}-a1, built\nZxid: 0x1\nMode: {mode}\n"))
+    }
+
+    #[test]
+    fn releases_without_the_fix_for_create2_are_recognized() {
+        let versions = ["3.6.4", "3.7.1", "3.7.2", "3.8.0", "3.8.1", "3.8.2", "3.9.0", "3.10.0"];
+        let old =
+            versions.iter().filter(|it| status(it, "leader").unwrap().drops_create2_in_multi());
+        assert_eq!(Vec::from_iter(old.copied()), ["3.6.4", "3.7.1", "3.8.0", "3.8.1"]);
+    }
+
+    #[test]
+    fn a_member_is_spared_only_if_the_other_voters_are_a_quorum() {
+        let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer";
+        let quorum = QuorumConfig::parse(members, false).unwrap();
+        let mut config = Config { quorum, distributed: true, ..Config::defaults() };
+        for (own, version, third, expected) in [
+            (1, "3.8.0", "follower", None),
+            (1, "3.8.0", "read-only", Some(Downtime::NoQuorum(vec![3]))),
+            (1, "3.8.0", "standalone", Some(Downtime::NoQuorum(vec![3]))),
+            (4, "3.8.0", "read-only", None),
+            (1, "3.6.4", "follower", Some(Downtime::OldVersion(1))),
+        ] {
+            config.server_id = Some(own);
+            let modes = (1..).zip(["leader", "follower", third, "observer"]);
+            let serving = modes.filter_map(|(id, mode)| Some((id, status(version, mode)?)));
+            assert_eq!(downtime(&config, &serving.collect()), expected);
+        }
+    }
+}

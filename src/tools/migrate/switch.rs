@@ -1,0 +1,243 @@
+//! Replaces one program by the other, verifies the result, and undoes a failure. Each step looks
+//! at the running processes first, so it can be repeated.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::error::{Context, Error, Result};
+use super::record::{self, Record, Supervisor};
+use super::status::{self, Status};
+use super::{facts, invocation, systemd};
+use crate::cli::{err, out};
+use crate::tools::running::{self, Server};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a launcher may take to execute the server.
+const LAUNCH_TIME: Duration = Duration::from_secs(20);
+/// The arguments are the output file, the PID file and the command.
+const START_JAVA: &str = r#": >> "$0" && : > "$1" || exit
+nohup "${@:2}" >> "$0" 2>&1 &
+echo -n $! > "$1""#;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Program {
+    Java,
+    IronKeeper,
+}
+
+impl Program {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Java => "Java",
+            Self::IronKeeper => "IronKeeper",
+        }
+    }
+}
+
+/// The servers that run the program of an installation.
+pub fn started_from(directory: &Path) -> impl Iterator<Item = Server> {
+    let program = directory.join("bin/ironkeeper");
+    Server::all().filter(move |server| {
+        server.process.program().is_some_and(|it| running::is_same_file(&it, &program))
+    })
+}
+
+pub struct Switch<'a> {
+    pub directory: &'a Path,
+    pub timeout: Duration,
+    pub record: Record,
+}
+
+impl Switch<'_> {
+    pub fn migrate(mut self) -> Result<()> {
+        let error = match self.run(Program::IronKeeper) {
+            Ok(status) => {
+                self.set_complete(true)?;
+                out!("Migrated: IronKeeper serves as {} at zxid {:#x}.", status.mode, status.zxid);
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        err!("Migration failed: {error}");
+        if let Err(error) = self.keep_logs() {
+            err!("{error}");
+        }
+        self.run(Program::Java).map_err(|error| Error::NotUndone(error.into()))?;
+        Record::delete(self.directory)?;
+        Err(Error::Undone(Program::Java.name()))
+    }
+
+    pub fn roll_back(&mut self) -> Result<()> {
+        let was_running = self.record.is_complete && self.find(Program::IronKeeper).is_some();
+        self.set_complete(false)?;
+        let error = match self.run(Program::Java) {
+            Ok(status) => {
+                Record::delete(self.directory)?;
+                out!("Rolled back: Java serves as {} at zxid {:#x}.", status.mode, status.zxid);
+                return Ok(());
+            }
+            // Java may be waiting for a quorum, which the rollback of other members will provide.
+            Err(error @ Error::Timeout(_)) => return Err(error),
+            Err(error) if !was_running => return Err(error),
+            Err(error) => error,
+        };
+        err!("Rollback failed: {error}");
+        self.run(Program::IronKeeper).map_err(|error| Error::NotUndone(error.into()))?;
+        self.set_complete(true)?;
+        Err(Error::Undone(Program::IronKeeper.name()))
+    }
+
+    fn set_complete(&mut self, is_complete: bool) -> Result<()> {
+        self.record.is_complete = is_complete;
+        self.record.save(self.directory)
+    }
+
+    /// Makes `program` the one that serves.
+    fn run(&self, program: Program) -> Result<Status> {
+        out!("Switching to {} ...", program.name());
+        match &self.record.supervisor {
+            Supervisor::Systemd { unit, drop_in } => self.switch_unit(program, unit, drop_in)?,
+            Supervisor::Script => self.switch_process(program)?,
+        }
+        let (server, status) = self.wait_for(program)?;
+        if status.zxid < self.record.zxid {
+            return Err(Error::Behind { zxid: status.zxid, expected: self.record.zxid });
+        }
+        // Java's own launcher decides how Java runs.
+        if program == Program::IronKeeper {
+            let facts = facts::of(&server.setup, &server.account)?;
+            let differences = facts::differences(&self.record.facts, &facts);
+            if !differences.is_empty() {
+                return Err(Error::Differs(differences));
+            }
+        }
+        Ok(status)
+    }
+
+    /// Both programs are stopped under the drop-in, which ends every process of the unit.
+    fn switch_unit(&self, program: Program, unit: &str, drop_in: &str) -> Result<()> {
+        let is_running = self.running() == Some(program);
+        match program {
+            Program::IronKeeper => systemd::add_drop_in(unit, drop_in, self.directory)?,
+            Program::Java if is_running => systemd::remove_drop_in(unit)?,
+            Program::Java => {
+                systemd::stop(unit)?;
+                // An operator may have started it outside the unit.
+                self.stop(Program::IronKeeper)?;
+                systemd::remove_drop_in(unit)?;
+            }
+        }
+        if is_running {
+            return Ok(());
+        }
+        // Apache's script refuses to start if any process has the ID in a stale file.
+        _ = self.record.java.account.act(|| fs::remove_file(&self.record.pid_file));
+        systemd::restart(unit)
+    }
+
+    fn switch_process(&self, program: Program) -> Result<()> {
+        let Record { java, pid_file, .. } = &self.record;
+        let mut start;
+        match program {
+            Program::IronKeeper => {
+                start = java.command(self.directory.join("bin/zkServer.sh"))?;
+                start.arg("start");
+                self.stop(Program::Java)?;
+            }
+            Program::Java => {
+                let own = self.directory.join("logs/java.out");
+                start = java.command("/bin/bash")?;
+                start.envs(&java.variables).args(["-c", START_JAVA]);
+                start.arg(if java.output.is_file() { &java.output } else { &own });
+                start.arg(pid_file).args(&java.arguments);
+                self.stop(Program::IronKeeper)?;
+            }
+        }
+        if self.find(program).is_none() {
+            invocation::run(&mut start)?;
+        }
+        Ok(())
+    }
+
+    /// Signals as the server's user, so that a reused process ID can harm no other user.
+    fn stop(&self, program: Program) -> Result<()> {
+        let Some(Server { process, .. }) = self.find(program) else { return Ok(()) };
+        // A zombie's other threads may still be writing.
+        let has_exited =
+            || process.status("Threads").is_none_or(|it| it == "1") && process.program().is_none();
+        for signal in ["TERM", "KILL"] {
+            let mut kill = self.record.java.command("/bin/sh")?;
+            kill.args(["-c", &format!("kill -s {signal} {}", process.id)])
+                .output()
+                .at("/bin/sh")?;
+            let deadline = Instant::now() + self.timeout;
+            while Instant::now() < deadline {
+                if has_exited() {
+                    return Ok(());
+                }
+                thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Err(Error::DoesNotStop(process.id))
+    }
+
+    /// Java does not count beside IronKeeper: it was started by mistake, and cannot get the ports.
+    pub fn running(&self) -> Option<Program> {
+        [Program::IronKeeper, Program::Java].into_iter().find(|it| self.find(*it).is_some())
+    }
+
+    pub fn find(&self, program: Program) -> Option<Server> {
+        let is_trusted = |it: &Server| [0, self.record.java.account.uid].contains(&it.account.uid);
+        let is_recorded = |server: &Server| match &self.record.supervisor {
+            Supervisor::Systemd { unit, .. } if systemd::is_in(&server.process, unit) => true,
+            _ => self.record.facts.get(facts::CONFIG_FILE).is_some_and(|file| {
+                running::is_same_file(&server.setup.config_file(), file.as_ref())
+            }),
+        };
+        match program {
+            Program::IronKeeper => started_from(self.directory).find(is_trusted),
+            Program::Java => {
+                Server::all().filter(is_trusted).find(|it| it.is_java && is_recorded(it))
+            }
+        }
+    }
+
+    /// Waits until `program` serves. Fails early if it exits, even if a unit restarts it.
+    pub fn wait_for(&self, program: Program) -> Result<(Server, Status)> {
+        let (started, mut first) = (Instant::now(), None);
+        loop {
+            match self.find(program) {
+                Some(server) if *first.get_or_insert(server.process.id) == server.process.id => {
+                    if let Some(status) = status::of(&server) {
+                        return Ok((server, status));
+                    }
+                    if started.elapsed() > self.timeout {
+                        return Err(Error::Timeout(program.name()));
+                    }
+                }
+                None if first.is_none() && started.elapsed() < LAUNCH_TIME => {}
+                _ => return Err(Error::NotRunning(program.name())),
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Says where the logs are. Java's launcher truncates its output file, so that is copied.
+    fn keep_logs(&self) -> Result<()> {
+        let java = &self.record.java;
+        let Supervisor::Systemd { unit, .. } = &self.record.supervisor else {
+            err!("Logs: {} and the files beside it", java.output.display());
+            return Ok(());
+        };
+        err!("Logs: journalctl -u {unit}");
+        if java.output.is_file() {
+            let copy = self.directory.join("java-before-migration.out");
+            let file = java.account.act(|| File::open(&java.output)).and_then(|it| it);
+            record::write_private(&copy, 0, file.at(&java.output)?)?;
+            err!("Java's earlier output: {}", copy.display());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! Finds a server's unit, and installs and removes the drop-in.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, iter};
+
+use super::error::{Context, Error, Refusal, Result};
+use super::unit::{self, Unit};
+use super::{invocation, record};
+use crate::storage::disk::{self, RealDisk};
+use crate::tools::processes::{self, Process};
+
+/// Otherwise systemd would also stop the units that require this one, such as a Kafka broker's.
+const ONLY_THIS_UNIT: &str = "--job-mode=ignore-dependencies";
+
+pub enum Membership {
+    Dedicated(Unit),
+    /// A unit that cannot be taken over would react if the server stopped, or start Java again.
+    Shared,
+    /// No unit manages the server, although one such as cron's may have started it.
+    None,
+}
+
+fn systemctl(arguments: &[&str]) -> Result<String> {
+    let mut command = Command::new("systemctl");
+    let output = invocation::run(command.args(arguments).env("PATH", "/usr/bin:/bin"))?;
+    Ok(String::from_utf8_lossy(&output).into_owned())
+}
+
+fn show(name: &str) -> Result<Unit> {
+    Ok(Unit { name: name.into(), properties: systemctl(&["show", "--", name])? })
+}
+
+/// Its place in the hierarchy that systemd uses. The kernel may list both versions.
+fn control_group(process: &Process) -> Option<String> {
+    let is_unified = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
+    let prefix = if is_unified { ":" } else { "name=systemd:" };
+    let text = fs::read_to_string(process.file("cgroup")).ok()?;
+    text.lines().find_map(|line| line.split_once(':')?.1.strip_prefix(prefix)).map(str::to_owned)
+}
+
+pub fn is_in(process: &Process, unit: &str) -> bool {
+    control_group(process).is_some_and(|group| Path::new(&group).ends_with(unit))
+}
+
+/// A user can name a control group of its own after any unit, so systemd must confirm the path.
+pub fn membership(server: &Process) -> Result<Membership> {
+    if !Path::new("/run/systemd/system").exists() {
+        return Ok(Membership::None);
+    }
+    let group = control_group(server).ok_or(Refusal::Unobservable("control group"))?;
+    let Some(name) = group.rsplit('/').next().filter(|it| it.ends_with(".service")) else {
+        return Ok(Membership::None);
+    };
+    let unit = show(name)?;
+    if unit.get("ControlGroup") != group {
+        return Ok(Membership::Shared);
+    }
+    if unit.get("NeedDaemonReload") == "yes" || drop_in_path(name).exists() {
+        return Err(Refusal::UnitChanged(name.into()).into());
+    }
+    let is_inside = |it: &Process| control_group(it).is_some_and(|it| it == group);
+    let family = iter::successors(Some(server.clone()), Process::parent).take_while(is_inside);
+    let family = Vec::from_iter(family);
+    let others = processes::all().filter(|it| is_inside(it) && !family.contains(it)).count();
+    let ancestors =
+        Vec::from_iter(family.iter().skip(1).map(|it| it.program().unwrap_or_default()));
+    let is_main = family.iter().any(|it| it.id.to_string() == unit.get("MainPID"));
+    Ok(if unit.is_dedicated(&ancestors, others) {
+        Membership::Dedicated(unit)
+    } else if is_main || !unit.get("ExecStop").is_empty() {
+        Membership::Shared
+    } else {
+        Membership::None
+    })
+}
+
+/// Drop-ins apply in the order of their names.
+pub fn drop_in_path(unit: &str) -> PathBuf {
+    format!("/etc/systemd/system/{unit}.d/zz-ironkeeper.conf").into()
+}
+
+pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
+    let path = drop_in_path(unit);
+    let dir = disk::parent(&path);
+    fs::create_dir_all(dir).at(dir)?;
+    disk::write_atomically(&RealDisk, &path, text.as_bytes()).at(&path)?;
+    record::sync(disk::parent(dir))?;
+    systemctl(&["daemon-reload"])?;
+    match show(unit)?.get("ExecStart").contains(&unit::start_command(directory)) {
+        true => Ok(()),
+        false => Err(Error::Overridden { unit: unit.into() }),
+    }
+}
+
+pub fn remove_drop_in(unit: &str) -> Result<()> {
+    let path = drop_in_path(unit);
+    record::remove_durably(&path)?;
+    // The directory remains if it has other drop-ins.
+    _ = fs::remove_dir(disk::parent(&path));
+    systemctl(&["daemon-reload"]).map(drop)
+}
+
+pub fn restart(unit: &str) -> Result<()> {
+    // Failed starts may have exhausted the start limit. This fails if the unit is not loaded.
+    _ = systemctl(&["reset-failed", "--", unit]);
+    systemctl(&["try-restart", ONLY_THIS_UNIT, "--", unit])?;
+    systemctl(&["start", "--", unit]).map(drop)
+}
+
+pub fn stop(unit: &str) -> Result<()> {
+    systemctl(&["stop", ONLY_THIS_UNIT, "--", unit]).map(drop)
+}

@@ -1,0 +1,344 @@
+"""`ironkeeper migrate` under real systemd. Clients see the same data and the same refusals before
+and after it, or Java is still serving."""
+
+import contextlib
+import random
+import shutil
+import subprocess
+
+import pytest
+from kazoo.client import KazooClient
+
+import wire
+from harness import ensembles, tree, zk
+from harness.java_hosts import LAYOUTS, START, JavaHost, Layout
+from harness.machines import Machine
+
+pytestmark = [pytest.mark.usefixtures("only_ours"), pytest.mark.timeout(900)]
+alone = pytest.mark.parametrize("size", [1], indirect=True)
+REFUSED = 3
+SECRET = "open-sesame"
+JAAS = (
+    f'Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required user_a="{SECRET}"; }};'
+)
+SASL = (
+    "-Djava.security.auth.login.config=/opt/java/conf/jaas.conf -Dzookeeper.fips-mode=false "
+    "-Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider "
+    f"-Dzookeeper.sessionRequireClientSASLAuth=true -Dzookeeper.ssl.keyStore.password={SECRET}"
+)
+DROP_IN = "/etc/systemd/system/zookeeper.service.d/zz-ironkeeper.conf"
+RESTART = "/opt/ironkeeper/bin/zkServer.sh restart"
+
+
+@pytest.fixture
+def release(lab):
+    """The program is all that `migrate` needs of a release."""
+    return [shutil.copy(zk.binary(), lab.directory / "ironkeeper")]
+
+
+@pytest.fixture
+def only_long(long):
+    if not long:
+        pytest.skip("only with --long")
+
+
+@pytest.fixture
+def new_host(machines, network):
+    return lambda layout, n=1: JavaHost(machines[f"zoo{n}"], network.servers[n - 1].ip, layout)
+
+
+@contextlib.contextmanager
+def client(host, sasl=False):
+    login = {"mechanism": "DIGEST-MD5", "username": "a", "password": SECRET}
+    session = KazooClient(host.address, timeout=30, sasl_options=login if sasl else None)
+    session.start(60)
+    try:
+        yield session
+    finally:
+        session.stop()
+        session.close()
+
+
+def accepts_anonymous(host):
+    connection = wire.Connection(host.address, "anonymous", [])
+    with connection.socket:
+        connection.connect()
+        return connection.call(wire.SYNC, wire.string("/")) == 0
+
+
+def write_and_count(host, sasl=False):
+    with client(host, sasl) as session:
+        session.create("/writes/", sequence=True, makepath=True)
+        return len(session.get_children("/writes"))
+
+
+def serving(host, **options):
+    host.install(**options)
+    host.start()
+    host.wait("java")
+    assert write_and_count(host) == 1
+    return host
+
+
+def assert_refused(host, message, options="--allow-downtime", program="java"):
+    pid = host.wait(program)
+    output = host.migrate(options, REFUSED)
+    assert message in output
+    assert host.wait(program) == pid
+    return output
+
+
+def assert_round_trip(host):
+    """The server must require SASL."""
+    files = "find /opt/java/{bin,conf} /etc/zookeeper -printf '%p %C@\\n' || true"
+    before = host.machine.run(files)
+    host.wait("java")
+    assert (write_and_count(host, True), accepts_anonymous(host)) == (1, False)
+    assert SECRET not in host.migrate()
+    pid = host.wait("ironkeeper")
+    assert (write_and_count(host, True), accepts_anonymous(host)) == (2, False)
+    assert "Already migrated" in host.migrate("")
+    assert host.wait("ironkeeper") == pid
+    assert host.machine.run(files) == before
+    search = f"grep -rls {SECRET} /opt/ironkeeper/{{etc,logs}} /etc/systemd /proc/{pid}/cmdline"
+    assert host.machine.run(f"runuser -u nobody -- {search} || true") == ""
+    assert "Mode: standalone" in host.machine.run("/opt/ironkeeper/bin/zkServer.sh status")
+    host.roll_back()
+    assert "Nothing to roll back" in host.roll_back()
+    host.wait("java")
+    assert (write_and_count(host, True), accepts_anonymous(host)) == (3, False)
+
+
+def assert_later_edits_apply(host):
+    host.migrate()
+    host.set_options("")
+    host.start(RESTART)
+    host.wait("ironkeeper")
+    assert write_and_count(host) == 4
+
+
+@alone
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_a_layout_keeps_its_data_and_its_refusals(new_host, layout):
+    host = new_host(LAYOUTS[layout])
+    host.install()
+    host.machine.write("/opt/java/conf/jaas.conf", JAAS)
+    host.set_options(SASL)
+    host.start()
+    dependency = "-p Requires=zookeeper.service" if host.layout.service else ""
+    broker = "systemctl show -P MainPID broker"
+    pid = host.machine.run(f"systemd-run -q -u broker {dependency} sleep 1h; {broker}")
+    assert_round_trip(host)
+    assert host.machine.run(broker) == pid
+    assert_later_edits_apply(host)
+    if layout == "script":
+        assert_refused(host, "outdated", "--rollback --allow-downtime", "ironkeeper")
+        host.machine.run("/opt/ironkeeper/bin/zkServer.sh stop")
+        host.start()
+        host.wait("java")
+        assert "Rolled back" in host.roll_back()
+
+
+@alone
+@pytest.mark.parametrize("seed", range(6))
+def test_variations_in_combination(only_long, new_host, seed):
+    draw = random.Random(seed)
+    host = new_host(list(LAYOUTS.values())[seed])
+    sources = {"launcher": "", "variable": "", "argfile": "", "tool": ""}
+    for option in SASL.split():
+        sources[draw.choice(list(sources))] += f" {option}"
+    data = draw.choice(["data", "/opt/java/data", "../java/data"])
+    log = draw.choice(["", "dataLogDir=/opt/java/data/数据", "dataLogDir=data/a log"])
+    odd = r"""'-Dodd=a "b" \n #$c'"""
+    host.install(f"dataDir={data}\n{log}", f"{sources['launcher']} {odd} @conf/arguments")
+    host.machine.write("/opt/java/conf/arguments", f"{sources['argfile']}\n")
+    host.machine.write("/opt/java/conf/jaas.conf", JAAS)
+    exports = f'export LC_ALL=C.UTF-8 JAVA_TOOL_OPTIONS="{sources["tool"]}"'
+    host.machine.run(f"sed -i '1a {exports}' {START}")
+    host.set_options(sources["variable"])
+    host.start()
+    assert_round_trip(host)
+
+
+@alone
+def test_debians_package(only_long, lab, new_host):
+    home = lab.directory / "shared/zoo1/root"
+    subprocess.run(["apt-get", "download", "zookeeper", "zookeeperd"], cwd=home, check=True)
+    host = new_host(Layout("", "Debian's", "", "/etc/default/zookeeper", "JAVA_OPTS"))
+    host.machine.run("""rm -f /var/lib/man-db/auto-update; userdel zookeeper; chmod 755 /opt/java/conf
+        dpkg --force-depends,unsafe-io --install zookeeper*.deb
+        cd /etc/zookeeper
+        cp -a conf_example active
+        echo 1 > active/myid
+        printf '%s\\n' dataDir=/var/lib/zookeeper clientPort=2181 admin.enableServer=false \\
+          > active/zoo.cfg
+        update-alternatives --install $PWD/conf zookeeper-conf $PWD/active 50""")
+    host.machine.write("/opt/java/conf/jaas.conf", JAAS)
+    host.set_options(SASL)
+    host.start()
+    assert_round_trip(host)
+    assert "purging them deletes the data" in host.migrate("--dry-run --allow-downtime")
+    assert_later_edits_apply(host)
+
+
+@alone
+def test_nothing_is_stopped_in_doubt(new_host):
+    host = serving(new_host(LAYOUTS["simple"]))
+    run = host.machine.run
+    assert_refused(host, "standalone", "")
+    assert_refused(host, "No Java server", "--pid 1")
+    assert_refused(host, "Unsafe directory", "--directory /opt/java/data/new")
+    for invalid in "--pid x", "--timeout 0", "--directory '/a b'", "--rollback --pid 1":
+        host.migrate(invalid, code=2)
+    host.set_options("-Dzookeeper.skipACL=yes $(id -un > /opt/java/logs/user)")
+    assert_refused(host, "would differ in: -Dzookeeper.skipACL")
+    assert run("cat /opt/java/logs/user") == "zookeeper\n"
+    host.set_options("")
+    run("cd /opt/java; mv data moved; cp -a moved data")
+    assert_refused(host, "Wrong data directory")
+    run("cd /opt/java; rm -r data; mv moved data")
+    assert "can be migrated" in host.migrate("--dry-run --allow-downtime")
+    run("touch -d '2 seconds' /opt/java/conf/zoo.cfg")
+    assert_refused(host, "Changed since Java started")
+    assert "ironkeeper" not in run("ls -A /opt; systemctl cat zookeeper | grep ExecStart")
+
+
+@alone
+def test_a_data_directory_that_java_has_garbled_is_not_lost(only_long, new_host):
+    host = new_host(Layout(LAYOUTS["simple"].script, LAYOUTS["simple"].service + "\nEnvironment=LC_ALL=C"))
+    serving(host, settings="dataDir=/opt/java/data/数据")
+    assert_refused(host, "writes to /opt/java/data/??????/")
+    host.install("dataDir=/opt/java/data/??????")
+    host.start()
+    host.wait("java")
+    host.migrate()
+    assert write_and_count(host) == 2
+
+
+@alone
+@pytest.mark.parametrize("layout", ["forking", "script"])
+@pytest.mark.parametrize("fault", ["-Dother=1", "@/missing"])
+def test_java_returns_if_the_new_server_differs_or_fails(new_host, layout, fault):
+    host = serving(new_host(LAYOUTS[layout]))
+    host.machine.run("echo earlier >> /opt/java/logs/java.out")
+    # The trial installation is elsewhere, so it does not see the fault.
+    host.set_options(f"$([[ $0 != /opt/ironkeeper/* ]] || echo {fault})")
+    assert "Java serves again" in host.migrate(code=1)
+    host.wait("java")
+    assert write_and_count(host) == 2
+    logs = "cat /opt/java/logs/* /opt/ironkeeper/*.out || true; journalctl -u zookeeper"
+    logs = host.machine.run(f"[ ! -e {DROP_IN} ]; {logs}")
+    assert "earlier" in logs
+    assert ("/missing" if "@" in fault else "Server started") in logs
+
+
+@alone
+def test_ironkeeper_returns_if_java_is_gone(only_long, new_host):
+    host = serving(new_host(LAYOUTS["forking"]))
+    host.migrate()
+    host.machine.run(f"rm {START}")
+    assert "IronKeeper serves again" in host.roll_back(code=1)
+    assert write_and_count(host) == 2
+
+
+@alone
+def test_another_supervisor_gets_a_command_line(only_long, new_host):
+    service = f"User=zookeeper\nExecStart=timeout 1h {START} start-foreground"
+    host = serving(new_host(Layout(LAYOUTS["simple"].script, service)))
+    command = assert_refused(host, "Unknown supervisor").splitlines()[-2]
+    host.machine.run(f"systemctl stop zookeeper; systemd-run --uid zookeeper {command}")
+    host.wait("ironkeeper")
+    assert write_and_count(host) == 2
+
+
+@alone
+def test_one_of_several_servers_is_chosen(only_long, new_host):
+    host = serving(new_host(LAYOUTS["kafka"]))
+    first = host.wait("java")
+    second = host.machine.run("""cd /opt/java/conf
+        sed 's/2181/2182/; s/=data/=logs/' zookeeper.properties > second.properties
+        cd /etc/systemd/system
+        sed s/zookeeper.properties/second.properties/ zookeeper.service > second.service
+        systemctl start second
+        until /root/unpacked/ironkeeper status /opt/java/conf/second.properties &> /dev/null
+        do sleep 0.3; done
+        systemctl show -P MainPID second""").strip()
+    assert f"--pid {second} " in host.migrate(code=REFUSED)
+    host.migrate(f"--allow-downtime --pid {first}")
+    assert "its own --directory" in host.migrate(f"--allow-downtime --pid {second}", REFUSED)
+    host.migrate(f"--allow-downtime --pid {second} --directory /opt/second")
+    host.roll_back()
+    assert sorted(host.machine.run("ps -C java,ironkeeper -o comm=").split()) == ["ironkeeper", "java"]
+    assert write_and_count(host) == 2
+
+
+def cut_power(host, machines, network, lab):
+    name, names = host.machine.name, host.machine.run("cat /etc/hosts")
+    machines.pop(name).close()
+    server = network.servers[int(name.removeprefix("zoo")) - 1]
+    host.machine = machines[name] = Machine(name, server, lab.directory, names)
+
+
+@alone
+@pytest.mark.parametrize("verb", ["daemon-reload", "try-restart"])
+@pytest.mark.parametrize("reboots", [False, True])
+def test_an_interrupted_switch_is_repeated(only_long, new_host, machines, network, lab, verb, reboots):
+    host = serving(new_host(LAYOUTS["runuser"]))
+    host.machine.run("cp /usr/bin/systemctl /root/")
+    kill = f'[ "$1" != {verb} ] || ! rm /run/kill 2> /dev/null || kill -KILL $PPID'
+    host.machine.write("/usr/bin/systemctl", f'#!/bin/sh\n/root/systemctl "$@" || exit\n{kill}\n')
+    for count, command, program in (2, host.migrate, "ironkeeper"), (3, host.roll_back, "java"):
+        host.machine.run("touch /run/kill")
+        command(code=137)
+        if reboots:
+            cut_power(host, machines, network, lab)
+        command()
+        host.wait(program)
+        assert write_and_count(host) == count
+
+
+@pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
+def test_an_ensemble_under_load_loses_no_write(only_long, new_host, machines, network, lab, version):
+    hosts = [new_host(LAYOUTS[it], n) for n, it in enumerate(["simple", "forking", "kafka"], 1)]
+    settings = "initLimit=20\nsyncLimit=10\n"
+    for n, server in enumerate(network.servers, 1):
+        settings += f"server.{n}={server.ip}:2888:3888{';2181' if version == '3.9.5' else ''}\n"
+    for n, host in enumerate(hosts, 1):
+        host.install(f"{settings}reconfigEnabled={str(version == '3.9.5').lower()}", version=version)
+        host.machine.write("/opt/java/data/myid", str(n))
+    for host in hosts[:2]:
+        host.start()
+    hosts[1].wait("java")
+    assert_refused(hosts[0], "servers [3] were not seen", "")
+    hosts[2].start()
+    load = ensembles.Load(",".join(host.address for host in hosts), "load")
+    load.pause = 0.05
+    load.start()
+    multis = []
+
+    def write_to_each():
+        for host in hosts:
+            zk.wait_for("a member", host.mode, 120, 0.3)
+            multis.append(f"/multi-{len(multis)}")
+            connection = tree.client(host)
+            tree.must(connection, wire.MULTI, wire.multi((wire.CREATE2, wire.create(multis[-1]))))
+            connection.end()
+
+    try:
+        write_to_each()
+        for options, program in ("", "ironkeeper"), (None, "ironkeeper"), ("--rollback", "java"), ("", "ironkeeper"):
+            for host in sorted(hosts, key=lambda it: it.mode() == "leader"):
+                if options is None:
+                    cut_power(host, machines, network, lab)
+                else:
+                    host.migrate(options)
+                host.wait(program)
+                write_to_each()
+            for host in hosts:
+                acknowledged = {*load.acknowledged, *multis}
+                with client(host) as session:
+                    session.sync("/")
+                    assert acknowledged <= {f"/{name}" for name in session.get_children("/")}
+    finally:
+        load.end()
+    assert load.acknowledged
