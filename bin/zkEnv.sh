@@ -223,6 +223,12 @@ it. Run this as that user, or make root its only writer." >&2
   exit 1
 }
 
+# The program sets ZOO_TRUSTED_UID for a user other than root, who cannot become a file's writer.
+is_trusted() { # FILE
+  [ -z "$ZOO_TRUSTED_UID" ] || [ -z "$(find -L "$1" "${1%/*}/" -maxdepth 0 \
+    \( -perm -002 -o ! -uid 0 ! -uid "$EUID" ! -uid "$ZOO_TRUSTED_UID" \))" ]
+}
+
 # Resolving another user's link would hide that this user chooses the files.
 if [[ -n "$ZOO_ADOPTED" && -z "$(other_writer "$ZOOBINDIR/../etc")" ]]; then
   ZOOCFGDIR="$(readlink "$ZOOCFGDIR")"
@@ -256,6 +262,7 @@ else
     zoo_path="$zoo_file"
     [[ "$zoo_path" = /* ]] || zoo_path="$ZOOCFGDIR/$zoo_file"
     [ -f "$zoo_path" ] || continue
+    is_trusted "$zoo_path" || exit 78
     # The writer of an earlier file can influence this one.
     zoo_sourced+=("$zoo_path")
     ZOO_ENV_WRITER="$(other_writer "${zoo_sourced[@]}")"

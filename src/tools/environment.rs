@@ -27,6 +27,8 @@ const PACKAGE_PREFIX: &str = "/usr/share/zookeeper";
 
 /// The exit code of `zkEnv.sh` if root can neither become the files' writer nor do without.
 const CANNOT_SWITCH_USER: i32 = 77;
+/// Its exit code if `zookeeper-env.sh` names a file of an untrusted user.
+const UNTRUSTED_FILE: i32 = 78;
 
 /// Why the server may read another configuration file than the one that was found.
 #[derive(Debug)]
@@ -43,6 +45,7 @@ pub(super) enum Ignored {
     Foreign(PathBuf),
     Unreadable(PathBuf),
     CannotSwitchUser,
+    NamesForeign,
 }
 
 impl fmt::Display for Doubt {
@@ -68,6 +71,7 @@ impl fmt::Display for Ignored {
         match self {
             Self::Foreign(path) => write!(f, "another user can change {}", path.display()),
             Self::Unreadable(path) => write!(f, "{} is not readable", path.display()),
+            Self::NamesForeign => f.write_str("another user can change a file that is sourced"),
             Self::CannotSwitchUser => f.write_str("root cannot act as the user who can change it"),
         }
     }
@@ -218,8 +222,7 @@ fn reason_to_ignore(directory: &Path) -> Option<Ignored> {
     if own == 0 {
         return None;
     }
-    let program_owner = env::current_exe().and_then(fs::metadata).map_or(0, |it| it.uid());
-    let trusted = [0, own, program_owner];
+    let trusted = [0, own, program_owner()];
     let is_foreign = |it: fs::Metadata| it.mode() & 0o002 != 0 || !trusted.contains(&it.uid());
     let files = FILES.map(|name| directory.join(name));
     let mut paths = files.iter().map(PathBuf::as_path).chain([directory]);
@@ -228,6 +231,10 @@ fn reason_to_ignore(directory: &Path) -> Option<Ignored> {
     }
     let is_unreadable = |file: &&PathBuf| file.is_file() && fs::File::open(file).is_err();
     files.iter().find(is_unreadable).cloned().map(Ignored::Unreadable)
+}
+
+fn program_owner() -> u32 {
+    env::current_exe().and_then(fs::metadata).map_or(0, |it| it.uid())
 }
 
 fn source(directory: &Path) -> io::Result<Result<BTreeMap<String, String>, Ignored>> {
@@ -239,9 +246,14 @@ fn source(directory: &Path) -> io::Result<Result<BTreeMap<String, String>, Ignor
     bash.args(["-c", SCRIPT]).env("ZOOCFGDIR", directory).env("ZOOBINDIR", scripts);
     // The files may belong to another user.
     bash.env_remove(PASSWORD_VARIABLE);
+    if owner::effective_uid() != 0 {
+        bash.env("ZOO_TRUSTED_UID", program_owner().to_string());
+    }
     let output = bash.stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
-    if output.status.code() == Some(CANNOT_SWITCH_USER) {
-        return Ok(Err(Ignored::CannotSwitchUser));
+    match output.status.code() {
+        Some(CANNOT_SWITCH_USER) => return Ok(Err(Ignored::CannotSwitchUser)),
+        Some(UNTRUSTED_FILE) => return Ok(Err(Ignored::NamesForeign)),
+        _ => {}
     }
     if !output.status.success() || output.stdout.is_empty() {
         return Err(io::Error::other(format!("the shell stopped early ({})", output.status)));

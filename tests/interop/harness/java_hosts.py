@@ -46,6 +46,13 @@ LAYOUTS = {
     "forking": Layout(APACHE, f"User=zookeeper\n{FORKING}"),
     "runuser": Layout(APACHE, FORKING.replace(START, f"runuser -u zookeeper -- {START}")),
     "script": Layout(APACHE, ""),
+    "direct": Layout(
+        "",
+        "User=zookeeper\nEnvironmentFile=/opt/java/conf/options\n"
+        f"ExecStart=@JAVA@ $OPTIONS {MAIN} conf/zoo.cfg",
+        environment="/opt/java/conf/options",
+        variable="OPTIONS",
+    ),
     "kafka": Layout(
         KAFKA,
         f"User=zookeeper\nEnvironmentFile=/opt/java/conf/kafka\n"
@@ -90,6 +97,7 @@ class JavaHost:
         self.machine.run(f"chmod +x {START}; touch {layout.environment}")
         if layout.service:
             unit = f"[Service]\nWorkingDirectory=/opt/java\n{layout.service}\n"
+            unit = unit.replace("@JAVA@", java)
             write("/etc/systemd/system/zookeeper.service", f"{unit}[Install]\nWantedBy=basic.target")
             self.machine.run("systemctl enable zookeeper")
 

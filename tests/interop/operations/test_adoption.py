@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import quorum_sasl, zk
+from harness import conda, quorum_sasl, zk
 from harness.operator_commands import UNHEALTHY, Cluster, run, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -93,3 +93,14 @@ def test_an_adopted_installation_is_checked_as_the_service_user(home):
         assert script("check") == report
     config.chmod(0o600)
     assert "would not start" in script("check")
+
+
+def test_the_scripts_run_with_an_old_bash_as_sh(home, long):
+    if not long:
+        pytest.skip("only with --long")
+    (home / "sh").symlink_to(conda.install("old-bash", "bash=4.4") / "bash")
+    run("install", home)
+    (home / "conf/java.env").write_bytes(b"ZOOCFG=/named/in/java.env\r\n")
+    words = [home / "sh", home / "bin/zkServer.sh", "version"]
+    done = subprocess.run(words, capture_output=True, text=True, check=True)
+    assert done.stderr == "Using config: /named/in/java.env\n"

@@ -4,7 +4,6 @@ and after it, or Java is still serving."""
 import contextlib
 import random
 import shutil
-import subprocess
 
 import pytest
 from kazoo.client import KazooClient
@@ -140,15 +139,17 @@ def test_a_layout_keeps_its_data_and_its_refusals(new_host, layout):
 
 
 @alone
-@pytest.mark.parametrize("seed", range(6))
-def test_variations_in_combination(only_long, new_host, seed):
-    draw = random.Random(seed)
-    host = new_host(list(LAYOUTS.values())[seed])
+@pytest.mark.parametrize("name", [name for name in LAYOUTS if name != "direct"])
+def test_variations_in_combination(only_long, new_host, name):
+    draw = random.Random(name)
+    host = new_host(LAYOUTS[name])
     sources = {"launcher": "", "variable": "", "argfile": "", "tool": ""}
     for option in SASL.split():
         sources[draw.choice(list(sources))] += f" {option}"
     data = draw.choice(["data", "/opt/java/data", "../java/data"])
-    log = draw.choice(["", "dataLogDir=/opt/java/data/数据", "dataLogDir=data/a log"])
+    # Apache's script would look for its PID file in a directory that Java does not create.
+    data += "/数据" if name in ("simple", "kafka", "pulsar") else ""
+    log = draw.choice(["", "dataLogDir=/opt/java/logs/日志", "dataLogDir=logs/a log"])
     odd = r"""'-Dodd=a "b" \n #$c'"""
     host.install(f"dataDir={data}\n{log}", f"{sources['launcher']} {odd} @conf/arguments")
     host.machine.write("/opt/java/conf/arguments", f"{sources['argfile']}\n")
@@ -161,9 +162,9 @@ def test_variations_in_combination(only_long, new_host, seed):
 
 
 @alone
-def test_debians_package(only_long, lab, new_host):
-    home = lab.directory / "shared/zoo1/root"
-    subprocess.run(["apt-get", "download", "zookeeper", "zookeeperd"], cwd=home, check=True)
+def test_debians_package(debian_packages, lab, new_host):
+    for file in debian_packages:
+        shutil.copy(file, lab.directory / "shared/zoo1/root")
     host = new_host(Layout("", "Debian's", "", "/etc/default/zookeeper", "JAVA_OPTS"))
     host.machine.run("""rm -f /var/lib/man-db/auto-update; userdel zookeeper; chmod 755 /opt/java/conf
         dpkg --force-depends,unsafe-io --install zookeeper*.deb
@@ -179,6 +180,9 @@ def test_debians_package(only_long, lab, new_host):
     assert_round_trip(host)
     assert "purging them deletes the data" in host.migrate("--dry-run --allow-downtime")
     assert_later_edits_apply(host)
+    host.machine.run("sed -i /create2/d /opt/ironkeeper/etc/adopted/jvm.options")
+    host.start()
+    assert_refused(host, "Java may lose", "--rollback --allow-downtime", "ironkeeper")
 
 
 @alone
@@ -204,14 +208,15 @@ def test_nothing_is_stopped_in_doubt(new_host):
 
 
 @alone
-def test_a_data_directory_that_java_has_garbled_is_not_lost(only_long, new_host):
-    host = new_host(Layout(LAYOUTS["simple"].script, LAYOUTS["simple"].service + "\nEnvironment=LC_ALL=C"))
-    serving(host, settings="dataDir=/opt/java/data/数据")
-    assert_refused(host, "writes to /opt/java/data/??????/")
-    host.install("dataDir=/opt/java/data/??????")
-    host.start()
-    host.wait("java")
+def test_only_the_servers_user_executes_its_files(only_long, new_host):
+    host = serving(new_host(LAYOUTS["pulsar"]))
+    host.machine.run("chmod 755 /opt/java/conf")
+    host.set_options("$(touch /tmp/ran-as-$(id -un))")
     host.migrate()
+    host.machine.run("""cd /opt/ironkeeper/bin; ./zkServer.sh check; ./ironkeeper status
+        runuser -u nobody -- ./ironkeeper status || true""")
+    host.roll_back()
+    assert host.machine.run("cd /tmp; ls ran-as-*") == "ran-as-zookeeper\n"
     assert write_and_count(host) == 2
 
 
@@ -320,7 +325,8 @@ def test_an_ensemble_under_load_loses_no_write(only_long, new_host, machines, ne
         for host in hosts:
             zk.wait_for("a member", host.mode, 120, 0.3)
             multis.append(f"/multi-{len(multis)}")
-            connection = tree.client(host)
+            connection = tree.Pinging(host.address, "multi", [])
+            connection.connect()
             tree.must(connection, wire.MULTI, wire.multi((wire.CREATE2, wire.create(multis[-1]))))
             connection.end()
 
@@ -342,3 +348,34 @@ def test_an_ensemble_under_load_loses_no_write(only_long, new_host, machines, ne
     finally:
         load.end()
     assert load.acknowledged
+
+
+@alone
+@pytest.mark.parametrize("layout", ["kafka", "pulsar"])
+def test_a_migration_by_hand_names_what_it_would_lose(new_host, layout):
+    host = new_host(LAYOUTS[layout])
+    run, script = host.machine.run, "/opt/new/bin/zkServer.sh"
+    run("echo -Dreadonlymode.enabled=true > /opt/java/arguments")
+    run("echo JVMFLAGS=-Djute.maxbuffer=99999 > /opt/java/conf/java.env")
+    serving(host, flags="@arguments -Djute.maxbuffer=2000000")
+    adopt = "/root/unpacked/ironkeeper install --adopt /opt/java /opt/new"
+    assert "Relative data directory" in run(f"! {adopt}")
+    for command in f"cd /opt/java; {adopt}", f"{script} check":
+        assert "not checked: jute.maxbuffer, readonlymode.enabled" in run(command)
+    assert "JAVA_OPTS is ignored" in run(f"JAVA_OPTS=-Da=b {script} check")
+    assert "is ignored" not in run(f"JAVA_OPTS=-Da=b SERVER_JVMFLAGS=-Da=b {script} check")
+    assert "Wrong data" in run(f"echo dataDir=/tmp/a >> {host.layout.config}; ! {script} check")
+    run(f"sed -i '$d' {host.layout.config}; systemctl stop zookeeper")
+    run(f"cd /tmp; runuser -u zookeeper -- {script} start")
+    host.wait("ironkeeper")
+    assert write_and_count(host) == 2
+
+
+@alone
+def test_an_adopted_link_can_be_pointed_at_ironkeeper(only_long, new_host):
+    host = serving(new_host(LAYOUTS["script"]), settings="dataDir=/opt/java-1.0/data")
+    host.machine.run("/root/unpacked/ironkeeper install --adopt /opt/java /opt/new")
+    host.machine.run("ln -sfn new /opt/java")
+    host.start("/opt/java/bin/zkServer.sh restart")
+    host.wait("ironkeeper")
+    assert write_and_count(host) == 2
