@@ -238,11 +238,12 @@ fi
 ZOO_ENV_DROPPED=""
 ZOO_ENV_LIMITS=()
 ZOO_ENV_WRITER=""
-# The zookeeper-env.sh that 'ironkeeper migrate' writes names what Java's launcher used: more files
+# The zookeeper-env.sh that 'ironkeeper migrate' writes names what Java's launcher used: the files
 # to source, more variables with JVM options, fixed options, and the server's working directory.
-ZOO_JAVA_FILES=()
+ZOO_JAVA_FILES=(java.env)
 ZOO_JAVA_VARIABLES=()
 ZOO_JAVA_FLAGS=""
+# shellcheck disable=SC2034
 ZOO_WORKING_DIR=""
 if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
   ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})"
@@ -256,7 +257,7 @@ else
     ZOO_IMPORTED+="|$zoo_name"
   done
   zoo_sourced=()
-  for zoo_file in "${ZOO_JAVA_FILES[@]}" java.env; do
+  for zoo_file in "${ZOO_JAVA_FILES[@]}"; do
     # The previous file may have changed ZOOCFGDIR.
     locate_config
     zoo_path="$zoo_file"

@@ -75,13 +75,16 @@ impl Launcher {
         launcher
     }
 
-    fn text(&self) -> String {
+    fn text(&self, dir: &Path) -> String {
+        // The operator's, and the one that `member join` writes.
+        let last = ["java.env".into(), dir.join("java.env")];
+        let files = Vec::from_iter(self.files.iter().chain(&last).map(quoted));
         let mut lines = vec![
             "# Written by IronKeeper: where the Java server's launcher took its settings from."
                 .to_owned(),
             format!("ZOOCFGDIR={}", quoted(&self.config_dir)),
             format!("ZOO_WORKING_DIR={}", quoted(&self.working_dir)),
-            format!("ZOO_JAVA_FILES=({})", Vec::from_iter(self.files.iter().map(quoted)).join(" ")),
+            format!("ZOO_JAVA_FILES=({})", files.join(" ")),
             format!("ZOO_JAVA_VARIABLES=({})", self.variables.join(" ")),
             format!("ZOO_JAVA_FLAGS={}", quoted(self.flags.join(" "))),
         ];
@@ -95,7 +98,11 @@ impl Launcher {
     pub fn write(&self, installation: &Path) -> io::Result<PathBuf> {
         let dir = installation.join(DIR);
         fs::create_dir_all(&dir)?;
-        disk::write_atomically(&RealDisk, &dir.join("zookeeper-env.sh"), self.text().as_bytes())?;
+        disk::write_atomically(
+            &RealDisk,
+            &dir.join("zookeeper-env.sh"),
+            self.text(&dir).as_bytes(),
+        )?;
         Ok(dir)
     }
 }

@@ -44,6 +44,7 @@ pub enum Refusal {
     /// The process ID, user and configuration file of each.
     SeveralServers(Vec<(u32, u32, PathBuf)>),
     NotServing,
+    TooOld,
     Unobservable(&'static str),
     Options(OptionsError),
     Changed(PathBuf),
@@ -126,7 +127,8 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-const NO_SERVER: &str = "No Java server found. Start it first, or correct --pid. Servers in containers are not migrated";
+const NO_SERVER: &str = "No Java server found. Start it first, or correct --pid. Servers in \
+    containers are not migrated";
 const NOT_SERVING: &str = "Java is not serving: its configured client port reports no mode to \
     'srvr'. Wait until it has joined its ensemble";
 const UNREADABLE_LOG: &str = "Java may lose transactions: multi.create2Enabled is no longer \
@@ -148,6 +150,7 @@ impl Refusal {
                     .map(|(pid, uid, file)| format!("\n  --pid {pid}  UID {uid}  {file:?}"));
                 format!("Several Java servers are running. Choose one:{}", String::from_iter(rows))
             }
+            Self::TooOld => "Java before 3.5 cannot read newer logs. Upgrade it first".into(),
             Self::NotServing => NOT_SERVING.into(),
             Self::Unobservable(what) => {
                 format!("Cannot determine Java's {what}. Migrate with 'ironkeeper install --adopt'")
@@ -179,7 +182,7 @@ impl Refusal {
             Self::Downtime(why) => format!("Downtime: {why}. To proceed, pass --allow-downtime"),
             Self::OtherSupervisor { command, uid, is_installed } => format!(
                 "Unknown supervisor: Java has neither a systemd unit of its own nor a PID file of \
-                 zkServer.sh. {} Java, and have your supervisor run this as UID {uid}:\n  {command}",
+                 zkServer.sh. {} Java, and configure this command for UID {uid}:\n  {command}",
                 if *is_installed { "Stop" } else { "Repeat without --dry-run, then stop" }
             ),
             Self::NoRecord(dir) => {

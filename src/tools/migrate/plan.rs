@@ -20,7 +20,7 @@ use crate::tools::install::{self, adopt};
 use crate::tools::processes;
 use crate::tools::running::{self, Server, Setup, Variables};
 
-const OPTIONS_FILE: &str = "jvm.options";
+const OPTIONS_FILE: &str = "saved.options";
 /// dpkg has this file while Debian's package is installed.
 const DEBIAN_PACKAGE: &str = "/var/lib/dpkg/info/zookeeper.list";
 
@@ -55,6 +55,9 @@ impl Plan {
             return Err(Refusal::NoWayBack(program).into());
         }
         let status = status::of(&java).ok_or(Refusal::NotServing)?;
+        if status.version < [3, 5, 0] {
+            return Err(Refusal::TooOld.into());
+        }
         facts::confirm(&java)?;
         if (status.mode == "standalone") == java.setup.config.distributed {
             return Err(Refusal::Unobservable("membership: its mode contradicts its files").into());
@@ -90,7 +93,7 @@ impl Plan {
         })
     }
 
-    /// Completes the plan for `directory` with an installation in `trial`, prints it, and checks it.
+    /// Completes the plan for `directory` with an installation in `trial`, prints and checks it.
     pub fn try_out(&mut self, trial: &Path, directory: &Path) -> Result<()> {
         self.install(trial)?;
         self.add_missing_options(trial)?;

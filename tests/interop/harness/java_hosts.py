@@ -98,7 +98,9 @@ class JavaHost:
         if layout.service:
             unit = f"[Service]\nWorkingDirectory=/opt/java\n{layout.service}\n"
             unit = unit.replace("@JAVA@", java)
-            write("/etc/systemd/system/zookeeper.service", f"{unit}[Install]\nWantedBy=basic.target")
+            write(
+                "/etc/systemd/system/zookeeper.service", f"{unit}[Install]\nWantedBy=basic.target"
+            )
             self.machine.run("systemctl enable zookeeper")
 
     def set_options(self, options: str) -> None:

@@ -246,7 +246,9 @@ def test_migration_from_java_and_rollback(machines, network):
     for machine in members:
         run_on(JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5")), [machine])
     serves = "/opt/apache-zookeeper-3.9.5-bin/bin/zkServer.sh status"
-    zk.wait_for("Java's ensemble", lambda: all("Mode: " in it for it in run_on(serves, members, False)), 120)
+    zk.wait_for(
+        "Java's ensemble", lambda: all("Mode: " in it for it in run_on(serves, members, False)), 120
+    )
     client = KazooClient(f"{network.servers[0].ip}:2181")
     client.start(40)
     client.create("/before", b"written by Java's clients")

@@ -166,7 +166,8 @@ def test_debians_package(debian_packages, lab, new_host):
     for file in debian_packages:
         shutil.copy(file, lab.directory / "shared/zoo1/root")
     host = new_host(Layout("", "Debian's", "", "/etc/default/zookeeper", "JAVA_OPTS"))
-    host.machine.run("""rm -f /var/lib/man-db/auto-update; userdel zookeeper; chmod 755 /opt/java/conf
+    host.machine.run("""rm -f /var/lib/man-db/auto-update; userdel zookeeper
+        chmod 755 /opt/java/conf
         dpkg --force-depends,unsafe-io --install zookeeper*.deb
         cd /etc/zookeeper
         cp -a conf_example active
@@ -180,7 +181,7 @@ def test_debians_package(debian_packages, lab, new_host):
     assert_round_trip(host)
     assert "purging them deletes the data" in host.migrate("--dry-run --allow-downtime")
     assert_later_edits_apply(host)
-    host.machine.run("sed -i /create2/d /opt/ironkeeper/etc/adopted/jvm.options")
+    host.machine.run("sed -i /create2/d /opt/ironkeeper/etc/adopted/saved.options")
     host.start()
     assert_refused(host, "Java may lose", "--rollback --allow-downtime", "ironkeeper")
 
@@ -218,6 +219,9 @@ def test_only_the_servers_user_executes_its_files(only_long, new_host):
     host.roll_back()
     assert host.machine.run("cd /tmp; ls ran-as-*") == "ran-as-zookeeper\n"
     assert write_and_count(host) == 2
+    # `member join` selects its configuration in this file.
+    host.machine.write("/opt/ironkeeper/etc/adopted/java.env", "ZOOCFG=/joined")
+    assert "Using config: /joined" in host.machine.run("/opt/ironkeeper/bin/zkServer.sh version")
 
 
 @alone
@@ -273,7 +277,10 @@ def test_one_of_several_servers_is_chosen(only_long, new_host):
     assert "its own --directory" in host.migrate(f"--allow-downtime --pid {second}", REFUSED)
     host.migrate(f"--allow-downtime --pid {second} --directory /opt/second")
     host.roll_back()
-    assert sorted(host.machine.run("ps -C java,ironkeeper -o comm=").split()) == ["ironkeeper", "java"]
+    assert sorted(host.machine.run("ps -C java,ironkeeper -o comm=").split()) == [
+        "ironkeeper",
+        "java",
+    ]
     assert write_and_count(host) == 2
 
 
@@ -287,7 +294,9 @@ def cut_power(host, machines, network, lab):
 @alone
 @pytest.mark.parametrize("verb", ["daemon-reload", "try-restart"])
 @pytest.mark.parametrize("reboots", [False, True])
-def test_an_interrupted_switch_is_repeated(only_long, new_host, machines, network, lab, verb, reboots):
+def test_an_interrupted_switch_is_repeated(
+    only_long, new_host, machines, network, lab, verb, reboots
+):
     host = serving(new_host(LAYOUTS["runuser"]))
     host.machine.run("cp /usr/bin/systemctl /root/")
     kill = f'[ "$1" != {verb} ] || ! rm /run/kill 2> /dev/null || kill -KILL $PPID'
@@ -303,13 +312,17 @@ def test_an_interrupted_switch_is_repeated(only_long, new_host, machines, networ
 
 
 @pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
-def test_an_ensemble_under_load_loses_no_write(only_long, new_host, machines, network, lab, version):
+def test_an_ensemble_under_load_loses_no_write(
+    only_long, new_host, machines, network, lab, version
+):
     hosts = [new_host(LAYOUTS[it], n) for n, it in enumerate(["simple", "forking", "kafka"], 1)]
     settings = "initLimit=20\nsyncLimit=10\n"
     for n, server in enumerate(network.servers, 1):
         settings += f"server.{n}={server.ip}:2888:3888{';2181' if version == '3.9.5' else ''}\n"
     for n, host in enumerate(hosts, 1):
-        host.install(f"{settings}reconfigEnabled={str(version == '3.9.5').lower()}", version=version)
+        host.install(
+            f"{settings}reconfigEnabled={str(version == '3.9.5').lower()}", version=version
+        )
         host.machine.write("/opt/java/data/myid", str(n))
     for host in hosts[:2]:
         host.start()
@@ -332,7 +345,12 @@ def test_an_ensemble_under_load_loses_no_write(only_long, new_host, machines, ne
 
     try:
         write_to_each()
-        for options, program in ("", "ironkeeper"), (None, "ironkeeper"), ("--rollback", "java"), ("", "ironkeeper"):
+        for options, program in (
+            ("", "ironkeeper"),
+            (None, "ironkeeper"),
+            ("--rollback", "java"),
+            ("", "ironkeeper"),
+        ):
             for host in sorted(hosts, key=lambda it: it.mode() == "leader"):
                 if options is None:
                     cut_power(host, machines, network, lab)
