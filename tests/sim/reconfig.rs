@@ -137,7 +137,9 @@ impl World {
         let id = self.servers[s].id;
         let counts_on = |t: &usize| {
             let config = self.load_config(*t);
-            let is_behind = config.quorum.version < self.members.version;
+            // A recreated container starts with the membership in its data.
+            let is_ahead = self.servers[*t].version_before_recreation > self.members.version;
+            let is_behind = config.quorum.version < self.members.version && !is_ahead;
             let is_voter = config.quorum.participants().any(|server| server.id == id);
             is_behind && is_voter && boot::check_own_id(&config).is_ok()
         };
