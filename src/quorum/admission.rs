@@ -74,16 +74,34 @@ impl Identity {
         self.has_other_id(peer) && !self.precedes(peer) && !peer.precedes(self)
     }
 
+    /// Whether the peer has no ID, and data from elsewhere that could win an election.
+    fn distrusts(&self, peer: &Self) -> bool {
+        let could_win = |it: Ensemble| it.is_committed && peer.current_epoch >= it.epoch;
+        peer.is_moved && peer.ensemble.is_none() && self.unmoved().is_some_and(could_win)
+    }
+
+    /// The epoch that it has joined here before its ensemble had an ID, as during an upgrade.
+    fn epoch_without_id(&self) -> Option<i64> {
+        Some(self.current_epoch).filter(|it| *it > 0 && self.ensemble.is_none() && !self.is_moved)
+    }
+
     /// Whether it counts the peer's votes, and adopts the peer's membership.
     pub fn accepts(&self, peer: &Self) -> bool {
+        let epoch = self.epoch_without_id();
         let is_configured = match (self.lists_peer(), peer.lists_peer()) {
+            // An outdated line has worked before the upgrade.
+            (true, true) if epoch.is_some() && epoch == peer.epoch_without_id() => {
+                self.reaches(peer) || peer.reaches(self)
+            }
             (true, true) => self.reaches(peer) && peer.reaches(self),
             // It is joining.
             (true, false) => self.reaches(peer) && !self.is_bound(),
-            // It has missed the peer's addition, and has data from before ensembles had IDs.
-            (false, _) => peer.reaches(self) && self.ensemble.is_none() && self.current_epoch > 0,
+            // It has missed the peer's addition.
+            (false, _) => peer.reaches(self) && epoch.is_some(),
         };
-        self.has_same_id(peer) || is_configured && !self.is_foreign_to(peer)
+        let has_other_data =
+            self.is_foreign_to(peer) || self.distrusts(peer) || peer.distrusts(self);
+        self.has_same_id(peer) || is_configured && !has_other_data
     }
 
     /// Whether it may join a quorum that the peer belongs to, although it has no vote there.

@@ -98,19 +98,24 @@ impl Replica {
                  a member, correct that line there; otherwise correct the server.{sid} line here"
             )
         } else {
-            format!(
-                "One of the two has the wrong data: stop it, and mount its own volume or move its \
-                 version-2 directories away. If both have the right data, stop this server and run \
-                 'rm {}/version-2/{FILE_NAME}'",
-                self.settings.data_dir
-            )
+            "One of the two has the wrong data: stop it, and mount its own volume or move its \
+             version-2 directories away"
+                .into()
         };
-        format!(
+        let mut message = format!(
             "Ignoring a vote from server {sid} of another ensemble: its ensemble ID is {}, and \
              this server's is {}. {cause}",
             id(peer),
             id(own)
-        )
+        );
+        if own.committed_id().is_some() && own.reaches(peer) && !self.role_serves() {
+            message += &format!(
+                ". If the lines and the data of both are correct, stop this server and run \
+                 'rm {}/version-2/{FILE_NAME}'",
+                self.settings.data_dir
+            );
+        }
+        message
     }
 
     /// A process has answered at the configured address of server `sid`, or none has.

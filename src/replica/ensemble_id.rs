@@ -1,12 +1,14 @@
 //! Chooses the ensemble ID. A leader proposes it, the learners store and acknowledge it, and the
-//! leader commits it once a quorum has. No client waits for the result.
+//! leader commits it once a quorum has.
 
 use super::identity::IdentityTracker;
 use super::{LogMark, LogOrder, Outputs, Replica};
+use crate::config::QuorumConfig;
 use crate::quorum::admission::choose_id;
 use crate::quorum::leader::LinkId;
 use crate::storage::LogCommand;
 use crate::storage::ensemble_id::StoredEnsemble;
+use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::Record;
 use crate::wire::data_report::Condition;
 use crate::wire::identity::{Ensemble, EnsembleId, Identity};
@@ -14,7 +16,10 @@ use crate::wire::identity::{Ensemble, EnsembleId, Identity};
 /// Gives a member the ID from its disk, and a random number for this process. Call before
 /// [`Replica::start`]; only a [`super::driver::Driver`] can run such a replica.
 pub fn set_identity(replica: &mut Replica, stored: Option<StoredEnsemble>, instance: u64) {
-    replica.identity = Some(IdentityTracker::new(replica.settings.my_id, instance, stored));
+    let mut tracker = IdentityTracker::new(replica.settings.my_id, instance, stored);
+    // The membership in the data may no longer have this server's address.
+    tracker.set_members(&replica.membership);
+    replica.identity = Some(tracker);
 }
 
 impl Replica {
@@ -25,11 +30,19 @@ impl Replica {
     }
 
     /// Call once the membership to start with is known.
-    pub(super) fn start_identity(&mut self) {
-        let is_in_doubt =
-            self.recovery.is(Condition::New) || self.recovery.state().foreign_epoch > 0;
+    pub(super) fn start_identity(&mut self, tree: &DataTree) {
+        let state = self.recovery.state();
+        let published = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data());
+        let texts = match state.committed.as_str() {
+            // Java keeps no member state.
+            "" => vec![str::from_utf8(published.unwrap_or_default()).unwrap_or_default()],
+            committed => vec![committed, &state.proposed],
+        };
+        let configs = texts.into_iter().filter_map(|text| QuorumConfig::parse(text, true).ok());
+        let recorded: Vec<_> = configs.filter(|config| !config.servers.is_empty()).collect();
+        let is_in_doubt = self.recovery.is(Condition::New) || state.foreign_epoch > 0;
         if let Some(tracker) = &mut self.identity {
-            tracker.start(&self.membership, is_in_doubt);
+            tracker.start(&self.membership, &recorded, is_in_doubt);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Membership;
 use crate::base::log_limiter::LogLimiter;
-use crate::config::ServerSpec;
+use crate::config::{PeerRole, QuorumConfig, ServerSpec};
 use crate::quorum::QuorumVerifier;
 use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
@@ -55,7 +55,7 @@ pub(super) struct RoleIdentities {
 
 /// Invariants:
 /// - The host has `identities` and `stored`, or they are in `changes`.
-/// - Only [`Self::adopt`] ends `is_moved`, so a copy stays one until a leader has accepted it.
+/// - A server with an ID stays `is_moved` until it adopts that of a leader.
 /// - The tables by server ID have members only.
 #[derive(Debug, Default)]
 pub(super) struct IdentityTracker {
@@ -79,15 +79,35 @@ impl IdentityTracker {
         Self { identities: Identities { own, ..Identities::default() }, stored, ..Self::default() }
     }
 
-    /// `is_in_doubt`: a restore or another program may have replaced the data that had this ID.
-    pub fn start(&mut self, membership: &Membership, is_in_doubt: bool) {
+    /// Decides whether this server has moved. `recorded`: the memberships in its data.
+    /// `is_in_doubt`: a restore or another program may have replaced the data that had the ID.
+    pub fn start(&mut self, membership: &Membership, recorded: &[QuorumConfig], is_in_doubt: bool) {
         self.set_members(membership);
-        self.identities.own.is_moved =
-            self.stored.is_some_and(|it| it.location.is_moved_to(self.location));
-        if let Some(stored) = self.stored.filter(|_| is_in_doubt) {
-            let ensemble = Ensemble { epoch: 0, is_committed: false, ..stored.ensemble };
-            self.store(StoredEnsemble { ensemble, ..stored });
+        let now = self.location;
+        let recorded: Vec<_> = recorded.iter().map(|it| location(it, self.own().sid)).collect();
+        let is_moved = match self.stored {
+            Some(StoredEnsemble { location, .. }) => {
+                let is_reconfigured = now.reconfig > location.reconfig && recorded.contains(&now);
+                now.checksum != location.checksum && !is_reconfigured
+            }
+            None => !recorded.is_empty() && recorded.iter().all(|it| it.checksum != now.checksum),
+        };
+        self.identities.own.is_moved = is_moved;
+        if let Some(mut stored) = self.stored {
+            if is_moved {
+                stored.location.reconfig = i64::MAX;
+            }
+            if is_in_doubt {
+                stored.ensemble = Ensemble { epoch: 0, is_committed: false, ..stored.ensemble };
+            }
+            self.store(stored);
         }
+        self.publish();
+    }
+
+    /// Data without an ID belongs to the quorum that it serves in.
+    pub fn on_serving(&mut self) {
+        self.identities.own.is_moved &= self.stored.is_some();
         self.publish();
     }
 
@@ -121,10 +141,7 @@ impl IdentityTracker {
         if let Some(server) = committed.member(last_seen, own.sid) {
             own.address = checksum([server]);
         }
-        self.location = Location {
-            checksum: checksum(committed.servers.values()),
-            reconfig: if counter_of(committed.version) == 0 { 0 } else { committed.version },
-        };
+        self.location = location(committed, own.sid);
         if let Some(ensemble) = own.unmoved() {
             self.adopt(ensemble);
         }
@@ -209,6 +226,15 @@ impl IdentityTracker {
 
     pub fn accepted(&mut self, peer: &Identity) {
         self.rejected.retain(|_, (instance, _)| *instance != peer.instance);
+    }
+}
+
+/// Other observers are left out, so that adding one does not change the ensemble's ID.
+fn location(config: &QuorumConfig, my_id: i64) -> Location {
+    let counts = |it: &&ServerSpec| it.role == PeerRole::Participant || it.id == my_id;
+    Location {
+        checksum: checksum(config.servers.values().filter(counts)),
+        reconfig: if counter_of(config.version) == 0 { 0 } else { config.version },
     }
 }
 

@@ -105,11 +105,12 @@ impl LogTracker {
         let (token, mark) = self.pending.front().filter(|_| !self.is_reloading())?;
         let syncs = match mark {
             LogMark::Appended { .. } => 1,
-            LogMark::AcceptedEpoch(_)
-            | LogMark::CurrentEpoch(_)
+            LogMark::AcceptedEpoch(_) | LogMark::CurrentEpoch(_) | LogMark::Repair => 2,
+            LogMark::Config(_)
             | LogMark::EnsembleId
-            | LogMark::Repair => 2,
-            LogMark::Config(_) | LogMark::Drained | LogMark::Rolled | LogMark::Probe => 0,
+            | LogMark::Drained
+            | LogMark::Rolled
+            | LogMark::Probe => 0,
             LogMark::Rewritten | LogMark::Restored => return None,
         };
         Some(DiskWrite { token: *token, syncs })

@@ -237,6 +237,7 @@ impl Replica {
             }
         }
         self.record_successful_attempt();
+        self.identity.iter_mut().for_each(|tracker| tracker.on_serving());
         self.connections.prune_activity(&cx.db.tree);
         self.remember_voters();
         self.step_election(election::Event::EpochEstablished { epoch }, cx, out);

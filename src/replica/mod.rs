@@ -216,7 +216,7 @@ impl Replica {
             }
             Some(_) => {
                 self.adopt_stored_membership(cx, out);
-                self.start_identity();
+                self.start_identity(&cx.db.tree);
                 self.start_looking(cx, out);
             }
         }

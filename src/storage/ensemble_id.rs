@@ -8,6 +8,8 @@ use super::layout::{self, Layout};
 use crate::wire::identity::Ensemble;
 
 pub(crate) const FILE_NAME: &str = "ensembleId";
+/// The line is padded, so that it can be overwritten within one sector.
+const LINE_LEN: usize = 127;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredEnsemble {
@@ -15,19 +17,13 @@ pub struct StoredEnsemble {
     pub(crate) location: Location,
 }
 
-/// The server lines with which an ID was stored.
+/// The voters' lines with which an ID was stored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Location {
     pub checksum: u32,
-    /// The zxid of the reconfiguration that has set them; 0 if the operator has.
+    /// The zxid of the reconfiguration that has set them; 0 if the operator has. `i64::MAX`
+    /// once the server has started with other lines, which no later one may explain.
     pub reconfig: i64,
-}
-
-impl Location {
-    /// Whether the lines have changed other than by a reconfiguration, as in a copy.
-    pub fn is_moved_to(self, now: Self) -> bool {
-        now.checksum != self.checksum && [0, self.reconfig].contains(&now.reconfig)
-    }
 }
 
 impl StoredEnsemble {
@@ -41,9 +37,17 @@ impl StoredEnsemble {
         stored
     }
 
-    /// Replaces the file atomically and durably.
+    /// Only a proposal has to be durable. If a later change is lost, the next leader repeats it.
     pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
         let path = layout.snap_dir().join(FILE_NAME);
+        let proposal = |it: &Self| (it.ensemble.id, it.ensemble.epoch);
+        let saved = disk::read_all(disk, &path).ok().and_then(|bytes| Self::parse(&bytes));
+        if saved.is_some_and(|saved| proposal(&saved) == proposal(self))
+            && let Ok(mut file) = disk.open_write(&path)
+        {
+            let written = file.write_at(0, self.text().as_bytes());
+            return written.map_err(StorageError::io("writing", &path));
+        }
         layout::recreating(disk, &layout.snap_dir(), || {
             disk::write_atomically(disk, &path, self.text().as_bytes())
                 .map_err(StorageError::io("writing", &path))
@@ -53,7 +57,8 @@ impl StoredEnsemble {
     fn text(&self) -> String {
         let body =
             format!("{} {} {}", self.ensemble, self.location.checksum, self.location.reconfig);
-        format!("{body} {}\n", crc32fast::hash(body.as_bytes()))
+        let line = format!("{body} {}", crc32fast::hash(body.as_bytes()));
+        format!("{line:LINE_LEN$}\n")
     }
 
     fn parse(bytes: &[u8]) -> Option<Self> {
@@ -77,7 +82,10 @@ mod tests {
     fn the_format_is_stable_and_corruption_yields_no_other_id() {
         let body = "00000000000000ab,3,true,- 77 0";
         let text = format!("{body} {}\n", crc32fast::hash(body.as_bytes()));
-        assert_eq!(StoredEnsemble::parse(text.as_bytes()).unwrap().text(), text);
+        assert_eq!(
+            StoredEnsemble::parse(text.as_bytes()).unwrap().text().trim_end(),
+            text.trim_end()
+        );
         for at in 0..text.trim_end().len() {
             let mut bytes = text.clone().into_bytes();
             bytes[at] ^= 1;

@@ -77,7 +77,7 @@ pub(crate) struct Identity {
     pub address: u32,
     pub current_epoch: i64,
     pub ensemble: Option<Ensemble>,
-    /// It has stored `ensemble` with other server lines, so it may be a copy.
+    /// Its data was stored with other server lines, so it may be a copy.
     pub is_moved: bool,
     /// The `address` that its configuration has for the receiver; `None` if that has no line.
     pub receiver_address: Option<u32>,

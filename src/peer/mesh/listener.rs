@@ -96,7 +96,6 @@ fn receive(
     let peer = shared.peer_or_stranger(sid)?;
     let addresses: Vec<_> =
         handshake.addresses.into_iter().map(|(host, port)| Address { host, port }).collect();
-    peer.called(from, &addresses);
     let first = if peer.has_link() { identify::read_first(shared, &stream) } else { Ok(None) };
     if let Ok(Some(first)) = &first
         && identify::rejects(shared, sid, &stream, first)
@@ -105,6 +104,7 @@ fn receive(
     }
     // The link may have ended meanwhile, and with it a peer that is no member.
     let peer = shared.peer_or_stranger(sid)?;
+    peer.called(from, &addresses);
     if sid > shared.config.sid {
         peer.offer(stream, first?);
     } else {

@@ -32,6 +32,11 @@ fn two_servers_agree_on_whether_they_vote_together() {
         ("a new address in both configurations", moved(server(2, 1, Some(X))), true),
         ("a quorum that moved while the member was down", server(2, 1, Some(COPY)), true),
         ("a foreign disk", moved(server(2, 1, Some(UNRELATED))), false),
+        (
+            "a foreign disk from Java",
+            moved(Identity { current_epoch: 1, ..server(2, 1, None) }),
+            false,
+        ),
         ("the disk of a copy", moved(server(2, 1, Some(COPY))), false),
         ("a new copy with a wrong line", moved(server(9, 1, Some(X))), false),
         ("a running copy with a wrong line", server(9, 1, Some(COPY)), false),
@@ -41,6 +46,15 @@ fn two_servers_agree_on_whether_they_vote_together() {
         assert_eq!([member.accepts(&peer), peer.accepts(&member)], [expected; 2], "{what}");
         assert_eq!(member.admits(&peer, true), expected, "{what}");
     }
+}
+
+#[test]
+fn upgraded_servers_of_one_epoch_tolerate_an_outdated_line() {
+    let member = Identity { current_epoch: 4, ..server(1, 2, None) };
+    let elsewhere = Identity { current_epoch: 4, ..server(9, 1, None) };
+    assert!(member.accepts(&elsewhere) && elsewhere.accepts(&member));
+    assert!(!member.accepts(&moved(elsewhere)));
+    assert!(!member.accepts(&Identity { current_epoch: 5, ..elsewhere }));
 }
 
 #[test]

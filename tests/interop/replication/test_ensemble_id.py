@@ -5,6 +5,7 @@ import re
 import subprocess
 
 import pytest
+from kazoo.client import KazooClient
 
 from harness import backups, corruption, histories, releases, zk
 from harness.corruption import assert_all_serve, current_log, new_ensemble, wait_logged
@@ -98,6 +99,27 @@ def test_a_foreign_disk_is_set_aside_even_without_digests(lab):
     assert not histories.missing(next(ensemble[3].data.glob("set-aside.*")), foreign)
 
 
+@pytest.mark.parametrize("has_id", (True, False))
+def test_the_disk_of_a_copy_does_not_replace_a_reconfigured_original(lab, has_id):
+    ensemble, paths, own = serving(lab, config=DYNAMIC)
+    reconfigure(ensemble, f"server.9=127.0.0.1:{zk.free_port()}:{zk.free_port()}:observer", None)
+    paths += write(ensemble, "reconfigured")
+    ensemble.stop()
+    copy = new_ensemble(lab, config=DYNAMIC)
+    for original, server in zip(ensemble, copy, strict=True):
+        original.keeps_config = True
+        histories.restore(original.version_2, server)
+    histories.run_epochs(copy.servers, "copy-1", "copy-2")
+    histories.restore(copy[3].version_2, ensemble[3])
+    if not has_id:
+        (ensemble[3].version_2 / "ensembleId").unlink()
+    for server in reversed(ensemble.servers):
+        launch(server)
+    assert_all_serve(ensemble.servers[:2], paths)
+    assert corruption.paths_on(ensemble[1]) == set(paths)
+    assert common_id(ensemble.servers[:2]) == own
+
+
 def test_the_logged_command_resolves_two_ids_for_the_same_data(lab):
     (ensemble, paths, own), (other, _, _) = serving(lab), serving(lab)
     kill(*ensemble, *other)
@@ -167,6 +189,15 @@ def test_a_member_that_missed_the_move_of_a_quorum_completes_the_next_one(lab):
     start(ensemble[2])
     assert_no_alarm(ensemble, paths)
     assert common_id(ensemble) == new != old
+
+
+def test_another_observer_line_keeps_the_id(lab):
+    ensemble, _, own = serving(lab)
+    ensemble.stop()
+    line = f"127.0.0.1:{zk.free_port()}:{zk.free_port()}:observer"
+    for server in ensemble:
+        server.config["server.9"] = line
+    assert common_id(ensemble.start()) == own
 
 
 def test_members_behind_proxies_form_an_ensemble_and_replace_a_disk(lab, request):
@@ -267,3 +298,35 @@ def test_removed_servers_observe_and_join_again_with_their_old_volumes(lab):
         kill(ensemble[4], ensemble[5])
         reconfigure(ensemble, None, "4,5")
         paths += write(ensemble, f"three-{len(paths)}")
+
+
+def test_a_removed_server_that_a_pending_reconfiguration_needs_returns_by_the_logged_remedy(lab):
+    config = DYNAMIC | {"syncLimit": 100, "failoverTimeoutMs": 0}
+    ensemble = new_ensemble(lab, config=config).start_led_by_last()
+    paths, own = write(ensemble, "before"), common_id(ensemble)
+    first, removed, leader = ensemble
+    line = removed.config["server.2"]
+    for server in ensemble:
+        server.keeps_config = True
+    reconfigure(ensemble, None, "2")
+    saved = re.compile(r"\.dynamic\.\w*(?<!0{8})$", re.MULTILINE)
+    zk.wait_for("the saved removal", lambda: saved.search(removed.config_file().read_text()))
+    paths += write(ensemble, "removed")
+    admin = KazooClient(leader.address, auth_data=[("digest", "super:test")])
+    admin.start()
+    removed.pause()
+    admin.reconfig_async(f"server.2={line}", "3", None, -1)
+    for server in (first, leader):
+        zk.wait_for("the proposal", (server.directory / "zoo.cfg.dynamic.next").exists)
+    kill(*ensemble)
+    admin.stop()
+    admin.close()
+
+    launch(*ensemble)
+    wait_logged(removed, "Add a server.2= line")
+    removed.process.wait(30)
+    with open(re.search(r"line to (\S+);", current_log(removed))[1], "a") as file:
+        file.write(f"\nserver.2={line.replace('participant', 'observer')}\n")
+    launch(removed)
+    assert_all_serve([first, removed], paths)
+    assert common_id([first, removed]) == own
