@@ -268,7 +268,9 @@ fn the_settings_reference_is_up_to_date() {
 
 #[test]
 fn messages_on_the_troubleshooting_page_exist() {
-    let is_product = |file: &&String| file.starts_with("src/") && file.ends_with(".rs");
+    let is_product = |file: &&String| {
+        (file.starts_with("src/") && file.ends_with(".rs")) || file.starts_with("conf/package/")
+    };
     let files = INDEX.files.iter().filter(is_product).filter(|file| !file.ends_with("tests.rs"));
     let code: String = files.map(|file| read(file)).collect();
     let page = read("conf/docs/troubleshooting.md");
