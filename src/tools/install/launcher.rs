@@ -18,7 +18,7 @@ const PULSAR_VARIABLES: [&str; 3] = ["PULSAR_EXTRA_OPTS", "PULSAR_MEM", "PULSAR_
 #[derive(Clone)]
 pub(in crate::tools) struct Launcher {
     pub config_dir: PathBuf,
-    working_dir: PathBuf,
+    pub working_dir: PathBuf,
     /// Variables that apply unless the environment sets them.
     pub defaults: Vec<(&'static str, PathBuf)>,
     /// Sourced before `java.env`.

@@ -31,11 +31,17 @@ impl Invocation {
         let Server { process, account, setup, .. } = java;
         let limits = fs::read_to_string(process.file("limits")).ok()?;
         let open_files = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-        // `runuser` leaves a server in root's home directory.
+        // `runuser` leaves a server in root's home directory. A JVM that cannot return there
+        // stays in the temporary directory of its performance counters.
+        let is_temporary = setup.working_dir.to_string_lossy().starts_with("/tmp/hsperfdata_");
         let can_enter = account.act(|| setup.working_dir.join(".").is_dir()).ok()?;
         Some(Self {
             account: account.clone(),
-            working_dir: if can_enter { setup.working_dir.clone() } else { "/".into() },
+            working_dir: if can_enter && !is_temporary {
+                setup.working_dir.clone()
+            } else {
+                "/".into()
+            },
             umask: u32::from_str_radix(&process.status("Umask")?, 8).ok()?,
             open_files: open_files.split_whitespace().nth(1)?.parse().ok()?,
             arguments: process.arguments.clone(),

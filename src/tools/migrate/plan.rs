@@ -65,6 +65,7 @@ impl Plan {
         let invocation = Invocation::of(&java).ok_or(Refusal::Unobservable("limits"))?;
         let mut launcher =
             java.account.act(|| launcher_of(&java.setup)).at(java.setup.config_file())?;
+        launcher.working_dir.clone_from(&invocation.working_dir);
         let membership = systemd::membership(&java.process)?;
         let mut environment = Variables::new();
         if let Membership::Dedicated(unit) = &membership {

@@ -311,6 +311,21 @@ def test_an_interrupted_switch_is_repeated(
         assert write_and_count(host) == count
 
 
+@alone
+def test_a_server_started_in_roots_home_returns_after_a_reboot(
+    only_long, new_host, machines, network, lab
+):
+    host = new_host(LAYOUTS["script"])
+    host.install("dataDir=/opt/java/data", "-XX:+UsePerfData")
+    host.start(f"{START} start")
+    host.wait("java")
+    assert write_and_count(host) == 1
+    assert "Working directory: /\n" in host.migrate()
+    cut_power(host, machines, network, lab)
+    host.roll_back()
+    assert write_and_count(host) == 2
+
+
 @pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
 def test_an_ensemble_under_load_loses_no_write(
     only_long, new_host, machines, network, lab, version
