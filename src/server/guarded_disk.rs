@@ -34,7 +34,7 @@ impl GuardedDisk {
         Ok(Self { dirs, manifest: OnceLock::new() })
     }
 
-    /// Supplies the manifest, which knows the log that this process is writing.
+    /// Supplies the manifest, which knows the logs that this process has created.
     pub fn set_manifest(&self, manifest: &Arc<Manifest>) {
         self.manifest.get_or_init(|| Arc::clone(manifest));
     }
@@ -70,11 +70,11 @@ impl GuardedDisk {
         Ok(())
     }
 
-    /// Only its creator appends to a log. So a directory that ends with this process's log is a
+    /// Only its creator appends to a log. So a directory that ends with a log of this process is a
     /// copy, and has nothing that memory lacks.
     fn has_other_data(&self, dir: &Path) -> io::Result<bool> {
-        let own_log = self.manifest.get().and_then(|manifest| manifest.newest_log());
-        if own_log.is_some() && own_log == LogId::newest(&RealDisk, dir) {
+        let last = LogId::newest(&RealDisk, dir).or_else(|| LogId::recorded_in(&RealDisk, dir));
+        if self.manifest.get().zip(last).is_some_and(|(manifest, log)| manifest.has_created(log)) {
             return Ok(false);
         }
         let is_data = |name: &str| layout::log_zxid(name).or(layout::snapshot_zxid(name)).is_some();

@@ -12,6 +12,7 @@ use super::boot::{self, StorageSettings};
 use super::exit;
 use super::file_monitor::FileMonitor;
 use super::log_orders::Packed;
+use super::log_recorder::LogRecorder;
 use super::peers::{Links, wait_until_handled};
 use crate::base::busy_clock;
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
@@ -52,10 +53,14 @@ pub fn start(
 ) -> std::io::Result<(Orders, JoinHandle<()>)> {
     let (orders, ordered) = mailbox(UNBOUNDED, Condvar::new());
     let StorageSettings { disk, layout, log, snapshot, .. } = settings.clone();
+    let has_log_disk = layout.log_dir() != layout.snap_dir();
     let mut worker = LogWorker::new(disk, layout, log, snapshot, last_zxid);
+    if has_log_disk && members.is_none() {
+        worker.defer_records();
+    }
     members.into_iter().for_each(|files| worker.keep_members(files));
     worker.report_to(Arc::clone(&reports.files.manifest));
-    let mut thread = LogThread { settings, worker, reports };
+    let mut thread = LogThread { settings, worker, recorder: LogRecorder::default(), reports };
     let thread = thread::Builder::new().name("log".into()).spawn(move || thread.run(ordered))?;
     Ok((orders, thread))
 }
@@ -63,6 +68,7 @@ pub fn start(
 struct LogThread {
     settings: StorageSettings,
     worker: LogWorker,
+    recorder: LogRecorder,
     reports: Reports,
 }
 
@@ -178,6 +184,7 @@ impl LogThread {
         if !commands.iter().any(installs) {
             return self.write_here(commands);
         }
+        self.recorder.wait();
         background::run("snapshot-log", || self.write_here(commands))
             .unwrap_or_else(|e| exit::on_bug(&format!("cannot start a snapshot thread: {e}")))
     }
@@ -205,6 +212,9 @@ impl LogThread {
             }
         }
         self.worker.end_batch(&mut reports)?;
+        if let Some(log) = self.worker.take_unrecorded() {
+            self.recorder.record(log, &self.settings);
+        }
         if appended > 0 {
             self.reports.metrics.sync_processor_request_queued.add(appended);
             self.reports.metrics.sync_processor_batch_size.add(appended);

@@ -13,6 +13,7 @@ mod file_monitor;
 mod guarded_disk;
 mod keepalive;
 mod log_orders;
+mod log_recorder;
 mod log_thread;
 pub mod logging;
 mod memory;

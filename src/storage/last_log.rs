@@ -15,6 +15,8 @@ use super::layout::{self, Layout};
 use super::log_reader::{LogCursor, RawTxn, log_files};
 use super::snap_store;
 
+const FILE_NAME: &str = "lastLog";
+
 /// Session, cxid, zxid and time: the part of a transaction that every program encodes alike.
 const IDENTIFYING_BYTES: usize = 28;
 
@@ -34,6 +36,11 @@ impl LogId {
     pub(crate) fn newest(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         let (zxid, _) = log_files(disk, dir).ok()?.pop()?;
         Some(Self::of(LogCursor::at(disk, dir, zxid).ok()??.record()))
+    }
+
+    /// The log that the `lastLog` in `dir` names.
+    pub(crate) fn recorded_in(disk: &dyn Disk, dir: &Path) -> Option<Self> {
+        Some(Record::read(disk, &dir.join(FILE_NAME)).ok()??.log)
     }
 }
 
@@ -106,7 +113,7 @@ fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 }
 
 fn record_path(layout: &Layout) -> PathBuf {
-    layout.snap_dir().join("lastLog")
+    layout.snap_dir().join(FILE_NAME)
 }
 
 fn copy_path(layout: &Layout) -> PathBuf {
@@ -126,6 +133,19 @@ pub(super) fn record(
     let sync = is_durable && !is_member && Record::read(disk, &path)?.is_none();
     record.write(disk, &copy_path(layout), false)?;
     record.write(disk, &path, sync)
+}
+
+/// As [`record`], for a standalone server's thread that no client waits for. A power failure then
+/// leaves the two files at most one log apart.
+pub(crate) fn record_synced(
+    disk: &dyn Disk,
+    layout: &Layout,
+    log: LogId,
+    is_durable: bool,
+) -> Result<()> {
+    let record = Record { log, is_durable, is_member: false };
+    record.write(disk, &copy_path(layout), true)?;
+    record.write(disk, &record_path(layout), true)
 }
 
 /// Updates the record after a recovery up to `last_zxid`, which has synced the newest log. Writes
@@ -227,9 +247,15 @@ impl Mismatch<'_> {
             true => " If the log is lost, accept that with 'ironkeeper recover CONFIG'.",
             false => "",
         };
+        let otherwise = match self.problem {
+            Problem::ForeignLog(_) => {
+                "If this log is the right one, the server has run without it: move away the \
+                 snapshots of those runs, and"
+            }
+            _ => "To start from the files as they are,",
+        };
         StorageError::Datadir(format!(
-            "{self}. Mount the right disk, or correct {setting}.{recover} To start from the \
-             files as they are, delete {}",
+            "{self}. Mount the right disk, or correct {setting}.{recover} {otherwise} delete {}",
             file.display()
         ))
     }
@@ -290,7 +316,8 @@ fn check_log(
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
     let newest_log = log_files(disk, &log_dir)?.pop().map(|(first, _)| first);
     let is_own_dir = copy.is_some_and(|copy| copy.log == record.log);
-    let is_purged = (is_own_dir || newest_log > Some(zxid))
+    let may_be_own_dir = copy.is_none() || log_dir == layout.snap_dir();
+    let is_purged = (is_own_dir || may_be_own_dir && newest_log > Some(zxid))
         && snapshots.iter().any(|file| file.zxid >= zxid && snap_store::is_whole(disk, file));
     let is_unsynced = !record.is_durable && (copy.is_some() || newest_log.is_some());
     Ok((!is_purged && !is_unsynced).then_some(Problem::MissingLog(zxid)))

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::disk::SharedDisk;
 use super::error::{Result, StorageError};
 use super::excluded_files::{self, Reason};
+use super::last_log::LogId;
 use super::layout::Layout;
 use super::log_reader::{BATCH_LIMIT, LogCursor};
 use super::manifest::Manifest;
@@ -83,6 +84,10 @@ pub struct LogWorker {
     members: Option<MemberFiles>,
     /// Flushes asked for since the last commit.
     waiting: Vec<Token>,
+    defers_records: bool,
+    /// Whether `lastLog` names a log that this worker has written to the current history.
+    has_record: bool,
+    unrecorded: Option<LogId>,
 }
 
 impl LogWorker {
@@ -97,7 +102,18 @@ impl LogWorker {
         let watermark = WatermarkWriter::open(&*disk, &layout, log.force_sync);
         // −1 is "empty, and maybe lost"; what comes first then is a snapshot or zxid 1.
         let log = TxnLog::new(disk.clone(), layout.log_dir(), log, last_zxid.max(0));
-        Self { disk, layout, snapshot, log, watermark, members: None, waiting: Vec::new() }
+        Self {
+            disk,
+            layout,
+            snapshot,
+            log,
+            watermark,
+            members: None,
+            waiting: Vec::new(),
+            defers_records: false,
+            has_record: false,
+            unrecorded: None,
+        }
     }
 
     /// Says where the ensemble's configurations are kept.
@@ -108,6 +124,15 @@ impl LogWorker {
     /// Keeps `manifest` up to date with what this worker writes.
     pub(crate) fn report_to(&mut self, manifest: Arc<Manifest>) {
         self.log.report_to(manifest);
+    }
+
+    /// Leaves it to the caller to record each log after the first in `lastLog`.
+    pub(crate) fn defer_records(&mut self) {
+        self.defers_records = true;
+    }
+
+    pub(crate) fn take_unrecorded(&mut self) -> Option<LogId> {
+        self.unrecorded.take()
     }
 
     /// The last transaction appended.
@@ -198,6 +223,9 @@ impl LogWorker {
                 token
             }
         };
+        // The command may have removed the record.
+        self.has_record = false;
+        self.unrecorded = None;
         out.push(LogEvent::Durable(token));
         Ok(())
     }
@@ -208,9 +236,14 @@ impl LogWorker {
             self.watermark.before_new_log()?;
         }
         let committed = self.log.commit()?;
-        if let Some(log) = self.log.take_new_log() {
-            let is_member = self.watermark.has_file();
-            last_log::record(&*self.disk, &self.layout, log, self.log.is_synced(), is_member)?;
+        match self.log.take_new_log() {
+            Some(log) if self.defers_records && self.has_record => self.unrecorded = Some(log),
+            Some(log) => {
+                let is_member = self.watermark.has_file();
+                last_log::record(&*self.disk, &self.layout, log, self.log.is_synced(), is_member)?;
+                self.has_record = true;
+            }
+            None => {}
         }
         if committed.bytes > 0 {
             self.watermark.raise(self.log.last_zxid(), begins_file)?;

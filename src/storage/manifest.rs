@@ -21,6 +21,8 @@ use super::snap_store::{self, SnapshotFile};
 use super::verify::{self, Defect, Pace};
 use super::watermark;
 
+const REMEMBERED_LOGS: usize = 1_000;
+
 pub(crate) type Finding = (PathBuf, Defect);
 type Checked = std::result::Result<(), Defect>;
 
@@ -167,7 +169,8 @@ struct State {
     /// Logs that begin at or before this zxid are entirely covered by a snapshot.
     rolled_at: i64,
     writing_snapshot: bool,
-    newest_log: Option<LogId>,
+    /// The last [`REMEMBERED_LOGS`] that this process has created, newest first.
+    created_logs: Vec<LogId>,
     /// Reported, and not yet superseded.
     defective: BTreeSet<PathBuf>,
 }
@@ -195,12 +198,13 @@ impl Manifest {
     }
 
     pub(super) fn log_created(&self, log: LogId) {
-        self.lock().newest_log = Some(log);
+        let logs = &mut self.lock().created_logs;
+        logs.insert(0, log);
+        logs.truncate(REMEMBERED_LOGS);
     }
 
-    /// The last log that this process has created.
-    pub(crate) fn newest_log(&self) -> Option<LogId> {
-        self.lock().newest_log
+    pub(crate) fn has_created(&self, log: LogId) -> bool {
+        self.lock().created_logs.contains(&log)
     }
 
     /// Records a commit to the log that begins with `first`.

@@ -102,7 +102,8 @@ def test_a_foreign_disk_is_set_aside_even_without_digests(lab):
 @pytest.mark.parametrize("has_id", (True, False))
 def test_the_disk_of_a_copy_does_not_replace_a_reconfigured_original(lab, has_id):
     ensemble, paths, own = serving(lab, config=DYNAMIC)
-    reconfigure(ensemble, f"server.9=127.0.0.1:{zk.free_port()}:{zk.free_port()}:observer", None)
+    line = f"127.0.0.1:{zk.free_port()}:{zk.free_port()}:observer;{zk.free_port()}"
+    reconfigure(ensemble, f"server.9={line}", None)
     paths += write(ensemble, "reconfigured")
     ensemble.stop()
     copy = new_ensemble(lab, config=DYNAMIC)

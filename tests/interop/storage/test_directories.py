@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import wire
-from harness import corruption, tree, zk
+from harness import corruption, disks, tree, zk
 from harness.corruption import assert_all_serve, recover
 from harness.prerequisites import unavailable
 from harness.sessions import sees
@@ -132,6 +132,65 @@ def test_recover_sets_a_foreign_log_aside(lab):
     assert FOREIGN in recover(server)
     assert sees(server.start(), "/own-snapshot") and not sees(server, "/other-log")
     assert list(logs(other).glob("set-aside.*/version-2/log.1"))
+
+
+def test_a_foreign_log_directory_does_not_pass_for_a_purged_one(lab):
+    server, other = with_log_dir(lab.server(zk.OURS)), stopped(lab, "other")
+    put(server.start(), "/own")
+    server.kill()
+    server.start()
+    zk.wait_for("a snapshot", lambda: list(server.version_2.glob("snapshot.[1-9]")))
+    server.kill()
+    (logs(other) / "version-2/log.1").unlink()
+    server.config["dataLogDir"] = logs(other)
+    assert_refused(server, MISSING)
+
+
+HANGING_DATA_DIR = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+int open64(const char *path, int flags, int mode) {
+    int (*real)(const char *, int, int) = dlsym(RTLD_NEXT, "open64");
+    while (strstr(path, "/data/") && access(getenv("HANGS"), F_OK) == 0) usleep(10000);
+    return real(path, flags, mode);
+}
+"""
+
+
+def test_writes_do_not_wait_for_a_separate_data_dir(lab):
+    server = with_log_dir(lab.server(zk.OURS, {"snapCount": 10}))
+    disk = disks.Disk(server, disks.build_library(lab.directory / "hangs.so", HANGING_DATA_DIR))
+    put(server.start(), "/first")
+    record = server.version_2 / "lastLog"
+    before = record.read_text()
+    disk.hang()
+    for n in range(20):
+        put(server, f"/{n}")
+    assert len(list(logs(server).glob("version-2/log.*"))) > 1 and record.read_text() == before
+    disk.resume()
+    zk.wait_for("the record", lambda: record.read_text() != before)
+
+
+@pytest.mark.parametrize("has_log_dir", [False, True])
+def test_an_earlier_copy_of_data_dir_is_repaired(lab, has_log_dir):
+    server = lab.server(zk.OURS, {"snapCount": 10, "preAllocSize": 64})
+    put((with_log_dir(server) if has_log_dir else server).start(), "/first")
+    disk = shutil.copytree(server.data, lab.directory / "disk")
+    # One snapshot and a second log, and too few transactions for another snapshot.
+    client = tree.client(server)
+    log_dir = Path(server.config.get("dataLogDir", server.data))
+    while len(list(log_dir.glob("version-2/log.*"))) < 2:
+        tree.must(client, wire.CREATE, wire.create("/n", b"", flags=2))
+    tree.must(client, wire.CREATE, wire.create("/last", b""))
+    zk.wait_for("a snapshot", lambda: list(server.version_2.glob("snapshot.[1-9a-f]")))
+    with mounted(disk, server.data):
+        server.wait_logged("Data files repaired")
+        server.kill()
+        assert sees(server.start(), "/last")
+        server.kill()
 
 
 def test_logs_can_be_moved(lab):
