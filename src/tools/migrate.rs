@@ -214,16 +214,14 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
     let mut switch = Switch { directory, timeout, record };
     // An unverified server must never prevent the return to Java.
     if switch.record.is_complete && switch.running() != Some(Program::Java) {
-        switch.record.check_java_command(directory)?;
+        switch.record.read_edits(directory)?;
     }
     // A restore may have replaced the history since the migration.
     switch.record.zxid = 0;
     if let Some(server) = switch.find(Program::IronKeeper) {
-        if switch.record.is_complete {
-            if switch.record.java_drops_create2 && server.setup.config.multi_create2_enabled() {
-                return Err(Refusal::UnreadableLog.into());
-            }
-            switch.record.facts = facts::of(&server.setup, &server.account)?;
+        let Record { is_complete, java_drops_create2, .. } = switch.record;
+        if is_complete && java_drops_create2 && server.setup.config.multi_create2_enabled() {
+            return Err(Refusal::UnreadableLog.into());
         }
         if let Some(status) = status::of(&server) {
             check_downtime(&server, options)?;

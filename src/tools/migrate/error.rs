@@ -23,7 +23,9 @@ pub enum Error {
     NotRunning(&'static str),
     Timeout(&'static str),
     DoesNotStop(u32),
+    NoWorkingDir(PathBuf),
     Differs(Vec<String>),
+    JavaLacksEdits(Vec<String>),
     Behind {
         zxid: i64,
         expected: i64,
@@ -112,6 +114,16 @@ impl fmt::Display for Error {
             Self::Differs(names) => {
                 write!(f, "The started server differs in: {}", names.join(", "))
             }
+            Self::NoWorkingDir(dir) => write!(
+                f,
+                "Java's working directory is gone: {dir:?}. Create it again, and repeat the command"
+            ),
+            Self::JavaLacksEdits(names) => write!(
+                f,
+                "Java lacks changes made since the migration: {}. Make them in the files that \
+                 Java's launcher reads, or revert them, and repeat the command",
+                names.join(", ")
+            ),
             Self::Behind { zxid, expected } => {
                 write!(f, "The started server lacks data: zxid {zxid:#x} is before {expected:#x}")
             }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -13,7 +14,7 @@ use crate::tools::owner::Account;
 use crate::tools::processes::Process;
 use crate::tools::running::{Server, Setup};
 
-/// The one property that a migration may add.
+/// Java has no such property, so it is never compared.
 pub const CREATE2: &str = "zookeeper.multi.create2Enabled";
 pub const CONFIG_FILE: &str = "configuration file";
 /// Java reads its files somewhat after its start, and rewrites `zoo.cfg` after the dynamic file.
@@ -94,8 +95,8 @@ fn changed(java: &Server, started: SystemTime) -> Option<PathBuf> {
         options.chain(jaas.as_deref()).map(PathBuf::from).chain([config.data_dir.join("myid")]);
     let mut files = Vec::from_iter(files.map(|file| (working_dir.join(file), started)));
     files.push((java.setup.config_file(), started.max(reconfigured.unwrap_or(started))));
-    if let Some((file, _)) = files.iter().find(|(it, read)| modified(it) > Some(*read + TOLERANCE))
-    {
+    let changed = |path: &Path| change_time(&fs::metadata(path).ok()?);
+    if let Some((file, _)) = files.iter().find(|(it, read)| changed(it) > Some(*read + TOLERANCE)) {
         return Some(file.clone());
     }
     let mut paths = files.into_iter().map(|(file, _)| file).chain(java.setup.data_dirs());
@@ -106,11 +107,17 @@ fn changed(java: &Server, started: SystemTime) -> Option<PathBuf> {
 fn newer_link(path: &Path, time: SystemTime, depth: usize) -> Option<PathBuf> {
     path.ancestors().filter(|it| it.exists()).find_map(|link| {
         let target = disk::parent(link).join(fs::read_link(link).ok()?);
-        match link.symlink_metadata().ok()?.modified().ok()? > time {
+        match change_time(&link.symlink_metadata().ok()?)? > time {
             true => Some(link.into()),
             false => newer_link(&target, time, depth.checked_sub(1)?),
         }
     })
+}
+
+/// Unlike the modification time, `cp -p` and `mv` do not preserve it.
+fn change_time(file: &fs::Metadata) -> Option<SystemTime> {
+    let time = Duration::new(file.ctime().try_into().ok()?, file.ctime_nsec().try_into().ok()?);
+    SystemTime::UNIX_EPOCH.checked_add(time)
 }
 
 fn start_time(process: &Process) -> Option<SystemTime> {

@@ -52,7 +52,9 @@ impl Invocation {
 
     /// A command that runs as the server's user, with the environment of a fresh login.
     pub fn command(&self, program: impl AsRef<Path>) -> Result<Command> {
-        fs::metadata(&self.working_dir).at(&self.working_dir)?;
+        if !self.working_dir.try_exists().at(&self.working_dir)? {
+            return Err(Error::NoWorkingDir(self.working_dir.clone()));
+        }
         let mut command = Command::new(program.as_ref());
         let names = ["HOME", "USER", "LOGNAME", "LANG", "TZ"];
         let variables = names.into_iter().filter_map(|name| self.variables.get_key_value(name));

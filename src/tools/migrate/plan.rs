@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use super::error::{Context, Refusal, Result};
-use super::facts;
+use super::facts::{self, Facts};
 use super::invocation::Invocation;
 use super::record::{self, Record, Supervisor};
 use super::status::{self, Status};
@@ -23,6 +23,13 @@ use crate::tools::running::{self, Server, Setup, Variables};
 const OPTIONS_FILE: &str = "saved.options";
 /// dpkg has this file while Debian's package is installed.
 const DEBIAN_PACKAGE: &str = "/var/lib/dpkg/info/zookeeper.list";
+const ADMIN_SERVER: &str = "zookeeper.admin.enableServer";
+/// Properties that are true by default from 3.9, and how earlier releases behave.
+const FALSE_BEFORE_3_9: [(&str, &str); 3] = [
+    ("zookeeper.admin.snapshot.enabled", "Java has no snapshot command"),
+    ("zookeeper.admin.restore.enabled", "Java has no restore command"),
+    ("zookeeper.fips-mode", "Java verifies hostnames in quorum TLS by default"),
+];
 
 pub struct Plan {
     pub java: Server,
@@ -36,6 +43,8 @@ pub struct Plan {
     launcher: Launcher,
     /// Java's system properties that none of the launcher's sources yields.
     fixed: Properties,
+    /// The properties that must be false for IronKeeper to behave as Java does, and why.
+    disabled: Vec<(&'static str, &'static str)>,
     pid_file: PathBuf,
 }
 
@@ -70,8 +79,7 @@ impl Plan {
         let mut environment = Variables::new();
         if let Membership::Dedicated(unit) = &membership {
             let files = unit.environment_files();
-            let texts = files.iter().flat_map(fs::read);
-            environment = unit.environment(texts.map(|it| String::from_utf8_lossy(&it).into()));
+            environment = systemd::environment(unit);
             let is_read = |file: &PathBuf| {
                 files.iter().any(|it| it == file || running::is_same_file(it, file))
             };
@@ -82,6 +90,7 @@ impl Plan {
         }
         let (supervisor, fixed, pid_file) = Default::default();
         Ok(Self {
+            disabled: properties_to_disable(&java, &status),
             java,
             supervisor,
             status,
@@ -100,12 +109,9 @@ impl Plan {
         self.add_missing_options(trial)?;
         let setup = self.predict(trial)?;
         self.find_supervisor(&setup, directory)?;
-        self.print(directory);
-        let account = &self.java.account;
-        let differences = facts::differences(
-            &facts::of(&self.java.setup, account)?,
-            &facts::of(&setup, account)?,
-        );
+        self.print(directory)?;
+        let differences =
+            facts::differences(&self.expected_facts()?, &facts::of(&setup, &self.java.account)?);
         if !differences.is_empty() {
             return Err(Refusal::WouldDiffer(differences).into());
         }
@@ -132,7 +138,25 @@ impl Plan {
         if status::of_members(&self.java)?.values().any(Status::drops_create2_in_multi) {
             self.fixed.insert(facts::CREATE2.into(), "false".into());
         }
+        self.fixed.extend(self.added_properties());
         Ok(())
+    }
+
+    /// The operator's own value of a property stands.
+    fn added_properties(&self) -> Properties {
+        let names = self.disabled.iter().map(|(name, _)| *name);
+        let unset = names.filter(|name| self.java.setup.config.property(name).is_none());
+        unset.map(|name| (name.into(), "false".into())).collect()
+    }
+
+    fn added_facts(&self) -> Facts {
+        self.added_properties().into_iter().map(|(name, it)| (format!("-D{name}"), it)).collect()
+    }
+
+    fn expected_facts(&self) -> Result<Facts> {
+        let mut facts = facts::of(&self.java.setup, &self.java.account)?;
+        facts.extend(self.added_facts());
+        Ok(facts)
     }
 
     /// What the scripts in `installation` would start.
@@ -190,15 +214,17 @@ impl Plan {
         Ok(Record {
             is_complete: false,
             supervisor,
+            facts: self.expected_facts()?,
+            added: self.added_facts().into_keys().collect(),
+            edited: Vec::new(),
             java: self.invocation,
             java_drops_create2: self.status.drops_create2_in_multi(),
             pid_file: self.pid_file,
-            facts: facts::of(&self.java.setup, &self.java.account)?,
             zxid: status::of(&self.java).ok_or(Refusal::NotServing)?.last_transaction(),
         })
     }
 
-    fn print(&self, directory: &Path) {
+    fn print(&self, directory: &Path) -> Result<()> {
         let Server { process, account, setup, .. } = &self.java;
         let version = self.status.version.map(|it| it.to_string()).join(".");
         out!(
@@ -209,16 +235,20 @@ impl Plan {
         out!("Configuration: {}", setup.config_file().display());
         out!("Working directory: {}", self.invocation.working_dir.display());
         out!("Installation: {}", directory.display());
-        let java_env = self.launcher.config_dir.join("java.env");
-        for file in self.launcher.files.iter().chain([&java_env]).filter(|it| it.exists()) {
-            out!("Environment file: {}", file.display());
-        }
+        self.print_environment_files()?;
         let variables = self.launcher.variables.iter().map(String::as_str).chain(FLAG_VARIABLES);
         out!("System properties from: {}", Vec::from_iter(variables).join(", "));
         if !self.fixed.is_empty() {
             let file = directory.join(launcher::DIR).join(OPTIONS_FILE);
             let names = Vec::from_iter(self.fixed.keys().cloned()).join(", ");
             out!("System properties saved in {}: {names}", file.display());
+        }
+        for (name, reason) in &self.disabled {
+            match setup.config.property(name) {
+                None => out!("Keeping {name}=false: {reason}"),
+                Some("false") => {}
+                Some(_) => out!("Warning: {reason}, but your value of {name} will apply"),
+            }
         }
         match &self.supervisor {
             Some(Supervisor::Systemd { unit, drop_in }) => {
@@ -232,6 +262,11 @@ impl Plan {
             ),
             None => {}
         }
+        if let Membership::Dedicated(unit) = &self.membership {
+            for command in unit.dropped_commands() {
+                out!("Warning: The unit will no longer run {command}");
+            }
+        }
         out!("JMX, JVM agents, heap options and log4j settings will no longer apply.");
         if self.status.mode == "leader" {
             out!(
@@ -244,7 +279,45 @@ impl Plan {
                  myid, and purging them deletes the data"
             );
         }
+        Ok(())
     }
+
+    /// Java's launcher may have read them as root. Our scripts run as the server's user.
+    fn print_environment_files(&self) -> Result<()> {
+        let account = &self.java.account;
+        let read_by_systemd = match &self.membership {
+            Membership::Dedicated(unit) => unit.environment_files(),
+            Membership::Shared | Membership::None => Vec::new(),
+        };
+        let java_env = self.launcher.config_dir.join("java.env");
+        for file in self.launcher.files.iter().chain([&java_env]).filter(|it| it.is_file()) {
+            if read_by_systemd.iter().any(|it| running::is_same_file(it, file))
+                || account.act(|| fs::File::open(file).is_ok()).at(file)?
+            {
+                out!("Environment file: {}", file.display());
+            } else {
+                out!(
+                    "Warning: Edits of {} will not apply, because UID {} cannot read it. Give \
+                     that user read access",
+                    file.display(),
+                    account.uid
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+fn properties_to_disable(java: &Server, status: &Status) -> Vec<(&'static str, &'static str)> {
+    let mut properties = Vec::new();
+    // Java serves without it if Jetty is not on the class path, as in Debian's package.
+    if !java.process.has_port(java.setup.config.admin_server_port) {
+        properties.push((ADMIN_SERVER, "Java runs no AdminServer"));
+    }
+    if status.version < [3, 9, 0] {
+        properties.extend(FALSE_BEFORE_3_9);
+    }
+    properties
 }
 
 /// Call this as the server's user.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use super::error::{Context, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
+use super::systemd;
 use crate::admin::Json;
 use crate::storage::disk;
 use crate::tools::owner::Account;
@@ -31,6 +32,10 @@ pub struct Record {
     pub java_drops_create2: bool,
     pub pid_file: PathBuf,
     pub facts: Facts,
+    /// The names of the facts that the migration added, which Java does not need.
+    pub added: Vec<String>,
+    /// The names of the facts that the operator has changed since, which Java must have too.
+    pub edited: Vec<String>,
     /// A transaction that the server must have.
     pub zxid: i64,
 }
@@ -54,16 +59,23 @@ impl Record {
         remove_durably(&directory.join(FILE))
     }
 
-    /// Without a unit, Java is started with its recorded command line, which lacks later edits.
-    pub fn check_java_command(&self, directory: &Path) -> Result<()> {
-        if self.supervisor != Supervisor::Script {
-            return Ok(());
+    /// Updates the facts from today's files. Without a unit, Java is started with its recorded
+    /// command line, which lacks later edits. What a unit passes to Java shows only at its start.
+    pub fn read_edits(&mut self, directory: &Path) -> Result<()> {
+        let environment = match &self.supervisor {
+            Supervisor::Systemd { unit, .. } => systemd::environment(&systemd::show(unit)?),
+            Supervisor::Script => Variables::new(),
+        };
+        let current = facts::of(&self.java.predict(directory, &environment)?, &self.java.account)?;
+        let mut edited = facts::differences(&self.facts, &current);
+        edited.retain(|name| name.starts_with("-D") || name == facts::CONFIG_FILE);
+        edited.retain(|name| !self.added.contains(name));
+        if self.supervisor == Supervisor::Script && !edited.is_empty() {
+            return Err(Refusal::StaleCommand(edited).into());
         }
-        let current = self.java.predict(directory, &Variables::new())?;
-        let mut outdated =
-            facts::differences(&self.facts, &facts::of(&current, &self.java.account)?);
-        outdated.retain(|name| name.starts_with("-D") || name == facts::CONFIG_FILE);
-        if outdated.is_empty() { Ok(()) } else { Err(Refusal::StaleCommand(outdated).into()) }
+        self.edited.extend(edited);
+        self.facts = current;
+        Ok(())
     }
 
     fn to_json(&self) -> Json {
@@ -85,6 +97,8 @@ impl Record {
             ("drops_create2", self.java_drops_create2.into()),
             ("pid_file", path(&self.pid_file)),
             ("facts", map(&self.facts)),
+            ("added", Json::list(self.added.clone())),
+            ("edited", Json::list(self.edited.clone())),
             ("zxid", self.zxid.into()),
         ];
         if let Supervisor::Systemd { unit, drop_in } = self.supervisor.clone() {
@@ -99,6 +113,7 @@ impl Record {
         let map = |it: &Json| -> Option<Facts> {
             it.fields().iter().map(|(key, it)| Some((key.clone(), text(it)?))).collect()
         };
+        let texts = |it: &Json| it.items().iter().map(text).collect::<Option<Vec<_>>>();
         let java = Invocation {
             account: Account {
                 uid: number(json.at("uid"))?,
@@ -108,7 +123,7 @@ impl Record {
             working_dir: text(json.at("working_dir"))?.into(),
             umask: number(json.at("umask"))?,
             open_files: json.at("open_files").as_i64()?.try_into().ok()?,
-            arguments: json.at("arguments").items().iter().map(text).collect::<Option<_>>()?,
+            arguments: texts(json.at("arguments"))?,
             variables: map(json.at("variables"))?,
             output: text(json.at("output"))?.into(),
         };
@@ -122,6 +137,8 @@ impl Record {
             java_drops_create2: json.at("drops_create2").is_true(),
             pid_file: text(json.at("pid_file"))?.into(),
             facts: map(json.at("facts"))?,
+            added: texts(json.at("added"))?,
+            edited: texts(json.at("edited"))?,
             zxid: json.at("zxid").as_i64()?,
         })
     }

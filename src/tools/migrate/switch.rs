@@ -71,6 +71,10 @@ impl Switch<'_> {
 
     pub fn roll_back(&mut self) -> Result<()> {
         let was_running = self.record.is_complete && self.find(Program::IronKeeper).is_some();
+        if self.record.is_complete && self.running() == Some(Program::Java) {
+            // The operator has switched by hand.
+            self.record.edited.clear();
+        }
         self.set_complete(false)?;
         let error = match self.run(Program::Java) {
             Ok(status) => {
@@ -80,6 +84,8 @@ impl Switch<'_> {
             }
             // Java may be waiting for a quorum, which the rollback of other members will provide.
             Err(error @ Error::Timeout(_)) => return Err(error),
+            // They may restrict access, so Java must not keep running without them.
+            Err(error @ Error::JavaLacksEdits(_)) => error,
             Err(error) if !was_running => return Err(error),
             Err(error) => error,
         };
@@ -105,7 +111,7 @@ impl Switch<'_> {
         if status.zxid < self.record.zxid {
             return Err(Error::Behind { zxid: status.zxid, expected: self.record.zxid });
         }
-        // Java's own launcher decides how Java runs.
+        // Apart from later edits, Java's own launcher decides how Java runs.
         if program == Program::IronKeeper {
             let facts = facts::of(&server.setup, &server.account)?;
             let differences = facts::differences(&self.record.facts, &facts);
@@ -210,6 +216,9 @@ impl Switch<'_> {
         loop {
             match self.find(program) {
                 Some(server) if *first.get_or_insert(server.process.id) == server.process.id => {
+                    if program == Program::Java {
+                        self.check_edits(&server)?;
+                    }
                     if let Some(status) = status::of(&server) {
                         return Ok((server, status));
                     }
@@ -222,6 +231,14 @@ impl Switch<'_> {
             }
             thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Needs only the command line, so it does not wait for Java to accept clients.
+    fn check_edits(&self, java: &Server) -> Result<()> {
+        let facts = facts::of(&java.setup, &java.account)?;
+        let mut lacking = facts::differences(&self.record.facts, &facts);
+        lacking.retain(|name| self.record.edited.contains(name));
+        if lacking.is_empty() { Ok(()) } else { Err(Error::JavaLacksEdits(lacking)) }
     }
 
     /// Says where the logs are. Java's launcher truncates its output file, so that is copied.

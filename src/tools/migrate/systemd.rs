@@ -9,6 +9,7 @@ use super::unit::{self, Unit};
 use super::{invocation, record};
 use crate::storage::disk::{self, RealDisk};
 use crate::tools::processes::{self, Process};
+use crate::tools::running::Variables;
 
 /// Otherwise systemd would also stop the units that require this one, such as a Kafka broker's.
 const ONLY_THIS_UNIT: &str = "--job-mode=ignore-dependencies";
@@ -27,8 +28,14 @@ fn systemctl(arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
-fn show(name: &str) -> Result<Unit> {
+pub fn show(name: &str) -> Result<Unit> {
     Ok(Unit { name: name.into(), properties: systemctl(&["show", "--", name])? })
+}
+
+/// The variables that the unit would set now.
+pub fn environment(unit: &Unit) -> Variables {
+    let texts = unit.environment_files().into_iter().flat_map(fs::read);
+    unit.environment(texts.map(|it| String::from_utf8_lossy(&it).into()))
 }
 
 /// Its place in the hierarchy that systemd uses. The kernel may list both versions.

@@ -71,17 +71,37 @@ impl Unit {
         names.filter(holds_options).map(str::to_owned).collect()
     }
 
-    /// `ExecStartPre` remains, because it may provide directories or secrets. What Java's launcher
-    /// did by itself, such as changing the user, the unit must do now.
+    /// `ExecStartPre` remains, because it may provide directories or secrets. So does
+    /// `ExecStopPost`, which may undo it, and then `ExecStartPost`, which that may undo as well.
+    fn cleared_settings(&self) -> &'static [&'static str] {
+        match self.get("ExecStopPost") {
+            "" => &["ExecStartPost", "ExecReload", "ExecStop"],
+            _ => &["ExecReload", "ExecStop"],
+        }
+    }
+
+    /// The commands that the drop-in removes, as `ExecStop=COMMAND`.
+    pub fn dropped_commands(&self) -> Vec<String> {
+        let mut commands = Vec::new();
+        for name in self.cleared_settings() {
+            let entries = self.all(name).filter_map(|it| it.split_once("argv[]="));
+            let entries = entries.filter_map(|(_, it)| it.rsplit_once(" ; ignore_errors="));
+            commands.extend(entries.map(|(command, _)| format!("{name}={command}")));
+        }
+        commands
+    }
+
+    /// What Java's launcher did by itself, such as changing the user, the unit must do now.
     pub fn drop_in(&self, directory: &Path, java: &Invocation) -> String {
         let mut text = format!(
             "# Written by 'ironkeeper migrate'. 'ironkeeper migrate --rollback' removes it.\n\
              [Unit]\nRequiresMountsFor={}\n\n\
              [Service]\nType=simple\nPIDFile=\nRemainAfterExit=no\nKillMode=control-group\n\
-             ExecStart=\nExecStart={}\nExecStartPost=\nExecReload=\nExecStop=\nExecStopPost=\n",
+             ExecStart=\nExecStart={}\n",
             directory.display(),
             start_command(directory)
         );
+        text.extend(self.cleared_settings().iter().map(|name| format!("{name}=\n")));
         let account = &java.account;
         if account.uid != 0 && ["", "0", "root"].contains(&self.get("User")) {
             let groups = Vec::from_iter(account.groups.iter().map(u32::to_string)).join(" ");

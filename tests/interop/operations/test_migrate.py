@@ -26,6 +26,7 @@ SASL = (
     f"-Dzookeeper.sessionRequireClientSASLAuth=true -Dzookeeper.ssl.keyStore.password={SECRET}"
 )
 DROP_IN = "/etc/systemd/system/zookeeper.service.d/zz-ironkeeper.conf"
+SAVED = "/opt/ironkeeper/etc/adopted/saved.options"
 RESTART = "/opt/ironkeeper/bin/zkServer.sh restart"
 
 
@@ -63,6 +64,10 @@ def accepts_anonymous(host):
     with connection.socket:
         connection.connect()
         return connection.call(wire.SYNC, wire.string("/")) == 0
+
+
+def has_admin_server(host):
+    return bool(host.machine.run("ss -Hltn 'sport = 8080'"))
 
 
 def write_and_count(host, sasl=False):
@@ -172,8 +177,7 @@ def test_debians_package(debian_packages, lab, new_host):
         cd /etc/zookeeper
         cp -a conf_example active
         echo 1 > active/myid
-        printf '%s\\n' dataDir=/var/lib/zookeeper clientPort=2181 admin.enableServer=false \\
-          > active/zoo.cfg
+        printf '%s\\n' dataDir=/var/lib/zookeeper clientPort=2181 > active/zoo.cfg
         update-alternatives --install $PWD/conf zookeeper-conf $PWD/active 50""")
     host.machine.write("/opt/java/conf/jaas.conf", JAAS)
     host.set_options(SASL)
@@ -181,7 +185,8 @@ def test_debians_package(debian_packages, lab, new_host):
     assert_round_trip(host)
     assert "purging them deletes the data" in host.migrate("--dry-run --allow-downtime")
     assert_later_edits_apply(host)
-    host.machine.run("sed -i /create2/d /opt/ironkeeper/etc/adopted/saved.options")
+    assert not has_admin_server(host)
+    host.machine.run(f"sed -i /create2/d {SAVED}")
     host.start()
     assert_refused(host, "Java may lose", "--rollback --allow-downtime", "ironkeeper")
 
@@ -203,7 +208,7 @@ def test_nothing_is_stopped_in_doubt(new_host):
     assert_refused(host, "Wrong data directory")
     run("cd /opt/java; rm -r data; mv moved data")
     assert "can be migrated" in host.migrate("--dry-run --allow-downtime")
-    run("touch -d '2 seconds' /opt/java/conf/zoo.cfg")
+    run("touch -d yesterday /opt/java/conf/zoo.cfg")
     assert_refused(host, "Changed since Java started")
     assert "ironkeeper" not in run("ls -A /opt; systemctl cat zookeeper | grep ExecStart")
 
@@ -239,6 +244,90 @@ def test_java_returns_if_the_new_server_differs_or_fails(new_host, layout, fault
     logs = host.machine.run(f"[ ! -e {DROP_IN} ]; {logs}")
     assert "earlier" in logs
     assert ("/missing" if "@" in fault else "Server started") in logs
+
+
+@alone
+@pytest.mark.parametrize(("version", "has_jetty"), [("3.9.5", False), ("3.8.0", True)])
+def test_javas_defaults_are_kept(only_long, new_host, version, has_jetty):
+    host = new_host(LAYOUTS["script"])
+    run = host.machine.run
+    jars = [it for it in zk.classpath(version).split(":") if has_jetty or "jetty" not in it]
+    host.install(flags=f"-Xshare:off -cp '{':'.join(jars)}'", version=version)
+    run(f"sed -i /admin/d {host.layout.config}")
+    host.start()
+    host.wait("java")
+    assert has_admin_server(host) == has_jetty
+    assert ("Java runs no AdminServer" in host.migrate()) != has_jetty
+    assert has_admin_server(host) == has_jetty
+    for name in "admin.snapshot.enabled", "admin.restore.enabled", "fips-mode":
+        assert (f"-Dzookeeper.{name}=false" in run(f"cat {SAVED}")) == (version == "3.8.0")
+    run(f"sed -i /enableServer/d {SAVED}; chown root:zookeeper {SAVED}; chmod 440 {SAVED}")
+    host.start(RESTART)
+    host.wait("ironkeeper")
+    assert has_admin_server(host)
+    assert "Rolled back" in host.roll_back()
+
+
+@alone
+@pytest.mark.parametrize("setting", ["ExecStartPre", "ExecStartPost"])
+def test_paired_commands_of_a_unit_remain(only_long, new_host, setting):
+    simple = LAYOUTS["simple"]
+    commands = f"{setting}=+mkdir /run/held\nExecStopPost=+rmdir /run/held\nExecReload=echo a b"
+    host = serving(new_host(Layout(simple.script, f"{simple.service}\n{commands}")))
+    plan = host.migrate()
+    assert "no longer run ExecReload=echo a b\n" in plan
+    assert "/run/held" not in plan
+    host.machine.run("systemctl restart zookeeper; test -d /run/held")
+    host.wait("ironkeeper")
+    host.roll_back()
+    assert write_and_count(host) == 2
+
+
+@alone
+def test_a_rollback_keeps_later_restrictions(only_long, new_host):
+    host = serving(new_host(LAYOUTS["kafka"]))
+    host.migrate()
+    host.machine.write("/opt/java/conf/jaas.conf", JAAS)
+    # Kafka's launcher does not read this file.
+    host.machine.write("/opt/java/conf/java.env", f'SERVER_JVMFLAGS="{SASL}"')
+    for before in "true", "true", "systemctl stop zookeeper":
+        host.machine.run(before)
+        output = host.roll_back(code=1)
+        assert "-Dzookeeper.sessionRequireClientSASLAuth" in output
+        assert "IronKeeper serves again" in output
+        assert SECRET not in output
+        assert not accepts_anonymous(host)
+    host.set_options(SASL)
+    host.roll_back()
+    host.wait("java")
+    assert (write_and_count(host, True), accepts_anonymous(host)) == (2, False)
+
+
+@alone
+def test_an_environment_file_that_only_root_reads_is_named(only_long, new_host):
+    script = LAYOUTS["simple"].script.replace("exec ", "exec runuser -u zookeeper -- ")
+    host = serving(new_host(Layout(script, f"ExecStart={START} start-foreground")))
+    for mode in "600", "640":
+        host.machine.run(f"cd /opt/java/conf; chown root:zookeeper java.env; chmod {mode} java.env")
+        plan = host.migrate("--dry-run --allow-downtime")
+        assert ("java.env will not apply" in plan) == (mode == "600")
+        assert ("Environment file:" in plan) == (mode == "640")
+
+
+@alone
+def test_a_deleted_working_directory_is_named(only_long, new_host):
+    host = new_host(LAYOUTS["script"])
+    host.install("dataDir=/opt/java/data")
+    host.start(f"mkdir /tmp/start; cd /tmp/start; {START} start")
+    host.wait("java")
+    host.migrate()
+    pid = host.wait("ironkeeper")
+    host.machine.run("rmdir /tmp/start")
+    assert '"/tmp/start". Create it again' in host.roll_back(code=1)
+    assert host.wait("ironkeeper") == pid
+    host.machine.run("mkdir /tmp/start")
+    host.roll_back()
+    host.wait("java")
 
 
 @alone
