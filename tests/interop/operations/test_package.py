@@ -13,6 +13,7 @@ from harness import manual, releases, zk
 from harness.machines import run_on
 
 INSTALL = "dpkg --force-unsafe-io --install ironkeeper_*.deb\n"
+PURGE = "dpkg --purge ironkeeper\n"
 WAIT = "until zkServer.sh status; do sleep 0.1; done\n"
 CONFIG = "/etc/zookeeper/conf/zoo.cfg"
 # Presses Tab in an interactive bash, which loads the completion on demand, and runs the result.
@@ -169,20 +170,37 @@ def test_the_package_starts_nothing_beside_another_installation(machine):
     assert f"cannot account for {unit}" in machine.run(INSTALL + "dpkg --remove ironkeeper")
     assert main_pid(machine) == before
     machine.run(f"systemctl stop zookeeper; rm {unit}; mkdir -p /var/lib/zookeeper/version-2")
-    assert "ironkeeper migrate" in machine.run(INSTALL)
+    assert "version-2" in machine.run(PURGE + INSTALL)
     machine.run("! systemctl start zookeeper")
     assert service(machine) == "disabled inactive"
     assert machine.run("find /var/lib/zookeeper -printf '%u '") == "root root "
 
-    machine.run("""rm -r /var/lib/zookeeper; mkdir -p /etc/zookeeper/old; cd /etc/zookeeper/old
+    # The refusal outlasts its reason.
+    assert "ironkeeper migrate" in machine.run(f"rm -r /var/lib/zookeeper; {INSTALL}")
+    assert service(machine) == "disabled inactive"
+
+    machine.run("""mkdir -p /etc/zookeeper/old; cd /etc/zookeeper/old
         touch zoo.cfg; echo 'touch /tmp/sourced' > environment; chown 54321 environment""")
-    assert "account for /etc/zookeeper/old/zoo.cfg" in machine.run("dpkg-reconfigure ironkeeper")
+    assert "account for /etc/zookeeper/old/zoo.cfg" in machine.run(PURGE + INSTALL)
     machine.run("""cp /usr/share/zookeeper/zoo.cfg /etc/zookeeper/conf_ironkeeper/
         dpkg-reconfigure ironkeeper; test ! -e /tmp/sourced""")
     assert service(machine) == "enabled active"
 
     machine.run(f"systemctl disable zookeeper; dpkg --remove ironkeeper; {INSTALL}")
     assert service(machine) == "disabled inactive"
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+def test_the_package_does_not_replace_an_operators_files(machine):
+    for path in [
+        "/lib/systemd/system/zookeeper.service",
+        "/etc/init.d/zookeeper",
+        "/usr/share/zookeeper/bin/zkServer.sh",
+    ]:
+        machine.run(f"echo '# mine' | install -D /dev/stdin {path}")
+        for _ in range(2):
+            assert f"not installed: it cannot account for {path}" in machine.run(f"! {INSTALL}")
+        assert machine.run(f"test ! -e /usr/bin/ironkeeper; cat {path}; rm {path}") == "# mine\n"
 
 
 def is_hardened(machine):
@@ -247,17 +265,24 @@ def test_upgrade_from_the_release(released_package, lab, machine, state):
 DEBIAN_FILES = "dpkg --force-depends --force-unsafe-io --install /mnt/zookeeper_*.deb\n"
 DEBIAN_SERVICE = "dpkg --force-depends --force-unsafe-io --install /mnt/zookeeperd_*.deb\n"
 SELECT_OTHER = "update-alternatives --install /etc/zookeeper/conf zookeeper-conf /srv/other 50"
+DROP_IN = "install -Dm 644 /dev/null /etc/systemd/system/zookeeper.service.d/limits.conf"
+# Debian's init script sources the file too, when dpkg starts it again.
+TRACE = '[ "$0" = /etc/init.d/zookeeper ] || touch /tmp/sourced'
 # Changes in /etc/zookeeper/conf_example, by a part of the reason for the refusal.
-OTHER_LAYOUTS = {
-    "/srv/other/zoo.cfg": f"cp -r . /srv/other; {SELECT_OTHER}",
+UNDONE_LAYOUTS = {
+    "limits.conf": DROP_IN,
     "account for /etc/zookeeper/conf.": "rm ../conf; cp -r . ../conf",
     "conf_example has another": "chmod 750 .",
-    "environment has another": "echo touch /tmp/sourced >> environment; chown nobody environment",
+    "environment has another": f"echo '{TRACE}' >> environment; chown nobody environment",
     "ZOOCFG has": "echo ZOOCFG=/srv/zoo.cfg >> environment",
     "JAVA_TOOL_OPTIONS has": "echo export JAVA_TOOL_OPTIONS=-Da=b >> environment",
     "init.d/zookeeper has": "echo >> /etc/init.d/zookeeper",
     "other configuration files": "echo JAVA_OPTS=@/srv/arguments >> environment",
     "reconfiguration": "echo reconfigEnabled=true >> zoo.cfg",
+}
+OTHER_LAYOUTS = {
+    # Undoing this installation would start Java with the wrong configuration.
+    "/srv/other/zoo.cfg": f"cp -r . /srv/other; {SELECT_OTHER}; {DROP_IN}",
     "relative": "echo dataDir=data >> zoo.cfg",
     "not ASCII": "echo dataLogDir=/srv/数据 >> zoo.cfg",
     "/var/lib/zookeeper/version-2.": "echo dataDir=/srv >> zoo.cfg",
@@ -287,9 +312,11 @@ def test_only_debians_stock_layout_is_replaced(debian_host, reason):
     output = debian_host.run(f"! {INSTALL}")
     assert reason in output, output
     assert "ironkeeper migrate" in output
-    debian_host.run("dpkg --configure ironkeeper; ! systemctl start zookeeper")
+    for again in [INSTALL, "dpkg --configure ironkeeper"]:
+        assert reason in debian_host.run(f"! {again}")
+    debian_host.run("! systemctl start zookeeper")
     assert service(debian_host) == "disabled inactive"
-    debian_host.run("test ! -e /etc/zookeeper/conf_ironkeeper/zoo.cfg -a ! -e /tmp/sourced")
+    debian_host.run("test ! -e /etc/zookeeper/conf_ironkeeper/zoo.cfg")
 
 
 @pytest.mark.parametrize("size", [1], indirect=True)
@@ -300,3 +327,64 @@ def test_a_second_replacement_takes_the_current_files_and_state(debian_host):
         echo '# later' >> {CONFIG}; systemctl disable zookeeper; {INSTALL}grep later {CONFIG}""")
     assert service(debian_host) == "disabled inactive"
     assert debian_host.run("cat /var/lib/zookeeper/myid") == "7\n"
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+@pytest.mark.parametrize("reason", UNDONE_LAYOUTS)
+def test_an_early_refusal_keeps_debians_server(debian_host, reason):
+    debian_host.run(f"cd /etc/zookeeper/conf_example; {UNDONE_LAYOUTS[reason]}")
+    state = f"""dpkg-query --show --showformat '${{db:Status-Status}} ' zookeeper zookeeperd
+        realpath {CONFIG}; cat /var/lib/zookeeper/myid"""
+    before = debian_host.run(state)
+    for _ in range(2):
+        assert reason in debian_host.run(f"! {INSTALL}")
+        assert debian_host.run(state) == before
+    debian_host.run("systemctl is-active zookeeper; test ! -e /usr/bin/ironkeeper")
+    debian_host.run("test ! -e /tmp/sourced")
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+def test_a_replacement_fails_until_the_server_starts(debian_host):
+    ours = "/etc/zookeeper/conf_ironkeeper/zoo.cfg"
+    configure = "dpkg --configure ironkeeper"
+    assert configure in debian_host.run(f"echo tickTime=2s >> {CONFIG}; ! {INSTALL}")
+    debian_host.run(f"cp /etc/zookeeper/conf_example/zoo.cfg {ours}; ! {configure}")
+    debian_host.run(f"! {INSTALL}")
+    debian_host.run(f"sed -i /=2s/d {ours}; {configure}")
+    assert service(debian_host) == "enabled active"
+
+
+DEFAULTS = {
+    "admin.serverAddress": "0.0.0.0",
+    "admin.snapshot.enabled": "true",
+    "admin.restore.enabled": "true",
+    "fips-mode": "true",
+    "multi.create2Enabled": "true",
+}
+PROPERTIES = " ".join(f"-Dzookeeper.{key}={value}" for key, value in DEFAULTS.items())
+OVERRIDES = {
+    "nothing": "",
+    "zoo.cfg": "; ".join(f"echo {key}={value} >> {CONFIG}" for key, value in DEFAULTS.items()),
+    "JAVA_OPTS": f"echo \"JAVA_OPTS='{PROPERTIES}'\" >> /etc/default/zookeeper",
+}
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+@pytest.mark.parametrize(
+    ("version", "override", "expected"),
+    [
+        ("3.8.0-11", "nothing", "127.0.0.1 false false false false"),
+        ("3.8.2-1", "nothing", "127.0.0.1 false false false true"),
+        ("3.9.3-1", "nothing", "127.0.0.1 true true true true"),
+        ("3.8.0-11", "zoo.cfg", "0.0.0.0 true true true true"),
+        ("3.8.0-11", "JAVA_OPTS", "0.0.0.0 true true true true"),
+    ],
+)
+def test_a_replacement_keeps_debians_behavior(debian_host, version, override, expected):
+    debian_host.run(f"""{OVERRIDES[override]}
+        sed -i '/^Package: zookeeper$/,/^$/s/^Version:.*/Version: {version}/' /var/lib/dpkg/status
+        {INSTALL}{WAIT}curl -fsS http://127.0.0.1:8080/commands/ruok""")
+    settings = debian_host.run(f""". /etc/zookeeper/conf/java.env
+        ironkeeper setting $SERVER_JVMFLAGS {CONFIG} {" ".join(DEFAULTS)}""")
+    assert settings.split() == expected.split()
+    assert ("127.0.0.1" in debian_host.run("ss -Hltn sport = 8080")) == (override == "nothing")
