@@ -302,6 +302,15 @@ impl Server {
         boot::accept_loss(&self.storage, true).expect("a working disk");
     }
 
+    fn configure(&self, replica: Replica, knobs: &Knobs, instance: u64) -> Replica {
+        let s = self.id as usize - 1;
+        let replica = replica.with_failover_timeout(knobs.failover_of(s));
+        let mut replica = knobs.limit_memory(s, replica);
+        let stored = StoredEnsemble::load(&self.disk, &self.storage.layout);
+        set_identity(&mut replica, stored, instance);
+        replica
+    }
+
     fn write_ensemble_id(&mut self, inc: u64) -> Result<(), StorageError> {
         let unsaved = self.process(inc).and_then(|p| p.unsaved_id.take());
         unsaved.map_or(Ok(()), |stored| stored.save(&self.disk, &self.storage.layout))
@@ -403,9 +412,7 @@ impl World {
         let proposed = Some(last_seen.version).filter(|version| *version > quorum.config.version);
         let settings = NodeSettings { quorum: Some(quorum), ..server.settings.clone() };
         let node = Replica::new(settings, metrics, policy, boot).with_member_state(state);
-        let node = node.with_failover_timeout(self.knobs.failover_of(s));
-        let mut node = self.knobs.limit_memory(s, node);
-        set_identity(&mut node, StoredEnsemble::load(&*disk, &layout), random);
+        let node = server.configure(node, &self.knobs, random);
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
         files.into_iter().for_each(|files| worker.keep_members(files));
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));

@@ -1,3 +1,5 @@
+//! The rules, applied to pairs of servers.
+
 use super::*;
 
 const X: Ensemble = Ensemble { id: EnsembleId(1), epoch: 1, is_committed: true, previous: None };

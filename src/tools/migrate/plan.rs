@@ -3,11 +3,13 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
+use super::durable;
 use super::error::{Context, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
-use super::record::{self, Record, Supervisor};
+use super::record::{Record, Supervisor};
 use super::status::{self, Status};
 use super::systemd::{self, Membership};
 use crate::base::sys;
@@ -21,8 +23,6 @@ use crate::tools::processes;
 use crate::tools::running::{self, Server, Setup, Variables};
 
 const OPTIONS_FILE: &str = "saved.options";
-/// dpkg has this file while Debian's package is installed.
-const DEBIAN_PACKAGE: &str = "/var/lib/dpkg/info/zookeeper.list";
 const ADMIN_SERVER: &str = "zookeeper.admin.enableServer";
 /// Properties that are true by default from 3.9, and how earlier releases behave.
 const FALSE_BEFORE_3_9: [(&str, &str); 3] = [
@@ -194,7 +194,7 @@ impl Plan {
             lchown(&logs, Some(self.java.account.uid), None).at(&logs)?;
             fs::set_permissions(&logs, fs::Permissions::from_mode(0o700)).at(&logs)?;
         }
-        config_dir.ancestors().try_for_each(record::sync)
+        config_dir.ancestors().try_for_each(durable::sync)
     }
 
     fn write_launcher(&self, directory: &Path) -> Result<PathBuf> {
@@ -206,7 +206,7 @@ impl Plan {
         let config_dir = launcher.write(directory).at(directory)?;
         let lines =
             self.fixed.iter().map(|(name, value)| argfile_line(&format!("-D{name}={value}")));
-        record::write_private(&file, self.java.account.uid, String::from_iter(lines).as_bytes())?;
+        durable::write_private(&file, self.java.account.uid, String::from_iter(lines).as_bytes())?;
         Ok(config_dir)
     }
 
@@ -273,7 +273,7 @@ impl Plan {
                 "Warning: This is the leader. Migrate it last, so that there is only one election"
             );
         }
-        if Path::new(DEBIAN_PACKAGE).exists() {
+        if has_debians_package() {
             out!(
                 "Warning: Keep Debian's zookeeper and zookeeperd packages. Removing them deletes \
                  myid, and purging them deletes the data"
@@ -306,6 +306,11 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+fn has_debians_package() -> bool {
+    let query = Command::new("/usr/bin/dpkg-query").args(["--listfiles", "zookeeper"]).output();
+    query.is_ok_and(|output| output.status.success())
 }
 
 fn properties_to_disable(java: &Server, status: &Status) -> Vec<(&'static str, &'static str)> {

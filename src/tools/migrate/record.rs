@@ -1,17 +1,14 @@
 //! What a migration needs once Java has stopped. Only root can read the file, since it has Java's
 //! command line and environment.
 
-use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::{OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use super::error::{Context, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
-use super::systemd;
+use super::{durable, systemd};
 use crate::admin::Json;
-use crate::storage::disk;
 use crate::tools::owner::Account;
 use crate::tools::running::Variables;
 
@@ -52,11 +49,11 @@ impl Record {
     }
 
     pub fn save(&self, directory: &Path) -> Result<()> {
-        write_private(&directory.join(FILE), 0, self.to_json().to_string().as_bytes())
+        durable::write_private(&directory.join(FILE), 0, self.to_json().to_string().as_bytes())
     }
 
     pub fn delete(directory: &Path) -> Result<()> {
-        remove_durably(&directory.join(FILE))
+        durable::remove(&directory.join(FILE))
     }
 
     /// Updates the facts from today's files. Without a unit, Java is started with its recorded
@@ -142,30 +139,4 @@ impl Record {
             zxid: json.at("zxid").as_i64()?,
         })
     }
-}
-
-/// Durably replaces a file in a directory of root's. Only `uid` can read it.
-pub fn write_private(path: &Path, uid: u32, mut content: impl io::Read) -> Result<()> {
-    let mut write = || {
-        let new = disk::tmp_name(path);
-        _ = fs::remove_file(&new);
-        let mut file = File::options().write(true).create_new(true).mode(0o400).open(&new)?;
-        io::copy(&mut content, &mut file)?;
-        fchown(&file, Some(uid), None)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    };
-    write().at(path)?;
-    sync(disk::parent(path))
-}
-
-pub fn remove_durably(path: &Path) -> Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.at(path).and_then(|()| sync(disk::parent(path))),
-    }
-}
-
-pub fn sync(path: &Path) -> Result<()> {
-    File::open(path).and_then(|it| it.sync_all()).at(path)
 }

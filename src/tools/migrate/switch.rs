@@ -7,9 +7,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::error::{Context, Error, Result};
-use super::record::{self, Record, Supervisor};
+use super::record::{Record, Supervisor};
 use super::status::{self, Status};
-use super::{facts, invocation, systemd};
+use super::{durable, facts, invocation, systemd};
 use crate::cli::{err, out};
 use crate::tools::running::{self, Server};
 
@@ -252,7 +252,7 @@ impl Switch<'_> {
         if java.output.is_file() {
             let copy = self.directory.join("java-before-migration.out");
             let file = java.account.act(|| File::open(&java.output)).and_then(|it| it);
-            record::write_private(&copy, 0, file.at(&java.output)?)?;
+            durable::write_private(&copy, 0, file.at(&java.output)?)?;
             err!("Java's earlier output: {}", copy.display());
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::{fs, iter};
 
 use super::error::{Context, Error, Refusal, Result};
 use super::unit::{self, Unit};
-use super::{invocation, record};
+use super::{durable, invocation};
 use crate::storage::disk::{self, RealDisk};
 use crate::tools::processes::{self, Process};
 use crate::tools::running::Variables;
@@ -92,7 +92,7 @@ pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
     let dir = disk::parent(&path);
     fs::create_dir_all(dir).at(dir)?;
     disk::write_atomically(&RealDisk, &path, text.as_bytes()).at(&path)?;
-    record::sync(disk::parent(dir))?;
+    durable::sync(disk::parent(dir))?;
     systemctl(&["daemon-reload"])?;
     match show(unit)?.get("ExecStart").contains(&unit::start_command(directory)) {
         true => Ok(()),
@@ -102,7 +102,7 @@ pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
 
 pub fn remove_drop_in(unit: &str) -> Result<()> {
     let path = drop_in_path(unit);
-    record::remove_durably(&path)?;
+    durable::remove(&path)?;
     // The directory remains if it has other drop-ins.
     _ = fs::remove_dir(disk::parent(&path));
     systemctl(&["daemon-reload"]).map(drop)
