@@ -102,7 +102,9 @@ impl LogTracker {
 
     /// The oldest pending command, unless its duration says nothing about the disk's latency.
     pub fn current_write(&self) -> Option<DiskWrite> {
-        let (token, mark) = self.pending.front().filter(|_| !self.is_reloading())?;
+        // The ID is written together with an epoch, whose duration must still be measured.
+        let oldest = self.pending.iter().find(|(_, mark)| *mark != LogMark::EnsembleId);
+        let (token, mark) = oldest.filter(|_| !self.is_reloading())?;
         let syncs = match mark {
             LogMark::Appended { .. } => 1,
             LogMark::AcceptedEpoch(_) | LogMark::CurrentEpoch(_) | LogMark::Repair => 2,
