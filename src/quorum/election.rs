@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::deadlines::Deadlines;
 use super::verifier::JointVerifier;
 use super::vote::{Ballot, Vote};
 use crate::config::{PeerRole, QuorumConfig};
@@ -18,11 +19,8 @@ use crate::wire::election::{Abstention, Notification, ServerState};
 /// up. Java doubles up to a minute, even when everybody needed is there.
 const QUORUM_IN_SIGHT_INTERVAL: u64 = 1_000;
 
-/// What each failed attempt adds to the wait for a better candidate, ms. It must cover network
-/// delay, so it does not depend on `finalize_wait`.
-const WAIT_STEP: u64 = 200;
 /// Bounds a candidate's wait, to a second by default.
-const MAX_EXTRA_WAIT: u64 = 4 * WAIT_STEP;
+const MAX_EXTRA_WAIT: u64 = 800;
 
 /// The notification format we speak.
 const VERSION: i32 = 2;
@@ -274,9 +272,8 @@ impl Election {
         }
     }
 
-    /// A role may have failed because a better vote was still in transit.
-    pub(crate) fn set_failed_attempts(&mut self, count: u32) {
-        self.extra_wait = WAIT_STEP * u64::from(count);
+    pub(crate) fn set_deadlines(&mut self, deadlines: Deadlines) {
+        self.extra_wait = deadlines.vote_wait();
     }
 
     pub(crate) fn set_votes_repeated(&mut self, are_repeated: bool) {

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::deadlines::Deadlines;
 use super::learners::LinkId;
 use crate::wire::heartbeat::{Heartbeat, HeartbeatReply};
 
@@ -48,15 +49,23 @@ pub(crate) struct Timeouts {
     election_cost: i64,
     /// To the most distant voter.
     round_trip: i64,
-    /// What failed attempts have made of the election timeout since this server last served.
-    grown: i64,
+    deadlines: Deadlines,
 }
 
 impl Timeouts {
     pub fn new(base: i64, max: i64) -> Self {
         let clock = Clock::default();
         let expired = VecDeque::new();
-        Self { base: base.min(max), max, clock, expired, election_cost: 0, round_trip: 0, grown: 0 }
+        let deadlines = Deadlines::default();
+        Self {
+            base: base.min(max),
+            max,
+            clock,
+            expired,
+            election_cost: 0,
+            round_trip: 0,
+            deadlines,
+        }
     }
 
     /// The time without this server's own pauses.
@@ -76,27 +85,15 @@ impl Timeouts {
 
     /// How long a candidate or a voter may be unresponsive.
     pub fn election_timeout(&self) -> i64 {
-        self.timeout(2 * self.round_trip).max(self.grown)
+        self.timeout(2 * self.round_trip).max(self.deadlines.election())
     }
 
     pub fn set_round_trip(&mut self, ms: i64) {
         self.round_trip = ms.min(INITIAL_ALLOWANCE);
     }
 
-    /// A role has ended before it was established. The election timeout grows by the time that it
-    /// `took`, but at most doubles, up to `limit`.
-    pub fn attempt_failed(&mut self, took: i64, limit: i64) {
-        let timeout = self.election_timeout();
-        self.grown = limit.min(timeout + took.min(timeout));
-    }
-
-    /// Sets the least election timeout until an attempt succeeds.
-    pub fn allow_attempt(&mut self, ms: i64) {
-        self.grown = ms;
-    }
-
-    pub fn attempt_succeeded(&mut self) {
-        self.grown = 0;
+    pub fn set_deadlines(&mut self, deadlines: Deadlines) {
+        self.deadlines = deadlines;
     }
 
     /// Waiting for as long as an election takes costs at most twice the better of the two choices.

@@ -15,9 +15,9 @@ mod synchronization;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::deadlines::{Deadlines, FSYNC_FACTOR};
 use super::learners::{self, Learner, LearnerMessage, Learners, Stage};
 use super::observation::violation;
-use super::step_limit::{FSYNC_FACTOR, StepLimit};
 use super::sync_plan::{LearnerLog, OnDisk};
 use super::verifier::QuorumVerifier;
 use crate::base::buffer_pool;
@@ -207,7 +207,7 @@ pub struct LeaderCore {
     /// After a reconfiguration took the leadership away: no more commits.
     may_commit: bool,
     deadline: i64,
-    step_limit: StepLimit,
+    deadlines: Deadlines,
     next_ping: i64,
     /// Pings go out twice a tick, the quorum is checked once.
     odd_half_tick: bool,
@@ -255,7 +255,7 @@ impl LeaderCore {
             oracle: None,
             may_commit: true,
             deadline,
-            step_limit: StepLimit::default(),
+            deadlines: Deadlines::default(),
             next_ping: now + settings.tick_ms / 2,
             odd_half_tick: true,
             settings,
@@ -713,7 +713,7 @@ impl LeaderCore {
     fn drop_silent(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
         let init = self.settings.tick_ms * self.settings.init_limit;
         let sync = self.settings.tick_ms * self.settings.sync_limit;
-        let step = self.step_limit.ms(init);
+        let step = self.deadlines.step(init);
         // A voter that hangs must not delay the next election.
         let install = if self.is_established() { FSYNC_FACTOR * init } else { step };
         let limits = learners::SilenceLimits { step, install, sync };
@@ -766,7 +766,7 @@ impl LeaderCore {
     }
 
     fn extend_deadline(&mut self, now: i64) {
-        self.deadline = now + self.step_limit.ms(self.settings.tick_ms * self.settings.init_limit);
+        self.deadline = now + self.deadlines.step(self.settings.tick_ms * self.settings.init_limit);
     }
 
     /// This server has sent no pings for the last `ms`, so its learners had nothing to answer.
@@ -777,8 +777,8 @@ impl LeaderCore {
         }
     }
 
-    pub(crate) fn set_step_limit(&mut self, limit: StepLimit) {
-        self.step_limit = limit;
+    pub(crate) fn set_deadlines(&mut self, deadlines: Deadlines) {
+        self.deadlines = deadlines;
     }
 
     fn links(&self, wanted: impl Fn(&Learner) -> bool) -> Vec<LinkId> {

@@ -12,8 +12,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::deadlines::Deadlines;
 use super::observation::violation;
-use super::step_limit::StepLimit;
 use crate::wire::quorum::{
     LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, QuorumPacket, Revalidated, TreeState, packet,
     read_inform_and_activate,
@@ -204,7 +204,7 @@ pub struct LearnerCore {
     tree_in_doubt: bool,
     heard: i64,
     /// What it adds to `initLimit` is added to each timeout before UPTODATE.
-    step_limit: StepLimit,
+    deadlines: Deadlines,
 }
 
 impl LearnerCore {
@@ -242,12 +242,12 @@ impl LearnerCore {
             epoch_durable: false,
             tree_in_doubt: false,
             heard: now,
-            step_limit: StepLimit::default(),
+            deadlines: Deadlines::default(),
         }
     }
 
-    pub(crate) fn set_step_limit(&mut self, limit: StepLimit) {
-        self.step_limit = limit;
+    pub(crate) fn set_deadlines(&mut self, deadlines: Deadlines) {
+        self.deadlines = deadlines;
     }
 
     pub fn is_serving(&self) -> bool {
@@ -332,7 +332,7 @@ impl LearnerCore {
             _ => self.settings.init_limit,
         };
         let init = self.settings.tick_ms * self.settings.init_limit;
-        let extra = if self.is_serving() { 0 } else { self.step_limit.ms(init) - init };
+        let extra = if self.is_serving() { 0 } else { self.deadlines.step(init) - init };
         let limit = ticks * self.settings.tick_ms + extra;
         if now - self.heard > limit {
             let reason =

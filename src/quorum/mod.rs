@@ -15,6 +15,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod connectivity;
+pub(crate) mod deadlines;
 pub mod divergence;
 pub mod election;
 pub(crate) mod failure_detector;
@@ -24,7 +25,6 @@ mod learners;
 pub(crate) mod observation;
 pub mod observer_master;
 pub(crate) mod recovery;
-pub(crate) mod step_limit;
 pub(crate) mod stored_membership;
 pub mod sync_plan;
 pub mod verifier;

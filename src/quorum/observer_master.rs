@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::deadlines::FSYNC_FACTOR;
 use super::learners::{
     self, Learner, LearnerMessage, Learners, LinkId, Stage, SyncKind, SyncLimits,
 };
 use super::observation::violation;
-use super::step_limit::FSYNC_FACTOR;
 use super::sync_plan::{LearnerLog, OnDisk};
 use crate::config::QuorumConfig;
 use crate::wire::quorum::{

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use super::election_history::ElectionHistory;
 use super::events::UnreachableCause;
 use crate::base::log_limiter::LogLimiter;
+use crate::quorum::deadlines::Deadlines;
 use crate::quorum::election::{Election, Output};
-use crate::quorum::step_limit::StepLimit;
 use crate::wire::election::Notification;
 
 #[derive(Default)]
@@ -18,9 +18,7 @@ pub(super) struct ElectionState {
     failures: BTreeMap<i64, UnreachableCause>,
     /// When the first election since this server last served began, monotonic ms.
     unavailable_since: Option<i64>,
-    /// The roles that have ended before they were established, since this server last served.
-    pub failed_attempts: u32,
-    pub step_limit: StepLimit,
+    pub deadlines: Deadlines,
     pub history: ElectionHistory,
     foreign_votes: Option<LogLimiter>,
 }
@@ -37,7 +35,7 @@ impl ElectionState {
         }
         let mut outputs = Vec::new();
         if let Some(election) = &mut self.election {
-            election.set_failed_attempts(self.failed_attempts);
+            election.set_deadlines(self.deadlines);
             step(election, &mut outputs);
         }
         outputs

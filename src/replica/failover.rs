@@ -2,21 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use super::expiry::Handover;
 use crate::config::{PeerRole, QuorumConfig};
 use crate::quorum::connectivity::Connectivity;
 use crate::quorum::failure_detector::{DiskMonitor, Timeouts};
 use crate::session::lease::{GRACE_MS, LEASE_MS};
-use crate::wire::session_report::SessionReport;
 
 /// How long connections are held while no leader is in sight, ms. A server cannot tell an outage
 /// of the network from its own isolation, in which its clients are better off elsewhere.
 pub(super) const SEARCH_HOLD_MS: i64 = 4_000;
-
-/// What a former leader knew of sessions when a quorum last confirmed it.
-pub(super) struct Handover {
-    pub lease: i64,
-    pub reports: Vec<SessionReport>,
-}
 
 /// Present on an ensemble member unless fast failover is disabled. A *legacy* server is one without
 /// fast failover: Java, an earlier release, or one on which it is disabled.
@@ -26,7 +20,7 @@ pub(super) struct Failover {
     pub disk: DiskMonitor,
     /// When the time limits on connections were last checked, ms.
     pub checked_at: i64,
-    pub handover: Option<Handover>,
+    pub handover: Handover,
     /// Whether each member supports fast failover, by its latest message.
     members: BTreeMap<i64, bool>,
     /// A legacy server that is no member has made contact. It may be an observer.
@@ -41,7 +35,7 @@ impl Failover {
             connectivity: Connectivity::new(my_id),
             disk: DiskMonitor::default(),
             checked_at: 0,
-            handover: None,
+            handover: Handover::default(),
             members: BTreeMap::from([(my_id, true)]),
             has_legacy_non_member: false,
             sync_limit_ms,
@@ -82,14 +76,6 @@ impl Failover {
             GRACE_MS + self.sync_limit_ms
         } else {
             0
-        }
-    }
-
-    /// After `syncLimit`, Java would have elected a leader too, and restarted all timeouts.
-    pub fn take_handover(&mut self, now: i64) -> Vec<SessionReport> {
-        match self.handover.take() {
-            Some(Handover { lease, reports }) if now - lease <= self.sync_limit_ms => reports,
-            _ => Vec::new(),
         }
     }
 

@@ -94,7 +94,7 @@ impl Replica {
                 let settings = LearnerSettings { observer: f.observer, ..settings };
                 f.voted_epoch = settings.voted_epoch;
                 let core = f.core.insert(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
-                core.set_step_limit(self.election.step_limit);
+                core.set_deadlines(self.election.deadlines);
                 let master = f.master;
                 self.introduce_to(master);
             }

@@ -33,7 +33,7 @@ impl Replica {
     fn check_failover(&self, cx: Cx<'_>) {
         let Some(failover) = &self.failover else { return };
         failover.connectivity.check_invariants(&failover.timeouts);
-        assert!(self.election.failed_attempts == 0 || !self.role_serves(), "a stale failure");
+        assert!(self.deadlines() == Default::default() || !self.role_serves(), "a stale failure");
         let (Role::Leading(leading), Some(lease)) = (&self.role, self.lease()) else { return };
         let lag = lease - self.sessions_due_until();
         assert!((0..=GRACE_MS).contains(&lag), "expiry is {lag} ms behind the lease");

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::epochs::EpochTracker;
+use super::expiry::Expiry;
 use super::outputs::reuse;
 use super::{
     Command, Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer,
@@ -50,7 +51,7 @@ impl Replica {
             cx.now.mono,
             &mut cores_out,
         );
-        core.set_step_limit(self.election.step_limit);
+        core.set_deadlines(self.election.deadlines);
         core.expect_history_of(self.voters_with_history());
         core.set_oracle(self.membership.oracle(), cx.now.mono, &mut cores_out);
         let leading = Leading::new(core, cores_out, mine.current_epoch, cx.now.mono);
@@ -247,9 +248,9 @@ impl Replica {
         let start = epoch_start(epoch);
         let mut sequencer = Sequencer::leader(&self.settings, start, tree, cx.now);
         sequencer.prep.limit_memory(self.memory_limit, tree);
-        // A client is served only after a quorum has confirmed a later request.
-        (leading.authority, leading.confirmed_at) = (Some(sequencer), cx.now.mono);
         let epoch_before = leading.epoch_before;
+        leading.authority = Some(sequencer);
+        leading.expiry = Expiry::new(epoch, epoch_before, cx.now.mono);
         log::info!("Have quorum of supporters; starting up at zxid {start:#x}");
         log::info!(
             "Peer state changed: leading - broadcast (epoch {epoch:#x}, established in {} ms, {} \

@@ -14,6 +14,7 @@ use super::sync_state::BACKOFF_MS;
 use super::{Command, Cx, Draining, Event, LinkCommand, LogMark, Looking, Outputs, Replica, Role};
 use crate::config::{PeerRole, QuorumConfig};
 use crate::quorum::Vote;
+use crate::quorum::deadlines::Deadlines;
 use crate::quorum::election::{self, Election};
 use crate::quorum::leader::{LeaderCore, LeaderOutput};
 use crate::wire::data_report;
@@ -236,7 +237,7 @@ impl Replica {
                 self.metrics.leader_unavailable_time.add(took);
             }
         }
-        self.record_successful_attempt();
+        self.set_deadlines(Deadlines::default());
         self.identity.iter_mut().for_each(|tracker| tracker.on_serving());
         self.connections.prune_activity(&cx.db.tree);
         self.remember_voters();

@@ -8,6 +8,7 @@ mod connections;
 mod election_history;
 mod election_state;
 mod epochs;
+mod expiry;
 mod failover;
 mod forwarded;
 mod hold;

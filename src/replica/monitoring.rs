@@ -4,6 +4,7 @@
 use super::failover::Failover;
 use super::leading::close_learner;
 use super::{Cx, Outputs, Replica, Role};
+use crate::quorum::deadlines::Deadlines;
 use crate::quorum::failure_detector::{LearnerMonitor, MasterMonitor};
 use crate::quorum::leader::LinkId;
 use crate::session::lease::{CHECK_MS, LEASE_MS, OVERDUE_MS};
@@ -21,13 +22,12 @@ impl Replica {
         if timeout_ms <= 0 || settings.quorum.is_none() {
             return self;
         }
-        let mut failover =
+        let failover =
             Failover::new(settings.my_id, timeout_ms, settings.tick_ms * settings.sync_limit);
-        // A server's first epoch takes the most writes, and has no clients that wait for it.
-        if self.epochs.current() == 0 {
-            failover.timeouts.allow_attempt(settings.tick_ms * settings.init_limit);
-        }
         self.failover = Some(failover);
+        if self.epochs.current() == 0 {
+            self.set_deadlines(Deadlines::of_first_epoch(settings.tick_ms * settings.init_limit));
+        }
         self
     }
 
@@ -57,7 +57,7 @@ impl Replica {
     pub(super) fn lease(&self) -> Option<i64> {
         match &self.role {
             Role::Leading(leading) if leading.authority.is_some() => {
-                self.has_fast_failover().then_some(leading.confirmed_at)
+                self.has_fast_failover().then_some(leading.expiry.lease())
             }
             Role::Following(following) => following.master_monitor.as_ref()?.lease(),
             _ => None,

@@ -7,12 +7,13 @@ pub use following::Following;
 pub use leading::Leading;
 pub(super) use leading::Transfer;
 
+use super::expiry::Expiry;
 use super::{Restoration, Sequencer};
 use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::LinkId;
 use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::lease::Horizon;
-use crate::session::{LearnerSessionTracker, Sessions};
+use crate::session::{LearnerSessionTracker, SessionTracker, Sessions};
 
 /// The server's current role.
 pub(super) enum Role {
@@ -49,13 +50,6 @@ pub(super) struct Looking {
 }
 
 impl Role {
-    /// For code that only a leader reaches.
-    #[track_caller]
-    pub fn leading(&mut self) -> &mut Leading {
-        let Self::Leading(leading) = self else { panic!("this server is not a leader") };
-        leading
-    }
-
     /// For code that only a learner reaches.
     #[track_caller]
     pub fn following(&mut self) -> &mut Following {
@@ -144,10 +138,16 @@ impl Role {
         }
     }
 
+    /// Present on an established leader.
+    pub fn expiry(&mut self) -> Option<(&mut Expiry, &mut SessionTracker)> {
+        let Self::Leading(leading) = self else { return None };
+        Some((&mut leading.expiry, &mut leading.authority.as_mut()?.sessions))
+    }
+
     /// Present while this server can have learners that serve.
     pub fn horizon(&mut self) -> Option<&mut Horizon> {
         match self {
-            Self::Leading(leading) => Some(&mut leading.horizon),
+            Self::Leading(leading) => Some(leading.expiry.horizon()),
             Self::Following(following) => Some(&mut following.observer_horizon),
             _ => None,
         }

@@ -41,7 +41,8 @@ impl Replica {
         let activity = self.connections.activity.recent(cx.now.mono).collect();
         let mut reports = vec![SessionReport::Activity(activity)];
         if let Some(failover) = &mut self.failover {
-            reports.extend(failover.take_handover(cx.now.mono));
+            let sync_limit_ms = self.settings.tick_ms * self.settings.sync_limit;
+            reports.extend(failover.handover.take(sync_limit_ms, cx.now.mono));
         }
         reports
     }

@@ -114,7 +114,7 @@ impl CommitThread {
                 }
             }
             Command::ConnectLeader { link, addresses } => {
-                let timeout = Duration::from_millis(replica.connect_timeout_ms() as u64);
+                let timeout = Duration::from_millis(replica.deadlines().connect() as u64);
                 self.peers().connect(link, addresses, timeout);
             }
             other => {

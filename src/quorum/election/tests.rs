@@ -95,12 +95,18 @@ fn a_start_tells_every_other_voter_our_candidacy() {
     assert_eq!(notification.config.as_ref(), Some(&election.config_text));
 }
 
+fn after_failures(count: usize) -> Deadlines {
+    let mut deadlines = Deadlines::default();
+    (0..count).for_each(|_| deadlines.record_failure(400, 400, 20_000));
+    deadlines
+}
+
 #[test]
 fn failures_lengthen_even_a_short_wait_for_a_better_candidate() {
     for (failures, wait) in [(0, 20), (1, 220), (9, 820)] {
         let mut election = looking(1);
         election.settings.finalize_wait = 20;
-        election.set_failed_attempts(failures);
+        election.set_deadlines(after_failures(failures));
         hear(&mut election, 2, says(Looking, 2));
         assert_eq!(decided(&step_at(&mut election, Event::Tick, wait - 1)), None);
         assert_eq!(decided(&step_at(&mut election, Event::Tick, wait)), Some((Following, 2)));
@@ -113,7 +119,7 @@ fn after_a_failure_a_supporter_waits_for_the_winner() {
     for (failures, is_early) in [(0, true), (1, false)] {
         let mut election = looking(1);
         election.set_votes_repeated(true);
-        election.set_failed_attempts(failures);
+        election.set_deadlines(after_failures(failures));
         step(&mut election, Event::Disconnected { sid: 3 });
         let early = decided(&hear(&mut election, 2, says(Looking, 2)));
         assert_eq!(early.is_some(), is_early);

@@ -6,10 +6,10 @@ use crate::pipeline::Caller;
 use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::{LeaderCore, LeaderOutput, LinkId};
 use crate::replica::Sequencer;
+use crate::replica::expiry::Expiry;
 use crate::replica::hold::Unfinished;
 use crate::replica::pending::PendingRequests;
 use crate::session::Owner;
-use crate::session::lease::Horizon;
 use crate::wire::Id;
 
 /// A leadership transfer in progress.
@@ -32,8 +32,6 @@ pub struct Leading {
     /// The last epoch that this server had joined when it was elected.
     pub(in crate::replica) epoch_before: i64,
     pub(in crate::replica) monitor: LearnerMonitor,
-    /// When a quorum last confirmed this leader, ms.
-    pub(in crate::replica) confirmed_at: i64,
     /// The sender of the REVALIDATE that is being handled has a barrier.
     pub(in crate::replica) revalidator_has_barrier: bool,
     /// The confirmation round after which the held connections resume.
@@ -41,7 +39,7 @@ pub struct Leading {
     pub(in crate::replica) transfer: Option<Transfer>,
     /// The requests of local clients that arrived after the last proposal.
     pub(in crate::replica) stalled: PendingRequests,
-    pub(in crate::replica) horizon: Horizon,
+    pub(in crate::replica) expiry: Expiry,
     /// The first link of each learner, by server id.
     first_links: BTreeMap<i64, LinkId>,
     /// The identities of the last forwarded request.
@@ -63,12 +61,11 @@ impl Leading {
             started: now,
             epoch_before,
             monitor: LearnerMonitor::default(),
-            confirmed_at: now,
             revalidator_has_barrier: false,
             hold_round: None,
             transfer: None,
             stalled: PendingRequests::default(),
-            horizon: Horizon::default(),
+            expiry: Expiry::default(),
             first_links: BTreeMap::new(),
             last_caller: Caller::default(),
         }
