@@ -526,7 +526,6 @@ mod tests {
         let (reports, reported) = unbounded();
         let packets_in = |event| match event {
             LinkEvent::Packets(packets) => packets,
-            LinkEvent::Progress => Vec::new(),
             other => panic!("{other:?}"),
         };
         // With the first the link is steady. The second is off the socket by then.

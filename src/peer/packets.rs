@@ -89,10 +89,9 @@ impl PacketReader {
                 Err(e) => break Err(e),
             }
         };
-        if !packets.is_empty() {
+        // An empty list reports part of a packet. `Progress` can also come from the writer.
+        if !packets.is_empty() || taken.0 > 0 {
             report(LinkEvent::Packets(packets));
-        } else if taken.0 > 0 {
-            report(LinkEvent::Progress);
         }
         parsed
     }

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use super::failure_detector::Timeouts;
 use super::verifier::JointVerifier;
 use crate::wire::election::Abstention;
-use crate::wire::peer_status::{PeerStatus, Phase};
+use crate::wire::peer_status::{PeerStatus, Phase, SyncStatus};
 
 /// Silent peers are forgotten after this time, which bounds the entries of non-members.
 const RETENTION_MS: i64 = 600_000;
@@ -62,6 +62,7 @@ pub(crate) struct LocalState {
     pub disk_timeout: i64,
     /// Its epoch and last zxid, or its abstention.
     pub log: (i64, i64),
+    pub sync: SyncStatus,
 }
 
 #[derive(Debug, Default)]
@@ -125,8 +126,11 @@ impl Connectivity {
             .unwrap_or_default()
     }
 
-    /// Ranks this server after all others, as a Lamport clock does.
+    /// Ranks this server after all others, as a Lamport clock does. A rank lasts for one search.
     pub fn candidacy_failed(&mut self) {
+        if self.own.phase == Phase::Serving {
+            return;
+        }
         let ranks = self.peers.values().map(|peer| peer.status.failure_rank);
         self.own.failure_rank = ranks.fold(self.own.failure_rank, u32::max).saturating_add(1);
     }
@@ -148,6 +152,7 @@ impl Connectivity {
         }
         let leads = local.leader == Some(self.my_id);
         self.own.log = local.log;
+        self.own.sync = local.sync;
         self.own.phase = local.phase;
         self.own.disk_wait = local.disk_wait * FULL_TIMEOUT / local.disk_timeout.max(1);
         let is_hung = self.own.disk_wait >= FULL_TIMEOUT;
@@ -238,6 +243,23 @@ impl Connectivity {
         self.report(sid, timeouts).is_some_and(|status| status.disk_wait >= FULL_TIMEOUT)
     }
 
+    /// Whether a sync that was queued `age` ago has stopped arriving, and another server can lead.
+    /// It may stall for the timeout, or for as long as it has made progress.
+    pub fn reports_stalled_sync(&self, sid: i64, age: i64, timeouts: &Timeouts) -> bool {
+        let limit = timeouts.election_timeout().max(age / 2);
+        self.report(sid, timeouts).is_some_and(|status| status.sync.wait.min(age) >= limit)
+            && self.any_reports(|status| status.can_lead, timeouts)
+    }
+
+    /// Whether an election would interrupt some server's snapshot for the second time.
+    pub fn has_repeated_snapshot(&self, timeouts: &Timeouts) -> bool {
+        self.own.sync.is_repeated || self.any_reports(|status| status.sync.is_repeated, timeouts)
+    }
+
+    fn any_reports(&self, holds: impl Fn(&PeerStatus) -> bool, timeouts: &Timeouts) -> bool {
+        self.peers.values().any(|it| holds(&it.status) && !timeouts.has_passed(it.received_at))
+    }
+
     pub fn hears(&self, sid: i64, timeouts: &Timeouts) -> bool {
         self.report(sid, timeouts).is_some()
     }
@@ -316,6 +338,7 @@ mod tests {
         disk_wait: 0,
         disk_timeout: 400,
         log: (0, 0),
+        sync: SyncStatus { wait: 0, is_repeated: false },
     };
 
     fn five_voters() -> JointVerifier {
@@ -380,6 +403,24 @@ mod tests {
             let local = |sid: i64| LocalState { disk_wait: waits[sid as usize], ..ELECTING };
             assert!(excluded_after(50, local, |_, _| true).is_none_or(|sids| sids.is_empty()));
             assert_eq!(excluded_after(150, local, |_, _| true), expected);
+        }
+    }
+
+    #[test]
+    fn a_sync_may_stall_for_as_long_as_it_has_progressed_or_no_other_server_can_lead() {
+        let timeouts = Timeouts::new(400, 10_000);
+        for (wait, age, can_lead, is_stalled) in [
+            (400, 400, true, true),
+            (399, 400, true, false),
+            (900, 100, true, false),
+            (900, 2_000, true, false),
+            (900, 900, false, false),
+        ] {
+            let mut leader = Connectivity::new(0);
+            let sync = SyncStatus { wait, is_repeated: false };
+            leader.receive(1, PeerStatus { sync, ..PeerStatus::default() }, &timeouts);
+            leader.receive(2, PeerStatus { can_lead, ..PeerStatus::default() }, &timeouts);
+            assert_eq!(leader.reports_stalled_sync(1, age, &timeouts), is_stalled, "{wait} {age}");
         }
     }
 

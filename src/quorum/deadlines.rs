@@ -10,17 +10,21 @@ const CONNECT_MS: i64 = 2_000;
 /// What each failed attempt adds to the wait for a better candidate. It must cover network delay,
 /// so it does not depend on `finalize_wait`.
 const VOTE_WAIT_MS: u64 = 200;
-/// Keeps a shift in range. Java's limits are reached long before.
-const MAX_FAILURES: u32 = 16;
 
 /// An attempt *fails* if its role ends before it is established.
 ///
-/// Invariants: only a failure raises a deadline, and a server that serves has the defaults.
+/// Invariants: only a failure raises a deadline, by [`grow`]; a server that serves has the defaults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Deadlines {
-    failures: u32,
-    longest_failure: i64,
+    failures: u64,
+    connect: i64,
+    step: i64,
     election: i64,
+}
+
+/// A deadline grows by the length of the failed attempt, but at most doubles.
+fn grow(deadline: i64, took: i64, limit: i64) -> i64 {
+    limit.min(deadline + took.min(deadline))
 }
 
 impl Deadlines {
@@ -31,19 +35,20 @@ impl Deadlines {
 
     /// An attempt that had this election timeout has failed after `took`.
     pub fn record_failure(&mut self, took: i64, election_timeout: i64, init_limit: i64) {
-        self.failures = MAX_FAILURES.min(self.failures + 1);
-        self.longest_failure = self.longest_failure.max(took);
-        self.election = self.step(init_limit).min(election_timeout + took.min(election_timeout));
+        self.failures += 1;
+        self.connect = grow(self.connect(), took, init_limit);
+        self.step = grow(self.step(init_limit), took, FSYNC_FACTOR * init_limit);
+        self.election = grow(election_timeout, took, self.step);
     }
 
     /// For a name lookup and a TCP handshake with the leader.
     pub fn connect(self) -> i64 {
-        CONNECT_MS << self.failures.saturating_sub(1)
+        self.connect.max(CONNECT_MS)
     }
 
     /// For one step of discovery or synchronization.
     pub fn step(self, init_limit: i64) -> i64 {
-        (2 * self.longest_failure).min(FSYNC_FACTOR * init_limit).max(init_limit)
+        self.step.max(init_limit)
     }
 
     /// The least time for which a candidate or a voter may be unresponsive.
@@ -52,14 +57,15 @@ impl Deadlines {
     }
 
     /// The additional wait for a better vote, which may have been in transit in the last election.
+    /// An election that succeeds also takes this time, so it grows only linearly.
     pub fn vote_wait(self) -> u64 {
-        VOTE_WAIT_MS * u64::from(self.failures)
+        VOTE_WAIT_MS * self.failures
     }
 
-    /// How long a candidate that fails repeatedly stays out of the election, if it cannot yield
-    /// otherwise. Its followers need that time to give up, and to elect another.
+    /// How long a candidate stays out of the election if this attempt fails too, and it cannot
+    /// yield otherwise. Its followers need that time to give up, and to elect another.
     pub fn absence(self, init_limit: i64) -> i64 {
-        if self.failures > 1 { self.connect().min(init_limit) + CONNECT_MS } else { 0 }
+        if self.failures > 0 { self.connect().min(init_limit) + CONNECT_MS } else { 0 }
     }
 }
 
@@ -68,11 +74,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_long_failures_raise_the_limit_of_a_step() {
+    fn a_deadline_grows_by_the_failed_attempt_but_at_most_doubles() {
         let mut deadlines = Deadlines::default();
-        for (took, expected) in [(5_000, 10_000), (8_000, 16_000), (1, 16_000), (60_000, 40_000)] {
-            deadlines.record_failure(took, 400, 10_000);
-            assert_eq!(deadlines.step(10_000), expected);
+        for (took, expected) in [
+            (100, [500, 2_100, 10_100]),
+            (3_000, [1_000, 4_200, 13_100]),
+            (60_000, [2_000, 8_400, 26_200]),
+            (60_000, [4_000, 10_000, 40_000]),
+        ] {
+            deadlines.record_failure(took, deadlines.election().max(400), 10_000);
+            assert_eq!(
+                [deadlines.election(), deadlines.connect(), deadlines.step(10_000)],
+                expected
+            );
         }
     }
 }

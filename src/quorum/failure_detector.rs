@@ -294,10 +294,12 @@ impl LearnerMonitor {
         if round_trip >= LAG {
             monitored.lagged_at = Some(clock.now);
         }
-        // A heartbeat in a vote overtakes those on the link.
-        let echo = monitored.latest.map_or(reply.echo, |(last, _)| last.echo.max(reply.echo));
-        monitored.latest =
-            Some((HeartbeatReply { echo, ..reply }, RoundTrip::with_sample(previous, round_trip)));
+        // Heartbeats and replies in votes overtake those on the link.
+        let latest = monitored.latest.map_or(reply, |(last, _)| HeartbeatReply {
+            sent_at: last.sent_at.max(reply.sent_at),
+            echo: last.echo.max(reply.echo),
+        });
+        monitored.latest = Some((latest, RoundTrip::with_sample(previous, round_trip)));
         is_first.then(|| monitored.heartbeat(clock.now, lease))
     }
 
@@ -335,6 +337,18 @@ impl LearnerMonitor {
             || monitored.lagged_at.is_some_and(|at| now - at < LAG);
         (lags && !self.has_timed_out(link, timeouts))
             .then(|| (monitored.heartbeat(now, Some(lease)), monitored.offered_at))
+    }
+
+    /// Whether a reply in a vote belongs to this link. It must not stand in for a dead link.
+    pub fn accepts_overtaking(&self, link: LinkId, offered_at: i64, timeouts: &Timeouts) -> bool {
+        self.links.get(&link).is_some_and(|it| it.offered_at == offered_at)
+            && !self.has_timed_out(link, timeouts)
+    }
+
+    /// Whether a later reply has arrived before this one.
+    pub fn is_overtaken(&self, link: LinkId, reply: HeartbeatReply) -> bool {
+        let latest = self.links.get(&link).and_then(|it| it.latest);
+        latest.is_some_and(|(last, _)| last.sent_at > reply.sent_at)
     }
 
     /// What the timeout of this link adds for its latency.
@@ -390,6 +404,8 @@ pub(crate) struct MasterMonitor {
     offered_at: Option<i64>,
     /// Whether the master has heard the answer to its offer. Until then it sends only PINGs.
     has_echo: bool,
+    /// When a reply was last repeated in a vote.
+    repeated_at: i64,
 }
 
 impl MasterMonitor {
@@ -404,6 +420,7 @@ impl MasterMonitor {
             lease_age: None,
             offered_at: None,
             has_echo: false,
+            repeated_at: clock.now,
         }
     }
 
@@ -432,6 +449,15 @@ impl MasterMonitor {
     /// Whether a heartbeat in a vote belongs to this link. It must not stand in for a dead link.
     pub fn accepts_overtaking(&self, offered_at: i64, timeouts: &Timeouts) -> bool {
         self.offered_at == Some(offered_at) && self.timed_out(timeouts).is_none()
+    }
+
+    /// The time of the offer, if the link lags so that a reply is due in a vote as well.
+    pub fn take_overtaking(&mut self, echo: i64, now: i64) -> Option<i64> {
+        if self.lease().is_none() || now - echo < LAG || now - self.repeated_at < LAG / 2 {
+            return None;
+        }
+        self.repeated_at = now;
+        self.offered_at
     }
 
     /// When a quorum last confirmed the leader; `None` while fast failure detection is off.

@@ -206,6 +206,8 @@ pub struct LeaderCore {
     oracle: Option<bool>,
     /// After a reconfiguration took the leadership away: no more commits.
     may_commit: bool,
+    /// It has stepped down because no quorum answered.
+    has_timed_out: bool,
     deadline: i64,
     deadlines: Deadlines,
     next_ping: i64,
@@ -254,6 +256,7 @@ impl LeaderCore {
             confirmations: Confirmations::default(),
             oracle: None,
             may_commit: true,
+            has_timed_out: false,
             deadline,
             deadlines: Deadlines::default(),
             next_ping: now + settings.tick_ms / 2,
@@ -426,6 +429,10 @@ impl LeaderCore {
         }
     }
 
+    pub(crate) fn received_bytes(&mut self, link: LinkId, now: i64) {
+        learners::received_bytes(&mut self.learners, link, now);
+    }
+
     pub fn packet(
         &mut self,
         link: LinkId,
@@ -435,6 +442,9 @@ impl LeaderCore {
     ) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.heard = now;
+        if matches!(packet.kind, packet::PING | packet::ACK) {
+            learner.answered = now;
+        }
         let result = match (learner.stage, packet.kind) {
             (Stage::Connected, packet::FOLLOWERINFO | packet::OBSERVERINFO) => {
                 self.on_info(link, &packet, now, out)
@@ -627,6 +637,9 @@ impl LeaderCore {
 
     pub fn tick(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
         self.drop_silent(now, out);
+        if self.has_timed_out {
+            return;
+        }
         // The quorum may have changed since the last echo.
         self.advance_rounds(out);
         let is_over = !self.is_established() && now >= self.deadline;
@@ -738,6 +751,7 @@ impl LeaderCore {
         }
         for (link, reason) in given_up {
             if self.learners.contains_key(&link) {
+                self.review_answers(link, now, out);
                 self.close(link, reason, out);
             }
         }

@@ -202,6 +202,7 @@ pub struct LearnerCore {
     /// SNAP or TRUNC began and NEWLEADER is not acknowledged: memory must not be trusted if the
     /// link breaks now (ZOOKEEPER-3642, 5094).
     tree_in_doubt: bool,
+    has_snapshot_begun: bool,
     heard: i64,
     /// What it adds to `initLimit` is added to each timeout before UPTODATE.
     deadlines: Deadlines,
@@ -241,6 +242,7 @@ impl LearnerCore {
             tree_ready: true,
             epoch_durable: false,
             tree_in_doubt: false,
+            has_snapshot_begun: false,
             heard: now,
             deadlines: Deadlines::default(),
         }
@@ -310,6 +312,26 @@ impl LearnerCore {
         if !self.is_serving() {
             self.heard = now;
         }
+        self.has_snapshot_begun |= self.awaits_sync();
+    }
+
+    pub(crate) fn received_bytes(&mut self, now: i64) {
+        self.heard = now;
+    }
+
+    /// Whether DIFF, TRUNC or the end of a SNAP has yet to arrive.
+    pub(crate) fn awaits_sync(&self) -> bool {
+        self.phase == Phase::AwaitsSync
+    }
+
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        self.awaits_sync() && self.has_snapshot_begun
+    }
+
+    /// Whether the sync needs more bytes from the leader, rather than this server's disk.
+    pub(crate) fn needs_bytes(&self) -> bool {
+        matches!(self.phase, Phase::AwaitsSync | Phase::Syncing | Phase::AwaitsUpToDate)
+            || !self.kept.is_empty()
     }
 
     /// Stops relying on the tree in memory, unless the sync has begun: only a SNAP can follow, and

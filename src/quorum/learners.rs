@@ -64,6 +64,8 @@ pub(super) struct Learner {
     pub stage: Stage,
     /// Last packet from it, ms.
     pub heard: i64,
+    /// When it last answered a ping or a proposal, which takes both directions of the link; ms.
+    pub answered: i64,
     /// Everything up to this zxid is durable there.
     pub acked: i64,
     /// When it began to be sent what it lacks, ms.
@@ -93,6 +95,7 @@ impl Learner {
             last_zxid: None,
             stage: Stage::Connected,
             heard: now,
+            answered: now,
             acked: 0,
             sync_began: now,
             joined_at: 0,
@@ -134,6 +137,11 @@ impl Learner {
             _ => Some(step),
         }
     }
+}
+
+/// Part of a packet has arrived: a slow link is not a silent one.
+pub(super) fn received_bytes(learners: &mut Learners, link: LinkId, now: i64) {
+    learners.entry(link).and_modify(|learner| learner.heard = now);
 }
 
 /// What a server has last heard from another one over their link.

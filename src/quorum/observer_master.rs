@@ -154,6 +154,10 @@ impl ObserverMasterCore {
         }
     }
 
+    pub(crate) fn received_bytes(&mut self, link: LinkId, now: i64) {
+        learners::received_bytes(&mut self.learners, link, now);
+    }
+
     fn close(&mut self, link: LinkId, reason: String, out: &mut Vec<ObserverMasterOutput>) {
         out.push(ObserverMasterOutput::Close { link, reason });
         self.disconnected(link);

@@ -1,29 +1,51 @@
-//! What follows when a role ends before it is established, whatever the cause: the candidate
-//! yields, and the timeouts grow. See "Who may lead" in `PROTOCOL.md`.
+//! What follows when a role ends before it is established, or a leader's quorum stops answering:
+//! the candidate yields, and the deadlines grow. See "Who may lead" in `PROTOCOL.md`.
 
 use super::{Replica, Role};
 use crate::quorum::deadlines::Deadlines;
+use crate::wire::peer_status::Phase;
 
 impl Replica {
     /// Call before a role ends. Returns how long a leader stays out of the next election, ms.
     pub(super) fn record_failed_attempt(&mut self) -> i64 {
-        let (started, is_candidate) = match &self.role {
-            _ if self.role_serves() => return 0,
-            Role::Leading(leading) => (leading.started, true),
-            Role::Following(following) => (following.started, false),
-            _ => return 0,
-        };
-        let init_limit_ms = self.settings.tick_ms * self.settings.init_limit;
-        let timeout = self.failover.as_ref().map_or(0, |it| it.timeouts.election_timeout());
-        let mut deadlines = self.election.deadlines;
-        deadlines.record_failure(self.now - started, timeout, init_limit_ms);
-        self.set_deadlines(deadlines);
-        if is_candidate && let Some(failover) = &mut self.failover {
+        let is_suspecting =
+            self.failover.as_ref().is_some_and(|it| it.connectivity.phase() == Phase::Suspecting);
+        match &self.role {
+            Role::Following(following) if !following.serves() => {
+                self.grow_deadlines(following.started);
+                0
+            }
+            Role::Leading(leading) if !self.role_serves() => {
+                let absence = self.deadlines().absence(self.init_limit_ms());
+                self.grow_deadlines(leading.started);
+                self.yield_candidacy(absence)
+            }
+            // It has the longest log, so it would win again with the same links. Java takes up to a
+            // tick longer than its followers to start an election.
+            Role::Leading(leading) if is_suspecting || leading.core.has_timed_out() => {
+                self.yield_candidacy(self.settings.tick_ms)
+            }
+            _ => 0,
+        }
+    }
+
+    /// Legacy voters read no status, so a candidate yields to them by not voting for `absence`.
+    fn yield_candidacy(&mut self, absence: i64) -> i64 {
+        if let Some(failover) = &mut self.failover {
             failover.connectivity.candidacy_failed();
         }
-        // Legacy voters read no status, so a candidate can yield only by not voting.
-        let stays_out = !self.has_fast_failover() && self.others_are_quorum();
-        if stays_out { deadlines.absence(init_limit_ms) } else { 0 }
+        if !self.has_fast_failover() && self.others_are_quorum() { absence } else { 0 }
+    }
+
+    fn grow_deadlines(&mut self, started: i64) {
+        let timeout = self.failover.as_ref().map_or(0, |it| it.timeouts.election_timeout());
+        let mut deadlines = self.deadlines();
+        deadlines.record_failure(self.now - started, timeout, self.init_limit_ms());
+        self.set_deadlines(deadlines);
+    }
+
+    fn init_limit_ms(&self) -> i64 {
+        self.settings.tick_ms * self.settings.init_limit
     }
 
     pub(super) fn set_deadlines(&mut self, deadlines: Deadlines) {

@@ -29,7 +29,7 @@ impl Replica {
             && let (Some((expiry, sessions)), Some(failover)) =
                 (self.role.expiry(), &mut self.failover)
         {
-            let has_legacy = failover.has_legacy_server(self.membership.committed());
+            let has_legacy = failover.has_legacy_server();
             failover.handover = expiry.handover(self.settings.my_id, has_legacy, sessions);
         }
     }

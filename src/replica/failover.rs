@@ -63,8 +63,9 @@ impl Failover {
         config.participants().map(|server| server.id).find(|sid| self.is_legacy(*sid))
     }
 
-    pub fn has_legacy_server(&self, config: &QuorumConfig) -> bool {
-        self.has_legacy_non_member || config.servers.keys().any(|sid| self.is_legacy(*sid))
+    /// A server that has been removed from the membership serves clients until it is stopped.
+    pub fn has_legacy_server(&self) -> bool {
+        self.has_legacy_non_member || self.members.values().any(|supports| !supports)
     }
 
     /// How long a new leader keeps the sessions that it inherits, at least; ms. A legacy observer
@@ -72,11 +73,7 @@ impl Failover {
     pub fn minimum_restart(&self, config: &QuorumConfig) -> i64 {
         let mut observers = config.servers.values().filter(|it| it.role == PeerRole::Observer);
         let has_unknown = observers.any(|observer| !self.members.contains_key(&observer.id));
-        if has_unknown || self.has_legacy_server(config) {
-            GRACE_MS + self.sync_limit_ms
-        } else {
-            0
-        }
+        if has_unknown || self.has_legacy_server() { GRACE_MS + self.sync_limit_ms } else { 0 }
     }
 
     /// When a hold that began at `since` ends at the latest. Java gives up its clients when it has
@@ -90,6 +87,17 @@ impl Failover {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_legacy_server_still_counts_after_its_removal() {
+        let remaining = QuorumConfig::parse("server.1=a:1:2\nserver.2=b:1:2", false).unwrap();
+        let mut failover = Failover::new(1, 400, 10_000);
+        failover.record_support(3, true, false);
+        assert_eq!(failover.legacy_voter(&remaining), None);
+        assert_eq!(failover.minimum_restart(&remaining), 12_500);
+        failover.record_support(3, false, true);
+        assert_eq!(failover.minimum_restart(&remaining), 0);
+    }
 
     #[test]
     fn a_restarted_timeout_covers_sync_limit_unless_every_server_supports_fast_failover() {

@@ -216,8 +216,7 @@ impl Replica {
         match output {
             LearnerOutput::Send(packet) => out.send(link, &packet),
             LearnerOutput::Pong { zxid } => {
-                let touched = following.sessions.as_mut().map(|s| s.take_touched());
-                let touches = touched.unwrap_or_default().into_iter();
+                let touches = following.take_activity(cx.now.mono).into_iter();
                 let touches =
                     touches.map(|(session_id, timeout)| SessionTouch { session_id, timeout });
                 out.send(link, &QuorumPacket::new(packet::PING, zxid, write_touches(touches)));

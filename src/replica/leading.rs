@@ -89,6 +89,9 @@ impl Replica {
         out: &mut Outputs,
     ) {
         self.heard_on(link);
+        if matches!(&event, LinkEvent::Packets(packets) if packets.is_empty()) {
+            self.role.received_bytes(link, cx.now.mono);
+        }
         match &mut self.role {
             Role::Leading(leading) => {
                 let (core, core_out) = (&mut leading.core, &mut leading.out);
@@ -102,6 +105,7 @@ impl Replica {
                     }
                     LinkEvent::Closed { reason } => {
                         log::info!("Learner disconnected: link {link}: {reason}");
+                        core.review_answers(link, cx.now.mono, core_out);
                         core.disconnected(link, core_out);
                         out.link(link, LinkCommand::Close);
                         self.finish_transfer(cx, out);

@@ -54,6 +54,7 @@ impl Replica {
                 };
                 log::log!(level, "{what} the leader (server {}): {reason}", following.leader);
                 out.link(following.link, LinkCommand::Close);
+                following.core.iter().for_each(|core| self.sync.record_interruption(core));
                 next.delay = self.sync.end_attempt(following.core.is_some() && !following.serves());
                 if following.observer {
                     next.delay += some_of(self.settings.observers.election_delay_ms, out.random);
@@ -163,6 +164,7 @@ impl Replica {
                 let support = data_report::take_failover_support(&mut notification);
                 self.record_support(from, support);
                 self.on_overtaking_heartbeat(from, &mut notification, cx, out);
+                self.on_overtaking_reply(from, &mut notification, cx, out);
                 let status = PeerStatus::take_from(&mut notification);
                 self.on_report(from, &mut notification, cx, out);
                 if let Some(status) = status {
@@ -272,6 +274,7 @@ impl Replica {
                         data_report::attach_failover_support(&mut notification);
                         self.attach_status(to, &mut notification, cx);
                         self.attach_overtaking_heartbeat(to, &mut notification);
+                        self.attach_overtaking_reply(to, &mut notification);
                     }
                     out.commands.push(Command::SendVote { to, notification });
                 }

@@ -75,6 +75,7 @@ impl Replica {
         let Some(clock) = self.failover.as_ref().map(|f| f.timeouts.clock()) else { return };
         match &mut self.role {
             Role::Following(following) if following.link == link => {
+                following.waiting_since = None;
                 if let Some(monitor) = &mut following.master_monitor {
                     monitor.heard(clock);
                 }
@@ -137,7 +138,9 @@ impl Replica {
         if let Some(first) = monitor.on_reply(link, reply, lease, clock) {
             out.send(link, &first.to_packet());
         }
-        if let (Some(echo), Some(horizon)) = (monitor.confirmed_at(link), self.role.horizon()) {
+        if !monitor.is_overtaken(link, reply)
+            && let (Some(echo), Some(horizon)) = (monitor.confirmed_at(link), self.role.horizon())
+        {
             horizon.advance(link, sid, (echo, packet.zxid), clock.now);
             self.record_support(sid, true);
         }
@@ -167,6 +170,10 @@ impl Replica {
         }
     }
 
+    pub(super) fn monitored_link_of(&self, learner: i64) -> Option<LinkId> {
+        self.monitored_links().find(|link| self.learner_id(*link) == Some(learner))
+    }
+
     fn overtaking_heartbeat(&self, link: LinkId) -> Option<(Heartbeat, i64)> {
         let timeouts = &self.failover.as_ref()?.timeouts;
         self.role.learner_monitor()?.overtaking_heartbeat(link, self.lease()?, timeouts)
@@ -175,7 +182,7 @@ impl Replica {
     /// Heartbeats that queue behind transactions are repeated on the election connection, so that a
     /// lagging learner keeps its lease.
     pub(super) fn attach_overtaking_heartbeat(&self, to: i64, vote: &mut Notification) {
-        let link = self.monitored_links().find(|link| self.learner_id(*link) == Some(to));
+        let link = self.monitored_link_of(to);
         if let Some((heartbeat, offered_at)) = link.and_then(|it| self.overtaking_heartbeat(it)) {
             heartbeat.attach_to(offered_at, vote);
         }
@@ -248,6 +255,9 @@ impl Replica {
         let reply = following.master_monitor.get_or_insert_with(new).on_heartbeat(heartbeat, clock);
         self.answer_heartbeat(reply, is_offer, cx, out);
         self.record_delivery(heartbeat.echo, clock.now);
+        if let Some(echo) = heartbeat.echo {
+            self.repeat_reply(reply, echo, cx, out);
+        }
     }
 
     fn check_master(&mut self, out: &mut Outputs) {

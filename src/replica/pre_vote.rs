@@ -9,7 +9,7 @@ use crate::quorum::connectivity::LocalState;
 use crate::session::lease::LEASE_MS;
 use crate::wire::data_report::Condition;
 use crate::wire::election::{Notification, ServerState};
-use crate::wire::peer_status::{PeerStatus, Phase};
+use crate::wire::peer_status::{PeerStatus, Phase, SyncStatus};
 
 impl Replica {
     /// Call after each batch.
@@ -17,9 +17,17 @@ impl Replica {
         // No connection is held across an election that a reconfiguration in flight survives.
         let drops_clients =
             self.membership.is_changing_in(self.epochs.current()) && self.role_serves();
-        let Some(Failover { timeouts, disk, .. }) = &mut self.failover else { return };
+        let Some(Failover { timeouts, disk, connectivity, .. }) = &mut self.failover else {
+            return;
+        };
         disk.observe(self.log.current_write(), timeouts.running());
-        let least = if drops_clients { timeouts.max_assumed_cost() } else { 0 };
+        let least = if connectivity.has_repeated_snapshot(timeouts) {
+            self.settings.tick_ms * self.settings.sync_limit
+        } else if drops_clients {
+            timeouts.max_assumed_cost()
+        } else {
+            0
+        };
         let cost = disk.election_cost(timeouts).max(least);
         let cost = if cost > 0 && self.has_fast_failover() { cost } else { 0 };
         if let Some(failover) = &mut self.failover {
@@ -56,6 +64,7 @@ impl Replica {
                     let has_failed = |sid| {
                         connectivity.reports_hung_disk(sid, timeouts)
                             || is_syncing && !connectivity.hears(sid, timeouts)
+                            || is_syncing && self.has_stalled_sync(sid)
                     };
                     leading.monitor.has_timed_out(link, timeouts)
                         || core.sid_of(link).is_some_and(has_failed) && self.has_fast_failover()
@@ -85,6 +94,34 @@ impl Replica {
             && self.election.unreachable().iter().any(|(sid, _)| *sid == f.leader)
     }
 
+    /// A follower's status shows that it runs, but not that its link carries the sync.
+    fn has_stalled_sync(&self, sid: i64) -> bool {
+        let (Role::Leading(leading), Some(failover)) = (&self.role, &self.failover) else {
+            return false;
+        };
+        leading.core.sync_began(sid).is_some_and(|at| {
+            failover.connectivity.reports_stalled_sync(sid, self.now - at, &failover.timeouts)
+        })
+    }
+
+    fn sync_status(&mut self) -> SyncStatus {
+        let (Role::Following(following), Some(failover)) = (&mut self.role, &self.failover) else {
+            return SyncStatus::default();
+        };
+        let now = failover.timeouts.running();
+        // The link is not read while the log is behind.
+        match following.core.as_ref().filter(|it| it.needs_bytes() && !self.log.is_behind()) {
+            Some(core) => SyncStatus {
+                wait: now - *following.waiting_since.get_or_insert(now),
+                is_repeated: self.sync.repeats_snapshot(core),
+            },
+            None => {
+                following.waiting_since = None;
+                SyncStatus::default()
+            }
+        }
+    }
+
     fn update_connectivity(&mut self, cx: Cx<'_>) {
         let my_id = self.settings.my_id;
         let verifier = self.membership.verifier();
@@ -98,6 +135,7 @@ impl Replica {
             None if self.role_serves() => Phase::Serving,
             None => Phase::Electing,
         };
+        let sync = self.sync_status();
         let log = self.own_candidacy(cx);
         let is_eligible = verifier.may_lead(my_id) && !is_alone && !self.abstains(cx);
         let Some(Failover { timeouts, connectivity, disk, .. }) = &mut self.failover else {
@@ -105,7 +143,7 @@ impl Replica {
         };
         let disk_wait = disk.wait(self.log.current_write(), timeouts.running());
         let disk_timeout = disk.timeout(timeouts);
-        let local = LocalState { phase, leader, is_eligible, disk_wait, disk_timeout, log };
+        let local = LocalState { phase, leader, is_eligible, disk_wait, disk_timeout, log, sync };
         timeouts.set_round_trip(connectivity.round_trip(&verifier, timeouts));
         connectivity.update(local, &verifier, timeouts);
     }
@@ -218,7 +256,8 @@ impl Replica {
             _ if self.role_serves() => return self.suspicion(),
             Role::Following(following) => excluded.contains(&following.leader),
             Role::Leading(leading) => {
-                let is_lost = |sid| connectivity.is_unresponsive(sid, timeouts);
+                let is_lost =
+                    |sid| connectivity.is_unresponsive(sid, timeouts) || self.has_stalled_sync(sid);
                 excluded.contains(&self.settings.my_id)
                     || !leading.core.has_support_without(is_lost)
             }

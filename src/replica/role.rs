@@ -105,6 +105,15 @@ impl Role {
         }
     }
 
+    /// Part of a packet has arrived on a link.
+    pub fn received_bytes(&mut self, link: LinkId, now: i64) {
+        match self {
+            Self::Leading(leading) => leading.core.received_bytes(link, now),
+            Self::Following(f) if f.link == link => f.with_core(|core, _| core.received_bytes(now)),
+            _ => self.observers().into_iter().for_each(|core| core.received_bytes(link, now)),
+        }
+    }
+
     pub fn learner_disconnected(&mut self, link: LinkId) {
         if let Self::Leading(leading) = self {
             leading.core.disconnected(link, &mut leading.out);

@@ -9,7 +9,8 @@ use super::{Cx, Outputs, Replica, Role};
 use crate::quorum::leader::LinkId;
 use crate::quorum::observation::violation;
 use crate::wire::QuorumPacket;
-use crate::wire::heartbeat::HeartbeatReply;
+use crate::wire::election::Notification;
+use crate::wire::heartbeat::{HeartbeatReply, OvertakingReply};
 use crate::wire::session_report::SessionReport;
 
 impl Replica {
@@ -26,7 +27,12 @@ impl Replica {
             return false;
         }
         match (report, &mut self.role) {
-            (Ok(_), Role::Following(following)) => following.send(packet.clone()),
+            (Ok(report), Role::Following(following)) => {
+                if let SessionReport::Activity(activity) = report {
+                    following.reports.add(&activity, cx.now.mono);
+                }
+                following.send(packet.clone());
+            }
             (Ok(report), _) => self.on_session_report(report, cx.now.mono),
             (Err(e), role) => {
                 close_learner(link, &violation!("malformed session report: {e}"), out);
@@ -58,14 +64,65 @@ impl Replica {
         let now = reply.sent_at;
         let mut reports = if is_offer { self.first_reports(cx) } else { Vec::new() };
         let following = self.role.following();
-        if let Some(sessions) = &mut following.sessions {
-            reports.push(SessionReport::Activity(sessions.take_touched().into_iter().collect()));
-        }
+        reports.push(SessionReport::Activity(following.take_activity(now)));
         for packet in reports.iter().flat_map(SessionReport::to_packets) {
             out.send(following.link, &packet);
         }
         let zxid = now - following.observer_horizon.at(now);
         out.send(following.link, &QuorumPacket { zxid, ..reply.to_packet() });
+    }
+
+    /// A reply that queues behind forwarded writes is repeated on the election connection, so that
+    /// this server keeps its lease. Any echo proves that the first reports have arrived.
+    pub(super) fn repeat_reply(
+        &mut self,
+        reply: HeartbeatReply,
+        echo: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let now = reply.sent_at;
+        let following = self.role.following();
+        following.reports.confirm(echo);
+        if let Some(monitor) = &mut following.master_monitor
+            && let Some(offered_at) = monitor.take_overtaking(echo, now)
+            && let Some(activity) = following.reports.merged(now)
+        {
+            let lag = now - following.observer_horizon.at(now);
+            following.overtaking_reply = Some(OvertakingReply { offered_at, reply, lag, activity });
+            let master = following.master;
+            self.with_election(cx, out, |election, _, out| election.repeat_to(master, out));
+        }
+    }
+
+    pub(super) fn attach_overtaking_reply(&mut self, to: i64, vote: &mut Notification) {
+        if let Role::Following(following) = &mut self.role
+            && following.master == to
+            && let Some(reply) = following.overtaking_reply.take()
+        {
+            reply.attach_to(vote);
+        }
+    }
+
+    /// Handles a reply in a vote as if it had arrived on the link.
+    pub(super) fn on_overtaking_reply(
+        &mut self,
+        from: i64,
+        vote: &mut Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        if let Some(OvertakingReply { offered_at, reply, lag, activity }) =
+            OvertakingReply::take_from(vote)
+            && let Some(link) = self.monitored_link_of(from)
+            && let (Some(monitor), Some(failover)) = (self.role.learner_monitor(), &self.failover)
+            && monitor.accepts_overtaking(link, offered_at, &failover.timeouts)
+        {
+            for packet in SessionReport::Activity(activity).to_packets() {
+                self.take_learner_report(link, &packet, cx, out);
+            }
+            self.monitor_learner(link, &QuorumPacket { zxid: lag, ..reply.to_packet() }, out);
+        }
     }
 
     /// Records which activity the leader has received, after a heartbeat with this echo.

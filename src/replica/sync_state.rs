@@ -2,6 +2,7 @@
 //! with the attempt belongs to the role, `Following`.
 
 use crate::quorum::leader::LinkId;
+use crate::quorum::learner::LearnerCore;
 
 /// The first backoff after repeated failures, ms. It doubles up to [`MAX_DOUBLINGS`] times.
 pub(super) const BACKOFF_MS: i64 = 200;
@@ -13,11 +14,13 @@ pub(super) struct SyncState {
     needs_snapshot: bool,
     /// Consecutive attempts that connected to a leader and ended before this server served.
     failures: u32,
+    /// The epoch of the last snapshot that was interrupted, until one is installed.
+    interrupted_in: Option<i64>,
 }
 
 impl SyncState {
     pub fn new() -> Self {
-        Self { last_link: 1, needs_snapshot: false, failures: 0 }
+        Self { last_link: 1, needs_snapshot: false, failures: 0, interrupted_in: None }
     }
 
     /// Returns the id of the link for a new attempt.
@@ -33,6 +36,18 @@ impl SyncState {
         self.failures.checked_sub(2).map_or(0, |n| BACKOFF_MS << n.min(MAX_DOUBLINGS))
     }
 
+    /// Call when a learner's role ends.
+    pub fn record_interruption(&mut self, core: &LearnerCore) {
+        if core.is_receiving_snapshot() {
+            self.interrupted_in = Some(core.epoch());
+        }
+    }
+
+    /// Whether a change of leader has already made this server start its snapshot again.
+    pub fn repeats_snapshot(&self, core: &LearnerCore) -> bool {
+        core.is_receiving_snapshot() && self.interrupted_in.is_some_and(|it| it != core.epoch())
+    }
+
     /// Whether the next leader must send a SNAP, because a DIFF or TRUNC could not be used.
     pub fn needs_snapshot(&self) -> bool {
         self.needs_snapshot
@@ -45,5 +60,6 @@ impl SyncState {
     /// This server has installed a leader's snapshot, or has become the leader itself.
     pub fn clear_snapshot_need(&mut self) {
         self.needs_snapshot = false;
+        self.interrupted_in = None;
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod lease;
 mod password;
 mod table;
 mod tracker;
+pub(crate) mod unconfirmed;
 
 pub use expiry::ExpiryQueue;
 pub use learner::LearnerSessionTracker;

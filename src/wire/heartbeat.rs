@@ -9,6 +9,7 @@ use super::jute::{Put, Reader, Record, Result};
 use super::quorum::{QuorumPacket, packet};
 
 const IN_VOTE: &str = "\n#heartbeat ";
+const REPLY_IN_VOTE: &str = "\n#reply ";
 /// Earlier versions offer 32 bytes, and ignore anything shorter.
 const OFFER_LEN: usize = 24;
 
@@ -71,6 +72,42 @@ impl HeartbeatReply {
     }
 }
 
+/// A reply that is repeated in a vote, with all the activity that it overtakes on the link.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct OvertakingReply {
+    /// Identifies the link, as in [`Heartbeat::attach_to`].
+    pub offered_at: i64,
+    pub reply: HeartbeatReply,
+    /// How far the horizon of an observer master is behind.
+    pub lag: i64,
+    pub activity: Vec<(i64, i32)>,
+}
+
+impl OvertakingReply {
+    /// A vote that would be too large gets none of it.
+    pub fn attach_to(&self, vote: &mut Notification) {
+        let Self { offered_at, reply: HeartbeatReply { sent_at, echo }, lag, activity } = self;
+        let mut line = format!("{REPLY_IN_VOTE}{offered_at} {sent_at} {echo} {lag}");
+        line.extend(activity.iter().map(|(session, ms)| format!(" {session}:{ms}")));
+        attach(vote, &line);
+    }
+
+    pub fn take_from(vote: &mut Notification) -> Option<Self> {
+        let line = take(vote, REPLY_IN_VOTE)?;
+        let mut fields = line.split(' ');
+        let mut next = || valid_time(fields.next()?.parse().ok()?);
+        let offered_at = next()?;
+        let reply = HeartbeatReply { sent_at: next()?, echo: next()? };
+        let lag = next()?;
+        let parse_session = |field: &str| {
+            let (session, ms) = field.split_once(':')?;
+            Some((session.parse().ok()?, ms.parse().ok()?))
+        };
+        let activity = fields.map(parse_session).collect::<Option<_>>()?;
+        Some(Self { offered_at, reply, lag, activity })
+    }
+}
+
 pub fn keepalive() -> QuorumPacket {
     QuorumPacket::bare(packet::HEARTBEAT, 0)
 }
@@ -127,6 +164,20 @@ mod tests {
         for (heartbeat, kind) in [(offer, packet::PING), (beat, packet::HEARTBEAT)] {
             let packet = heartbeat.to_packet();
             assert_eq!((packet.kind, packet.decode().ok()), (kind, Some(heartbeat)));
+        }
+    }
+
+    #[test]
+    fn a_reply_in_a_vote_arrives_with_all_its_activity_or_not_at_all() {
+        for (sessions, suffix, arrives) in [(2, "", true), (2, " 7:", false), (30_000, "", false)] {
+            let mut vote = Notification::from_bytes(&[0; 28]).unwrap();
+            vote.config = Some(String::new());
+            let reply = HeartbeatReply { sent_at: 2, echo: 3 };
+            let activity = vec![(i64::MIN, 4_000); sessions];
+            let sent = OvertakingReply { offered_at: 1, reply, lag: 4, activity };
+            sent.attach_to(&mut vote);
+            attach(&mut vote, suffix);
+            assert_eq!(OvertakingReply::take_from(&mut vote), arrives.then_some(sent));
         }
     }
 

@@ -36,16 +36,27 @@ pub(crate) struct PeerStatus {
     pub yields: bool,
     /// The epoch and zxid with which the sender would stand in an election.
     pub log: (i64, i64),
+    pub sync: SyncStatus,
+}
+
+/// A learner's view of its sync. Release 0.3.0 does not send it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct SyncStatus {
+    /// How long it has been waiting for the next byte, ms.
+    pub wait: i64,
+    /// It is receiving a snapshot, and a change of leader has interrupted the previous one.
+    pub is_repeated: bool,
 }
 
 impl PeerStatus {
     pub fn attach_to(self, notification: &mut Notification) {
         let Self { phase, can_lead, disk_wait, sequence, echo, wants_reply, .. } = self;
         let Self { failure_rank, yields, log: (epoch, zxid), .. } = self;
+        let SyncStatus { wait, is_repeated } = self.sync;
         let phase = phase as u8;
         let line = format!(
             "{PREFIX}{phase} {can_lead} {disk_wait} {sequence} {echo} {wants_reply} \
-             {failure_rank} {yields} {epoch} {zxid}"
+             {failure_rank} {yields} {epoch} {zxid} {wait} {is_repeated}"
         );
         attach(notification, &line);
     }
@@ -65,6 +76,10 @@ impl PeerStatus {
             failure_rank: fields.next()?.parse().ok()?,
             yields: fields.next()?.parse().ok()?,
             log: (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?),
+            sync: SyncStatus {
+                wait: fields.next().and_then(|it| it.parse().ok()).unwrap_or_default(),
+                is_repeated: fields.next() == Some("true"),
+            },
         })
     }
 }
@@ -79,13 +94,19 @@ mod tests {
 
     #[test]
     fn a_status_is_a_comment_that_round_trips() {
-        let original = vote("version=0\n#status 1 true 30 7 5 false 2 true 1 9");
+        let original = vote("version=0\n#status 1 true 30 7 5 false 2 true 1 9 40 true");
         let mut notification = original.clone();
         let status = PeerStatus::take_from(&mut notification).unwrap();
         assert_eq!((status.phase, status.disk_wait, status.echo), (Phase::Suspecting, 30, 5));
         assert_eq!(notification, vote("version=0"));
         status.attach_to(&mut notification);
         assert_eq!(notification, original);
+    }
+
+    #[test]
+    fn the_status_of_an_earlier_release_reports_no_sync() {
+        let status = PeerStatus::take_from(&mut vote("\n#status 1 true 30 7 5 false 2 true 1 9"));
+        assert_eq!(status.map(|it| it.sync), Some(SyncStatus::default()));
     }
 
     #[test]

@@ -104,6 +104,9 @@ pub struct Conn {
     /// The server has closed its end.
     closed: bool,
     has_barrier: bool,
+    /// When the server last received a request, and the timeout that it has granted.
+    heard_at: Time,
+    timeout: Time,
 }
 
 impl Client {
@@ -267,6 +270,8 @@ impl World {
             delay,
             closed: false,
             has_barrier: false,
+            heard_at: self.now,
+            timeout: Time::MAX,
         };
         conn.up.push_back(Up::Connect(request));
         self.conns.insert(serial, conn);
@@ -560,6 +565,7 @@ impl World {
         if conn.closed || self.servers[s].process(inc).is_none() {
             return;
         }
+        conn.heard_at = self.now;
         match conn.up.pop_front() {
             Some(Up::Connect(request)) => {
                 let last_zxid = self.servers[s].process(inc).map(|p| p.db.read().tree.last_zxid());
@@ -636,11 +642,15 @@ impl World {
         if (0..voters).any(is_legacy) {
             return;
         }
+        // The manual exempts a client that was silent for its whole timeout.
+        let is_active = |conn: &Conn| {
+            conn.session == session && !conn.closed && self.now - conn.heard_at < conn.timeout
+        };
         for s in (0..self.servers.len()).filter(|s| self.servers[*s].paused_until + MS < self.now) {
             let is_deposed = self.checks.epoch_of_server(s) < epoch_of(zxid);
             let has_lease = is_deposed || s != leader && !is_legacy(s);
             assert!(
-                !has_lease || !self.open_connections(s).any(|open| open == session),
+                !has_lease || !self.conns.values().any(|conn| conn.s == s && is_active(conn)),
                 "server {} expires session {session:#x}, which server {} still serves",
                 leader + 1,
                 s + 1
@@ -674,6 +684,7 @@ impl World {
             ToIo::Session { conn, session, timeout_ms, passwd } => {
                 let Some(c) = self.conns.get_mut(&conn.0).filter(|c| !c.closed) else { return };
                 c.session = session;
+                c.timeout = timeout_ms as Time * MS;
                 let timeout = timeout_ms;
                 self.push_down(conn.0, Down::Session { session, timeout, passwd });
                 if session == 0 {

@@ -18,6 +18,7 @@ pub const SEEDS: u64 = 4_000_000_000;
 const SAMPLE: Time = 100 * MS;
 /// An outage of this length counts as permanent.
 const FOREVER: Time = 150 * SECOND;
+const PAUSE: Time = 900 * MS;
 const ACTIVE_CLIENTS: usize = 3;
 
 /// Each leaves a quorum that can elect a leader. Those without a time are not repaired.
@@ -37,6 +38,11 @@ pub enum Incident {
     LaggingObserver,
     /// Without fast failover, the leader is restarted.
     Transfer,
+    LeaderLosesLargePackets,
+    /// The link from a follower carries about half of its client's writes.
+    NarrowUplink,
+    /// Whichever server leads pauses for 0.9 s, with this period.
+    PeriodicPauses(Time),
 }
 
 #[derive(Debug, Default)]
@@ -48,6 +54,7 @@ struct Outcome {
     lost_sessions: Vec<i64>,
     /// Of the clients that only ping.
     lost_connections: usize,
+    resyncs: u64,
 }
 
 impl Knobs {
@@ -61,6 +68,9 @@ impl Knobs {
             _ if !self.local_sessions => false,
             Some(Incident::LeaderPaused(time) | Incident::LeaderIsolated(time)) => {
                 is_on_legacy_server || time + self.environment.election() > ping_timeout
+            }
+            Some(Incident::PeriodicPauses(_) | Incident::LeaderLosesLargePackets) => {
+                is_on_legacy_server || PAUSE + self.environment.election() > ping_timeout
             }
             Some(Incident::FollowerIsolated(_)) => is_on_legacy_server && self.observer_masters,
             _ => is_on_legacy_server && self.may_drop_observer_clients(),
@@ -89,6 +99,9 @@ impl Knobs {
             ClosedElectionPort,
             LaggingObserver,
             Transfer,
+            LeaderLosesLargePackets,
+            NarrowUplink,
+            PeriodicPauses(time + 4 * SECOND),
         ]);
         self.incident = Some(incident);
         if matches!(incident, ClosedQuorumPort | ClosedElectionPort) {
@@ -124,7 +137,11 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
     let fast = world.run_incident();
     let Knobs { incident, environment, local_sessions, reconfig, legacy, .. } = &world.knobs;
     let is_slower = |fast: Time, baseline: Time| fast > baseline * 3 / 2 + environment.election();
+    // A trade-off in the manual: a learner whose saturated link also loses packets can resync.
+    let has_resynced = environment.loss > 0 && fast.resyncs > 0;
+    let is_saturated = matches!(incident, Some(Incident::LaggingObserver | Incident::NarrowUplink));
     let drops_clients = fast.lost_connections > baseline.lost_connections
+        && !has_resynced
         && !world.knobs.may_drop_observer_clients();
     let is_accepted =
         |id: &i64| world.checks.is_local(*id) && world.knobs.may_lose_local_session(*id);
@@ -134,7 +151,7 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
         ("slow startup", is_slower(fast.startup, baseline.startup)),
         ("slow election", is_slower(fast.outage, baseline.outage)),
         ("lost session", loses_sessions && baseline.lost_sessions.is_empty()),
-        ("lost connection", drops_clients && *incident == Some(Incident::LaggingObserver)),
+        ("lost connection", drops_clients && is_saturated),
     ];
     // With a legacy voter, both histories have the same mode and differ only by chance.
     let has_legacy_voter = legacy.trailing_zeros() < world.knobs.voters as u32;
@@ -162,6 +179,7 @@ impl World {
             Vec::from_iter(self.clients[ACTIVE_CLIENTS..].iter().flat_map(|c| c.conn));
         self.clients.iter_mut().for_each(|client| client.lost_sessions.clear());
         let mut written_at = self.now;
+        let links = self.next_wire;
         let removed =
             self.leader().filter(|_| self.knobs.incident == Some(Incident::LeaderRemoved));
         let duration = self.begin_incident();
@@ -180,17 +198,30 @@ impl World {
             if self.now >= end {
                 self.blocked.clear();
                 self.knobs.environment.bandwidth.clear();
+                self.knobs.environment.uplinks.clear();
+                self.knobs.environment.loses_large_packets = None;
+            } else if let Some(Incident::PeriodicPauses(period)) = self.knobs.incident
+                && (end - self.now) % period < SAMPLE
+            {
+                self.pause_leader(PAUSE);
             }
             if self.now >= end + FOREVER {
                 outcome.outage = FOREVER;
                 break;
             }
         }
+        outcome.resyncs = self.next_wire - links;
         outcome.lost_sessions =
             self.clients.iter().flat_map(|c| &c.lost_sessions).copied().collect();
         outcome.lost_connections =
             connections.iter().filter(|conn| !self.conns.contains_key(conn)).count();
         outcome
+    }
+
+    pub fn pause_leader(&mut self, time: Time) {
+        if let Some(leader) = self.leader() {
+            self.servers[leader].paused_until = self.now + time;
+        }
     }
 
     fn is_served(&self) -> bool {
@@ -208,7 +239,7 @@ impl World {
         match incident {
             Incident::LeaderKilled => self.crash(leader, Unsynced::Kept),
             Incident::LeaderPaused(time) => {
-                self.servers[leader].paused_until = self.now + time;
+                self.pause_leader(time);
                 return time;
             }
             Incident::LeaderIsolated(time) => {
@@ -246,6 +277,15 @@ impl World {
                 self.knobs.environment.bandwidth.insert(self.knobs.voters, 6_000);
                 return 20 * SECOND;
             }
+            Incident::LeaderLosesLargePackets => {
+                self.knobs.environment.loses_large_packets = Some(leader);
+                return 20 * SECOND;
+            }
+            Incident::NarrowUplink => {
+                self.knobs.environment.uplinks.insert(followers[0], 5_000);
+                return 20 * SECOND;
+            }
+            Incident::PeriodicPauses(period) => return 3 * period,
             Incident::Transfer => {
                 if !self.transfer_leadership(leader, None) {
                     self.stop(leader);

@@ -16,6 +16,10 @@ pub struct Environment {
     pub loss: u64,
     /// Bytes per second on the quorum links to a server, where that is limited.
     pub bandwidth: BTreeMap<usize, u64>,
+    /// The same, from a server.
+    pub uplinks: BTreeMap<usize, u64>,
+    /// The server whose network loses every full segment, as an MTU black hole does.
+    pub loses_large_packets: Option<usize>,
     pub fsync: Time,
     /// What name lookups and authentication add to each quorum connection.
     pub lookup: Time,
@@ -54,8 +58,9 @@ impl Environment {
         if is_lost { 3 * self.delay(a, b) + MIN_RETRANSMISSION } else { self.delay(a, b) }
     }
 
-    pub fn serialization(&self, to: usize, bytes: usize) -> Time {
-        self.bandwidth.get(&to).map_or(0, |rate| bytes as u64 * SECOND / rate)
+    pub fn serialization(&self, from: usize, to: usize, bytes: usize) -> Time {
+        let rates = self.bandwidth.get(&to).into_iter().chain(self.uplinks.get(&from));
+        rates.min().map_or(0, |rate| bytes as u64 * SECOND / rate)
     }
 
     pub fn connection_setup(&self, a: usize, b: usize) -> Time {

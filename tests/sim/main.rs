@@ -28,6 +28,7 @@ mod environment;
 mod failover;
 mod faults;
 mod knobs;
+mod links;
 mod local_sessions;
 mod long_batches;
 mod moving_clients;

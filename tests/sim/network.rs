@@ -27,8 +27,9 @@ enum Item {
         zxid: i64,
         bytes: Vec<u8>,
     },
-    /// The first segment of the next item.
+    /// A segment of the next packet or snapshot.
     Partial,
+    PartialSnapshot,
     /// The sender has closed it.
     End,
 }
@@ -38,7 +39,7 @@ impl Item {
         match self {
             Self::Packet(packet) => 20 + packet.payload().len(),
             Self::Snapshot { bytes, .. } => bytes.len(),
-            Self::Partial | Self::End => 0,
+            Self::Partial | Self::PartialSnapshot | Self::End => 0,
         }
     }
 }
@@ -238,10 +239,13 @@ impl World {
         let to = w.ends[1 - end].s;
         let transit = environment.transit(w.ends[end].s, to, &mut self.rng);
         for item in items {
-            let time = environment.serialization(to, item.len());
+            let time = environment.serialization(w.ends[end].s, to, item.len());
             w.sent_at[end] = w.sent_at[end].max(self.now) + time;
-            if time > 0 && item.len() > SEGMENT {
-                w.flows[end].push_back((w.sent_at[end] - time / 2 + transit, Item::Partial));
+            let segments = if time > 0 { item.len().div_ceil(SEGMENT) as u64 } else { 0 };
+            for left in (1..segments).rev() {
+                let is_snapshot = matches!(item, Item::Snapshot { .. });
+                let part = if is_snapshot { Item::PartialSnapshot } else { Item::Partial };
+                w.flows[end].push_back((w.sent_at[end] - time * left / segments + transit, part));
             }
             w.flows[end].push_back((w.sent_at[end] + transit, item));
         }
@@ -307,7 +311,10 @@ impl World {
         let is_closing = matches!(w.flows[dir].back(), Some((_, Item::End)));
         let is_behind = self.servers[to.s].process.as_ref().is_some_and(|p| p.published.is_behind);
         let is_unread = dir == 1 && is_behind && !is_closing;
-        if self.is_blocked(from, to.s) || self.servers[to.s].silent || is_unread {
+        let is_lossy = [from, to.s].map(Some).contains(&self.knobs.environment.loses_large_packets);
+        let is_lost = |(_, item): &(Time, Item)| is_lossy && item.len() > SEGMENT;
+        let is_stuck = w.flows[dir].front().is_some_and(is_lost);
+        if self.is_blocked(from, to.s) || self.servers[to.s].silent || is_unread || is_stuck {
             let wait = self.rng.range(5 * MS, 40 * MS);
             return self.after(wait, Action::Flow { wire, dir });
         }
@@ -318,7 +325,7 @@ impl World {
         let mut batch = Vec::new();
         let mut events = Vec::new();
         for _ in 0..most {
-            if w.flows[dir].front().is_some_and(|(arrival, _)| *arrival > self.now) {
+            if w.flows[dir].front().is_some_and(|next| next.0 > self.now || is_lost(next)) {
                 break;
             }
             match w.flows[dir].pop_front().map(|(_, item)| item) {
@@ -336,6 +343,10 @@ impl World {
                     events.push(LinkEvent::Closed { reason: "connection closed by peer".into() });
                 }
                 Some(Item::Partial) => {}
+                Some(Item::PartialSnapshot) => {
+                    events.push(LinkEvent::Packets(std::mem::take(&mut batch)));
+                    events.push(LinkEvent::Progress);
+                }
                 None => break,
             }
         }

@@ -33,13 +33,13 @@ fn ensemble(seed: u64, fsync: Time, adjust: impl FnOnce(&mut Knobs)) -> World {
 }
 
 impl World {
-    fn crash_follower(&mut self) -> usize {
+    pub fn crash_follower(&mut self) -> usize {
         let follower = (self.leader().expect("a leader") + 1) % self.knobs.voters;
         self.crash(follower, Unsynced::Kept);
         follower
     }
 
-    fn all_serve(&self) -> bool {
+    pub fn all_serve(&self) -> bool {
         self.servers.iter().all(|server| server.process.as_ref().is_some_and(|p| p.serving))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{LeaderCore, LinkId, Phase, Stage};
+use super::{LeaderCore, LeaderOutput, Learner, LinkId, Phase, Stage};
 
 impl LeaderCore {
     /// The id of the learner on a link, once it has introduced itself.
@@ -29,6 +29,38 @@ impl LeaderCore {
         self.is_quorum_of_all(|sid| {
             counts_self && sid == self.settings.my_id || sids.contains(&sid)
         })
+    }
+
+    /// Call before a link ends. Steps down if its follower has timed out, and those that still
+    /// answer are no quorum. They would otherwise reconnect one at a time, and each would count
+    /// for another `initLimit`, although the new link may carry nothing but the handshake.
+    pub(crate) fn review_answers(&mut self, link: LinkId, now: i64, out: &mut Vec<LeaderOutput>) {
+        // A follower can reach `syncLimit` slightly before its leader does.
+        let limit = self.settings.tick_ms * self.settings.sync_limit * 9 / 10;
+        let is_overdue = |l: &Learner| {
+            l.stage == Stage::Active && self.is_voter(l.sid) && now - l.answered >= limit
+        };
+        let is_lost = |link| self.learners.get(&link).is_some_and(is_overdue);
+        // An oracle grants a quorum only once the link has ended.
+        if self.is_established()
+            && self.oracle.is_none()
+            && is_lost(link)
+            && !self.has_quorum_without(now, is_lost, true)
+        {
+            self.has_timed_out = true;
+            let reason = "Not sufficient followers synced: no quorum has answered within syncLimit";
+            self.step_down(reason.into(), out);
+        }
+    }
+
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.has_timed_out
+    }
+
+    /// When this learner's sync began, if all that it needs next has been queued for it.
+    pub(crate) fn sync_began(&self, sid: i64) -> Option<i64> {
+        let learner = self.learners.values().find(|learner| learner.sid == sid)?;
+        matches!(learner.stage, Stage::Syncing | Stage::Active).then_some(learner.sync_began)
     }
 
     /// Whether this server can still be established without the voters that are lost.

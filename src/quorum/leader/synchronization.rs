@@ -94,6 +94,7 @@ impl LeaderCore {
     fn activate(&mut self, link: LinkId, now: i64, out: &mut Vec<LeaderOutput>) {
         if let Some(learner) = self.learners.get_mut(&link) {
             (learner.stage, learner.heard) = (Stage::Active, now);
+            learner.answered = now;
             learner.joined_at = self.last_proposed;
             out.push(LeaderOutput::Send { link, packet: learners::uptodate() });
             out.extend(self.confirmations.ping().map(|packet| LeaderOutput::Send { link, packet }));

@@ -15,7 +15,9 @@ use crate::replica::observing::Master;
 use crate::replica::{LogOrder, Outputs};
 use crate::session::LearnerSessionTracker;
 use crate::session::lease::Horizon;
+use crate::session::unconfirmed::UnconfirmedReports;
 use crate::tree::DataTree;
+use crate::wire::heartbeat::OvertakingReply;
 use crate::wire::quorum::{ForwardedRequest, QuorumPacket, SessionTouch, TreeState};
 use crate::wire::{Record, TxnRecord, code};
 
@@ -68,6 +70,11 @@ pub struct Following {
     pub(in crate::replica) next_tick: i64,
     /// The last epoch that the leader had joined when it was elected, if it has said so.
     pub(in crate::replica) epoch_before: Option<i64>,
+    /// Since when the sync has been waiting for the next byte, in running time.
+    pub(in crate::replica) waiting_since: Option<i64>,
+    pub(in crate::replica) reports: UnconfirmedReports,
+    /// Goes with the next vote to the master.
+    pub(in crate::replica) overtaking_reply: Option<OvertakingReply>,
     /// When UPTODATE arrived, ms.
     pub(in crate::replica) synced_at: i64,
     /// Present once the master has offered heartbeats.
@@ -109,6 +116,9 @@ impl Following {
             started: now,
             next_tick: now,
             epoch_before: None,
+            waiting_since: None,
+            reports: UnconfirmedReports::default(),
+            overtaking_reply: None,
             synced_at: now,
             master_monitor: None,
             observer_monitor: LearnerMonitor::default(),
@@ -210,6 +220,15 @@ impl Following {
         if !bytes.is_empty() {
             out.log.push(LogOrder::Send { link: self.link, bytes });
         }
+    }
+
+    /// The activity since the last report, which the caller must send.
+    pub(in crate::replica) fn take_activity(&mut self, now: i64) -> Vec<(i64, i32)> {
+        let activity = Vec::from_iter(self.sessions.iter_mut().flat_map(|it| it.take_touched()));
+        if self.master_monitor.is_some() {
+            self.reports.add(&activity, now);
+        }
+        activity
     }
 
     /// Queues a packet for the leader.
