@@ -24,9 +24,9 @@ const LAG: i64 = 750;
 const BACKOFF_WINDOW: i64 = 60_000;
 const FREE_TIMEOUTS: usize = 2;
 const MAX_TIMEOUTS: usize = 32;
-/// An election writes two epoch files in sequence, and syncs each file and its directory.
+/// An election drains the log, writes two epoch files in sequence, and repeats the held writes.
 const SYNCS_PER_ELECTION: i64 = 4;
-/// The longest write begins a log file, and then replaces an epoch file.
+/// The longest write saves the member state, begins a log file, and then updates an epoch file.
 const SYNCS_PER_WRITE: i64 = 6;
 const ROUND_TRIPS_PER_ELECTION: i64 = 6;
 

@@ -783,14 +783,6 @@ impl LeaderCore {
         self.deadline = now + self.deadlines.step(self.settings.tick_ms * self.settings.init_limit);
     }
 
-    /// This server has sent no pings for the last `ms`, so its learners had nothing to answer.
-    pub(crate) fn discount_own_stall(&mut self, ms: i64) {
-        let sync = self.settings.tick_ms * self.settings.sync_limit;
-        for learner in self.learners.values_mut().filter(|l| l.stage == Stage::Active) {
-            learner.heard += ms.min(sync);
-        }
-    }
-
     pub(crate) fn set_deadlines(&mut self, deadlines: Deadlines) {
         self.deadlines = deadlines;
     }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use super::clients::CloseSessionError;
 use super::{
-    Command, Cx, Event, LinkCommand, LogOrder, Now, Outputs, Replica, Role, TransferError,
+    Command, Cx, Event, LinkCommand, LogMark, LogOrder, Now, Outputs, Replica, TransferError,
 };
 use crate::base::memory_limit::MemoryLimit;
 use crate::pipeline::{ConnId, ToIo};
 use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
-use crate::storage::MemberState;
 use crate::storage::ensemble_id::StoredEnsemble;
+use crate::storage::{LogCommand, MemberState};
 use crate::tree::{DataTree, Db};
 
 /// The longest time between two batches of a process that is not paused, ms.
@@ -53,9 +53,10 @@ impl From<Event> for Input {
 
 /// Every effect of a replica. A host executes them in order.
 pub enum Output<'a> {
-    /// Must be durable before the next output: votes and acknowledgements depend on it.
+    /// The log writes this after its earlier orders, and before the later ones. Every
+    /// acknowledgement waits for the log; a vote does not, since it promises nothing.
     SaveMemberState(&'a MemberState),
-    /// The log writes this after its earlier orders, and before the later ones.
+    /// The log writes this in the same way.
     SaveEnsembleId(StoredEnsemble),
     /// For the election connections.
     Identities(Identities),
@@ -110,8 +111,6 @@ pub struct Driver {
     last_batch: i64,
     /// Whether the next batch has outdated znodes to free.
     is_freeing: bool,
-    /// Whether the last batch has waited for the disk.
-    has_saved_state: bool,
 }
 
 impl Driver {
@@ -122,14 +121,7 @@ impl Driver {
         let now = host.now();
         replica.start(Cx { db: &db.read(), now }, &mut out);
         host.stepped(&replica, Cx { db: &db.read(), now }, &out.commands);
-        let mut driver = Self {
-            replica,
-            db,
-            out,
-            last_batch: now.mono,
-            is_freeing: false,
-            has_saved_state: false,
-        };
+        let mut driver = Self { replica, db, out, last_batch: now.mono, is_freeing: false };
         driver.deliver(host);
         driver
     }
@@ -188,11 +180,6 @@ impl Driver {
             replica.handle(input, cx, out);
             host.stepped(replica, cx, &out.commands[known..]);
         };
-        if std::mem::take(&mut self.has_saved_state)
-            && let Role::Leading(leading) = &mut replica.role
-        {
-            leading.core.discount_own_stall(now.mono - *last_batch);
-        }
         if let Some(ms) = pause(std::mem::replace(last_batch, now.mono), now.mono) {
             log::warn!(
                 "Detected pause in process or host machine of approximately {ms} ms. Session \
@@ -269,7 +256,7 @@ impl Driver {
     fn deliver_orders(&mut self, host: &mut impl Host) {
         let Self { replica, out, .. } = self;
         if replica.take_member_state().is_some() {
-            self.has_saved_state = true;
+            replica.log.submit(LogMark::MemberState, LogCommand::Flush, out);
             host.execute(Output::SaveMemberState(replica.member_state()), replica);
         }
         let changes = replica.identity.as_mut().map(|it| it.take_changes()).unwrap_or_default();

@@ -26,6 +26,9 @@ pub(super) enum LogMark {
     },
     AcceptedEpoch(i64),
     CurrentEpoch(i64),
+    /// The member state that joining an epoch has changed.
+    Joined,
+    MemberState,
     EnsembleId,
     /// The configuration with this version is stored as the committed one.
     Config(i64),
@@ -106,9 +109,13 @@ impl LogTracker {
         let oldest = self.pending.iter().find(|(_, mark)| *mark != LogMark::EnsembleId);
         let (token, mark) = oldest.filter(|_| !self.is_reloading())?;
         let syncs = match mark {
-            LogMark::Appended { .. } => 1,
-            LogMark::AcceptedEpoch(_) | LogMark::CurrentEpoch(_) | LogMark::Repair => 2,
+            LogMark::Appended { .. }
+            | LogMark::AcceptedEpoch(_)
+            | LogMark::CurrentEpoch(_)
+            | LogMark::Repair => 1,
             LogMark::Config(_)
+            | LogMark::Joined
+            | LogMark::MemberState
             | LogMark::EnsembleId
             | LogMark::Drained
             | LogMark::Rolled

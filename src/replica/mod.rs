@@ -356,11 +356,17 @@ impl Replica {
             (LogMark::CurrentEpoch(epoch), _) => {
                 self.epochs.current_is_durable(epoch);
                 self.on_epoch_joined();
-                match &mut self.role {
-                    Role::Leading(l) => l.core.current_epoch_durable(cx.now.mono, &mut l.out),
-                    Role::Following(f) => f.with_core(|core, out| core.current_epoch_durable(out)),
-                    _ => {}
+                // A member that a crash would leave recovering must not count towards the quorum.
+                match self.recovery.is_saved() || self.role.is_vacant() {
+                    true => self.on_mark(LogMark::Joined, cx, out),
+                    false => self.log.mark_next_flush(LogMark::Joined),
                 }
+            }
+            (LogMark::Joined, Role::Leading(l)) => {
+                l.core.current_epoch_durable(cx.now.mono, &mut l.out)
+            }
+            (LogMark::Joined, Role::Following(f)) => {
+                f.with_core(|core, out| core.current_epoch_durable(out))
             }
             (LogMark::Config(version), Role::Leading(l)) => {
                 l.core.config_durable(version, cx.now.mono, &mut l.out);
@@ -370,7 +376,7 @@ impl Replica {
             }
             (LogMark::EnsembleId, _) => self.advance_id(out),
             (LogMark::Restored, _) => self.on_restored(),
-            (LogMark::Repair | LogMark::Rolled, _) => {}
+            (LogMark::Repair | LogMark::Rolled | LogMark::Joined | LogMark::MemberState, _) => {}
             (LogMark::Probe, _) => {
                 if let Some(probe) = self.log.take_probe() {
                     (probe.0)(self);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::arrivals::Arrivals;
-use super::boot::StorageSettings;
 use super::defragmentation::Defragmentation;
 use super::exit;
 use super::file_monitor::FileMonitor;
@@ -37,7 +36,6 @@ pub struct CommitThread {
     /// Of clients.
     pub listener: Arc<Listener>,
     pub view: Arc<ServerView>,
-    pub storage: StorageSettings,
     pub log: Orders,
     pub snapshots: Snapshots,
     pub files: Arc<FileMonitor>,
@@ -143,9 +141,7 @@ impl Host for CommitThread {
     fn execute(&mut self, output: Output<'_>, replica: &Replica) {
         match output {
             Output::SaveMemberState(state) => {
-                if let Err(error) = state.save(&*self.storage.disk, &self.storage.layout) {
-                    exit::on_disk_error(&error);
-                }
+                self.send_to_log(vec![Packed::MemberState(Box::new(state.clone()))]);
             }
             Output::Link(link, commands) => {
                 let peers = self.peers.as_mut().expect("only ensemble members have links");

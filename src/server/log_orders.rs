@@ -4,8 +4,8 @@
 //! reference count between two cores, and the commit thread would wait for every one of them.
 
 use crate::replica::LogOrder;
-use crate::storage::LogCommand;
 use crate::storage::ensemble_id::StoredEnsemble;
+use crate::storage::{LogCommand, MemberState};
 use crate::wire::{Put, Reader};
 
 /// A larger transaction is shared instead of copied.
@@ -17,6 +17,7 @@ const PREFIX: usize = 12;
 #[derive(Debug)]
 pub enum Packed<T = LogOrder> {
     Appends(Appends),
+    MemberState(Box<MemberState>),
     EnsembleId(StoredEnsemble),
     Other(T),
 }
@@ -88,7 +89,7 @@ mod tests {
             let expected = format!("{orders:?}");
             let unpacked = pack(&mut orders).into_iter().flat_map(|packed| match packed {
                 Packed::Appends(run) => run.iter().map(|(zxid, txn)| append(zxid, txn)).collect(),
-                Packed::EnsembleId(_) => unreachable!(),
+                Packed::MemberState(_) | Packed::EnsembleId(_) => unreachable!(),
                 Packed::Other(order) => {
                     assert!(small_append(&order).is_none());
                     vec![order]

@@ -121,6 +121,7 @@ impl LogThread {
         for order in batch {
             match order {
                 Packed::Appends(appends) => work.commands.push(Packed::Appends(appends)),
+                Packed::MemberState(state) => work.commands.push(Packed::MemberState(state)),
                 Packed::EnsembleId(stored) => work.commands.push(Packed::EnsembleId(stored)),
                 Packed::Other(LogOrder::Do(command)) => work.commands.push(Packed::Other(command)),
                 Packed::Other(LogOrder::Send { link, bytes }) => {
@@ -201,6 +202,9 @@ impl LogThread {
                         self.worker.append(zxid, txn, &mut reports)?;
                         appended += 1;
                     }
+                }
+                Packed::MemberState(state) => {
+                    state.save(&*self.settings.disk, &self.settings.layout)?;
                 }
                 Packed::EnsembleId(stored) => {
                     stored.save(&*self.settings.disk, &self.settings.layout)?;

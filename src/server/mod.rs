@@ -299,7 +299,6 @@ impl Server {
             clients: net.clients().clone(),
             listener: Arc::clone(net.listener()),
             view: Arc::clone(&view),
-            storage,
             log: orders,
             snapshots,
             files: Arc::clone(&files),

@@ -15,6 +15,7 @@ use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::base::sys;
@@ -115,6 +116,17 @@ pub trait Disk: Send + Sync {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Now, for names: `20261219T124102`, on the clock that the log's lines have.
     fn date(&self) -> String;
+    /// Whether `path` is a file's only name, so that overwriting it changes no linked backup.
+    #[doc(hidden)]
+    fn is_sole_name(&self, _path: &Path) -> bool {
+        false
+    }
+    /// Runs each task once, concurrently if possible. See `overlap`.
+    #[doc(hidden)]
+    fn run_both(&self, first: &mut dyn FnMut(), second: &mut (dyn FnMut() + Send)) {
+        first();
+        second();
+    }
 }
 
 /// Operations on an open file.
@@ -183,6 +195,19 @@ pub(super) fn replace_with(
     drop(file);
     disk.rename(&tmp_name(path), path)?;
     disk.sync_dir(parent(path))
+}
+
+/// Waits for two tasks at once, so that their fsyncs overlap. A crash can interrupt them in any
+/// order.
+pub(super) fn overlap<T, E: Send>(
+    disk: &dyn Disk,
+    mut first: impl FnMut() -> Result<T, E>,
+    mut second: impl FnMut() -> Result<(), E> + Send,
+) -> Result<T, E> {
+    let (mut value, mut other) = (None, None);
+    disk.run_both(&mut || value = Some(first()), &mut || other = Some(second()));
+    let (value, other) = value.zip(other).expect("both tasks have run");
+    value.and_then(|value| other.map(|()| value))
 }
 
 /// Extends a file ahead of its writes, if the file system allows that.
@@ -359,6 +384,22 @@ impl Disk for RealDisk {
                 Ok(())
             }
             synced => synced,
+        }
+    }
+
+    fn is_sole_name(&self, path: &Path) -> bool {
+        fs::symlink_metadata(path).is_ok_and(|meta| meta.is_file() && meta.nlink() == 1)
+    }
+
+    fn run_both(&self, first: &mut dyn FnMut(), second: &mut (dyn FnMut() + Send)) {
+        let has_run = thread::scope(|scope| {
+            let thread = thread::Builder::new().name("fsync".into());
+            let spawned = thread.spawn_scoped(scope, &mut *second);
+            first();
+            spawned.is_ok()
+        });
+        if !has_run {
+            second();
         }
     }
 

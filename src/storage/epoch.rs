@@ -1,6 +1,7 @@
 //! `acceptedEpoch` and `currentEpoch`: what this server has promised, one decimal number a file.
 //! Java: `QuorumPeer.{read,write}LongToFile`, `loadDataBase`.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::disk::{self, Disk};
@@ -38,6 +39,24 @@ pub fn write(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result
         disk::write_atomically(disk, &path, epoch.to_string().as_bytes())
             .map_err(StorageError::io("writing", &path))
     })
+}
+
+/// As [`write`](fn@write), in the time of one fsync if the number is as long as the previous one:
+/// an overwrite within a sector is atomic.
+pub(super) fn update(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result<()> {
+    let (path, text) = (snap_dir.join(name), epoch.to_string());
+    if disk.is_sole_name(&path)
+        && let Ok(mut file) = disk.open_write(&path)
+        && file.size().is_ok_and(|len| len == text.len() as u64)
+    {
+        let overwrite = || file.write_at(0, text.as_bytes()).and_then(|()| file.sync_data());
+        // Java or the operator may have created the file without syncing its directory.
+        match disk::overlap(disk, overwrite, || disk.sync_dir(snap_dir)) {
+            Err(e) if e.kind() == ErrorKind::NotFound => {}
+            written => return written.map(drop).map_err(StorageError::io("writing", &path)),
+        }
+    }
+    write(disk, snap_dir, name, epoch)
 }
 
 /// What a starting server knows of epochs: `last_zxid` is the last transaction of its database.
@@ -154,6 +173,24 @@ mod tests {
                 current == Some(7) || (!done && current == Some(6)),
                 "seed {seed}: {current:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_crash_during_an_update_leaves_the_old_or_the_new_epoch() {
+        use crate::storage::mem_disk::{Fault, Unsynced};
+        let dir = Path::new("/data");
+        for (old, new, syncs) in [(19, 20, 1), (9, 10, 2)] {
+            for (nth, seed) in (1..8).flat_map(|nth| (0..16).map(move |seed| (nth, seed))) {
+                let disk = MemDisk::new();
+                disk.poke(&dir.join(CURRENT), 0, old.to_string().as_bytes());
+                disk.fail(nth, Fault::PowerCut);
+                let is_done = update(&disk, dir, CURRENT, new).is_ok();
+                assert!(!is_done || disk.syncs() == syncs);
+                disk.crash(Unsynced::Some(seed));
+                let found = read(&disk, dir, CURRENT).unwrap();
+                assert!(found == Some(new) || found == Some(old) && !is_done, "{found:?}");
+            }
         }
     }
 }

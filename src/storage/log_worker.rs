@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::disk::SharedDisk;
+use super::disk::{SharedDisk, overlap};
 use super::error::{Result, StorageError};
 use super::excluded_files::{self, Reason};
 use super::last_log::LogId;
@@ -193,23 +193,21 @@ impl LogWorker {
                 return self.members.as_mut().map_or(Ok(()), |files| files.carry_out(&order));
             }
             LogCommand::Truncate { zxid, token } => {
-                self.watermark.lower(zxid)?;
                 self.truncate(zxid)?;
                 self.watermark.raise(zxid, false)?;
                 token
             }
             LogCommand::SetAcceptedEpoch { epoch, token } => {
-                epoch::write(&*disk, &snap_dir, epoch::ACCEPTED, epoch)?;
+                epoch::update(&*disk, &snap_dir, epoch::ACCEPTED, epoch)?;
                 epoch_floor::record(&*disk, &self.layout, epoch);
                 token
             }
             LogCommand::SetCurrentEpoch { epoch, token } => {
-                epoch::write(&*disk, &snap_dir, epoch::CURRENT, epoch)?;
+                epoch::update(&*disk, &snap_dir, epoch::CURRENT, epoch)?;
                 self.watermark.raise_epoch(&*disk, &self.layout, epoch)?;
                 token
             }
             LogCommand::InstallSnapshot { tree, token } => {
-                self.watermark.lower(tree.last_zxid())?;
                 out.push(LogEvent::SnapshotInstalled(self.install(&tree)?));
                 self.watermark.raise(tree.last_zxid(), true)?;
                 token
@@ -257,7 +255,10 @@ impl LogWorker {
     /// Snapshot first: a crash before the old log is gone leaves a history that merely goes on.
     fn install(&mut self, tree: &FrozenTree) -> Result<SnapshotFile> {
         let (zxid, dir) = (tree.last_zxid(), self.layout.snap_dir());
-        let saved = snap_store::save(&*self.disk, &dir, tree, self.snapshot)?;
+        // The recorded log may be truncated. Saving the snapshot syncs this removal too.
+        last_log::forget(&*self.disk, &self.layout)?;
+        let save = || snap_store::save(&*self.disk, &dir, tree, self.snapshot);
+        let saved = overlap(&*self.disk, save, || self.watermark.lower(zxid))?;
         self.remove_snapshots_after(zxid)?;
         self.log.truncate_to_snapshot(zxid)?;
         self.log.continue_after(&saved);
@@ -285,19 +286,24 @@ impl LogWorker {
         if !known {
             return fail("the log does not contain that zxid");
         }
+        // Both records of the log's end must be withdrawn before the log is truncated.
+        last_log::forget(&*self.disk, &self.layout)?;
+        let sync = || self.disk.sync_dir(&snap_dir).map_err(StorageError::io("syncing", &snap_dir));
+        overlap(&*self.disk, sync, || self.watermark.lower(zxid))?;
         self.remove_snapshots_after(zxid)?;
         self.log.truncate(zxid)
     }
 
     /// ZOOKEEPER-4837: a snapshot from beyond the cut would bring back what was cut off.
-    /// The recorded log may be cut off too.
     fn remove_snapshots_after(&self, zxid: i64) -> Result<()> {
         let dir = self.layout.snap_dir();
-        last_log::forget(&*self.disk, &self.layout)?;
-        for snapshot in snap_store::snapshots(&*self.disk, &dir)? {
-            if snapshot.zxid > zxid {
-                excluded_files::retain(&*self.disk, &snapshot.path, Reason::Truncated)?;
-            }
+        let mut later = snap_store::snapshots(&*self.disk, &dir)?;
+        later.retain(|snapshot| snapshot.zxid > zxid);
+        if later.is_empty() {
+            return Ok(());
+        }
+        for snapshot in later {
+            excluded_files::retain(&*self.disk, &snapshot.path, Reason::Truncated)?;
         }
         self.disk.sync_dir(&dir).map_err(StorageError::io("syncing", &dir))
     }

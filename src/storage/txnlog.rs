@@ -259,19 +259,21 @@ impl TxnLog {
         let new = open.position == 0;
         assert_eq!(new, self.batch.starts_with(&HEADER), "a log has one header, at its start");
         assert_eq!(new, open.first_zxid == self.batch_first, "a log is named after its first zxid");
-        let mut sync = Duration::ZERO;
         // Each piece is durable before the next one is written: recovery counts on it that little
         // can lie behind the first byte that is missing, however long the last record is.
-        for piece in self.batch.chunks(BATCH_LIMIT as usize) {
-            sync += open.append(piece, &self.options)?;
-        }
-        if new && self.options.force_sync {
-            match self.disk.sync_dir(&self.dir) {
-                // The directory was just deleted. The next check finds the log missing.
-                Err(e) if e.kind() == ErrorKind::NotFound && self.manifest.is_some() => {}
-                synced => synced?,
-            }
-        }
+        let mut write = || -> io::Result<Duration> {
+            let pieces = self.batch.chunks(BATCH_LIMIT as usize);
+            pieces.map(|piece| open.append(piece, &self.options)).sum()
+        };
+        let sync_dir = || match self.disk.sync_dir(&self.dir) {
+            // The directory was just deleted. The next check finds the log missing.
+            Err(e) if e.kind() == ErrorKind::NotFound && self.manifest.is_some() => Ok(()),
+            synced => synced,
+        };
+        let sync = match new && self.options.force_sync {
+            true => super::disk::overlap(&*self.disk, write, sync_dir)?,
+            false => write()?,
+        };
         let committed = Committed { bytes: self.batch.len() as u64, sync, file_size: open.size };
         self.batch.clear();
         let is_small = committed.bytes <= SMALL_WRITE as u64;
@@ -368,6 +370,10 @@ pub fn truncate(disk: &dyn Disk, dir: &Path, zxid: i64) -> Result<()> {
 
 /// Durably takes sorted logs out of the history, newest first.
 fn retain_whole(disk: &dyn Disk, dir: &Path, logs: &[(i64, PathBuf)]) -> Result<()> {
+    // Recovery has synced the directory, so no earlier process has left an unsynced rename.
+    if logs.is_empty() {
+        return Ok(());
+    }
     for (_, path) in logs.iter().rev() {
         excluded_files::retain(disk, path, Reason::Truncated)?;
     }

@@ -173,12 +173,6 @@ impl World {
         let Some(p) = &mut self.servers[s].process else { return };
         let (inc, leads) = (p.inc, p.leads_since.is_some());
         let Some(&(wire, end)) = p.links.get(&link) else { return };
-        // Keepalives come from another thread, and must not queue behind this wait.
-        if !p.published.keepalive_links.contains(&link)
-            && let Some(w) = self.wires.get_mut(&wire)
-        {
-            w.sent_at[end] = w.sent_at[end].max(p.state_saved_at);
-        }
         let items = match command {
             LinkCommand::Bytes(bytes) => packets(&bytes),
             LinkCommand::Transactions(txns) => {

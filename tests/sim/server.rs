@@ -63,6 +63,11 @@ pub struct Server {
     pub version_before_recreation: i64,
 }
 
+enum Order {
+    Log(LogOrder),
+    Save(Box<MemberState>),
+}
+
 /// What a crash ends.
 pub struct Process {
     pub inc: u64,
@@ -75,11 +80,9 @@ pub struct Process {
     wake_token: u64,
     /// When the current batch ends.
     pub busy_until: Time,
-    /// The outputs of a batch that saves the member state wait until this time.
-    pub state_saved_at: Time,
     pub published: Published,
     worker: LogWorker,
-    orders: VecDeque<LogOrder>,
+    orders: VecDeque<Order>,
     /// The log writes this before its next orders.
     unsaved_id: Option<StoredEnsemble>,
     log_busy: bool,
@@ -102,6 +105,17 @@ pub struct Process {
 }
 
 impl Process {
+    /// A member state ends the batch.
+    fn next_log_order(&mut self) -> Option<LogOrder> {
+        match self.orders.pop_front()? {
+            Order::Log(order) => Some(order),
+            save @ Order::Save(_) => {
+                self.orders.push_front(save);
+                None
+            }
+        }
+    }
+
     /// What was ordered of the log is done.
     pub fn log_is_idle(&self) -> bool {
         self.orders.is_empty() && !self.log_busy
@@ -311,7 +325,13 @@ impl Server {
         replica
     }
 
-    fn write_ensemble_id(&mut self, inc: u64) -> Result<(), StorageError> {
+    fn write_state_files(&mut self, inc: u64) -> Result<(), StorageError> {
+        while let Some(p) = self.process.as_mut().filter(|p| p.inc == inc)
+            && let Some(Order::Save(state)) = p.orders.front()
+        {
+            state.save(&self.disk, &self.storage.layout)?;
+            p.orders.pop_front();
+        }
         let unsaved = self.process(inc).and_then(|p| p.unsaved_id.take());
         unsaved.map_or(Ok(()), |stored| stored.save(&self.disk, &self.storage.layout))
     }
@@ -425,7 +445,6 @@ impl World {
             wake_at: Time::MAX,
             wake_token: 0,
             busy_until: 0,
-            state_saved_at: 0,
             published: Published::default(),
             worker,
             orders: VecDeque::new(),
@@ -607,15 +626,10 @@ impl World {
     }
 
     fn save_member_state(&mut self, s: usize, state: &MemberState) {
-        let time = 2 * self.knobs.environment.fsync;
-        self.block_commit_thread(s, time);
-        if let Some(p) = &mut self.servers[s].process {
-            p.state_saved_at = self.now + time;
-        }
-        let storage = &self.servers[s].storage;
-        if let Err(error) = state.save(&*storage.disk, &storage.layout) {
-            self.disk_failed(s, &error);
-        }
+        trace!(self.now, "[{}] log {state:?}", s + 1);
+        let Some(p) = &mut self.servers[s].process else { return };
+        p.orders.push_back(Order::Save(Box::new(state.clone())));
+        self.wake_log(s);
     }
 
     fn command(&mut self, s: usize, command: Command) {
@@ -691,7 +705,7 @@ impl World {
             }
         }
         let Some(p) = &mut self.servers[s].process else { return };
-        p.orders.push_back(order);
+        p.orders.push_back(Order::Log(order));
         self.wake_log(s);
     }
 
@@ -716,7 +730,6 @@ impl World {
     pub fn log_thread(&mut self, s: usize, inc: u64) {
         trace::turn(self.now, s + 1);
         let stands = self.servers[s].paused_until.max(self.servers[s].disk_hangs_until);
-        let stands = stands.max(self.servers[s].process(inc).map_or(0, |p| p.state_saved_at));
         if stands > self.now {
             return self.at(stands, Action::Log { s, inc });
         }
@@ -726,7 +739,7 @@ impl World {
         // The log thread takes all that waits. Splitting it would change what a slow disk costs.
         let most = if fsync > 0 { u64::MAX } else { most };
         let syncs = self.servers[s].disk.syncs();
-        if let Err(error) = self.servers[s].write_ensemble_id(inc) {
+        if let Err(error) = self.servers[s].write_state_files(inc) {
             return self.disk_failed(s, &error);
         }
         let Some(p) = self.servers[s].process(inc) else { return };
@@ -739,7 +752,7 @@ impl World {
         let mut told = false;
         let mut reload = false;
         while commands.len() < most as usize && !reload {
-            match p.orders.pop_front() {
+            match p.next_log_order() {
                 Some(LogOrder::Do(command)) => {
                     commands.push(command);
                     told = false;
