@@ -1,5 +1,6 @@
 """The rows of the matrix."""
 
+import shutil
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -175,9 +176,52 @@ def overload_link_to_observer(c: Cluster) -> None:
     writer.connect()
     c.network.slow_down(len(c.servers), "2mbit")
     for _ in every(0.1):
-        writer.call(wire.SET_DATA, wire.string("/") + wire.buffer(bytes(40_000)) + wire.i32(-1))
+        writer.call(wire.SET_DATA, large_write(40_000))
     c.network.heal()
     writer.disconnect()
+
+
+def large_write(size: int) -> bytes:
+    return wire.string("/") + wire.buffer(bytes(size)) + wire.i32(-1)
+
+
+def lose_large_packets(c: Cluster) -> None:
+    writer = Session([c.leader], LONG_SESSION_SECONDS)
+    writer.connect()
+    c.drop(between([c.leader], c.followers), "-m length --length 1401:65535")
+    writer.send(wire.SET_DATA, large_write(5_000))
+    time.sleep(1)
+    writer.disconnect()
+
+
+def overload_uplink(c: Cluster) -> None:
+    writer = Session([c.follower], LONG_SESSION_SECONDS)
+    writer.connect()
+    with c.network.narrow_uplink(c.servers.index(c.follower) + 1, "1500kbit"):
+        for _ in range(3):
+            writer.call(wire.SET_DATA, large_write(900_000))
+            time.sleep(1)
+    writer.disconnect()
+
+
+def pause_leaders_during_snapshot(c: Cluster) -> None:
+    """The follower counts as healthy, so the write outage is the time until it serves again."""
+    c.follower.kill()
+    shutil.rmtree(c.follower.version_2)
+    writer = Session([c.leader], LONG_SESSION_SECONDS)
+    writer.connect()
+    for number in range(600):
+        path = f"/large-{writer.id:x}-{number}"
+        writer.call(wire.CREATE, wire.create(path, data=bytes(16_000)))
+    writer.disconnect()
+    c.network.slow_down(c.servers.index(c.follower) + 1, "5mbit")
+    c.follower.start(wait=False)
+    for _ in range(7):
+        time.sleep(13)
+        if c.follower.mode():
+            break
+        c.pause(0.9, zk.wait_for("a leader", c.find_leader))
+    c.network.heal()
 
 
 # fmt: off
@@ -279,5 +323,14 @@ FAILURES = {
     "local-isolated": Failure(
         "local sessions; a follower's links fail for 6 s", lambda c: c.isolate(c.follower), follower,
         seconds=6, sizes=(3,), settings=LOCAL_SESSIONS, short_session=10),
+    "mtu-leader": Failure(
+        "the leader's links lose packets above 1,400 bytes", lose_large_packets, leader,
+        seconds=30, sizes=(3,), short_session=10),
+    "narrow-uplink": Failure(
+        "a follower forwards three writes of 900 kB at 1.5 Mbit/s", overload_uplink, sizes=(3,),
+        short_session=10),
+    "snap-pauses": Failure(
+        "a follower needs a SNAP of 16 s, and the leader pauses for 0.9 s every 14 s",
+        pause_leaders_during_snapshot, sizes=(5,), short_session=10),
 }
 # fmt: on

@@ -1,6 +1,7 @@
 """A network of the test's own making: namespaces, joined by a bridge, without a way out; and a name
 server on it."""
 
+import contextlib
 import ipaddress
 import itertools
 import os
@@ -8,6 +9,7 @@ import socket
 import struct
 import subprocess
 import threading
+from collections.abc import Iterator
 
 from harness import zk
 from harness.prerequisites import unavailable
@@ -95,6 +97,20 @@ class Network:
             self.hub.run(f"tc qdisc add dev {link} root tbf rate {rate} burst 16kb limit 64kb")
         except (OSError, subprocess.CalledProcessError) as error:
             unavailable(f"cannot limit a link's bandwidth with tc: {error}")
+
+    @contextlib.contextmanager
+    def narrow_uplink(self, number: int, rate: str) -> Iterator[None]:
+        """Limits what a server sends to the other servers, without losing packets."""
+        host = self.servers[number - 1]
+        host.run("ip link set eth0 gso_max_segs 1")
+        host.run("tc qdisc add dev eth0 root handle 1: htb")
+        host.run(f"tc class add dev eth0 parent 1: classid 1:1 htb rate {rate} quantum 1500")
+        host.run(f"iptables -t mangle -A OUTPUT ! -d {self.client.ip} -j CLASSIFY --set-class 1:1")
+        try:
+            yield
+        finally:
+            host.run("iptables -t mangle -F")
+            host.run("tc qdisc del dev eth0 root")
 
     def limit_receive_window(self, number, size):
         """Applies to the server's new TCP connections."""
