@@ -18,7 +18,7 @@ use crate::quorum::deadlines::Deadlines;
 use crate::quorum::election::{self, Election};
 use crate::quorum::leader::{LeaderCore, LeaderOutput};
 use crate::wire::data_report;
-use crate::wire::election::{Abstention, ServerState};
+use crate::wire::election::{Abstention, Notification, ServerState};
 use crate::wire::peer_status::{PeerStatus, Phase};
 
 impl Replica {
@@ -179,14 +179,8 @@ impl Replica {
                         return;
                     }
                 }
-                if let Role::Leading(leading) = &mut self.role
-                    && notification.state == ServerState::Looking
-                    && notification.leader == from
-                {
-                    leading.core.stands(from, notification.zxid);
-                    if Abstention::is_total(notification.zxid) {
-                        leading.core.discard_epoch_ack(from);
-                    }
+                if notification.state == ServerState::Looking {
+                    self.on_peer_looking(from, &notification, cx, out);
                 }
                 if admission == Admission::WithoutMembership {
                     notification.config = None;
@@ -211,6 +205,24 @@ impl Replica {
             other => unreachable!("not an election event: {other:?}"),
         };
         self.step_election(event, cx, out);
+    }
+
+    /// Precedes a leader's answer to the vote, which would send the peer back to it.
+    fn on_peer_looking(&mut self, from: i64, vote: &Notification, cx: Cx<'_>, out: &mut Outputs) {
+        let Role::Leading(leading) = &mut self.role else { return };
+        if vote.leader == from {
+            leading.core.stands(from, vote.zxid);
+            if Abstention::is_total(vote.zxid) {
+                leading.core.discard_epoch_ack(from);
+            }
+        }
+        // The end of its link may arrive later, or be queued behind lost packets.
+        if let Some(link) = leading.core.link_of(from) {
+            leading.core.review_answers(link, cx.now.mono, &mut leading.out);
+        }
+        if leading.core.has_timed_out() {
+            self.run_role(cx, out);
+        }
     }
 
     pub(crate) fn election_history(&self) -> ElectionHistory {

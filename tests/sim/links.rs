@@ -31,7 +31,11 @@ impl World {
 fn a_leader_that_loses_large_packets_is_replaced() {
     for (failover_ms, limit) in [(400, 2 * SECOND), (0, 12 * SECOND)] {
         for seed in 0..2 * SEEDS {
-            let mut world = ensemble(seed, |knobs| knobs.failover_ms = failover_ms);
+            let mut world = ensemble(seed, |knobs| {
+                knobs.failover_ms = failover_ms;
+                // A follower's vote can then overtake the end of its link.
+                knobs.link_delay = 20 * MS;
+            });
             let leader = world.leader().expect("a leader");
             world.move_clients_to(leader);
             world.knobs.environment.loses_large_packets = Some(leader);

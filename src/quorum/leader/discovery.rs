@@ -48,11 +48,7 @@ impl LeaderCore {
         let older = learners::introduce(&mut self.learners, link, info, self.verifier.version())?;
         let sid = self.learners[&link].sid;
         for old in older {
-            self.review_answers(old, now, out);
             self.close(old, format!("server {sid} has reconnected"), out);
-        }
-        if self.has_timed_out {
-            return Ok(());
         }
         let accepted = epoch_of(info.zxid);
         if accepted >= i64::from(i32::MAX) {

@@ -11,6 +11,10 @@ impl LeaderCore {
         self.learners.get(&link).filter(|l| l.stage != Stage::Connected).map(|l| l.sid)
     }
 
+    pub(crate) fn link_of(&self, sid: i64) -> Option<LinkId> {
+        self.learners.keys().copied().find(|link| self.sid_of(*link) == Some(sid))
+    }
+
     pub(crate) fn is_reconfiguring(&self) -> bool {
         self.pending.is_some() || !self.may_commit
     }
@@ -59,7 +63,7 @@ impl LeaderCore {
 
     /// When this learner's sync began, if all that it needs next has been queued for it.
     pub(crate) fn sync_began(&self, sid: i64) -> Option<i64> {
-        let learner = self.learners.values().find(|learner| learner.sid == sid)?;
+        let learner = &self.learners[&self.link_of(sid)?];
         matches!(learner.stage, Stage::Syncing | Stage::Active).then_some(learner.sync_began)
     }
 

@@ -285,3 +285,16 @@ def test_a_mount_without_other_data_is_repaired(lab, is_copy):
         server.kill()
         assert sees(server.start(), "/second")
         server.kill()
+
+
+def test_an_election_does_not_change_a_backup_of_hard_links(lab):
+    """With a later epoch than its log has, the restored copy could win an election."""
+    ensemble = lab.ensemble([zk.OURS] * 3).start()
+    leader = ensemble.leader()
+    follower = next(server for server in ensemble if server is not leader)
+    original, copy = follower.version_2 / "currentEpoch", lab.directory / "currentEpoch"
+    copy.hardlink_to(original)
+    epoch = copy.read_text()
+    leader.kill()
+    zk.wait_for("the next epoch", lambda: original.read_text() != epoch)
+    assert copy.read_text() == epoch
