@@ -1,7 +1,7 @@
 //! Chooses the ensemble ID. A leader proposes it, the learners store and acknowledge it, and the
 //! leader commits it once a quorum has.
 
-use super::identity::IdentityTracker;
+use super::identity::{IdentityTracker, voters_checksum};
 use super::{LogMark, LogOrder, Outputs, Replica};
 use crate::config::QuorumConfig;
 use crate::quorum::admission::choose_id;
@@ -27,6 +27,11 @@ impl Replica {
     pub(crate) fn ensemble_id(&self) -> Option<EnsembleId> {
         let own = self.identity.as_ref()?.own();
         own.committed_id().filter(|_| own.is_bound() && self.role_serves())
+    }
+
+    /// Identifies the hosts of the ensemble, which outlast its data and its ID.
+    pub(crate) fn voters_checksum(&self) -> u32 {
+        voters_checksum(&self.membership.committed)
     }
 
     /// Call once the membership to start with is known.

@@ -238,6 +238,11 @@ fn location(config: &QuorumConfig, my_id: i64) -> Location {
     }
 }
 
+/// The same on every member.
+pub(super) fn voters_checksum(config: &QuorumConfig) -> u32 {
+    checksum(config.servers.values().filter(|it| it.role == PeerRole::Participant))
+}
+
 /// Covers server IDs and election addresses. It is stored and sent, so it must never change.
 fn checksum<'a>(servers: impl IntoIterator<Item = &'a ServerSpec>) -> u32 {
     let mut lines = Vec::new();

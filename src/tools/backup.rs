@@ -5,6 +5,7 @@
 
 mod error;
 mod history;
+mod lineage;
 mod manifest;
 mod plan;
 mod source;

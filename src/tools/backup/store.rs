@@ -31,6 +31,19 @@ pub(super) fn tree_options() -> TreeOptions {
     TreeOptions { seed: Seed(boot::random(), boot::random()), ..TreeOptions::default() }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Ensemble {
+    pub id: EnsembleId,
+    /// A checksum of the voters' server lines.
+    pub voters: u32,
+}
+
+impl Ensemble {
+    pub fn parse(id: &str, voters: &str) -> Option<Self> {
+        Some(Self { id: id.parse().ok()?, voters: voters.parse().ok()? })
+    }
+}
+
 /// A backup directory, as of when its manifest was read.
 pub(super) struct Store {
     pub dir: PathBuf,
@@ -181,25 +194,21 @@ impl Store {
     }
 
     /// The ensemble of the newest generation, if its server has reported one.
-    fn ensemble(&self) -> Option<EnsembleId> {
-        fs::read_to_string(self.dir.join(ENSEMBLE_NAME)).ok()?.trim().parse().ok()
+    pub fn ensemble(&self) -> Option<Ensemble> {
+        let text = fs::read_to_string(self.ensemble_path()).ok()?;
+        let mut fields = text.split_whitespace();
+        Ensemble::parse(fields.next()?, fields.next()?)
     }
 
-    /// Fails if the backup is known to be of another ensemble than `server`.
-    pub fn check_ensemble(&self, server: EnsembleId) -> Result<()> {
-        match self.ensemble() {
-            Some(backup) if backup != server => {
-                Err(Error::OtherEnsemble { path: self.dir.join(ENSEMBLE_NAME), backup, server })
-            }
-            _ => Ok(()),
-        }
+    pub fn ensemble_path(&self) -> PathBuf {
+        self.dir.join(ENSEMBLE_NAME)
     }
 
-    pub fn record_ensemble(&self, id: EnsembleId) -> Result<()> {
-        if self.ensemble() == Some(id) {
+    pub fn record_ensemble(&self, ensemble: Ensemble) -> Result<()> {
+        if self.ensemble() == Some(ensemble) {
             return Ok(());
         }
-        self.replace(ENSEMBLE_NAME, &format!("{id}\n"))
+        self.replace(ENSEMBLE_NAME, &format!("{} {}\n", ensemble.id, ensemble.voters))
     }
 
     pub fn commit(&self) -> Result<()> {

@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use super::error::{Error, Result};
+use super::lineage::Origin;
 use super::manifest::{Generation, Manifest, Range};
 use super::source::{self, parse_zxid};
-use super::store::{Incoming, Store, tree_options};
+use super::store::{Ensemble, Incoming, Store, tree_options};
 use super::time;
 use super::warnings::warn;
 use crate::admin::Json;
@@ -23,7 +24,6 @@ use crate::storage::{Compression, RealDisk, layout, snapshot};
 use crate::tools::owner::{Resolved, Writer};
 use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response};
 use crate::tree::DataTree;
-use crate::wire::identity::EnsembleId;
 
 /// A server responds only when it has written its snapshot, or has checked its logs.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -106,6 +106,10 @@ impl Transactions {
         }
     }
 
+    fn ensemble(&self) -> Option<Ensemble> {
+        Ensemble::parse(self.body.header("ensemble_id")?, self.body.header("voters")?)
+    }
+
     fn is_empty(&self) -> bool {
         self.size <= HEADER.len() as u64
     }
@@ -144,7 +148,7 @@ struct Backup {
     keep: i64,
     /// A reading of the server's clock; `None` if it provides only snapshots.
     clock: Option<(i64, Instant)>,
-    ensemble: Option<EnsembleId>,
+    ensemble: Option<Ensemble>,
     /// What was saved: the znodes of a snapshot, and the number of transactions.
     znodes: Option<usize>,
     transactions: usize,
@@ -186,8 +190,8 @@ fn take(admin: &Admin, dir: &Path, writer: Writer, keep: i64) -> Result<Report> 
     }
     expired += backup.expire();
     backup.store.commit_and_prune()?;
-    if let Some(id) = backup.ensemble {
-        backup.store.record_ensemble(id)?;
+    if let Some(ensemble) = backup.ensemble {
+        backup.store.record_ensemble(ensemble)?;
     }
     let summary = match (backup.znodes, backup.transactions) {
         (None, 0) => "Backup is up to date".to_owned(),
@@ -251,8 +255,7 @@ impl Backup {
                  For restore points between them, restore from its data directory",
             );
         }
-        self.ensemble =
-            response.as_ref().and_then(|it| it.body.header("ensemble_id")?.parse().ok());
+        self.ensemble = response.as_ref().and_then(Transactions::ensemble);
         let Some(newest) = self.newest() else { return Ok(Step::Snapshot(None)) };
         match newest.entries().try_for_each(|entry| self.store.check(newest.number, entry)) {
             Err(error) if error.is_corruption() => {
@@ -291,7 +294,19 @@ impl Backup {
 
     /// Only a snapshot needs this: transactions prove that they continue the backup.
     fn check_ensemble(&self) -> Result<()> {
-        self.ensemble.map_or(Ok(()), |id| self.store.check_ensemble(id))
+        let both = self.store.ensemble().zip(self.ensemble);
+        let Some((backup, server)) = both.filter(|(old, new)| old.id != new.id) else {
+            return Ok(());
+        };
+        if backup.voters != server.voters
+            && let Some(response) = Transactions::request(&self.admin, None)?
+            && Origin::of(&response.body).is_some_and(|it| it.is_foreign_to(&self.store))
+        {
+            let path = self.store.ensemble_path();
+            return Err(Error::OtherEnsemble { path, backup: backup.id, server: server.id });
+        }
+        warn(format_args!("the ensemble ID has changed from {} to {}", backup.id, server.id));
+        Ok(())
     }
 
     fn note_gap(&mut self, gap: Option<Gap>) {

@@ -160,6 +160,45 @@ def test_commands_do_not_combine_ensembles(lab):
     assert other.json("backup", backup)["gap"]
 
 
+@pytest.mark.parametrize("created_in", ("snapshot", "log"))
+def test_a_backup_continues_with_the_successors_of_its_ensemble_only(lab, created_in):
+    cluster, backup = Cluster(lab).start(), lab.directory / "backup"
+    common_id(cluster.servers)
+    if created_in == "log":
+        cluster.run("backup", backup)
+    for name in ("first", "second"):
+        write(cluster.servers, name)
+    point = cluster.json("backup", backup)["restore_points"][-1]["last_zxid"]
+    kill(*cluster.servers)
+
+    unrelated = Cluster(lab).start()
+    write(unrelated.servers, "first")
+    common_id(unrelated.servers)
+    assert "Ensemble ID mismatch" in unrelated.run("backup", backup, code=REFUSED).stderr
+    kill(*unrelated.servers)
+
+    def assert_continues(successor):
+        new = common_id(successor.start().servers)
+        write(successor.servers, new)
+        warnings = successor.run("backup", backup).stderr
+        assert "gap in the backup" in warnings and f" to {new}" in warnings
+        kill(*successor.servers)
+
+    for _ in range(2):
+        restored = Cluster(lab)
+        for server in restored.servers:
+            backups.restore(server, backup, "--to-zxid", point)
+        assert_continues(restored)
+    # Older volumes move to new hosts, without their ID.
+    moved = Cluster(lab)
+    for old, server in zip(cluster.servers, moved.servers, strict=True):
+        histories.restore(old.version_2, server)
+        (server.version_2 / "ensembleId").unlink()
+    assert_continues(moved)
+    histories.wipe_disk(*moved.servers)
+    assert_continues(moved)
+
+
 # ---- members -----------------------------------------------------------------------------------
 
 

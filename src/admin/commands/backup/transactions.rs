@@ -4,8 +4,8 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::os::fd::OwnedFd;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{iter, thread};
 
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Content, Response};
@@ -40,8 +40,18 @@ pub(super) fn transactions(
     response.headers.push(("last_zxid", format!("{upto:#x}")));
     response.headers.push(("digest", digest.to_string()));
     response.headers.push(("time", time.to_string()));
-    let ensemble_id = context.status.inspect(|replica| replica.ensemble_id()).flatten();
-    response.headers.extend(ensemble_id.map(|id| ("ensemble_id", id.to_string())));
+    let ensemble = context.status.inspect(|it| Some((it.ensemble_id()?, it.voters_checksum())));
+    if let Some((id, voters)) = ensemble.flatten() {
+        response.headers.push(("ensemble_id", id.to_string()));
+        response.headers.push(("voters", voters.to_string()));
+    }
+    if after.is_none()
+        && !wants_all
+        && let Some((czxid, ctime)) = oldest_znode(context)?
+    {
+        response.headers.push(("oldest_czxid", format!("{czxid:#x}")));
+        response.headers.push(("oldest_ctime", ctime.to_string()));
+    }
     let config = &context.config;
     let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
     let layout = Layout::new(&config.data_dir, log_dir);
@@ -79,6 +89,17 @@ fn committed_state(context: &AdminContext) -> Option<(i64, i64, i64)> {
         }))
     })??;
     Some((zxid, digest.unwrap_or_else(|tree| compute_digest(&tree)), time))
+}
+
+/// The czxid and ctime by which a backup recognizes its data under another ensemble ID.
+fn oldest_znode(context: &AdminContext) -> Result<Option<(i64, i64)>, Failure> {
+    let tree = context
+        .status
+        .request(|reply| Input::Query(Box::new(move |_, cx| reply(cx.db.tree.freeze()))))
+        .ok_or((503, NOT_SERVING.to_owned()))?;
+    let mut walk = tree.walk();
+    let creations = iter::from_fn(|| walk.next_node().map(|it| (it.stat.czxid, it.stat.ctime)));
+    Ok(creations.filter(|(czxid, _)| *czxid > 0).min())
 }
 
 /// For a server with `digest.enabled=false`.

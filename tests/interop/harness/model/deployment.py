@@ -293,10 +293,6 @@ class Deployment:
     def backup(self, n: int) -> None:
         server, path = self.members[n].server, self.lab.directory / "backup"
         zk.wait_for("the AdminServer", lambda: zk.is_listening(server.config["admin.serverPort"]))
-        trial = self.cluster.run("backup", path, "--dry-run", via=server, code=None)
-        if "Ensemble ID mismatch" in trial.stderr:
-            print("# The remedy: this ensemble has replaced that of the backup")
-            (path / "backup.ensemble").unlink()
         points = self.cluster.json("backup", path, via=server)["restore_points"][-1]
         zxids = range(int(points["first_zxid"], 16), int(points["last_zxid"], 16) + 1)
         self.sources["backup"] = Source(path, self.ledger.timeline, zxids)
