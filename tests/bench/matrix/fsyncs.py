@@ -139,6 +139,8 @@ def settled(c: Cluster) -> Cluster:
 
 def measure(kind: str) -> dict[str, int]:
     with new_cluster(kind, 3, PATIENT) as c:
+        for server in c.servers:
+            server.flags = [*server.flags, "-Dzookeeper.log.level=info"]
         counts = {"forming an ensemble, and the first write": form(c)}
         counts |= {name: step(settled(c)) for name, step in STEPS.items()}
     with new_cluster(kind, 3, PATIENT | RECONFIG) as c:
