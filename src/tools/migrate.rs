@@ -29,7 +29,7 @@ use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
 use error::{Context, Error, Refusal, Result};
 use plan::Plan;
-use record::Record;
+use record::{Record, Supervisor};
 use switch::{Program, Switch};
 
 const LOCK: &str = "/run/ironkeeper-migrate.lock";
@@ -103,6 +103,14 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
             ExitCode::from(error.exit_code())
         }
     })
+}
+
+/// The systemd unit that was switched to the installation in `directory`.
+pub(super) fn unit_of(directory: &Path) -> Option<String> {
+    match Record::load(directory).ok()??.supervisor {
+        Supervisor::Systemd { unit, .. } => Some(unit),
+        Supervisor::Script => None,
+    }
 }
 
 /// Returns the lock that excludes other migrations on this host.

@@ -15,8 +15,8 @@ use crate::base::sys;
 use crate::cli::program::PASSWORD_VARIABLE;
 use crate::storage::disk;
 use crate::tools::owner::{self, Owner, Resolved};
-use crate::tools::processes;
 use crate::tools::remote::LocalServer;
+use crate::tools::{migrate, processes};
 
 const SCRIPT: &str = "zkServer.sh";
 const UNIT: &str = "zookeeper";
@@ -25,9 +25,10 @@ const MARK: &str = "# ironkeeper member join";
 
 /// How the server is started.
 enum Service {
-    /// `unit` is the name of a loaded unit, or the path of one to install.
     Systemd {
-        unit: PathBuf,
+        unit: String,
+        /// The unit's file, if it has yet to be installed.
+        file: Option<PathBuf>,
         user: String,
     },
     Script,
@@ -103,11 +104,11 @@ impl Host {
     /// Starts the server unless it is running, and enables a service at boot.
     pub fn start(&self, config: &Path, user: &User) -> io::Result<()> {
         match &self.service {
-            Service::Systemd { unit, .. } => {
-                if unit.is_absolute() {
-                    install_unit(unit)?;
+            Service::Systemd { unit, file, .. } => {
+                if let Some(file) = file {
+                    install_unit(file)?;
                 }
-                run(Command::new("systemctl").args(["enable", "--now", UNIT])).map(drop)
+                run(Command::new("systemctl").args(["enable", "--now", unit])).map(drop)
             }
             Service::Script if self.is_running(config) => Ok(()),
             Service::Script => self.run_script("start", user),
@@ -116,8 +117,8 @@ impl Host {
 
     /// Stops the server that uses the current configuration.
     pub fn stop(&self, user: &User) -> io::Result<()> {
-        if matches!(&self.service, Service::Systemd { unit, .. } if unit.is_relative()) {
-            run(Command::new("systemctl").args(["stop", UNIT]))?;
+        if let Service::Systemd { unit, file: None, .. } = &self.service {
+            run(Command::new("systemctl").args(["stop", unit]))?;
         }
         if self.is_running(&self.config) {
             self.run_script("stop", user)?;
@@ -138,10 +139,10 @@ impl Host {
     }
 
     /// Where the server logs.
-    pub fn log_hint(&self) -> &'static str {
-        match self.service {
-            Service::Systemd { .. } => "'journalctl -u zookeeper'",
-            Service::Script => "the server's log in ZOO_LOG_DIR",
+    pub fn log_hint(&self) -> String {
+        match &self.service {
+            Service::Systemd { unit, .. } => format!("'journalctl -u {unit}'"),
+            Service::Script => "the server's log in ZOO_LOG_DIR".into(),
         }
     }
 
@@ -199,17 +200,18 @@ fn systemd_service(script: &Path) -> Option<Service> {
     if is_redirected || !is_root() || !Path::new("/run/systemd/system").is_dir() {
         return None;
     }
-    let (unit, text) = match run(Command::new("systemctl").args(["cat", UNIT])) {
-        Ok(text) => (UNIT.into(), text),
+    let unit = migrate::unit_of(script.ancestors().nth(2)?).unwrap_or(UNIT.into());
+    let (file, text) = match run(Command::new("systemctl").args(["cat", &unit])) {
+        Ok(text) => (None, text),
         Err(_) => {
             let file = script.ancestors().nth(2)?.join("conf/package/zookeeper.service");
-            fs::read_to_string(&file).ok().map(|text| (file, text))?
+            fs::read_to_string(&file).ok().map(|text| (Some(file), text))?
         }
     };
     let value = |key| text.lines().rev().find_map(|line| line.strip_prefix(key));
     let program = value("ExecStart=")?.split_whitespace().next()?;
     let user = value("User=").unwrap_or("root").trim().to_owned();
-    (fs::canonicalize(program).ok()? == script).then_some(Service::Systemd { unit, user })
+    (fs::canonicalize(program).ok()? == script).then_some(Service::Systemd { unit, file, user })
 }
 
 impl User {

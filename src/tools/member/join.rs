@@ -337,7 +337,7 @@ impl Join<'_> {
         if address.is_wildcard() {
             address.host.clone_from(&server.addresses[0].host);
         }
-        wait(self.remote, config, (server.id, &address), self.host.log_hint(), is_done)
+        wait(self.remote, config, (server.id, &address), &self.host.log_hint(), is_done)
     }
 }
 

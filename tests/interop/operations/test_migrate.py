@@ -10,6 +10,9 @@ from kazoo.client import KazooClient
 
 import wire
 from harness import ensembles, tree, zk
+from harness.admin_server import digest
+from harness.certificates import CertificateAuthority
+from harness.client_tls import NETTY
 from harness.java_hosts import LAYOUTS, START, JavaHost, Layout
 from harness.machines import Machine
 
@@ -48,9 +51,9 @@ def new_host(machines, network):
 
 
 @contextlib.contextmanager
-def client(host, sasl=False):
+def client(host, sasl=False, **tls):
     login = {"mechanism": "DIGEST-MD5", "username": "a", "password": SECRET}
-    session = KazooClient(host.address, timeout=30, sasl_options=login if sasl else None)
+    session = KazooClient(host.address, timeout=30, sasl_options=login if sasl else None, **tls)
     session.start(60)
     try:
         yield session
@@ -70,8 +73,8 @@ def has_admin_server(host):
     return bool(host.machine.run("ss -Hltn 'sport = 8080'"))
 
 
-def write_and_count(host, sasl=False):
-    with client(host, sasl) as session:
+def write_and_count(host, sasl=False, **tls):
+    with client(host, sasl, **tls) as session:
         session.create("/writes/", sequence=True, makepath=True)
         return len(session.get_children("/writes"))
 
@@ -470,6 +473,67 @@ def test_an_ensemble_under_load_loses_no_write(
     finally:
         load.end()
     assert load.acknowledged
+
+
+def install_ensemble(new_host, settings, client_port=""):
+    hosts = [new_host(LAYOUTS[it], n) for n, it in enumerate(["simple", "forking", "kafka"], 1)]
+    members = [f"server.{n}=zoo{n}:2888:3888{client_port}" for n in (1, 2, 3)]
+    for n, host in enumerate(hosts, 1):
+        host.install("\n".join(["initLimit=20", "syncLimit=10", *members, *settings]))
+        host.machine.write("/opt/java/data/myid", str(n))
+    return hosts
+
+
+def test_an_ensemble_with_only_tls_migrates_and_rolls_back(only_long, new_host, network, lab):
+    authority = CertificateAuthority(lab.directory)
+    names = ",".join(f"DNS:zoo{n},IP:{it.ip}" for n, it in enumerate(network.servers, 1))
+    key, pem = authority.issue("server", extensions=f"subjectAltName={names}")
+    tls = {"use_ssl": True, "ca": str(authority.pem), "certfile": str(pem), "keyfile": str(key)}
+    settings = ["sslQuorum=true", f"serverCnxnFactory={NETTY}"]
+    for prefix in "ssl", "ssl.quorum":
+        settings += [f"{prefix}.{it}Store.location=conf/{it}.pem" for it in ("key", "trust")]
+    hosts = install_ensemble(new_host, settings)
+    for host in hosts:
+        host.machine.run(f"sed -i s/^clientPort/secureClientPort/ {host.layout.config}")
+        host.machine.write("/opt/java/conf/key.pem", key.read_text() + pem.read_text())
+        host.machine.write("/opt/java/conf/trust.pem", authority.pem.read_text())
+        host.start()
+    count = 0
+    for options, program in (None, "java"), ("", "ironkeeper"), ("--rollback", "java"):
+        for host in hosts:
+            if options is not None:
+                host.migrate(options)
+            for member in hosts:
+                count += 1
+                assert write_and_count(member, **tls) == count
+            assert host.machine.run("ps -C java,ironkeeper -o comm=").split() == [program]
+            assert not host.mode(), "a plaintext client was answered"
+
+
+def test_member_join_uses_the_unit_of_a_migrated_server(only_long, new_host):
+    settings = ["dataDir=/opt/java/data", "reconfigEnabled=true", "admin.enableServer=true"]
+    settings += [f"DigestAuthenticationProvider.superDigest={digest(f'super:{SECRET}')}"]
+    hosts = install_ensemble(new_host, settings, ";2181")
+    for host in hosts:
+        host.machine.run("""cd /etc/systemd/system; systemctl disable zookeeper
+            mv zookeeper.service bundled.service; systemctl enable --now bundled""")
+    for host in hosts:
+        for member in hosts:
+            zk.wait_for("a member", member.mode, 120, 0.3)
+        host.migrate("")
+    host, run = hosts[2], hosts[2].machine.run
+    member = f"IRONKEEPER_PASSWORD={SECRET} /opt/ironkeeper/bin/ironkeeper member"
+    options = "--server zoo1:2181 --user super"
+    assert write_and_count(host) == 1
+    # First its disk is replaced, then it returns as a new member.
+    for count, (before, sid) in enumerate([("", 3), (f"{member} remove 3 {options}", 4)], 2):
+        run(f"{before}\nsystemctl stop bundled; rm -r /opt/java/data/version-2")
+        assert f"Server {sid} is a voter" in run(f"{member} join {options}")
+        assert host.wait("ironkeeper") == int(run("systemctl show -P MainPID bundled"))
+        run("systemctl restart bundled")
+        assert write_and_count(host) == count
+    assert "Java lacks changes" in host.roll_back(code=1)
+    assert write_and_count(host) == 4
 
 
 @alone
