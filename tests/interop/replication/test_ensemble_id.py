@@ -8,8 +8,10 @@ import pytest
 from kazoo.client import KazooClient
 
 from harness import backups, corruption, histories, releases, zk
+from harness.certificates import CertificateAuthority
 from harness.corruption import assert_all_serve, current_log, new_ensemble, wait_logged
 from harness.histories import SameLeader, assert_no_alarm, kill, launch, start, write
+from harness.latency import slow_links
 from harness.model.two_ensembles import TwoEnsembles
 from harness.operator_commands import REFUSED, UNHEALTHY, Cluster
 from harness.reconfig import make_standalone, reconfigure
@@ -17,13 +19,15 @@ from harness.reconfig import make_standalone, reconfigure
 pytestmark = pytest.mark.usefixtures("only_ours")
 
 FOREIGN = "of another ensemble"
+# One for each mistake. All fail on release 0.3.0.
+SAMPLE = (0, 4, 5)
 DYNAMIC = {"reconfigEnabled": "true"}
 
 
 def pytest_generate_tests(metafunc):
     if "seed" in metafunc.fixturenames:
         offset = int(os.environ.get("SIM_OFFSET", "0"))
-        default = range(offset, offset + 60) if metafunc.config.getoption("--long") else range(3)
+        default = range(offset, offset + 60) if metafunc.config.getoption("--long") else SAMPLE
         metafunc.parametrize("seed", metafunc.config.getoption("--seeds") or default)
 
 
@@ -259,6 +263,45 @@ def test_members_behind_proxies_form_an_ensemble_and_replace_a_disk(lab, request
         server.start()
     assert_no_alarm(ensemble, paths)
     assert common_id(ensemble) == own
+
+
+def test_distant_members_with_tls_and_wildcards_agree_and_repair_a_foreign_disk(lab, network, long):
+    """With a wildcard, each server must ask its peers' addresses which process listens there."""
+    if not long:
+        pytest.skip("only with --long")
+    authority, keystore = CertificateAuthority(lab.directory), lab.directory / "keystore.pem"
+    names = ",".join(f"IP:{host.ip}" for host in network.servers)
+    files = authority.issue("server", extensions=f"subjectAltName={names}")
+    keystore.write_text("".join(file.read_text() for file in files))
+    config = {"tickTime": 2000, "sslQuorum": "true", "ssl.quorum.keyStore.location": keystore}
+    config["ssl.quorum.trustStore.location"] = authority.pem
+    ensemble = lab.ensemble([zk.OURS] * 3, config, network=network)
+    for number, server in enumerate(ensemble, 1):
+        key = f"server.{number}"
+        server.config[key] = server.config[key].replace(server.host, "0.0.0.0", 1)
+    # A round trip takes longer than a server waits for a peer's first notification.
+    with slow_links(network, delay=0.25, jitter=0.05, loss=0.01):
+        write(ensemble.start(), "foreign", 1)
+        foreign = common_id(ensemble)
+        kill(*ensemble)
+        volume = histories.backup(ensemble[3])
+        histories.wipe_disk(*ensemble)
+        paths, own = write(ensemble.start(), "own", 1), common_id(ensemble)
+        kill(*ensemble)
+        histories.restore(volume, ensemble[3])
+        launch(*ensemble)
+        assert_all_serve(ensemble, paths)
+        assert common_id(ensemble) == own != foreign
+        assert "Ensemble ID mismatch" in current_log(ensemble[3])
+
+
+@pytest.mark.parametrize("tls", (False, True))
+def test_a_rehearsal_is_no_foreign_server(lab, tls):
+    cluster = Cluster(lab, tls=tls).start()
+    own = common_id(cluster.servers)
+    assert "Digest: equal" in cluster.run("rehearse", "--duration", 0).stdout
+    assert common_id(cluster.servers) == own
+    assert not any(FOREIGN in current_log(server) for server in cluster.servers)
 
 
 @pytest.mark.timeout(1800)  # It may have to build the release.

@@ -14,6 +14,7 @@ from harness.histories import eventually, kill, launch
 
 MISTAKES = ("wrong server line", "reused address", "swapped disks")
 ORIGINS = ("copy", "new")
+MAX_EPOCHS = 3
 
 
 @dataclass
@@ -101,8 +102,12 @@ class TwoEnsembles:
             for server in staging.ensemble:
                 server.config[key] = line
             (production if self.mistake == "reused address" else staging).leave_out(self.number)
+        elif self.origin == "new":
+            # No zxid then occurs in both histories, so the data cannot show that they differ.
+            for _ in range(1 + MAX_EPOCHS):
+                staging.ensemble.start().stop()
         for side in self.sides:
-            for _ in range(self.random.randint(self.mistake == "swapped disks", 3)):
+            for _ in range(self.random.randint(self.mistake == "swapped disks", MAX_EPOCHS)):
                 side.run_epoch()
         if self.mistake == "swapped disks":
             volume = histories.backup(ours)
