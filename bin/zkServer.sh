@@ -135,9 +135,10 @@ require_directory() { # NAME DIRECTORY
 }
 
 # Whether a process runs. One that has ended may still be listed: in a container its parent may
-# never ask for it.
+# never ask for it. A zombie keeps its ports and files until its last thread has exited.
 runs() { # PID
-  kill -0 "$1" 2> /dev/null && ! grep -q ') Z ' "/proc/$1/stat" 2> /dev/null
+  kill -0 "$1" 2> /dev/null &&
+    [ "$(grep -csE '^State:.Z|^Threads:.1$' "/proc/$1/status")" != 2 ]
 }
 
 # Whether a process is a ZooKeeper server: after a reboot the number in the pid file may be that of

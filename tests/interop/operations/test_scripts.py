@@ -4,6 +4,7 @@ ports written in each of the forms that there are. (tests/scripts.rs has what ne
 import os
 import re
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -187,3 +188,26 @@ def test_check_says_which_certificates_end(lab, authority, tmp_path):
         said = script(server, "check")
         assert ("Certificate expires soon: CN=for-3-days expires in " in said) == (days == 3), said
         assert said.endswith("The server would start.\n")
+
+
+# Like a JVM that is exiting, it is a zombie while another thread still has its files.
+SLOW_EXIT = """
+import ctypes, os, signal, threading
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print(flush=True)
+signal.sigwait([signal.SIGTERM])
+threading.Timer(1, os._exit, [0]).start()
+ctypes.CDLL(None).pthread_exit(None)
+"""
+
+
+def test_stop_waits_for_the_last_thread(lab):
+    server = lab.server(zk.OURS)
+    server.data.mkdir(exist_ok=True)
+    command = [sys.executable, "-c", SLOW_EXIT, "QuorumPeerMain"]
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, preexec_fn=zk.die_with_parent)
+    with process.stdout:
+        process.stdout.readline()
+    (server.data / "zookeeper_server.pid").write_text(str(process.pid))
+    assert script(server, "stop") == "Stopping zookeeper ... STOPPED\n"
+    assert process.poll() == 0
