@@ -152,7 +152,7 @@ impl Connectivity {
         }
         let leads = local.leader == Some(self.my_id);
         self.own.log = local.log;
-        self.own.sync = local.sync;
+        self.own.sync = Some(local.sync);
         self.own.phase = local.phase;
         self.own.disk_wait = local.disk_wait * FULL_TIMEOUT / local.disk_timeout.max(1);
         let is_hung = self.own.disk_wait >= FULL_TIMEOUT;
@@ -247,17 +247,23 @@ impl Connectivity {
     /// It may stall for the timeout, or for as long as it has made progress.
     pub fn reports_stalled_sync(&self, sid: i64, age: i64, timeouts: &Timeouts) -> bool {
         let limit = timeouts.election_timeout().max(age / 2);
-        self.report(sid, timeouts).is_some_and(|status| status.sync.wait.min(age) >= limit)
-            && self.any_reports(|status| status.can_lead, timeouts)
+        let sync = self.report(sid, timeouts).and_then(|status| status.sync);
+        sync.is_some_and(|sync| sync.wait.min(age) >= limit)
+            && self.reports(timeouts).any(|status| status.can_lead)
     }
 
-    /// Whether an election would interrupt some server's snapshot for the second time.
-    pub fn has_repeated_snapshot(&self, timeouts: &Timeouts) -> bool {
-        self.own.sync.is_repeated || self.any_reports(|status| status.sync.is_repeated, timeouts)
+    /// The most restarts of any snapshot that is being received.
+    pub fn snapshot_restarts(&self, timeouts: &Timeouts) -> u32 {
+        let syncs = self.reports(timeouts).chain([self.own]).filter_map(|status| status.sync);
+        syncs.map(|sync| sync.restarts).max().unwrap_or_default()
     }
 
-    fn any_reports(&self, holds: impl Fn(&PeerStatus) -> bool, timeouts: &Timeouts) -> bool {
-        self.peers.values().any(|it| holds(&it.status) && !timeouts.has_passed(it.received_at))
+    pub fn reads_replies_in_votes(&self, sid: i64) -> bool {
+        self.peers.get(&sid).is_some_and(|peer| peer.status.sync.is_some())
+    }
+
+    fn reports(&self, timeouts: &Timeouts) -> impl Iterator<Item = PeerStatus> {
+        self.peers.keys().filter_map(|sid| self.report(*sid, timeouts))
     }
 
     pub fn hears(&self, sid: i64, timeouts: &Timeouts) -> bool {
@@ -338,7 +344,7 @@ mod tests {
         disk_wait: 0,
         disk_timeout: 400,
         log: (0, 0),
-        sync: SyncStatus { wait: 0, is_repeated: false },
+        sync: SyncStatus { wait: 0, restarts: 0 },
     };
 
     fn five_voters() -> JointVerifier {
@@ -417,7 +423,7 @@ mod tests {
             (900, 900, false, false),
         ] {
             let mut leader = Connectivity::new(0);
-            let sync = SyncStatus { wait, is_repeated: false };
+            let sync = Some(SyncStatus { wait, restarts: 0 });
             leader.receive(1, PeerStatus { sync, ..PeerStatus::default() }, &timeouts);
             leader.receive(2, PeerStatus { can_lead, ..PeerStatus::default() }, &timeouts);
             assert_eq!(leader.reports_stalled_sync(1, age, &timeouts), is_stalled, "{wait} {age}");

@@ -10,6 +10,9 @@ const CONNECT_MS: i64 = 2_000;
 /// What each failed attempt adds to the wait for a better candidate. It must cover network delay,
 /// so it does not depend on `finalize_wait`.
 const VOTE_WAIT_MS: u64 = 200;
+const SNAPSHOT_MS: i64 = 1_500;
+/// Keeps a shift in range. `syncLimit` is reached long before.
+const MAX_DOUBLINGS: u32 = 16;
 
 /// An attempt *fails* if its role ends before it is established.
 ///
@@ -25,6 +28,12 @@ pub(crate) struct Deadlines {
 /// A deadline grows by the length of the failed attempt, but at most doubles.
 fn grow(deadline: i64, took: i64, limit: i64) -> i64 {
     limit.min(deadline + took.min(deadline))
+}
+
+/// The least heartbeat timeout while a snapshot is sent that elections have restarted so often. It
+/// begins below the lease, so that waiting for a failed leader disconnects no client.
+pub(crate) fn snapshot_timeout(restarts: u32) -> i64 {
+    restarts.checked_sub(1).map_or(0, |doublings| SNAPSHOT_MS << doublings.min(MAX_DOUBLINGS))
 }
 
 impl Deadlines {

@@ -453,7 +453,9 @@ impl MasterMonitor {
 
     /// The time of the offer, if the link lags so that a reply is due in a vote as well.
     pub fn take_overtaking(&mut self, echo: i64, now: i64) -> Option<i64> {
-        if self.lease().is_none() || now - echo < LAG || now - self.repeated_at < LAG / 2 {
+        // Repeats become rarer while they do not help, since they share the bandwidth.
+        let lag = now - echo;
+        if self.lease().is_none() || lag < LAG || now - self.repeated_at < lag / 3 {
             return None;
         }
         self.repeated_at = now;

@@ -320,7 +320,7 @@ impl LearnerCore {
     }
 
     /// Whether DIFF, TRUNC or the end of a SNAP has yet to arrive.
-    pub(crate) fn awaits_sync(&self) -> bool {
+    fn awaits_sync(&self) -> bool {
         self.phase == Phase::AwaitsSync
     }
 

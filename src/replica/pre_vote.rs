@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::failover::Failover;
 use super::{Cx, Outputs, Replica, Role};
 use crate::quorum::connectivity::LocalState;
+use crate::quorum::deadlines::snapshot_timeout;
 use crate::session::lease::LEASE_MS;
 use crate::wire::data_report::Condition;
 use crate::wire::election::{Notification, ServerState};
@@ -21,14 +22,9 @@ impl Replica {
             return;
         };
         disk.observe(self.log.current_write(), timeouts.running());
-        let least = if connectivity.has_repeated_snapshot(timeouts) {
-            self.settings.tick_ms * self.settings.sync_limit
-        } else if drops_clients {
-            timeouts.max_assumed_cost()
-        } else {
-            0
-        };
-        let cost = disk.election_cost(timeouts).max(least);
+        let least = if drops_clients { timeouts.max_assumed_cost() } else { 0 };
+        let of_snapshot = snapshot_timeout(connectivity.snapshot_restarts(timeouts));
+        let cost = disk.election_cost(timeouts).max(least).max(of_snapshot);
         let cost = if cost > 0 && self.has_fast_failover() { cost } else { 0 };
         if let Some(failover) = &mut self.failover {
             failover.timeouts.set_election_cost(cost);
@@ -113,7 +109,7 @@ impl Replica {
         match following.core.as_ref().filter(|it| it.needs_bytes() && !self.log.is_behind()) {
             Some(core) => SyncStatus {
                 wait: now - *following.waiting_since.get_or_insert(now),
-                is_repeated: self.sync.repeats_snapshot(core),
+                restarts: self.sync.snapshot_restarts(core),
             },
             None => {
                 following.waiting_since = None;

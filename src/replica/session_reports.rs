@@ -84,7 +84,8 @@ impl Replica {
         let now = reply.sent_at;
         let following = self.role.following();
         following.reports.confirm(echo);
-        if let Some(monitor) = &mut following.master_monitor
+        if let (Some(monitor), Some(failover)) = (&mut following.master_monitor, &self.failover)
+            && failover.connectivity.reads_replies_in_votes(following.master)
             && let Some(offered_at) = monitor.take_overtaking(echo, now)
             && let Some(activity) = following.reports.merged(now)
         {

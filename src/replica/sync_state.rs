@@ -1,6 +1,8 @@
 //! What a learner carries from one attempt to sync with a leader to the next. Everything that ends
 //! with the attempt belongs to the role, `Following`.
 
+use std::collections::BTreeSet;
+
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::LearnerCore;
 
@@ -14,13 +16,13 @@ pub(super) struct SyncState {
     needs_snapshot: bool,
     /// Consecutive attempts that connected to a leader and ended before this server served.
     failures: u32,
-    /// The epoch of the last snapshot that was interrupted, until one is installed.
-    interrupted_in: Option<i64>,
+    /// The epochs in which a snapshot was interrupted, until one is installed.
+    interrupted_in: BTreeSet<i64>,
 }
 
 impl SyncState {
     pub fn new() -> Self {
-        Self { last_link: 1, needs_snapshot: false, failures: 0, interrupted_in: None }
+        Self { last_link: 1, needs_snapshot: false, failures: 0, interrupted_in: BTreeSet::new() }
     }
 
     /// Returns the id of the link for a new attempt.
@@ -39,13 +41,14 @@ impl SyncState {
     /// Call when a learner's role ends.
     pub fn record_interruption(&mut self, core: &LearnerCore) {
         if core.is_receiving_snapshot() {
-            self.interrupted_in = Some(core.epoch());
+            self.interrupted_in.insert(core.epoch());
         }
     }
 
-    /// Whether a change of leader has already made this server start its snapshot again.
-    pub fn repeats_snapshot(&self, core: &LearnerCore) -> bool {
-        core.is_receiving_snapshot() && self.interrupted_in.is_some_and(|it| it != core.epoch())
+    /// How often a change of leader has restarted the snapshot that is being received.
+    pub fn snapshot_restarts(&self, core: &LearnerCore) -> u32 {
+        let earlier = self.interrupted_in.range(..core.epoch());
+        if core.is_receiving_snapshot() { earlier.count() as u32 } else { 0 }
     }
 
     /// Whether the next leader must send a SNAP, because a DIFF or TRUNC could not be used.
@@ -60,6 +63,6 @@ impl SyncState {
     /// This server has installed a leader's snapshot, or has become the leader itself.
     pub fn clear_snapshot_need(&mut self) {
         self.needs_snapshot = false;
-        self.interrupted_in = None;
+        self.interrupted_in.clear();
     }
 }

@@ -20,7 +20,7 @@ impl Replica {
         self
     }
 
-    /// The member state, if it has changed. The driver must save it before it delivers any output.
+    /// The member state, if it has changed. The driver must save it before any later log command.
     pub fn take_member_state(&mut self) -> Option<&MemberState> {
         self.recovery.take_change(self.epochs.accepted())
     }

@@ -79,6 +79,10 @@ pub fn load(disk: &dyn Disk, snap_dir: &Path, last_zxid: i64) -> Result<Epochs> 
 
 fn read_or_create(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result<i64> {
     if let Some(epoch) = read(disk, snap_dir, name)? {
+        // The last process may have been killed between an overwrite and its sync.
+        let path = snap_dir.join(name);
+        let synced = disk.open(&path).and_then(|mut file| file.sync_data());
+        synced.map_err(StorageError::io("syncing", &path))?;
         return Ok(epoch);
     }
     log::info!(
@@ -177,8 +181,19 @@ mod tests {
     }
 
     #[test]
+    fn a_loaded_epoch_survives_a_power_failure() {
+        let (disk, dir) = (MemDisk::new(), Path::new("/data"));
+        for path in [ACCEPTED, CURRENT].map(|name| dir.join(name)) {
+            disk.poke(&path, 0, b"1");
+            disk.open_write(&path).unwrap().write_at(0, b"2").unwrap();
+        }
+        load(&disk, dir, 0).unwrap();
+        disk.crash(Unsynced::Lost);
+        assert_eq!(load(&disk, dir, 0).unwrap(), Epochs { accepted: 2, current: 2 });
+    }
+
+    #[test]
     fn a_crash_during_an_update_leaves_the_old_or_the_new_epoch() {
-        use crate::storage::mem_disk::{Fault, Unsynced};
         let dir = Path::new("/data");
         for (old, new, syncs) in [(19, 20, 1), (9, 10, 2)] {
             for (nth, seed) in (1..8).flat_map(|nth| (0..16).map(move |seed| (nth, seed))) {

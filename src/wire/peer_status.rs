@@ -36,27 +36,34 @@ pub(crate) struct PeerStatus {
     pub yields: bool,
     /// The epoch and zxid with which the sender would stand in an election.
     pub log: (i64, i64),
-    pub sync: SyncStatus,
+    /// `None` from release 0.3.0, which also ignores heartbeat replies in votes.
+    pub sync: Option<SyncStatus>,
 }
 
-/// A learner's view of its sync. Release 0.3.0 does not send it.
+/// A learner's view of its sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SyncStatus {
     /// How long it has been waiting for the next byte, ms.
     pub wait: i64,
-    /// It is receiving a snapshot, and a change of leader has interrupted the previous one.
-    pub is_repeated: bool,
+    /// While it receives a snapshot: how often a change of leader has restarted that.
+    pub restarts: u32,
+}
+
+impl SyncStatus {
+    fn parse<'a>(mut fields: impl Iterator<Item = &'a str>) -> Option<Self> {
+        Some(Self { wait: fields.next()?.parse().ok()?, restarts: fields.next()?.parse().ok()? })
+    }
 }
 
 impl PeerStatus {
     pub fn attach_to(self, notification: &mut Notification) {
         let Self { phase, can_lead, disk_wait, sequence, echo, wants_reply, .. } = self;
         let Self { failure_rank, yields, log: (epoch, zxid), .. } = self;
-        let SyncStatus { wait, is_repeated } = self.sync;
+        let SyncStatus { wait, restarts } = self.sync.unwrap_or_default();
         let phase = phase as u8;
         let line = format!(
             "{PREFIX}{phase} {can_lead} {disk_wait} {sequence} {echo} {wants_reply} \
-             {failure_rank} {yields} {epoch} {zxid} {wait} {is_repeated}"
+             {failure_rank} {yields} {epoch} {zxid} {wait} {restarts}"
         );
         attach(notification, &line);
     }
@@ -76,10 +83,7 @@ impl PeerStatus {
             failure_rank: fields.next()?.parse().ok()?,
             yields: fields.next()?.parse().ok()?,
             log: (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?),
-            sync: SyncStatus {
-                wait: fields.next().and_then(|it| it.parse().ok()).unwrap_or_default(),
-                is_repeated: fields.next() == Some("true"),
-            },
+            sync: SyncStatus::parse(fields),
         })
     }
 }
@@ -94,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_status_is_a_comment_that_round_trips() {
-        let original = vote("version=0\n#status 1 true 30 7 5 false 2 true 1 9 40 true");
+        let original = vote("version=0\n#status 1 true 30 7 5 false 2 true 1 9 40 1");
         let mut notification = original.clone();
         let status = PeerStatus::take_from(&mut notification).unwrap();
         assert_eq!((status.phase, status.disk_wait, status.echo), (Phase::Suspecting, 30, 5));
@@ -106,7 +110,7 @@ mod tests {
     #[test]
     fn the_status_of_an_earlier_release_reports_no_sync() {
         let status = PeerStatus::take_from(&mut vote("\n#status 1 true 30 7 5 false 2 true 1 9"));
-        assert_eq!(status.map(|it| it.sync), Some(SyncStatus::default()));
+        assert_eq!(status.map(|it| it.sync), Some(None));
     }
 
     #[test]

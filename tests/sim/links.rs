@@ -87,17 +87,36 @@ fn a_narrow_uplink_disconnects_no_client() {
     }
 }
 
+/// The snapshot takes about 10 s.
+fn begin_slow_snapshot(seed: u64) -> World {
+    let mut world = ensemble(seed, |knobs| knobs.voters = 5);
+    let follower = world.crash_follower();
+    world.busy = false;
+    world.servers[follower].replace_disk(MemDisk::new());
+    world.knobs.environment.bandwidth.insert(follower, 300);
+    world.start(follower);
+    world
+}
+
+#[test]
+fn a_leader_that_fails_during_a_restarted_snapshot_is_replaced_within_the_lease() {
+    for seed in 0..SEEDS {
+        let mut world = begin_slow_snapshot(seed);
+        for pause in [900 * MS, 9 * SECOND] {
+            world.wait(7 * SECOND);
+            let leaders = world.coverage.leaders;
+            world.pause_leader(pause);
+            let has_failed_over = |world: &World| world.coverage.leaders > leaders;
+            assert!(world.run(world.now + 2 * SECOND, has_failed_over), "seed {seed}");
+        }
+    }
+}
+
 #[test]
 fn pauses_of_the_leader_restart_a_snapshot_only_once() {
     for seed in 0..SEEDS {
-        let mut world = ensemble(seed, |knobs| knobs.voters = 5);
-        let follower = world.crash_follower();
-        world.busy = false;
-        world.servers[follower].replace_disk(MemDisk::new());
-        // The snapshot takes about 10 s.
-        world.knobs.environment.bandwidth.insert(follower, 300);
+        let mut world = begin_slow_snapshot(seed);
         let before = world.coverage;
-        world.start(follower);
         for _ in 0..4 {
             world.wait(7 * SECOND);
             if !world.all_serve() {
