@@ -16,7 +16,7 @@ const MAX_DOUBLINGS: u32 = 16;
 
 /// An attempt *fails* if its role ends before it is established.
 ///
-/// Invariants: only a failure raises a deadline, by [`grow`]; a server that serves has the defaults.
+/// Invariants: only a failure raises a deadline, by [`grow`]; a serving server has the defaults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Deadlines {
     failures: u64,

@@ -24,7 +24,7 @@ pub(super) struct Expiry {
 }
 
 impl Expiry {
-    /// The lease starts `now`: a client is served only after a quorum has confirmed a later request.
+    /// The lease starts `now`: a client is served only once a quorum has confirmed a later request.
     pub fn new(epoch: i64, epoch_before: i64, now: i64) -> Self {
         Self { epoch, epoch_before, lease: now, horizon: Horizon::default() }
     }

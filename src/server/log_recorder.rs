@@ -27,7 +27,7 @@ impl LogRecorder {
         self.running = thread::Builder::new().name("last-log".into()).spawn(write).ok();
     }
 
-    /// Call before the history is replaced, which removes the record.
+    /// Call before the history is replaced, which removes the record, and before the process exits.
     pub fn wait(&mut self) {
         if let Some(thread) = self.running.take() {
             // A panic exits the process.

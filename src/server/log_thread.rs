@@ -114,6 +114,7 @@ impl LogThread {
                 exit::on_disk_error(&error);
             }
         }
+        self.recorder.wait();
     }
 
     fn carry_out(&mut self, batch: Vec<Packed>) -> Result<(), StorageError> {

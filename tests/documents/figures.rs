@@ -72,7 +72,7 @@ tls/trust.rs MAX_CHAIN_LENGTH: at most {} certificates
 settings
 net/options.rs MAX_HANDSHAKES: closed. 0 or less means {}.
 config/mod.rs MIN_EXTRA: Values below {} are raised
-replica/attempts.rs CONNECT_MS s: ends after at most {} seconds
+quorum/deadlines.rs CONNECT_MS s: ends after at most {} seconds
 server/peers.rs RETRY_FOR s: ends after at most {} seconds
 quorum/election.rs QUORUM_IN_SIGHT_INTERVAL s: waits at most {} second
 
