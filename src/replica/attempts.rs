@@ -3,13 +3,12 @@
 
 use super::{Replica, Role};
 use crate::quorum::deadlines::Deadlines;
-use crate::wire::peer_status::Phase;
 
 impl Replica {
     /// Call before a role ends. Returns how long a leader stays out of the next election, ms.
     pub(super) fn record_failed_attempt(&mut self) -> i64 {
-        let is_suspecting =
-            self.failover.as_ref().is_some_and(|it| it.connectivity.phase() == Phase::Suspecting);
+        let is_unconfirmed =
+            self.lease().is_some_and(|at| self.now - at >= self.election_timeout());
         match &self.role {
             Role::Following(following) if !following.serves() => {
                 self.grow_deadlines(following.started);
@@ -22,7 +21,7 @@ impl Replica {
             }
             // It has the longest log, so it would win again with the same links. Java takes up to a
             // tick longer than its followers to start an election.
-            Role::Leading(leading) if is_suspecting || leading.core.has_timed_out() => {
+            Role::Leading(leading) if is_unconfirmed || leading.core.has_timed_out() => {
                 self.yield_candidacy(self.settings.tick_ms)
             }
             _ => 0,
@@ -38,10 +37,13 @@ impl Replica {
     }
 
     fn grow_deadlines(&mut self, started: i64) {
-        let timeout = self.failover.as_ref().map_or(0, |it| it.timeouts.election_timeout());
         let mut deadlines = self.deadlines();
-        deadlines.record_failure(self.now - started, timeout, self.init_limit_ms());
+        deadlines.record_failure(self.now - started, self.election_timeout(), self.init_limit_ms());
         self.set_deadlines(deadlines);
+    }
+
+    fn election_timeout(&self) -> i64 {
+        self.failover.as_ref().map_or(0, |failover| failover.timeouts.election_timeout())
     }
 
     fn init_limit_ms(&self) -> i64 {
