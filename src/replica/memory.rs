@@ -63,10 +63,15 @@ impl Replica {
         }
     }
 
+    /// The files hold everything again, so a SNAP need not keep the outgoing tree.
+    pub(crate) fn on_files_repaired(&self) {
+        self.snapshots.repair_succeeded();
+    }
+
     /// Bytes are arriving from the leader. Before DIFF or TRUNC, they can only be a snapshot.
     pub(super) fn on_leader_progress(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         // With damaged files, memory has this server's only copy.
-        let gives_up = self.is_too_large_to_keep(&cx.db.tree) && !self.snapshots.had_damage();
+        let gives_up = self.is_too_large_to_keep(&cx.db.tree) && !self.snapshots.has_damage();
         let Some(core) = &mut self.role.following().core else { return };
         core.progress(cx.now.mono);
         if gives_up && core.give_up_tree() {

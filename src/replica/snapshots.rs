@@ -6,6 +6,8 @@
 //!
 //! Whether the current role permits a snapshot is the caller's decision.
 
+use std::cell::Cell;
+
 use super::events::SnapshotFor;
 use super::outputs::{Command, LogOrder, Outputs};
 use crate::storage::{LogCommand, SnapshotPolicy};
@@ -29,7 +31,8 @@ pub(super) struct SnapshotScheduler {
     forced_at: Option<i64>,
     /// Files are lost or corrupt, and the repair has not started yet.
     needs_repair: bool,
-    had_damage: bool,
+    /// Set until the file monitor, which alone knows, says that a repair has succeeded.
+    has_damage: Cell<bool>,
     /// An operator's request that waits for the next snapshot.
     request: Option<SnapshotFor>,
 }
@@ -44,7 +47,7 @@ impl SnapshotScheduler {
             is_forced: true,
             forced_at: None,
             needs_repair: false,
-            had_damage: false,
+            has_damage: Cell::new(false),
             request: None,
         }
     }
@@ -102,12 +105,16 @@ impl SnapshotScheduler {
     }
 
     pub fn request_repair(&mut self) {
-        (self.needs_repair, self.had_damage) = (true, true);
+        self.needs_repair = true;
+        self.has_damage.set(true);
     }
 
-    /// Whether a repair was ever requested. Only the file monitor knows if it has succeeded.
-    pub fn had_damage(&self) -> bool {
-        self.had_damage
+    pub fn repair_succeeded(&self) {
+        self.has_damage.set(false);
+    }
+
+    pub fn has_damage(&self) -> bool {
+        self.has_damage.get()
     }
 
     pub fn needs_repair(&self) -> bool {

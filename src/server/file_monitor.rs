@@ -5,6 +5,7 @@
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,8 @@ pub(crate) struct FileMonitor {
     layout: Layout,
     status: Arc<Status>,
     is_member: bool,
+    /// The replica knows of damage. Only the commit thread uses this.
+    is_repairing: AtomicBool,
 }
 
 impl FileMonitor {
@@ -57,17 +60,32 @@ impl FileMonitor {
         let manifest = Arc::new(manifest.map_err(io::Error::other)?);
         disk.set_manifest(&manifest);
         let (free_space, status) = (FreeSpace::new(layout.log_dir()), Arc::clone(status));
-        let monitor = Arc::new(Self { manifest, free_space, disk, layout, status, is_member });
+        let monitor = Arc::new(Self {
+            manifest,
+            free_space,
+            disk,
+            layout,
+            status,
+            is_member,
+            is_repairing: false.into(),
+        });
         let (checker, scrubber) = (Arc::clone(&monitor), Arc::clone(&monitor));
         thread::Builder::new().name("file-check".into()).spawn(move || checker.run_checks())?;
         thread::Builder::new().name("scrub".into()).spawn(move || scrubber.run_scrubs())?;
         Ok(monitor)
     }
 
-    /// Takes a repair request or a disk space sample. Called at the end of every batch.
+    /// Takes the start or end of a repair, or a disk space sample. Called at the end of every batch.
     pub(crate) fn next_input(&self) -> Option<Input> {
-        let repair = self.manifest.take_repair_request().then_some(Input::RepairFiles);
-        repair.or_else(|| self.free_space.take_sample().map(Input::FreeLogSpace))
+        if self.manifest.take_repair_request() {
+            self.is_repairing.store(true, Relaxed);
+            return Some(Input::RepairFiles);
+        }
+        if self.is_repairing.load(Relaxed) && !self.manifest.has_defects() {
+            self.is_repairing.store(false, Relaxed);
+            return Some(Input::Query(Box::new(|replica, _| replica.on_files_repaired())));
+        }
+        self.free_space.take_sample().map(Input::FreeLogSpace)
     }
 
     /// Checks once more and waits for the repair, while memory still has the data.
