@@ -28,12 +28,13 @@ const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The limits that reject clients. Each is exported from 0, or `increase()` would miss its first
 /// rejection.
-const LIMITS: [&str; 6] = [
+const LIMITS: [&str; 7] = [
     "connection_throttle_tokens",
     "jute.maxbuffer",
     "largeRequestMaxBytes",
     "maxClientCnxns",
     "maxCnxns",
+    "memoryLimitMb",
     "ulimit",
 ];
 

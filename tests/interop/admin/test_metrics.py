@@ -109,6 +109,7 @@ def test_rejected_connections_are_counted(lab, kind):
     def refused():
         connections.append(socket.create_connection((server.host, server.port)))
         found = parse_metrics(scrape(server)[2])[1]["refused_clients_total"]
+        assert "memoryLimitMb" in {labels["key"] for _, labels, _ in found}
         return {labels["key"] for _, labels, count in found if count} == {"maxClientCnxns"}
 
     zk.wait_for("a refusal to be counted", refused)
