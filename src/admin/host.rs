@@ -115,7 +115,7 @@ pub(crate) fn anonymous_bytes() -> Option<u64> {
 }
 
 /// The value of a line `Name:   123 kB`, in bytes.
-fn kilobytes(text: &str, name: &str) -> u64 {
+pub(crate) fn kilobytes(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
     let number = line.split_whitespace().next().and_then(|field| field.parse::<u64>().ok());
     number.unwrap_or(0) * 1024

@@ -203,6 +203,25 @@ pub(crate) fn use_one_heap() {
     }
 }
 
+/// The address at which glibc's main heap ends; 0 with another C library.
+pub(crate) fn heap_end() -> usize {
+    // SAFETY: an increment of 0 only reads.
+    if cfg!(target_env = "gnu") { unsafe { libc::sbrk(0) }.addr() } else { 0 }
+}
+
+/// Returns the whole pages within `block` to the system. If that fails, they stay.
+pub(crate) fn discard_pages(block: &mut [std::mem::MaybeUninit<u8>]) {
+    // SAFETY: no memory is passed.
+    let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+    let start = block.as_ptr().addr();
+    if let Some(aligned) = block.get_mut(start.next_multiple_of(page) - start..)
+        && let len @ 1.. = aligned.len() / page * page
+    {
+        // SAFETY: the pages are within the block, which is borrowed and may hold any bytes.
+        unsafe { libc::madvise(aligned.as_mut_ptr().cast(), len, libc::MADV_DONTNEED) };
+    }
+}
+
 /// Other C libraries see to that themselves.
 #[cfg(not(target_env = "gnu"))]
 pub fn free_memory() -> u32 {

@@ -8,6 +8,8 @@
 //!
 //! Either way, the connection that has made no progress for longest is closed first.
 //!
+//! Other processes can make memory scarce too, but do not lower the limit.
+//!
 //! Large writes have a second, lower limit and queue, since the pipeline makes copies of them.
 
 use std::cmp::Reverse;
@@ -25,6 +27,8 @@ const SHORT_STALL_MS: i64 = 500;
 pub struct Usage {
     /// Requests and replies, buffered or expected.
     pub messages: usize,
+    /// The part of `messages` that is shared with the tree.
+    pub shared: usize,
     /// What cannot wait for memory: watch events, and input that was read ahead.
     pub events: usize,
     /// Large writes that are not answered yet.
@@ -59,6 +63,8 @@ pub struct BufferBudget {
     /// The lowest limit.
     share: usize,
     is_short: bool,
+    /// The memory that other processes have left, if the server's own limit leaves more.
+    pub available: Option<usize>,
     limit: usize,
     write_limit: usize,
     accounts: BTreeMap<ConnId, Account>,
@@ -68,6 +74,7 @@ pub struct BufferBudget {
     waiting_writes: VecDeque<ConnId>,
     writes: usize,
     messages: usize,
+    shared: usize,
     /// The sum of [`Self::counted`].
     total: usize,
     /// Connections that must report again, to receive their verdicts.
@@ -112,7 +119,9 @@ impl BufferBudget {
     }
 
     pub fn is_scarce(&self) -> bool {
-        self.messages > self.limit / 2
+        let copied = self.messages - self.shared;
+        let is_crowded = self.available.is_some_and(|available| copied + self.share > available);
+        self.messages > if is_crowded { self.share } else { self.limit } / 2
     }
 
     pub fn writes_are_full(&self) -> bool {
@@ -202,6 +211,7 @@ impl BufferBudget {
 
     fn insert(&mut self, conn: ConnId, usage: Usage, verdict: Verdict) {
         self.messages += usage.messages;
+        self.shared += usage.shared;
         self.total += self.counted(usage);
         self.writes += usage.writes;
         self.ranking.extend((usage.bytes() > 0).then(|| usage.rank(conn)));
@@ -212,6 +222,7 @@ impl BufferBudget {
     fn remove(&mut self, conn: ConnId) -> Account {
         let account = self.accounts.remove(&conn).unwrap_or_default();
         self.messages -= account.usage.messages;
+        self.shared -= account.usage.shared;
         self.total -= self.counted(account.usage);
         self.writes -= account.usage.writes;
         self.ranking.remove(&account.usage.rank(conn));
@@ -315,5 +326,19 @@ mod tests {
         assert_eq!(budget.to_notify, [waiter]);
         budget.report(watcher, events(125, 0));
         assert_eq!(budget.to_notify, [waiter, watcher]);
+    }
+
+    #[test]
+    fn a_neighbour_makes_copies_wait_before_shared_values() {
+        let rows =
+            [(None, 0, false), (Some(300), 0, true), (Some(300), 390, false), (Some(0), 390, true)];
+        for (available, shared, is_scarce) in rows {
+            let mut budget = BufferBudget { available, ..BufferBudget::new(100, 10) };
+            budget.set_spare(1000, false);
+            assert!(!budget.is_scarce());
+            budget.report(IDS[0], Usage { shared, ..reply(400, 0) });
+            budget.report(IDS[1], events(500, 0));
+            assert_eq!((budget.is_scarce(), budget.to_notify.len()), (is_scarce, 0));
+        }
     }
 }

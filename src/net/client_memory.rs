@@ -48,11 +48,14 @@ impl ClientMemory {
         }
     }
 
-    /// Sets the limits after a measurement.
-    pub fn adapt(&self, server: &ServerView) {
+    /// Sets the limits after a measurement. `available` is what all processes together have left.
+    pub fn adapt(&self, server: &ServerView, available: usize) {
         let limit = server.memory_limit();
         let free = server.memory.free();
-        self.change(|budget| budget.set_spare(limit.for_buffers(free), limit.is_short(free)));
+        self.change(|budget| {
+            budget.available = (available < free).then_some(available);
+            budget.set_spare(limit.for_buffers(free), limit.is_short(free));
+        });
         // These give way to watches.
         let transient =
             self.buffered_bytes() + server.peer_queues.load(Relaxed) + server.memory.outdated();

@@ -98,10 +98,21 @@ impl Client {
     /// Writes up to `limit` bytes. Returns their number, and the output buffer if it is now empty.
     pub(super) fn write(&mut self, limit: usize) -> (usize, Option<Vec<u8>>) {
         let (mut spare, mut written) = (None, 0);
-        let unsent = self.conn.unsent();
-        match self.stream.write_now(&unsent[..unsent.len().min(limit)]) {
-            Ok(n) => (spare, written) = (self.conn.took(n), n),
-            Err(e) => self.conn.close(log::Level::Info, format_args!("Write failed: {e}")),
+        loop {
+            let piece = self.conn.unsent();
+            let len = piece.len();
+            let n = match self.stream.write_now(&piece[..len.min(limit - written)]) {
+                Ok(n) => n,
+                Err(e) => {
+                    self.conn.close(log::Level::Info, format_args!("Write failed: {e}"));
+                    break;
+                }
+            };
+            spare = self.conn.took(n);
+            written += n;
+            if n < len || written == limit || spare.is_some() {
+                break;
+            }
         }
         if written < limit {
             self.conn.compact_output();

@@ -10,6 +10,7 @@ mod long_reads;
 mod oversized;
 mod replies;
 mod requests;
+mod shared_values;
 mod slow;
 mod stats;
 
@@ -227,7 +228,7 @@ impl Connection {
     pub(super) fn is_paused(&self, options: &Options, in_process: i64) -> bool {
         !self.takes_input(options, in_process)
             && self.fate == Fate::Alive
-            && self.unsent().len() < OUTPUT_PAUSE
+            && self.unsent_len() < OUTPUT_PAUSE
     }
 
     // ---- input
@@ -497,15 +498,20 @@ impl Connection {
 
     // ---- output
 
-    /// What the socket has not taken yet.
+    /// What the socket has not taken yet, up to the start or end of a shared value.
     pub fn unsent(&self) -> &[u8] {
-        &self.output[self.sent..]
+        let buffer = &self.output[self.sent..];
+        self.reserved.as_ref().map_or(buffer, |r| r.shared.next(buffer))
+    }
+
+    pub(super) fn unsent_len(&self) -> usize {
+        self.output.len() - self.sent + self.reserved(|r| r.shared.unsent_bytes())
     }
 
     /// The socket took `n` bytes, and no more for now. When that was all, the buffer is given back,
     /// so that idle connections have none.
     pub fn took(&mut self, n: usize) -> Option<Vec<u8>> {
-        self.sent += n;
+        self.sent += self.reserved.as_mut().map_or(n, |r| r.shared.advance(n));
         self.count_transfer(n);
         self.events = self.events.saturating_sub(n);
         if self.sent < self.output.len() {
@@ -513,7 +519,7 @@ impl Connection {
                 let what = "Client is not reading its watch events";
                 self.close(
                     Level::Warn,
-                    format_args!("{what}: {} bytes are queued", self.unsent().len()),
+                    format_args!("{what}: {} bytes are queued", self.unsent_len()),
                 );
             }
             // Who always has something to read must not keep all that it has read.

@@ -200,8 +200,8 @@ impl Clients {
         self.shared.memory.buffered_bytes()
     }
 
-    pub(crate) fn adapt_to_free_memory(&self) {
-        self.shared.memory.adapt(&self.shared.view);
+    pub(crate) fn adapt_to_free_memory(&self, available: usize) {
+        self.shared.memory.adapt(&self.shared.view, available);
     }
 
     /// What `crst` does.

@@ -10,7 +10,9 @@ use std::borrow::Cow;
 
 use super::{ConnId, reply};
 use crate::auth::{AuthSchemes, mask_digests};
-use crate::tree::{AclId, DataTree, DbState, NodeId, WatchKind, WatcherId, Znode, restore_watches};
+use crate::tree::{
+    AclId, DataTree, DbState, NodeId, SharedValue, WatchKind, WatcherId, Znode, restore_watches,
+};
 use crate::wire::jute::Result as Decoded;
 use crate::wire::op::WatcherType;
 use crate::wire::proto::MultiHeader;
@@ -31,7 +33,9 @@ const NAMES_PER_CHECKPOINT: usize = 2048;
 const LOOKUPS_PER_CHECKPOINT: usize = 256;
 
 /// Bytes of an encoded stat.
-const STAT_BYTES: usize = 68;
+pub(crate) const STAT_BYTES: usize = 68;
+/// Copying a smaller value costs less than sending it with a system call of its own.
+const SHARED_BYTES: usize = 128 << 10;
 
 /// Whether a request is answered here.
 pub fn is_read(op: i32) -> bool {
@@ -118,11 +122,55 @@ impl<'a> ReadView<'a> {
             code::SET_WATCHES | code::SET_WATCHES2 => self.set_watches(viewer, op, &mut r, out),
             _ => Ok(()),
         };
+        self.reply(xid, out, |out| caught_up.and_then(|()| self.put_body(viewer, op, &mut r, out)))
+    }
+
+    /// As [`Self::answer`] for getData, but returns a large value instead of copying it. The value
+    /// belongs before the last [`STAT_BYTES`] of `out`.
+    pub(crate) fn answer_sharing(
+        &self,
+        viewer: &Viewer<'_>,
+        xid: i32,
+        body: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Decoded<Option<SharedValue>> {
+        let start = out.len();
+        let mut shared = None;
+        self.reply(xid, out, |out| {
+            let node = self.get_data(viewer, &mut Reader::new(body))?;
+            shared = node.shared_value(SHARED_BYTES);
+            match &shared {
+                Some(value) => out.put_count(value.bytes().len()),
+                None => out.put_buffer(node.data()),
+            }
+            node.stat().write(out);
+            Ok(())
+        })?;
+        if let Some(value) = &shared {
+            let len = (out.len() - start - 4 + value.bytes().len()) as i32;
+            out[start..start + 4].copy_from_slice(&len.to_be_bytes());
+        }
+        Ok(shared)
+    }
+
+    fn get_data(&self, v: &Viewer<'_>, r: &mut Reader<'_>) -> Result<&'a Znode, Refusal> {
+        let (path, watch) = (path(r)?, r.bool()?);
+        let node = self.readable(v, &path)?;
+        self.watch(v, &path, watch, WatchKind::Data);
+        self.count(&path, node.data_len());
+        Ok(node)
+    }
+
+    fn reply(
+        &self,
+        xid: i32,
+        out: &mut Vec<u8>,
+        put_body: impl FnOnce(&mut Vec<u8>) -> ReadResult,
+    ) -> Decoded<()> {
         reply::frame(out, |out| {
             let (start, zxid) = (out.len(), self.tree().last_zxid());
             reply::header(out, xid, zxid, 0);
-            let answer = caught_up.and_then(|()| self.put_body(viewer, op, &mut r, out));
-            let (code, undecodable) = match answer {
+            let (code, undecodable) = match put_body(out) {
                 Ok(()) => return Ok(()),
                 Err(Refusal::Code(code)) => (code, Ok(())),
                 Err(Refusal::Undecodable(e)) => (ErrorCode::MarshallingError, Err(e)),
@@ -141,14 +189,7 @@ impl<'a> ReadView<'a> {
         out: &mut Vec<u8>,
     ) -> ReadResult {
         match op {
-            code::GET_DATA => {
-                let (path, watch) = (path(r)?, r.bool()?);
-                let node = self.readable(v, &path)?;
-                self.watch(v, &path, watch, WatchKind::Data);
-                put_data(out, node);
-                self.count(&path, node.data_len());
-                Ok(())
-            }
+            code::GET_DATA => self.get_data(v, r).map(|node| put_data(out, node)),
             code::EXISTS => self.exists(v, r, out),
             code::GET_CHILDREN | code::GET_CHILDREN2 => {
                 let (path, watch) = (path(r)?, r.bool()?);

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::heap;
 use crate::base::memory_gauge::MemoryGauge;
 use crate::base::sys;
 use crate::tree::Db;
@@ -23,7 +24,7 @@ pub(super) struct Defragmentation {
 impl Defragmentation {
     /// Call with each batch.
     pub fn step(&mut self, db: &Db, memory: &MemoryGauge) {
-        if self.position == 0 && !memory.is_short() {
+        if self.position == 0 && !memory.is_short() || heap::is_trimming() {
             return;
         }
         let started = Instant::now();
@@ -35,7 +36,9 @@ impl Defragmentation {
         let bytes = (memory.limit().margin().min(memory.free()) / 2).clamp(1, MAX_STEP_BYTES);
         let next = db.write().tree.reallocate(self.position, bytes);
         // The gaps that were filled may have been returned before, so a step can add to the use.
-        sys::give_back_memory();
+        if heap::may_trim_at_once(memory.limit(), memory.free()) {
+            sys::give_back_memory();
+        }
         self.work += started.elapsed();
         self.position = next.unwrap_or(0);
         if next.is_none() {

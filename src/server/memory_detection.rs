@@ -1,18 +1,19 @@
-//! Finds the memory limit: `memoryLimitMb`, or else that of the cgroup or the host.
+//! Finds the memory limit: `memoryLimitMb`, or else that of the cgroup or the host. Also measures
+//! how much memory all processes together have left.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::admin::host;
 use crate::base::memory_limit::MemoryLimit;
-use crate::base::sys;
 use crate::config::Config;
 
-/// Above this limit, contention for one heap is the greater risk.
-const ONE_HEAP_UP_TO: usize = 1 << 30;
 const LIMIT_FILES: [&str; 3] = ["memory.limit_in_bytes", "memory.max", "memory.high"];
 /// What cgroup v2 is charged for connections and threads.
 const KERNEL_MEMORY: [&str; 3] = ["sock", "slab_unreclaimable", "kernel_stack"];
+/// The rest of what the kernel cannot reclaim without swap, in cgroup v2; and all of it in v1.
+const PROCESS_MEMORY: [&str; 3] = ["anon", "shmem", "pagetables"];
+const V1_MEMORY: [&str; 2] = ["total_rss", "total_shmem"];
 
 type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
@@ -42,17 +43,8 @@ pub(super) fn log_limit(limit: MemoryLimit, source: &str) {
     }
 }
 
-/// With a heap for each thread, a rewritten znode cannot reuse the memory of one that another
-/// thread has loaded, so a tree can take twice its size. Call before the first thread starts.
-pub(super) fn configure_allocator() {
-    let (limit, _) = Cgroups::of_process().detect_limit();
-    if limit.total().is_some_and(|total| total <= ONE_HEAP_UP_TO) {
-        sys::use_one_heap();
-    }
-}
-
 /// The directories of this process's memory cgroup and its visible ancestors, innermost first.
-pub(super) struct Cgroups(Vec<PathBuf>);
+pub(crate) struct Cgroups(Vec<PathBuf>);
 
 impl Cgroups {
     pub fn of_process() -> Self {
@@ -83,6 +75,32 @@ impl Cgroups {
         visible.chain(statistic(&stat, "hierarchical_memory_limit")).min()
     }
 
+    /// The bytes that any process here can take before the kernel kills one: the least that is
+    /// left in one of the cgroups or on the host. `usize::MAX` if that is unknown.
+    pub fn available(&self) -> usize {
+        self.available_in(&read_file)
+    }
+
+    fn available_in(&self, read: ReadFile<'_>) -> usize {
+        let host = read(Path::new("/proc/meminfo")).filter(|text| text.contains("MemAvailable:"));
+        let on_host = host.and_then(|text| {
+            let [memory, swap] =
+                ["MemAvailable:", "SwapFree:"].map(|it| host::kilobytes(&text, it));
+            usize::try_from(memory + swap).ok()
+        });
+        let in_cgroups = self.0.iter().enumerate().filter_map(|(level, dir)| {
+            // In v1, a huge number means no limit. The statistics of such an ancestor are slow.
+            let own = own_limit(dir, read).filter(|it| level == 0 || (*it as u64) < 1 << 60)?;
+            let stat = read(&dir.join("memory.stat"))?;
+            let (limit, used) = match statistic(&stat, "hierarchical_memory_limit") {
+                Some(inherited) => (own.min(inherited), sum(&stat, &V1_MEMORY)),
+                None => (own, sum(&stat, &PROCESS_MEMORY) + kernel_bytes(&stat)),
+            };
+            Some(limit.saturating_sub(used))
+        });
+        in_cgroups.chain(on_host).min().unwrap_or(usize::MAX)
+    }
+
     /// The statistics of the cgroup v2 of this process, if that has a limit. The kernel memory of
     /// any other may belong to unrelated processes.
     pub fn statistics_file(&self) -> Option<PathBuf> {
@@ -98,7 +116,11 @@ fn own_limit(dir: &Path, read: ReadFile<'_>) -> Option<usize> {
 
 /// The memory that the kernel cannot reclaim, according to the text of a `memory.stat`.
 pub(super) fn kernel_bytes(stat: &str) -> usize {
-    KERNEL_MEMORY.iter().filter_map(|name| statistic(stat, name)).sum()
+    sum(stat, &KERNEL_MEMORY)
+}
+
+fn sum(stat: &str, names: &[&str]) -> usize {
+    names.iter().filter_map(|name| statistic(stat, name)).sum()
 }
 
 fn statistic(stat: &str, name: &str) -> Option<usize> {
@@ -176,5 +198,27 @@ mod tests {
         let files = [("/cg/memory/memory.limit_in_bytes", "256")];
         assert_eq!(limit("5:cpu:/\n4:blkio,memory:/pod\\x2d1\n0::/", mounts, &files), Some(256));
         assert_eq!(limit("4:memory:/other", mounts, &files), None);
+    }
+
+    #[test]
+    fn available_memory_is_the_least_that_any_level_has_left() {
+        let available = |files: &[(&str, &str)]| {
+            let read =
+                |path: &Path| Some(files.iter().find(|it| Path::new(it.0) == path)?.1.into());
+            Cgroups(vec!["/a/b".into(), "/a".into()]).available_in(&read)
+        };
+        let v2 = [
+            ("/a/b/memory.max", "9000"),
+            ("/a/b/memory.stat", "anon 1000\nfile 7000"),
+            ("/a/memory.max", "10000"),
+            ("/a/memory.stat", "anon 3000\nfile 6000\nsock 200\nshmem 30"),
+            ("/proc/meminfo", "MemAvailable: 3 kB\nSwapFree: 1 kB"),
+        ];
+        assert_eq!([0, 2, 4, 5].map(|n| available(&v2[..n])), [usize::MAX, 8000, 6770, 4096]);
+        let stat = "shmem 5\nhierarchical_memory_limit 500\ntotal_rss 100\ntotal_shmem 5";
+        assert_eq!(
+            available(&[("/a/memory.limit_in_bytes", "900"), ("/a/memory.stat", stat)]),
+            395
+        );
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use super::heap;
 use super::memory_detection::{self, Cgroups};
 use crate::admin::host;
 use crate::base::memory_gauge::MemoryGauge;
@@ -17,6 +18,8 @@ use crate::net::Clients;
 const BYTES_PER_MS: usize = 4 << 20;
 const MIN_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
+/// The statistics of a large cgroup are costly to read.
+const AVAILABLE_INTERVAL: Duration = Duration::from_millis(20);
 /// Trimming blocks allocation. Unless the process grows, the next waits this many times as long.
 const TRIM_SPACING: u32 = 50;
 
@@ -48,12 +51,19 @@ pub(super) fn start(gauge: Arc<MemoryGauge>, clients: Clients) -> io::Result<()>
     };
     let run = move || {
         let mut used = 0;
+        let mut available = usize::MAX;
+        let mut next_reading = Instant::now();
         loop {
             monitor.follow_limit();
             used = monitor.used_after_trim().unwrap_or(used);
             monitor.gauge.record(monitor.total(), used);
-            clients.adapt_to_free_memory();
-            let interval = Duration::from_millis((monitor.gauge.free() / BYTES_PER_MS) as u64);
+            if Instant::now() >= next_reading {
+                available = monitor.cgroups.available();
+                next_reading = Instant::now() + AVAILABLE_INTERVAL;
+            }
+            clients.adapt_to_free_memory(available);
+            let left = monitor.gauge.free().min(available);
+            let interval = Duration::from_millis((left / BYTES_PER_MS) as u64);
             thread::sleep(interval.clamp(MIN_INTERVAL, MAX_INTERVAL));
         }
     };
@@ -91,9 +101,10 @@ impl Monitor {
         self.lowest = self.lowest.min(used);
         let started = Instant::now();
         let has_grown = used > self.total() / 2 && used > self.lowest + self.limit.margin();
-        let is_short = self.limit.is_short(self.total().saturating_sub(used));
+        let free = self.total().saturating_sub(used);
+        let is_short = self.limit.is_short(free);
         let is_due = has_grown || (is_short && started >= self.next_trim);
-        if !is_due {
+        if !is_due || !heap::may_trim_at_once(self.limit, free) {
             return Some(used);
         }
         sys::give_back_memory();

@@ -11,6 +11,7 @@ pub(crate) mod disk_space;
 mod exit;
 mod file_monitor;
 mod guarded_disk;
+mod heap;
 mod keepalive;
 mod log_orders;
 mod log_recorder;
@@ -125,7 +126,7 @@ impl From<StartError> for Failure {
 
 /// Runs a server, with the words behind `server`, until it is told to end.
 pub fn run(arguments: &[String]) -> ! {
-    memory_detection::configure_allocator();
+    heap::configure();
     exit::heed_panics();
     sys::ignore_hangup();
     // This may fork, which is cheap only before the data is loaded.
@@ -310,7 +311,7 @@ impl Server {
         };
         let (builder, data) = (thread::Builder::new().name("commit".into()), Arc::clone(&db));
         let commit = builder.spawn(move || commit.run(node, data, arrivals))?;
-        memory::start(Arc::clone(&db), net.clients().clone(), limit)?;
+        memory::start(Arc::clone(&db), net.clients().clone(), Arc::clone(&view.memory))?;
         memory_monitor::start(Arc::clone(&view.memory), net.clients().clone())?;
         let watchdog = Watchdog::start(events.clone(), net.clients().clone())?;
         Ok(Self { db, http, net, events, commit, log, watchdog, files })

@@ -19,8 +19,10 @@ mod whole;
 
 use std::path::PathBuf;
 
+use super::memory_guard;
 use super::remote::{self, DRY_RUN, Remote, Report};
-use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
+use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
+use crate::tree::Values;
 use crate::wire::path;
 use plan::Policy;
 use source::{Point, Source};
@@ -44,7 +46,7 @@ Needs the AdminServer of any member. Safe to run from a timer.",
         ),
         DRY_RUN,
     ],
-    run: |arguments| remote::run(arguments, |it| backup(it).map(warnings::attach)),
+    run: |arguments| remote::run(arguments, |it| guarded(it, backup)),
     ..remote::COMMAND
 };
 
@@ -76,11 +78,19 @@ start them.",
         Opt::flag("", "ignore-counters", "with --path: do not advance sequence counters"),
         DRY_RUN,
     ],
-    run: |arguments| remote::run(arguments, |it| restore(it).map(warnings::attach)),
+    run: |arguments| remote::run(arguments, |it| guarded(it, restore)),
     ..remote::COMMAND
 };
 
 const DEFAULT_KEEP: i64 = 7 * time::DAY;
+
+/// Both commands can be interrupted at any point, and run again.
+fn guarded(
+    arguments: &Arguments,
+    command: fn(&Arguments) -> remote::Result<Report>,
+) -> remote::Result<Report> {
+    memory_guard::or_exit(arguments.has(JSON.long), || command(arguments)).map(warnings::attach)
+}
 
 fn backup(arguments: &Arguments) -> remote::Result<Report> {
     let dir = directory(arguments)?;
@@ -92,10 +102,8 @@ fn backup(arguments: &Arguments) -> remote::Result<Report> {
         })?,
     };
     let remote = Remote::new(arguments)?;
-    Ok(match arguments.has(DRY_RUN.long) {
-        true => take::dry_run(&remote, &dir, keep)?,
-        false => take::run(&remote, &dir, keep)?,
-    })
+    let run = if arguments.has(DRY_RUN.long) { take::dry_run } else { take::run };
+    Ok(Values::None.during(|| run(&remote, &dir, keep))?)
 }
 
 fn restore(arguments: &Arguments) -> remote::Result<Report> {

@@ -8,12 +8,12 @@ mod changes;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fs, io};
 
 use super::dry_run_disk::DryRunDisk;
 use super::processes::{self, Process};
-use super::{data_dirs, environment, owner, running, status};
+use super::{data_dirs, environment, memory_guard, owner, running, status};
 use crate::admin::Json;
 use crate::auth::kerberos::login;
 use crate::base::sys;
@@ -26,7 +26,7 @@ use crate::server::logging::{self, one_line};
 use crate::server::{memory_detection, preflight};
 use crate::storage::{Disk, layout};
 use crate::transport::{dns, listener};
-use crate::tree::DataTree;
+use crate::tree::{DataTree, Values};
 use crate::wire::data_report::Condition;
 
 /// Less free disk space than this, in bytes, is low regardless of the size of the data.
@@ -35,7 +35,7 @@ const LOW_DISK_SPACE: u64 = 512 << 20;
 const READ_ATTEMPTS: usize = 3;
 
 /// The findings of a check.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Report {
     /// Conditions that prevent startup.
     errors: Vec<String>,
@@ -242,18 +242,27 @@ impl Report {
                 ));
             }
         }
-        if let Some(free) = free_memory().filter(|free| *free < 3 * newest) {
-            self.warnings.push(format!(
-                "Data not checked: loading it may need {} MB of memory, but only {} MB are \
-                 available",
-                (3 * newest) >> 20,
-                free >> 20
-            ));
-            return;
+        let shortage = Arc::new(OnceLock::new());
+        let dry_run =
+            || StorageSettings { disk: Arc::new(DryRunDisk::until(&shortage)), ..storage.clone() };
+        self.collect_log();
+        let before = self.clone();
+        let load = || Values::None.during(|| self.load_data(config, &dry_run, is_in_use));
+        memory_guard::watch(|it| _ = shortage.set(it), load);
+        if let Some(shortage) = shortage.get() {
+            // The failed reads say nothing about the files.
+            *self = before;
+            self.warnings.push(format!("Data not checked. {shortage}"));
         }
+    }
+
+    fn load_data(
+        &mut self,
+        config: &Config,
+        dry_run: &dyn Fn() -> StorageSettings,
+        is_in_use: bool,
+    ) {
         for attempts_left in (0..if is_in_use { READ_ATTEMPTS } else { 1 }).rev() {
-            let dry_run =
-                || StorageSettings { disk: Arc::new(DryRunDisk::default()), ..storage.clone() };
             match boot::open(&dry_run(), config.distributed) {
                 // A running server may have changed the files while they were read.
                 Ok((.., state)) if state.is_recovering() && attempts_left > 0 => {
@@ -294,9 +303,10 @@ impl Report {
         });
         let (limit, source) = memory_detection::find_limit(config);
         let Some(total) = limit.total().filter(|_| zxid > 0) else { return };
-        let [used, allowed, total] = [tree.memory_bytes(), limit.data(), total].map(|it| it >> 20);
+        let bytes = tree.memory_bytes_with_values();
+        let [used, allowed, total] = [bytes, limit.data(), total].map(|it| it >> 20);
         let sizes = format!("it takes {used} MB, and may take {allowed} of {total} MB ({source})");
-        if tree.memory_bytes() <= limit.data() {
+        if bytes <= limit.data() {
             self.facts.push(format!("The data fits into memory: {sizes}"));
         } else {
             self.warnings.push(format!(
@@ -354,13 +364,6 @@ pub(super) fn ports(config: &Config) -> Vec<(String, Address, bool)> {
         found.push(("admin.serverPort".to_owned(), address, false));
     }
     found
-}
-
-/// The available memory in bytes.
-fn free_memory() -> Option<u64> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? << 10)
 }
 
 /// Messages logged by the server's startup code. They are reported as warnings.

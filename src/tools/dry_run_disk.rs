@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use super::memory_guard::Shortage;
 use crate::base::sys;
 use crate::storage::disk::{DirEntry, DiskFile, Existing, parent};
 use crate::storage::{Disk, RealDisk};
@@ -19,9 +20,15 @@ const EMPTY_FILE: &str = "/dev/null";
 pub struct DryRunDisk {
     /// Maps each changed path to the real file behind it, or to `None` if it was removed.
     overlay: Mutex<BTreeMap<PathBuf, Option<PathBuf>>>,
+    shortage: Arc<OnceLock<Shortage>>,
 }
 
 impl DryRunDisk {
+    /// A disk whose reads fail once `shortage` is set.
+    pub(super) fn until(shortage: &Arc<OnceLock<Shortage>>) -> Self {
+        Self { shortage: Arc::clone(shortage), ..Self::default() }
+    }
+
     fn overlay(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Option<PathBuf>>> {
         self.overlay.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -90,7 +97,7 @@ impl Disk for DryRunDisk {
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(DryRunFile(RealDisk.open(&self.real_path(path)?)?)))
+        Ok(Box::new(DryRunFile(RealDisk.open(&self.real_path(path)?)?, Arc::clone(&self.shortage))))
     }
 
     fn open_write(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -120,7 +127,7 @@ impl Disk for DryRunDisk {
 }
 
 /// A file that discards writes.
-struct DryRunFile(Box<dyn DiskFile>);
+struct DryRunFile(Box<dyn DiskFile>, Arc<OnceLock<Shortage>>);
 
 impl DiskFile for DryRunFile {
     fn size(&self) -> io::Result<u64> {
@@ -128,7 +135,10 @@ impl DiskFile for DryRunFile {
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(offset, buf)
+        match self.1.get() {
+            Some(shortage) => Err(io::Error::new(ErrorKind::OutOfMemory, *shortage)),
+            None => self.0.read_at(offset, buf),
+        }
     }
 
     fn data_from(&self, offset: u64) -> io::Result<Option<u64>> {

@@ -12,6 +12,7 @@ pub mod four_letter_word;
 mod input_files;
 pub mod install;
 mod member;
+mod memory_guard;
 mod migrate;
 mod owner;
 mod processes;

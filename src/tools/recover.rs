@@ -116,7 +116,8 @@ fn recover_in(
         lock(storage, config)?;
     }
     let data_dir = storage.data_dir(&|| 0);
-    let salvage = DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage()?;
+    let salvage = || DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage();
+    let salvage = super::memory_guard::or_exit(false, salvage)?;
     salvage.damage.iter().for_each(|damage| out!("Corruption: {}", damage.finding()));
     let zxid = salvage.tree.last_zxid();
     let znodes = salvage.tree.node_count();

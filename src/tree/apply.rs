@@ -243,7 +243,9 @@ impl DataTree {
             ephemeral_owner: new.owner,
             ..StatPersisted::default()
         };
-        let Some(id) = self.add_node(parent, new.path, name, new.data, acl, &stat) else {
+        let mut buffer = Default::default();
+        let data = self.values.stored(new.path, new.data, &mut buffer);
+        let Some(id) = self.add_node(parent, new.path, name, data, acl, &stat) else {
             self.acls.release(acl);
             self.find_created(new);
             return Err(ErrorCode::NodeExists);
@@ -255,7 +257,7 @@ impl DataTree {
         if let Some(target) = quota::quota_target(parent_path, name, quota::STATS) {
             self.recount_quota(target);
         }
-        self.count_for_quota(new.path, new.data.map_or(0, |d| d.len() as i64), 1);
+        self.count_for_quota(new.path, data.map_or(0, |d| d.len() as i64), 1);
         let node = self.slab.get(id);
         triggers(&Trigger {
             kind: EventType::NodeCreated,
@@ -333,7 +335,9 @@ impl DataTree {
         let old = self.slab.get(id);
         let (old_len, version) = (old.data_len() as i64, txn.version);
         let stat = StatPersisted { mtime: time, mzxid: zxid, version, ..old.persisted() };
-        self.replace_data(id, &txn.path, txn.data.as_deref(), &stat);
+        let mut buffer = Default::default();
+        let data = self.values.stored(&txn.path, txn.data.as_deref(), &mut buffer);
+        self.replace_data(id, &txn.path, data, &stat);
         if let Some(target) = quota::target_of(&txn.path, quota::STATS)
             && self.quota_prefix(target) == Some(target)
         {

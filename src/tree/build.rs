@@ -10,6 +10,7 @@ use super::acl::AclId;
 use super::bulk::Bulk;
 use super::data_tree::{DataTree, TreeOptions, split_path};
 use super::digest::ZxidDigest;
+use super::stand_in::Values;
 
 /// Why a snapshot makes no tree. The file is damaged, or it is none.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +51,8 @@ pub struct TreeBuilder {
 
 impl TreeBuilder {
     pub fn new(options: TreeOptions) -> Self {
-        let tree = DataTree::bare(options);
+        let mut tree = DataTree::bare(options);
+        tree.values = Values::current();
         let acls = BTreeMap::from([(-1, AclId::OPEN)]);
         let bulk = Some(Bulk::new(tree.root()));
         Self { tree, rooted: false, acls, unknown_acls: 0, bulk }
@@ -78,6 +80,8 @@ impl TreeBuilder {
         stat: &StatPersisted,
     ) -> Result<(), BuildError> {
         let acl = self.acl(acl_index);
+        let mut buffer = Default::default();
+        let data = self.tree.values.stored(path, data, &mut buffer);
         if !self.rooted {
             return self.set_root(path, data, acl, stat);
         }

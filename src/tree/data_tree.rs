@@ -19,6 +19,7 @@ use super::node::{EphemeralKind, NodeId, OwnerRules, Znode, ttl_of};
 use super::quota::{self, QuotaBreach, QuotaPaths, StatsTrack};
 use super::sample::Sample;
 use super::slab::Slab;
+use super::stand_in::Values;
 use crate::base::hash::Seed;
 
 /// The node of the ensemble's membership.
@@ -78,6 +79,7 @@ pub struct DataTree {
     /// [`Sample::step`], once the data is discarded.
     pub(super) sample_step: Option<usize>,
     discarded_znodes: usize,
+    pub(super) values: Values,
 }
 
 impl DataTree {
@@ -116,6 +118,7 @@ impl DataTree {
             znode_bytes: znode_bytes(0),
             sample_step: None,
             discarded_znodes: 0,
+            values: Values::All,
             data_size: 1, // Java keeps the root under two keys, "" and "/".
         };
         let stat = StatPersisted::default();
@@ -140,6 +143,7 @@ impl DataTree {
             quota_paths: QuotaPaths::default(),
             history: DigestHistory::default(),
             previous_config: None,
+            values: self.values.clone(),
             ..*self
         }
     }

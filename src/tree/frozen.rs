@@ -8,8 +8,10 @@ use crate::wire::{Acl, StatPersisted};
 use super::charsets::CharsetOffsets;
 use super::data_tree::DataTree;
 use super::digest::ZxidDigest;
+use super::footprint::znode_bytes;
 use super::node::{NodeId, Znode};
 use super::slab::Slab;
+use super::stand_in::Values;
 
 /// An exact view of a [`DataTree`].
 #[derive(Debug)]
@@ -39,6 +41,20 @@ impl DataTree {
     /// A view of the tree as it is now, which later changes do not affect.
     pub fn freeze(&self) -> FrozenTree {
         FrozenTree::new(self)
+    }
+
+    /// What [`Self::memory_bytes`] would be without stand-ins. Walks the whole tree.
+    pub(crate) fn memory_bytes_with_values(&self) -> usize {
+        let frozen = self.freeze();
+        let mut walk = frozen.walk();
+        let mut bytes = self.acls.bytes();
+        while let Some(node) = walk.next_node() {
+            let path = str::from_utf8(node.path).unwrap_or_default();
+            let name = path.rsplit('/').next().unwrap_or_default();
+            let len = self.values.real_len(path, node.data.unwrap_or_default());
+            bytes += znode_bytes(name.len() + len);
+        }
+        bytes
     }
 
     /// Whether a digest mismatch proves that two trees differ. It does not if this one is fuzzy.
@@ -84,11 +100,11 @@ impl FrozenTree {
             digest: tree.known_digest(),
             last_zxid: tree.last_zxid,
             snapshot_bytes: tree.snapshot_bytes(),
-            has_data: tree.has_data(),
+            has_data: tree.has_data() && tree.values == Values::All,
         }
     }
 
-    /// See [`DataTree::has_data`].
+    /// Whether no value was discarded, or replaced with a stand-in.
     pub(crate) fn has_data(&self) -> bool {
         self.has_data
     }

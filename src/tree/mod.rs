@@ -25,6 +25,7 @@ mod quota;
 mod sample;
 mod segmented_map;
 mod slab;
+mod stand_in;
 mod watches;
 
 pub use crate::base::hash::Seed;
@@ -40,11 +41,13 @@ pub use digest::{DIGEST_VERSION, ZxidDigest, content_crc, digest_with_stat, node
 pub(crate) use footprint::znode_bytes;
 pub use frozen::{FrozenNode, FrozenTree, Walk};
 pub(crate) use index::PREFETCH_GROUP;
+pub(crate) use node::SharedValue;
 pub use node::{
     CONTAINER_OWNER, EphemeralKind, MAX_TTL, NodeId, OwnerRules, Znode, ttl_of, ttl_owner,
 };
 pub use quota::{LIMITS, QUOTA_ROOT, QuotaBreach, STATS, StatsTrack, limits_path, stats_path};
 pub(crate) use segmented_map::SegmentedMap;
+pub(crate) use stand_in::Values;
 pub(crate) use watches::{DetachedWatches, restore_watches};
 pub use watches::{WatchKind, WatchSummary, WatcherId, Watches, set_watches};
 

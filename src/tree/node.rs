@@ -95,6 +95,19 @@ struct SharedBlob {
     content: Arc<Vec<u8>>,
 }
 
+/// The value of a large znode, which later changes do not affect.
+#[derive(Debug)]
+pub(crate) struct SharedValue {
+    content: Arc<Vec<u8>>,
+    start: usize,
+}
+
+impl SharedValue {
+    pub fn bytes(&self) -> &[u8] {
+        &self.content[self.start..]
+    }
+}
+
 impl Blob {
     fn new(stat: &Packed, name: &[u8], kind: EphemeralKind, data: Option<&[u8]>) -> Self {
         let (stat, payload) = (stat.bytes(), data.unwrap_or_default());
@@ -142,7 +155,7 @@ impl Blob {
         }
     }
 
-    /// All bytes that end with the data, unless a frozen view shares them.
+    /// All bytes that end with the data, unless a frozen view or a reply shares them.
     fn exclusive(&mut self) -> Option<&mut [u8]> {
         match self {
             Self::Own(bytes) => Some(bytes),
@@ -248,6 +261,14 @@ impl Znode {
     pub fn data(&self) -> Option<&[u8]> {
         let (heading, rest) = self.blob.split();
         (heading & 1 == 1).then(|| &rest[heading >> 3..])
+    }
+
+    /// The data without a copy, if it has at least `min_len` bytes and can be shared.
+    pub(crate) fn shared_value(&self, min_len: usize) -> Option<SharedValue> {
+        let Blob::Shared(shared) = &self.blob else { return None };
+        let len = self.data_len();
+        let start = shared.content.len() - len;
+        (len >= min_len).then(|| SharedValue { content: Arc::clone(&shared.content), start })
     }
 
     /// Bytes of data; 0 for null.

@@ -4,6 +4,7 @@
 use byteorder::{BigEndian, ByteOrder};
 use log::Level;
 
+use super::shared_values::SharedValues;
 use super::{Connection, Fate, OUTPUT_PAUSE, Phase};
 use crate::net::buffer_budget::Usage;
 use crate::net::round::{LOCKED_WORK, Round};
@@ -36,6 +37,7 @@ pub(super) struct Reservations {
     pub submitted: usize,
     /// For the replies that other threads are building.
     replies: usize,
+    pub shared: SharedValues,
     /// Bytes transferred since the last progress, and the time of that.
     transferred: usize,
     since: Option<i64>,
@@ -50,7 +52,7 @@ impl Connection {
         self.writes_are_full = writes_are_full;
     }
 
-    fn reserved(&self, bytes: impl FnOnce(&Reservations) -> usize) -> usize {
+    pub(super) fn reserved(&self, bytes: impl FnOnce(&Reservations) -> usize) -> usize {
         self.reserved.as_deref().map_or(0, bytes)
     }
 
@@ -77,7 +79,7 @@ impl Connection {
 
     pub(super) fn output_is_full(&self) -> bool {
         let limit = if self.memory_is_scarce { LARGE } else { OUTPUT_PAUSE };
-        self.unsent().len() >= limit || self.expected_replies() >= OUTPUT_PAUSE
+        self.unsent_len() >= limit || self.expected_replies() >= OUTPUT_PAUSE
     }
 
     /// Whether requests wait until the client reads its replies, and more of them may be buffered.
@@ -180,13 +182,15 @@ impl Connection {
         if self.fate == Fate::Dead {
             return Usage::default();
         }
-        let unsent = self.unsent().len();
+        let shared = self.reserved(|r| r.shared.held_bytes());
+        let unsent = self.output.len() - self.sent + shared;
         let granted = self.reserved(|r| r.granted);
         let replies = unsent.saturating_sub(self.events).max(COPIES * self.expected_replies());
         let ahead = self.input.len().saturating_sub(granted + LARGE + UNCOUNTED_INPUT);
         let round_down = |bytes| bytes - bytes % GRANULE;
         let messages = round_down(replies + granted);
         let events = round_down(self.events + ahead);
+        let shared = shared.min(messages);
         let Some(reserved) = &self.reserved else {
             return Usage { messages, events, ..Usage::default() };
         };
@@ -194,6 +198,7 @@ impl Connection {
         let granted_write = if self.output_is_full() { 0 } else { reserved.granted_write };
         Usage {
             messages,
+            shared,
             events,
             writes: reserved.submitted + granted_write,
             wanted: reserved.wanted + reserved.wanted_write,
@@ -204,8 +209,9 @@ impl Connection {
 
     /// Frees the output buffer's sent and unused parts, if they are most of it.
     pub(crate) fn compact_output(&mut self) {
-        if self.output.capacity() > 3 * self.unsent().len() + GRANULE {
-            self.output = self.unsent().to_vec();
+        let unsent = &self.output[self.sent..];
+        if self.output.capacity() > 3 * unsent.len() + GRANULE {
+            self.output = unsent.to_vec();
             self.sent = 0;
         }
     }
@@ -213,6 +219,7 @@ impl Connection {
     /// Frees the buffers of a closed connection, whose stream must not be written again.
     pub(crate) fn discard_buffers(&mut self) {
         self.output = Vec::new();
+        self.reserved.iter_mut().for_each(|r| r.shared = SharedValues::default());
         self.sent = 0;
         self.input = Vec::new();
         self.taken = 0;

@@ -55,8 +55,8 @@ pub(crate) struct ReadJob {
 }
 
 impl Connection {
-    /// Makes the caller responsible for [`Self::advance_long_read`]. Otherwise all reads are
-    /// answered at once.
+    /// Makes the caller responsible for [`Self::advance_long_read`], and for output in several
+    /// pieces. Otherwise all reads are answered at once, into one buffer.
     pub(crate) fn defer_long_reads(&mut self) {
         self.defers_long_reads = true;
     }
@@ -105,7 +105,7 @@ impl Connection {
     pub(crate) fn waits_for_long_read(&self) -> bool {
         (self.long_read.is_some() || self.waits_for_memory())
             && self.fate == Fate::Alive
-            && self.unsent().len() < OUTPUT_PAUSE
+            && self.unsent_len() < OUTPUT_PAUSE
     }
 
     /// Whether [`Self::advance_long_read`] has something to do.
@@ -115,7 +115,7 @@ impl Connection {
             && self.slots.is_empty()
             && !self.has_barrier
             // Unsent watch events must not delay it: new ones may arrive before every attempt.
-            && self.unsent().len() <= self.events
+            && self.unsent_len() <= self.events
     }
 
     /// Whether the next step of the long read needs a reader thread.

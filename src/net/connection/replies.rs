@@ -6,7 +6,7 @@ use super::{Connection, Fate, QUEUED_BYTES_PAUSE};
 use crate::net::options::Options;
 use crate::net::round::{Round, Tally};
 use crate::net::sampler::Sample;
-use crate::pipeline::read::{Viewer, is_read, is_walk};
+use crate::pipeline::read::{STAT_BYTES, Viewer, is_read, is_walk};
 use crate::pipeline::{ReplyEntry, log_undecodable, reply};
 use crate::wire::{ErrorCode, Id, code, op};
 
@@ -65,14 +65,24 @@ impl Connection {
         received: i64,
         round: &mut Round<'_>,
     ) {
-        let start = self.output.len();
+        let start = self.unsent_len();
         let xid = if op == code::PING { op::xid::PING } else { xid };
         let viewer = Viewer { conn: self.id, session: self.session, ids };
-        if let Err(e) = round.view.answer(&viewer, xid, op, body, &mut self.output) {
-            log_undecodable(self.peer, self.session, (op, body), &e);
+        let answered = if op == code::GET_DATA && self.defers_long_reads {
+            round.view.answer_sharing(&viewer, xid, body, &mut self.output)
+        } else {
+            round.view.answer(&viewer, xid, op, body, &mut self.output).map(|()| None)
+        };
+        match answered {
+            Ok(None) => {}
+            Ok(Some(value)) => {
+                let at = self.output.len() - self.sent - STAT_BYTES;
+                self.reserved.get_or_insert_default().shared.push(at, value);
+            }
+            Err(e) => log_undecodable(self.peer, self.session, (op, body), &e),
         }
         let zxid = round.view.state.tree.last_zxid();
-        let len = self.output.len() - start;
+        let len = self.unsent_len() - start;
         if len > round.options.max_request {
             self.remember_large_read(xid, op, body);
         }

@@ -70,7 +70,7 @@ impl Connection {
         round: &mut Round<'_>,
     ) {
         let slots = self.slots.len();
-        let output = self.output.len();
+        let output = self.unsent_len();
         self.dispatch(xid, op, body, round);
         let sample = Sample {
             weight,
@@ -78,7 +78,7 @@ impl Connection {
             session: self.session,
             address: self.peer.ip(),
             is_write: op::is_write(op),
-            bytes: (REQUEST_HEADER_BYTES + body.len() + self.output.len() - output) as u64,
+            bytes: (REQUEST_HEADER_BYTES + body.len() + self.unsent_len() - output) as u64,
             target: Target::of(op, body),
         };
         match self.slots.get_mut(slots) {

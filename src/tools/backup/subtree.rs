@@ -15,7 +15,7 @@ use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
 use crate::client::multi::{self, Op, OpResult};
 use crate::client::{self, Client, Reply, Ticket};
 use crate::tools::remote::{self, Kind, Progress, Remote, Report, printable, progress};
-use crate::tree::{DataTree, EphemeralKind, NodeId, ttl_of};
+use crate::tree::{DataTree, EphemeralKind, NodeId, Values, ttl_of};
 use crate::wire::proto::{
     AclResponse, CreateRequest, CreateTtlRequest, GetDataResponse, MultiHeader, PathRequest,
     ReadRequest, SetAclRequest, SetDataRequest,
@@ -60,7 +60,8 @@ impl Counts {
 type Failures = BTreeMap<i32, Tally>;
 
 pub(super) fn run(remote: &Remote, source: &Source, path: &str, policy: Policy) -> Result<Report> {
-    let (loaded, dry_run) = (source.load(tree_options())?, policy.is_dry_run);
+    let loaded = Values::Around(path.into()).during(|| source.load(tree_options()))?;
+    let dry_run = policy.is_dry_run;
     let tree = &loaded.tree;
     let top = tree.lookup(path).filter(|id| tree.node(*id).kind() != EphemeralKind::Normal);
     let top = top.ok_or_else(|| Error::NoSuchPath(path.into(), tree.last_zxid()))?;

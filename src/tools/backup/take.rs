@@ -21,9 +21,10 @@ use crate::storage::compress::{GZIP_MAGIC, GzipReader, SNAPPY_MAGIC, SnappyReade
 use crate::storage::log_reader::{HEADER, LogFile};
 use crate::storage::point_in_time::{HistoryError, Replay, Stamp};
 use crate::storage::{Compression, RealDisk, layout, snapshot};
+use crate::tools::memory_guard;
 use crate::tools::owner::{Resolved, Writer};
 use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response};
-use crate::tree::DataTree;
+use crate::tree::{DataTree, Values};
 
 /// A server responds only when it has written its snapshot, or has checked its logs.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -45,6 +46,8 @@ enum Gap {
     NotLogged,
     Behind(i64),
     Diverged(HistoryError),
+    /// With the bytes of the tree.
+    NoMemory(usize),
 }
 
 impl fmt::Display for Gap {
@@ -56,6 +59,12 @@ impl fmt::Display for Gap {
             Self::NotLogged => f.write_str(
                 "The server's logs do not continue the backup. They were purged, or the server \
                  was resynced, restored or replaced",
+            ),
+            Self::NoMemory(bytes) => write!(
+                f,
+                "Starting the next generation without a gap needs {} MB of memory, which are not \
+                 available",
+                bytes >> 20
             ),
             Self::Behind(zxid) => write!(f, "The server is only at zxid {zxid:#x}. {OTHER}"),
             Self::Diverged(error) => write!(f, "The server has another history: {error}. {OTHER}"),
@@ -335,7 +344,7 @@ impl Backup {
             return Ok(Step::Snapshot(Some(gap)));
         }
         if self.newest().is_some_and(|newest| is_full(newest, self.keep)) {
-            self.save_generation(&replay.tree)?;
+            return self.save_generation(replay.tree);
         }
         // Freeing a large tree takes a while, and the process is about to exit.
         mem::forget(replay);
@@ -387,11 +396,26 @@ impl Backup {
     }
 
     /// Starts a generation from the last state of the newest one, without any load on the server.
-    fn save_generation(&mut self, tree: &DataTree) -> Result<()> {
+    fn save_generation(&mut self, without_values: DataTree) -> Result<Step> {
+        let bytes = without_values.memory_bytes_with_values();
+        let verified = without_values.zxid_digest();
+        let fits =
+            bytes + bytes / 8 < memory_guard::spare().saturating_add(without_values.memory_bytes());
+        drop(without_values);
+        let Some(newest) = self.newest().filter(|_| fits) else {
+            return Ok(Step::Snapshot(Some(Gap::NoMemory(bytes))));
+        };
+        let history = self.store.history(newest, newest.logs.len());
+        let state = Values::All.during(|| history.state_at(&RealDisk, None, tree_options()))?;
+        // The process is about to exit.
+        let tree = &*mem::ManuallyDrop::new(state.replay.tree);
+        if tree.zxid_digest() != verified {
+            return Err(HistoryError::DigestMismatch(verified.zxid).into());
+        }
         let mut file = self.store.incoming()?;
         snapshot::write_file(&tree.freeze(), true, &mut file).map_err(Error::io(&file.path))?;
         let time = self.newest().map_or(0, |newest| newest.until);
-        self.add_generation(tree, (file, Compression::None), time, true)
+        self.add_generation(tree, (file, Compression::None), time, true).map(|()| Step::Nothing)
     }
 
     /// Starts a generation from a snapshot of the server.

@@ -54,11 +54,27 @@ ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t at) {
     return syscall(SYS_pwrite64, fd, bytes, len, at);
 }
 """
+HEAP_WALKS = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <malloc.h>
+#include <stdlib.h>
+#include <unistd.h>
+struct mallinfo mallinfo(void) { abort(); }
+int malloc_trim(size_t pad) {
+    if (access(getenv("HANGS"), F_OK) == 0) abort();
+    return ((int (*)(size_t))dlsym(RTLD_NEXT, "malloc_trim"))(pad);
+}
+"""
 
 
 def peak_mb(server):
+    return status_mb(server, "VmHWM")
+
+
+def status_mb(server, field):
     status = Path(f"/proc/{server.process.pid}/status").read_text()
-    return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) >> 10
+    return int(re.search(rf"{field}:\s*(\d+)", status)[1]) >> 10
 
 
 def gauges(server, name):
@@ -192,6 +208,60 @@ def test_a_fragmented_heap_kills_no_server(lab, size, least):
         assert len(fill(client, "/b", bytes(20_000), 5)) > least
     finally:
         assert cgroup.close() == 0
+
+
+@pytest.mark.parametrize("megabytes", [40, 600])
+def test_gaps_are_returned_without_a_walk_of_a_large_heap(lab, long, megabytes):
+    """The library aborts the server at a call that would block all allocation for long."""
+    if megabytes > 512 and not long:
+        pytest.skip("needs --long")
+    server = lab.server(zk.OURS, {"forceSync": "no", "memoryLimitMb": 4 * megabytes})
+    walks = Disk(server, build_library(lab.directory / "walks.so", HEAP_WALKS))
+    client, value = tree.client(server.start()), random.Random(1).randbytes(20_000)
+    client.socket.settimeout(60)
+    paths = [f"/{n}" for n in range(megabytes * 50)]
+    for path in paths:
+        assert call(client, wire.CREATE, create(path, value)) == 0
+    if megabytes > 512:
+        walks.marker.touch()
+    random.Random(1).shuffle(paths)
+    while len(paths) > megabytes * 10:
+        assert call(client, wire.DELETE, string(paths.pop()) + i32(-1)) == 0
+    zk.wait_for("a trim", lambda: status_mb(server, "RssAnon") < 8 + megabytes * 0.35, 60)
+    assert_everywhere([server], paths, value)
+
+
+def test_rewrites_after_a_restart_reuse_the_memory_of_loaded_znodes(lab):
+    server = lab.server(zk.OURS, {"forceSync": "no", "memoryLimitMb": 128})
+    paths = [f"/{n}" for n in range(80_000)]
+
+    def write_all(operation):
+        client = tree.client(server.start())
+        client.socket.settimeout(60)
+        for first in range(0, len(paths), 50):
+            assert call(client, wire.MULTI, multi(*map(operation, paths[first : first + 50]))) == 0
+
+    write_all(lambda path: (wire.CREATE, create(path, bytes(900))))
+    server.stop()
+    random.Random(1).shuffle(paths)
+    write_all(lambda path: (wire.SET_DATA, string(path) + buffer(bytes(920)) + i32(-1)))
+
+
+def test_a_repaired_member_does_not_keep_two_trees(lab):
+    flags = [SLOW_DETECTION, "-Dzookeeper.forceSnapshotSync=true", "-Dzookeeper.memoryLimitMb=64"]
+    ensemble = lab.ensemble([zk.OURS] * 3, {"initLimit": 60}, flags)
+    member, successor, leader = ensemble.start_led_by_last()
+    client, paths = tree.client(member), [f"/{n}" for n in range(15)]
+    for path in paths:
+        assert call(client, wire.CREATE, create(path, LARGE)) == 0
+    for log in member.version_2.glob("log.*"):
+        log.unlink()
+    zk.wait_for("the repair", lambda: "repaired" in member.log.read_text().lower(), 60)
+    synced(successor)
+    leader.kill()
+    member.wait_logged(DISCARDING)
+    member.wait_serving()
+    assert_everywhere([member], paths, LARGE)
 
 
 def test_a_hung_snapshot_and_a_restore_give_way(lab):

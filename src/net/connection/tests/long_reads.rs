@@ -240,3 +240,34 @@ fn a_truncated_set_watches_sets_no_watch() {
     assert_eq!(world.replies()[0].2, ErrorCode::MarshallingError.code());
     assert_eq!(world.db.read().watches().count(), 0);
 }
+
+#[test]
+fn large_values_are_sent_without_a_copy_as_they_were_when_read() {
+    let mut world = World::open();
+    world.conn.defer_long_reads();
+    for step in [7, 50_000, usize::MAX] {
+        let mut expected = Vec::new();
+        let mut sent = Vec::new();
+        let mut send = |conn: &mut Connection| {
+            let len = conn.unsent().len().min(step);
+            sent.extend_from_slice(&conn.unsent()[..len]);
+            conn.took(len);
+            conn.compact_output();
+        };
+        for (version, len) in (1..).zip([200_000, 200_000, 5, 300_000]) {
+            let data = Some((0..len).map(|i| (i % 251 + version) as u8).collect());
+            let txn = crate::wire::txn::SetDataTxn { path: "/".into(), data, version };
+            world.db.write().tree.apply(&TxnHeader::default(), &Txn::SetData(txn), &mut |_| {});
+            expected.extend(answer(&world, &world.db.read(), code::GET_DATA, &get("/")));
+            world.request(1, code::GET_DATA, &get("/"));
+            assert!(world.conn.output.len() < 1000);
+            send(&mut world.conn);
+        }
+        assert!(world.conn.buffer_usage().shared > 290_000);
+        while !world.conn.unsent().is_empty() {
+            send(&mut world.conn);
+        }
+        assert!(sent == expected, "in steps of {step}");
+        assert_eq!(world.conn.buffer_usage().bytes(), 0);
+    }
+}
