@@ -232,19 +232,25 @@ def test_gaps_are_returned_without_a_walk_of_a_large_heap(lab, long, megabytes):
 
 
 def test_rewrites_after_a_restart_reuse_the_memory_of_loaded_znodes(lab):
-    server = lab.server(zk.OURS, {"forceSync": "no", "memoryLimitMb": 128})
+    server = lab.server(zk.OURS, {"forceSync": "no", "memoryLimitMb": 256})
     paths = [f"/{n}" for n in range(80_000)]
 
     def write_all(operation):
-        client = tree.client(server.start())
+        client = tree.client(server)
         client.socket.settimeout(60)
         for first in range(0, len(paths), 50):
             assert call(client, wire.MULTI, multi(*map(operation, paths[first : first + 50]))) == 0
 
+    server.start()
     write_all(lambda path: (wire.CREATE, create(path, bytes(900))))
-    server.stop()
+    server.kill()
+    put(tree.client(server.start()), "/restarted")
+    # While it is written, it keeps the old values.
+    zk.wait_for("a snapshot", lambda: any(server.version_2.glob("snapshot.?*[0-9a-f]")), 60)
+    loaded = peak_mb(server)
     random.Random(1).shuffle(paths)
-    write_all(lambda path: (wire.SET_DATA, string(path) + buffer(bytes(920)) + i32(-1)))
+    write_all(lambda path: (wire.SET_DATA, string(path) + buffer(bytes(880)) + i32(-1)))
+    assert peak_mb(server) < loaded * 1.4
 
 
 def test_a_repaired_member_does_not_keep_two_trees(lab):
