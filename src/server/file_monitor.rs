@@ -75,7 +75,7 @@ impl FileMonitor {
         Ok(monitor)
     }
 
-    /// Takes the start or end of a repair, or a disk space sample. Called at the end of every batch.
+    /// Takes the start or end of a repair, or a disk space sample. Called after every batch.
     pub(crate) fn next_input(&self) -> Option<Input> {
         if self.manifest.take_repair_request() {
             self.is_repairing.store(true, Relaxed);
