@@ -36,6 +36,8 @@ pub enum Input {
     Instance(i64, Option<u64>),
     /// A file that a restart needs is lost or corrupt.
     RepairFiles,
+    /// The files hold everything again, so a SNAP need not keep the outgoing tree.
+    FilesRepaired,
     /// The bytes that are left on the log's disk.
     FreeLogSpace(u64),
     /// The limit has changed, or memory is or was short.
@@ -292,6 +294,7 @@ impl Replica {
             Input::Memory { limit, free } => self.on_memory(limit, free, &cx.db.tree),
             Input::Instance(sid, instance) => self.on_instance(sid, instance, cx, out),
             Input::RepairFiles => self.repair_files(cx, out),
+            Input::FilesRepaired => self.snapshots.repair_succeeded(),
             Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),
         }
         self.run_role(cx, out);

@@ -63,11 +63,6 @@ impl Replica {
         }
     }
 
-    /// The files hold everything again, so a SNAP need not keep the outgoing tree.
-    pub(crate) fn on_files_repaired(&self) {
-        self.snapshots.repair_succeeded();
-    }
-
     /// Bytes are arriving from the leader. Before DIFF or TRUNC, they can only be a snapshot.
     pub(super) fn on_leader_progress(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         // With damaged files, memory has this server's only copy.

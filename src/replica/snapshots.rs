@@ -6,8 +6,6 @@
 //!
 //! Whether the current role permits a snapshot is the caller's decision.
 
-use std::cell::Cell;
-
 use super::events::SnapshotFor;
 use super::outputs::{Command, LogOrder, Outputs};
 use crate::storage::{LogCommand, SnapshotPolicy};
@@ -32,7 +30,7 @@ pub(super) struct SnapshotScheduler {
     /// Files are lost or corrupt, and the repair has not started yet.
     needs_repair: bool,
     /// Set until the file monitor, which alone knows, says that a repair has succeeded.
-    has_damage: Cell<bool>,
+    has_damage: bool,
     /// An operator's request that waits for the next snapshot.
     request: Option<SnapshotFor>,
 }
@@ -47,7 +45,7 @@ impl SnapshotScheduler {
             is_forced: true,
             forced_at: None,
             needs_repair: false,
-            has_damage: Cell::new(false),
+            has_damage: false,
             request: None,
         }
     }
@@ -106,15 +104,15 @@ impl SnapshotScheduler {
 
     pub fn request_repair(&mut self) {
         self.needs_repair = true;
-        self.has_damage.set(true);
+        self.has_damage = true;
     }
 
-    pub fn repair_succeeded(&self) {
-        self.has_damage.set(false);
+    pub fn repair_succeeded(&mut self) {
+        self.has_damage = false;
     }
 
     pub fn has_damage(&self) -> bool {
-        self.has_damage.get()
+        self.has_damage
     }
 
     pub fn needs_repair(&self) -> bool {

@@ -83,7 +83,7 @@ impl FileMonitor {
         }
         if self.is_repairing.load(Relaxed) && !self.manifest.has_defects() {
             self.is_repairing.store(false, Relaxed);
-            return Some(Input::Query(Box::new(|replica, _| replica.on_files_repaired())));
+            return Some(Input::FilesRepaired);
         }
         self.free_space.take_sample().map(Input::FreeLogSpace)
     }
