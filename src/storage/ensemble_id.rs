@@ -37,7 +37,8 @@ impl StoredEnsemble {
         stored
     }
 
-    /// Only a proposal has to be durable. If a later change is lost, the next leader repeats it.
+    /// A proposal is durable, and so is its commit, without which this disk could vote in another
+    /// ensemble. If any other change is lost, the next leader repeats it.
     pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
         let path = layout.snap_dir().join(FILE_NAME);
         let proposal = |it: &Self| (it.ensemble.id, it.ensemble.epoch);
@@ -45,7 +46,10 @@ impl StoredEnsemble {
         if saved.is_some_and(|saved| proposal(&saved) == proposal(self))
             && let Ok(mut file) = disk.open_write(&path)
         {
-            let written = file.write_at(0, self.text().as_bytes());
+            let mut written = file.write_at(0, self.text().as_bytes());
+            if self.ensemble.is_committed && saved.is_some_and(|it| !it.ensemble.is_committed) {
+                written = written.and_then(|()| file.sync_data().map(drop));
+            }
             return written.map_err(StorageError::io("writing", &path));
         }
         layout::recreating(disk, &layout.snap_dir(), || {
@@ -90,6 +94,18 @@ mod tests {
             let mut bytes = text.clone().into_bytes();
             bytes[at] ^= 1;
             assert_eq!(StoredEnsemble::parse(&bytes), None, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn a_commit_survives_a_power_failure() {
+        let (disk, layout) = (MemDisk::new(), Layout::new("/data", None));
+        for text in ["dbb1e49f57b49b40,1,false,-", "dbb1e49f57b49b40,1,true,-"] {
+            let ensemble = Ensemble::parse(text).unwrap();
+            let stored = StoredEnsemble { ensemble, location: Location::default() };
+            stored.save(&disk, &layout).unwrap();
+            disk.crash(Unsynced::Lost);
+            assert_eq!(StoredEnsemble::load(&disk, &layout), Some(stored));
         }
     }
 }
