@@ -60,7 +60,7 @@ impl Replica {
                     let has_failed = |sid| {
                         connectivity.reports_hung_disk(sid, timeouts)
                             || is_syncing && !connectivity.hears(sid, timeouts)
-                            || is_syncing && self.has_stalled_sync(sid)
+                            || self.has_stalled_sync(sid)
                     };
                     leading.monitor.has_timed_out(link, timeouts)
                         || core.sid_of(link).is_some_and(has_failed) && self.has_fast_failover()
@@ -95,7 +95,7 @@ impl Replica {
         let (Role::Leading(leading), Some(failover)) = (&self.role, &self.failover) else {
             return false;
         };
-        leading.core.sync_began(sid).is_some_and(|at| {
+        leading.core.awaited_since(sid).is_some_and(|at| {
             failover.connectivity.reports_stalled_sync(sid, self.now - at, &failover.timeouts)
         })
     }

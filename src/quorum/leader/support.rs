@@ -61,10 +61,14 @@ impl LeaderCore {
         self.has_timed_out
     }
 
-    /// When this learner's sync began, if all that it needs next has been queued for it.
-    pub(crate) fn sync_began(&self, sid: i64) -> Option<i64> {
+    /// Since when the learner has been sent all that it needs for its next answer, if it has.
+    pub(crate) fn awaited_since(&self, sid: i64) -> Option<i64> {
         let learner = &self.learners[&self.link_of(sid)?];
-        matches!(learner.stage, Stage::Syncing | Stage::Active).then_some(learner.sync_began)
+        match learner.stage {
+            Stage::Syncing => Some(learner.sync_began),
+            Stage::Active => Some(learner.answered),
+            _ => None,
+        }
     }
 
     /// Whether this server can still be established without the voters that are lost.
