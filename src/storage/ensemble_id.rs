@@ -81,6 +81,7 @@ impl StoredEnsemble {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::mem_disk::{MemDisk, Unsynced};
 
     #[test]
     fn the_format_is_stable_and_corruption_yields_no_other_id() {

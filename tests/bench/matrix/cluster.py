@@ -88,7 +88,9 @@ class Cluster:
 
     def drop(self, dropped: list[Link], match: str = "") -> None:
         """Atomically replaces the set of links that lose all packets, or the matching ones."""
-        rules = "".join(f"-A FORWARD -s {a} -d {b} {match} -j DROP\n" for a, b in sorted(set(dropped)))
+        rules = "".join(
+            f"-A FORWARD -s {a} -d {b} {match} -j DROP\n" for a, b in sorted(set(dropped))
+        )
         command = ["nsenter", f"--net={self.network.hub.namespace}", "iptables-restore"]
         subprocess.run(command, input=f"*filter\n{rules}COMMIT\n", text=True, check=True)
         self.log(f"{len(set(dropped))} one-way links are down")
