@@ -131,7 +131,7 @@ impl Replica {
     }
 
     /// A leader answers with TRUNC if this log ends with proposals that it has not committed yet,
-    /// and then sends them again. Keeping them saves nine fsyncs, which its quorum may wait for.
+    /// and then sends them again. Keeping them saves several fsyncs, which its quorum may wait for.
     pub(super) fn keep_outstanding_proposals(&mut self, committed: i64) {
         let (Some(hold), Role::Following(following)) = (&mut self.hold, &mut self.role) else {
             return;

@@ -123,7 +123,7 @@ fn a_pause_within_sync_limit_causes_no_election() {
     }
 }
 
-/// The leader and then its followers save their member state, and answer no ping meanwhile.
+/// The leader and then its followers save their member state and configuration files.
 #[test]
 fn a_reconfiguration_causes_no_election() {
     for seed in (0..SEEDS).filter(|seed| seed & 2 == 0) {
@@ -179,7 +179,7 @@ fn reset_link_with_outstanding_proposals(seed: u64, fsync: Time) -> (World, usiz
     (world, follower)
 }
 
-/// Truncating the log and appending the same proposals again would take eleven fsyncs.
+/// Truncating the log and appending the same proposals again would take several more fsyncs.
 #[test]
 fn a_follower_that_rejoins_its_leader_keeps_the_outstanding_proposals() {
     const FSYNC: Time = 2 * SECOND;
