@@ -143,14 +143,6 @@ impl Disk for GuardedDisk {
         RealDisk.sync_dir(dir)
     }
 
-    fn is_sole_name(&self, path: &Path) -> bool {
-        RealDisk.is_sole_name(path)
-    }
-
-    fn run_both(&self, first: &mut dyn FnMut(), second: &mut (dyn FnMut() + Send)) {
-        RealDisk.run_both(first, second);
-    }
-
     fn date(&self) -> String {
         RealDisk.date()
     }

@@ -55,6 +55,7 @@ pub fn start(
     let StorageSettings { disk, layout, log, snapshot, .. } = settings.clone();
     let has_log_disk = layout.log_dir() != layout.snap_dir();
     let mut worker = LogWorker::new(disk, layout, log, snapshot, last_zxid);
+    worker.overlap_syncs();
     if has_log_disk && members.is_none() {
         worker.defer_records();
     }

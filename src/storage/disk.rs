@@ -116,17 +116,6 @@ pub trait Disk: Send + Sync {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Now, for names: `20261219T124102`, on the clock that the log's lines have.
     fn date(&self) -> String;
-    /// Whether `path` is a file's only name, so that overwriting it changes no linked backup.
-    #[doc(hidden)]
-    fn is_sole_name(&self, _path: &Path) -> bool {
-        false
-    }
-    /// Runs each task once, concurrently if possible. See `overlap`.
-    #[doc(hidden)]
-    fn run_both(&self, first: &mut dyn FnMut(), second: &mut (dyn FnMut() + Send)) {
-        first();
-        second();
-    }
 }
 
 /// Operations on an open file.
@@ -197,19 +186,6 @@ pub(super) fn replace_with(
     disk.sync_dir(parent(path))
 }
 
-/// Waits for two tasks at once, so that their fsyncs overlap. A crash can interrupt them in any
-/// order.
-pub(super) fn overlap<T, E: Send>(
-    disk: &dyn Disk,
-    mut first: impl FnMut() -> Result<T, E>,
-    mut second: impl FnMut() -> Result<(), E> + Send,
-) -> Result<T, E> {
-    let (mut value, mut other) = (None, None);
-    disk.run_both(&mut || value = Some(first()), &mut || other = Some(second()));
-    let (value, other) = value.zip(other).expect("both tasks have run");
-    value.and_then(|value| other.map(|()| value))
-}
-
 /// Extends a file ahead of its writes, if the file system allows that.
 pub(super) fn preallocate(file: &mut dyn DiskFile, len: u64) -> io::Result<()> {
     file.set_len(len).or_else(|e| if sys::is_unavailable(&e) { Ok(()) } else { Err(e) })
@@ -238,6 +214,23 @@ pub fn parent(path: &Path) -> &Path {
 /// When a file of the real file system was last written.
 pub(super) fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|file| file.modified()).ok()
+}
+
+/// Whether a file of the real file system has another name, for example in a backup of hard links.
+pub(super) fn is_linked(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file() || meta.nlink() > 1)
+}
+
+/// Runs each task once: concurrently, unless no thread can be started.
+pub(super) fn run_both(first: impl FnOnce(), mut second: impl FnMut() + Send) {
+    let has_run = thread::scope(|scope| {
+        let spawned = thread::Builder::new().name("fsync".into()).spawn_scoped(scope, &mut second);
+        first();
+        spawned.is_ok()
+    });
+    if !has_run {
+        second();
+    }
 }
 
 /// Reads a file front to back.
@@ -384,22 +377,6 @@ impl Disk for RealDisk {
                 Ok(())
             }
             synced => synced,
-        }
-    }
-
-    fn is_sole_name(&self, path: &Path) -> bool {
-        fs::symlink_metadata(path).is_ok_and(|meta| meta.is_file() && meta.nlink() == 1)
-    }
-
-    fn run_both(&self, first: &mut dyn FnMut(), second: &mut (dyn FnMut() + Send)) {
-        let has_run = thread::scope(|scope| {
-            let thread = thread::Builder::new().name("fsync".into());
-            let spawned = thread.spawn_scoped(scope, &mut *second);
-            first();
-            spawned.is_ok()
-        });
-        if !has_run {
-            second();
         }
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout;
+use super::overlap::Overlap;
 use crate::wire::epoch_of;
 
 /// The epoch this server has joined: its log is that of this epoch's leader.
@@ -43,15 +44,21 @@ pub fn write(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result
 
 /// As [`write`](fn@write), in the time of one fsync if the number is as long as the previous one:
 /// an overwrite within a sector is atomic.
-pub(super) fn update(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result<()> {
+pub(super) fn update(
+    disk: &dyn Disk,
+    overlap: &Overlap,
+    snap_dir: &Path,
+    name: &str,
+    epoch: i64,
+) -> Result<()> {
     let (path, text) = (snap_dir.join(name), epoch.to_string());
-    if disk.is_sole_name(&path)
+    if !disk::is_linked(&path)
         && let Ok(mut file) = disk.open_write(&path)
         && file.size().is_ok_and(|len| len == text.len() as u64)
     {
         let overwrite = || file.write_at(0, text.as_bytes()).and_then(|()| file.sync_data());
         // Java or the operator may have created the file without syncing its directory.
-        match disk::overlap(disk, overwrite, || disk.sync_dir(snap_dir)) {
+        match overlap.run(overwrite, || disk.sync_dir(snap_dir)) {
             Err(e) if e.kind() == ErrorKind::NotFound => {}
             written => return written.map(drop).map_err(StorageError::io("writing", &path)),
         }
@@ -200,7 +207,8 @@ mod tests {
                 let disk = MemDisk::new();
                 disk.poke(&dir.join(CURRENT), 0, old.to_string().as_bytes());
                 disk.fail(nth, Fault::PowerCut);
-                let is_done = update(&disk, dir, CURRENT, new).is_ok();
+                let overlap = Overlap::Simulated(disk.clone());
+                let is_done = update(&disk, &overlap, dir, CURRENT, new).is_ok();
                 assert!(!is_done || disk.syncs() == syncs);
                 disk.crash(Unsynced::Some(seed));
                 let found = read(&disk, dir, CURRENT).unwrap();

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::disk::{SharedDisk, overlap};
+use super::disk::SharedDisk;
 use super::error::{Result, StorageError};
 use super::excluded_files::{self, Reason};
 use super::last_log::LogId;
@@ -16,6 +16,7 @@ use super::layout::Layout;
 use super::log_reader::{BATCH_LIMIT, LogCursor};
 use super::manifest::Manifest;
 use super::member_files::{MemberFiles, MemberOrder};
+use super::overlap::Overlap;
 use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::txnlog::{Committed, LogOptions, TxnLog};
@@ -126,6 +127,16 @@ impl LogWorker {
         self.log.report_to(manifest);
     }
 
+    pub(crate) fn overlap_syncs(&mut self) {
+        self.log.overlap = Overlap::Threads;
+    }
+
+    /// As `overlap_syncs`, without threads.
+    #[cfg(feature = "internals")]
+    pub fn simulate_overlap(&mut self, disk: super::mem_disk::MemDisk) {
+        self.log.overlap = Overlap::Simulated(disk);
+    }
+
     /// Leaves it to the caller to record each log after the first in `lastLog`.
     pub(crate) fn defer_records(&mut self) {
         self.defers_records = true;
@@ -198,12 +209,12 @@ impl LogWorker {
                 token
             }
             LogCommand::SetAcceptedEpoch { epoch, token } => {
-                epoch::update(&*disk, &snap_dir, epoch::ACCEPTED, epoch)?;
+                epoch::update(&*disk, &self.log.overlap, &snap_dir, epoch::ACCEPTED, epoch)?;
                 epoch_floor::record(&*disk, &self.layout, epoch);
                 token
             }
             LogCommand::SetCurrentEpoch { epoch, token } => {
-                epoch::update(&*disk, &snap_dir, epoch::CURRENT, epoch)?;
+                epoch::update(&*disk, &self.log.overlap, &snap_dir, epoch::CURRENT, epoch)?;
                 self.watermark.raise_epoch(&*disk, &self.layout, epoch)?;
                 token
             }
@@ -258,7 +269,7 @@ impl LogWorker {
         // The recorded log may be truncated. Saving the snapshot syncs this removal too.
         last_log::forget(&*self.disk, &self.layout)?;
         let save = || snap_store::save(&*self.disk, &dir, tree, self.snapshot);
-        let saved = overlap(&*self.disk, save, || self.watermark.lower(zxid))?;
+        let saved = self.log.overlap.run(save, || self.watermark.lower(zxid))?;
         self.remove_snapshots_after(zxid)?;
         self.log.truncate_to_snapshot(zxid)?;
         self.log.continue_after(&saved);
@@ -289,7 +300,7 @@ impl LogWorker {
         // Both records of the log's end must be withdrawn before the log is truncated.
         last_log::forget(&*self.disk, &self.layout)?;
         let sync = || self.disk.sync_dir(&snap_dir).map_err(StorageError::io("syncing", &snap_dir));
-        overlap(&*self.disk, sync, || self.watermark.lower(zxid))?;
+        self.log.overlap.run(sync, || self.watermark.lower(zxid))?;
         self.remove_snapshots_after(zxid)?;
         self.log.truncate(zxid)
     }

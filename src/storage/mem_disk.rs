@@ -114,6 +114,18 @@ impl MemDisk {
         self.lock().ops
     }
 
+    /// Counts the syncs of these tasks as concurrent. Their order varies, so crashes meet both.
+    #[cfg(feature = "internals")]
+    pub(super) fn run_both(&self, mut tasks: [&mut dyn FnMut(); 2]) {
+        tasks.rotate_left(self.ops() as usize % 2);
+        let before = self.syncs();
+        let [one, other] = tasks.map(|task| {
+            task();
+            std::mem::replace(&mut self.lock().syncs, before)
+        });
+        self.lock().syncs = one.max(other);
+    }
+
     /// Syncs of files and directories so far. Those that overlap count once.
     #[cfg(feature = "internals")]
     pub fn syncs(&self) -> u64 {
@@ -490,22 +502,6 @@ impl Disk for MemDisk {
             state.forget_nameless();
         }
         Ok(())
-    }
-
-    fn is_sole_name(&self, path: &Path) -> bool {
-        self.lock().live.contains(path)
-    }
-
-    /// The order varies, so that crashes meet both.
-    fn run_both(&self, first: &mut dyn FnMut(), second: &mut (dyn FnMut() + Send)) {
-        let mut tasks: [&mut dyn FnMut(); 2] = [first, second];
-        tasks.rotate_left(self.ops() as usize % 2);
-        let before = self.lock().syncs;
-        let [one, other] = tasks.map(|task| {
-            task();
-            std::mem::replace(&mut self.lock().syncs, before)
-        });
-        self.lock().syncs = one.max(other);
     }
 
     /// All happens in one second.

@@ -42,6 +42,7 @@ pub mod mem_disk;
 pub mod member_files;
 mod member_state;
 mod membership_history;
+mod overlap;
 pub(crate) mod point_in_time;
 pub mod purge;
 pub mod quarantine;

@@ -18,6 +18,7 @@ use super::last_log::LogId;
 use super::layout;
 use super::log_reader::{BATCH_LIMIT, END_OF_RECORD, HEADER, LogFile, RawTxn, logs_and_copies};
 use super::manifest::{ExpectedLog, Manifest, finding};
+use super::overlap::Overlap;
 use super::quarantine;
 use super::snap_store::{self, SnapshotFile};
 use crate::wire::follows;
@@ -66,6 +67,7 @@ pub struct TxnLog {
     /// A write or fsync has failed: what the medium holds is unknown, nothing more is accepted.
     failed: bool,
     manifest: Option<Arc<Manifest>>,
+    pub(super) overlap: Overlap,
 }
 
 struct OpenFile {
@@ -96,6 +98,7 @@ impl TxnLog {
             last_zxid,
             failed: false,
             manifest: None,
+            overlap: Overlap::default(),
         }
     }
 
@@ -271,7 +274,7 @@ impl TxnLog {
             synced => synced,
         };
         let sync = match new && self.options.force_sync {
-            true => super::disk::overlap(&*self.disk, write, sync_dir)?,
+            true => self.overlap.run(write, sync_dir)?,
             false => write()?,
         };
         let committed = Committed { bytes: self.batch.len() as u64, sync, file_size: open.size };

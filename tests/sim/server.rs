@@ -434,6 +434,7 @@ impl World {
         let node = Replica::new(settings, metrics, policy, boot).with_member_state(state);
         let node = server.configure(node, &self.knobs, random);
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
+        worker.simulate_overlap(server.disk.clone());
         files.into_iter().for_each(|files| worker.keep_members(files));
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));
         server.process = Some(Process {
