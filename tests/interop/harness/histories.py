@@ -120,7 +120,9 @@ def errors(server, ever=False, level="ERROR"):
     log = server.log.read_text(errors="replace")
     if not ever:
         log = log.rpartition("--- ")[2]
-    return [line for line in log.splitlines() if f" {level} " in line]
+    # Java 3.9.5 can log this when the harness polls it with `srvr` during its start.
+    from_polling = "ERROR ServerCnxn Error closing a command socket"
+    return [line for line in log.splitlines() if f" {level} " in line and from_polling not in line]
 
 
 def logged_data_dir(server, ever=False, level="ERROR"):
