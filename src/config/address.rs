@@ -4,7 +4,6 @@
 //! Answers to Java's `ConfigUtils.getHostAndPort` and the printing of `InetSocketAddress`.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::cmp::Ordering;
 use std::fmt;
 
 /// The address that means every interface. A shell that binds it should listen on IPv6 and
@@ -12,7 +11,7 @@ use std::fmt;
 pub const WILDCARD: &str = "0.0.0.0";
 
 /// A host (name or canonical IP literal, without brackets) and a port.
-#[derive(Debug, Clone, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     pub host: String,
     pub port: u16,
@@ -42,26 +41,6 @@ impl Address {
             _ => false,
         };
         self.port != other.port || distinct
-    }
-}
-
-/// Hostnames are case-insensitive.
-impl Ord for Address {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let key = |address: &Self| (address.host.to_ascii_lowercase(), address.port);
-        key(self).cmp(&key(other))
-    }
-}
-
-impl PartialOrd for Address {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Address {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
     }
 }
 

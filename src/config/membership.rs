@@ -71,22 +71,13 @@ impl fmt::Display for PeerRole {
 }
 
 /// One of the hosts at which a server's peers find it.
-#[derive(Debug, Clone, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerAddress {
     pub host: String,
     /// Learners connect to a leader here.
     pub quorum_port: u16,
     /// Votes are exchanged here.
     pub election_port: u16,
-}
-
-/// Hostnames are case-insensitive.
-impl PartialEq for PeerAddress {
-    fn eq(&self, other: &Self) -> bool {
-        self.host.eq_ignore_ascii_case(&other.host)
-            && self.quorum_port == other.quorum_port
-            && self.election_port == other.election_port
-    }
 }
 
 impl PeerAddress {

@@ -11,6 +11,7 @@ mod draft;
 mod error;
 mod expand;
 mod files;
+mod hostname_case;
 mod jaas;
 pub(crate) mod jvm;
 pub(crate) mod jvm_options;
@@ -32,6 +33,7 @@ pub use draft::Draft;
 pub(crate) use draft::is_slip;
 pub use error::{ConfigError, Note, Severity};
 pub use files::CompanionFiles;
+pub(crate) use hostname_case::Hostnames;
 pub(crate) use jaas::ticket_cache;
 pub use jaas::{
     KerberosKeys, OwnLogin, SaslUsers, ServerUsers, Users, own_login, parse as parse_jaas,

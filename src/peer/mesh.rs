@@ -34,7 +34,7 @@ use crossbeam_channel::{SendTimeoutError, Sender};
 use log::{info, warn};
 
 use crate::base::log_limiter::LogLimiter;
-use crate::config::{Address, PeerAddress, QuorumConfig};
+use crate::config::{Address, Hostnames, PeerAddress, QuorumConfig};
 use crate::peer::security::PeerSecurity;
 use crate::quorum::admission::Identities;
 use crate::replica::UnreachableCause;
@@ -254,7 +254,7 @@ impl Mesh {
     /// up on who is gone.
     pub fn set_members(&mut self, members: Members) -> io::Result<()> {
         let Members { own, peers } = members;
-        let changed = std::mem::replace(&mut *lock(&self.shared.own), own.clone()) != own;
+        let changed = !std::mem::replace(&mut *lock(&self.shared.own), own.clone()).same_as(&own);
         if changed {
             let shared = self.shared.clone();
             let failing = move |e: &_, so_long| listener::heed_failure(&shared, e, so_long);

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::config::{Config, PeerAddress, PeerRole, QuorumConfig, ServerSpec};
+use crate::config::{Config, Hostnames, PeerAddress, PeerRole, QuorumConfig, ServerSpec};
 use crate::storage::MemberState;
 use crate::tree::DataTree;
 use crate::wire::{counter_of, epoch_of};
@@ -192,7 +192,7 @@ fn with_initial_lines(
         return Ok(Choice::Configured);
     };
     let entries: Vec<_> = stored.configs().filter_map(|it| it.servers.get(&my_id)).collect();
-    if !entries.is_empty() && entries.iter().all(|entry| entry.addresses == own.addresses) {
+    if !entries.is_empty() && entries.iter().all(|entry| entry.addresses.same_as(&own.addresses)) {
         return Ok(Choice::Stored(stored));
     }
     if current.servers.contains_key(&my_id) {
@@ -262,7 +262,7 @@ fn has_other_host(files: Configured<'_>, stored: &QuorumConfig) -> bool {
 /// may have replaced any other server.
 fn may_precede(files: Configured<'_>, stored: &QuorumConfig) -> bool {
     let is_moved = match [files.committed, stored].map(|it| it.servers.get(&files.my_id)) {
-        [Some(own), Some(entry)] => !has_wildcard(own) && own.addresses != entry.addresses,
+        [Some(own), Some(entry)] => !has_wildcard(own) && !own.addresses.same_as(&entry.addresses),
         _ => false,
     };
     !is_moved && shares_server(files.committed, stored)
@@ -273,7 +273,7 @@ fn shares_server(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
 }
 
 fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
-    config.servers.get(&server.id).is_some_and(|entry| entry.addresses == server.addresses)
+    config.servers.get(&server.id).is_some_and(|entry| entry.addresses.same_as(&server.addresses))
 }
 
 fn has_wildcard(server: &ServerSpec) -> bool {

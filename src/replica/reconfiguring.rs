@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{Command, Cx, LogMark, LogOrder, Membership, Outputs, Replica, Role};
-use crate::config::{Address, PeerAddress, PeerRole, QuorumConfig};
+use crate::config::{Address, Hostnames, PeerAddress, PeerRole, QuorumConfig};
 use crate::pipeline::commit::Work;
 use crate::quorum::election;
 use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembership};
@@ -203,8 +203,9 @@ impl Replica {
     ) {
         let my_id = self.settings.my_id;
         let old = quorum_addresses(self.membership.committed(), my_id);
-        let moves =
-            designated_leader == my_id && old.is_some() && quorum_addresses(&config, my_id) != old;
+        let moves = designated_leader == my_id
+            && old.is_some()
+            && !quorum_addresses(&config, my_id).same_as(&old);
         self.activate(config, Some(designated_leader).filter(|_| !moves), cx, out);
         if moves {
             self.leave("changes proposed in reconfig", out);
@@ -279,7 +280,7 @@ impl Replica {
         if config.has_members_of(&old) {
             return false;
         }
-        if client.is_some() && client != self.membership.client_address {
+        if client.is_some() && !client.same_as(&self.membership.client_address) {
             self.membership.client_address.clone_from(&client);
             out.commands.extend(client.map(Command::ListenForClients));
         }
@@ -337,7 +338,7 @@ impl Replica {
             Some(appointed) => appointed != leader,
             None => {
                 let new = quorum_addresses(&self.membership.committed, leader);
-                new.is_none() || new != quorum_addresses(old, leader)
+                new.is_none() || !new.same_as(&quorum_addresses(old, leader))
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::base::backoff::Backoff;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::mailbox::Sender;
 use crate::base::sys;
-use crate::config::{Address, Config, PeerAddress, QuorumConfig, WILDCARD};
+use crate::config::{Address, Config, Hostnames, PeerAddress, QuorumConfig, WILDCARD};
 use crate::peer::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
 use crate::peer::link_stats::LinkStats;
 use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
@@ -198,11 +198,11 @@ impl Peers {
     fn set_members(&mut self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
         self.shared.security.set_members(committed, last_seen);
         let mut members = Members::new(committed, last_seen, self.my_id);
-        let before = self.learner_addresses();
+        let before = Vec::from_iter(self.learner_addresses());
         if let Some(own) = committed.member(last_seen, self.my_id) {
             self.own.clone_from(&own.addresses);
         }
-        if self.learner_addresses() != before {
+        if !Vec::from_iter(self.learner_addresses()).same_as(&before) {
             self.listen();
         }
         members.own = self.own.iter().map(PeerAddress::election).collect();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::{AROUND_TXN, Failure, Step};
-use crate::config::{Address, QuorumConfig, ServerSpec};
+use crate::config::{Address, Hostnames, QuorumConfig, ServerSpec};
 use crate::tree::CONFIG_NODE;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::SetDataTxn;
@@ -154,7 +154,7 @@ fn join(
     let ours = unmistakable_addresses(&joiner);
     for other in servers.values().filter(|other| other.id != id) {
         let theirs = unmistakable_addresses(other);
-        if let Some(address) = ours.iter().find(|address| theirs.contains(address)) {
+        if let Some(address) = ours.iter().find(|address| address.is_among(&theirs)) {
             let other = other.id;
             return Err(bad_arguments(format_args!(
                 "{address} of server.{id} conflicts with server.{other}"

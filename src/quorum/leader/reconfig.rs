@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{LeaderCore, LeaderOutput, Learner, Outstanding};
-use crate::config::{PeerAddress, QuorumConfig};
+use crate::config::{Hostnames, PeerAddress, QuorumConfig};
 use crate::quorum::verifier::QuorumVerifier;
 use crate::wire::epoch_start;
 use crate::wire::quorum::{QuorumPacket, packet, write_inform_and_activate};
@@ -129,7 +129,9 @@ impl LeaderCore {
             Some(server.addresses.iter().map(PeerAddress::quorum).collect::<Vec<_>>())
         };
         let old = address(&self.verifier);
-        if pending.verifier.is_voter(me) && (old.is_none() || address(&pending.verifier) == old) {
+        if pending.verifier.is_voter(me)
+            && (old.is_none() || address(&pending.verifier).same_as(&old))
+        {
             return me;
         }
         let is_candidate = |l: &&Learner| {

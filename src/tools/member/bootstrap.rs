@@ -8,7 +8,7 @@ use std::fs::File;
 
 use super::host::about;
 use crate::admin::Json;
-use crate::config::{Config, QuorumConfig};
+use crate::config::{Config, Hostnames, QuorumConfig};
 use crate::server::boot;
 use crate::tools::owner;
 use crate::tools::remote::{Error, Member, Remote, Report, Result};
@@ -74,7 +74,7 @@ fn decide(
         return Ok(false);
     }
     for (id, status) in own.servers.keys().zip(listed) {
-        if status.clone()?.membership != *own {
+        if !status.clone()?.membership.same_as(own) {
             return Err(Error::refused(format!("Server {id} has other server lines")));
         }
     }

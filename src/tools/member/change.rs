@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::refusal::Refusal;
-use crate::config::{Address, PeerRole, QuorumConfig, ServerSpec};
+use crate::config::{Address, Hostnames, PeerRole, QuorumConfig, ServerSpec};
 use crate::quorum::QuorumVerifier;
 
 /// Sessions carry the id in one byte, and 255 is reserved for TTL znodes.
@@ -27,7 +27,7 @@ pub(super) fn with(
     }
     for member in current.servers.values() {
         let theirs = peer_addresses(member);
-        if let Some(address) = peer_addresses(server).into_iter().find(|it| theirs.contains(it)) {
+        if let Some(address) = peer_addresses(server).into_iter().find(|it| it.is_among(&theirs)) {
             return Err(Refusal::AddressInUse { id: member.id, address });
         }
     }

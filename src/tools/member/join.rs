@@ -16,7 +16,9 @@ use super::template::Template;
 use super::{change, ids, reconfig};
 use crate::admin::{self, Json};
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
-use crate::config::{Address, Config, PeerAddress, PeerRole, QuorumConfig, ServerSpec, TlsFamily};
+use crate::config::{
+    Address, Config, Hostnames, PeerAddress, PeerRole, QuorumConfig, ServerSpec, TlsFamily,
+};
 use crate::tools::input_files::settings_file;
 use crate::tools::remote::{self, DRY_RUN, Error, Kind, Progress, Remote, Report, Result};
 use crate::tools::remote::{LocalServer, Member, Session, printable, progress};
@@ -213,7 +215,7 @@ fn join(arguments: &Arguments) -> Result<Report> {
     template.apply(&request.overrides)?;
     let installed = Installed::examine(&local, &survey.membership);
     let join = Join { request, remote, survey, session, host, installed };
-    match survey.membership.servers.values().find(|it| it.addresses.contains(&peer)) {
+    match survey.membership.servers.values().find(|it| peer.is_among(&it.addresses)) {
         Some(server) => join.as_listed_member(server, &template),
         None => join.as_new_member(template.server(peer, request.role, model), &template),
     }
@@ -346,7 +348,7 @@ fn is_same_server(listed: &ServerSpec, server: &ServerSpec) -> bool {
     let resolve = |spec: &ServerSpec| -> BTreeSet<_> {
         spec.addresses.iter().flat_map(|it| dns::resolve(&it.election())).flatten().collect()
     };
-    listed.addresses == server.addresses || !resolve(listed).is_disjoint(&resolve(server))
+    listed.addresses.same_as(&server.addresses) || !resolve(listed).is_disjoint(&resolve(server))
 }
 
 /// Joins with a server that the caller has configured and started, as a container does.
@@ -375,7 +377,7 @@ fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -
     wait(remote, &config, (server.id, &address), "its log", |state| {
         state.is_serving() && state.zxid >= zxid
     })?;
-    if Status::of(remote, own)?.membership != session.membership()? {
+    if !Status::of(remote, own)?.membership.same_as(&session.membership()?) {
         return Err(Error::failed(format!(
             "Server {} does not have this ensemble's current membership. If that persists, check \
              its server lines",
@@ -397,7 +399,7 @@ fn authorized_session(remote: &Remote, survey: &Survey) -> Result<Session> {
 fn add(remote: &Remote, survey: &Survey, server: &ServerSpec, group: Option<i64>) -> Result<()> {
     progress(format_args!("Adding server {} to the membership", server.id));
     reconfig::commit(remote, survey, &BTreeSet::new(), |current: &QuorumConfig| {
-        let is_added = current.servers.get(&server.id) == Some(server);
+        let is_added = current.servers.get(&server.id).is_some_and(|it| it.same_as(server));
         Ok((!is_added).then(|| change::with(current, server, group)).transpose()?)
     })
     .map_err(|error| error.context("The server runs, but is not a member yet"))
@@ -440,7 +442,7 @@ pub(super) fn fetch_template<'a>(
 ) -> Result<(&'a ServerSpec, Template)> {
     let named = remote.servers()?;
     let mut members: Vec<&Surveyed> = survey.serving().collect();
-    members.sort_by_key(|it| !it.address.as_ref().is_some_and(|address| named.contains(address)));
+    members.sort_by_key(|it| !it.address.as_ref().is_some_and(|address| address.is_among(&named)));
     let mut first_error = None;
     for Surveyed { member, .. } in members {
         match remote.admin(member).and_then(|admin| admin.get("member_settings", &[])) {

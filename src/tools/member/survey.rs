@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::refusal::Refusal;
 use crate::admin::Json;
 use crate::cli::program::UsageError;
-use crate::config::{Address, PeerRole, QuorumConfig};
+use crate::config::{Address, Hostnames, PeerRole, QuorumConfig};
 use crate::quorum::JointVerifier;
 use crate::tools::remote::{Admin, Error, Kind, Member, Remote, Result, Session, USE_VIA};
 use crate::wire::identity::EnsembleId;
@@ -190,7 +190,7 @@ impl Survey {
             }
         }
         let is_forwarded = |address: &&Address| {
-            self.members.iter().all(|it| it.address.as_ref() != Some(*address))
+            self.members.iter().all(|it| !address.is_among(it.address.as_slice()))
                 && State::ask(remote, address).is_ok_and(|state| state.is_serving())
         };
         // Identifying a server opens a session, which would show as lag if a zxid were read before.

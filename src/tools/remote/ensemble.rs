@@ -20,7 +20,7 @@ use crate::client::conn::{Connection, Hello};
 use crate::client::diagnosis::Cause;
 use crate::client::error::CONNECTION_LOSS;
 use crate::client::{self, Client, cleartext, route, security};
-use crate::config::{Address, QuorumConfig, ServerSpec};
+use crate::config::{Address, Hostnames, QuorumConfig, ServerSpec};
 use crate::session::server_of;
 use crate::wire::identity::EnsembleId;
 use crate::wire::{ErrorCode, Put, code};
@@ -572,7 +572,7 @@ impl Remote {
         if !self.settings.admins.is_empty() || has_client_port(identity, &known, self.is_tls()) {
             return Ok(());
         }
-        if self.settings.servers.contains(&admin.url.address) {
+        if admin.url.address.is_among(&self.settings.servers) {
             return Err(Error::refused(describe(&admin.url.address.to_string(), &Cause::HttpPort)));
         }
         Err(Error::refused(format!(
