@@ -74,6 +74,7 @@ fn checksums(config: &QuorumConfig) -> [u32; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Hostnames;
 
     #[test]
     fn the_case_of_a_hostname_is_no_edit() {
@@ -84,7 +85,7 @@ mod tests {
             ["ZOO", "zoo", "zoo1"].map(|it| history.contains(&config(it))),
             [true, true, false]
         );
-        assert_eq!(config("Zoo"), config("zoo"));
+        assert!(config("Zoo").same_as(&config("zoo")));
     }
 
     #[test]
