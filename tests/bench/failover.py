@@ -31,6 +31,8 @@ PAUSE = 0.002
 MARGIN = 0.3
 # A client must outwait syncLimit, so that only servers close connections.
 SESSION_TIMEOUT_MS = 30_000
+# Java detects a failure in 400 ms with these. The other timeouts keep their default lengths.
+TUNED = {"tickTime": 100, "syncLimit": 4, "initLimit": 200, "maxSessionTimeout": 40_000}
 ETCD_CLIENT_PORT, ETCD_PEER_PORT = 2379, 2380
 # etcd loses a write that it has forwarded to a failed leader, and reports that only after 7 s. With
 # this deadline the client retries sooner, on the same connection.
@@ -164,8 +166,8 @@ def new_cluster(kind: str) -> Iterator[Cluster]:
         if kind == "etcd":
             lab.servers += [Etcd(lab.directory, network, number) for number in range(3)]
         else:
-            timing = sample_timing()
-            lab.ensemble([zk.JAVA if kind == "java" else zk.OURS] * 3, timing, network=network)
+            timing = sample_timing() | (TUNED if kind == "tuned" else {})
+            lab.ensemble([zk.OURS if kind == "ours" else zk.JAVA] * 3, timing, network=network)
         for server in lab.servers:
             server.start(wait=False)
         for server in lab.servers:

@@ -1,0 +1,235 @@
+"""The scenarios of `tests/bench/run --large` and `--bursts`: what three servers take for work that
+grows with the data, and how long light clients wait meanwhile."""
+
+import argparse
+import contextlib
+import http.client
+import os
+import resource
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import wire
+from harness.admin_server import SUPER, digest
+from light_clients import connect, timed
+from results import Rounds, table
+from servers import Ensemble, Server, free_ports, wait_for
+
+# The children of each parent. One multi changes one parent's.
+CHILDREN = 200
+VALUE = bytes(100)
+# In a path, it stands for the number of the parent.
+NUMBER = "######"
+PATHS = [f"/d{NUMBER}/n{n:04}" for n in range(CHILDREN)]
+SESSION_MS = 10_000
+SETTINGS = [
+    "admin.enableServer=true",
+    "admin.serverAddress=127.0.0.1",
+    "admin.snapshot.enabled=true",
+    "admin.rateLimiterIntervalInMS=0",
+    f"DigestAuthenticationProvider.superDigest={digest('super:test')}",
+]
+
+Figures = dict[str, float]
+
+
+class LargeEnsemble(Ensemble):
+    def __init__(self, name: str, directory: Path, znodes: int, before: str | None) -> None:
+        kind = "java" if name == "java" else "ours"
+        # Only the build under test must sync within the sample configuration's limit.
+        lines = SETTINGS if name == "ours" else [*SETTINGS, "initLimit=150"]
+        super().__init__(kind, directory / name, lines=lines)
+        self.parents = znodes // CHILDREN
+        self.admin_ports = dict(zip(self.servers, free_ports(3), strict=True))
+        for server, port in self.admin_ports.items():
+            server.heap_mb = 500 + znodes * 700 // 10**6
+            server.binary = before if name == "before" else server.binary
+            with server.config.open("a") as config:
+                config.write(f"admin.serverPort={port}\n")
+
+    def epoch(self) -> int:
+        return int((self.leader().data / "version-2/currentEpoch").read_text())
+
+    def for_each_parent(self, operations: Iterable[tuple[int, bytes]]) -> None:
+        """Sends one multi for each parent to the leader, with two outstanding."""
+        client, body = connect(self.leader()), wire.multi(*operations)
+        for parent in range(self.parents + 1):
+            if parent < self.parents:
+                client.send(wire.MULTI, body.replace(NUMBER.encode(), b"%06d" % parent))
+            if parent > 0:
+                reply = client.read()
+                if not reply or any(reply[12:16]) or reply[16:20] == wire.i32(wire.ERROR):
+                    raise RuntimeError(f"the multi of parent {parent - 1} has failed")
+        client.end()
+
+    def take_snapshot(self, server: Server) -> None:
+        link = http.client.HTTPConnection("127.0.0.1", self.admin_ports[server])
+        link.request("GET", "/commands/snapshot?streaming=false", headers=SUPER)
+        if (response := link.getresponse()).status != 200:
+            raise RuntimeError(f"the snapshot has failed: {response.status} {response.read()!r}")
+
+    def wait_until_idle(self) -> None:
+        """Snapshots and garbage collection go on after the step that has caused them."""
+
+        def cpu_seconds() -> float:
+            stats = (Path(f"/proc/{server.pid}/stat").read_text() for server in self.servers)
+            ticks = sum(int(field) for stat in stats for field in stat.split()[13:15])
+            return ticks / os.sysconf("SC_CLK_TCK")
+
+        def is_idle() -> bool:
+            before = cpu_seconds()
+            time.sleep(0.5)
+            return cpu_seconds() - before < 0.05
+
+        wait_for("idle servers", is_idle, 300)
+
+
+def poll(what: str, condition: Callable[[], object]) -> None:
+    """Asking more often would take CPU time from the servers."""
+    wait_for(what, lambda: condition() or time.sleep(0.02), 300)
+
+
+def fill(figures: Figures, ensemble: LargeEnsemble) -> None:
+    with timed(figures, "fill", ensemble.servers):
+        paths = [f"/d{NUMBER}", *PATHS]
+        ensemble.for_each_parent((wire.CREATE, wire.create(path, VALUE)) for path in paths)
+
+
+def set_all(ensemble: LargeEnsemble) -> None:
+    change = wire.buffer(VALUE) + wire.i32(-1)
+    ensemble.for_each_parent((wire.SET_DATA, wire.string(path) + change) for path in PATHS)
+
+
+def rewrite(figures: Figures, ensemble: LargeEnsemble) -> None:
+    with timed(figures, "rewrite", ensemble.servers):
+        set_all(ensemble)
+
+
+def snapshot(figures: Figures, ensemble: LargeEnsemble) -> None:
+    with timed(figures, "snapshot", ensemble.servers):
+        ensemble.take_snapshot(ensemble.leader())
+
+
+def backup(figures: Figures, ensemble: LargeEnsemble) -> None:
+    leader = ensemble.leader()
+    if leader.kind == "java":
+        return
+    password = leader.directory / "password"
+    password.write_text("test\n")
+    command = [leader.binary, "backup", leader.directory / "backup", "--config", leader.config]
+    command += ["--user", "super", "--password-file", password]
+    with timed(figures, "backup", ensemble.servers):
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+
+def join_and_restart(figures: Figures, ensemble: LargeEnsemble) -> None:
+    """The restart loads the snapshot that the SNAP has left, from the page cache."""
+    follower, *others = ensemble.leader_last()
+    follower.signal(signal.SIGKILL)
+    follower.wipe()
+    os.sync()
+    with timed(figures, "join by SNAP", others):
+        follower.start(wait=False)
+        poll("the follower", follower.mode)
+    follower.stop()
+    subprocess.run(["cat", *follower.data.glob("*/snapshot.*")], check=True, stdout=subprocess.DEVNULL)
+    with timed(figures, "restart", others):
+        follower.start(wait=False)
+        poll("the follower", follower.mode)
+
+
+def delete_half(figures: Figures, ensemble: LargeEnsemble) -> None:
+    with timed(figures, "delete half", ensemble.servers):
+        deletes = ((wire.DELETE, wire.string(path) + wire.i32(-1)) for path in PATHS[::2])
+        ensemble.for_each_parent(deletes)
+    figures["peak RSS, MB"] = max(server.rss_mb("VmHWM") for server in ensemble.servers)
+
+
+def expire_sessions(figures: Figures, ensemble: LargeEnsemble) -> None:
+    """Each session has an ephemeral znode, and all send their last request together."""
+    follower, _, leader = ensemble.leader_last()
+
+    def open_session(number: int) -> wire.Connection:
+        client = connect(follower, SESSION_MS)
+        if client.call(wire.CREATE, wire.create(f"/e{number}", flags=1)) != 0:
+            raise RuntimeError("cannot create an ephemeral znode")
+        return client
+
+    clients: list[wire.Connection] = []
+    with ThreadPoolExecutor(16) as pool:
+        for _ in range(4):
+            clients += pool.map(open_session, range(len(clients), len(clients) + ensemble.parents // 2))
+            for client in clients:
+                client.send(wire.PING, xid=wire.PING_XID)
+
+    def ephemerals() -> int:
+        return leader.counter("zk_ephemerals_count")
+
+    if ephemerals() != len(clients):
+        raise RuntimeError("sessions have expired while others were being opened")
+    with timed(figures, f"{len(clients):,} sessions expire", ensemble.servers):
+        poll("the expiry", lambda: time.sleep(0.2) or ephemerals() == 0)
+    for client in clients:
+        client.socket.close()
+
+
+def fire_watches(figures: Figures, ensemble: LargeEnsemble) -> None:
+    """Ten clients of a follower watch a tenth of the znodes each, and all are rewritten."""
+    follower = ensemble.followers()[0]
+    watchers = [connect(follower) for _ in range(10)]
+    body = wire.i64(1 << 62) + wire.strings(PATHS) + wire.i32(0) + wire.i32(0)
+    for parent in range(ensemble.parents):
+        own = body.replace(NUMBER.encode(), b"%06d" % parent)
+        watchers[parent % len(watchers)].call(wire.SET_WATCHES, own, wire.SET_WATCHES_XID)
+    count = ensemble.parents * CHILDREN
+
+    def read_events(watcher: wire.Connection) -> None:
+        left = count // len(watchers) * (32 + len(PATHS[0]))
+        while left > 0:
+            time.sleep(0.01)
+            if not (received := watcher.socket.recv(min(left, 1 << 20))):
+                raise ConnectionError("a watcher was disconnected")
+            left -= len(received)
+        watcher.end()
+
+    name = f"{count:,} watches fire"
+    with timed(figures, name, ensemble.servers), ThreadPoolExecutor(len(watchers)) as pool:
+        reading = pool.map(read_events, watchers)
+        set_all(ensemble)
+        list(reading)
+
+
+Step = Callable[[Figures, LargeEnsemble], None]
+LARGE: list[Step] = [fill, rewrite, snapshot, backup, join_and_restart, delete_half]
+BURSTS: list[Step] = [fill, expire_sessions, fire_watches]
+# The other steps run once: they are long, or cannot be repeated.
+REPEATED = {join_and_restart, expire_sessions, fire_watches}
+
+
+def measure(figures: Figures, ensemble: LargeEnsemble, step: Step) -> None:
+    epoch = ensemble.epoch()
+    step(figures, ensemble)
+    ensemble.wait_until_idle()
+    figures["elections"] = figures.pop("elections", 0) + ensemble.epoch() - epoch
+
+
+def run(rounds: Rounds, directory: Path, options: argparse.Namespace) -> None:
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    znodes = options.large or (20_000 if options.quick else 1_000_000)
+    ensembles = {kind: LargeEnsemble(kind, directory, znodes, options.before) for kind in rounds.kinds}
+    with contextlib.ExitStack() as stack:
+        for ensemble in ensembles.values():
+            stack.callback(ensemble.stop)
+            ensemble.start()
+        for step in BURSTS if options.bursts else LARGE:
+            if step in REPEATED:
+                rounds.each(ensembles, measure, step)
+            else:
+                for kind, ensemble in ensembles.items():
+                    measure(rounds.figures[kind][0], ensemble, step)
+    table(rounds)
