@@ -7,6 +7,7 @@ pub(crate) mod busy_clock;
 pub(crate) mod cache;
 #[cfg(feature = "internals")]
 pub mod fuzzing;
+pub(crate) mod handoff;
 pub mod hash;
 pub(crate) mod http;
 pub(crate) mod large_snapshot;

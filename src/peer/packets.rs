@@ -105,8 +105,7 @@ impl PacketReader {
     }
 }
 
-/// What is buffered first. A snapshot is asked for in pieces of a few bytes: what comes with them
-/// is taken off the stream at once.
+/// The bytes of the last read stay in the buffer, before `start`.
 impl Read for PacketReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.start == self.end {
@@ -195,9 +194,11 @@ fn read_snapshot(
         return Err(io::Error::other("this server is still writing its own snapshot"));
     }
     let progress = TransferProgress::new(id, "of the leader's snapshot received");
-    let mut input = ProgressReader { id, input, report, progress };
-    let read = || snapshot::read_stream(&mut input, zxid, settings.tree_options);
-    background::run("snapshot-link", read)?.map(Box::new)
+    let reader = ProgressReader { id, input, report, progress };
+    let read = || snapshot::read_stream_ahead(reader, zxid, settings.tree_options);
+    let (tree, surplus) = background::run("snapshot-link", read)??;
+    input.start -= surplus;
+    Ok(Box::new(tree))
 }
 
 /// Reports each read from the socket, however short: a slow link is not a silent one.

@@ -238,7 +238,7 @@ fn write(
     let StorageSettings { disk, snapshot: options, .. } = settings;
     let dir = settings.layout.snap_dir();
     let zxid = tree.last_zxid();
-    let save = |encode: &mut dyn FnMut(&mut dyn Finish) -> io::Result<()>| {
+    let save = |encode: &mut dyn FnMut(&mut (dyn Finish + Send)) -> io::Result<()>| {
         let rename = |from: &_, to: &_| disk.rename(from, to);
         snap_store::save_encoded(&**disk, &dir, zxid, options.compression, encode, rename)
     };

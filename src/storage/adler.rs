@@ -60,7 +60,10 @@ impl Adler32 {
 /// As in [`Adler32::write_block`], of at most [`SHORT_ROWS`]. A `first` of zeros does not count.
 #[inline(never)] // Inlined, it is no longer vectorized.
 fn short_sums(first: &[u8; LANES], rows: &[[u8; LANES]]) -> ([u16; LANES], [u16; LANES]) {
-    let (mut sum, mut before) = (first.map(u16::from), [0u16; LANES]);
+    let (mut sum, mut before) = ([0u16; LANES], [0u16; LANES]);
+    for lane in 0..LANES {
+        sum[lane] = u16::from(first[lane]);
+    }
     for row in rows {
         // Two loops, or the compiler does not see the vectors.
         for lane in 0..LANES {

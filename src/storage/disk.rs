@@ -18,6 +18,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+// Like `run_both`, it uses a thread on whose timing no result depends.
+pub(super) use crate::base::handoff;
 use crate::base::sys;
 
 #[doc(hidden)]

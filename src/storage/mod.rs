@@ -54,6 +54,7 @@ pub mod snapshot;
 pub mod txnlog;
 pub(crate) mod verify;
 mod watermark;
+mod znode_batch;
 
 pub use disk::{Disk, RealDisk, SharedDisk};
 pub use error::{Result, StorageError};

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::compress::{
     Finish, GZIP_MAGIC, GzipReader, GzipWriter, SNAPPY_MAGIC, SnappyReader, SnappyWriter,
 };
+use super::disk::handoff::{self, Pass};
 use super::disk::{self, Disk, DiskFile, Existing, FileReader};
 use super::error::{Result, StorageError};
 use super::layout::{self, Compression};
@@ -147,8 +148,37 @@ pub(super) fn save_by(
     options: SnapshotOptions,
     rename: impl FnOnce(&Path, &Path) -> io::Result<()>,
 ) -> Result<SnapshotFile> {
-    let encode = |out: &mut dyn Finish| snapshot::write_file(tree, options.last_zxid, out);
+    let encode = |out: &mut (dyn Finish + Send)| {
+        let produce = |pass: Pass<'_, Vec<u8>>| {
+            snapshot::write_file(tree, options.last_zxid, &mut Chunks { chunk: Vec::new(), pass })
+        };
+        handoff::run("snapshot-write", produce, |chunk| out.write_all(chunk))?;
+        out.finish()
+    };
     save_encoded(disk, dir, tree.last_zxid(), options.compression, encode, rename)
+}
+
+/// Passes each write on, so that the next chunk is encoded while the disk is busy.
+struct Chunks<'a> {
+    chunk: Vec<u8>,
+    pass: Pass<'a, Vec<u8>>,
+}
+
+impl Write for Chunks<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        bytes.clone_into(&mut self.chunk);
+        (self.pass)(&mut self.chunk).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Finish for Chunks<'_> {
+    fn finish(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// As [`save_by`]; `encode` writes the content.
@@ -157,7 +187,7 @@ pub(crate) fn save_encoded(
     dir: &Path,
     zxid: i64,
     compression: Compression,
-    encode: impl FnOnce(&mut dyn Finish) -> io::Result<()>,
+    encode: impl FnOnce(&mut (dyn Finish + Send)) -> io::Result<()>,
     rename: impl FnOnce(&Path, &Path) -> io::Result<()>,
 ) -> Result<SnapshotFile> {
     let write = |out: &mut BufWriter<FileWriter>| match compression {

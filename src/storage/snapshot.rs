@@ -2,12 +2,17 @@
 //! and as a leader sends them to a learner, bare. Knows no files. Drawn in `FORMATS.md`.
 //! Java: `FileSnap`, `SerializeUtils`, `SnapStream`'s seals.
 //!
-//! Both directions stream: memory is one chunk, or the largest node.
+//! Both directions stream: memory is a few chunks, or a few of the largest nodes.
 
+use std::fmt;
 use std::io::{self, Read, Write};
+
+use byteorder::{BigEndian, ByteOrder};
 
 use super::adler::Adler32;
 use super::compress::Finish;
+use super::disk::handoff::{self, Pass};
+use super::znode_batch::{Fields, ZnodeBatch};
 use crate::tree::{DataTree, FrozenTree, TreeBuilder, TreeOptions, ZxidDigest};
 use crate::wire::jute::text;
 use crate::wire::{Acl, Put, Reader, Record, StatPersisted};
@@ -165,8 +170,7 @@ fn read_sealed(
     if header[..4] != HEADER[..4] {
         return Err(invalid("mismatching magic headers: not a snapshot"));
     }
-    let mut builder = TreeBuilder::new(options);
-    decoder.tree(&mut builder)?;
+    let builder = decoder.tree(options)?;
     decoder.check_seal()?;
     let (digest, last_zxid) = decoder.trailers()?;
     let zxid = zxid.or(last_zxid).ok_or_else(|| {
@@ -178,15 +182,23 @@ fn read_sealed(
 /// Reads a snapshot that a leader sends, up to and including its signature; not a byte more is
 /// taken from `input`, which should be buffered. `zxid` is that of the SNAP packet.
 pub fn read_stream(input: impl Read, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
-    let mut decoder = Decoder::new(input, 0, false);
-    let mut builder = TreeBuilder::new(options);
-    decoder.tree(&mut builder)?;
-    let signature = decoder.buffer()?;
-    if signature != STREAM_SIGNATURE.as_bytes() {
-        let got = String::from_utf8_lossy(signature).into_owned();
-        return Err(decoder.error(&format!("missing signature, got {got:?}")));
-    }
-    builder.finish(zxid, None).map_err(|e| decoder.error(&e.to_string()))
+    Decoder::new(input, 0, false).stream(zxid, options)
+}
+
+/// As [`read_stream`], but faster, because it reads ahead. Also returns how many bytes of the last
+/// read follow the snapshot.
+pub(crate) fn read_stream_ahead(
+    input: impl Read,
+    zxid: i64,
+    options: TreeOptions,
+) -> io::Result<(DataTree, usize)> {
+    let mut decoder = Decoder::new(input, READ_CHUNK, false);
+    let tree = decoder.stream(zxid, options)?;
+    Ok((tree, decoder.filled - decoder.taken))
+}
+
+fn invalid_at(position: u64, why: impl fmt::Display) -> io::Error {
+    invalid(&format!("at byte {position}: {why}"))
 }
 
 fn invalid(why: &str) -> io::Error {
@@ -230,7 +242,7 @@ impl<R: Read> Decoder<R> {
     }
 
     fn error(&self, why: &str) -> io::Error {
-        invalid(&format!("at byte {}: {why}", self.position()))
+        invalid_at(self.position(), why)
     }
 
     fn position(&self) -> u64 {
@@ -274,12 +286,19 @@ impl<R: Read> Decoder<R> {
         Ok(())
     }
 
+    #[cold]
+    fn fill_exact(&mut self, n: usize) -> io::Result<()> {
+        self.fill(n)?;
+        if self.filled - self.taken < n {
+            return Err(self.error(&format!("the snapshot ends inside a field of {n} bytes")));
+        }
+        Ok(())
+    }
+
+    #[inline]
     fn need(&mut self, n: usize) -> io::Result<&[u8]> {
         if self.filled - self.taken < n {
-            self.fill(n)?;
-            if self.filled - self.taken < n {
-                return Err(self.error(&format!("the snapshot ends inside a field of {n} bytes")));
-            }
+            self.fill_exact(n)?;
         }
         Ok(&self.buf[self.taken..self.taken + n])
     }
@@ -290,9 +309,9 @@ impl<R: Read> Decoder<R> {
         Ok(&self.buf[self.taken - n..self.taken])
     }
 
+    #[inline]
     fn i32_at(&mut self, offset: usize) -> io::Result<i32> {
-        let bytes = self.need(offset + 4)?;
-        Reader::new(&bytes[offset..]).i32().map_err(|e| invalid(&e.to_string()))
+        Ok(BigEndian::read_i32(&self.need(offset + 4)?[offset..]))
     }
 
     fn i32(&mut self) -> io::Result<i32> {
@@ -325,7 +344,18 @@ impl<R: Read> Decoder<R> {
         Ok(text(self.buffer()?).into_owned())
     }
 
-    fn tree(&mut self, builder: &mut TreeBuilder) -> io::Result<()> {
+    fn stream(&mut self, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
+        let builder = self.tree(options)?;
+        let signature = self.buffer()?;
+        if signature != STREAM_SIGNATURE.as_bytes() {
+            let got = String::from_utf8_lossy(signature).into_owned();
+            return Err(self.error(&format!("missing signature, got {got:?}")));
+        }
+        builder.finish(zxid, None).map_err(|e| self.error(&e.to_string()))
+    }
+
+    fn tree(&mut self, options: TreeOptions) -> io::Result<TreeBuilder> {
+        let mut builder = TreeBuilder::new(options);
         for _ in 0..self.i32()? {
             let (id, timeout) = (self.i64()?, self.i32()?);
             builder.add_session(id, timeout);
@@ -341,12 +371,28 @@ impl<R: Read> Decoder<R> {
             }
             builder.add_acl(index, &acl);
         }
-        while self.node(builder)? {}
-        Ok(())
+        let build = |batch: &mut ZnodeBatch| {
+            batch.move_to(&mut builder).map_err(|(position, error)| invalid_at(position, error))
+        };
+        handoff::run("snapshot-build", |pass| self.nodes(&options, pass), build)?;
+        Ok(builder)
     }
 
-    /// One node, without copying its parts; `false` for the terminator.
-    fn node(&mut self, builder: &mut TreeBuilder) -> io::Result<bool> {
+    fn nodes(&mut self, options: &TreeOptions, pass: Pass<'_, ZnodeBatch>) -> io::Result<()> {
+        let mut batch = ZnodeBatch::default();
+        loop {
+            match self.node(options, &mut batch) {
+                Ok(true) if batch.is_full() => pass(&mut batch)?,
+                Ok(true) => {}
+                // Also after an error, since the batch may have an earlier one.
+                end => return pass(&mut batch).and(end.map(drop)),
+            }
+        }
+    }
+
+    /// One node; `false` for the terminator.
+    fn node(&mut self, options: &TreeOptions, batch: &mut ZnodeBatch) -> io::Result<bool> {
+        let position = self.position();
         let path_len = self.length_at(0, None)?;
         if path_len == 1 && self.need(TERMINATOR.len())? == TERMINATOR {
             self.taken += TERMINATOR.len();
@@ -361,14 +407,11 @@ impl<R: Read> Decoder<R> {
         let data = (!null).then_some(&bytes[data_at + 4..tail_at]);
         let mut tail = Reader::new(&bytes[tail_at..]);
         let parsed = tail.i64().and_then(|acl| Ok((acl, tail.record::<StatPersisted>()?)));
-        let (acl, stat) = parsed.map_err(|e| invalid(&e.to_string()))?;
-        match builder.add_node(&path, data, acl, &stat) {
-            Err(e) => Err(self.error(&e.to_string())),
-            Ok(()) => {
-                self.taken += tail_at + NODE_TAIL;
-                Ok(true)
-            }
-        }
+        let (acl_index, stat) = parsed.map_err(|e| invalid(&e.to_string()))?;
+        let digest = options.digest_of(&path, data, &stat);
+        batch.push(&path, data, Fields { position, acl_index, stat, digest });
+        self.taken += tail_at + NODE_TAIL;
+        Ok(true)
     }
 
     fn hash(&mut self) {

@@ -79,6 +79,48 @@ fn an_upload_has_bounded_fields_and_a_file_has_not() {
     }
 }
 
+/// Enough znodes for many batches.
+fn wide() -> DataTree {
+    let mut builder = TreeBuilder::new(TreeOptions::default());
+    builder.add_node("", None, -1, &StatPersisted::default()).unwrap();
+    for n in 0..20_000 {
+        let stat = StatPersisted { czxid: n as i64, ..StatPersisted::default() };
+        let data = (n % 7 > 0).then(|| vec![n as u8; n % 200]);
+        builder.add_node(&format!("/é{n:05}"), data.as_deref(), -1, &stat).unwrap();
+    }
+    builder.finish(0x42, None).unwrap()
+}
+
+#[test]
+fn a_large_snapshot_comes_back_whole_or_names_its_first_error() {
+    let tree = wide();
+    let mut bytes = file_of(&tree, true);
+    let loaded = read(&bytes).unwrap();
+    assert_same(&tree, &loaded);
+    for n in 0..20_000 {
+        assert_eq!(loaded.node(loaded.lookup(&format!("/é{n:05}")).unwrap()).stat().czxid, n);
+    }
+    let at = bytes.windows(8).position(|it| it == "/é19000".as_bytes()).unwrap();
+    bytes[at + 4] = b'/';
+    let error = read(&bytes[..at + 1000]).unwrap_err().to_string();
+    assert!(error.starts_with(&format!("at byte {}: Invalid Datatree", at - 4)), "{error}");
+}
+
+#[test]
+fn reading_ahead_reports_what_follows_the_stream() {
+    let tree = sample(100, true);
+    let mut bytes = Vec::new();
+    write_stream(&tree.freeze(), &mut bytes).unwrap();
+    let end = bytes.len();
+    bytes.extend(b"next");
+    for at in 0..=bytes.len() {
+        let input = bytes[..at].chain(&bytes[at..]);
+        let (loaded, surplus) = read_stream_ahead(input, 0x42, TreeOptions::default()).unwrap();
+        assert_same(&tree, &loaded);
+        assert_eq!(surplus, at.checked_sub(end).unwrap_or(4));
+    }
+}
+
 #[test]
 fn a_deep_tree_needs_no_deep_stack() {
     let round_trip = || {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fmt, process, thread};
 
 use crate::admin::host;
+use crate::base::sys;
 use crate::cli::{self, err, program};
 use crate::server::memory_detection::Cgroups;
 
@@ -44,6 +45,8 @@ fn spare_in(cgroups: &Cgroups) -> usize {
 
 /// Runs `work`. If memory runs out meanwhile, another thread calls `stop`.
 pub(super) fn watch<T>(stop: impl FnOnce(Shortage) + Send, work: impl FnOnce() -> T) -> T {
+    // Replay must reuse the memory of znodes that another thread has built.
+    sys::use_one_heap();
     let (running, ended) = mpsc::channel::<()>();
     let cgroups = Cgroups::of_process();
     let poll = move || {

@@ -79,6 +79,19 @@ impl TreeBuilder {
         acl_index: i64,
         stat: &StatPersisted,
     ) -> Result<(), BuildError> {
+        let digest = self.tree.options.digest_of(path, data, stat);
+        self.add_with_digest(path, data, acl_index, stat, digest)
+    }
+
+    /// As [`Self::add_node`], given the znode's [`TreeOptions::digest_of`].
+    pub(crate) fn add_with_digest(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl_index: i64,
+        stat: &StatPersisted,
+        digest: u32,
+    ) -> Result<(), BuildError> {
         let acl = self.acl(acl_index);
         let mut buffer = Default::default();
         let data = self.tree.values.stored(path, data, &mut buffer);
@@ -90,11 +103,10 @@ impl TreeBuilder {
         if let Some(bulk) = &mut self.bulk
             && bulk.goes_on_below(&mut self.tree, parent_path)
         {
-            let node = self.tree.new_node(path, name, data, acl, stat);
-            let digest = node.digest();
+            let node = self.tree.new_node(name, data, acl, stat, digest);
             let id = bulk.add(&mut self.tree, path, node);
             self.tree.acls.retain(acl);
-            self.tree.count_in(id, path, name, data, stat, digest);
+            self.tree.count_in(id, path, name, data, stat, digest.into());
             return Ok(());
         }
         // Neither Java nor this server writes nodes in such an order, but Java reads them.

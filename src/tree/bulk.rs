@@ -32,8 +32,6 @@ pub(super) struct Bulk {
     line: Vec<Open>,
     path: String,
     waiting: Waiting,
-    /// A node whose path another one had already.
-    twice: Option<NodeId>,
 }
 
 /// The nodes of the chunk that is not full yet; all others are in the slab.
@@ -41,23 +39,11 @@ pub(super) struct Bulk {
 struct Nodes(Vec<Znode>);
 
 impl Nodes {
-    fn get<'a>(&'a self, slab: &'a Slab, id: NodeId) -> &'a Znode {
-        match (id.0 as usize).checked_sub(slab.places()) {
-            Some(i) => &self.0[i],
-            None => slab.get(id),
-        }
-    }
-
     fn get_mut<'a>(&'a mut self, slab: &'a mut Slab, id: NodeId) -> &'a mut Znode {
         match (id.0 as usize).checked_sub(slab.places()) {
             Some(i) => &mut self.0[i],
             None => slab.get_mut(id),
         }
-    }
-
-    fn are_same(&self, slab: &Slab, a: NodeId, b: NodeId) -> bool {
-        let (a, b) = (self.get(slab, a), self.get(slab, b));
-        a.parent == b.parent && a.name_bytes() == b.name_bytes()
     }
 }
 
@@ -66,7 +52,7 @@ impl Bulk {
     pub fn new(root: NodeId) -> Self {
         let nodes = Nodes(Vec::with_capacity(CHUNK));
         let (line, path) = (vec![Open::new(root, 0)], String::new());
-        Self { nodes, line, path, waiting: Waiting::default(), twice: None }
+        Self { nodes, line, path, waiting: Waiting::default() }
     }
 
     /// Whether the next node can be a child of the node with this path: the one added last, or one
@@ -81,7 +67,7 @@ impl Bulk {
 
     /// Adds a child of the node that was asked for last. The caller counts it.
     pub fn add(&mut self, tree: &mut DataTree, path: &str, mut node: Znode) -> NodeId {
-        let DataTree { slab, index, options, .. } = tree;
+        let DataTree { slab, options, .. } = tree;
         let id = NodeId((slab.places() + self.nodes.0.len()) as u32);
         if let Some(parent) = self.line.last_mut() {
             node.parent = parent.id;
@@ -101,9 +87,7 @@ impl Bulk {
         if self.nodes.0.len() == CHUNK {
             slab.add_chunk(&mut self.nodes.0);
         }
-        let same = |a, b| self.nodes.are_same(slab, a, b);
-        let twice = index.insert_soon(&mut self.waiting, hash_path(options.seed, path), id, same);
-        self.twice = self.twice.or(twice);
+        self.waiting.push(hash_path(options.seed, path), id);
         id
     }
 
@@ -126,7 +110,9 @@ impl Bulk {
         if !self.nodes.0.is_empty() {
             slab.add_chunk(&mut self.nodes.0);
         }
-        let twice = index.insert_now(&mut self.waiting, |a, b| self.nodes.are_same(slab, a, b));
-        self.twice.or(twice)
+        index.fill(self.waiting, |a, b| {
+            let (a, b) = (slab.get(a), slab.get(b));
+            a.parent == b.parent && a.name_bytes() == b.name_bytes()
+        })
     }
 }

@@ -41,6 +41,13 @@ impl Default for TreeOptions {
     }
 }
 
+impl TreeOptions {
+    /// The CRC-32 that a znode adds to the digest of its tree.
+    pub(crate) fn digest_of(&self, path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
+        if self.digest_enabled { node_digest(path, data, stat) as u32 } else { 0 }
+    }
+}
+
 /// Splits a path into its parent's ("" for the root) and the last name. `None` for the root and
 /// for what is no path.
 pub fn split_path(path: &str) -> Option<(&str, &str)> {
@@ -496,7 +503,7 @@ impl DataTree {
         acl: AclId,
         stat: &StatPersisted,
     ) -> Option<NodeId> {
-        let node = self.new_node(path, name, data, acl, stat);
+        let node = self.new_node(name, data, acl, stat, self.options.digest_of(path, data, stat));
         let digest = node.digest();
         let id = self.slab.add(node);
         let hash = hash_path(self.options.seed, path);
@@ -510,18 +517,17 @@ impl DataTree {
     }
 
     /// A node that is not in the tree yet, with its digest.
+    #[inline]
     pub(super) fn new_node(
         &self,
-        path: &str,
         name: &str,
         data: Option<&[u8]>,
         acl: AclId,
         stat: &StatPersisted,
+        digest: u32,
     ) -> Znode {
         let mut node = Znode::new(name, self.kind_of_owner(stat.ephemeral_owner), data, acl, stat);
-        if self.options.digest_enabled {
-            node.digest = node_digest(path, data, stat) as u32; // a CRC32
-        }
+        node.digest = digest;
         node
     }
 

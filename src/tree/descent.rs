@@ -38,15 +38,17 @@ impl DataTree {
         let step = (largest / SAMPLE + 1).next_multiple_of(self.sample_step.unwrap_or(1)) as i64;
         let known = if self.is_fuzzy() { 0 } else { known.min(self.last_zxid) };
         let committed = self.committed_under(later.last_zxid()).max(known.min(later.last_zxid()));
-        let (Some(ours), Some(theirs)) = (
-            self.creations(step, committed, |path, stat| {
-                later.has_lost(path, stat, committed, stat.czxid - 1)
-                    || self.has_missed_creation(later, path, stat)
-            }),
-            later.creations(step, committed, |path, stat| {
-                self.has_lost(path, stat, committed, committed)
-            }),
-        ) else {
+        let ours = self.creations(step, committed, |path, stat| {
+            later.has_lost(path, stat, committed, stat.czxid - 1)
+                || self.has_missed_creation(later, path, stat)
+        });
+        let Some(ours) = ours else { return Descent::Impossible };
+        // Saves a new member the walk of the other tree.
+        if ours.is_empty() && committed <= 0 {
+            return Descent::Possible;
+        }
+        let is_lost = |path: &str, stat: &_| self.has_lost(path, stat, committed, committed);
+        let Some(theirs) = later.creations(step, committed, is_lost) else {
             return Descent::Impossible;
         };
         let mut shared = 0;

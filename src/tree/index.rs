@@ -46,6 +46,24 @@ fn after(slots: &[Slot], i: usize) -> usize {
     if i + 1 == slots.len() { 0 } else { i + 1 }
 }
 
+/// The empty slot for a tag, unless there is one with that tag that `is_it`.
+#[inline]
+fn vacancy(slots: &[Slot], tag: u32, mut is_it: impl FnMut(NodeId) -> bool) -> Option<usize> {
+    let mut i = home(slots, tag);
+    while slots[i].node != NodeId::NONE {
+        if slots[i].tag == tag && is_it(slots[i].node) {
+            return None;
+        }
+        i = after(slots, i);
+    }
+    Some(i)
+}
+
+/// The new length of a segment that is too full for another entry.
+fn grown(used: usize, len: usize) -> Option<usize> {
+    ((used + 1) * 4 > len * 3).then_some(len + (len / 4).max(4))
+}
+
 impl Segment {
     fn position(&self, tag: u32, mut is_it: impl FnMut(NodeId) -> bool) -> Option<usize> {
         if self.used == 0 {
@@ -65,35 +83,14 @@ impl Segment {
     }
 
     /// Adds a slot, unless there is one with its tag that `is_it`.
-    fn insert(&mut self, slot: Slot, mut is_it: impl FnMut(NodeId) -> bool) -> bool {
-        if (self.used + 1) * 4 > self.slots.len() * 3 {
-            self.resize(self.slots.len() + (self.slots.len() / 4).max(4));
+    fn insert(&mut self, slot: Slot, is_it: impl FnMut(NodeId) -> bool) -> bool {
+        if let Some(len) = grown(self.used, self.slots.len()) {
+            self.resize(len);
         }
-        let mut i = home(&self.slots, slot.tag);
-        while self.slots[i].node != NodeId::NONE {
-            if self.slots[i].tag == slot.tag && is_it(self.slots[i].node) {
-                return false;
-            }
-            i = after(&self.slots, i);
-        }
+        let Some(i) = vacancy(&self.slots, slot.tag, is_it) else { return false };
         Arc::make_mut(&mut self.slots)[i] = slot;
         self.used += 1;
         true
-    }
-
-    /// Adds slots, unless there are some of the `same` nodes; gives one of those.
-    fn insert_all(
-        &mut self,
-        slots: &mut Vec<Slot>,
-        mut same: impl FnMut(NodeId, NodeId) -> bool,
-    ) -> Option<NodeId> {
-        let mut twice = None;
-        for slot in slots.drain(..) {
-            if !self.insert(slot, |other| same(slot.node, other)) {
-                twice = Some(slot.node);
-            }
-        }
-        twice
     }
 
     fn resize(&mut self, len: usize) {
@@ -129,17 +126,41 @@ impl Segment {
     }
 }
 
-/// How many slots wait for a segment until they are added together: a segment fits into a
-/// processor's cache, all of them do not.
-const TOGETHER: usize = 64;
+/// The size of the counters of an `Arc`, in slots.
+const ARC_HEADER: usize = 2;
 
-/// Slots that are yet to be added, by segment.
+/// The slots of a tree that is being loaded, by segment. Each segment is then built once, within
+/// the CPU cache. A list takes as much memory as its segment, so the next segment can reuse it.
 #[derive(Debug)]
-pub(super) struct Waiting(Box<[Vec<Slot>]>);
+pub(super) struct Waiting {
+    lists: Box<[Vec<Slot>]>,
+    /// Distributed together, so that their cache misses overlap.
+    recent: Vec<(u64, NodeId)>,
+}
 
 impl Default for Waiting {
     fn default() -> Self {
-        Self(vec![Vec::new(); SEGMENTS].into_boxed_slice())
+        Self { lists: vec![Vec::new(); SEGMENTS].into_boxed_slice(), recent: Vec::new() }
+    }
+}
+
+impl Waiting {
+    #[inline]
+    pub fn push(&mut self, hash: u64, node: NodeId) {
+        self.recent.push((hash, node));
+        if self.recent.len() == 16 * SEGMENTS {
+            self.distribute();
+        }
+    }
+
+    fn distribute(&mut self) {
+        for (hash, node) in self.recent.drain(..) {
+            let list = &mut self.lists[Index::segment(hash)];
+            if let Some(len) = grown(list.len(), list.capacity().saturating_sub(ARC_HEADER)) {
+                list.reserve_exact(len + ARC_HEADER - list.len());
+            }
+            list.push(Slot { tag: hash as u32, node });
+        }
     }
 }
 
@@ -189,32 +210,26 @@ impl Index {
         self.segments[Self::segment(hash)].insert(Slot { tag: hash as u32, node }, is_it)
     }
 
-    /// Adds a node, now or when [`Index::insert_now`] is called; gives one that came now if the
-    /// index had the `same` one already.
-    pub fn insert_soon(
+    /// Fills an empty index. Stops at a node that is the `same` as another one, and returns it.
+    pub fn fill(
         &mut self,
-        waiting: &mut Waiting,
-        hash: u64,
-        node: NodeId,
-        same: impl FnMut(NodeId, NodeId) -> bool,
+        mut waiting: Waiting,
+        same: impl Fn(NodeId, NodeId) -> bool,
     ) -> Option<NodeId> {
-        let segment = Self::segment(hash);
-        let slots = &mut waiting.0[segment];
-        slots.push(Slot { tag: hash as u32, node });
-        if slots.len() < TOGETHER { None } else { self.segments[segment].insert_all(slots, same) }
-    }
-
-    /// Adds all that wait; gives one that the index had already.
-    pub fn insert_now(
-        &mut self,
-        waiting: &mut Waiting,
-        mut same: impl FnMut(NodeId, NodeId) -> bool,
-    ) -> Option<NodeId> {
-        let mut twice = None;
-        for (segment, slots) in self.segments.iter_mut().zip(&mut waiting.0) {
-            twice = twice.or(segment.insert_all(slots, &mut same));
+        waiting.distribute();
+        let lists = self.segments.iter_mut().zip(waiting.lists);
+        for (segment, list) in lists.filter(|(_, list)| !list.is_empty()) {
+            segment.resize(list.capacity() - ARC_HEADER);
+            segment.used += list.len();
+            let slots = Arc::make_mut(&mut segment.slots);
+            for slot in list {
+                match vacancy(slots, slot.tag, |other| same(slot.node, other)) {
+                    Some(i) => slots[i] = slot,
+                    None => return Some(slot.node),
+                }
+            }
         }
-        twice
+        None
     }
 
     pub fn replace(&mut self, hash: u64, old: NodeId, new: NodeId) {

@@ -20,6 +20,7 @@ const HEADER: usize = 10;
 pub(super) struct Packed([u8; HEADER + 8 * FIELDS]);
 
 impl Packed {
+    #[inline]
     pub fn new(acl: AclId, stat: &StatPersisted) -> Self {
         let fields: [i64; FIELDS] = [
             stat.czxid,
@@ -33,7 +34,7 @@ impl Packed {
             i64::from(stat.aversion as u32),
         ];
         let (mut bytes, mut end, mut widths) = ([0; HEADER + 8 * FIELDS], HEADER, 0);
-        for (i, field) in fields.into_iter().enumerate() {
+        for (i, &field) in fields.iter().enumerate() {
             if field == 0 {
                 continue;
             }

@@ -131,6 +131,7 @@ impl<'a> Reader<'a> {
 
 /// Text that a server or a client of Java's may have written ([`Put::put_str`]): surrogates in
 /// three bytes each are the character that they were. Java's servers lose it.
+#[inline]
 pub fn text(bytes: &[u8]) -> Cow<'_, str> {
     decode(bytes, |surrogate| surrogate)
 }
@@ -142,13 +143,19 @@ pub fn text_as_java_reads(bytes: &[u8]) -> Cow<'_, str> {
 
 const REPLACEMENT: u16 = char::REPLACEMENT_CHARACTER as u16;
 
-/// Replaces what is not UTF-8 by as many characters as Java does. That is what the standard library
-/// does, but for surrogates, whole or cut off.
+#[inline]
 fn decode(bytes: &[u8], surrogate: fn(u16) -> u16) -> Cow<'_, str> {
     // Checking first is quicker: replacing looks at every byte on its own.
-    if let Ok(text) = std::str::from_utf8(bytes) {
-        return text.into();
+    match std::str::from_utf8(bytes) {
+        Ok(text) => text.into(),
+        Err(_) => replace_invalid(bytes, surrogate),
     }
+}
+
+/// Replaces what is not UTF-8 by as many characters as Java does. That is what the standard library
+/// does, but for surrogates, whole or cut off.
+#[cold]
+fn replace_invalid(bytes: &[u8], surrogate: fn(u16) -> u16) -> Cow<'_, str> {
     let (mut units, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
     let is_surrogate = |pair: &[u8]| pair[0] == 0xED && (0xA0..=0xBF).contains(&pair[1]);
     while let Some(at) = rest.windows(2).position(is_surrogate) {
@@ -184,14 +191,17 @@ impl Put for Vec<u8> {
         self.push(v as u8);
     }
 
+    #[inline]
     fn put_i32(&mut self, v: i32) {
         self.extend_from_slice(&v.to_be_bytes());
     }
 
+    #[inline]
     fn put_i64(&mut self, v: i64) {
         self.extend_from_slice(&v.to_be_bytes());
     }
 
+    #[inline]
     fn put_buffer(&mut self, v: Option<&[u8]>) {
         match v {
             None => self.put_i32(-1),

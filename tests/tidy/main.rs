@@ -41,7 +41,7 @@ const ADDRESSES: [&str; 7] = [
 ];
 /// Paths into the world outside, and to threads. A table that is made by `new` has a random hash;
 /// those of `hash` are made by `with_hasher`. (What libc does is unsafe, so `sys` alone does it.)
-const WORLD: [&str; 22] = [
+const WORLD: [&str; 23] = [
     "std::fs",
     "std::net",
     "std::thread",
@@ -56,6 +56,7 @@ const WORLD: [&str; 22] = [
     "crate::base::mailbox",
     "crate::base::backoff",
     "crate::base::background",
+    "crate::base::handoff",
     "crate::base::sys",
     "crate::transport",
     "crate::auth::kerberos::libgssapi",
