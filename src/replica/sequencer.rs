@@ -10,10 +10,12 @@ use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::Prep;
 use crate::session::{Owner, SessionTracker, Sessions, TrackerKind, first_session_id};
-use crate::tree::{DataTree, NodeId};
+use crate::tree::{ContainerScan, DataTree, NodeId};
 
 /// Between deletions of containers, at least; ms.
 const REAPING_MS: i64 = 100;
+/// The containers and TTL znodes that one batch examines.
+const SCAN_STEP: usize = 10_000;
 
 /// A transaction, or work that follows it, that is ordered but not yet committed.
 struct InFlight {
@@ -49,6 +51,7 @@ pub struct Sequencer {
     next_reaping: i64,
     /// Containers and TTL nodes that had served their time when they were looked for.
     reapable: VecDeque<NodeId>,
+    scan: Option<ContainerScan>,
     /// The closeSession transactions whose preparation time has not been recorded yet.
     pub(super) untimed_closes: i64,
 }
@@ -95,6 +98,7 @@ impl Sequencer {
             committed,
             next_reaping,
             reapable,
+            scan: None,
             untimed_closes,
         }
     }
@@ -197,9 +201,14 @@ impl Sequencer {
         if now < self.next_reaping {
             return Vec::new();
         }
-        if self.reapable.is_empty() {
-            let max_never_used = settings.container_max_never_used_ms;
-            self.reapable = cx.db.tree.expired_containers(cx.now.wall, max_never_used);
+        if self.reapable.is_empty() || self.scan.is_some() {
+            let times = (cx.now.wall, settings.container_max_never_used_ms);
+            let from = self.scan.unwrap_or_default();
+            self.scan = cx.db.tree.scan_containers(from, SCAN_STEP, times, &mut self.reapable);
+            if self.scan.is_some() {
+                self.next_reaping = now + 1;
+                return Vec::new();
+            }
         }
         let per_minute = settings.container_max_per_minute.max(1);
         let pause = REAPING_MS.max(60_000 / per_minute);

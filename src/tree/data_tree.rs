@@ -55,6 +55,13 @@ pub fn split_path(path: &str) -> Option<(&str, &str)> {
     (!name.is_empty() && parent != "/").then_some((parent, name))
 }
 
+/// The lowest ids of containers and TTL znodes that a scan has not visited.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ContainerScan {
+    container: u32,
+    ttl: u32,
+}
+
 /// All state that transactions change: the nodes, and the sessions with their time-outs.
 #[derive(Debug)]
 pub struct DataTree {
@@ -447,8 +454,32 @@ impl DataTree {
     /// had children, or never had any for longer than `max_never_used` ms (0: those stay), and
     /// childless TTL nodes whose time is over. `now` is wall clock in ms.
     pub fn expired_containers(&self, now: i64, max_never_used: i64) -> VecDeque<NodeId> {
-        let all = self.containers.iter().chain(&self.ttls).copied();
-        all.filter(|id| self.is_over(*id, now, max_never_used)).collect()
+        let mut found = VecDeque::new();
+        self.scan_containers(
+            ContainerScan::default(),
+            usize::MAX,
+            (now, max_never_used),
+            &mut found,
+        );
+        found
+    }
+
+    /// One step of [`Self::expired_containers`]: adds those of the next `count` znodes to `found`.
+    /// Returns where to continue.
+    pub(crate) fn scan_containers(
+        &self,
+        from: ContainerScan,
+        count: usize,
+        (now, max_never_used): (i64, i64),
+        found: &mut VecDeque<NodeId>,
+    ) -> Option<ContainerScan> {
+        let mut containers = self.containers.range(NodeId(from.container)..).copied();
+        let mut ttls = self.ttls.range(NodeId(from.ttl)..).copied();
+        let step = containers.by_ref().chain(ttls.by_ref()).take(count);
+        found.extend(step.filter(|id| self.is_over(*id, now, max_never_used)));
+        let next = [containers.next(), ttls.next()];
+        let [container, ttl] = next.map(|id| id.unwrap_or(NodeId::NONE).0);
+        (next != [None, None]).then_some(ContainerScan { container, ttl })
     }
 
     /// The path of such a node, if it is one still.
