@@ -44,6 +44,7 @@ impl StoredEnsemble {
         let proposal = |it: &Self| (it.ensemble.id, it.ensemble.epoch);
         let saved = disk::read_all(disk, &path).ok().and_then(|bytes| Self::parse(&bytes));
         if saved.is_some_and(|saved| proposal(&saved) == proposal(self))
+            && !disk::is_linked(&path)
             && let Ok(mut file) = disk.open_write(&path)
         {
             let mut written = file.write_at(0, self.text().as_bytes());
