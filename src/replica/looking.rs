@@ -54,7 +54,9 @@ impl Replica {
                 };
                 log::log!(level, "{what} the leader (server {}): {reason}", following.leader);
                 out.link(following.link, LinkCommand::Close);
-                following.core.iter().for_each(|core| self.sync.record_interruption(core));
+                if let Some(core) = &following.core {
+                    self.sync.record_interruption(core, following.serves());
+                }
                 next.delay = self.sync.end_attempt(following.core.is_some() && !following.serves());
                 if following.observer {
                     next.delay += some_of(self.settings.observers.election_delay_ms, out.random);

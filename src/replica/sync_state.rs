@@ -16,7 +16,7 @@ pub(super) struct SyncState {
     needs_snapshot: bool,
     /// Consecutive attempts that connected to a leader and ended before this server served.
     failures: u32,
-    /// The epochs in which a snapshot was interrupted, until one is installed.
+    /// The epochs in which a snapshot was interrupted, until this server has synced.
     interrupted_in: BTreeSet<i64>,
 }
 
@@ -39,8 +39,10 @@ impl SyncState {
     }
 
     /// Call when a learner's role ends.
-    pub fn record_interruption(&mut self, core: &LearnerCore) {
-        if core.is_receiving_snapshot() {
+    pub fn record_interruption(&mut self, core: &LearnerCore, has_served: bool) {
+        if has_served {
+            self.interrupted_in.clear();
+        } else if core.is_receiving_snapshot() {
             self.interrupted_in.insert(core.epoch());
         }
     }
