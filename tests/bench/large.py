@@ -21,6 +21,7 @@ from servers import Ensemble, Server, free_ports, wait_for
 
 # The children of each parent. One multi changes one parent's.
 CHILDREN = 200
+OUTSTANDING = 3
 VALUE = bytes(100)
 # In a path, it stands for the number of the parent.
 NUMBER = "######"
@@ -55,15 +56,15 @@ class LargeEnsemble(Ensemble):
         return int((self.leader().data / "version-2/currentEpoch").read_text())
 
     def for_each_parent(self, operations: Iterable[tuple[int, bytes]]) -> None:
-        """Sends one multi for each parent to the leader, with two outstanding."""
+        """Sends one multi for each parent to the leader."""
         client, body = connect(self.leader()), wire.multi(*operations)
-        for parent in range(self.parents + 1):
+        for parent in range(self.parents + OUTSTANDING):
             if parent < self.parents:
                 client.send(wire.MULTI, body.replace(NUMBER.encode(), b"%06d" % parent))
-            if parent > 0:
+            if parent >= OUTSTANDING:
                 reply = client.read()
                 if not reply or any(reply[12:16]) or reply[16:20] == wire.i32(wire.ERROR):
-                    raise RuntimeError(f"the multi of parent {parent - 1} has failed")
+                    raise RuntimeError(f"the multi of parent {parent - OUTSTANDING} has failed")
         client.end()
 
     def take_snapshot(self, server: Server) -> None:
@@ -136,7 +137,9 @@ def join_and_restart(figures: Figures, ensemble: LargeEnsemble) -> None:
         follower.start(wait=False)
         poll("the follower", follower.mode)
     follower.stop()
-    subprocess.run(["cat", *follower.data.glob("*/snapshot.*")], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        ["cat", *follower.data.glob("*/snapshot.*")], check=True, stdout=subprocess.DEVNULL
+    )
     with timed(figures, "restart", others):
         follower.start(wait=False)
         poll("the follower", follower.mode)
@@ -162,7 +165,9 @@ def expire_sessions(figures: Figures, ensemble: LargeEnsemble) -> None:
     clients: list[wire.Connection] = []
     with ThreadPoolExecutor(16) as pool:
         for _ in range(4):
-            clients += pool.map(open_session, range(len(clients), len(clients) + ensemble.parents // 2))
+            clients += pool.map(
+                open_session, range(len(clients), len(clients) + ensemble.parents // 2)
+            )
             for client in clients:
                 client.send(wire.PING, xid=wire.PING_XID)
 
@@ -221,7 +226,9 @@ def run(rounds: Rounds, directory: Path, options: argparse.Namespace) -> None:
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     znodes = options.large or (20_000 if options.quick else 1_000_000)
-    ensembles = {kind: LargeEnsemble(kind, directory, znodes, options.before) for kind in rounds.kinds}
+    ensembles = {
+        kind: LargeEnsemble(kind, directory, znodes, options.before) for kind in rounds.kinds
+    }
     with contextlib.ExitStack() as stack:
         for ensemble in ensembles.values():
             stack.callback(ensemble.stop)

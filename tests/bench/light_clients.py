@@ -2,6 +2,7 @@
 
 import contextlib
 import multiprocessing
+import socket
 import sys
 import time
 from collections import deque
@@ -21,6 +22,7 @@ REQUESTS = [
 def connect(server: Server, session_ms: int = 40_000) -> wire.Connection:
     client = wire.Connection(f"127.0.0.1:{server.port}", "client", deque(maxlen=0))
     client.socket.settimeout(300)
+    client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if not client.connect(session_ms):
         raise ConnectionError(f"the server on port {server.port} is not serving")
     return client
@@ -58,4 +60,6 @@ def timed(figures: dict[str, float], name: str, servers: list[Server]) -> Iterat
     for pipe in pipes:
         pipe.send("stop")
     figures[f"{name}: longest wait, ms"] = 1000 * max(pipe.recv() for pipe in pipes)
-    print(servers[0].kind, name, *(f"{figures[key]:.2f}" for key in [*figures][-2:]), file=sys.stderr)
+    print(
+        servers[0].kind, name, *(f"{figures[key]:.2f}" for key in [*figures][-2:]), file=sys.stderr
+    )

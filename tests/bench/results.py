@@ -5,7 +5,14 @@ from collections.abc import Callable
 from statistics import median
 from typing import Any
 
-TITLES = {"java": "Java 3.9.5", "tuned": "Java, tuned", "etcd": "etcd", "before": "before", "ours": "IronKeeper", "floor": "floor"}
+TITLES = {
+    "java": "Java 3.9.5",
+    "tuned": "Java, tuned",
+    "etcd": "etcd",
+    "before": "before",
+    "ours": "IronKeeper",
+    "floor": "floor",
+}
 
 
 class Rounds:
