@@ -231,6 +231,12 @@ impl History {
         &self.logs
     }
 
+    /// The snapshot that [`Self::state_at`] tries first.
+    pub fn snapshot_for(&self, zxid: Option<i64>) -> Option<&Path> {
+        let file = self.snapshots.iter().find(|file| zxid.is_none_or(|zxid| file.zxid <= zxid));
+        file.map(|file| file.path.as_path())
+    }
+
     pub fn has_snapshots(&self) -> bool {
         !self.snapshots.is_empty()
     }

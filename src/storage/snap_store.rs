@@ -300,6 +300,22 @@ pub fn load(disk: &dyn Disk, file: &SnapshotFile, options: TreeOptions) -> io::R
     snapshot::read_file(unpacked(disk, file)?, file.zxid, options)
 }
 
+/// The memory that loading a snapshot takes, if that exceeds `limit`.
+pub(crate) fn memory_above(
+    disk: &dyn Disk,
+    path: &Path,
+    limit: usize,
+) -> io::Result<Option<usize>> {
+    let size = disk.stat(path)?.len;
+    // No znode takes twice as much in memory as in the file.
+    if compression_of(path) == Compression::None && size < limit as u64 / 2 {
+        return Ok(None);
+    }
+    let bytes =
+        snapshot::measure(unpacked(disk, &SnapshotFile { zxid: 0, path: path.into(), size })?)?;
+    Ok((bytes > limit).then_some(bytes))
+}
+
 /// Loads one snapshot; `None` if it was never finished. Whether it was shows in its end, unless
 /// that alone is damaged: the checksums know.
 fn load_finished(

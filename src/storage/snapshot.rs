@@ -179,6 +179,22 @@ fn read_sealed(
     builder.finish(zxid, digest).map_err(|e| decoder.error(&e.to_string()))
 }
 
+/// The memory that the znodes of a snapshot file would take, without loading them.
+pub(super) fn measure(input: impl Read) -> io::Result<usize> {
+    let options = TreeOptions { digest_enabled: false, ..TreeOptions::default() };
+    let mut decoder = Decoder::new(input, READ_CHUNK, false);
+    decoder.take(HEADER.len())?;
+    let builder = decoder.sessions_and_acls(options)?;
+    let mut bytes = 0;
+    decoder.nodes(&options, &mut |batch| {
+        batch.drain(|path, data, _| {
+            bytes += builder.memory_for(path, data);
+            Ok(())
+        })
+    })?;
+    Ok(bytes)
+}
+
 /// Reads a snapshot that a leader sends, up to and including its signature; not a byte more is
 /// taken from `input`, which should be buffered. `zxid` is that of the SNAP packet.
 pub fn read_stream(input: impl Read, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
@@ -355,6 +371,18 @@ impl<R: Read> Decoder<R> {
     }
 
     fn tree(&mut self, options: TreeOptions) -> io::Result<TreeBuilder> {
+        let mut builder = self.sessions_and_acls(options)?;
+        let build = |batch: &mut ZnodeBatch| {
+            batch.drain(|path, data, Fields { position, acl_index, stat, digest }| {
+                let added = builder.add_with_digest(path, data, *acl_index, stat, *digest);
+                added.map_err(|error| invalid_at(*position, error))
+            })
+        };
+        handoff::run("snapshot-build", |pass| self.nodes(&options, pass), build)?;
+        Ok(builder)
+    }
+
+    fn sessions_and_acls(&mut self, options: TreeOptions) -> io::Result<TreeBuilder> {
         let mut builder = TreeBuilder::new(options);
         for _ in 0..self.i32()? {
             let (id, timeout) = (self.i64()?, self.i32()?);
@@ -371,10 +399,6 @@ impl<R: Read> Decoder<R> {
             }
             builder.add_acl(index, &acl);
         }
-        let build = |batch: &mut ZnodeBatch| {
-            batch.move_to(&mut builder).map_err(|(position, error)| invalid_at(position, error))
-        };
-        handoff::run("snapshot-build", |pass| self.nodes(&options, pass), build)?;
         Ok(builder)
     }
 

@@ -1,7 +1,8 @@
 //! Decoded znodes on their way from the thread that reads a snapshot to the one that builds its
 //! tree.
 
-use crate::tree::{BuildError, TreeBuilder};
+use std::io;
+
 use crate::wire::StatPersisted;
 
 const FULL_BYTES: usize = 256 << 10;
@@ -40,16 +41,16 @@ impl ZnodeBatch {
         size_of_val(&*self.entries) + self.paths.len() + self.values.len() >= FULL_BYTES
     }
 
-    /// An error comes with the position of its znode.
-    pub fn move_to(&mut self, builder: &mut TreeBuilder) -> Result<(), (u64, BuildError)> {
+    pub fn drain(
+        &mut self,
+        mut each: impl FnMut(&str, Option<&[u8]>, &Fields) -> io::Result<()>,
+    ) -> io::Result<()> {
         let (mut paths, mut values) = (self.paths.as_str(), self.values.as_slice());
         for Entry { path_len, data_len, fields } in &self.entries {
             let path;
             (path, paths) = paths.split_at(*path_len);
             let data = data_len.and_then(|len| values.split_off(..len));
-            builder
-                .add_with_digest(path, data, fields.acl_index, &fields.stat, fields.digest)
-                .map_err(|error| (fields.position, error))?;
+            each(path, data, fields)?;
         }
         self.entries.clear();
         self.paths.clear();

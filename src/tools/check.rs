@@ -248,7 +248,11 @@ impl Report {
         self.collect_log();
         let before = self.clone();
         let load = || Values::None.during(|| self.load_data(config, &dry_run, is_in_use));
-        memory_guard::watch(|it| _ = shortage.set(it), load);
+        let stop = |it| _ = shortage.set(it);
+        match Values::None.during(|| memory_guard::admit_newest(&storage.layout.snap_dir())) {
+            Ok(()) => memory_guard::watch(stop, load),
+            Err(found) => stop(found),
+        }
         if let Some(shortage) = shortage.get() {
             // The failed reads say nothing about the files.
             *self = before;

@@ -1,6 +1,10 @@
-//! Stops a command that loads a tree before it takes the last memory of its container or host. The
+//! Keeps a command that loads a tree from taking the last memory of its container or host. The
 //! kernel would kill the largest process, which is the server beside it.
+//!
+//! A snapshot is measured before it is loaded. What logs and downloads add is unknown in advance,
+//! so the command is also watched.
 
+use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{fmt, process, thread};
@@ -9,6 +13,7 @@ use crate::admin::host;
 use crate::base::sys;
 use crate::cli::{self, err, program};
 use crate::server::memory_detection::Cgroups;
+use crate::storage::{RealDisk, snap_store};
 
 const MAX_RESERVE: usize = 64 << 20;
 /// A command that uses less is never stopped.
@@ -16,17 +21,24 @@ const SMALL_BYTES: usize = 4 << 20;
 /// Memory is assumed to fill at most half as fast as this.
 const BYTES_PER_MS: usize = 4 << 20;
 
-/// The bytes that a command had taken when no more were left.
+/// In bytes.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Shortage(usize);
+pub(super) struct Shortage {
+    available: usize,
+    needed: Option<usize>,
+}
 
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Not enough memory: the data needs ")?;
+        if let Some(needed) = self.needed {
+            write!(f, "{} MB, which is ", needed.div_ceil(1 << 20))?;
+        }
         write!(
             f,
-            "Not enough memory: the data needs more than the {} MB that are available. Run this \
-             command in another container or on another host, or add memory",
-            self.0 >> 20
+            "more than the {} MB that are available. Run this command in another container or on \
+             another host, or add memory",
+            self.available >> 20
         )
     }
 }
@@ -43,18 +55,42 @@ fn spare_in(cgroups: &Cgroups) -> usize {
     cgroups.available().saturating_sub(reserve)
 }
 
+/// Refuses a snapshot whose tree does not fit. One that cannot be read fails when it is loaded.
+pub(super) fn admit(snapshot: Option<&Path>) -> Result<(), Shortage> {
+    let available = spare().max(SMALL_BYTES);
+    match snapshot.and_then(|path| snap_store::memory_above(&RealDisk, path, available).ok()?) {
+        None => Ok(()),
+        needed => Err(Shortage { available, needed }),
+    }
+}
+
+/// As [`admit`], for the newest snapshot in a directory.
+pub(super) fn admit_newest(dir: &Path) -> Result<(), Shortage> {
+    let snapshots = snap_store::snapshots(&RealDisk, dir).unwrap_or_default();
+    admit(snapshots.first().map(|file| file.path.as_path()))
+}
+
 /// Runs `work`. If memory runs out meanwhile, another thread calls `stop`.
 pub(super) fn watch<T>(stop: impl FnOnce(Shortage) + Send, work: impl FnOnce() -> T) -> T {
     // Replay must reuse the memory of znodes that another thread has built.
     sys::use_one_heap();
+    watch_process(|| host::anonymous_bytes().unwrap_or(0) as usize, stop, work)
+}
+
+/// As [`watch`], for the process whose memory `used` returns.
+pub(super) fn watch_process<T>(
+    used: impl Fn() -> usize + Send,
+    stop: impl FnOnce(Shortage) + Send,
+    work: impl FnOnce() -> T,
+) -> T {
     let (running, ended) = mpsc::channel::<()>();
     let cgroups = Cgroups::of_process();
     let poll = move || {
         loop {
             let spare = spare_in(&cgroups);
-            let used = host::anonymous_bytes().unwrap_or(0) as usize;
+            let used = used();
             if spare == 0 && used > SMALL_BYTES {
-                return stop(Shortage(used));
+                return stop(Shortage { available: used, needed: None });
             }
             let interval = Duration::from_millis((spare / BYTES_PER_MS).clamp(2, 1000) as u64);
             if ended.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {

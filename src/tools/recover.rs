@@ -8,6 +8,7 @@ use std::{fmt, io};
 
 use super::data_dirs::{DataDirError, DataDirs};
 use super::dry_run_disk::DryRunDisk;
+use super::memory_guard::{self, Shortage};
 use super::{environment, processes, status};
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
@@ -39,6 +40,7 @@ pub(super) enum RecoverError {
     Running,
     NoData(PathBuf),
     CannotLead(i64),
+    Memory(Shortage),
 }
 
 impl From<StorageError> for RecoverError {
@@ -58,6 +60,7 @@ impl fmt::Display for RecoverError {
         match self {
             Self::Storage(error) => error.fmt(f),
             Self::DataDir(error) => error.fmt(f),
+            Self::Memory(shortage) => shortage.fmt(f),
             Self::Running => f.write_str("the server is running. Stop it first"),
             Self::NoData(dir) => write!(
                 f,
@@ -115,9 +118,10 @@ fn recover_in(
     if !dry_run {
         lock(storage, config)?;
     }
+    memory_guard::admit_newest(&layout.snap_dir()).map_err(RecoverError::Memory)?;
     let data_dir = storage.data_dir(&|| 0);
     let salvage = || DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage();
-    let salvage = super::memory_guard::or_exit(false, salvage)?;
+    let salvage = memory_guard::or_exit(false, salvage)?;
     salvage.damage.iter().for_each(|damage| out!("Corruption: {}", damage.finding()));
     let zxid = salvage.tree.last_zxid();
     let znodes = salvage.tree.node_count();

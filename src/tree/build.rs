@@ -10,6 +10,7 @@ use super::acl::AclId;
 use super::bulk::Bulk;
 use super::data_tree::{DataTree, TreeOptions, split_path};
 use super::digest::ZxidDigest;
+use super::footprint::znode_bytes;
 use super::stand_in::Values;
 
 /// Why a snapshot makes no tree. The file is damaged, or it is none.
@@ -117,6 +118,13 @@ impl TreeBuilder {
         self.tree.add_node(parent, path, name, data, acl, stat).map(|_| ()).ok_or_else(bad_path)
     }
 
+    /// The bytes that adding a znode would take.
+    pub(crate) fn memory_for(&self, path: &str, data: Option<&[u8]>) -> usize {
+        let name = split_path(path).map_or("", |(_, name)| name);
+        let stored = self.tree.values.stored(path, data, &mut Default::default()).map(<[u8]>::len);
+        znode_bytes(name.len() + stored.unwrap_or(0))
+    }
+
     fn end_bulk(&mut self) -> Result<(), BuildError> {
         let twice = self.bulk.take().and_then(|bulk| bulk.finish(&mut self.tree));
         twice.map_or(Ok(()), |id| Err(BuildError::BadPath(self.tree.path_of(id))))
@@ -186,6 +194,7 @@ impl TreeBuilder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tree::{CONTAINER_OWNER, ttl_owner};
 
     /// Paths in a snapshot's order, more than a chunk of them.
     fn paths() -> Vec<String> {
@@ -247,6 +256,25 @@ mod tests {
             assert_eq!(tree.lookup(&below), None);
         }
         assert_eq!(sums(&tree), before);
+    }
+
+    #[test]
+    fn a_scan_in_steps_finds_each_expired_znode_once() {
+        let owners = [0, CONTAINER_OWNER, ttl_owner(5).unwrap(), ttl_owner(500).unwrap()];
+        let mut builder = TreeBuilder::new(TreeOptions::default());
+        builder.add_node("", None, -1, &StatPersisted::default()).unwrap();
+        for (n, ephemeral_owner) in (0..8).zip(owners.into_iter().cycle()) {
+            let stat = StatPersisted { ephemeral_owner, cversion: 1, ..Default::default() };
+            builder.add_node(&format!("/{n}"), None, -1, &stat).unwrap();
+        }
+        let tree = builder.finish(1, None).unwrap();
+        for count in 1..8 {
+            let mut found = Default::default();
+            let step = |from: &_| tree.scan_containers(*from, count, (100, 0), &mut found);
+            let steps = std::iter::successors(Some(Default::default()), step).count();
+            assert_eq!(steps, 6_usize.div_ceil(count));
+            assert!(found.iter().map(|id| tree.path_of(*id)).eq(["/1", "/5", "/2", "/6"]));
+        }
     }
 
     #[test]

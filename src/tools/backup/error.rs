@@ -8,6 +8,7 @@ use super::manifest::{ManifestError, Range};
 use super::time;
 use crate::storage::StorageError;
 use crate::storage::point_in_time::{HistoryError, Stamp};
+use crate::tools::memory_guard::Shortage;
 use crate::tools::remote::{self, Kind, printable};
 use crate::wire::identity::EnsembleId;
 
@@ -90,6 +91,12 @@ impl Error {
 impl From<remote::Error> for Error {
     fn from(error: remote::Error) -> Self {
         Self::Remote(error)
+    }
+}
+
+impl From<Shortage> for Error {
+    fn from(shortage: Shortage) -> Self {
+        Self::Remote(remote::Error::failed(shortage))
     }
 }
 

@@ -7,6 +7,7 @@ import itertools
 import os
 import random
 import re
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -303,11 +304,15 @@ def test_a_hung_snapshot_and_a_restore_give_way(lab):
 
 @pytest.fixture
 def confine(lab, long):
-    """Limits servers to 256 MB. The test fails if the kernel kills one."""
+    """Limits the memory of servers. The test fails if the kernel kills one."""
     if not long:
         pytest.skip("needs --long")
     cgroups = []
-    yield lambda *servers: cgroups.extend(MemoryCgroup(server, 256) for server in servers)
+
+    def limit(*servers, megabytes=256):
+        cgroups.extend(MemoryCgroup(server, megabytes) for server in servers)
+
+    yield limit
     print(f"peak MB: {[peak_mb(group.server) for group in cgroups if group.server.alive]}")
     kills = [cgroup.close() for cgroup in cgroups]
     assert not any(kills)
@@ -617,33 +622,55 @@ class Mix:
         return running
 
 
+def run_commands_beside(server, backup):
+    """They may refuse for lack of memory, but must not cause a kill."""
+    options = [
+        "--server",
+        server.address,
+        "--admin",
+        f"127.0.0.1:{server.config['admin.serverPort']}",
+    ]
+    options += ["--user", "super", "--password-file", "/dev/stdin"]
+    for command in ["check", server.config_file()], ["backup", backup, *options]:
+        words = list(map(str, [*server.launcher, zk.binary(), *command]))
+        done = subprocess.run(words, input="test", capture_output=True, text=True, check=False)
+        output = done.stdout + done.stderr
+        print(command[0], done.returncode, output[-300:])
+        assert done.returncode == 0 or "memory" in output.lower(), output
+
+
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("percent", [75, 7.5])
-def test_a_seeded_mix(lab, confine, authority, percent):
+@pytest.mark.parametrize(("megabytes", "percent"), [(256, 75), (256, 7.5), (2048, 75)])
+def test_a_seeded_mix(lab, confine, authority, megabytes, percent):
     """Each round kills the leader, which gets a SNAP under load. Only a full server may refuse."""
     seed = int(os.environ.get("MEMORY_SEED", random.randrange(1 << 30)))
     print(f"MEMORY_SEED={seed}")
     rng = random.Random(seed)
     config = {"initLimit": 60, "syncLimit": 15, "snapshotSizeFactor": -1, "snapCount": 100}
     config |= quorum_tls.TLS_ONLY | quorum_tls.stores(authority)
-    ensemble = lab.ensemble([zk.OURS] * 3, config, [SLOW_DETECTION])
+    flags = [SLOW_DETECTION, tree.SUPER, "-Dzookeeper.admin.rateLimiterIntervalInMS=0"]
+    ensemble = lab.ensemble([zk.OURS] * 3, config, flags)
     for server in ensemble:
         server.config |= zk.with_http(
             client_tls.settings(authority, secureClientPort=zk.free_port())
         )
         server.client_context = client_tls.context(authority)
-    confine(*ensemble)
-    mix = Mix(ensemble.start_led_by_last()[3], (256 - 16) * percent / 100)
+    confine(*ensemble, megabytes=megabytes)
+    mix = Mix(ensemble.start_led_by_last()[3], (megabytes - 16) * percent / 100)
     with ThreadPoolExecutor(6) as pool:
         for _ in range(3):
             killed = ensemble.leader(300)
             survivors = [server for server in ensemble if server is not killed]
             killed.kill()
-            rewrite(tree.client(wait_leader_among(survivors, 300)), mix.large[0], 12)
+            writer = tree.client(wait_leader_among(survivors, 300))
+            writer.socket.settimeout(120)
+            # More than the leader keeps in memory for a DIFF.
+            rewrite(writer, mix.large[0], 12 * megabytes // 256)
             for server in survivors:
                 server.wait_serving(300)
             running = mix.start(pool, rng, survivors, OSError if percent > 70 else ())
             killed.start(wait=False)
+            run_commands_beside(rng.choice(survivors), lab.directory / "backup")
             for load in running:
                 load.result()
             killed.wait_serving(300)

@@ -12,6 +12,7 @@ import pytest
 import wire
 from harness import backups, client_tls, failover, tree, zk
 from harness.cgroups import MemoryCgroup
+from harness.operator_commands import Cluster
 from wire import buffer, create, flag, i32, multi, string
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -68,7 +69,19 @@ def test_commands_work_beside_a_tree_that_does_not_fit_twice(lab):
             with backups.superuser(cluster) as reader:
                 assert reader.get(path)[0] == value
         for target in ["--path", "/", *options], ["--config", server.config_file(), "--dry-run"]:
-            assert NO_MEMORY in str(run_beside(server, "restore", backup, *target, code=1))
+            refusal = run_beside(server, "restore", backup, *target, code=1)
+            assert f"{NO_MEMORY}: the data needs 69 MB" in str(refusal)
+
+
+def test_a_rehearsal_leaves_the_member_beside_it_alive(lab):
+    cluster = Cluster(lab, [zk.OURS] * 2, config={"forceSync": "no"})
+    with container(cluster[1], 128):
+        client = connect(cluster.start()[1])
+        rehearsal = ["rehearse", "--duration", 0, *cluster.options()]
+        assert run_beside(cluster[1], *rehearsal)["digest_equal"]
+        for n in range(80):
+            tree.must(client, wire.CREATE, create(f"/{n}", VALUE))
+        assert NO_MEMORY in str(run_beside(cluster[1], *rehearsal, code=1))
 
 
 def test_check_skips_more_znodes_than_fit_twice(lab):

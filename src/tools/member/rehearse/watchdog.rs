@@ -1,5 +1,5 @@
-//! Stops the observer before its backlog endangers the leader. Each server is polled by a thread
-//! of its own, so that an unresponsive one cannot delay the decision.
+//! Stops the observer before its backlog endangers the leader, or its memory this host. Each
+//! server is polled by a thread of its own, so that an unresponsive one cannot delay the decision.
 
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use std::{panic, thread};
 use super::backlog::Backlog;
 use super::observer::Observer;
 use crate::tools::member::survey::{POLL_INTERVAL, State, Survey};
+use crate::tools::memory_guard;
 use crate::tools::remote::{Admin, Error, Remote, Result};
 
 /// Followers matter only if the leader changes or does not respond.
@@ -45,7 +46,7 @@ impl Watchdog {
         let started = Instant::now();
         let mut backlog = Backlog::default();
         thread::scope(|scope| {
-            let worker = scope.spawn(work);
+            let worker = scope.spawn(|| within_memory(observer, work));
             while !worker.is_finished() {
                 match self.responses.recv_timeout(POLL_INTERVAL) {
                     Ok(Response::Member(state)) => backlog.record_member(&state, started.elapsed()),
@@ -63,6 +64,17 @@ impl Watchdog {
             worker.join().unwrap_or_else(|payload| panic::resume_unwind(payload))
         })
     }
+}
+
+fn within_memory<T>(observer: &Observer, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    let mut shortage = None;
+    let stop = |found| {
+        shortage = Some(found);
+        observer.stop();
+    };
+    let used = || observer.peak_memory().unwrap_or(0) as usize;
+    let result = memory_guard::watch_process(used, stop, work);
+    shortage.map_or(result, |shortage| Err(Error::failed(shortage)))
 }
 
 /// Polls until the receiver is dropped.
