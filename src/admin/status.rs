@@ -136,7 +136,9 @@ impl Status {
     pub fn snapshot(&self) -> Result<SnapshotFile, String> {
         self.request(|reply| Event::SnapshotWanted(SnapshotFor(reply)).into())
             .ok_or("the server has no leader, keeps no transaction log, or is shutting down")?
-            .ok_or_else(|| "no disk space left in dataDir".to_owned())
+            .ok_or_else(|| {
+                "no disk space left in dataDir, or not enough memory. See the server's log".into()
+            })
     }
 
     /// Replaces the data tree of a standalone server. Blocks, and returns whether it succeeded.

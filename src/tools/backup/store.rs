@@ -25,6 +25,8 @@ const LOCK_NAME: &str = "backup.lock";
 const ENSEMBLE_NAME: &str = "backup.ensemble";
 const INCOMING_NAME: &str = "backup.incoming.tmp";
 const BUFFER: usize = 256 << 10;
+/// Writing a whole file back at once would delay the fsyncs of a server on the same disk.
+const MAX_DIRTY: u64 = 1 << 20;
 
 /// For a tree that no server's configuration applies to.
 pub(super) fn tree_options() -> TreeOptions {
@@ -174,7 +176,7 @@ impl Store {
         let path = self.dir.join(INCOMING_NAME);
         let file = create_anew(self.writer, &path).map_err(Error::io(&path))?;
         let out = BufWriter::with_capacity(BUFFER, Checksummed::new(file));
-        Ok(Incoming { out, path, writer: self.writer })
+        Ok(Incoming { out, path, writer: self.writer, written_back: 0 })
     }
 
     /// Makes a file durable under its name. It is obsolete until the caller lists the entry in a
@@ -300,6 +302,7 @@ pub(super) struct Incoming {
     out: BufWriter<Checksummed<File>>,
     pub path: PathBuf,
     writer: Writer,
+    written_back: u64,
 }
 
 impl Incoming {
@@ -315,6 +318,12 @@ impl Incoming {
 
 impl Write for Incoming {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let file = self.out.get_ref();
+        let dirty = file.size - self.written_back;
+        if dirty >= MAX_DIRTY {
+            sys::write_back(&file.inner, self.written_back, dirty)?;
+            self.written_back = file.size;
+        }
         self.out.write(bytes)
     }
 
