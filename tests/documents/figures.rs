@@ -27,12 +27,28 @@ session/lease.rs LEASE_MS s: confirmed its leader for {} s
 session/lease.rs LEASE_MS s: no quorum for over {} s
 session/lease.rs LEASE_MS s: is down for over {} s
 session/lease.rs GRACE_MS s: Up to {} s later
-session/lease.rs GRACE_MS s: no sooner than {} s plus
+session/lease.rs LEASE_MS s: Stay below {} s
 session/lease.rs GRACE_MS s: can last {} s plus
+
+../../src/replica/PROTOCOL
 peer/mesh/peer.rs PROBE_INTERVAL: probe each other every {} ms
 net/connection/buffers.rs LARGE KB: Those of {} KB or more
 net/buffer_budget.rs STALL_MS s: KB in {} s
 net/buffer_budget.rs SHORT_STALL_MS s: in {} s if memory is short
+session/lease.rs GRACE_MS s: no sooner than {} s plus
+session/lease.rs GRACE_MS s: can last {} s plus
+session/lease.rs LEASE_MS s: allowance is longer by {} s
+replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s
+quorum/failure_detector.rs MAX_INTERVAL: at least one every {} ms
+quorum/failure_detector.rs FREE_TIMEOUTS: beyond the first {} |
+quorum/failure_detector.rs SYNCS_PER_ELECTION: The time of {} fsyncs and
+quorum/failure_detector.rs ROUND_TRIPS_PER_ELECTION: fsyncs and {} round trips
+quorum/failure_detector.rs SYNCS_PER_WRITE: time of {} fsyncs if
+quorum/deadlines.rs SNAPSHOT_MS s: cost is at least {} s
+tree/watches.rs WATCH_BYTES: watch counts as {} bytes
+tree/watches.rs PATH_BYTES: watched path as {} bytes
+pipeline/read.rs SHARED_BYTES KB: share a value of {} KB
+tools/memory_guard.rs MAX_RESERVE MB: available up to {} MB
 
 recovery
 replica/vote_eligibility.rs GRACE_MS s: reachable within {} s
@@ -142,4 +158,20 @@ fn figures_in_the_manual_match_the_source() {
         }
     }
     assert!(errors.is_empty(), "{}", errors.join("\n"));
+}
+
+#[test]
+fn advice_on_failover_states_the_default_timeout() {
+    let settings = read("conf/docs/settings.md");
+    let (_, entry) = settings.split_once("**failoverTimeoutMs**").unwrap();
+    let (default, _) = entry.split_once("Default: ").unwrap().1.split_once('.').unwrap();
+    for (page, text) in [
+        ("operations", "The default of `failoverTimeoutMs` is"),
+        ("configuration", "`failoverTimeoutMs` | The default,"),
+        ("differences", "pause for longer than"),
+    ] {
+        let expected = format!("{text} {default} ms");
+        let text = read(&format!("conf/docs/{page}.md")).replace('\n', " ");
+        assert!(text.contains(&expected), "{page}.md lacks \"{expected}\"");
+    }
 }
