@@ -12,7 +12,7 @@ from cluster import NETWORK, ControlPlane
 from node import PodRunner
 from test_docker import HERE, IMAGE, Writer, close, connect, docker, run
 
-from harness import manual, zk
+from harness import manual, releases, zk
 from harness.certificates import CertificateAuthority
 
 pytestmark = pytest.mark.timeout(1800)
@@ -344,6 +344,38 @@ def test_a_removed_pod_joins_again_only_if_it_is_created_again(release):
     release.shell("kubectl delete pod zk-2")
     release.wait_voters(3)
     release.node.restarted.remove("zk-2")
+
+
+@pytest.fixture
+def released_chart(tmp_path):
+    """The chart of 0.3.0. The image's tag `released` has that release's program and scripts."""
+    run("git", "-C", zk.REPO, "archive", "-o", tmp_path / "source.tar", "406def3", "bin", "conf")
+    run("tar", "-xf", tmp_path / "source.tar", "-C", tmp_path)
+    shutil.copy(releases.binary("406def3"), tmp_path / "bin/ironkeeper")
+    (tmp_path / "Dockerfile").write_text(
+        f"FROM {IMAGE}\nCOPY bin /opt/ironkeeper/bin\nCOPY conf/docker/*.sh /\n"
+    )
+    docker("build", "--tag", f"{IMAGE}:released", tmp_path)
+    yield tmp_path / "conf/kubernetes"
+    docker("image", "rm", "--force", f"{IMAGE}:released")
+
+
+def test_upgrade_from_the_release_and_back_under_load(released_chart, release):
+    def runs_the_release():
+        release.wait_voters(3)
+        writer.progress()
+        commands = (f"kubectl exec {name} -- ironkeeper --version" for name in release.names)
+        return ["0.3.0" in release.shell(command) for command in commands]
+
+    install = INSTALL.replace("conf/kubernetes", str(released_chart))
+    release.shell(f"{install} --set image.tag=released")
+    writer = release.writer()
+    assert all(runs_the_release())
+    release.shell(f"{UPGRADE} --set image.tag=latest")
+    assert not any(runs_the_release())
+    release.shell("helm rollback zk 1 --wait")
+    assert all(runs_the_release())
+    writer.finish(release)
 
 
 @pytest.fixture(scope="module")

@@ -1,9 +1,13 @@
 """Rolling upgrade from earlier releases, and rollback, under load."""
 
+import json
+import subprocess
+
 import pytest
 
-from harness import releases, tree, zk
+from harness import backups, releases, tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, wait_leader_among
+from harness.operator_commands import Cluster
 
 
 @pytest.fixture(params=["a0c898d", "793a6fb", "8ee3517", "406def3"])
@@ -35,3 +39,32 @@ def test_upgrade_and_rollback_under_load(lab, release, leader_first):
                 loads.advance()
             loads.assert_nobody_lost()
     assert_one_tree(ensemble, loads.acknowledged())
+
+
+@pytest.mark.parametrize("release", ["406def3"], indirect=True)
+def test_two_releases_continue_and_restore_one_backup(lab, release):
+    def command(program, *arguments):
+        return json.loads(subprocess.check_output([program, *map(str, arguments), "--json"]))
+
+    old, new = release, zk.binary()
+    cluster, backup = Cluster(lab), lab.directory / "backup"
+    for server in cluster.servers:
+        server.program = old
+    cluster.start()
+    for number, program in enumerate([old, new, old, new]):
+        for server in cluster.servers:
+            server.stop()
+            server.program = program
+            server.start()
+        for server in cluster.servers:
+            server.wait_serving()
+        with backups.superuser(cluster) as client:
+            backups.fill(client, f"/round{number}", 20)
+            expected = backups.contents(client)
+        assert command(program, "backup", backup, *cluster.options())["gap"] is None
+
+        target = backups.standalone(lab)
+        target[1].program = new if program == old else old
+        command(target[1].program, "restore", backup, "--config", target[1].config_file())
+        with backups.superuser(target.start()) as client:
+            assert backups.contents(client) == expected
