@@ -77,6 +77,11 @@ impl<K: Ord> KeyedLogLimiter<K> {
 
     /// Applies [`LogLimiter::allows`] to the key's bucket.
     pub fn allows(&mut self, key: K, now: i64) -> bool {
+        self.allows_at(self.rate, key, now)
+    }
+
+    /// As [`Self::allows`], for a key that has a rate of its own.
+    pub fn allows_at(&mut self, rate: LogLimiter, key: K, now: i64) -> bool {
         if self.by_key.len() >= self.max_keys && !self.by_key.contains_key(&key) {
             match self.overflow {
                 Overflow::Suppress => self.by_key.retain(|_, limiter| limiter.full_at > now),
@@ -86,7 +91,7 @@ impl<K: Ord> KeyedLogLimiter<K> {
                 return false;
             }
         }
-        self.by_key.entry(key).or_insert(self.rate).allows(now)
+        self.by_key.entry(key).or_insert(rate).allows(now)
     }
 
     /// Returns the keys with messages suppressed since the previous call, and their counts.

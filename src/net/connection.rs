@@ -113,6 +113,7 @@ pub struct Connection {
     pub(super) has_barrier: bool,
     /// The session ID in the ConnectRequest.
     requested_session: i64,
+    has_written: bool,
     trace: Option<Box<slow::Trace>>,
     stats: Stats,
     /// Wall clock, ms.
@@ -149,6 +150,7 @@ impl Connection {
             session_asked: 0,
             has_barrier: false,
             requested_session: 0,
+            has_written: false,
             trace: None,
             stats: Stats::default(),
             established,

@@ -65,6 +65,9 @@ use shared::{Shared, Throttle};
 use stats::NetStats;
 use worker::Worker;
 
+/// The log target of the line that names the client of a session that writes.
+pub(crate) const FIRST_WRITE_TARGET: &str = concat!(module_path!(), "::first_write");
+
 /// What the front end needs of the rest of the server.
 pub struct Backend {
     pub db: Arc<Db>,

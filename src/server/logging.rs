@@ -215,7 +215,11 @@ fn lock_limiter() -> MutexGuard<'static, KeyedLogLimiter<CallSite>> {
 /// Whether the record may be logged. If not, it is counted in the next report.
 fn is_within_rate(record: &Record) -> bool {
     let allowed = !limiter::applies_to(record)
-        || lock_limiter().allows(CallSite::of(record), sys::monotonic_ms());
+        || lock_limiter().allows_at(
+            limiter::rate_of(record),
+            CallSite::of(record),
+            sys::monotonic_ms(),
+        );
     if !allowed {
         schedule_report();
     }

@@ -8,6 +8,7 @@ use log::Level;
 
 use super::Connection;
 use super::replies::{SlotState, is_ordered};
+use crate::net::FIRST_WRITE_TARGET;
 use crate::net::round::Round;
 use crate::net::sampler::{Sample, Target};
 use crate::net::view::Serving;
@@ -95,11 +96,29 @@ impl Connection {
             let zxid = round.view.state.tree.last_zxid();
             self.reply_in_order(xid, op, (zxid, ErrorCode::NotReadOnly, &[]), false, round);
         } else if is_ordered(op) {
+            if !self.has_written {
+                self.log_first_write(op);
+            }
             self.order(xid, op, body, round);
         } else {
             log::warn!("Received packet at server of unknown type {op} from {}", self.peer);
             self.reply_in_order(xid, op, (-1, ErrorCode::Unimplemented, &[]), true, round);
         }
+    }
+
+    /// The transaction log has only session IDs. This line leads from one to its client.
+    fn log_first_write(&mut self, op: i32) {
+        // A new session that has not written owns no znodes, so closing it changes nothing.
+        if op == code::SYNC || op == code::CLOSE_SESSION && self.requested_session == 0 {
+            return;
+        }
+        self.has_written = true;
+        log::info!(
+            target: FIRST_WRITE_TARGET,
+            "First write of session {:#x} from client {}",
+            self.session,
+            self.peer
+        );
     }
 
     fn read(&mut self, xid: i32, op: i32, body: &[u8], round: &mut Round<'_>) {

@@ -5,10 +5,22 @@
 use log::{Level, Record};
 
 use crate::base::log_limiter::{KeyedLogLimiter, LogLimiter, Overflow};
+use crate::net::FIRST_WRITE_TARGET;
 use crate::pipeline::audit;
 
 /// A call site may log 1,000 lines at once, and regains one line per second.
 const RATE: LogLimiter = LogLimiter::every(1_000).with_burst(1_000);
+
+/// Nothing else ties a change to a client's address, so that line has a higher limit.
+const FIRST_WRITES_PER_SECOND: i64 = 200;
+const FIRST_WRITES_AT_ONCE: i64 = 5_000;
+
+pub(super) fn rate_of(record: &Record) -> LogLimiter {
+    if record.target() != FIRST_WRITE_TARGET {
+        return RATE;
+    }
+    LogLimiter::every(1_000 / FIRST_WRITES_PER_SECOND).with_burst(FIRST_WRITES_AT_ONCE)
+}
 
 /// Creates the token buckets of all call sites.
 pub(super) const fn per_call_site() -> KeyedLogLimiter<CallSite> {
