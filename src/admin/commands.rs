@@ -22,6 +22,7 @@ use super::page;
 use crate::base::log_level;
 use crate::config::Address;
 pub use backup::Backup;
+pub(crate) use backup::SNAPSHOT_DISABLED;
 use command::{Method, failure, respond};
 use fields::Fields;
 

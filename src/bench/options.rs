@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::request::Mix;
 use super::workload::Heavy;
+use crate::base::duration::parse_seconds;
 use crate::cli::program::{Arguments, Opt, UsageError};
 use crate::client::conn::resolve;
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
@@ -149,8 +150,8 @@ fn heavy(name: &str) -> Result<Heavy, String> {
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {
-    let duration = text.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
-    duration.ok_or_else(|| "expected a number of seconds".into())
+    parse_seconds(text)
+        .ok_or_else(|| "expected a number of seconds, or a duration such as 5m".into())
 }
 
 /// Request templates use `#` as a placeholder.

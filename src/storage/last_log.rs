@@ -108,6 +108,12 @@ impl Record {
     }
 }
 
+/// Whether a standalone server is on record as the writer of the newest log.
+pub(crate) fn is_standalone(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> bool {
+    let record = Record::read(disk, &snap_dir.join(FILE_NAME)).ok().flatten();
+    record.is_some_and(|it| !it.is_member && Some(it.log) == LogId::newest(disk, log_dir))
+}
+
 fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.remove(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
 }

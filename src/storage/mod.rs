@@ -23,6 +23,7 @@
 
 mod accept_loss;
 pub(crate) mod adler;
+pub(crate) mod committed;
 pub(crate) mod compaction;
 pub mod compress;
 pub(crate) mod data_dir;

@@ -231,6 +231,10 @@ impl History {
         &self.logs
     }
 
+    pub fn snapshot_zxids(&self) -> Vec<i64> {
+        self.snapshots.iter().map(|file| file.zxid).collect()
+    }
+
     pub fn has_snapshots(&self) -> bool {
         !self.snapshots.is_empty()
     }

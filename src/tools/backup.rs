@@ -21,9 +21,9 @@ use std::path::PathBuf;
 
 use super::memory_guard;
 use super::remote::{self, DRY_RUN, Remote, Report};
+use crate::base::duration::{DAY, parse_duration};
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
 use crate::tree::Values;
-use crate::wire::path;
 use plan::Policy;
 use source::{Point, Source};
 
@@ -82,7 +82,7 @@ start them.",
     ..remote::COMMAND
 };
 
-const DEFAULT_KEEP: i64 = 7 * time::DAY;
+const DEFAULT_KEEP: i64 = 7 * DAY;
 
 /// Both commands can be interrupted at any point, and run again.
 fn guarded(
@@ -97,7 +97,7 @@ fn backup(arguments: &Arguments) -> remote::Result<Report> {
     let keep = match arguments.value("keep").as_deref() {
         None => DEFAULT_KEEP,
         Some("all") => i64::MAX,
-        Some(text) => time::parse_duration(text).ok_or_else(|| {
+        Some(text) => parse_duration(text).ok_or_else(|| {
             UsageError::invalid("--keep", text, "expected a duration such as 12h or 30d, or 'all'")
         })?,
     };
@@ -121,7 +121,7 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
         }
         return Ok(whole::run(&remote::LocalServer::require(arguments)?, source, dry_run)?);
     };
-    path::validate(&path).map_err(|reason| UsageError::invalid("--path", &path, reason))?;
+    let path = remote::full_path(arguments, "--path", &path)?;
     if path == "/zookeeper" || path.starts_with("/zookeeper/") {
         let reason = "the servers manage /zookeeper. Set quotas with the shell's setquota";
         return Err(UsageError::invalid("--path", &path, reason).into());

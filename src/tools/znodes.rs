@@ -2,13 +2,15 @@
 
 use std::io::{self, Read, Write};
 
-use super::remote::{self, DRY_RUN, Error, Remote, Report, Result, Session};
+use super::remote::{self, DRY_RUN, Error, Remote, Report, Result, Session, progress};
 use crate::admin::Json;
 use crate::auth::base64;
 use crate::cli::print;
-use crate::cli::program::{Arguments, JSON, Subcommand, UsageError};
+use crate::cli::program::{Arguments, JSON, Subcommand};
+use crate::client::multi::{Op, OpResult};
 use crate::client::{self, Create};
-use crate::wire::{ErrorCode, path};
+use crate::wire::proto::{CreateRequest, SetDataRequest};
+use crate::wire::{Acl, CreateMode, ErrorCode};
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
@@ -45,11 +47,10 @@ const LARGE_DATA_BYTES: usize = 1_000_000;
 const MAX_DATA_BYTES: u64 = 1 << 30;
 
 /// A session that sees what earlier commands wrote through other members, and the path.
-fn open(arguments: &Arguments) -> Result<(Session, &str)> {
-    let [path] = arguments.exactly(["PATH"])?;
-    path::validate(path).map_err(|reason| UsageError::invalid("PATH", path, reason))?;
+fn open(arguments: &Arguments) -> Result<(Session, String)> {
+    let path = remote::path_operand(arguments)?;
     let session = Remote::new(arguments)?.session()?;
-    session.sync(path)?.wait();
+    session.sync(&path)?.wait();
     Ok((session, path))
 }
 
@@ -59,7 +60,7 @@ fn explain(error: client::Error) -> Error {
 }
 
 fn get(arguments: &Arguments) -> Result<Report> {
-    let (session, path) = open(arguments)?;
+    let (session, path) = &open(arguments)?;
     let znode = session.get_data(path, false).map_err(explain)?;
     let data = znode.data.unwrap_or_default();
     if arguments.has(JSON.long) {
@@ -75,14 +76,14 @@ fn get(arguments: &Arguments) -> Result<Report> {
 }
 
 fn list(arguments: &Arguments) -> Result<Report> {
-    let (session, path) = open(arguments)?;
+    let (session, path) = &open(arguments)?;
     let (mut names, _) = session.get_children(path, false).map_err(explain)?;
     names.sort_unstable();
     Ok(Report::new(names.join("\n"), Json::object([("children", Json::list(names))])))
 }
 
 fn put(arguments: &Arguments) -> Result<Report> {
-    let (session, path) = open(arguments)?;
+    let (session, path) = &open(arguments)?;
     let mut data = Vec::new();
     let read = io::stdin().take(MAX_DATA_BYTES).read_to_end(&mut data);
     read.map_err(|error| Error::failed(format!("Cannot read standard input: {error}")))?;
@@ -90,15 +91,29 @@ fn put(arguments: &Arguments) -> Result<Report> {
         return Err(Error::refused("Standard input is too large for a znode"));
     }
     let is_dry_run = arguments.has(DRY_RUN.long);
+    // A command that fails earlier in a pipeline leaves the input empty.
+    let emptied = if data.is_empty() { session.exists(path, false).ok().flatten() } else { None };
     let outcome =
-        if is_dry_run { check_write(&session, path) } else { write(&session, path, &data) };
+        if is_dry_run { check_write(session, path, &data) } else { write(session, path, &data) };
     let is_new = outcome.map_err(explain).map_err(|error| match data.len() {
         bytes @ LARGE_DATA_BYTES.. => {
             error.context(format!("{bytes} bytes may exceed jute.maxbuffer"))
         }
         _ => error,
     })?;
-    Ok(Report::new("", Json::object([("created", is_new.into()), ("dry_run", is_dry_run.into())])))
+    let warning = emptied.filter(|stat| stat.data_length > 0).map(|stat| {
+        let verb = if is_dry_run { "would replace" } else { "has replaced" };
+        format!("empty input {verb} the {} bytes of {path}", stat.data_length)
+    });
+    if let Some(warning) = &warning {
+        progress(format_args!("Warning: {warning}"));
+    }
+    let json = Json::object([
+        ("created", is_new.into()),
+        ("dry_run", is_dry_run.into()),
+        ("warnings", Json::list(warning)),
+    ]);
+    Ok(Report::new("", json))
 }
 
 /// Returns whether the znode is new.
@@ -115,18 +130,27 @@ fn write(session: &Session, path: &str, data: &[u8]) -> client::Result<bool> {
     }
 }
 
-/// Tests the write permission with a version that the znode does not have. For a new znode, only
-/// tests that the parent exists.
-fn check_write(session: &Session, path: &str) -> client::Result<bool> {
-    let Some(stat) = session.exists(path, false)? else {
-        let parent = path.rsplit_once('/').map(|(parent, _)| parent).filter(|it| !it.is_empty());
-        let missing =
-            client::Error::Code { code: ErrorCode::NoNode.code(), path: Some(path.into()) };
-        return session.exists(parent.unwrap_or("/"), false)?.map(|_| true).ok_or(missing);
+/// As [`write()`], without an effect.
+fn check_write(session: &Session, path: &str, data: &[u8]) -> client::Result<bool> {
+    let set = SetDataRequest { path: path.into(), data: Some(data.into()), version: -1 };
+    match check(session, path, Op::SetData(set)) {
+        Err(error) if error.is(ErrorCode::NoNode) => {}
+        checked => return checked.map(|()| false),
+    }
+    let create = CreateRequest {
+        path: path.into(),
+        data: Some(data.into()),
+        acl: Some(Acl::open_unsafe()),
+        flags: CreateMode::Persistent as i32,
     };
-    let wrong_version = if stat.version < 0 { i32::MAX } else { -2 };
-    match session.set_data(path, b"", wrong_version) {
-        Err(error) if !error.is(ErrorCode::BadVersion) => Err(error),
-        _ => Ok(false),
+    check(session, path, Op::Create(create)).map(|()| true)
+}
+
+/// Lets the server run all its checks of an operation, in a multi that can never be applied.
+fn check(session: &Session, path: &str, operation: Op) -> client::Result<()> {
+    let invalid = Op::Check { path: String::new(), version: -1 };
+    match session.multi(vec![operation, invalid])?.first() {
+        Some(OpResult::Error(code)) if *code != 0 => Err(client::Error::new(*code, path)),
+        _ => Ok(()),
     }
 }

@@ -28,12 +28,14 @@ pub(super) const COMMANDS: &[Command] = &[
         if !call.context.config.admin_snapshot_enabled {
             return call.failure(503, SNAPSHOT_DISABLED);
         }
-        transactions::transactions(call.context, call.parameter("after"))
+        transactions::transactions(call.context, call.parameter("after"), call.parameter("upto"))
             .unwrap_or_else(|(status, message)| call.failure(status, message))
     }),
 ];
 
-const SNAPSHOT_DISABLED: &str = "Snapshot command is disabled. Set admin.snapshot.enabled=true";
+/// Commands recognize this text, so it must not change.
+pub(crate) const SNAPSHOT_DISABLED: &str =
+    "Snapshot command is disabled. Set admin.snapshot.enabled=true";
 
 /// Allows one request per interval. The first request after an interval starts the next one.
 #[derive(Debug)]
@@ -70,6 +72,8 @@ struct BackupState {
     metrics: Arc<ServerMetrics>,
 }
 
+const BUSY: &str = "Another snapshot or restore is in progress. Retry later";
+
 const NO_LAST_ZXID: &str = "Snapshot and restore require serializeLastProcessedZxid.enabled=true";
 
 /// Java restores members one by one. Here a restored member would resync from the others.
@@ -94,14 +98,14 @@ impl Backup {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs `operation`, or fails if another one is in progress.
-    fn exclusively<T>(&self, operation: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    /// Runs `operation`, unless another one is in progress.
+    fn exclusively<T>(&self, operation: impl FnOnce() -> T) -> Option<T> {
         if std::mem::replace(&mut self.state().busy, true) {
-            return Err("Another snapshot or restore is in progress. Retry later".to_owned());
+            return None;
         }
         let result = operation();
         self.state().busy = false;
-        result
+        Some(result)
     }
 
     /// Takes a snapshot, and streams it unless `streaming=false`.
@@ -120,14 +124,18 @@ impl Backup {
         }
         let streaming = request.parameters.get("streaming");
         let streaming = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        self.exclusively(|| take_snapshot(context, streaming)).unwrap_or_else(|error| {
+        let outcome = self.exclusively(|| take_snapshot(context, streaming));
+        let retry_after = outcome.is_none().then(|| ("Retry-After", "1".to_owned()));
+        outcome.unwrap_or_else(|| Err(BUSY.to_owned())).unwrap_or_else(|error| {
             self.state().metrics.snapshot_error_count.add(1);
             log::error!(
                 "Exception occurred when taking the snapshot via the snapshot admin command \
                  from {}: {error}",
                 request.peer
             );
-            reject(500, &error)
+            let mut response = reject(500, &error);
+            response.headers.extend(retry_after);
+            response
         })
     }
 
@@ -176,10 +184,10 @@ impl Backup {
         let upload = Upload { body, memory: &context.view.memory };
         let tree = snapshot::read_upload(upload, options, max_field).map_err(|e| e.to_string())?;
         let zxid = check_zxid(tree.last_zxid()).map_err(|e| e.to_string())?;
-        self.exclusively(|| match context.status.restore(tree) {
+        match self.exclusively(|| context.status.restore(tree)).ok_or(BUSY)? {
             true => Ok(zxid),
             false => Err("Snapshot in progress or server shutting down. Retry later".to_owned()),
-        })
+        }
     }
 }
 

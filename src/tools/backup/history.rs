@@ -1,24 +1,24 @@
 //! `ironkeeper history`: reads the transactions of a server, a data directory or a backup.
 
+mod coverage;
 mod events;
+mod files;
 mod listing;
+mod members;
+mod summary;
 
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use super::source::{Point, Source};
 use super::store::Store;
-use super::take::RESPONSE_TIMEOUT;
 use super::time;
+use super::warnings::warn;
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
 use crate::session::parse_session_id;
-use crate::storage::log_reader::{Frames, HEADER, LogFile};
-use crate::storage::point_in_time::History;
-use crate::storage::{RealDisk, StorageError};
-use crate::tools::remote::{self, Error, Kind, Remote, Report, Result, progress};
-use crate::tools::session::inventory::Inventory;
-use crate::wire::{epoch_of, path};
+use crate::tools::memory_guard;
+use crate::tools::remote::{self, Error, Remote, Report, Result};
+use coverage::Period;
 use listing::{Filter, Listing};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -27,12 +27,13 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     forms: &["[PATH] [OPTIONS]"],
     description: "\
 Lists the logged changes of PATH, or all of them, with their time and session, and
-says from when the record is complete. Reads a running server, with the
-permissions of 'backup', or the files in --from.",
+says what the record covers. Reads the running members, with the permissions of
+'backup', or the files in --from. The exit code is 6 if the record lacks a part of
+the period in question.",
     options: &[
         Opt::flag("", "recursive", "include the znodes below PATH"),
         Opt::value("", "session", "ID", "only this session"),
-        Opt::value("", "since", "TIME", "such as 2026-12-19T12:41:02Z or '5m ago'"),
+        Opt::value("", "since", "TIME", "such as 2026-12-19T12:41:02Z, today or '5m ago'"),
         Opt::value("", "until", "TIME", "the end of the range"),
         Opt::value("", "from", "DIR", "read this backup or data directory"),
         Opt::value("", "log-dir", "DIR", "the dataLogDir that belongs to a data directory"),
@@ -44,6 +45,8 @@ permissions of 'backup', or the files in --from.",
 fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
     let mut listing = Listing::new(filter(arguments)?, arguments.has(JSON.long));
     let outcome = read(arguments, &mut listing);
+    // A reader such as `head` ends the listing early, which is no gap.
+    let is_healthy = listing.is_closed || listing.coverage.missing(listing.period()).is_empty();
     match &outcome {
         Ok(()) => listing.finish(None),
         Err(error) if listing.has_open_json() => {
@@ -52,22 +55,24 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
         }
         Err(_) => drop(listing),
     }
-    remote::run(arguments, |_| outcome.map(|()| Report::already_printed()))
+    remote::run(arguments, |_| outcome.map(|()| Report { is_healthy, ..Report::already_printed() }))
 }
 
 fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
     let is_recursive = arguments.has("recursive");
-    if is_recursive || !arguments.operands.is_empty() {
-        let [path] = arguments.exactly(["PATH"])?;
-        path::validate(path).map_err(|reason| UsageError::invalid("PATH", path, reason))?;
-    }
-    let bound = |option: &str, default: i64| {
-        let Some(text) = arguments.value(option) else { return Ok(default) };
-        let parsed = time::parse(&text, time::now(), time::local_zone).map(|time| time.ms);
-        parsed.map_err(|error| UsageError::invalid(&arguments.origin(option), &text, error))
+    let path = if is_recursive || !arguments.operands.is_empty() {
+        Some(remote::path_operand(arguments)?)
+    } else {
+        None
     };
-    let times = bound("since", i64::MIN)?..=bound("until", i64::MAX)?;
-    if times.is_empty() {
+    let bound = |option: &str, time_of_day: &str| {
+        let Some(text) = arguments.value(option) else { return Ok(None) };
+        time::parse_bound(&text, time_of_day, time::now(), time::local_zone)
+            .map(Some)
+            .map_err(|error| UsageError::invalid(&arguments.origin(option), &text, error))
+    };
+    let period = Period { since: bound("since", "00:00")?, until: bound("until", "23:59:59.999")? };
+    if period.until.is_some_and(|until| period.starts_after(until)) {
         return Err(UsageError::Other("--since is later than --until".to_owned()));
     }
     let session = arguments.value("session").map(|text| {
@@ -75,8 +80,7 @@ fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
             || UsageError::invalid("--session", &text, "expected an id such as 0x1000a2b");
         parse_session_id(text.trim()).ok_or_else(invalid)
     });
-    let path = arguments.operands.first().cloned();
-    Ok(Filter { path, is_recursive, session: session.transpose()?, times })
+    Ok(Filter { path, is_recursive, session: session.transpose()?, period })
 }
 
 fn read(arguments: &Arguments, listing: &mut Listing) -> Result<()> {
@@ -85,106 +89,23 @@ fn read(arguments: &Arguments, listing: &mut Listing) -> Result<()> {
         if log_dir.is_some() {
             return Err(Error::usage("--log-dir requires --from"));
         }
-        return read_server(&Remote::new(arguments)?, listing);
+        return members::read(&Remote::new(arguments)?, listing);
     };
     if !path.is_dir() {
         return Err(Error::usage(format!("--from {} is not a directory", path.display())));
     }
+    let mut session = None;
     if Remote::names_address(arguments) || arguments.has("config") {
-        find_clients(&Remote::new(arguments)?, listing);
+        let remote = Remote::new(arguments)?;
+        session = remote.session().inspect_err(|error| warn(error)).ok().map(|it| it.session_id());
+        listing.find_clients(&remote);
     }
     match Store::open(&path)? {
         Some(_) if log_dir.is_some() => Err(Error::usage("a backup takes no --log-dir")),
-        Some(store) => read_backup(&store, listing),
-        None => read_data_directory(&Source { path, log_dir, point: Point::Latest }, listing),
-    }
-}
-
-fn find_clients(remote: &Remote, listing: &mut Listing) {
-    match Inventory::collect(remote) {
-        Ok(inventory) => listing.sessions = inventory.sessions,
-        Err(error) => progress(format_args!("Client addresses are not shown: {error}")),
-    }
-}
-
-fn read_server(remote: &Remote, listing: &mut Listing) -> Result<()> {
-    const USE_FILES: &str = "Use another member, or pass its dataDir as --from";
-    let admin = remote.any_admin()?.with_timeout(RESPONSE_TIMEOUT);
-    find_clients(remote, listing);
-    let mut body = match admin.download("transactions", &[("after", "oldest")]) {
-        Err(error) if error.kind == Kind::Unsupported || error.status == Some(400) => {
-            return Err(Error::refused(format!(
-                "{} is Java or an earlier release. {USE_FILES}",
-                admin.url
-            )));
-        }
-        body => body?,
-    };
-    if body.header("gap").is_some() {
-        return Err(Error::failed(format!("{} cannot read its logs. {USE_FILES}", admin.url)));
-    }
-    let failure =
-        |reason: &dyn std::fmt::Display| Error::failed(format!("Download failed: {reason}"));
-    body.read_exact(&mut [0; HEADER.len()]).map_err(|error| failure(&error))?;
-    let mut frames = Frames::new(Path::new("transactions"), body);
-    while !listing.is_closed
-        && let Some(frame) = frames.read().map_err(|error| failure(&error))?
-    {
-        if !frame.has_valid_checksum() {
-            return Err(failure(&"checksum mismatch"));
-        }
-        listing.add(&frame.txn)?;
-    }
-    Ok(())
-}
-
-fn read_backup(store: &Store, listing: &mut Listing) -> Result<()> {
-    for generation in &store.manifest.generations {
-        if !generation.is_continuous {
-            listing.note_gap();
-        }
-        for log in &generation.logs {
-            store.check_size(generation.number, log)?;
-        }
-        read_logs(&store.history(generation, generation.logs.len()), listing)?;
-    }
-    Ok(())
-}
-
-fn read_data_directory(source: &Source, listing: &mut Listing) -> Result<()> {
-    let (snap_dir, log_dir) = source.directories();
-    let history = History::in_directories(&RealDisk, &snap_dir, &log_dir).map_err(Error::failed)?;
-    if history.logs().is_empty() {
-        let dir = log_dir.display();
-        return Err(Error::refused(format!(
-            "No transaction log in {dir}. Pass dataLogDir as --log-dir"
-        )));
-    }
-    read_logs(&history, listing)
-}
-
-fn read_logs(history: &History, listing: &mut Listing) -> Result<()> {
-    let failure = |error: StorageError| Error::failed(error.finding());
-    for (_, path) in history.logs() {
-        let mut log = LogFile::open(&RealDisk, path).map_err(failure)?;
-        while !listing.is_closed && log.advance().map_err(failure)? {
-            let record = log.record();
-            match listing.last {
-                // Java can log a transaction twice.
-                Some(last) if record.zxid <= last.zxid => continue,
-                Some(last) if may_have_gap(history, last.zxid, record.zxid) => listing.note_gap(),
-                _ => {}
-            }
-            listing.add(record.bytes)?;
-        }
-    }
-    Ok(())
-}
-
-/// As for a restore, one election is no sign of a gap, but an epoch without a log may be.
-fn may_have_gap(history: &History, last: i64, next: i64) -> bool {
-    match history.is_adjacent(last, next) {
-        Ok(is_proven) => !is_proven && epoch_of(next) > epoch_of(last) + 1,
-        Err(_) => true,
+        Some(store) => files::read_backup(&store, listing),
+        None => memory_guard::or_exit(arguments.has(JSON.long), || {
+            let source = Source { path, log_dir, point: Point::Latest };
+            files::read_data_directory(&source, session, listing)
+        }),
     }
 }

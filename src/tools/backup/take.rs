@@ -137,7 +137,11 @@ impl Transactions {
     }
 }
 
-fn header<T>(response: &Response, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T> {
+pub(super) fn header<T>(
+    response: &Response,
+    name: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<T> {
     let invalid = || remote::Error::failed(format_args!("The response has no valid {name} header"));
     Ok(response.header(name).and_then(parse).ok_or_else(invalid)?)
 }
@@ -164,9 +168,18 @@ struct Backup {
     gap: Option<String>,
 }
 
+fn find_admin(remote: &Remote) -> remote::Result<Admin> {
+    const COPY_FILES: &str = "To back up a server without an AdminServer, copy its dataDir and \
+        then its dataLogDir while it runs, and verify the copy with 'ironkeeper restore --dry-run'";
+    remote.any_admin().map_err(|error| match error.kind {
+        Kind::Usage => error,
+        _ => error.with_remedy(COPY_FILES),
+    })
+}
+
 pub(super) fn run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> {
     // This reads the keystore, which the directory's owner may not be allowed to.
-    let admin = remote.any_admin()?;
+    let admin = find_admin(remote)?;
     let target = Resolved::new(dir).map_err(Error::io(dir))?;
     let owner =
         target.owner.filter(|_| !(target.is_complete && Store::belongs_to_root(target.path())));
@@ -213,7 +226,7 @@ fn take(admin: &Admin, dir: &Path, writer: Writer, keep: i64) -> Result<Report> 
 }
 
 pub(super) fn dry_run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> {
-    let mut backup = Backup::new(&remote.any_admin()?, Store::open_or_empty(dir)?, keep);
+    let mut backup = Backup::new(&find_admin(remote)?, Store::open_or_empty(dir)?, keep);
     let summary = match backup.next_step()? {
         Step::Continue(transactions) if !transactions.is_empty() => {
             format!("Dry run: would save {} bytes of transactions", transactions.size)
@@ -474,7 +487,7 @@ impl Backup {
         let mut waiting = Progress::start();
         loop {
             match self.admin.download("snapshot", &[("streaming", "true")]) {
-                Err(error) if is_busy(&error) && started.elapsed() < BUSY_TIMEOUT => {
+                Err(error) if error.is_busy && started.elapsed() < BUSY_TIMEOUT => {
                     waiting.update(format_args!("Retrying: {error}"));
                     thread::sleep(RETRY_INTERVAL);
                 }
@@ -556,10 +569,6 @@ fn is_full(generation: &Generation, keep: i64) -> bool {
     generation.log_bytes() > generation.snapshot.size.max(MIN_LOG_BYTES)
         || generation.logs.len() >= MAX_LOGS
         || generation.until.saturating_sub(generation.from) > keep
-}
-
-fn is_busy(error: &remote::Error) -> bool {
-    error.status == Some(429) || error.to_string().contains("in progress")
 }
 
 /// Replays a log that must lead to `digest`. Returns its first record and the number of all.

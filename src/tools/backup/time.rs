@@ -5,12 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use regex_lite::{Captures, Regex};
 
+use crate::base::duration::{DAY, HOUR, MINUTE, SECOND, parse_duration};
 use crate::base::sys;
-
-const SECOND: i64 = 1_000;
-const MINUTE: i64 = 60 * SECOND;
-const HOUR: i64 = 60 * MINUTE;
-pub(super) const DAY: i64 = 24 * HOUR;
 
 const WEEKDAYS: [&str; 7] =
     ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
@@ -101,29 +97,18 @@ pub(super) fn local_zone(time: i64) -> (i64, String) {
     })
 }
 
-/// Parses a duration such as `90s`, `7 days` or `1h 30min`.
-pub(super) fn parse_duration(text: &str) -> Option<i64> {
-    let (mut rest, mut total) = (text, 0_i64);
-    loop {
-        let (count, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let unit;
-        (unit, rest) = tail.split_at(tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len()));
-        total = total.checked_add(count.parse::<i64>().ok()?.checked_mul(parse_unit(unit)?)?)?;
-        if rest.is_empty() {
-            return Some(total);
-        }
-    }
-}
-
-fn parse_unit(text: &str) -> Option<i64> {
-    Some(match text.trim() {
-        "s" | "sec" | "secs" | "second" | "seconds" => SECOND,
-        "m" | "min" | "mins" | "minute" | "minutes" => MINUTE,
-        "h" | "hour" | "hours" => HOUR,
-        "d" | "day" | "days" => DAY,
-        "w" | "week" | "weeks" => 7 * DAY,
-        _ => return None,
-    })
+/// Parses one end of a period, for which a date alone stands for `time_of_day` on that date.
+pub(super) fn parse_bound(
+    text: &str,
+    time_of_day: &str,
+    now: i64,
+    local: Zone,
+) -> Result<i64, TimeError> {
+    let time = match parse(text, now, local) {
+        Err(TimeError::NoTimeOfDay) => parse(&format!("{text} {time_of_day}"), now, local),
+        time => time,
+    };
+    Ok(time?.ms)
 }
 
 /// Parses a time in any form that the product or common tools print. Without a zone it is local.
@@ -393,6 +378,19 @@ mod tests {
             &["2026-12-19 10:00 IST", "2026-12-19 10:00 CEST", "10:00 Asia/Tokyo"],
         );
         rejects(TimeError::Ambiguous, &["2026-03-29 02:30", "2026-10-25 02:30"]);
+    }
+
+    #[test]
+    fn a_date_can_bound_a_period() {
+        for (text, time_of_day, expected) in [
+            ("today", "00:00", "2026-12-18T23:00:00.000Z"),
+            ("yesterday", "23:59:59.999", "2026-12-18T22:59:59.999Z"),
+            ("2026-07-01", "00:00", "2026-06-30T22:00:00.000Z"),
+            ("today 13:00", "00:00", "2026-12-19T12:00:00.000Z"),
+        ] {
+            let bound = parse_bound(text, time_of_day, NOW, berlin).map(format);
+            assert_eq!(bound.as_deref(), Ok(expected), "{text}");
+        }
     }
 
     #[test]

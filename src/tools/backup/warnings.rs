@@ -1,4 +1,4 @@
-//! The warnings of a backup or a restore. Each is printed at once, and repeated in the JSON report.
+//! The warnings of a command. Each is printed at once, and repeated in the JSON report.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -15,10 +15,14 @@ pub(super) fn warn(message: impl Display) {
     WARNINGS.with_borrow_mut(|warnings| warnings.push(message.to_string()));
 }
 
+pub(super) fn take() -> Json {
+    Json::list(WARNINGS.take())
+}
+
 /// Adds the warnings of this thread to the JSON of a report.
 pub(super) fn attach(mut report: Report) -> Report {
     if let Json::Object(fields) = &mut report.json {
-        fields.push(("warnings".into(), Json::list(WARNINGS.take())));
+        fields.push(("warnings".into(), take()));
     }
     report
 }

@@ -17,6 +17,7 @@ use super::refusal::HostRefusal;
 use super::survey::{Needs, POLL_INTERVAL, State, Survey};
 use super::template::Template;
 use crate::admin::Json;
+use crate::base::duration::parse_seconds;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::config::{QuorumConfig, ServerSpec};
 use crate::tools::remote::{self, Admin, Error, Progress, Remote, Report, Result, progress};
@@ -35,7 +36,7 @@ from --config or a member's AdminServer; KEY=VALUE overrides one. The exit code 
 6 if the digest differs or cannot be compared. If the observer falls behind, it is
 stopped to protect the leader's memory, and the exit code is 1.",
     options: &[
-        Opt::value("", "duration", "SECONDS", "how long to follow the traffic (default: 60)"),
+        Opt::value("", "duration", "DURATION", "how long to follow the traffic (default: 60s)"),
         Opt::value("", "max-backlog", "MB", "how much the leader may have to queue (default: 32)"),
         Opt::value("", "settings", "FILE", "read KEY=VALUE lines, such as secrets, from a file"),
     ],
@@ -45,9 +46,9 @@ stopped to protect the leader's memory, and the exit code is 1.",
 
 fn rehearse(arguments: &Arguments) -> Result<Report> {
     let text = arguments.value("duration").unwrap_or("60".to_owned());
-    let seconds = text.strip_suffix('s').unwrap_or(&text).parse();
-    let seconds =
-        seconds.map_err(|_| UsageError::invalid("--duration", &text, "expected seconds"))?;
+    let duration = parse_seconds(&text).ok_or_else(|| {
+        UsageError::invalid("--duration", &text, "expected seconds, or a duration such as 5m")
+    })?;
     let text = arguments.value("max-backlog").unwrap_or("32".to_owned());
     let megabytes: u32 = text
         .parse()
@@ -75,7 +76,7 @@ fn rehearse(arguments: &Arguments) -> Result<Report> {
         let started = Instant::now();
         catch_up(&observer, admin, 0, limit)?;
         let sync_time = started.elapsed();
-        follow(&observer, Duration::from_secs(seconds))?;
+        follow(&observer, duration)?;
         catch_up(&observer, admin, commit_transaction(remote, survey)?, limit)?;
         // An equal digest says little if the members disagree with their leader.
         let mut alerts = Vec::new();

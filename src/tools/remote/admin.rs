@@ -9,7 +9,7 @@ use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
 use super::options::{COMMAND_PATH, Url};
 use super::output::printable;
-use crate::admin::{Json, NOT_SERVING, TRAILING_SPACES};
+use crate::admin::{Json, NOT_SERVING, SNAPSHOT_DISABLED, TRAILING_SPACES};
 use crate::base::text::abbreviate;
 use crate::base::{http, percent};
 use crate::client::cleartext::{self, Secret};
@@ -21,6 +21,8 @@ use crate::transport::stream::Stream;
 const MAX_JSON_BYTES: u64 = 128 << 20;
 /// How much of a server's error message is shown.
 const MAX_ERROR_BYTES: usize = 4_096;
+/// That release sends no `Retry-After` header.
+const BUSY_IN_0_3_0: &str = "Another snapshot or restore is in progress. Retry later";
 
 pub type Response = http::Response<Stream>;
 
@@ -212,6 +214,7 @@ impl Admin {
         }
         interpret(status, &decode(bytes)).map_err(|mut error| {
             error.status = Some(status);
+            error.is_busy |= status == 429 || response.header("Retry-After").is_some();
             error.context(format_args!("AdminServer {}", self.url))
         })
     }
@@ -258,7 +261,12 @@ fn interpret(status: u16, body: &str) -> Result<Json> {
             Error::failed(format!("{message}. Include the server's admin.commandURL in --admin"))
         }
         400 | 404 | 409 | 429 => Error::refused(message),
-        503 if message.contains("disabled") => Error::refused(message),
+        500 if message == BUSY_IN_0_3_0 => {
+            let mut error = Error::failed(message);
+            error.is_busy = true;
+            error
+        }
+        503 if message == SNAPSHOT_DISABLED => Error::refused(message),
         503 => Error::unreachable(message),
         _ => Error::failed(message),
     })
@@ -282,7 +290,7 @@ mod tests {
             (404, String::new(), Some(Kind::Failed)),
             (404, error("no such znode"), Some(Kind::Refused)),
             (409, error("busy"), Some(Kind::Refused)),
-            (503, error("Snapshot command is disabled"), Some(Kind::Refused)),
+            (503, error(SNAPSHOT_DISABLED), Some(Kind::Refused)),
             (503, error("shutting down"), Some(Kind::Unreachable)),
         ] {
             assert_eq!(interpret(status, &body).err().map(|error| error.kind), kind, "{body}");

@@ -45,6 +45,8 @@ pub struct Error {
     pub kind: Kind,
     /// The HTTP status, if an AdminServer reported the error.
     pub status: Option<u16>,
+    /// The server is busy, so the same request may succeed shortly.
+    pub is_busy: bool,
     message: String,
     /// The remedy depends on the credentials that were given, and is not part of `message`.
     needs_credentials: bool,
@@ -52,7 +54,13 @@ pub struct Error {
 
 impl Error {
     pub fn new(kind: Kind, message: impl fmt::Display) -> Self {
-        Self { kind, status: None, message: message.to_string(), needs_credentials: false }
+        Self {
+            kind,
+            status: None,
+            is_busy: false,
+            message: message.to_string(),
+            needs_credentials: false,
+        }
     }
 
     pub fn failed(message: impl fmt::Display) -> Self {
@@ -87,6 +95,10 @@ impl Error {
              --user cannot log in a SASL user: name its JAAS file in CLIENT_JVMFLAGS"
         );
         Self { message, needs_credentials: false, ..self }
+    }
+
+    pub fn with_remedy(self, remedy: &str) -> Self {
+        Self { message: format!("{}. {remedy}", self.message), ..self }
     }
 
     /// Prefixes the message with what was being attempted.

@@ -4,8 +4,10 @@ use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use crate::base::duration::parse_seconds;
 use crate::cli::program::{Arguments, Opt, UsageError};
 use crate::config::Address;
+use crate::wire::path;
 
 /// An option of every command that changes something.
 pub const DRY_RUN: Opt = Opt::flag("", "dry-run", "run the checks, but change nothing");
@@ -33,14 +35,45 @@ impl fmt::Display for Url {
 
 pub(super) fn timeout(arguments: &Arguments) -> Result<Duration, UsageError> {
     let Some(text) = arguments.value("timeout") else { return Ok(DEFAULT_TIMEOUT) };
-    let seconds = text.strip_suffix('s').unwrap_or(&text).parse().ok();
+    let seconds = parse_seconds(&text).map(|timeout| timeout.as_secs_f64());
     let seconds = seconds.filter(|seconds| (0.1..=MAX_TIMEOUT_SECONDS).contains(seconds));
     let reason = format!("expected seconds, from 0.1 to {MAX_TIMEOUT_SECONDS}");
     seconds.map(Duration::from_secs_f64).ok_or(UsageError::invalid("--timeout", &text, reason))
 }
 
 pub(super) fn servers(arguments: &Arguments) -> Result<Vec<Address>, UsageError> {
-    list(arguments, "server", "expected HOST:PORT, without a chroot", server)
+    let Some(text) = arguments.value("server") else { return Ok(Vec::new()) };
+    let origin = arguments.origin("server");
+    let (addresses, chroot) = split_chroot(&text);
+    if chroot.contains(',') || path::validate(chroot).is_err() {
+        let reason = "expected HOST:PORT, and at most one chroot, as in zoo1:2181,zoo2:2181/kafka";
+        return Err(UsageError::invalid(&origin, &text, reason));
+    }
+    list(&origin, addresses, "expected HOST:PORT", server)
+}
+
+/// Splits a connect string at the first slash that is not part of an address; see [`server`].
+fn split_chroot(text: &str) -> (&str, &str) {
+    let is_address =
+        |rest: &str| rest.split(['/', ',']).next().is_some_and(|name| name.contains(':'));
+    let start = text.match_indices('/').find(|(at, _)| !is_address(&text[at + 1..]));
+    start.map_or((text, "/"), |(at, _)| text.trim_end().split_at(at))
+}
+
+/// The only operand, as by [`full_path`].
+pub fn path_operand(arguments: &Arguments) -> Result<String, UsageError> {
+    let [path] = arguments.exactly(["PATH"])?;
+    full_path(arguments, "PATH", path)
+}
+
+/// Validates the path in the argument `name`, and prefixes it with the chroot in `--server`.
+pub fn full_path(arguments: &Arguments, name: &str, path: &str) -> Result<String, UsageError> {
+    path::validate(path).map_err(|reason| UsageError::invalid(name, path, reason))?;
+    let servers = arguments.value("server").unwrap_or_default();
+    Ok(match (split_chroot(&servers).1, path) {
+        ("/", whole) | (whole, "/") => whole.to_owned(),
+        (chroot, _) => format!("{chroot}{path}"),
+    })
 }
 
 /// Logs and four-letter words print an address as Java does: `/IP:PORT` or `HOST/IP:PORT`.
@@ -59,27 +92,28 @@ pub(super) fn admin_urls(
     option: &str,
     is_tls: bool,
 ) -> Result<Vec<Url>, UsageError> {
-    if arguments.value(option).is_some_and(|urls| urls.contains('@')) {
+    let Some(urls) = arguments.value(option) else { return Ok(Vec::new()) };
+    if urls.contains('@') {
         // The value is not repeated, since it probably contains a password.
         return Err(UsageError::Other(format!("--{option} takes no credentials. Use --user")));
     }
-    list(arguments, option, "expected http://HOST:PORT or https://HOST:PORT", |it| url(it, is_tls))
+    let expected = "expected http://HOST:PORT or https://HOST:PORT";
+    list(&arguments.origin(option), &urls, expected, |it| url(it, is_tls))
 }
 
 fn list<T>(
-    arguments: &Arguments,
-    option: &str,
+    origin: &str,
+    text: &str,
     expected: &str,
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<Vec<T>, UsageError> {
-    let Some(text) = arguments.value(option) else { return Ok(Vec::new()) };
     let invalid = |item: &str| {
         let hosts = [item, item.rsplit_once(':').unwrap_or_default().0];
         let reason = match hosts.iter().any(|host| host.parse::<Ipv6Addr>().is_ok()) {
             true => "the end of an IPv6 address could be a port. Use brackets, as in [::1]:2181",
             false => expected,
         };
-        UsageError::invalid(&arguments.origin(option), item, reason)
+        UsageError::invalid(origin, item, reason)
     };
     text.split(',').map(|item| parse(item.trim()).ok_or_else(|| invalid(item))).collect()
 }
@@ -139,6 +173,14 @@ mod tests {
         }
         for text in ["a:5/chroot", "a/chroot", "a:5/10.0.0.1:5", "/10.0.0.1:0"] {
             assert_eq!(server(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_chroot_follows_the_last_address() {
+        for addresses in ["a", "a:5,b:5", "a/10.0.0.1:5,/[::1]:5"] {
+            assert_eq!(split_chroot(addresses), (addresses, "/"));
+            assert_eq!(split_chroot(&format!("{addresses}/x/y:z")), (addresses, "/x/y:z"));
         }
     }
 

@@ -2,9 +2,8 @@
 
 use super::{format, options};
 use crate::admin::Json;
-use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
+use crate::cli::program::{Arguments, Opt, Subcommand};
 use crate::tools::remote::{self, Remote, Report, Result, Table, printable};
-use crate::wire::path;
 
 pub const SUBCOMMAND: Subcommand = Subcommand {
     name: "du",
@@ -24,8 +23,7 @@ Znodes that you may not read, and their descendants, are not counted.",
 };
 
 fn du(arguments: &Arguments) -> Result<Report> {
-    let [path] = arguments.exactly(["PATH"])?;
-    path::validate(path).map_err(|reason| UsageError::invalid("PATH", path, reason))?;
+    let path = &remote::path_operand(arguments)?;
     let depth = options::count(arguments, "depth")?.unwrap_or(1).to_string();
     let limit = options::count(arguments, "limit")?.unwrap_or(10).to_string();
     let sort = options::sort(arguments, ["bytes", "znodes"])?;

@@ -1,15 +1,17 @@
 """What explains an incident: `history`, the log, and the health verdict."""
 
 import json
+import re
 import socket
 import struct
 
 import pytest
 
 from harness import zk
-from harness.operator_commands import INVALID, NOT_AUTHORIZED, Cluster, run
+from harness.operator_commands import INVALID, NOT_AUTHORIZED, UNHEALTHY, Cluster, run
 
 pytestmark = pytest.mark.usefixtures("only_ours")
+DELETE, CLOSE_SESSION = 2, -11
 
 
 def sized(data):
@@ -21,6 +23,12 @@ def connect(server, session=0):
     link = socket.create_connection((server.host, server.port), 30)
     link.sendall(sized(struct.pack(">iqiq", 0, 0, 4000, session) + sized(bytes(16))))
     return link, struct.unpack(">12xq20x", link.recv(40, socket.MSG_WAITALL))[0]
+
+
+def request(link, frame):
+    """Waits for a reply that has no body."""
+    link.sendall(sized(frame))
+    assert len(link.recv(20, socket.MSG_WAITALL)) == 20
 
 
 def deletions(report):
@@ -62,7 +70,7 @@ def test_history_and_the_log_tell_how_each_lock_was_lost(lab):
             "/l/deleted": "requested",
             "/l/closed": "session closed by its client",
             "/l/evicted": "session closed by an operator",
-            "/l/expired": "session expired",
+            "/l/expired": "session expired, or closed by a client that uses xid 0",
         }
         assert report["events"][0]["identities"] == ["digest:alice"]
     events = cluster.json("history", "--session", hex(session))["events"]
@@ -89,8 +97,35 @@ def test_history_is_complete_only_after_a_missing_log(lab):
     logs = sorted(cluster[1].version_2.glob("log.*"), key=lambda it: int(it.suffix[1:], 16))
     assert run("txnlog", *logs).stdout.count("EOF reached") == 3
     logs[1].unlink()
-    for result in (run("history", "--from", cluster[1].data), cluster.run("history")):
-        assert f"(zxid 0x{logs[2].suffix[1:]}) to" in result.stdout.splitlines()[-1]
+    for source in (["--from", cluster[1].data], cluster.options()):
+        output = run("history", *source, code=UNHEALTHY).stdout
+        assert f"(zxid 0x{logs[2].suffix[1:]}) to" in output.splitlines()[-1]
+        assert "create /a" in output and "Incomplete: the record is missing between" in output
+
+
+def test_a_close_with_xid_zero_is_not_called_an_expiry(lab):
+    cluster = Cluster(lab, [zk.OURS]).start()
+    link, session = connect(cluster[1])
+    with link:
+        request(link, struct.pack(">ii", 0, CLOSE_SESSION))
+    end = cluster.json("history", "--session", hex(session))["events"][-1]
+    assert "or closed by a client" in end["detail"]
+
+
+def test_the_log_has_the_address_of_every_writer_on_a_busy_server(lab):
+    server = lab.server(zk.OURS, {"forceSync": "no", "maxClientCnxns": 0}).start()
+    expected = []
+    for number in range(1500):
+        link, session = connect(server)
+        with link:
+            if number % 10:
+                for xid in (1, 2):
+                    request(link, struct.pack(">ii", xid, DELETE) + sized(b"/job") + bytes(4))
+                host, port = link.getsockname()
+                expected.append(f"First write of session {session:#x} from client {host}:{port}")
+            request(link, struct.pack(">ii", 3, CLOSE_SESSION))
+    server.stop()
+    assert re.findall("First write.*", server.log.read_text()) == expected
 
 
 def test_a_member_with_an_alert_is_degraded_and_no_successor(lab):

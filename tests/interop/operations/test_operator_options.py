@@ -125,7 +125,7 @@ def test_the_prompt_does_not_echo(plain):
         ("--password-file", "/nonexistent", "cannot use password file /nonexistent"),
         ("--password-file", "/dev/null", "it is empty"),
         ("--password-file", "/dev/zero", "too long"),
-        ("--server", "127.0.0.1:1/chroot", "without a chroot"),
+        ("--server", "127.0.0.1:1/a,127.0.0.1:2/a", "at most one chroot"),
         ("--admin", "ftp://127.0.0.1", "expected http://"),
         ("--admin", "http://super:secret@127.0.0.1:1", "takes no credentials"),
         ("--timeout", "30000", "expected seconds"),

@@ -6,6 +6,8 @@ import subprocess
 from http.client import HTTPConnection
 
 import pytest
+from kazoo.client import KazooClient
+from kazoo.security import make_acl
 
 from harness import zk
 from harness.operator_commands import NOT_AUTHORIZED, REFUSED, Cluster, run
@@ -37,6 +39,50 @@ def test_znodes_are_copied_byte_for_byte(lab):
     with open("/dev/full", "w") as full:
         for command in commands:
             assert subprocess.call([zk.binary(), *command], stdout=full, timeout=60) == 1, command
+
+
+@pytest.mark.parametrize("implementation", [zk.OURS, zk.JAVA])
+def test_a_dry_run_of_put_ends_as_put_does(lab, implementation):
+    server = lab.server(implementation, {"enforceQuota": "true"}).start()
+    client = KazooClient(server.address)
+    client.start()
+    client.create("/readonly", acl=[make_acl("world", "anyone", read=True)])
+    client.create("/writeonly", acl=[make_acl("world", "anyone", write=True)])
+    client.create("/ephemeral", ephemeral=True)
+    client.create("/quota")
+    run("cli", "-server", server.address, "setquota", "-B", 2, "/quota")
+    refused = ["/readonly", "/readonly/a", "/ephemeral/a", "/no/a", "/quota", "/quota/a", "/large"]
+    for path in [*refused, "/writeonly", "/new"]:
+        data = bytes(2 << 20 if path == "/large" else 3)
+        command = [zk.binary(), "put", path, "--server", server.address]
+        dry = subprocess.run([*command, "--dry-run"], input=data, timeout=60, check=False)
+        assert not client.exists("/new")
+        real = subprocess.run(command, input=data, timeout=60, check=False)
+        assert dry.returncode == real.returncode and bool(dry.returncode) == (path in refused), path
+    client.stop()
+
+
+def test_put_warns_when_empty_input_replaces_data(lab):
+    cluster = Cluster(lab, [zk.OURS]).start()
+    assert not cluster.run("put", "/a").stderr
+    pipe("put", "/a", *cluster.options(), data=b"abc")
+    assert cluster.json("put", "/a", "--dry-run")["warnings"]
+    assert "empty input has replaced the 3 bytes of /a" in cluster.run("put", "/a").stderr
+    assert not cluster.run("put", "/a").stderr
+
+
+def test_paths_are_relative_to_a_chroot(lab):
+    cluster = Cluster(lab, [zk.OURS]).start()
+    options = [*cluster.options(), "--timeout", "1m"]
+    options[1] += "/kafka"
+    for path in ("/", "/a"):
+        pipe("put", path, *options, data=b"abc")
+    assert cluster.run("get", "/kafka/a").stdout == run("get", "/a", *options).stdout == "abc"
+    assert run("ls", "/", *options).stdout == "a\n"
+    assert "/kafka (total)" in run("du", "/", *options).stdout
+    assert "create /kafka/a" in run("history", "/a", "--since", "yesterday", *options).stdout
+    assert "Restored /kafka/a" in run("restore", cluster[1].data, "--path", "/a", *options).stdout
+    run("member", "list", *options)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

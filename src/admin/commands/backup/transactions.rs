@@ -13,28 +13,30 @@ use crate::admin::words::NOT_SERVING;
 use crate::replica::driver::Input;
 use crate::storage::log_range::LogRange;
 use crate::storage::log_reader::{HEADER, RawTxn, log_files};
-use crate::storage::{Layout, RealDisk, StorageError, snap_store};
+use crate::storage::{Layout, RealDisk, StorageError, committed, snap_store};
 use crate::tree::{FrozenTree, node_digest};
 
 /// How long the log of a follower may lag behind the commits that it has applied.
 const LOG_LAG: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Bounds the size of the header `ranges`.
+const MAX_RANGES: usize = 1_000;
+
 /// An HTTP status and its message.
 type Failure = (u16, String);
 
 /// Without `after`, or if the logs have a gap after it, the body is a log without records.
-/// `after=oldest` selects all that the logs hold without a gap.
+/// `after=oldest` selects all that the logs hold since their last gap, and lists every range of
+/// committed transactions in the header `ranges`. `limit` ends the body at an earlier zxid.
 pub(super) fn transactions(
     context: &AdminContext,
     after: Option<&str>,
+    limit: Option<&str>,
 ) -> Result<Response, Failure> {
-    let invalid = || (400, "Invalid parameter after: expected a hexadecimal zxid".to_owned());
     let wants_all = after == Some("oldest");
-    let after = after
-        .filter(|_| !wants_all)
-        .map(|text| parse_zxid(text).ok_or_else(invalid))
-        .transpose()?;
+    let after = zxid_parameter("after", after.filter(|_| !wants_all))?;
+    let limit = zxid_parameter("upto", limit)?.unwrap_or(i64::MAX);
     let (upto, digest, time) = committed_state(context).ok_or((503, NOT_SERVING.to_owned()))?;
     let mut response = Response::text(200, "application/octet-stream", "");
     response.headers.push(("last_zxid", format!("{upto:#x}")));
@@ -55,9 +57,15 @@ pub(super) fn transactions(
     let config = &context.config;
     let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
     let layout = Layout::new(&config.data_dir, log_dir);
-    let mut range = (after.unwrap_or(upto), upto);
-    let measured =
-        if wants_all { measure_all(&layout, &mut range) } else { measure(&layout, range) };
+    let mut range = (after.unwrap_or(upto), upto.min(limit));
+    let measured = if wants_all {
+        measure_all(&layout, &mut range).map(|(size, ranges)| {
+            response.headers.push(("ranges", format_ranges(&ranges)));
+            size
+        })
+    } else {
+        measure(&layout, range)
+    };
     let size = match measured {
         Ok(size) => size,
         Err(StorageError::Io { source, .. }) if source.kind() != io::ErrorKind::NotFound => {
@@ -73,6 +81,16 @@ pub(super) fn transactions(
     let pipe = send(layout, range).map_err(|error| (500, format!("Cannot send logs: {error}")))?;
     response.content = Content::File(pipe, HEADER.len() as u64 + size);
     Ok(response)
+}
+
+fn format_ranges(ranges: &[(i64, i64)]) -> String {
+    let newest = ranges.iter().skip(ranges.len().saturating_sub(MAX_RANGES));
+    Vec::from_iter(newest.map(|(after, upto)| format!("{after:#x}-{upto:#x}"))).join(",")
+}
+
+fn zxid_parameter(name: &str, text: Option<&str>) -> Result<Option<i64>, Failure> {
+    let invalid = || (400, format!("Invalid parameter {name}: expected a hexadecimal zxid"));
+    text.map(|text| parse_zxid(text).ok_or_else(invalid)).transpose()
 }
 
 fn parse_zxid(text: &str) -> Option<i64> {
@@ -113,15 +131,36 @@ fn compute_digest(tree: &FrozenTree) -> i64 {
     sum
 }
 
-/// Extends the range back to the oldest log or the last gap, and returns the size of its records.
-fn measure_all(layout: &Layout, range: &mut (i64, i64)) -> Result<u64, StorageError> {
-    if let Some((first, _)) = log_files(&RealDisk, &layout.log_dir())?.first() {
-        range.0 = first - 1;
-    }
+/// Extends the range back to the oldest file or the last gap. Returns the size of its records, and
+/// all ranges of committed transactions, of which this one is the last.
+fn measure_all(
+    layout: &Layout,
+    range: &mut (i64, i64),
+) -> Result<(u64, Vec<(i64, i64)>), StorageError> {
+    let snapshots = snap_store::snapshots(&RealDisk, &layout.snap_dir())?;
+    let snapshots: Vec<i64> = snapshots.iter().map(|file| file.zxid).collect();
+    // If `next` starts an epoch, only a snapshot shows what came before it.
+    let upto = range.1;
+    let start = |last: i64, next: i64| {
+        let between = snapshots.iter().copied().filter(|zxid| last < *zxid && *zxid < next);
+        between.max().unwrap_or(next - 1).min(upto)
+    };
+    let logs = log_files(&RealDisk, &layout.log_dir())?;
+    range.0 = start(-1, logs.first().map_or(upto + 1, |(first, _)| *first));
+    let mut ranges = Vec::new();
     loop {
         match measure(layout, *range) {
-            Err(StorageError::Gap { next, .. }) if next - 1 > range.0 => range.0 = next - 1,
-            measured => return measured,
+            Err(StorageError::Gap { last, next, .. }) if start(last, next) > range.0 => {
+                if last > range.0 {
+                    let committed = committed::up_to(last, &snapshots, Some(upto));
+                    ranges.push((range.0, committed.max(range.0)));
+                }
+                range.0 = start(last, next);
+            }
+            measured => {
+                ranges.push(*range);
+                return Ok((measured?, ranges));
+            }
         }
     }
 }
@@ -162,8 +201,13 @@ fn send(layout: Layout, range: (i64, i64)) -> io::Result<File> {
     thread::Builder::new().name("transactions".into()).spawn(move || {
         let mut out = BufWriter::with_capacity(64 << 10, writer);
         _ = out.write_all(&HEADER);
-        if let Err(error) = for_each(&layout, range, |txn| txn.write_record(&mut out)) {
-            log::warn!("Failed to send transactions for a backup: {}", error.finding());
+        match for_each(&layout, range, |txn| txn.write_record(&mut out)) {
+            Ok(()) => {}
+            // The client has read all that it needs.
+            Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::BrokenPipe => {}
+            Err(error) => {
+                log::warn!("Failed to send transactions for a backup: {}", error.finding())
+            }
         }
     })?;
     Ok(OwnedFd::from(reader).into())

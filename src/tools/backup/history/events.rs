@@ -18,7 +18,9 @@ pub(super) fn of<'a>(header: &TxnHeader, txn: &'a Txn) -> Vec<Event<'a>> {
         Txn::CreateSession(it) => session("createSession", &format!("timeout {} ms", it.timeout)),
         Txn::CloseSession(close) => {
             let cause = match header.cxid {
-                0 => "session expired",
+                0 if header.client_id == 0 => "first transaction after a restore or recovery",
+                // An expiry has no request, but some clients send this xid too.
+                0 => "session expired, or closed by a client that uses xid 0",
                 OPERATOR_CXID => "session closed by an operator",
                 _ => "session closed by its client",
             };
@@ -32,6 +34,7 @@ pub(super) fn of<'a>(header: &TxnHeader, txn: &'a Txn) -> Vec<Event<'a>> {
         Txn::CreateContainer(it) => znode("create", &it.path, "container"),
         Txn::CreateTtl(it) => znode("create", &it.path, &format!("TTL {} ms", it.ttl)),
         Txn::Delete(path) => znode("delete", path, "requested"),
+        Txn::DeleteContainer(path) if header.client_id != 0 => znode("delete", path, "requested"),
         Txn::DeleteContainer(path) => znode("delete", path, "container or TTL expired"),
         Txn::SetData(it) => {
             let bytes = it.data.as_ref().map_or(0, |data| data.len());

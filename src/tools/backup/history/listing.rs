@@ -1,23 +1,24 @@
-//! Prints the selected events as they are read, and tracks from when the record is complete.
+//! Prints the selected events as they are read, and then what the record covers.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
-use std::ops::RangeInclusive;
 
+use super::coverage::{Coverage, Period};
 use super::events::{self, Event};
+use super::summary;
 use crate::admin::Json;
 use crate::cli::print;
 use crate::storage::point_in_time::Stamp;
-use crate::tools::backup::time;
-use crate::tools::remote::{Error, Result, printable, progress, without_controls};
-use crate::tools::session::inventory::Session;
-use crate::wire::{Record, Txn, TxnHeader, TxnRecord};
+use crate::tools::backup::{time, warnings};
+use crate::tools::remote::{Error, Remote, Result, printable, progress, without_controls};
+use crate::tools::session::inventory::{Inventory, Session};
+use crate::wire::{DecodeError, Reader, Record, Txn, TxnHeader, TxnRecord};
 
 pub(super) struct Filter {
     pub path: Option<String>,
     pub is_recursive: bool,
     pub session: Option<i64>,
-    pub times: RangeInclusive<i64>,
+    pub period: Period,
 }
 
 impl Filter {
@@ -35,10 +36,8 @@ pub(super) struct Listing {
     out: BufWriter<io::Stdout>,
     count: usize,
     /// The sessions that the servers still know.
-    pub sessions: BTreeMap<i64, Session>,
-    /// The first transaction since the last gap.
-    first: Option<Stamp>,
-    pub last: Option<Stamp>,
+    sessions: BTreeMap<i64, Session>,
+    pub coverage: Coverage,
     has_close_without_paths: bool,
     /// Standard output takes no more.
     pub is_closed: bool,
@@ -52,42 +51,45 @@ impl Listing {
             out: BufWriter::new(io::stdout()),
             count: 0,
             sessions: BTreeMap::new(),
-            first: None,
-            last: None,
+            coverage: Coverage::default(),
             has_close_without_paths: false,
             is_closed: false,
         }
     }
 
-    /// Transactions may be missing before the next one.
-    pub fn note_gap(&mut self) {
-        self.first = None;
-        if let Some(last) = self.last.take() {
-            progress(format_args!("Warning: transactions may be missing after {}", describe(last)));
+    pub fn period(&self) -> Period {
+        self.filter.period
+    }
+
+    pub fn find_clients(&mut self, remote: &Remote) {
+        match Inventory::collect(remote) {
+            Ok(inventory) => self.sessions = inventory.sessions,
+            Err(error) => progress(format_args!("Client addresses are not shown: {error}")),
         }
     }
 
-    pub fn add(&mut self, bytes: &[u8]) -> Result<()> {
-        let TxnRecord { header, txn, .. } = TxnRecord::from_bytes(bytes)
-            .map_err(|error| Error::failed(format!("Cannot decode a transaction: {error}")))?;
-        let stamp = Stamp { zxid: header.zxid, time: header.time };
-        self.first.get_or_insert(stamp);
-        self.last = Some(stamp);
+    /// Adds the next transaction of the current run.
+    pub fn add(&mut self, bytes: &[u8], is_committed: bool) -> Result<()> {
+        let TxnRecord { header, txn, .. } = TxnRecord::from_bytes(bytes).map_err(undecodable)?;
+        self.coverage.reach(Stamp { zxid: header.zxid, time: header.time }, is_committed);
         let is_other_session = self.filter.session.is_some_and(|id| id != header.client_id);
-        if is_other_session || !self.filter.times.contains(&header.time) {
+        if is_other_session || !self.period().overlaps(header.time, header.time) {
             return Ok(());
         }
-        self.has_close_without_paths |= matches!(txn, Txn::CloseSession(None));
+        if let Txn::CloseSession(close) = &txn {
+            self.has_close_without_paths |= close.as_ref().is_none_or(|it| it.paths.is_none());
+        }
         for event in events::of(&header, &txn) {
             if self.filter.admits_path(event.path) {
-                self.write(&self.format(&header, event));
+                self.write(&self.format(&header, event, is_committed));
                 self.count += 1;
             }
         }
         Ok(())
     }
 
-    fn format(&self, header: &TxnHeader, Event { name, path, detail }: Event<'_>) -> String {
+    fn format(&self, header: &TxnHeader, event: Event<'_>, is_committed: bool) -> String {
+        let Event { name, path, detail } = event;
         let time = time::format(header.time);
         let zxid = format!("{:#x}", header.zxid);
         let session = format!("{:#x}", header.client_id);
@@ -99,6 +101,9 @@ impl Listing {
             let mut line = format!("{time} zxid {zxid} session {session} {name} {path} ({detail})");
             line.extend(client.iter().map(|client| format!(" from {client}")));
             line.extend(identities.iter().flatten().map(|identity| format!(" {identity}")));
+            if !is_committed {
+                line += " [unconfirmed]";
+            }
             return printable(&line) + "\n";
         }
         let event = Json::object([
@@ -110,6 +115,7 @@ impl Listing {
             ("detail", detail.into()),
             ("client", Json::optional(client)),
             ("identities", Json::optional(identities.map(Json::list))),
+            ("confirmed", is_committed.into()),
         ]);
         let separator = if self.count == 0 { JSON_START } else { ", " };
         without_controls(format_args!("{separator}{event}"))
@@ -128,21 +134,24 @@ impl Listing {
 
     pub fn finish(mut self, error: Option<&Error>) {
         if self.has_close_without_paths {
-            progress("Warning: without closeSessionTxn.enabled, a session's end lists no znodes");
+            warnings::warn(
+                "deletions of ephemeral znodes may be missing. The end of a session lists none \
+                 with closeSessionTxn.enabled=false, or if the list would exceed jute.maxbuffer",
+            );
+        }
+        if error.is_some() {
+            // The rest of the record has not been read.
+            self.coverage.begin_run(i64::MAX);
         }
         let summary = if self.as_json {
-            let time = |stamp: Option<Stamp>| Json::optional(stamp.map(|it| time::format(it.time)));
-            format!(
-                r#"{}], "complete_from": {}, "complete_until": {}, "error": {}}}"#,
-                if self.count == 0 { JSON_START } else { "" },
-                time(self.first),
-                time(self.last),
-                Json::optional(error.map(Error::to_string)),
-            )
-        } else if let Some((first, last)) = self.first.zip(self.last) {
-            format!("The record is complete from {} to {}", describe(first), describe(last))
+            let mut fields = summary::json(&self.coverage, self.period());
+            fields.push(("warnings", warnings::take()));
+            fields.push(("error", Json::optional(error.map(Error::to_string))));
+            let fields = fields.iter().map(|(key, value)| format!(r#""{key}": {value}"#));
+            let start = if self.count == 0 { JSON_START } else { "" };
+            format!("{start}], {}}}", Vec::from_iter(fields).join(", "))
         } else {
-            "The record is empty: the source has no logged transaction".to_owned()
+            summary::text(&self.coverage, self.period())
         };
         self.write(&without_controls(summary + "\n"));
         print::note_outcome(self.out.flush());
@@ -151,6 +160,10 @@ impl Listing {
 
 const JSON_START: &str = r#"{"events": ["#;
 
-fn describe(stamp: Stamp) -> String {
-    format!("{} (zxid {:#x})", time::format(stamp.time), stamp.zxid)
+pub(super) fn header_of(txn: &[u8]) -> Result<TxnHeader> {
+    Reader::new(txn).record().map_err(undecodable)
+}
+
+fn undecodable(error: DecodeError) -> Error {
+    Error::failed(format!("Cannot decode a transaction: {error}"))
 }
