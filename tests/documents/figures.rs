@@ -45,6 +45,8 @@ tools/backup/subtree.rs MAX_ADVANCE million: more than {} million such steps
 tools/backup/plan.rs MAX_OPTIONAL_ADVANCE: more than {} steps
 
 commands
+server/logging/limiter.rs FIRST_WRITES_AT_ONCE: up to {} such lines
+server/logging/limiter.rs FIRST_WRITES_PER_SECOND: and {} per second
 tools/remote/options.rs MAX_TIMEOUT_SECONDS: response at most {} |
 tools/remote/options.rs DEFAULT_TIMEOUT s: | {} | | `--json`
 tools/remote/options.rs ADMIN_PORT: Port {} on each
