@@ -52,7 +52,10 @@ enum Phase {
     /// A four-letter word was read; what follows it is ignored.
     Word,
     /// The commit thread is asked for a session; nothing more is read until it answers.
-    Connecting,
+    Connecting {
+        /// Whether the ConnectRequest had its last byte, so that the response has it, too.
+        knows_read_only: bool,
+    },
     Open,
 }
 
@@ -76,8 +79,6 @@ pub struct Connection {
     session: i64,
     /// Negotiated; 0 before.
     timeout_ms: i32,
-    /// Whether the ConnectRequest had its last byte, so that the response has it, too.
-    knows_read_only: bool,
     ids: Arc<[Id]>,
     /// How far it is in proving who it is by SASL. Few clients do.
     sasl: Option<Box<Exchange>>,
@@ -129,7 +130,6 @@ impl Connection {
             fate: Fate::Alive,
             session: 0,
             timeout_ms: 0,
-            knows_read_only: false,
             ids: Arc::new([ip::id_of(peer.ip())]),
             sasl: None,
             input: Vec::new(),
@@ -167,7 +167,7 @@ impl Connection {
 
     /// Whether the commit thread knows of this connection.
     pub fn is_known(&self) -> bool {
-        matches!(self.phase, Phase::Connecting | Phase::Open)
+        matches!(self.phase, Phase::Connecting { .. } | Phase::Open)
     }
 
     /// 0 when there is none.
@@ -214,7 +214,7 @@ impl Connection {
         match self.phase {
             _ if self.fate != Fate::Alive || self.waits_for_memory() => false,
             Phase::New | Phase::Word => true,
-            Phase::Connecting => false,
+            Phase::Connecting { .. } => false,
             Phase::Open => {
                 !self.output_is_full()
                     && self.long_read.is_none()
@@ -407,8 +407,7 @@ impl Connection {
         }
         request.timeout = round.server.negotiate_timeout(request.timeout);
         self.timeout_ms = request.timeout;
-        self.knows_read_only = request.read_only.is_some();
-        self.phase = Phase::Connecting;
+        self.phase = Phase::Connecting { knows_read_only: request.read_only.is_some() };
         self.requested_session = request.session_id;
         match request.session_id {
             0 => self.session_asked = round.received,
@@ -427,10 +426,11 @@ impl Connection {
         passwd: [u8; 16],
         round: &mut Round<'_>,
     ) {
-        if self.phase != Phase::Connecting || self.fate != Fate::Alive {
+        let Phase::Connecting { knows_read_only } = self.phase else { return };
+        if self.fate != Fate::Alive {
             return;
         }
-        let read_only = self.knows_read_only.then_some(round.serving == Serving::ReadOnly);
+        let read_only = knows_read_only.then_some(round.serving == Serving::ReadOnly);
         reply::session(&mut self.output, session, timeout_ms, passwd, read_only);
         self.stats.sent += 1;
         round.tally.sent += 1;
