@@ -237,6 +237,10 @@ impl History {
         file.map(|file| file.path.as_path())
     }
 
+    pub fn snapshot_zxids(&self) -> Vec<i64> {
+        self.snapshots.iter().map(|file| file.zxid).collect()
+    }
+
     pub fn has_snapshots(&self) -> bool {
         !self.snapshots.is_empty()
     }
