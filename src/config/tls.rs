@@ -256,6 +256,13 @@ impl Reader<'_> {
 }
 
 impl Config {
+    /// The TLS settings between servers, if no peer can connect without a certificate.
+    pub(crate) fn mandatory_peer_tls(&self) -> Option<TlsSettings> {
+        let is_tls_only = self.ssl_quorum && !self.port_unification;
+        let tls = self.tls_settings(TlsFamily::Servers).ok();
+        tls.filter(|tls| is_tls_only && tls.client_auth == ClientAuth::Need)
+    }
+
     /// The TLS settings for a server. Fails if a required keystore or truststore is not set.
     pub fn tls(&self, family: TlsFamily) -> Result<TlsSettings, ConfigError> {
         let settings = self.tls_settings(family)?;

@@ -38,6 +38,8 @@ pub struct PeerSecurity {
     tls: Option<PeerTls>,
     login: Option<PeerLogin>,
     hosts: MemberHosts,
+    /// Whether a peer needs a certificate or a login. Offering TLS or SASL is not enough.
+    is_required: bool,
 }
 
 impl PeerSecurity {
@@ -48,6 +50,8 @@ impl PeerSecurity {
                 tls: PeerTls::new(config)?,
                 login: PeerLogin::new(config)?,
                 hosts: MemberHosts::default(),
+                is_required: config.quorum_server_require_sasl
+                    || config.mandatory_peer_tls().is_some(),
             }),
             false => Ok(Self::default()),
         }
@@ -67,7 +71,7 @@ impl PeerSecurity {
 
     /// Warns if an unauthenticated port has a public address. Resolves names in the background.
     pub fn warn_of_open_ports(&self, own: Vec<Address>) {
-        if self.tls.is_some() || self.login.is_some() {
+        if self.is_required {
             return;
         }
         let check = move || {
@@ -78,8 +82,9 @@ impl PeerSecurity {
             if let Some(address) = own.iter().find(is_open) {
                 log::warn!(
                     "Quorum authentication is disabled on public address {address}: any host that \
-                     can reach it can join the ensemble. Set sslQuorum=true, or restrict the port \
-                     to members with a firewall"
+                     can reach it can join the ensemble. Require certificates (sslQuorum=true, \
+                     without portUnification, and ssl.quorum.clientAuth=need) or SASL \
+                     (quorum.auth.serverRequireSasl=true), or restrict the port with a firewall"
                 );
             }
         };

@@ -119,10 +119,7 @@ fn peer_ports(config: &Config) -> Vec<(&'static str, Address)> {
 }
 
 fn peer_access(config: &Config) -> String {
-    let is_tls_only = config.ssl_quorum && !config.port_unification;
-    let tls = config.tls_settings(TlsFamily::Servers).ok();
-    let tls = tls.filter(|tls| is_tls_only && tls.client_auth == ClientAuth::Need);
-    let certificate = tls.map(|tls| match tls.checks_client_hosts {
+    let certificate = config.mandatory_peer_tls().map(|tls| match tls.checks_client_hosts {
         true => "a trusted certificate for their own or a member's host",
         false => "any trusted certificate (no hostname verification)",
     });
