@@ -161,7 +161,7 @@ fn latin1_or_utf8(text: &str) -> Cow<'_, [u8]> {
 }
 
 /// The time does not depend on where the inputs differ.
-fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
+pub(super) fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |differs, (a, b)| differs | a ^ b) == 0
 }
 

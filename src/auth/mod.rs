@@ -13,6 +13,7 @@ pub mod kerberos;
 mod md5;
 mod pattern;
 pub mod sasl;
+pub(crate) mod session_secrets;
 mod sha;
 mod x509;
 
@@ -27,6 +28,7 @@ pub use enforce::EnforceAuth;
 pub use ensemble::EnsembleProvider;
 pub use ip::IpProvider;
 pub use sasl::{SaslProvider, SaslServer};
+use session_secrets::SessionSecrets;
 pub use x509::X509Provider;
 
 use crate::config::MultiReadLimits;
@@ -113,6 +115,7 @@ pub struct AuthSchemes {
     pub(crate) multi_read_limits: MultiReadLimits,
     /// `multi.create2Enabled`. The released `PrepOptions` cannot gain a field.
     pub(crate) multi_create2: bool,
+    pub(crate) session_secrets: SessionSecrets,
 }
 
 impl AuthSchemes {
@@ -125,6 +128,7 @@ impl AuthSchemes {
             sasl: None,
             multi_read_limits: MultiReadLimits::NONE,
             multi_create2: true,
+            session_secrets: SessionSecrets::default(),
         };
         if !config.digest_disabled {
             let digest = DigestProvider::new(config.digest_alg, config.super_digest)?;

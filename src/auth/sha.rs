@@ -1,5 +1,5 @@
-//! SHA-2 (FIPS 180-4) and SHA-3 (FIPS 202), for digest ACLs with a `digestAlg` other than SHA-1.
-//! Inputs are short, so the code is simple rather than fast. Pure.
+//! SHA-2 (FIPS 180-4) and SHA-3 (FIPS 202), for digest ACLs with a `digestAlg` other than SHA-1,
+//! and for session passwords. Inputs are short, so the code is simple rather than fast. Pure.
 
 /// The first 64 bits of the fractional parts of the cube roots of the first 80 primes.
 const ROUND_CONSTANTS: [u64; 80] = [

@@ -345,7 +345,7 @@ impl Session {
             return false;
         }
         // Others do not know the session that a read-only server makes, and would call it expired.
-        if state == State::Connected {
+        if state == State::Connected || granted.session_id == shared.hello.session_id {
             shared.hello.session_id = granted.session_id;
             shared.hello.passwd = granted.passwd;
         }

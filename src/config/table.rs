@@ -304,6 +304,12 @@ settings! {
         "Upgrades a local session to a global session when it creates an ephemeral znode";
     close_session_txn_enabled: bool = true, Property "closeSessionTxn.enabled", FLAG,
         "Lists a session's ephemeral znodes in the transaction that closes the session";
+} methods {
+    session_secret_file: Option<String> = None, Property "sessionSecretFile", Maybe,
+        "Path of a file with the secrets from which session passwords are derived, one per line. \
+         The first issues passwords, and all are accepted. If not set, anyone can compute a \
+         session's password from its ID, as in ZooKeeper. Setting or changing it in one step ends \
+         existing sessions, so follow the procedure on the Security page";
 }
 "Throttling" {
     global_outstanding_limit: i32 = 1_000, Property "globalOutstandingLimit", Whole(0..=INT),
@@ -370,9 +376,9 @@ settings! {
 } methods {
     memory_limit_mb: Option<u32> = None, Property "memoryLimitMb",
         Optional(Megabytes(Or(0, Whole(32..=UINT)))),
-        "Memory that the server may use, in megabytes; that of its cgroup or host if not set. \
-         Writes that would grow the data beyond about 80% of it fail: with QuotaExceeded if this \
-         is set, otherwise with SystemError. 0 means no limit";
+        "Memory that the server may use, in megabytes. If not set, the limit is the memory of its \
+         cgroup or host. Writes that would grow the data beyond about 80% of it fail. Their error \
+         is QuotaExceeded if you set the limit, and SystemError otherwise. 0 means no limit";
 }
 "Znodes" {
     enforce_quota: bool = false, Property "enforceQuota", FLAG,
@@ -487,8 +493,8 @@ settings! {
          closes the connection. Required in an ensemble";
     connect_to_learner_master_limit: u32 = 0, File "connectToLearnerMasterLimit", Whole(0..=UINT),
         "Time, in ticks, for which a learner retries connecting to the leader or an observer \
-         master. 0 means initLimit. The first attempt, and any that is refused, ends after \
-         at most 2 seconds";
+         master. 0 means initLimit. So that a failed leader is replaced quickly, the first \
+         attempt ends after at most 2 seconds, as does any attempt whose connections are refused";
     election_alg: u32 = 3, File "electionAlg", Whole(3..=3),
         "Leader election algorithm. Only 3, fast leader election, is supported";
     peer_type: PeerRole = PeerRole::Participant, File "peerType", RoleName,
@@ -592,11 +598,13 @@ settings! {
 } methods {
     failover_timeout_ms: i64 = 400, Property "failoverTimeoutMs", Or(0, Whole(50..=INT as i64)),
         "Time, in milliseconds, without a heartbeat after which a leader or a quorum is considered \
-         unresponsive. The server adds an allowance for network latency, up to syncLimit ticks in \
-         total. 0 disables fast failover";
+         unresponsive. The server extends it on a slow network, but never beyond syncLimit ticks. \
+         Raise it if short pauses cause elections. 0 disables fast failover, so that only \
+         syncLimit applies";
     initial_membership: bool = false, Property "initialMembership", FLAG,
-        "With reconfigEnabled, uses the server.N lines only for addresses once the data has a \
-         membership. The container image sets it with ZOO_JOIN";
+        "Lets the server.N lines decide who is a member only until the data directory has recorded \
+         a membership. After that, the recorded membership applies, and the lines only supply \
+         addresses. Requires reconfigEnabled. The container image sets it if ZOO_JOIN is set";
 }
 "AdminServer, metrics and logging" {
     admin_enable_server: bool = true, Property "admin.enableServer", NOT_FALSE,
@@ -653,8 +661,10 @@ settings! {
         "Format of the server log. With json, each line is a JSON object";
     admin_require_proven_identity: bool = true, Property "admin.requireProvenIdentity",
         Strict(FLAG),
-        "If false, world:anyone can run privileged commands, such as snapshot and restore, on a \
-         protected server, subject to the ACL of the root znode";
+        "Requires a verified identity, such as a superuser's, for privileged commands such as \
+         snapshot and restore, if the server has a superuser, authentication or restrictive ACLs. \
+         If false, any caller with all permissions on the root znode can run them, as in \
+         ZooKeeper. By default, everyone has those permissions";
     metrics_https_port: i32 = -1, File "metricsProvider.httpsPort", Or(-1, Whole(1..=65_535)),
         "Port of the Prometheus endpoint over HTTPS, or -1 for none. With HTTPS, \
          metricsProvider.httpPort has no default";

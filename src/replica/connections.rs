@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::Cx;
 use super::outputs::{Command, Outputs};
+use crate::auth::session_secrets::{SessionSecrets, Verdict};
 use crate::pipeline::{CloseReason, ConnId, ToIo};
 use crate::session::activity::Activity;
-use crate::session::generate_password;
 use crate::session::lease::{closes_at, new_connection_closes_at};
 use crate::tree::{DataTree, SegmentedMap};
 
@@ -23,6 +23,15 @@ pub(super) struct Connection {
     /// The session may since have been resumed on another connection. The current leader then
     /// rejects writes from this one, but the next leader would not.
     pub has_moved: bool,
+    has_old_password: bool,
+}
+
+/// A connect request that has not been answered.
+#[derive(Debug, Clone, Copy)]
+struct Connecting {
+    asked_at: i64,
+    /// The client has not shown that it has the password that this server issues.
+    has_old_password: bool,
 }
 
 /// Invariants: a session has at most one connection, and a connection is entered here exactly when
@@ -30,16 +39,20 @@ pub(super) struct Connection {
 #[derive(Default)]
 pub(super) struct Connections {
     by_session: SegmentedMap<i64, Connection>,
-    /// The connections whose connect request has not been answered, and when it arrived.
-    connecting: BTreeMap<ConnId, i64>,
+    connecting: BTreeMap<ConnId, Connecting>,
     /// The pending barriers by session and connection, with the session's moves since each began.
     barriers: BTreeMap<(i64, ConnId), u32>,
     /// Changes that the I/O threads have not been sent: whether a connection has a pending barrier.
     pub barrier_changes: BTreeMap<ConnId, bool>,
     pub activity: Activity,
+    secrets: SessionSecrets,
 }
 
 impl Connections {
+    pub fn new(secrets: SessionSecrets) -> Self {
+        Self { secrets, ..Self::default() }
+    }
+
     pub fn get(&self, session: i64) -> Option<&Connection> {
         self.by_session.get(&session)
     }
@@ -58,7 +71,22 @@ impl Connections {
     }
 
     pub fn begin_connect(&mut self, conn: ConnId, now: i64) {
-        self.connecting.insert(conn, now);
+        self.connecting.insert(conn, Connecting { asked_at: now, has_old_password: false });
+    }
+
+    pub fn verify_password(&mut self, conn: ConnId, session: i64, password: &[u8]) -> Verdict {
+        let verdict = self.secrets.verify(session, password);
+        if let Some(connecting) = self.connecting.get_mut(&conn) {
+            connecting.has_old_password = verdict == Verdict::Old;
+        }
+        verdict
+    }
+
+    pub fn count_old_passwords(&self) -> usize {
+        match self.secrets.has_secret() {
+            true => self.by_session.iter().filter(|(_, it)| it.has_old_password).count(),
+            false => 0,
+        }
     }
 
     pub fn disconnected(&mut self, conn: ConnId, session: i64) {
@@ -75,14 +103,21 @@ impl Connections {
 
     /// Attaches a session to a connection, and answers the connect request.
     pub fn attach(&mut self, conn: ConnId, session: i64, timeout_ms: i32, out: &mut Outputs) {
-        let asked_at = self.connecting.remove(&conn);
+        let request = self.connecting.remove(&conn);
+        let asked_at = request.map(|it| it.asked_at);
         if let Some(asked_at) = asked_at {
             self.activity.start(session, timeout_ms, asked_at);
         }
-        let connection =
-            Connection { id: conn, timeout_ms, asked_at, is_closing: false, has_moved: false };
+        let connection = Connection {
+            id: conn,
+            timeout_ms,
+            asked_at,
+            is_closing: false,
+            has_moved: false,
+            has_old_password: request.is_some_and(|it| it.has_old_password),
+        };
         self.by_session.insert(session, connection);
-        let passwd = generate_password(session);
+        let passwd = self.secrets.issue(session);
         out.io.push(conn, ToIo::Session { conn, session, timeout_ms, passwd });
     }
 

@@ -188,7 +188,7 @@ impl Replica {
             epochs: EpochTracker::new(boot.accepted_epoch, boot.current_epoch),
             snapshots: SnapshotScheduler::new(snapshots, boot.newest_snapshot),
             commits: CommitQueue::new(stage),
-            connections: Connections::default(),
+            connections: Connections::new(settings.auth.session_secrets.clone()),
             membership,
             election: ElectionState::default(),
             sync: SyncState::new(),

@@ -7,12 +7,17 @@ use std::net::IpAddr;
 use super::connections::close_unserved;
 use super::sequencer::Reconnect;
 use super::{Cx, Outputs, Replica, Role};
+use crate::auth::session_secrets::Verdict;
 use crate::pipeline::{CloseReason, ConnId};
-use crate::session::{Owner, check_password};
+use crate::session::Owner;
 use crate::wire::proto::ConnectRequest;
 
 impl Replica {
-    /// An older connection of the session goes first, whatever the password.
+    /// The connected clients that presented the password of another secret than the first.
+    pub(crate) fn old_session_passwords(&self) -> usize {
+        self.connections.count_old_passwords()
+    }
+
     pub(super) fn reopen_session(
         &mut self,
         conn: ConnId,
@@ -22,8 +27,15 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let ConnectRequest { session_id: session, timeout: timeout_ms, .. } = *request;
-        self.connections.close(session, CloseReason::ClientReconnected, out);
-        if !check_password(session, request.passwd.as_deref()) {
+        let password = request.passwd.as_deref().unwrap_or_default();
+        let verdict = self.connections.verify_password(conn, session, password);
+        // Java disconnects the owner whatever the password, which a secret must prevent.
+        if verdict != Verdict::Wrong || !self.settings.auth.session_secrets.has_secret() {
+            self.connections.close(session, CloseReason::ClientReconnected, out);
+        }
+        if verdict == Verdict::Old {
+            log::info!("Old password from {addr} for session {session:#x}");
+        } else if verdict == Verdict::Wrong {
             log::warn!("Incorrect password from {addr} for session {session:#x}");
             return self.connections.finish_reopen(conn, session, timeout_ms, false, out);
         }

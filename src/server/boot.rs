@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use log::Level;
 
+use super::secret_file;
 use crate::admin::host;
 use crate::auth::kerberos::login;
 use crate::auth::sasl::Method;
@@ -365,6 +366,8 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
     let mut registry = AuthSchemes::new(&settings)?;
     registry.multi_read_limits = config.multi_read_limits();
     registry.multi_create2 = config.multi_create2_enabled();
+    registry.session_secrets = secret_file::load(config).map_err(|error| error.to_string())?;
+    secret_file::announce(config, &registry.session_secrets);
     if has_client_tls(config) {
         // ACLs without the scheme would lock out who is known by a certificate.
         registry.register(Box::new(X509Provider::new(settings.x509_super_user)));

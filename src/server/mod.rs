@@ -27,6 +27,7 @@ mod peers;
 pub(crate) mod port;
 pub(crate) mod preflight;
 mod readiness;
+pub(crate) mod secret_file;
 mod snapshot_pipe;
 mod snapshots;
 mod watchdog;

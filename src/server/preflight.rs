@@ -10,7 +10,7 @@ use std::{fmt, fs, thread};
 
 use super::boot;
 use crate::auth::{AuthSchemes, EnforceAuth};
-use crate::config::{Address, Config, ConfigError, QuorumConfig};
+use crate::config::{Address, Config, ConfigError, QuorumConfig, WILDCARD};
 use crate::peer::security::PeerSecurity;
 use crate::quorum::stored_membership::{self, Choice, Configured, MissingVoters};
 use crate::storage::{Layout, MemberState};
@@ -146,6 +146,35 @@ fn warn_of_foreign_data(config: &Config, tree: &DataTree) {
 pub(crate) fn election_addresses(members: &QuorumConfig) -> impl Iterator<Item = String> {
     let addresses = members.servers.values().flat_map(|server| &server.addresses);
     addresses.map(|address| address.election().to_string().to_ascii_lowercase())
+}
+
+/// Each listening address, with its setting and whether a failure to bind it is fatal.
+pub(crate) fn ports(config: &Config) -> Vec<(String, Address, bool)> {
+    let mut found = Vec::new();
+    let clients = [
+        ("clientPort", &config.client_address),
+        ("secureClientPort", &config.secure_client_address),
+    ];
+    for (key, address) in clients {
+        found.extend(address.iter().map(|address| (key.to_owned(), address.clone(), true)));
+    }
+    let own = config.server_id.and_then(|id| config.quorum.servers.get(&id));
+    let own = own.filter(|_| config.distributed);
+    for (id, endpoint) in
+        own.iter().flat_map(|own| own.addresses.iter().map(|endpoint| (own.id, endpoint)))
+    {
+        for mut address in [endpoint.election(), endpoint.quorum()] {
+            if config.quorum_listen_on_all_ips {
+                address.host = WILDCARD.to_owned();
+            }
+            found.push((format!("server.{id}"), address, true));
+        }
+    }
+    if config.admin_enable_server && config.admin_server_port != 0 {
+        let address = Address::new(&config.admin_server_address, config.admin_server_port);
+        found.push(("admin.serverPort".to_owned(), address, false));
+    }
+    found
 }
 
 /// A problem with how the members' hostnames resolve on this host.

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fs, io};
 
 use super::dry_run_disk::DryRunDisk;
+use super::member::secrets;
 use super::processes::{self, Process};
 use super::{data_dirs, environment, memory_guard, owner, running, status};
 use crate::admin::Json;
@@ -20,10 +21,10 @@ use crate::base::sys;
 use crate::cli::out;
 use crate::cli::program::{Grammar, JSON, Subcommand};
 use crate::config::load::Loaded;
-use crate::config::{self, Address, Config, Severity, WILDCARD};
+use crate::config::{self, Config, Severity};
 use crate::server::boot::{self, StorageSettings};
 use crate::server::logging::{self, one_line};
-use crate::server::{memory_detection, preflight};
+use crate::server::{memory_detection, preflight, secret_file};
 use crate::storage::{Disk, layout};
 use crate::transport::{dns, listener};
 use crate::tree::{DataTree, Values};
@@ -126,6 +127,7 @@ fn examine(Loaded { config, errors }: Loaded, running: Option<&running::Server>)
     if errors.is_empty() {
         report.facts.extend(access::ports(&config, report.acls));
         report.warnings.extend(access::warning(&config, report.acls));
+        report.check_session_secrets(&config);
     }
     report
 }
@@ -177,6 +179,17 @@ impl Report {
             self.errors.extend(boot::open_member_files(disk, config).err());
         }
         self.collect_log();
+    }
+
+    /// `check_startup` reports an unusable file.
+    fn check_session_secrets(&mut self, config: &Config) {
+        if let Some(path) = config.session_secret_file()
+            && let Ok(loaded) = secret_file::load(config)
+        {
+            let fingerprints = loaded.fingerprints();
+            self.facts.push(format!("Session secrets in {path}: {}", fingerprints.join(", ")));
+            self.warnings.extend(secrets::restart_warnings(config, &fingerprints));
+        }
     }
 
     /// The scripts continue without a file that they cannot read.
@@ -318,7 +331,7 @@ impl Report {
 
     /// `server` is the process that uses the data directory. It may hold the ports.
     fn check_ports(&mut self, config: &Config, server: Option<&Process>) {
-        for (setting, address, is_required) in ports(config) {
+        for (setting, address, is_required) in preflight::ports(config) {
             let Err(error) = listener::bind(&address, -1) else { continue };
             let text = match error.kind() {
                 io::ErrorKind::AddrInUse if server.is_some_and(|it| it.has_port(address.port)) => {
@@ -335,35 +348,6 @@ impl Report {
             if is_required { &mut self.errors } else { &mut self.warnings }.push(text);
         }
     }
-}
-
-/// Each listening address, with its setting and whether a failure to bind it is fatal.
-pub(super) fn ports(config: &Config) -> Vec<(String, Address, bool)> {
-    let mut found = Vec::new();
-    let clients = [
-        ("clientPort", &config.client_address),
-        ("secureClientPort", &config.secure_client_address),
-    ];
-    for (key, address) in clients {
-        found.extend(address.iter().map(|address| (key.to_owned(), address.clone(), true)));
-    }
-    let own = config.server_id.and_then(|id| config.quorum.servers.get(&id));
-    let own = own.filter(|_| config.distributed);
-    for (id, endpoint) in
-        own.iter().flat_map(|own| own.addresses.iter().map(|endpoint| (own.id, endpoint)))
-    {
-        for mut address in [endpoint.election(), endpoint.quorum()] {
-            if config.quorum_listen_on_all_ips {
-                address.host = WILDCARD.to_owned();
-            }
-            found.push((format!("server.{id}"), address, true));
-        }
-    }
-    if config.admin_enable_server && config.admin_server_port != 0 {
-        let address = Address::new(&config.admin_server_address, config.admin_server_port);
-        found.push(("admin.serverPort".to_owned(), address, false));
-    }
-    found
 }
 
 /// Messages logged by the server's startup code. They are reported as warnings.

@@ -12,6 +12,7 @@ mod reconfig;
 mod refusal;
 mod rehearse;
 mod remove;
+pub(super) mod secrets;
 mod survey;
 mod template;
 mod tolerance;

@@ -232,6 +232,9 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
         if is_complete && java_drops_create2 && server.setup.config.multi_create2_enabled() {
             return Err(Refusal::UnreadableLog.into());
         }
+        if is_complete && server.setup.config.session_secret_file().is_some() {
+            return Err(Refusal::SecretBeforeRollback.into());
+        }
         if let Some(status) = status::of(&server) {
             check_downtime(&server, options)?;
             switch.record.zxid = status.last_transaction();

@@ -46,8 +46,10 @@ fn health(context: &AdminContext) -> Fields {
 /// What this member knows even without a quorum, and whether it can take part in a reconfiguration.
 fn status(context: &AdminContext) -> Fields {
     let config = &context.config;
-    let state = context.status.inspect(|it| (it.member_state().is_recovering(), it.ensemble_id()));
-    let (is_recovering, ensemble_id) = state.unwrap_or_default();
+    let state = context.status.inspect(|it| {
+        (it.member_state().is_recovering(), it.ensemble_id(), Some(it.old_session_passwords()))
+    });
+    let (is_recovering, ensemble_id, old_passwords) = state.unwrap_or_default();
     let is_writable = sys::check_access(disk::parent(Path::new(&config.config_path))).is_ok();
     let zxid = context.db.read().tree.last_zxid();
     let limit = context.view.memory_limit();
@@ -63,6 +65,8 @@ fn status(context: &AdminContext) -> Fields {
         ("data_bytes", data_bytes.into()),
         ("data_limit_bytes", Json::optional(limit.total().map(|_| limit.data()))),
         ("config_writable", Json::Flag(is_writable)),
+        ("session_secrets", Json::list(context.auth.session_secrets.fingerprints())),
+        ("old_session_passwords", Json::optional(old_passwords)),
     ];
     fields.map(|(key, value)| (key.to_owned(), value)).into()
 }

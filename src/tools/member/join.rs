@@ -13,7 +13,7 @@ use super::provision::{self, Installed, Provision};
 use super::refusal::{HostRefusal, Refusal};
 use super::survey::{Needs, POLL_INTERVAL, State, Survey, Surveyed, parse_id};
 use super::template::Template;
-use super::{change, ids, reconfig};
+use super::{change, ids, reconfig, secrets};
 use crate::admin::{self, Json};
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::config::{
@@ -292,6 +292,7 @@ impl Join<'_> {
 
     fn check(&self, provision: &Provision) -> Result<()> {
         provision.check_data(&self.installed)?;
+        secrets::check_join(self.remote, self.survey, &provision.config)?;
         provision.check_ports(&self.host)
     }
 
@@ -371,6 +372,7 @@ fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -
     }
     let session = authorized_session(remote, survey)?;
     change::with(&survey.membership, server, request.group)?;
+    secrets::check_join(remote, survey, &config)?;
     ids::claim(&session, server)?;
     let address = remote.client_address(own)?;
     let zxid = survey.leader_zxid();

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 
 use super::health;
+use super::secrets::{self, Secrets};
 use super::survey::{self, State, Survey, Surveyed};
 use super::tolerance::failures_tolerated;
 use crate::admin::Json;
@@ -39,6 +40,7 @@ struct Row {
     health: String,
     /// `None` if they are unknown.
     alerts: Option<Vec<String>>,
+    secrets: Option<Secrets>,
     error: Option<Error>,
 }
 
@@ -91,8 +93,15 @@ fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<
 fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> (Report, bool) {
     let survey = Survey::of(remote, membership);
     let mut alerts = health::of_members(remote, &survey);
+    let secrets = secrets::of_members(remote, &survey);
+    for id in secrets.keys() {
+        if let Some(alert) = secrets::alert(&secrets, *id) {
+            alerts.entry(*id).or_default().push(alert);
+        }
+    }
     let row = |it: &Surveyed| Row {
         alerts: alerts.remove(&it.member.id),
+        secrets: secrets.get(&it.member.id).cloned(),
         ..Row::of(remote, &survey, it)
     };
     let rows: Vec<Row> = survey.members.iter().map(row).collect();
@@ -137,9 +146,10 @@ fn of_standalone(remote: &Remote) -> Result<(Report, bool)> {
     let address = remote.presumed_server()?;
     let state = remote.sole_admins().find_map(|admin| State::ask_admin(&admin).ok());
     let state = state.map_or_else(|| State::ask(remote, &address), Ok);
-    let alerts =
-        health::alerts(remote, remote.any_admin().ok().as_ref(), remote.named_servers().first());
-    Ok(of_rows(&[Row { alerts, ..Row::without_id(address, state) }]))
+    let admin = remote.any_admin().ok();
+    let secrets = admin.as_ref().and_then(Secrets::ask);
+    let alerts = health::alerts(remote, admin.as_ref(), remote.named_servers().first());
+    Ok(of_rows(&[Row { alerts, secrets, ..Row::without_id(address, state) }]))
 }
 
 /// For a standalone server, and for servers whose membership is unknown.
@@ -167,6 +177,7 @@ impl Row {
             lag: None,
             health,
             alerts: None,
+            secrets: None,
             error,
         }
     }
@@ -207,6 +218,8 @@ impl Row {
     }
 
     fn json(&self) -> Json {
+        let secrets = self.secrets.as_ref();
+        let fingerprints = secrets.map(|it| Json::list(it.fingerprints.clone()));
         Json::object([
             ("id", Json::optional(self.id)),
             ("address", Json::optional(self.address.as_ref().map(Address::to_string))),
@@ -217,6 +230,8 @@ impl Row {
             ("health", self.verdict().into()),
             ("alerts", Json::optional(self.alerts.clone().map(Json::list))),
             ("error", Json::optional(self.error.as_ref().map(Error::to_string))),
+            ("session_secrets", Json::optional(fingerprints)),
+            ("old_session_passwords", Json::optional(secrets.and_then(|it| it.old_passwords))),
         ])
     }
 }
@@ -226,11 +241,16 @@ fn report(rows: &[Row], summary: &str, mut fields: Vec<(&str, Json)>) -> Report 
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
     let mut table = Table::new(["ID", "ADDRESS", "ROLE", "VERSION", "ZXID", ">LAG", "HEALTH"]);
-    let mut alerts = String::new();
+    let mut notes = String::new();
+    let has_secret = rows.iter().flat_map(|row| &row.secrets).any(Secrets::has_secret);
     for row in rows {
         let server = row.id.map_or("Server".to_owned(), |id| format!("Server {id}"));
+        if has_secret {
+            let secrets = row.secrets.as_ref().map_or("unknown".to_owned(), Secrets::describe);
+            notes += &format!("{server}: Session secrets: {secrets}\n");
+        }
         for alert in row.alerts.iter().flatten() {
-            alerts += &format!("{server}: {}\n", printable(alert));
+            notes += &format!("{server}: {}\n", printable(alert));
         }
         table.row([
             &cell(row.id),
@@ -247,6 +267,6 @@ fn report(rows: &[Row], summary: &str, mut fields: Vec<(&str, Json)>) -> Report 
     let is_healthy = rows.iter().all(|row| row.health == HEALTHY);
     Report {
         is_healthy,
-        ..Report::new(format_args!("{table}{alerts}{summary}"), Json::object(fields))
+        ..Report::new(format_args!("{table}{notes}{summary}"), Json::object(fields))
     }
 }

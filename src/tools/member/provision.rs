@@ -13,7 +13,7 @@ use crate::server::boot;
 use crate::server::preflight::{self, AddressWarning, election_addresses};
 use crate::storage::{epoch, layout};
 use crate::tools::remote::{Error, LocalServer, Result};
-use crate::tools::{check, data_dirs, owner, processes};
+use crate::tools::{data_dirs, owner, processes};
 use crate::transport::listener;
 
 /// In `dataDir` while a join is unfinished. It lists the ensemble's election addresses, and so
@@ -132,7 +132,7 @@ impl Provision {
             }
         }
         let replaced = processes::started_with(&host.config);
-        for (setting, address, _) in check::ports(&self.config) {
+        for (setting, address, _) in preflight::ports(&self.config) {
             let Err(error) = listener::bind(&address, -1) else { continue };
             let is_released = error.kind() == ErrorKind::AddrInUse
                 && replaced.as_ref().is_some_and(|server| server.has_port(address.port));

@@ -66,6 +66,8 @@ pub enum Refusal {
     NoRecord(PathBuf),
     StaleCommand(Vec<String>),
     UnreadableLog,
+    SecretBeforeMigration,
+    SecretBeforeRollback,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -143,6 +145,11 @@ const NO_SERVER: &str = "No Java server found. Start it first, or correct --pid.
     containers are not migrated";
 const NOT_SERVING: &str = "Java is not serving: its configured client port reports no mode to \
     'srvr'. Wait until it has joined its ensemble";
+const SECRET_BEFORE_MIGRATION: &str = "Clients may lose their sessions: sessionSecretFile is set, \
+    but Java ignores it. Remove the setting until every member is migrated";
+const SECRET_BEFORE_ROLLBACK: &str = "Clients may lose their sessions: sessionSecretFile is set, \
+    but Java ignores it. Rotate every member to the entry 'java', and remove the setting. To \
+    accept the loss instead, stop this server, and repeat the command";
 const UNREADABLE_LOG: &str = "Java may lose transactions: multi.create2Enabled is no longer \
     false. Upgrade Java to 3.7.2, 3.8.2 or later, stop this server, and repeat the command";
 
@@ -206,6 +213,8 @@ impl Refusal {
                 names.join(", ")
             ),
             Self::UnreadableLog => UNREADABLE_LOG.into(),
+            Self::SecretBeforeMigration => SECRET_BEFORE_MIGRATION.into(),
+            Self::SecretBeforeRollback => SECRET_BEFORE_ROLLBACK.into(),
         }
     }
 }

@@ -15,12 +15,12 @@ use super::options::{self, Url};
 use super::output::progress;
 use super::settings::{Settings, listed_client_address};
 use crate::admin::Json;
-use crate::cli::program::Arguments;
+use crate::cli::program::{Arguments, Grammar, Subcommand};
 use crate::client::conn::{Connection, Hello};
 use crate::client::diagnosis::Cause;
 use crate::client::error::CONNECTION_LOSS;
 use crate::client::{self, Client, cleartext, route, security};
-use crate::config::{Address, Hostnames, QuorumConfig, ServerSpec};
+use crate::config::{Address, Config, Hostnames, QuorumConfig, ServerSpec};
 use crate::session::server_of;
 use crate::wire::identity::EnsembleId;
 use crate::wire::{ErrorCode, Put, code};
@@ -133,17 +133,27 @@ impl Remote {
         )
     }
 
-    fn with_settings(arguments: &Arguments, settings: Settings) -> Result<Self> {
-        security::apply_system_properties();
-        cleartext::warn_with(|warning| progress(warning));
-        let digest = credentials::read(arguments)?;
-        let remote = Self {
+    /// For a command without connection options: it has no password, and a short timeout.
+    pub fn anonymous(config: &Config) -> Result<Self> {
+        let command = Subcommand { grammar: Grammar::Operator, ..Subcommand::DEFAULT };
+        let words = ["--config", &config.config_path, "--timeout", "2"].map(String::from);
+        Ok(Self::direct(Settings::new(&command.parse(&words)?, Some(config), &[])?, None))
+    }
+
+    fn direct(settings: Settings, digest: Option<Digest>) -> Self {
+        Self {
             settings,
             digest,
             identified: Mutex::default(),
             foreign: Mutex::default(),
             via: None,
-        };
+        }
+    }
+
+    fn with_settings(arguments: &Arguments, settings: Settings) -> Result<Self> {
+        security::apply_system_properties();
+        cleartext::warn_with(|warning| progress(warning));
+        let remote = Self::direct(settings, credentials::read(arguments)?);
         match &options::admin_urls(arguments, "via", remote.is_tls())?[..] {
             [] => Ok(remote),
             [url] => remote.tunnel_through(arguments, url),

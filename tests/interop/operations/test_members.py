@@ -61,6 +61,20 @@ def assert_is_secured(cluster, number):
         assert has_secret == (path == options), path
 
 
+def test_a_new_member_needs_the_session_secret(start, lab):
+    file, secret = lab.directory / "secrets", "3f9c1e7a5b20d846c7e1a9035fb2486d"
+    file.write_text(secret)
+    cluster = start(config={"sessionSecretFile": file})
+    file.unlink()
+    assert_fails(cluster, REFUSED, str(file), *join(4), on=4)
+    file.write_text(secret[::-1])
+    assert_fails(cluster, REFUSED, "Session secret mismatch", *join(4), on=4)
+    file.write_text(secret)
+    cluster.must(*join(4), on=4)
+    found = cluster.members()
+    assert found[4]["session_secrets"] == found[1]["session_secrets"] != ["java"]
+
+
 def test_growing_to_five_and_back_under_load(cluster):
     with cluster.loads(1, 2, 3, 4, 5) as loads:
         for number in (4, 5):

@@ -170,6 +170,27 @@ def test_variations_in_combination(only_long, new_host, name):
 
 
 @alone
+def test_a_session_secret_prevents_both_directions(only_long, new_host):
+    setting = "sessionSecretFile=/opt/java/conf/secrets"
+    host = serving(new_host(LAYOUTS["simple"]), settings=setting)
+    host.machine.run("openssl rand -hex 32 > /opt/java/conf/secrets")
+    remove = f"sed -i /sessionSecretFile/d {host.layout.config}"
+    assert_refused(host, "until every member is migrated")
+    host.machine.run(remove)
+    host.start()
+    host.wait("java")
+    host.migrate()
+    host.machine.run(f"echo {setting} >> {host.layout.config}")
+    host.start()
+    assert_refused(host, "Rotate every member", "--rollback --allow-downtime", "ironkeeper")
+    host.machine.run(remove)
+    host.start()
+    host.wait("ironkeeper")
+    host.roll_back()
+    host.wait("java")
+
+
+@alone
 def test_debians_package(debian_packages, lab, new_host):
     for file in debian_packages:
         shutil.copy(file, lab.directory / "shared/zoo1/root")
