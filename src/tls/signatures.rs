@@ -1,6 +1,6 @@
 //! The supported key types and signature algorithms, and signature verification. Pure.
 
-use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs};
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{SignatureVerificationAlgorithm, alg_id};
 use rustls::{DigitallySignedStruct, SignatureScheme};
 
@@ -49,6 +49,9 @@ impl Signatures {
         self.0.supported_schemes().into_iter().chain(PSS_SCHEMES.map(|(pss, _)| pss)).collect()
     }
 
+    /// rustls verifies TLS 1.3 signatures, except by RSASSA-PSS keys. Its function for TLS 1.2
+    /// needs a version 3 certificate, so this repeats its checks of the scheme and the key type.
+    /// That function also rejects ML-DSA, whose keys are not among [`SUPPORTED_KEYS`].
     pub(super) fn verifies_handshake(
         &self,
         signer: &Certificate<'_>,
@@ -59,13 +62,15 @@ impl Signatures {
         let pss = PSS_SCHEMES.iter().find(|(pss, _)| *pss == signed.scheme);
         let (signer, scheme) = match (as_plain_rsa(signer), pss) {
             (Some(signer), Some((_, plain))) => (signer, *plain),
-            _ => (*signer, signed.scheme),
+            _ if is_tls12 => (*signer, signed.scheme),
+            _ => {
+                let key = signer.key_info.into();
+                return verify_tls13_signature_with_raw_key(message, &key, signed, &self.0).is_ok();
+            }
         };
         let mut schemes = self.0.mapping.iter();
         schemes.find(|(known, _)| *known == scheme).is_some_and(|(_, algorithms)| {
-            // Only TLS 1.3 ties an ECDSA scheme to one curve, which is listed first.
-            let mut algorithms = algorithms.iter().take(if is_tls12 { usize::MAX } else { 1 });
-            algorithms.any(|one| is_signed(*one, &signer, message, signed.signature()))
+            algorithms.iter().any(|one| is_signed(*one, &signer, message, signed.signature()))
         })
     }
 }
@@ -115,3 +120,6 @@ pub(super) fn is_strong(signed: &Signed<'_>) -> bool {
         || matches!(oid.strip_prefix(ECDSA_WITH_SHA2), Some([2..=4]))
         || *signed.algorithm == *alg_id::ED25519
 }
+
+#[cfg(test)]
+mod tests;

@@ -77,8 +77,7 @@ impl Verifier {
         Ok(revocation.map_or(Ok(()), |revocation| revocation.check(&path, now))?)
     }
 
-    /// Checks that the peer has the private key. The helpers of rustls reject version 1
-    /// certificates.
+    /// Checks that the peer has the private key.
     fn check_signature(
         &self,
         message: &[u8],
