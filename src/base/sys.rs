@@ -1,4 +1,4 @@
-//! Thin safe wrappers over libc calls that `std` lacks. Only `gssapi.rs` has `unsafe`, too.
+//! Thin safe wrappers over libc calls that `std` lacks.
 #![allow(unsafe_code)]
 
 use std::fmt;
@@ -7,6 +7,7 @@ use std::io::{self, IoSlice, Read};
 use std::net::{IpAddr, TcpListener};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Repeats an operation that was interrupted. That needs no signal handler: it happens after
@@ -452,14 +453,18 @@ pub fn terminal_size() -> Option<(u16, u16)> {
     (result == 0 && size.ws_col > 0 && size.ws_row > 0).then_some((size.ws_col, size.ws_row))
 }
 
-/// Has [`columns`] know more than ASCII. To be called before there are other threads.
+/// The locale of [`columns`], or null. That of the process cannot be changed while threads run.
+static UNICODE: LazyLock<AtomicPtr<libc::c_void>> = LazyLock::new(|| {
+    let mut locales = [c"C.UTF-8", c"en_US.UTF-8", c""].into_iter().map(|name| {
+        // SAFETY: the name is live for the call, and no existing locale is changed.
+        unsafe { libc::newlocale(libc::LC_CTYPE_MASK, name.as_ptr(), std::ptr::null_mut()) }
+    });
+    locales.find(|locale| !locale.is_null()).map(AtomicPtr::new).unwrap_or_default()
+});
+
+/// Loads the locale of [`columns`] ahead of its first use.
 pub fn use_unicode() {
-    for name in [c"C.UTF-8", c"en_US.UTF-8", c""] {
-        // SAFETY: the name is live for the call, and no other thread asks for the locale.
-        if !unsafe { libc::setlocale(libc::LC_CTYPE, name.as_ptr()) }.is_null() {
-            return;
-        }
-    }
+    LazyLock::force(&UNICODE);
 }
 
 /// Columns that a character takes in a terminal: 0 for one that is combined with that before it.
@@ -467,8 +472,14 @@ pub fn columns(c: char) -> usize {
     unsafe extern "C" {
         fn wcwidth(c: libc::wchar_t) -> libc::c_int;
     }
-    // SAFETY: it takes any number.
-    let width = unsafe { wcwidth(u32::from(c) as libc::wchar_t) };
+    // SAFETY: `wcwidth` takes any number. The locale is never freed, applies to this thread only,
+    // and changes nothing if it is null.
+    let width = unsafe {
+        let previous = libc::uselocale(UNICODE.load(Relaxed));
+        let width = wcwidth(u32::from(c) as libc::wchar_t);
+        libc::uselocale(previous);
+        width
+    };
     // The library does not know the youngest ones.
     usize::try_from(width).unwrap_or(1)
 }
@@ -741,6 +752,16 @@ mod tests {
     #[test]
     fn an_unknown_file_system_is_not_local() {
         assert!(!is_local(&File::open("/proc").unwrap()));
+    }
+
+    #[test]
+    fn widths_need_no_change_of_the_process_s_locale() {
+        use_unicode();
+        assert_eq!(['a', '漢', '\u{301}'].map(columns), [1, 2, 0]);
+        // SAFETY: a null name only queries the locale, and the result is a C string.
+        let locale =
+            unsafe { std::ffi::CStr::from_ptr(libc::setlocale(libc::LC_CTYPE, std::ptr::null())) };
+        assert_eq!(locale, c"C");
     }
 
     #[test]

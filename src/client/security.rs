@@ -212,7 +212,8 @@ impl fmt::Debug for Login {
     }
 }
 
-/// Applies the Kerberos system properties in the environment. Call it before starting any thread.
+/// Applies the Kerberos system properties in the environment. Call it before starting any thread:
+/// a later call only logs a warning.
 pub fn apply_system_properties() {
     login::apply_system_properties(&environment().unwrap_or_default());
 }

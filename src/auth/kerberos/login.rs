@@ -222,8 +222,8 @@ impl TicketSource {
     }
 }
 
-/// Applies the system property `java.security.krb5.conf`. Call it only before any other thread
-/// starts.
+/// Applies the system property `java.security.krb5.conf`. It has no effect once another thread has
+/// started.
 pub fn apply_system_properties(defines: &[(String, String)]) {
     let file = defines.iter().rfind(|(name, _)| name == "java.security.krb5.conf");
     if let Some((_, file)) = file {
@@ -244,4 +244,17 @@ pub fn names(config: &Config, uses_kerberos: bool) -> Result<Names, String> {
     let removed = [config.kerberos_remove_host, config.kerberos_remove_realm];
     Names::new(&config.security_auth_to_local, realm, removed)
         .map_err(|why| format!("{}: {why}", config.place_of("security.auth_to_local")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_environment_is_not_changed_while_another_thread_runs() {
+        let before = std::env::var_os("KRB5_CONFIG");
+        let defines = [("java.security.krb5.conf".into(), "/nonexistent/krb5.conf".into())];
+        std::thread::spawn(move || apply_system_properties(&defines)).join().unwrap();
+        assert_eq!(std::env::var_os("KRB5_CONFIG"), before);
+    }
 }
