@@ -504,6 +504,14 @@ mod tests {
         near: Stream,
         report: impl Fn(LinkId, LinkEvent) + Send + Sync + Clone + 'static,
     ) -> (Link, Poll) {
+        start_with_id(1, near, report)
+    }
+
+    fn start_with_id(
+        id: LinkId,
+        near: Stream,
+        report: impl Fn(LinkId, LinkEvent) + Send + Sync + Clone + 'static,
+    ) -> (Link, Poll) {
         let poll = Poll::new().unwrap();
         let settings = LinkSettings {
             max_packet: MAX_WAITING,
@@ -516,7 +524,7 @@ mod tests {
             poll: Arc::new(poll.registry().try_clone().unwrap()),
             view: Arc::new(ServerView::new(0, 0)),
         };
-        (Link::start(1, near, settings, || {}, report).unwrap(), poll)
+        (Link::start(id, near, settings, || {}, report).unwrap(), poll)
     }
 
     /// Uses [`fake_tls`].
@@ -608,6 +616,19 @@ mod tests {
             }
             link.close();
         }
+    }
+
+    #[test]
+    fn no_snapshot_is_read_from_a_learner() {
+        let [near, far] = fake_tls::connected_pair(Stream::from);
+        let (reports, reported) = unbounded();
+        let (link, _poll) =
+            start_with_id(FIRST_LEARNER_LINK, near, move |_, event| _ = reports.send(event));
+        let snap = QuorumPacket::bare(packet::SNAP, 1);
+        (&far).write_all(&snap.to_bytes()).unwrap();
+        let event = reported.recv_timeout(DEADLINE).unwrap();
+        assert!(matches!(&event, LinkEvent::Packets(packets) if *packets == [snap]), "{event:?}");
+        link.close();
     }
 
     /// Its vote is missing in the next election until then.

@@ -165,7 +165,8 @@ fn read_batch(
     let mut steady = false;
     while let Some(packet) = input.buffered()? {
         steady |= makes_steady(&packet);
-        if packet.kind == packet::SNAP {
+        // A snapshot has no size limit, so none is read from a learner. Its SNAP ends the link.
+        if packet.kind == packet::SNAP && id < FIRST_LEARNER_LINK {
             report(id, LinkEvent::Packets(std::mem::take(&mut packets)));
             let tree = read_snapshot(id, packet.zxid, input, settings, report)?;
             report(id, LinkEvent::Snapshot { zxid: packet.zxid, tree });
