@@ -24,7 +24,7 @@ use crate::base::buffer_pool;
 use crate::base::log_limiter::LogLimiter;
 use crate::config::QuorumConfig;
 use crate::wire::quorum::{QuorumPacket, Revalidated, SessionTouch, packet};
-use crate::wire::{Id, epoch_of, epoch_start};
+use crate::wire::{Id, LAST_EPOCH, epoch_of, epoch_start};
 
 pub use super::learners::{Contact, LinkId, SyncKind, SyncLimits};
 use confirmation::Confirmations;
@@ -759,6 +759,9 @@ impl LeaderCore {
 
     fn why_not_established(&self) -> String {
         match self.phase {
+            _ if self.epoch > LAST_EPOCH => {
+                format!("epoch out of range: no epoch follows {:#x}", self.highest_accepted)
+            }
             Phase::Discovery => format!(
                 "Timeout while waiting for epoch from quorum, received from {:?}",
                 self.epoch_infos

@@ -19,7 +19,7 @@ use crate::wire::quorum::{
     read_inform_and_activate,
 };
 use crate::wire::{
-    Reader, Record, Txn, TxnHeader, TxnRecord, code, epoch_of, epoch_start, follows,
+    LAST_EPOCH, Reader, Record, Txn, TxnHeader, TxnRecord, code, epoch_of, epoch_start, follows,
 };
 
 const SPARE_RECORDS: usize = 1024;
@@ -380,6 +380,9 @@ impl LearnerCore {
         if packet.kind != packet::LEADERINFO {
             return Err(violation!("expected LEADERINFO, got {}", packet::name(packet.kind)));
         }
+        if epoch_of(packet.zxid) > LAST_EPOCH {
+            return Err(violation!("epoch out of range: LEADERINFO {:#x}", packet.zxid));
+        }
         self.epoch = epoch_of(packet.zxid);
         let info: Option<LeaderInfo> = packet.decode().ok();
         let (before, proposed) = info.map_or((None, None), |i| (i.epoch_before, i.last_proposed));
@@ -463,6 +466,13 @@ impl LearnerCore {
             packet::TRUNC => {
                 self.start_over_at(packet.zxid);
                 out.push(LearnerOutput::Truncate { zxid: packet.zxid });
+            }
+            packet::SNAP if !(0..=self.epoch).contains(&epoch_of(packet.zxid)) => {
+                let epoch = self.epoch;
+                return Err(violation!(
+                    "zxid out of range: SNAP {:#x} in epoch {epoch:#x}",
+                    packet.zxid
+                ));
             }
             packet::SNAP => {
                 self.start_over_at(packet.zxid);

@@ -64,7 +64,10 @@ impl Replica {
             match pending {
                 Pending::Request(to, body) => hold.requests.add(session, to, body),
                 Pending::Local(work) => self.commits.extend(hold.requests.defer(session, work)),
-                Pending::Barrier(_) => unreachable!("a connection is held before its barrier"),
+                // The leader has answered its `sync` ahead of an earlier write.
+                Pending::Barrier(_) => {
+                    self.connections.close(session, CloseReason::NotServing, out)
+                }
             }
         }
         hold.uncommitted.extend(uncommitted);

@@ -333,7 +333,7 @@ impl Replica {
         let last = ring.from(ring.len().saturating_sub(1)).next();
         let written = last.and_then(|txn| time_of(&txn.bytes));
         let age = written.map_or(String::new(), |at| {
-            format!(" (written {} ago)", format_duration(cx.now.wall - at))
+            format!(" (written {} ago)", format_duration(cx.now.wall.saturating_sub(at)))
         });
         let znodes = cx.db.tree.node_count();
         format!("{znodes} znodes and transactions up to {:#x}{age}", self.log.last_zxid())

@@ -308,7 +308,8 @@ impl Replica {
 
     fn truncate(&mut self, zxid: i64, logs: bool, cx: Cx<'_>, out: &mut Outputs) {
         let is_shared = self.role.following().may_truncate;
-        if zxid >= self.snapshots.newest() && logs && is_shared {
+        let is_in_log = (self.snapshots.newest()..=self.log.last_zxid()).contains(&zxid);
+        if is_in_log && logs && is_shared {
             log::warn!("Truncating log to get in sync with the leader {zxid:#x}");
             self.snapshots.force();
             self.log.truncate(zxid, out);

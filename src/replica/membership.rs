@@ -99,6 +99,10 @@ impl crate::pipeline::prep::Ensemble for EnsembleView<'_> {
     }
 
     fn is_quorum_synced(&self, config: &QuorumConfig) -> bool {
+        // No server would activate it. A peer can announce a version beyond the current zxid.
+        if config.version <= self.committed_version() {
+            return false;
+        }
         self.leader.is_synced_quorum(&QuorumVerifier::new(Arc::new(config.clone())))
     }
 }

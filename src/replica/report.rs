@@ -178,7 +178,7 @@ impl Replica {
 /// Counts how long ago a transaction was made. The leader's clock may be ahead of ours: such a time
 /// says nothing. Java: `Request.logLatency`.
 pub(super) fn count_latency(latency: &Summary, made_at: i64, now: Now) {
-    if now.wall >= made_at {
+    if (0..=now.wall).contains(&made_at) {
         latency.add(now.wall - made_at);
     }
 }

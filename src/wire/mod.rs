@@ -25,6 +25,9 @@ pub use quorum::QuorumPacket;
 #[doc(hidden)]
 pub use txn::{Txn, TxnDigest, TxnHeader, TxnRecord, time_of};
 
+/// The last epoch that a server accepts, so that no zxid overflows.
+pub(crate) const LAST_EPOCH: i64 = i32::MAX as i64 - 1;
+
 /// The epoch half of a zxid (its high 32 bits).
 pub fn epoch_of(zxid: i64) -> i64 {
     zxid >> 32

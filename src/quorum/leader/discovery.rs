@@ -8,7 +8,7 @@ use crate::base::log_limiter::LogLimiter;
 use crate::quorum::observation::violation;
 use crate::wire::election::Abstention;
 use crate::wire::quorum::QuorumPacket;
-use crate::wire::{epoch_of, epoch_start};
+use crate::wire::{LAST_EPOCH, epoch_of, epoch_start};
 
 impl LeaderCore {
     /// These voters do not count if they have never joined an epoch: their disks were replaced.
@@ -47,11 +47,17 @@ impl LeaderCore {
         }
         let older = learners::introduce(&mut self.learners, link, info, self.verifier.version())?;
         let sid = self.learners[&link].sid;
+        // Its acknowledgements would stand in for those of this server's own disk.
+        if sid == self.settings.my_id {
+            return Err(format!(
+                "a learner has this server's own ID, {sid}. Correct its myid file"
+            ));
+        }
         for old in older {
             self.close(old, format!("server {sid} has reconnected"), out);
         }
         let accepted = epoch_of(info.zxid);
-        if accepted >= i64::from(i32::MAX) {
+        if accepted >= LAST_EPOCH {
             return Err(format!(
                 "epoch out of range: server {sid} has accepted epoch {accepted:#x}"
             ));
@@ -112,6 +118,7 @@ impl LeaderCore {
     /// learners then write it to disk concurrently: an epoch counts only for who has it durably.
     pub(super) fn try_choose_epoch(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {
         if self.phase == Phase::Discovery
+            && self.epoch <= LAST_EPOCH
             && self.is_quorum_of_all(|sid| self.epoch_infos.contains(&sid))
         {
             self.phase = Phase::EpochAcks;
