@@ -11,6 +11,7 @@ mod election;
 mod golden;
 mod log;
 mod logins;
+mod member;
 mod packets;
 mod snapshot;
 mod stores;
@@ -36,10 +37,11 @@ struct Target {
     memory_ratio: usize,
 }
 
-const TARGETS: [Target; 12] = [
+const TARGETS: [Target; 13] = [
     Target { name: "client", run: client::run, seeds: client::seeds, memory_ratio: 4_000 },
     Target { name: "packets", run: packets::run, seeds: packets::seeds, memory_ratio: 1_000 },
     Target { name: "election", run: election::run, seeds: election::seeds, memory_ratio: 1_000 },
+    Target { name: "member", run: member::run, seeds: member::seeds, memory_ratio: 100_000 },
     Target { name: "log", run: log::run, seeds: log::seeds, memory_ratio: 1_000 },
     Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds, memory_ratio: 1_000 },
     Target { name: "config", run: config::run, seeds: config::seeds, memory_ratio: 1_000 },
