@@ -1,6 +1,7 @@
 //! Static checks of the repository: layering, import cycles, purity, `unsafe`, the crate budget,
 //! length limits and module documentation. `src/ARCHITECTURE.md` explains the rules.
 
+mod audit;
 mod cycles;
 mod install;
 mod source;

@@ -64,6 +64,11 @@ impl Source {
         self.text.lines().enumerate().map(|(i, line)| (i + 1, line))
     }
 
+    /// The number of lines of production code.
+    pub fn code_lines(&self) -> usize {
+        self.code.lines().filter(|line| !line.trim().is_empty()).count()
+    }
+
     /// Identifiers of the production code, those of macros with their `!`.
     pub fn words(&self) -> Vec<(usize, &str)> {
         let mut found = Vec::new();
