@@ -61,6 +61,7 @@ const NOTICE: &str = include_str!("../../conf/NOTICE");
 /// The manual, which is installed in `docs`.
 const PAGES: &[(&str, &str)] = files! {
     "conf/docs/README.md"
+    "conf/docs/audit.md"
     "conf/docs/backup-and-restore.md"
     "conf/docs/commands.md"
     "conf/docs/configuration.md"

@@ -12,6 +12,7 @@ use std::{fmt, process, thread};
 use crate::admin::host;
 use crate::base::sys;
 use crate::cli::{self, err, program};
+use crate::client::security;
 use crate::server::memory_detection::Cgroups;
 use crate::storage::{RealDisk, snap_store};
 
@@ -110,6 +111,8 @@ pub(super) fn watch_process<T>(
 /// Runs `work`, which must tolerate a crash, and exits with code 1 if memory runs out. An error
 /// from a read would not do, since it could be mistaken for a corrupt file.
 pub(super) fn or_exit<T>(as_json: bool, work: impl FnOnce() -> T) -> T {
+    // That is possible only before the first thread starts.
+    security::apply_system_properties();
     let exit = |shortage: Shortage| {
         match as_json {
             true => _ = program::report_as_json(&shortage.to_string(), 1),
