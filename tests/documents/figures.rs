@@ -64,6 +64,8 @@ admin/tree_scan/limits.rs ZNODES_PER_STEP: further {} znodes
 server/logging.rs MAX_MESSAGE_BYTES KB: limited to {} KiB
 
 security
+auth/session_secrets.rs MAX_ENTRIES: up to {} entries
+auth/session_secrets.rs MIN_SECRET_LENGTH: at least {} characters
 tools/remote/admin.rs MAX_JSON_BYTES MB: JSON response may have {} MiB
 client/security.rs MAX_ANSWER_BYTES MB: word may have {} MiB
 admin/http/tunnel.rs LIMIT: up to {} tunnels

@@ -1,5 +1,6 @@
 """Runs the manual's commands verbatim, as root, in containers. See harness/manual.py."""
 
+import contextlib
 import re
 import shutil
 import tarfile
@@ -7,7 +8,9 @@ import tarfile
 import pytest
 from kazoo.client import KazooClient
 
-from harness import probes, zk
+import wire
+from harness import manual, probes, sessions, zk
+from harness.ensembles import Loads
 from harness.machines import run_on, run_page
 
 ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
@@ -32,7 +35,10 @@ systemctl restart zookeeper
 """
 PROTOCOLS = {2181: "client", 2281: "client", 2888: "learner", 2191: "learner", 3888: "election"}
 PROTOCOLS |= {7000: "http", 8080: "http"}
+AUTHENTICATION_REQUIRED = -124
 ROLLING_TLS = "## Enable TLS without downtime"
+LOCKDOWN = "## Lock down a live ensemble"
+SESSION_SECRET = "## Protect sessions"
 CERTIFICATE = """
 cd
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -CA authority.pem \\
@@ -143,7 +149,8 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
     run_on(ALL_PORTS, [machine for machine, _ in members])
     assert_ports_are_open(members)
-    run_page("conf/docs/security.md", machines, BEFORE, lambda heading: heading != ROLLING_TLS)
+    separate = (ROLLING_TLS, LOCKDOWN, SESSION_SECRET)
+    run_page("conf/docs/security.md", machines, BEFORE, lambda heading: heading not in separate)
     assert_ports_are_closed(members, lab)
     assert_a_new_member_is_secured(machines, network, lab)
     if long:
@@ -167,6 +174,63 @@ def test_operating_an_ensemble(machines, long):
     assert "world" in packaged.run("zkCli.sh get /hello")
     files = "/var/lib/zookeeper/{zoo.cfg,myid} /etc/zookeeper/conf/{jvm.options,java.env}"
     assert packaged.run(f"stat -c %U {files}").split() == ["zookeeper"] * 3 + ["root"]
+
+
+@pytest.mark.parametrize("size", [4], indirect=True)
+def test_locking_down_a_live_ensemble(machines, network):
+    """An application gets its login in step 2, and keeps its session from then on."""
+    run_page("conf/docs/README.md", machines)
+    members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
+    words = "echo '4lw.commands.whitelist=*' >> /opt/zookeeper/conf/zoo.cfg"
+    run_on(words + ALL_PORTS, [machine for machine, _ in members])
+    assert_ports_are_open(members)
+    addresses = ",".join(f"{host.ip}:2181" for _, host in members)
+    login = {"mechanism": "DIGEST-MD5", "username": "app", "password": "open-sesame"}
+    with contextlib.ExitStack() as stack:
+        applications = []
+
+        def run_and_settle(text, host, check):
+            (output,) = run_on(text, [host], check)
+            for application in applications:
+                application.advance(3)
+            return output
+
+        def execute(text, names, check):
+            hosts = [machines[name] for name in names]
+            if "session list" not in text:
+                return [run_and_settle(text, host, check) for host in hosts]
+            applications.append(stack.enter_context(Loads(None, 1, addresses, sasl_options=login)))
+            anonymous = wire.Connection(addresses.split(",")[1], "anonymous", []).connect()
+            (listed,) = run_on(text, hosts, check)
+            assert f"{anonymous.session:#x}" in listed
+            assert f"{applications[0].loads[0].session:#x}" not in listed
+            return [listed]
+
+        manual.run_page("conf/docs/security.md", execute, wanted=lambda it: it == LOCKDOWN)
+        (application,) = applications
+        assert not application.loads[0].lost
+    endpoints = listening_ports(members)
+    assert {port for _, port in endpoints} == {2181, 2191, 2888, 3888}
+    for address, port in endpoints:
+        if port != 2181:
+            assert probes.responses((address, port), only=PROTOCOLS[port]) == {}, port
+            continue
+        anonymous = wire.Connection(f"{address}:{port}", "anonymous", []).connect()
+        assert sessions.exists(anonymous, "/hello") == AUTHENTICATION_REQUIRED
+        assert b"not in the whitelist" in probes.exchange((address, port), None, "word", b"envi")
+    assert "world" in machines["zoo1"].run("zkCli.sh get /hello; ironkeeper member list")
+
+
+@pytest.mark.parametrize("size", [4], indirect=True)
+def test_enabling_a_session_secret(machines, network):
+    run_page("conf/docs/README.md", machines)
+    with Loads(None, 3, ",".join(f"{host.ip}:2181" for host in network.servers[:3])) as loads:
+        run_page("conf/docs/security.md", machines, wanted=lambda it: it == SESSION_SECRET)
+        loads.advance()
+        assert not any(load.lost for load in loads.loads)
+    report = machines["zoo2"].run("zkServer.sh check")
+    assert re.search(r"^Session secrets in \S+: [0-9a-f]{8}$", report, re.MULTILINE)
+    assert "Warning: Session" not in report
 
 
 def assert_a_new_member_is_secured(machines, network, lab):
