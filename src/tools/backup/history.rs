@@ -45,6 +45,11 @@ the period in question.",
 fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
     let mut listing = Listing::new(filter(arguments)?, arguments.has(JSON.long));
     let outcome = read(arguments, &mut listing);
+    let has_read_all = outcome.is_ok();
+    if !has_read_all {
+        listing.coverage.begin_run(i64::MAX);
+    }
+    let outcome = outcome.and(listing.corruption.take().map_or(Ok(()), Err));
     // A reader such as `head` ends the listing early, which is no gap.
     let is_healthy = listing.is_closed || listing.coverage.missing(listing.period()).is_empty();
     match &outcome {
@@ -53,6 +58,7 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
             listing.finish(Some(error));
             return Ok(error.kind.exit_code().into());
         }
+        Err(error) if has_read_all && !arguments.has(JSON.long) => listing.finish(Some(error)),
         Err(_) => drop(listing),
     }
     remote::run(arguments, |_| outcome.map(|()| Report { is_healthy, ..Report::already_printed() }))

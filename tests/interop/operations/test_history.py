@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from harness import releases, zk
-from harness.operator_commands import REFUSED, UNHEALTHY, UNREACHABLE, Cluster, run
+from harness.operator_commands import FAILED, REFUSED, UNHEALTHY, UNREACHABLE, Cluster, run
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 ALWAYS_SNAP = ["-Dzookeeper.forceSnapshotSync=true"]
@@ -15,7 +15,8 @@ SINCE = ["--since", "1h ago"]
 
 def history(*options, code=0):
     report = json.loads(run("history", "/", "--recursive", "--json", *options, code=code).stdout)
-    assert bool(report["missing"]) == (code == UNHEALTHY)
+    assert bool(report["missing"]) == (code != 0)
+    assert bool(report["error"]) == (code in (FAILED, REFUSED))
     return report
 
 
@@ -150,8 +151,9 @@ def test_purged_and_corrupt_logs(lab):
     [gap] = history("--until", "today", *files, code=UNHEALTHY)["missing"]
     assert gap["before"] is None
     newest.write_bytes(newest.read_bytes().replace(b"/corrupt", b"/CORRUPT"))
-    report = history(*files, code=UNHEALTHY)
+    report = history(*files, code=FAILED)
     assert paths(report) == ["/b"] and newest.name in report["warnings"][0]
+    assert "Incomplete" in run("history", *files, code=FAILED).stdout
 
 
 def test_gaps_in_a_backup(lab):
@@ -163,12 +165,15 @@ def test_gaps_in_a_backup(lab):
     assert paths(history("--from", backup)) == ["/b", "/c"]
     report = history("--from", backup, *SINCE, "--until", "today", code=UNHEALTHY)
     assert len(report["missing"]) == 2
-    min(backup.rglob("log.*")).unlink()
+    log = min(backup.rglob("log.*"))
+    log.write_bytes(log.read_bytes().replace(b"/b", b"/B"))
+    assert paths(history("--from", backup, code=FAILED)) == ["/c"]
+    log.unlink()
     # The damage makes the next run start a generation, after a gap.
     for path in ("/d", "/e"):
         cluster.run("put", path)
         cluster.run("backup", backup)
-    report = history("--from", backup, code=UNHEALTHY)
+    report = history("--from", backup, code=REFUSED)
     assert paths(report) == ["/c", "/e"] and len(report["missing"]) == 2
 
 

@@ -70,7 +70,7 @@ def test_history_and_the_log_tell_how_each_lock_was_lost(lab):
             "/l/deleted": "requested",
             "/l/closed": "session closed by its client",
             "/l/evicted": "session closed by an operator",
-            "/l/expired": "session expired, or closed by a client that uses xid 0",
+            "/l/expired": "session expired",
         }
         assert report["events"][0]["identities"] == ["digest:alice"]
     events = cluster.json("history", "--session", hex(session))["events"]
@@ -109,7 +109,8 @@ def test_a_close_with_xid_zero_is_not_called_an_expiry(lab):
     with link:
         request(link, struct.pack(">ii", 0, CLOSE_SESSION))
     end = cluster.json("history", "--session", hex(session))["events"][-1]
-    assert "or closed by a client" in end["detail"]
+    assert end["alternative"] == "closed by a client that uses xid 0"
+    assert "expired, or closed by" in cluster.run("history", "--session", hex(session)).stdout
 
 
 def test_the_log_has_the_address_of_every_writer_on_a_busy_server(lab):

@@ -8,25 +8,31 @@ pub(super) struct Event<'a> {
     /// `None` for an event of the session itself.
     pub path: Option<&'a str>,
     pub detail: String,
+    /// Another cause that the record cannot tell from the one in `detail`.
+    pub alternative: Option<&'static str>,
 }
 
 pub(super) fn of<'a>(header: &TxnHeader, txn: &'a Txn) -> Vec<Event<'a>> {
+    let session =
+        |name, detail: &str| Event { name, path: None, detail: detail.into(), alternative: None };
     let znode =
-        |name, path: &'a str, detail: &str| Event { name, path: Some(path), detail: detail.into() };
-    let session = |name, detail: &str| Event { name, path: None, detail: detail.into() };
+        |name, path: &'a str, detail: &str| Event { path: Some(path), ..session(name, detail) };
     let event = match txn {
         Txn::CreateSession(it) => session("createSession", &format!("timeout {} ms", it.timeout)),
         Txn::CloseSession(close) => {
-            let cause = match header.cxid {
-                0 if header.client_id == 0 => "first transaction after a restore or recovery",
+            let (cause, alternative) = match header.cxid {
+                0 if header.client_id == 0 => {
+                    ("first transaction after a restore or recovery", None)
+                }
                 // An expiry has no request, but some clients send this xid too.
-                0 => "session expired, or closed by a client that uses xid 0",
-                OPERATOR_CXID => "session closed by an operator",
-                _ => "session closed by its client",
+                0 => ("session expired", Some("closed by a client that uses xid 0")),
+                OPERATOR_CXID => ("session closed by an operator", None),
+                _ => ("session closed by its client", None),
             };
             let paths = close.iter().flat_map(|close| close.paths.iter().flatten());
             let deletes = paths.map(|path| znode("delete", path, cause));
-            return deletes.chain([session("closeSession", cause)]).collect();
+            let events = deletes.chain([session("closeSession", cause)]);
+            return events.map(|event| Event { alternative, ..event }).collect();
         }
         Txn::Create(it) | Txn::Create2(it) => {
             znode("create", &it.path, if it.ephemeral { "ephemeral" } else { "persistent" })

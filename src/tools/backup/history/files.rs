@@ -7,9 +7,9 @@ use super::listing::{Listing, header_of};
 use crate::storage::log_reader::{LogFile, RawTxn};
 use crate::storage::point_in_time::{History, Stamp};
 use crate::storage::{RealDisk, StorageError, committed, last_log};
+use crate::tools::backup::error::Error as BackupError;
 use crate::tools::backup::source::Source;
 use crate::tools::backup::store::{Store, tree_options};
-use crate::tools::backup::warnings::warn;
 use crate::tools::remote::{Error, Result};
 use crate::tree::Values;
 use crate::wire::{TxnHeader, counter_of};
@@ -26,7 +26,11 @@ pub(super) fn read_backup(store: &Store, listing: &mut Listing) -> Result<()> {
                 match store.check(generation.number, entry) {
                     Ok(()) => list_log(&path, listing)?,
                     Err(error) if error.is_corruption() => {
-                        warn(error);
+                        listing.note_corruption(match error {
+                            // The same exit code as for a corrupt log in a data directory.
+                            BackupError::Checksum(_) => Error::failed(error),
+                            _ => error.into(),
+                        });
                         listing.coverage.begin_run(zxid);
                     }
                     Err(error) => return Err(error.into()),
@@ -70,7 +74,7 @@ pub(super) fn read_data_directory(
         )));
     }
     // Only the end of a run shows how much of it is committed, so the logs are read twice.
-    let (runs, present) = find_runs(&history, listing.period(), own_session)?;
+    let (runs, present) = find_runs(&history, own_session, listing)?;
     let is_standalone = last_log::is_standalone(&RealDisk, &snap_dir, &log_dir);
     let known = present.or(runs.last().map(|run| run.last).filter(|_| is_standalone));
     let mut logs = Logs::new(&history);
@@ -93,8 +97,8 @@ pub(super) fn read_data_directory(
 /// Also returns the zxid that created `own_session`, at which the runs then end.
 fn find_runs(
     history: &History,
-    period: Period,
     own_session: Option<i64>,
+    listing: &mut Listing,
 ) -> Result<(Vec<Run>, Option<i64>)> {
     let mut logs = Logs::new(history);
     let mut runs = Vec::new();
@@ -104,7 +108,7 @@ fn find_runs(
         && let Some(txn) = logs.read()?
     {
         let next = header_of(txn.bytes)?;
-        if !continues(history, run.last, &next, period) {
+        if !continues(history, run.last, &next, listing.period()) {
             runs.extend(Some(run).filter(|it| it.count > 0));
             run = Run { start: next.zxid, last: 0, count: 0 };
         }
@@ -112,10 +116,10 @@ fn find_runs(
         run.count += 1;
         present = (Some(next.client_id) == own_session).then_some(next.zxid);
     }
-    logs.damage.iter().for_each(|(_, error)| warn(error.finding()));
     let reached = history.known_zxid().max(run.last);
     let lacks_end = reached > run.last && counter_of(reached) > 0
         || logs.damage.last().is_some_and(|(after, _)| *after == run.last);
+    logs.damage.into_iter().for_each(|(_, error)| listing.note_corruption(failure(error)));
     runs.push(run);
     if lacks_end && present.is_none() {
         runs.push(Run { start: reached, last: reached, count: 0 });

@@ -38,6 +38,8 @@ pub(super) struct Listing {
     /// The sessions that the servers still know.
     sessions: BTreeMap<i64, Session>,
     pub coverage: Coverage,
+    /// The first corrupt or missing file. The command reads the others, and then fails with this.
+    pub corruption: Option<Error>,
     has_close_without_paths: bool,
     /// Standard output takes no more.
     pub is_closed: bool,
@@ -52,6 +54,7 @@ impl Listing {
             count: 0,
             sessions: BTreeMap::new(),
             coverage: Coverage::default(),
+            corruption: None,
             has_close_without_paths: false,
             is_closed: false,
         }
@@ -66,6 +69,11 @@ impl Listing {
             Ok(inventory) => self.sessions = inventory.sessions,
             Err(error) => progress(format_args!("Client addresses are not shown: {error}")),
         }
+    }
+
+    pub fn note_corruption(&mut self, error: Error) {
+        warnings::warn(&error);
+        self.corruption.get_or_insert(error);
     }
 
     /// Adds the next transaction of the current run.
@@ -89,7 +97,7 @@ impl Listing {
     }
 
     fn format(&self, header: &TxnHeader, event: Event<'_>, is_committed: bool) -> String {
-        let Event { name, path, detail } = event;
+        let Event { name, path, mut detail, alternative } = event;
         let time = time::format(header.time);
         let zxid = format!("{:#x}", header.zxid);
         let session = format!("{:#x}", header.client_id);
@@ -98,6 +106,7 @@ impl Listing {
         let identities = known.and_then(|it| it.identities.clone());
         if !self.as_json {
             let path = path.unwrap_or("-");
+            detail.extend(alternative.map(|cause| format!(", or {cause}")));
             let mut line = format!("{time} zxid {zxid} session {session} {name} {path} ({detail})");
             line.extend(client.iter().map(|client| format!(" from {client}")));
             line.extend(identities.iter().flatten().map(|identity| format!(" {identity}")));
@@ -113,6 +122,7 @@ impl Listing {
             ("event", name.into()),
             ("path", Json::optional(path)),
             ("detail", detail.into()),
+            ("alternative", Json::optional(alternative)),
             ("client", Json::optional(client)),
             ("identities", Json::optional(identities.map(Json::list))),
             ("confirmed", is_committed.into()),
@@ -138,10 +148,6 @@ impl Listing {
                 "deletions of ephemeral znodes may be missing. The end of a session lists none \
                  with closeSessionTxn.enabled=false, or if the list would exceed jute.maxbuffer",
             );
-        }
-        if error.is_some() {
-            // The rest of the record has not been read.
-            self.coverage.begin_run(i64::MAX);
         }
         let summary = if self.as_json {
             let mut fields = summary::json(&self.coverage, self.period());
