@@ -288,7 +288,7 @@ impl<R: Read> Decoder<R> {
         (self.taken, self.hashed) = (0, 0);
         while self.filled < n {
             // Room grows as bytes arrive: a length may lie.
-            let room = (n.max(self.ahead) - self.filled).min(READ_CHUNK.max(self.filled));
+            let room = (n.max(self.ahead) - self.filled).min(READ_CHUNK);
             if self.buf.len() < self.filled + room {
                 self.buf.resize(self.filled + room, 0);
             }

@@ -260,12 +260,13 @@ impl Report {
             || StorageSettings { disk: Arc::new(DryRunDisk::until(&shortage)), ..storage.clone() };
         self.collect_log();
         let before = self.clone();
-        let load = || Values::None.during(|| self.load_data(config, &dry_run, is_in_use));
         let stop = |it| _ = shortage.set(it);
-        match Values::None.during(|| memory_guard::admit_newest(&storage.layout.snap_dir())) {
-            Ok(()) => memory_guard::watch(stop, load),
+        let load = || match memory_guard::admit_newest(&*dry_run().disk, &storage.layout.snap_dir())
+        {
+            Ok(()) => self.load_data(config, &dry_run, is_in_use),
             Err(found) => stop(found),
-        }
+        };
+        memory_guard::watch(stop, || Values::None.during(load));
         if let Some(shortage) = shortage.get() {
             // The failed reads say nothing about the files.
             *self = before;

@@ -13,7 +13,7 @@ use crate::admin::host;
 use crate::base::sys;
 use crate::cli::{self, err, program};
 use crate::server::memory_detection::Cgroups;
-use crate::storage::{RealDisk, snap_store};
+use crate::storage::{Disk, snap_store};
 
 const MAX_RESERVE: usize = 64 << 20;
 /// A command that uses less is never stopped.
@@ -56,18 +56,19 @@ fn spare_in(cgroups: &Cgroups) -> usize {
 }
 
 /// Refuses a snapshot whose tree does not fit. One that cannot be read fails when it is loaded.
-pub(super) fn admit(snapshot: Option<&Path>) -> Result<(), Shortage> {
+/// Call under [`watch`], since a corrupt length or count makes even measuring take memory.
+pub(super) fn admit(disk: &dyn Disk, snapshot: Option<&Path>) -> Result<(), Shortage> {
     let available = spare().max(SMALL_BYTES);
-    match snapshot.and_then(|path| snap_store::memory_above(&RealDisk, path, available).ok()?) {
+    match snapshot.and_then(|path| snap_store::memory_above(disk, path, available).ok()?) {
         None => Ok(()),
         needed => Err(Shortage { available, needed }),
     }
 }
 
 /// As [`admit`], for the newest snapshot in a directory.
-pub(super) fn admit_newest(dir: &Path) -> Result<(), Shortage> {
-    let snapshots = snap_store::snapshots(&RealDisk, dir).unwrap_or_default();
-    admit(snapshots.first().map(|file| file.path.as_path()))
+pub(super) fn admit_newest(disk: &dyn Disk, dir: &Path) -> Result<(), Shortage> {
+    let snapshots = snap_store::snapshots(disk, dir).unwrap_or_default();
+    admit(disk, snapshots.first().map(|file| file.path.as_path()))
 }
 
 /// Runs `work`. If memory runs out meanwhile, another thread calls `stop`.

@@ -118,7 +118,8 @@ fn recover_in(
     if !dry_run {
         lock(storage, config)?;
     }
-    memory_guard::admit_newest(&layout.snap_dir()).map_err(RecoverError::Memory)?;
+    let admit = || memory_guard::admit_newest(&*storage.disk, &layout.snap_dir());
+    memory_guard::or_exit(false, admit).map_err(RecoverError::Memory)?;
     let data_dir = storage.data_dir(&|| 0);
     let salvage = || DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage();
     let salvage = memory_guard::or_exit(false, salvage)?;

@@ -87,7 +87,8 @@ pub(super) fn load(file: &str) -> Option<DataTree> {
     // A copy may have been renamed.
     let zxid = layout::snapshot_zxid(&name).unwrap_or(0);
     let snapshot = SnapshotFile { zxid, path: path.to_owned(), size: 0 };
-    super::memory_guard::admit(Some(path)).inspect_err(|shortage| err!("{shortage}")).ok()?;
+    let admit = || super::memory_guard::admit(&RealDisk, Some(path));
+    super::memory_guard::or_exit(false, admit).inspect_err(|shortage| err!("{shortage}")).ok()?;
     let load = || snap_store::load(&RealDisk, &snapshot, TreeOptions::default());
     match super::memory_guard::or_exit(false, load) {
         Ok(tree) => Some(tree),

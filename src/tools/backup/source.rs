@@ -179,7 +179,7 @@ impl Source {
     }
 
     fn load_snapshot(&self, options: TreeOptions) -> Result<Loaded> {
-        memory_guard::admit(Some(&self.path))?;
+        memory_guard::admit(&RealDisk, Some(&self.path))?;
         let state = point_in_time::load_snapshot(&RealDisk, &self.path, options)?;
         let zxid = state.replay.tree.last_zxid();
         if ![Point::Latest, Point::Zxid(zxid)].contains(&self.point) {
@@ -224,7 +224,7 @@ impl Source {
                 }
             },
         };
-        memory_guard::admit(history.snapshot_for(zxid))?;
+        memory_guard::admit(&RealDisk, history.snapshot_for(zxid))?;
         let state = history.state_at(&RealDisk, zxid, options);
         let state = state.map_err(|error| refusal(error.into(), zxid))?;
         if !state.is_exact && (has_logs || zxid.is_some()) {
@@ -254,7 +254,7 @@ impl Source {
             Point::Zxid(zxid) => (select(store, Some(zxid))?, zxid),
             Point::Time(time) => timeline::locate(store, time.ms)?,
         };
-        memory_guard::admit(store.history(generation, 0).snapshot_for(None))?;
+        memory_guard::admit(&RealDisk, store.history(generation, 0).snapshot_for(None))?;
         let state = state_in(store, generation, zxid, options)
             .map_err(|error| error.near(store.nearest(generation, zxid)))?;
         let epochs = store.manifest.generations.iter().map(|it| epoch_of(it.last_zxid));

@@ -96,6 +96,26 @@ def test_check_skips_more_znodes_than_fit_twice(lab):
         assert "corrupt" not in str(report)
 
 
+def test_a_corrupt_length_in_a_snapshot_leaves_the_server_alive(lab):
+    server, damaged = lab.server(zk.OURS, {"forceSync": "no"}), lab.server(zk.OURS)
+    damaged.start().stop()
+    snapshot = damaged.version_2 / "snapshot.0"
+    head, path, tail = snapshot.read_bytes().partition(string("/zookeeper"))
+    with snapshot.open("wb") as file:
+        file.write(head + path + i32(1 << 30))
+        file.seek(200 << 20)
+        file.write(tail)
+    with container(server, 128):
+        client = connect(server.start())
+        for n in range(80):
+            tree.must(client, wire.CREATE, create(f"/{n}", VALUE))
+        config = damaged.config_file()
+        for words in ["check", config], ["snapshot", snapshot], ["recover", "--dry-run", config]:
+            command = [*server.launcher, zk.binary(), *words]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=180, check=False)
+            assert server.alive and NO_MEMORY in done.stdout + done.stderr, done
+
+
 @contextlib.contextmanager
 def neighbour(server, megabytes):
     hold = f"import sys; data = b'x' * ({megabytes} << 20); print(flush=True); sys.stdin.read()"
