@@ -93,8 +93,9 @@ pub(crate) fn choose(
         return Ok(Choice::Configured);
     };
     let previous = stored.pop_last().map(|(_, (config, _))| config);
-    // Java logs nothing when it starts with other server lines.
-    let may_be_superseded = is_static && epoch_of(version) < state.foreign_epoch;
+    // Java logs nothing when it starts with other server lines. `recover` records the membership.
+    let may_be_superseded =
+        is_static && epoch_of(version) < state.foreign_epoch && !state.has_order();
     let has_data = tree.last_zxid() > 0 || !state.voters.is_empty();
 
     if files.is_initial && is_static && has_data && !may_be_superseded {

@@ -6,6 +6,7 @@ use super::{Cx, Outputs, Replica};
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::LearnerOutput;
 use crate::storage::ensemble_id::FILE_NAME;
+use crate::wire::data_report::{Condition, DataReport};
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::identity::Identity;
 use crate::wire::quorum::{QuorumPacket, packet};
@@ -49,7 +50,8 @@ impl Replica {
             tracker.set_has_leader(from, peer, !is_looking);
         }
         let Some((own, peer)) = self.identity_for(from).zip(peer) else { return Admission::Whole };
-        let is_accepted = self.accepts(from, &own, &peer);
+        let is_accepted =
+            self.is_recovered_by(&own, &peer, vote) || self.accepts(from, &own, &peer);
         if is_vote && (is_accepted || own.has_found_quorum) {
             return Admission::Whole;
         }
@@ -62,6 +64,18 @@ impl Replica {
             self.repeat_vote_to(from, cx, out);
         }
         Admission::Rejected
+    }
+
+    /// Whether this server is empty, and the operator has run `recover` on a peer that lists it.
+    /// If that peer was added later, nothing else can tell this server about it.
+    fn is_recovered_by(&self, own: &Identity, peer: &Identity, vote: &Notification) -> bool {
+        let is_empty =
+            own.ensemble.is_none() && own.current_epoch == 0 && self.log.last_zxid() <= 0;
+        let condition = || DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
+        is_empty
+            && !own.lists_peer()
+            && peer.reaches(own)
+            && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
     }
 
     /// Checks the address of a peer that is not accepted, and tells the operator if that lasts.

@@ -80,7 +80,7 @@ impl MemberState {
     }
 
     /// Whether `ironkeeper recover` was run, and no quorum has served since.
-    pub(super) fn has_order(&self) -> bool {
+    pub(crate) fn has_order(&self) -> bool {
         matches!(self.condition, Condition::Survivor | Condition::LossAccepted)
     }
 

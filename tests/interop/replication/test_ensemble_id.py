@@ -349,6 +349,34 @@ def test_a_repair_keeps_the_id_on_the_same_hosts_only(lab, command, hosts):
     assert (common_id(ensemble) == old) == (hosts == "same")
 
 
+def test_empty_initial_members_accept_a_later_one_only_after_recover(lab):
+    ensemble = new_ensemble(lab, [zk.OURS] * 5, config=DYNAMIC | {"initialMembership": "true"})
+    initial, later = ensemble.servers[:3], ensemble.servers[3:]
+    lines = [f"server.{n}={ensemble[n].config[f'server.{n}']}" for n in (4, 5)]
+    for number, server in enumerate(ensemble, 1):
+        server.keeps_config = False
+        server.config |= {f"server.{n}": None for n in (4, 5) if n != number}
+    start(*initial)
+    start(*later)
+    reconfigure(ensemble, ",".join(lines), None)
+    paths = write(ensemble, "reconfigured")
+    kill(*ensemble)
+    start(*ensemble)
+    paths += write(ensemble, "restarted")
+    kill(*ensemble)
+    histories.wipe_disk(*initial)
+    for server in initial:
+        server.config["db.autocreate"] = "false"
+    launch(*ensemble)
+    wait_logged(ensemble[1], "This server has no server.")
+    assert not any(server.mode() for server in ensemble)
+    ensemble[5].stop()
+    corruption.recover(ensemble[5])
+    launch(ensemble[5])
+    assert_all_serve(ensemble, paths)
+    assert "Membership edited" not in ensemble[5].log.read_text()
+
+
 def test_a_member_runs_standalone_and_grows_into_another_ensemble(lab):
     ensemble, paths, old = serving(lab)
     kill(*ensemble)
