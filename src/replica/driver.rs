@@ -192,7 +192,10 @@ impl Driver {
         let mut flow = ControlFlow::Continue(());
         for input in inputs {
             match input {
-                Input::Event(Event::Stop) => flow = ControlFlow::Break(()),
+                Input::Event(Event::Stop) => {
+                    flow = ControlFlow::Break(());
+                    break;
+                }
                 input => step(replica, input),
             }
         }

@@ -88,6 +88,15 @@ impl FileMonitor {
         self.free_space.take_sample().map(Input::FreeLogSpace)
     }
 
+    /// Checks whether memory may have data that the files lack.
+    pub(crate) fn needs_repair(&self) -> bool {
+        if self.manifest.depends_on_running_snapshot(&*self.disk) {
+            return true;
+        }
+        self.check();
+        self.manifest.has_defects()
+    }
+
     /// Checks once more and waits for the repair, while memory still has the data.
     pub(crate) fn before_shutdown(&self) {
         let deadline = Instant::now() + SHUTDOWN_TIMEOUT;

@@ -317,12 +317,20 @@ impl Server {
         Ok(Self { db, http, net, events, commit, log, watchdog, files })
     }
 
-    /// Clients first, then what they were promised, then the rest.
+    /// The replica stops before its clients leave. A leader would otherwise revalidate their
+    /// sessions on followers that close them again at once, which kazoo takes for a failed login.
     fn stop(self) {
+        let stop_replica = || drop(self.events.send(Event::Stop.into()));
         drop((self.watchdog, self.http));
-        self.net.shutdown();
-        self.files.before_shutdown();
-        let _ = self.events.send(Event::Stop.into());
+        if self.files.needs_repair() {
+            // The repair needs the replica, and clients must not delay it.
+            self.net.shutdown();
+            self.files.before_shutdown();
+            stop_replica();
+        } else {
+            stop_replica();
+            self.net.shutdown();
+        }
         let _ = self.commit.join();
         let _ = self.log.join();
         // The process ends: there is no need to take the tree to pieces, which takes its time.

@@ -1,15 +1,17 @@
 """SASL DIGEST-MD5 authentication of clients against a JAAS file matches Java byte for byte."""
 
+import contextlib
 import os
 import subprocess
 
 import pytest
 from kazoo.client import KazooClient
+from kazoo.retry import KazooRetry
 from kazoo.security import make_acl
 
 import wire
 from harness import javatools, tree, zk
-from harness.sasl import USERS, Login, digest_response, serve
+from harness.sasl import PROVIDER, USERS, Login, digest_response, serve
 from wire import buffer, create, flag, i32, string
 
 
@@ -117,6 +119,35 @@ def test_a_java_client_logs_in(lab, kind, version):
     subprocess.run(command, env=options, check=True, capture_output=True, timeout=60)
     reader = tree.client(server)
     assert reader.call(wire.GET_DATA, string("/j") + flag(False)) == -102
+
+
+@pytest.mark.usefixtures("only_ours")
+@pytest.mark.parametrize("config", [{}, {"failoverTimeoutMs": 0}], ids=["transfer", "election"])
+def test_the_clients_of_a_stopped_leader_keep_their_sessions(lab, config):
+    """kazoo gives up its session if a follower accepts it, and closes it during the login."""
+    users = lab.directory / "jaas.conf"
+    users.write_text(USERS)
+    flags = [f"-Djava.security.auth.login.config={users}", PROVIDER]
+    ensemble = lab.ensemble([zk.OURS] * 3, config, flags).start()
+    login = {"mechanism": "DIGEST-MD5", "username": "bob", "password": "bobsecret"}
+    for _ in range(10):
+        leader = ensemble.leader()
+        hosts = ",".join(it.address for it in sorted(ensemble, key=lambda it: it is not leader))
+        with contextlib.ExitStack() as stack:
+            sessions = {}
+            for _ in range(10):
+                client = KazooClient(hosts, 30, randomize_hosts=False, sasl_options=login)
+                stack.callback(client.close)
+                stack.callback(client.stop)
+                client.start(30)
+                # start() returns before the login is complete.
+                client.sync("/")
+                sessions[client] = client.client_id[0]
+            leader.stop()
+            leader.start()
+            for client, session in sessions.items():
+                KazooRetry(max_tries=8)(client.sync, "/")
+                assert client.client_id[0] == session
 
 
 def test_kazoo_logs_in(lab, kind):
