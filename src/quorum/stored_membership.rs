@@ -93,9 +93,7 @@ pub(crate) fn choose(
         return Ok(Choice::Configured);
     };
     let previous = stored.pop_last().map(|(_, (config, _))| config);
-    // Java logs nothing when it starts with other server lines. `recover` records the membership.
-    let may_be_superseded =
-        is_static && epoch_of(version) < state.foreign_epoch && !state.has_order();
+    let may_be_superseded = may_be_superseded(version, files, state);
     let has_data = tree.last_zxid() > 0 || !state.voters.is_empty();
 
     if files.is_initial && is_static && has_data && !may_be_superseded {
@@ -130,14 +128,20 @@ pub(crate) fn choose(
     Ok(if stored.configs().next().is_some() { Choice::Stored(stored) } else { Choice::Configured })
 }
 
+/// Java logs nothing when it starts with other server lines. `recover` records the membership.
+fn may_be_superseded(version: i64, files: Configured<'_>, state: &MemberState) -> bool {
+    files.committed.version == 0 && epoch_of(version) < state.foreign_epoch && !state.has_order()
+}
+
 /// The membership that `recover` and a restore record. It is the operator's choice, but initial
-/// lines are none, unless the data is from another address.
+/// lines are none, unless the data is from another address or Java has used them since.
 pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> QuorumConfig {
     if files.is_initial
         && let Some(own) = files.committed.servers.get(&files.my_id)
         && let Ok(stored) = QuorumConfig::parse(&state.committed, true)
         && stored.version > files.committed.version
         && lists(&stored, own)
+        && !may_be_superseded(stored.version, files, state)
     {
         return stored;
     }
@@ -273,7 +277,7 @@ fn shares_server(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
     lines.servers.values().any(|line| !has_wildcard(line) && lists(stored, line))
 }
 
-fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
+pub(crate) fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
     config.servers.get(&server.id).is_some_and(|entry| entry.addresses.same_as(&server.addresses))
 }
 

@@ -3,8 +3,10 @@
 use super::identity::Learner;
 use super::leading::close_learner;
 use super::{Cx, Outputs, Replica};
+use crate::config::QuorumConfig;
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::LearnerOutput;
+use crate::quorum::stored_membership::lists;
 use crate::storage::ensemble_id::FILE_NAME;
 use crate::wire::data_report::{Condition, DataReport};
 use crate::wire::election::{Notification, ServerState};
@@ -76,6 +78,19 @@ impl Replica {
             && !own.lists_peer()
             && peer.reaches(own)
             && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
+            && self.has_later_membership(vote)
+    }
+
+    /// Whether a vote has a later configuration that lists a quorum of this server's voters at the
+    /// same addresses. One wrong line in another ensemble is then not enough.
+    fn has_later_membership(&self, vote: &Notification) -> bool {
+        let text = vote.config.as_ref().filter(|_| self.reconfig_enabled());
+        let Some(Ok(theirs)) = text.map(|text| QuorumConfig::parse(text, true)) else {
+            return false;
+        };
+        let own = &self.membership.committed;
+        let is_listed = |sid| own.servers.get(&sid).is_some_and(|server| lists(&theirs, server));
+        theirs.version > own.version && self.membership.verifier().is_quorum(is_listed)
     }
 
     /// Checks the address of a peer that is not accepted, and tells the operator if that lasts.

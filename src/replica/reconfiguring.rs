@@ -17,7 +17,7 @@ use crate::wire::{epoch_of, epoch_start};
 const IN_VAIN_MS: i64 = 5_000;
 
 impl Replica {
-    fn reconfig_enabled(&self) -> bool {
+    pub(super) fn reconfig_enabled(&self) -> bool {
         self.settings.quorum.as_ref().is_some_and(|quorum| quorum.election.reconfig_enabled)
     }
 

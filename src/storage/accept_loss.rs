@@ -118,6 +118,7 @@ impl DataDir<'_> {
         state.condition = Condition::Intact;
         state.scope = None;
         state.committed.clear();
+        state.foreign_epoch = 0;
         // A standalone server with epoch files was a member, and may become one again.
         if is_member || self.readable_epoch(epoch::ACCEPTED) > 0 {
             let current = epoch_of(tree.last_zxid());

@@ -117,6 +117,20 @@ impl DataDir<'_> {
         self.forget_membership()
     }
 
+    /// The member state as far as it is readable, and whether Java has run since it was saved.
+    pub(crate) fn state_before_repair(&self) -> MemberState {
+        let mut state = MemberState::load(self.disk, self.layout).unwrap_or_default();
+        let current = self.readable_epoch(epoch::CURRENT);
+        // A start after the loss of the watermark saves an empty one, which proves nothing.
+        if let Ok(mark) = Watermark::load(self.disk, self.layout)
+            && mark.current_epoch > 0
+            && self.is_foreign_epoch(current, &mark).unwrap_or(false)
+        {
+            state.foreign_epoch = current;
+        }
+        state
+    }
+
     /// Records the dynamic configuration under which `recover` or a restore has run.
     pub fn keep_membership(&self, config: &QuorumConfig) -> Result<()> {
         let state = MemberState::load(self.disk, self.layout)?;
@@ -231,7 +245,7 @@ impl DataDir<'_> {
         if epochs.current == 0 && state.condition == Condition::Intact {
             *state = MemberState { condition: Condition::New, ..MemberState::default() };
         }
-        if epochs.current > mark.current_epoch && self.newest_log()? > mark.zxid {
+        if self.is_foreign_epoch(epochs.current, mark)? {
             state.foreign_epoch = epochs.current;
         }
         if let Some(Flaw::Digest { zxid }) = recovered.stats.flaw
@@ -243,6 +257,11 @@ impl DataDir<'_> {
         mark.zxid = recovered.last_zxid;
         mark.current_epoch = epochs.current;
         Ok(Some((recovered, epochs)))
+    }
+
+    /// Whether another program has joined `epoch`, since that leaves the watermark behind.
+    fn is_foreign_epoch(&self, epoch: i64, mark: &Watermark) -> Result<bool> {
+        Ok(epoch > mark.current_epoch && self.newest_log()? > mark.zxid)
     }
 
     /// `memberState` is created before the watermark, and lists voters only once all files exist.
@@ -321,10 +340,11 @@ impl DataDir<'_> {
 
     /// The state of a directory whose history a command is replacing, up to `epoch`.
     pub(super) fn state_during_replacement(&self, epoch: i64) -> Result<MemberState> {
-        let zxid = self.newest_log()?;
-        // The command needs the membership again if it is interrupted.
+        let scope = Some(Scope { epoch, zxid: self.newest_log()? });
+        // The command needs these again to choose the membership if it is interrupted.
         let committed = MemberState::read(self.disk, self.layout).unwrap_or_default().committed;
-        Ok(MemberState { scope: Some(Scope { epoch, zxid }), committed, ..MemberState::damaged() })
+        let foreign_epoch = self.state_before_repair().foreign_epoch;
+        Ok(MemberState { scope, committed, foreign_epoch, ..MemberState::damaged() })
     }
 
     /// The first zxid of the newest log; 0 if there is none.

@@ -156,6 +156,19 @@ fn a_rollback_to_java_with_an_unknown_charset_is_no_gap() {
 }
 
 #[test]
+fn a_repair_notices_java_without_a_start_in_between() {
+    let mut member = Member::new();
+    member.run_java(1, 0);
+    assert_eq!(member.dir().state_before_repair().foreign_epoch, 0, "there is no watermark");
+    member.open();
+    MemberState::default().save(&member.disk, &member.layout).unwrap();
+    assert_eq!(member.dir().state_before_repair().foreign_epoch, 0);
+    member.run_java(2, 0);
+    assert_eq!(member.dir().state_before_repair().foreign_epoch, 2);
+    assert_eq!(member.dir().state_during_replacement(2).unwrap().foreign_epoch, 2);
+}
+
+#[test]
 fn damage_persists_unless_the_digests_show_that_java_has_repaired_it() {
     for (offset, expected) in [(0, Condition::Intact), (7, Condition::Damaged)] {
         let mut member = Member::new();

@@ -16,8 +16,8 @@ use crate::config::{self, Config, QuorumConfig};
 use crate::quorum::JointVerifier;
 use crate::quorum::stored_membership::{self, Configured};
 use crate::server::boot::{self, StorageSettings};
+use crate::storage::StorageError;
 use crate::storage::data_dir::DataDir;
-use crate::storage::{MemberState, StorageError};
 use crate::transport::listener;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -130,10 +130,15 @@ fn recover_in(
         return Err(no_data);
     }
     out!("Usable data: {znodes} znodes, up to zxid {zxid:#x}");
+    let membership = membership_to_keep(storage, config);
+    if config.initial_membership() {
+        // The server lines do not show which membership applies.
+        let ids: Vec<_> = membership.servers.keys().map(i64::to_string).collect();
+        out!("Members: {}", ids.join(", "));
+    }
     if dry_run {
         return Ok(());
     }
-    let membership = membership_to_keep(storage, config);
     let verifier = JointVerifier::new(Arc::new(membership.clone()), None);
     if let Some(id) = config.server_id.filter(|id| config.distributed && !verifier.may_lead(*id)) {
         return Err(RecoverError::CannotLead(id));
@@ -151,8 +156,7 @@ fn recover_in(
 /// Call this before the member state is replaced.
 pub(super) fn membership_to_keep(storage: &StorageSettings, config: &Config) -> QuorumConfig {
     let Some(files) = Configured::of(config) else { return config.quorum.clone() };
-    let state = MemberState::load(&*storage.disk, &storage.layout).unwrap_or_default();
-    stored_membership::after_repair(files, &state)
+    stored_membership::after_repair(files, &storage.data_dir(&|| 0).state_before_repair())
 }
 
 pub(super) fn lock(storage: &StorageSettings, config: &Config) -> Result<(), RecoverError> {

@@ -221,6 +221,8 @@ fn a_repair_keeps_the_stored_membership_only_under_initial_lines_at_the_same_add
     assert_eq!(after_repair(initial(1, &three), &MemberState::default()), three);
     assert_eq!(after_repair(initial(1, &copy), &recorded()), copy);
     assert_eq!(after_repair(files(&three), &recorded()), three);
+    let after_java = MemberState { foreign_epoch: 2, ..recorded() };
+    assert_eq!(after_repair(initial(1, &three), &after_java), three);
 }
 
 #[test]

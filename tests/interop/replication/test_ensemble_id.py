@@ -371,10 +371,31 @@ def test_empty_initial_members_accept_a_later_one_only_after_recover(lab):
     wait_logged(ensemble[1], "This server has no server.")
     assert not any(server.mode() for server in ensemble)
     ensemble[5].stop()
-    corruption.recover(ensemble[5])
+    assert "Members: 1, 2, 3, 4, 5" in corruption.recover(ensemble[5])
     launch(ensemble[5])
     assert_all_serve(ensemble, paths)
     assert "Membership edited" not in ensemble[5].log.read_text()
+
+
+def test_a_recovered_server_with_a_wrong_line_does_not_take_an_empty_member(lab):
+    production, paths, _ = serving(lab, config=DYNAMIC)
+    kill(*production)
+    staging = new_ensemble(lab, [zk.OURS] * 5, config=DYNAMIC)
+    for server in staging:
+        server.keeps_config = True
+        server.config |= {"server.1": None, "server.2": None}
+        server.config["server.3"] = production[3].config["server.3"]
+    start(staging[4], staging[5])
+    write([staging[4], staging[5]], "staging")
+    kill(staging[4], staging[5])
+    corruption.recover(staging[5])
+    histories.wipe_disk(production[3])
+    launch(production[3], staging[5])
+    wait_logged(production[3], "Election connection established with server 5")
+    wait_logged(production[3], "No leader for")
+    assert not production[3].mode()
+    launch(production[1], production[2])
+    assert_all_serve(production, paths)
 
 
 def test_a_member_runs_standalone_and_grows_into_another_ensemble(lab):
