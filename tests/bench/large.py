@@ -27,6 +27,7 @@ VALUE = bytes(100)
 NUMBER = "######"
 PATHS = [f"/d{NUMBER}/n{n:04}" for n in range(CHILDREN)]
 SESSION_MS = 10_000
+PING_REPLY_BYTES = 20
 SETTINGS = [
     "admin.enableServer=true",
     "admin.serverAddress=127.0.0.1",
@@ -194,8 +195,14 @@ def fire_watches(figures: Figures, ensemble: LargeEnsemble) -> None:
 
     def read_events(watcher: wire.Connection) -> None:
         left = count // len(watchers) * (32 + len(PATHS[0]))
+        pinged = time.monotonic()
         while left > 0:
             time.sleep(0.01)
+            # The step can outlast the session timeout.
+            if time.monotonic() > pinged + 5:
+                watcher.send(wire.PING, xid=wire.PING_XID)
+                pinged = time.monotonic()
+                left += PING_REPLY_BYTES
             if not (received := watcher.socket.recv(min(left, 1 << 20))):
                 raise ConnectionError("a watcher was disconnected")
             left -= len(received)
