@@ -21,5 +21,6 @@ pub(crate) mod memory_limit;
 pub mod metrics;
 pub(crate) mod percent;
 pub(crate) mod random;
+pub(crate) mod request_buffers;
 pub mod sys;
 pub(crate) mod text;

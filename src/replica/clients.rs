@@ -6,7 +6,7 @@ use std::fmt;
 use super::connections::close_unserved;
 use super::pending::PendingRequests;
 use super::{Cx, Outputs, Replica, Role};
-use crate::base::cache;
+use crate::base::{cache, request_buffers};
 use crate::pipeline::audit::Audited;
 use crate::pipeline::commit::{OrderedRead, Origin, ReplyTo, Work};
 use crate::pipeline::prep::{PrepRequest, check_readable, eager_acl_check};
@@ -221,6 +221,8 @@ impl Replica {
             && let Some(sequencer) = &mut leading.authority
         {
             sequencer.keep_body(body);
+        } else {
+            request_buffers::recycle(body);
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::commit_queue::CommitQueue;
 use crate::base::hash::IdMap;
+use crate::base::request_buffers;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{ReplyTo, Work};
 use crate::wire::{TxnHeader, code};
@@ -91,7 +92,10 @@ impl PendingRequests {
             return None;
         }
         match self.pop(session)? {
-            Pending::Request(to, _) => Some(to),
+            Pending::Request(to, body) => {
+                request_buffers::recycle(body);
+                Some(to)
+            }
             Pending::Local(_) | Pending::Barrier(_) => None,
         }
     }

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use super::hold::Unfinished;
 use super::pending::Pending;
 use super::{Cx, Now, ReplicaSettings};
+use crate::base::request_buffers;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::Prep;
@@ -159,7 +160,11 @@ impl Sequencer {
         if zxid > self.committed || zxid == self.committed && round > confirmed_round {
             return None;
         }
-        self.in_flight.pop_front().map(|oldest| oldest.work)
+        let oldest = self.in_flight.pop_front()?;
+        if let Some(body) = oldest.body {
+            request_buffers::recycle(body);
+        }
+        Some(oldest.work)
     }
 
     /// When a transaction that is still in flight was created, wall-clock ms.

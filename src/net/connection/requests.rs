@@ -8,6 +8,7 @@ use log::Level;
 
 use super::Connection;
 use super::replies::{SlotState, is_ordered};
+use crate::base::request_buffers;
 use crate::net::FIRST_WRITE_TARGET;
 use crate::net::round::Round;
 use crate::net::sampler::{Sample, Target};
@@ -150,7 +151,7 @@ impl Connection {
             session: self.session,
             xid,
             op,
-            body: body.into(),
+            body: request_buffers::copy(body),
             caller: Caller { ids: Arc::clone(&self.ids) },
         }));
     }
