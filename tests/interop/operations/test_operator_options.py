@@ -287,7 +287,7 @@ def test_tls_never_falls_back_to_plaintext(plain, tls, recorder):
     options = [*tls.options(), "--timeout", 1]
     error = run(*PROBE, *replaced(options, "--server", plain[1].address), code=UNREACHABLE).stderr
     assert "Port does not use TLS" in error
-    run(*PROBE, *replaced(options, "--admin", recorder.address), code=UNREACHABLE)
+    run(*PROBE, *replaced(tls.options(), "--admin", recorder.address), code=UNREACHABLE)
     assert recorder.received.startswith(b"\x16") and b"HTTP" not in recorder.received
 
 
