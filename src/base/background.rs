@@ -39,7 +39,7 @@ pub(crate) fn yield_cpu() {
 
 /// glibc merges freed small blocks at the next large allocation, under the lock of their arena. If
 /// that comes only after a long job, it takes milliseconds.
-fn merge_freed_blocks() {
+pub(crate) fn merge_freed_blocks() {
     black_box(Vec::<u8>::with_capacity(4096));
 }
 

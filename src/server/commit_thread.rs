@@ -14,6 +14,7 @@ use super::log_thread::Orders;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
 use crate::admin::Status;
+use crate::base::background;
 use crate::base::busy_clock;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
@@ -73,7 +74,12 @@ impl CommitThread {
             if busy_clock::COMMIT.measure(|| driver.run_batch(inputs, &mut self)).is_break() {
                 break;
             }
-            self.view.memory.record_outdated(driver.db().read().tree.outdated_bytes());
+            let outdated = driver.db().read().tree.outdated_bytes();
+            self.view.memory.record_outdated(outdated);
+            if outdated > 0 {
+                // The batch may have freed some of them, and an idle server allocates nothing.
+                background::merge_freed_blocks();
+            }
             if self.view.is_behind() && log_limiter.allows(self.now().mono) {
                 log::warn!("{BEHIND}");
             }

@@ -67,7 +67,7 @@ impl Chunk {
         Arc::make_mut(copy)
     }
 
-    /// Moves this chunk and its small znodes to new heap blocks, unless a view has them. Returns
+    /// Moves this chunk and its small znodes to new heap blocks, unless it is released. Returns
     /// the bytes moved.
     pub fn reallocate(&mut self) -> usize {
         if Arc::strong_count(&self.places) > 1 {

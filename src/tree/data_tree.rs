@@ -11,7 +11,6 @@ use crate::wire::{Acl, StatPersisted, path as paths, perms};
 
 use super::acl::{AclId, AclTable};
 use super::charsets::{CharsetOffsets, depends_on_charset};
-use super::chunk::CHUNK;
 use super::digest::{DIGEST_VERSION, DigestHistory, ZxidDigest, node_digest};
 use super::footprint::znode_bytes;
 use super::index::{Index, SEGMENTS, hash_path};
@@ -147,7 +146,7 @@ impl DataTree {
     pub(super) fn clone_for_reads(&self, session: Option<i64>) -> Self {
         let ephemerals = session.and_then(|id| Some((id, self.ephemerals.get(&id)?.clone())));
         Self {
-            slab: self.slab.clone(),
+            slab: self.slab.view(),
             index: self.index.clone(),
             acls: self.acls.clone_for_reads(),
             ephemerals: ephemerals.into_iter().collect(),
@@ -164,7 +163,7 @@ impl DataTree {
 
     /// The number of pointers that [`Self::clone_for_reads`] copies.
     pub(crate) fn freeze_cost(&self) -> usize {
-        self.slab.places() / CHUNK + SEGMENTS + self.acls.capacity()
+        self.slab.view_cost() + SEGMENTS + self.acls.capacity()
     }
 
     /// The number of znodes that [`Self::descendant_count`] visits, up to `limit`.

@@ -1,5 +1,5 @@
 //! The tree as it was at one moment, for snapshots and for learners that need all of it. Made in
-//! the time it takes to clone a pointer per 64 nodes; written out on another thread.
+//! the time it takes to clone a pointer per 4,096 znodes; written out on another thread.
 
 use std::sync::Arc;
 
@@ -93,7 +93,7 @@ impl DataTree {
 impl FrozenTree {
     fn new(tree: &DataTree) -> Self {
         Self {
-            slab: tree.slab.clone(),
+            slab: tree.slab.view(),
             root: tree.root,
             acls: tree.acls.iter().map(|(id, acl)| (id.snapshot_index(), acl.clone())).collect(),
             sessions: tree.sessions.iter().map(|(&id, &timeout)| (id, timeout)).collect(),

@@ -10,6 +10,7 @@ mod build;
 mod bulk;
 mod charsets;
 mod chunk;
+mod chunk_table;
 mod data_tree;
 mod db;
 mod descent;

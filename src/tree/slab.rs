@@ -4,16 +4,16 @@
 use std::sync::Arc;
 
 use super::chunk::{CHUNK, Chunk};
+use super::chunk_table::{ChunkTable, GROUP};
 use super::node::{NodeId, Znode};
 
 const ALL_VACANT: u64 = u64::MAX;
 /// One step of merging ends after it has freed this many bytes.
-const MERGE_BYTES: usize = 512 << 10;
+const MERGE_BYTES: usize = 128 << 10;
 
-/// Cloning is cheap: a pointer a chunk. The clone does not see later changes.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Slab {
-    chunks: Vec<Chunk>,
+    chunks: ChunkTable,
     /// For each chunk, a bit for each vacant place.
     vacant: Vec<u64>,
     /// The chunks that have a vacant place, and those that have copies.
@@ -21,11 +21,26 @@ pub(super) struct Slab {
     with_copies: Vec<usize>,
     outdated_bytes: usize,
     used: usize,
-    /// Counts the clones. It is dropped after their chunks.
+    /// Counts the views. It is dropped after their chunks.
     views: Arc<()>,
 }
 
 impl Slab {
+    /// A copy that does not see later changes. It must not be changed itself.
+    pub fn view(&self) -> Self {
+        let views = Arc::clone(&self.views);
+        Self { chunks: self.chunks.clone(), used: self.used, views, ..Self::default() }
+    }
+
+    /// The number of pointers that [`Self::view`] clones.
+    pub fn view_cost(&self) -> usize {
+        self.chunks.len().div_ceil(GROUP)
+    }
+
+    fn has_views(&self) -> bool {
+        Arc::strong_count(&self.views) > 1
+    }
+
     /// Nodes that exist.
     pub fn len(&self) -> usize {
         self.used
@@ -68,7 +83,7 @@ impl Slab {
     }
 
     pub fn can_merge(&self) -> bool {
-        !self.with_copies.is_empty() && Arc::strong_count(&self.views) == 1
+        !self.with_copies.is_empty() && !self.has_views()
     }
 
     /// Frees some of the outdated versions, unless a view exists.
@@ -83,14 +98,18 @@ impl Slab {
         }
     }
 
-    /// Moves about `bytes` of znodes, from chunk `from` on. Returns where to continue.
+    /// Moves about `bytes` of znodes, from chunk `from` on. Returns where to continue. A view
+    /// ends the pass, since it would keep the old blocks.
     pub fn reallocate(&mut self, from: usize, bytes: usize) -> Option<usize> {
+        if self.has_views() {
+            return None;
+        }
         let mut moved = 0;
-        for (index, chunk) in self.chunks.iter_mut().enumerate().skip(from) {
+        for index in from..self.chunks.len() {
             if moved >= bytes {
                 return Some(index);
             }
-            moved += chunk.reallocate();
+            moved += self.chunks[index].reallocate();
         }
         None
     }
@@ -259,9 +278,9 @@ mod tests {
         let mut slab = Slab::default();
         let ids = [(); 3].map(|()| slab.add(znode(b"old")));
         let shared = |a: &Slab, b: &Slab| ids.map(|id| std::ptr::eq(a.get(id), b.get(id)));
-        let first = slab.clone();
+        let first = slab.view();
         *slab.get_mut(ids[0]) = znode(b"new");
-        let second = slab.clone();
+        let second = slab.view();
         *slab.get_mut(ids[1]) = znode(b"new");
         slab.merge_step();
         assert_eq!(shared(&slab, &first), [false, false, true]);
@@ -281,11 +300,29 @@ mod tests {
         for has_view in [false, true, false] {
             let ids: Vec<_> = (0..3 * CHUNK).map(|_| slab.add(znode(b""))).collect();
             assert_eq!((slab.places(), slab.outdated_bytes()), (3 * CHUNK, 0));
-            let view = has_view.then(|| slab.clone());
+            let view = has_view.then(|| slab.view());
             ids.into_iter().for_each(|id| slab.free(id));
             drop(view);
             slab.merge_step();
-            assert!(slab.chunks.iter().all(|it| std::ptr::eq(it.get(0), Chunk::released().get(0))));
+            assert!((0..3).all(|i| std::ptr::eq(slab.chunks[i].get(0), Chunk::released().get(0))));
         }
+    }
+
+    #[test]
+    fn a_view_shares_the_groups_that_were_not_written() {
+        let mut slab = Slab::default();
+        let ids: Vec<_> = (0..=2 * GROUP * CHUNK).map(|_| slab.add(znode(b"old"))).collect();
+        let view = slab.view();
+        *slab.get_mut(ids[0]) = znode(b"new");
+        let added: Vec<_> = (0..GROUP * CHUNK).map(|_| slab.add(znode(b"new"))).collect();
+        assert_eq!(slab.reallocate(0, usize::MAX), None);
+        let is_shared = |index| std::ptr::eq(&slab.chunks[index], &view.chunks[index]);
+        assert_eq!([0, GROUP, 2 * GROUP].map(is_shared), [false, true, false]);
+        assert_eq!((view.len(), view.view_cost()), (ids.len(), 3));
+        assert!(ids.iter().all(|id| view.get(*id).data() == Some(b"old")));
+        drop(view);
+        slab.merge_step();
+        assert_eq!(slab.outdated_bytes(), 0);
+        assert!(added.iter().chain(&ids[..1]).all(|id| slab.get(*id).data() == Some(b"new")));
     }
 }
