@@ -349,16 +349,23 @@ def test_a_repair_keeps_the_id_on_the_same_hosts_only(lab, command, hosts):
     assert (common_id(ensemble) == old) == (hosts == "same")
 
 
-def test_empty_initial_members_accept_a_later_one_only_after_recover(lab):
+def grown_to_five(lab):
+    """An ensemble whose initial server lines list three members, and the lines of all five."""
     ensemble = new_ensemble(lab, [zk.OURS] * 5, config=DYNAMIC | {"initialMembership": "true"})
     initial, later = ensemble.servers[:3], ensemble.servers[3:]
-    lines = [f"server.{n}={ensemble[n].config[f'server.{n}']}" for n in (4, 5)]
+    lines = {f"server.{n}": ensemble[n].config[f"server.{n}"] for n in range(1, 6)}
     for number, server in enumerate(ensemble, 1):
         server.keeps_config = False
         server.config |= {f"server.{n}": None for n in (4, 5) if n != number}
     start(*initial)
     start(*later)
-    reconfigure(ensemble, ",".join(lines), None)
+    reconfigure(ensemble, ",".join(f"{key}={lines[key]}" for key in ("server.4", "server.5")), None)
+    return ensemble, lines
+
+
+def test_empty_initial_members_accept_a_later_one_only_after_recover(lab):
+    ensemble, _ = grown_to_five(lab)
+    initial = ensemble.servers[:3]
     paths = write(ensemble, "reconfigured")
     kill(*ensemble)
     start(*ensemble)
@@ -375,6 +382,49 @@ def test_empty_initial_members_accept_a_later_one_only_after_recover(lab):
     launch(ensemble[5])
     assert_all_serve(ensemble, paths)
     assert "Membership edited" not in ensemble[5].log.read_text()
+
+
+def test_an_empty_member_with_mostly_replaced_lines_follows_once_they_are_updated(lab):
+    ensemble, lines = grown_to_five(lab)
+    empty, survivor = ensemble[3], ensemble[5]
+    reconfigure(ensemble, None, "1,2")
+    kill(ensemble[1], ensemble[2])
+    paths = write(ensemble.servers[2:], "replaced")
+    assert_all_serve(ensemble.servers[2:], paths)
+    kill(*ensemble.servers[2:])
+    histories.wipe_disk(empty)
+    assert "Members: 3, 4, 5\n" in corruption.recover(survivor)
+    launch(empty, survivor)
+    wait_logged(empty, "Election connection established with server 5")
+    wait_logged(empty, "No leader for")
+    assert not empty.mode()
+    empty.kill()
+    empty.config |= lines | {"server.1": None, "server.2": None}
+    launch(empty)
+    assert_all_serve([empty, survivor], paths)
+
+
+def test_recover_takes_the_membership_from_the_lines_after_java(lab):
+    ensemble, lines = grown_to_five(lab)
+    paths = write(ensemble, "grown")
+    assert_all_serve(ensemble, paths)
+    kill(*ensemble)
+    # Java starts from the lines, so servers 4 and 5 are no longer members.
+    members = ensemble.servers[:3]
+    start(*(server.become(zk.JAVA) for server in members))
+    paths += write(members, "java")
+    assert_all_serve(members, paths)
+    kill(*members)
+    survivor, *lost = (server.become(zk.OURS) for server in members)
+    histories.wipe_disk(*lost)
+    survivor.config["server.4"] = lines["server.4"]
+    survivor.config_file()
+    assert "Members: 1, 2, 3, 4\n" in corruption.recover(survivor, "--dry-run")
+    survivor.config["server.4"] = None
+    survivor.config_file()
+    assert "Members: 1, 2, 3\n" in corruption.recover(survivor)
+    launch(*members)
+    assert_all_serve(members, paths)
 
 
 def test_a_recovered_server_with_a_wrong_line_does_not_take_an_empty_member(lab):
