@@ -75,11 +75,10 @@ impl CommitThread {
                 break;
             }
             let outdated = driver.db().read().tree.outdated_bytes();
-            self.view.memory.record_outdated(outdated);
-            if outdated > 0 {
-                // The batch may have freed some of them, and an idle server allocates nothing.
+            if outdated < self.view.memory.outdated() {
                 background::merge_freed_blocks();
             }
+            self.view.memory.record_outdated(outdated);
             if self.view.is_behind() && log_limiter.allows(self.now().mono) {
                 log::warn!("{BEHIND}");
             }

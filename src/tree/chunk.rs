@@ -37,18 +37,18 @@ impl Chunk {
 
     #[inline]
     pub fn get(&self, place: usize) -> &Znode {
-        if let Some(copies) = &self.copies
-            && let Some(copy) = &copies[place]
-        {
-            return copy;
-        }
-        &self.places[place]
+        self.copy_at(place).unwrap_or(&self.places[place])
+    }
+
+    #[inline]
+    fn copy_at(&self, place: usize) -> Option<&Znode> {
+        self.copies.as_ref()?[place].as_deref()
     }
 
     /// Adds the memory of an outdated version to `outdated`, if this leaves one.
     #[inline]
     pub fn get_mut(&mut self, place: usize, outdated: &mut usize) -> &mut Znode {
-        if self.has_copies() || Arc::strong_count(&self.places) > 1 {
+        if self.copy_at(place).is_some() || Arc::strong_count(&self.places) > 1 {
             return self.copy(place, outdated);
         }
         &mut Arc::make_mut(&mut self.places)[place]

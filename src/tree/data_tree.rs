@@ -11,6 +11,7 @@ use crate::wire::{Acl, StatPersisted, path as paths, perms};
 
 use super::acl::{AclId, AclTable};
 use super::charsets::{CharsetOffsets, depends_on_charset};
+use super::chunk::CHUNK;
 use super::digest::{DIGEST_VERSION, DigestHistory, ZxidDigest, node_digest};
 use super::footprint::znode_bytes;
 use super::index::{Index, SEGMENTS, hash_path};
@@ -161,9 +162,10 @@ impl DataTree {
         }
     }
 
-    /// The number of pointers that [`Self::clone_for_reads`] copies.
+    /// The cost of [`Self::clone_for_reads`], in pointers. It includes those that writes may clone
+    /// while the view exists.
     pub(crate) fn freeze_cost(&self) -> usize {
-        self.slab.view_cost() + SEGMENTS + self.acls.capacity()
+        self.slab.places() / CHUNK + SEGMENTS + self.acls.capacity()
     }
 
     /// The number of znodes that [`Self::descendant_count`] visits, up to `limit`.
@@ -348,6 +350,10 @@ impl DataTree {
     /// The ephemeral nodes of a session.
     pub fn ephemerals(&self, session: i64) -> impl Iterator<Item = NodeId> {
         self.ephemerals.get(&session).into_iter().flat_map(|owned| owned.iter()).copied()
+    }
+
+    pub(crate) fn ephemeral_count_of(&self, session: i64) -> usize {
+        self.ephemerals.get(&session).map_or(0, |owned| owned.len())
     }
 
     /// The ephemerals of each session, in constant time per session. Changing a set copies it while

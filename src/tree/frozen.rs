@@ -19,7 +19,7 @@ pub struct FrozenTree {
     slab: Slab,
     root: NodeId,
     acls: Vec<(i64, Arc<[Acl]>)>,
-    sessions: Vec<(i64, i32)>,
+    sessions: Box<[(i64, i32)]>,
     digest: Option<ZxidDigest>,
     last_zxid: i64,
     snapshot_bytes: u64,

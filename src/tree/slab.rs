@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::chunk::{CHUNK, Chunk};
-use super::chunk_table::{ChunkTable, GROUP};
+use super::chunk_table::ChunkTable;
 use super::node::{NodeId, Znode};
 
 const ALL_VACANT: u64 = u64::MAX;
@@ -30,11 +30,6 @@ impl Slab {
     pub fn view(&self) -> Self {
         let views = Arc::clone(&self.views);
         Self { chunks: self.chunks.clone(), used: self.used, views, ..Self::default() }
-    }
-
-    /// The number of pointers that [`Self::view`] clones.
-    pub fn view_cost(&self) -> usize {
-        self.chunks.len().div_ceil(GROUP)
     }
 
     fn has_views(&self) -> bool {
@@ -267,6 +262,7 @@ impl Slab {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tree::chunk_table::GROUP;
     use crate::tree::{AclId, EphemeralKind};
 
     fn znode(data: &[u8]) -> Znode {
@@ -295,6 +291,23 @@ mod tests {
     }
 
     #[test]
+    fn writes_after_the_last_view_copy_nothing() {
+        let mut slab = Slab::default();
+        let ids = [(); 2].map(|()| slab.add(znode(b"old")));
+        let view = slab.view();
+        *slab.get_mut(ids[0]) = znode(b"new");
+        drop(view);
+        let outdated = slab.outdated_bytes();
+        for id in ids {
+            *slab.get_mut(id) = znode(&[7; 100]);
+        }
+        assert_eq!(slab.outdated_bytes(), outdated);
+        slab.merge_step();
+        assert_eq!(slab.outdated_bytes(), 0);
+        assert_eq!(ids.map(|id| slab.get(id).data().unwrap()), [[7; 100]; 2]);
+    }
+
+    #[test]
     fn vacant_chunks_are_released_and_used_again() {
         let mut slab = Slab::default();
         for has_view in [false, true, false] {
@@ -318,7 +331,7 @@ mod tests {
         assert_eq!(slab.reallocate(0, usize::MAX), None);
         let is_shared = |index| std::ptr::eq(&slab.chunks[index], &view.chunks[index]);
         assert_eq!([0, GROUP, 2 * GROUP].map(is_shared), [false, true, false]);
-        assert_eq!((view.len(), view.view_cost()), (ids.len(), 3));
+        assert_eq!(view.len(), ids.len());
         assert!(ids.iter().all(|id| view.get(*id).data() == Some(b"old")));
         drop(view);
         slab.merge_step();

@@ -78,7 +78,7 @@ fn sessions(
         if is_leader || all.contains_key(id) {
             let session = all.entry(*id).or_default();
             session.timeout_ms.get_or_insert(*timeout_ms);
-            session.ephemerals = db.tree.ephemerals(*id).count();
+            session.ephemerals = db.tree.ephemeral_count_of(*id);
         }
     }
     drop(db);
