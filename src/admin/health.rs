@@ -126,7 +126,7 @@ impl HealthSnapshot {
             free: [0, 1].map(|i| sys::free_space(&dirs[i]).unwrap_or(u64::MAX)),
             snapshots: fs::read_dir(&dirs[0])
                 .map_or(0, |files| files.flatten().filter(is_snapshot).count()),
-            failed_snapshots: context.metrics.totals().failed_snapshots,
+            failed_snapshots: context.metrics.totals_without_namespaces().failed_snapshots,
             dirs: dirs.map(|dir| dir.display().to_string()),
             autopurge_enabled: config.purge_interval_ms > 0,
             slow_fsyncs,
@@ -352,7 +352,7 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
             next += history::STEP;
             thread::sleep(next.saturating_duration_since(Instant::now()));
             let zxid = context.has_quorum().then(|| context.db.read().tree.last_zxid());
-            context.history().add(&context.metrics.totals(), zxid);
+            context.history().add(&context.metrics.totals_without_namespaces(), zxid);
             if !context.view.memory.views_are_costly()
                 && let Some(limits) = scanner.step(&context.db, context.config.jute_max_buffer)
             {

@@ -316,6 +316,11 @@ impl<T: Tally> KeyedSet<T> {
     }
 
     fn add_to(&self, total: &mut BTreeMap<Box<str>, T>) {
+        // Requests wait for the lock, so the large entries are allocated without it.
+        let keys: Vec<_> = self.lock().by_key.keys().cloned().collect();
+        for key in keys {
+            total.entry(key).or_default();
+        }
         for (key, tally) in &self.lock().all {
             total.entry(key.clone()).or_default().add_all(tally);
         }
@@ -436,8 +441,6 @@ macro_rules! metrics {
                 let _ = n;
                 self.proposal_sizes.add_to(&mut totals.proposal_sizes);
                 totals.slow_fsyncs += self.slow_fsyncs.get();
-                self.read_per_namespace.add_to(&mut totals.read_per_namespace);
-                self.write_per_namespace.add_to(&mut totals.write_per_namespace);
                 self.quota_exceeded_error_per_namespace.add_to(&mut totals.quota_exceeded);
                 self.refused_clients.add_to(&mut totals.refused_clients);
                 self.ack_latency.add_to(&mut totals.ack_latency);
@@ -553,6 +556,16 @@ impl Registry {
     }
 
     pub fn totals(&self) -> Totals {
+        let mut totals = self.totals_without_namespaces();
+        for shard in self.lock().iter() {
+            shard.read_per_namespace.add_to(&mut totals.read_per_namespace);
+            shard.write_per_namespace.add_to(&mut totals.write_per_namespace);
+        }
+        totals
+    }
+
+    /// Omits the reads and writes per namespace, which can take megabytes.
+    pub(crate) fn totals_without_namespaces(&self) -> Totals {
         let mut totals = Totals::default();
         self.lock().iter().for_each(|shard| shard.add_to(&mut totals));
         totals

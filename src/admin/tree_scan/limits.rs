@@ -2,6 +2,7 @@
 //! scans a frozen view, so the write path and the znodes themselves keep no extra state.
 
 use super::sizes::{self, Largest};
+use crate::base::background;
 use crate::tree::{Db, FrozenTree, NodeId};
 
 /// The share of a limit at which an alert is raised.
@@ -26,7 +27,10 @@ pub struct LimitUse {
 impl LimitUse {
     fn scan(tree: &FrozenTree, limit: u64, value: impl Fn(NodeId) -> u64) -> Self {
         let mut largest = Largest::new(MAX_NAMED);
-        tree.subtree(tree.root()).for_each(|id| largest.add((value(id), id)));
+        for id in tree.subtree(tree.root()) {
+            largest.add((value(id), id));
+            background::step();
+        }
         let largest: Vec<_> = largest.into_sorted().collect();
         let is_near = |(value, _): &&(u64, NodeId)| value * 100 >= limit.max(1) * WARNING_PERCENT;
         let near = largest.iter().filter(is_near);

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
+use crate::base::background;
 use crate::tree::{AclId, FrozenTree, NodeId};
 use crate::wire::Acl;
 
@@ -97,6 +98,7 @@ pub fn measure(
         }
         let (id, size) = (*id, *size);
         stack.pop();
+        background::step();
         if (1..=query.depth).contains(&stack.len()) {
             subtrees.add(ranked(size, id));
         }
