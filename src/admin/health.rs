@@ -13,7 +13,7 @@ use super::tree_scan::limits::{Scanner, TreeLimits};
 use super::usage::viewer::Viewer;
 use super::{conf, history};
 use crate::base::log_limiter::LogLimiter;
-use crate::base::sys;
+use crate::base::{disk_calls, sys};
 use crate::config::{QuorumConfig, ServerSpec};
 use crate::replica::{Replica, ReplicaReport, UnreachableCause};
 use crate::storage::layout;
@@ -64,6 +64,7 @@ pub struct HealthSnapshot {
 /// The kinds of alert, most severe first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Alert {
+    DiskStall,
     Recovery,
     NoLeader,
     UnreachableVoters,
@@ -88,7 +89,10 @@ impl Alert {
     /// How often the alert is logged; `None` if the event is already logged where it occurs.
     fn log_interval(self) -> Option<Duration> {
         match self {
-            Self::SnapshotFailures | Self::SlowFsync | Self::CertificateExpiry => None,
+            Self::DiskStall
+            | Self::SnapshotFailures
+            | Self::SlowFsync
+            | Self::CertificateExpiry => None,
             Self::Recovery | Self::NoLeader => Some(Duration::from_secs(60)),
             Self::AutopurgeDisabled => Some(DAY),
             _ => Some(Duration::from_secs(600)),
@@ -99,6 +103,16 @@ impl Alert {
 impl HealthSnapshot {
     /// `node` is the commit thread's report, if it responded.
     pub fn of(context: &AdminContext, node: Option<&ReplicaReport>) -> Self {
+        let dirs = conf::directories(&context.config);
+        Self {
+            free: [0, 1].map(|i| sys::free_space(&dirs[i]).unwrap_or(u64::MAX)),
+            snapshots: fs::read_dir(&dirs[0])
+                .map_or(0, |files| files.flatten().filter(is_snapshot).count()),
+            ..Self::without_disk_io(context, node)
+        }
+    }
+
+    fn without_disk_io(context: &AdminContext, node: Option<&ReplicaReport>) -> Self {
         let config = &context.config;
         let contacts = node.iter().flat_map(|node| &node.contacts);
         let unreachable = node.iter().flat_map(|node| &node.unreachable);
@@ -109,7 +123,6 @@ impl HealthSnapshot {
         let describe = |(id, reason): &(i64, Option<UnreachableCause>)| {
             (describe_voter(membership, *id), reason.clone())
         };
-        // Release the history lock before any disk I/O.
         let (rejected, slow_fsyncs, certificates) = {
             let history = context.history();
             (history.refusals().clone(), history.slow_syncs(), history.certificates.clone())
@@ -123,9 +136,8 @@ impl HealthSnapshot {
             slowest: contacts
                 .filter_map(|contact| Some((contact.sid, contact.log?.1)))
                 .max_by_key(|(_, lag)| *lag),
-            free: [0, 1].map(|i| sys::free_space(&dirs[i]).unwrap_or(u64::MAX)),
-            snapshots: fs::read_dir(&dirs[0])
-                .map_or(0, |files| files.flatten().filter(is_snapshot).count()),
+            free: [u64::MAX; 2],
+            snapshots: 0,
             failed_snapshots: context.metrics.totals_without_namespaces().failed_snapshots,
             dirs: dirs.map(|dir| dir.display().to_string()),
             autopurge_enabled: config.purge_interval_ms > 0,
@@ -327,7 +339,13 @@ fn alerts(
     node: Option<&ReplicaReport>,
     may_see: &mut dyn FnMut(&str) -> bool,
 ) -> BTreeMap<Alert, String> {
-    let mut alerts = HealthSnapshot::of(context, node).alerts(may_see);
+    let stall = disk_calls::stall();
+    let health = match stall {
+        Some(_) => HealthSnapshot::without_disk_io(context, node),
+        None => HealthSnapshot::of(context, node),
+    };
+    let mut alerts = health.alerts(may_see);
+    alerts.extend(stall.map(|stall| (Alert::DiskStall, stall.to_string())));
     let recovery = node.and_then(|_| context.status.inspect(|node| node.member_state().alert())?);
     alerts.extend(recovery.map(|text| (Alert::Recovery, text)));
     let memory = MemoryUse::of(context, node.is_some()).alert();

@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use crate::base::disk_calls;
 #[doc(hidden)]
 pub use crate::compat::host::*;
 
@@ -26,7 +27,11 @@ pub fn max_open_files() -> i64 {
 }
 
 /// The size of a file, or of all files under a directory. Files deleted meanwhile count as 0.
+/// So do all files while a disk has stalled, so that the server can still report its state.
 pub fn directory_size(path: &Path) -> u64 {
+    if disk_calls::stall().is_some() {
+        return 0;
+    }
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| directory_size(&entry.path())).sum(),
         Err(_) => fs::metadata(path).map_or(0, |file| file.len()),

@@ -6,7 +6,7 @@ use std::io;
 use std::thread;
 use std::time::Instant;
 
-use crate::base::sys;
+use crate::base::{disk_calls, sys};
 
 /// Does a job when the machine has nothing better to do, so that clients hardly notice it; returns
 /// when it is done. On a thread of its own: a priority once lowered stays low.
@@ -18,7 +18,7 @@ pub fn run<T: Send>(name: &str, job: impl FnOnce() -> T + Send) -> io::Result<T>
     };
     thread::scope(|scope| {
         let thread = thread::Builder::new().name(name.into());
-        let done = thread.spawn_scoped(scope, job)?.join();
+        let done = thread.spawn_scoped(scope, disk_calls::inherit(job))?.join();
         Ok(done.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
 }

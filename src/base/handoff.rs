@@ -6,6 +6,8 @@ use std::{io, mem, panic, thread};
 
 use crossbeam_channel::unbounded;
 
+use super::disk_calls;
+
 /// The batches that exist at once. A job of no more starts no thread.
 const BATCHES: usize = 4;
 
@@ -36,7 +38,7 @@ pub(crate) fn run<B: Default + Send>(
         let mut count = 0;
         let produced = produce(&mut |batch| {
             count += 1;
-            if let Some(job) = job.take_if(|_| count > BATCHES) {
+            if let Some(job) = job.take_if(|_| count > BATCHES).map(disk_calls::inherit) {
                 consumer = thread::Builder::new().name(name.into()).spawn_scoped(scope, job).ok();
             }
             if consumer.is_none() {

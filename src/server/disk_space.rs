@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::boot::StorageSettings;
-use crate::base::sys;
+use crate::base::{disk_calls, sys};
 use crate::replica::Boot;
 use crate::storage::compaction;
 use crate::storage::disk::{Disk, Existing};
@@ -41,7 +41,8 @@ impl FreeSpace {
     pub(super) fn logged(&self, bytes: u64) {
         let left = self.until_next_sample.load(Relaxed).checked_sub(bytes).unwrap_or_else(|| {
             // Some file systems report 0 when they do not know.
-            let free = sys::free_space(&self.dir).ok().filter(|free| *free > 0);
+            let free =
+                disk_calls::track(|| sys::free_space(&self.dir)).ok().filter(|free| *free > 0);
             self.sample.store(free.unwrap_or(NO_SAMPLE), Relaxed);
             free.map_or(HEADROOM, |free| (free / 32).min(HEADROOM))
         });

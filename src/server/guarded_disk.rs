@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use super::exit;
+use crate::base::disk_calls::DiskCall;
 use crate::base::sys;
 use crate::storage::disk::{DirEntry, DiskFile, Existing, FileStat};
 use crate::storage::last_log::LogId;
@@ -41,6 +42,8 @@ impl GuardedDisk {
 
     /// Exits if a directory has been replaced by one with other data.
     pub fn check(&self) -> io::Result<()> {
+        // Includes the wait for a lock, which is held only for disk calls.
+        let _call = DiskCall::begin();
         for (path, dir) in &self.dirs {
             match self.check_dir(path, &mut dir.lock().unwrap_or_else(PoisonError::into_inner)) {
                 // The repair recreates it.

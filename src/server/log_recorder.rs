@@ -5,6 +5,7 @@ use std::thread::{self, JoinHandle};
 
 use super::boot::StorageSettings;
 use super::exit;
+use crate::base::disk_calls;
 use crate::storage::last_log::{self, LogId};
 
 #[derive(Default)]
@@ -31,7 +32,7 @@ impl LogRecorder {
     pub fn wait(&mut self) {
         if let Some(thread) = self.running.take() {
             // A panic exits the process.
-            let _ = thread.join();
+            let _ = disk_calls::track(|| thread.join());
         }
     }
 }

@@ -15,6 +15,7 @@ use super::log_orders::Packed;
 use super::log_recorder::LogRecorder;
 use super::peers::{Links, wait_until_handled};
 use crate::base::busy_clock;
+use crate::base::disk_calls::{self, Waiter};
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
 use crate::base::metrics::ServerMetrics;
 use crate::base::{background, large_snapshot};
@@ -62,7 +63,8 @@ pub fn start(
     members.into_iter().for_each(|files| worker.keep_members(files));
     worker.report_to(Arc::clone(&reports.files.manifest));
     let mut thread = LogThread { settings, worker, recorder: LogRecorder::default(), reports };
-    let thread = thread::Builder::new().name("log".into()).spawn(move || thread.run(ordered))?;
+    let run = move || disk_calls::on_behalf_of(Waiter::Log, || thread.run(ordered));
+    let thread = thread::Builder::new().name("log".into()).spawn(run)?;
     Ok((orders, thread))
 }
 
@@ -247,7 +249,7 @@ impl LogThread {
     fn reload(&mut self) -> Result<(), StorageError> {
         // The batch that has ordered this ends by discarding a large tree.
         wait_until_handled(&self.reports.events);
-        large_snapshot::wait(Duration::MAX);
+        disk_calls::track(|| large_snapshot::wait(Duration::MAX));
         let _ = self.reports.events.send(boot::reload(&self.settings)?.into());
         Ok(())
     }

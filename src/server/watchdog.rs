@@ -5,9 +5,11 @@
 //!
 //! It counts its own seconds, so that time in which the process or the machine stands still is
 //! none. Limits are such that only who is lost reaches them: a batch of commits, or a tree that is
-//! replaced, takes a second or two; a disk may hang and come back, which the ensemble gets over
-//! without this server. How long the log takes to load a tree or to keep a leader's snapshot
-//! depends on their size alone: while it is at that, it is not judged.
+//! replaced, takes a second or two. How long the log takes to load a tree or to keep a leader's
+//! snapshot depends on their size alone: while it is at that, it is not judged.
+//!
+//! A second in which a thread waits for the disk does not count either. Exiting would not help,
+//! and an outage of shared storage would stop every member.
 
 use std::thread;
 use std::time::Duration;
@@ -15,6 +17,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 
 use super::exit;
+use crate::base::disk_calls::{self, Wait, Waiter};
 use crate::base::mailbox;
 use crate::net::Clients;
 use crate::replica::driver::Input;
@@ -25,6 +28,8 @@ const BEAT: Duration = Duration::from_secs(1);
 const BEATS: u32 = 60;
 /// Beats that the log has.
 const LOG_BEATS: u32 = 300;
+/// Beats between two warnings about a stalled disk.
+const STALL_WARNING_INTERVAL: u32 = 60;
 
 /// The thread ends when this is dropped.
 pub struct Watchdog {
@@ -36,7 +41,7 @@ impl Watchdog {
         let (alive, ended) = bounded(0);
         let mut watched = vec![
             Watched::new("commit", BEATS, ask_commit(events.clone())),
-            Watched::new("log", LOG_BEATS, ask_log(events)),
+            Watched { blocked_by: Waiter::Log, ..Watched::new("log", LOG_BEATS, ask_log(events)) },
         ];
         for index in 0..clients.io_threads() {
             let clients = clients.clone();
@@ -44,15 +49,38 @@ impl Watchdog {
             watched.push(Watched::new(&format!("io-{index}"), BEATS, ask));
         }
         thread::Builder::new().name("watchdog".into()).spawn(move || {
+            let mut stall_log = StallLog::default();
             while let Err(RecvTimeoutError::Timeout) = ended.recv_timeout(BEAT) {
+                let waiter = disk_calls::tick();
+                stall_log.beat(disk_calls::stall());
                 for thread in &mut watched {
-                    if thread.is_stuck() {
+                    let waits_for_disk = waiter >= Some(thread.blocked_by);
+                    if thread.is_stuck(waits_for_disk) {
                         exit::on_stuck(&thread.name, thread.limit);
                     }
                 }
             }
         })?;
         Ok(Self { _alive: alive })
+    }
+}
+
+/// Logs the stalls of a disk. The `health` thread cannot, since it may wait for the same disk.
+#[derive(Default)]
+struct StallLog {
+    beats: u32,
+}
+
+impl StallLog {
+    fn beat(&mut self, stall: Option<Wait>) {
+        match stall {
+            Some(stall) if self.beats.is_multiple_of(STALL_WARNING_INTERVAL) => {
+                log::warn!("{stall}")
+            }
+            None if self.beats > 0 => log::info!("Disk stall ended: the disk responds again"),
+            _ => {}
+        }
+        self.beats = stall.map_or(0, |_| self.beats + 1);
     }
 }
 
@@ -80,6 +108,8 @@ fn post(events: &mailbox::Sender<Input>, event: Event) {
 struct Watched {
     name: String,
     limit: u32,
+    /// The least severe waiter whose disk calls block this thread.
+    blocked_by: Waiter,
     ask: Box<dyn Fn(Sender<()>) + Send>,
     asked: Option<Receiver<()>>,
     /// Beats since it was asked first.
@@ -88,16 +118,17 @@ struct Watched {
 
 impl Watched {
     fn new(name: &str, limit: u32, ask: impl Fn(Sender<()>) + Send + 'static) -> Self {
-        Self { name: name.into(), limit, ask: Box::new(ask), asked: None, missed: 0 }
+        let blocked_by = Waiter::AllRequests;
+        Self { name: name.into(), limit, blocked_by, ask: Box::new(ask), asked: None, missed: 0 }
     }
 
     /// One beat. True when it has missed too many.
-    fn is_stuck(&mut self) -> bool {
+    fn is_stuck(&mut self, waits_for_disk: bool) -> bool {
         match self.asked.as_ref().map(Receiver::try_recv) {
-            Some(Err(TryRecvError::Empty)) => self.missed += 1,
+            Some(Err(TryRecvError::Empty)) => self.missed += u32::from(!waits_for_disk),
             // It could not be asked.
             Some(Err(TryRecvError::Disconnected)) => {
-                self.missed += 1;
+                self.missed += u32::from(!waits_for_disk);
                 self.asked = None;
             }
             Some(Ok(())) | None => (self.missed, self.asked) = (0, None),
@@ -126,7 +157,7 @@ mod tests {
     }
 
     fn beats(watched: &mut Watched) -> usize {
-        (1..100).find(|_| watched.is_stuck()).expect("it is never found out")
+        (1..100).find(|_| watched.is_stuck(false)).expect("it is never found out")
     }
 
     #[test]
@@ -140,11 +171,19 @@ mod tests {
     fn who_answers_late_is_not() {
         let (mut thread, asked) = watched();
         for _ in 0..20 {
-            assert!(!thread.is_stuck() && !thread.is_stuck() && !thread.is_stuck());
+            assert!(!thread.is_stuck(false) && !thread.is_stuck(false) && !thread.is_stuck(false));
             asked.lock().unwrap().drain(..).for_each(|answer| answer.send(()).unwrap());
         }
-        assert!(!thread.is_stuck());
+        assert!(!thread.is_stuck(false));
         assert_eq!(beats(&mut thread), 3, "but it is when it no longer does");
+    }
+
+    #[test]
+    fn waiting_for_the_disk_pauses_the_count() {
+        let (mut thread, _asked) = watched();
+        assert!(!thread.is_stuck(false) && !thread.is_stuck(false));
+        assert!((0..100).all(|_| !thread.is_stuck(true)));
+        assert_eq!(beats(&mut thread), 2);
     }
 
     #[test]

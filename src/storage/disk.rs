@@ -20,6 +20,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 // Like `run_both`, it uses a thread on whose timing no result depends.
 pub(super) use crate::base::handoff;
+
+use crate::base::disk_calls::{self, DiskCall};
 use crate::base::sys;
 
 #[doc(hidden)]
@@ -215,18 +217,21 @@ pub fn parent(path: &Path) -> &Path {
 
 /// When a file of the real file system was last written.
 pub(super) fn modified(path: &Path) -> Option<SystemTime> {
+    let _call = DiskCall::begin();
     fs::metadata(path).and_then(|file| file.modified()).ok()
 }
 
 /// Whether a file of the real file system has another name, for example in a backup of hard links.
 pub(super) fn is_linked(path: &Path) -> bool {
+    let _call = DiskCall::begin();
     fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file() || meta.nlink() > 1)
 }
 
 /// Runs each task once: concurrently, unless no thread can be started.
 pub(super) fn run_both(first: impl FnOnce(), mut second: impl FnMut() + Send) {
     let has_run = thread::scope(|scope| {
-        let spawned = thread::Builder::new().name("fsync".into()).spawn_scoped(scope, &mut second);
+        let job = disk_calls::inherit(&mut second);
+        let spawned = thread::Builder::new().name("fsync".into()).spawn_scoped(scope, job);
         first();
         spawned.is_ok()
     });
@@ -255,7 +260,7 @@ impl Read for FileReader {
     }
 }
 
-/// The machine's own file systems.
+/// The machine's own file systems. Each call counts as a `DiskCall`, for the watchdog.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealDisk;
 
@@ -271,6 +276,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        let _call = DiskCall::begin();
         if self.is_dir(dir) {
             return Ok(());
         }
@@ -322,6 +328,7 @@ impl Disk for RealDisk {
     }
 
     fn create_like(&self, path: &Path, model: &Path) -> io::Result<Box<dyn DiskFile>> {
+        let _call = DiskCall::begin();
         let model = metadata(model)?;
         // An existing file would keep its mode. If it cannot be removed, creating it fails.
         let _ = self.remove(path);
@@ -329,13 +336,14 @@ impl Disk for RealDisk {
         let file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
         // Root may do this. Anyone else keeps the file, and so can still read it.
         let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
-        Ok(Box::new(RealFile(file)))
+        Ok(Box::new(RealFile::new(file)))
     }
 
     fn create_direct(&self, path: &Path, existing: Existing) -> io::Result<Box<dyn DiskFile>> {
+        let _call = DiskCall::begin();
         let file = create(path, existing)?;
         // Direct writes pad the file to whole blocks, which only truncation can undo.
-        match file.0.set_len(0).and_then(|()| sys::open_direct(path)) {
+        match file.fd.set_len(0).and_then(|()| sys::open_direct(path)) {
             Ok(direct) => Ok(Box::new(DirectFile::new(file, direct))),
             Err(e) => {
                 log::debug!("Direct I/O is unavailable for {}: {e}", path.display());
@@ -352,26 +360,32 @@ impl Disk for RealDisk {
 
     #[cfg(target_os = "linux")]
     fn evict(&self, path: &Path) {
+        let _call = DiskCall::begin();
         fs::File::open(path).iter().for_each(sys::evict);
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(RealFile(fs::File::open(path)?)))
+        let _call = DiskCall::begin();
+        Ok(Box::new(RealFile::new(fs::File::open(path)?)))
     }
 
     fn open_write(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(RealFile(fs::OpenOptions::new().read(true).write(true).open(path)?)))
+        let _call = DiskCall::begin();
+        Ok(Box::new(RealFile::new(fs::OpenOptions::new().read(true).write(true).open(path)?)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let _call = DiskCall::begin();
         sys::retry(|| fs::rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        let _call = DiskCall::begin();
         sys::retry(|| fs::remove_file(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        let _call = DiskCall::begin();
         match fs::File::open(dir)?.sync_all() {
             // As the shared folders of VirtualBox answer. There is nothing else to be done.
             Err(e) if sys::is_unsupported(&e) => {
@@ -393,21 +407,24 @@ impl Disk for RealDisk {
 }
 
 fn metadata(path: &Path) -> io::Result<fs::Metadata> {
+    let _call = DiskCall::begin();
     sys::retry(|| fs::metadata(path))
 }
 
 fn read_dir(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    let _call = DiskCall::begin();
     sys::retry(|| fs::read_dir(dir)?.collect())
 }
 
 fn create(path: &Path, existing: Existing) -> io::Result<RealFile> {
+    let _call = DiskCall::begin();
     let mut options = fs::OpenOptions::new();
     options.read(true).write(true);
     match existing {
         Existing::Refuse => options.create_new(true),
         Existing::Replace => options.create(true).truncate(true).custom_flags(libc::O_NOFOLLOW),
     };
-    Ok(RealFile(options.open(path)?))
+    Ok(RealFile::new(options.open(path)?))
 }
 
 fn millis(time: SystemTime) -> i64 {
@@ -417,36 +434,59 @@ fn millis(time: SystemTime) -> i64 {
     }
 }
 
-struct RealFile(fs::File);
+struct RealFile {
+    fd: fs::File,
+    /// Dropped after `fd`, since closing a file can wait for the disk.
+    closing: Option<DiskCall>,
+}
+
+impl RealFile {
+    fn new(fd: fs::File) -> Self {
+        Self { fd, closing: None }
+    }
+}
+
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        self.closing = Some(DiskCall::begin());
+    }
+}
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
-        Ok(sys::retry(|| self.0.metadata())?.len())
+        let _call = DiskCall::begin();
+        Ok(sys::retry(|| self.fd.metadata())?.len())
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        sys::retry(|| self.0.read_at(buf, offset))
+        let _call = DiskCall::begin();
+        sys::retry(|| self.fd.read_at(buf, offset))
     }
 
     fn data_from(&self, offset: u64) -> io::Result<Option<u64>> {
-        sys::data_from(&self.0, offset)
+        let _call = DiskCall::begin();
+        sys::data_from(&self.fd, offset)
     }
 
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        let _call = DiskCall::begin();
+        self.fd.write_all_at(bytes, offset)
     }
 
     fn set_len(&mut self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        let _call = DiskCall::begin();
+        self.fd.set_len(len)
     }
 
     fn write_back(&mut self, offset: u64, len: u64) -> io::Result<()> {
-        sys::write_back(&self.0, offset, len)
+        let _call = DiskCall::begin();
+        sys::write_back(&self.fd, offset, len)
     }
 
     fn sync_data(&mut self) -> io::Result<Duration> {
+        let _call = DiskCall::begin();
         let start = Instant::now();
-        self.0.sync_data()?;
+        self.fd.sync_data()?;
         Ok(start.elapsed())
     }
 }
@@ -461,7 +501,7 @@ const BLOCK: usize = 4096;
 struct DirectFile {
     file: RealFile,
     /// The same file; `None` when its file system does not take direct writes after all.
-    direct: Option<fs::File>,
+    direct: Option<RealFile>,
     /// Where the block begins that the last write ended in, and what of it was written.
     block: u64,
     tail: Vec<u8>,
@@ -474,13 +514,15 @@ struct DirectFile {
 impl DirectFile {
     /// Of a file without content.
     fn new(file: RealFile, direct: fs::File) -> Self {
-        let identity = sys::identity_and_len(&file.0).map(|(identity, _)| identity);
-        let (tail, buffer, is_local) = (Vec::new(), Vec::new(), sys::is_local(&file.0));
-        Self { file, direct: Some(direct), block: 0, tail, buffer, identity, is_local }
+        let identity = sys::identity_and_len(&file.fd).map(|(identity, _)| identity);
+        let (tail, buffer, is_local) = (Vec::new(), Vec::new(), sys::is_local(&file.fd));
+        let direct = Some(RealFile::new(direct));
+        Self { file, direct, block: 0, tail, buffer, identity, is_local }
     }
 
     /// Writes blocks that begin where the last write ended in one; `false` if that cannot be.
     fn append(&mut self, offset: u64, bytes: &[u8]) -> io::Result<bool> {
+        let _call = DiskCall::begin();
         let Some(direct) = &self.direct else { return Ok(false) };
         let end = offset + bytes.len() as u64;
         let whole = end.next_multiple_of(BLOCK as u64);
@@ -498,7 +540,7 @@ impl DirectFile {
         old.copy_from_slice(&self.tail);
         new.copy_from_slice(bytes);
         padding.fill(0);
-        let written = is_taken(direct.write_all_at(blocks, self.block))?;
+        let written = is_taken(direct.fd.write_all_at(blocks, self.block))?;
         let kept = (end % BLOCK as u64) as usize;
         self.tail.clear();
         self.tail.extend_from_slice(&blocks[(end - self.block) as usize - kept..][..kept]);
@@ -511,7 +553,8 @@ impl DirectFile {
 
     /// Writes zeros over whole blocks; `false` if that cannot be.
     fn append_zeros(&self, from: u64, to: u64) -> io::Result<bool> {
-        let Some(mut direct) = self.direct.as_ref() else { return Ok(false) };
+        let _call = DiskCall::begin();
+        let Some(mut direct) = self.direct.as_ref().map(|file| &file.fd) else { return Ok(false) };
         if direct.seek(SeekFrom::Start(from)).is_err() {
             return Ok(false);
         }
@@ -587,6 +630,7 @@ impl DiskFile for DirectFile {
     }
 
     fn is_at(&self, path: &Path, len: u64) -> bool {
+        let _call = DiskCall::begin();
         let named = self.identity.and_then(|_| match self.is_local {
             true => sys::identity_and_len_at(path),
             // Opening the file makes NFS revalidate its name.

@@ -70,6 +70,7 @@ tools/remote.rs UNHEALTHY: | {} | A report
 admin/commands/transfer.rs TIMEOUT s: does not lead within {} s
 
 monitoring
+base/disk_calls.rs STALL_SECONDS: disk call has taken {} s
 replica/election_history.rs MAX_ELECTIONS: last {} elections
 net/sampler.rs WINDOW_SECONDS: last {} seconds
 net/sampler.rs TARGET_SAMPLES: about {} samples

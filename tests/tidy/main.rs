@@ -42,7 +42,7 @@ const ADDRESSES: [&str; 7] = [
 ];
 /// Paths into the world outside, and to threads. A table that is made by `new` has a random hash;
 /// those of `hash` are made by `with_hasher`. (What libc does is unsafe, so `sys` alone does it.)
-const WORLD: [&str; 23] = [
+const WORLD: [&str; 24] = [
     "std::fs",
     "std::net",
     "std::thread",
@@ -57,6 +57,7 @@ const WORLD: [&str; 23] = [
     "crate::base::mailbox",
     "crate::base::backoff",
     "crate::base::background",
+    "crate::base::disk_calls",
     "crate::base::handoff",
     "crate::base::sys",
     "crate::transport",

@@ -11,6 +11,7 @@ use crate::auth::kerberos::libgssapi::{
     self, Credentials, CredentialsError, MemoryCache, default_realm,
 };
 use crate::auth::kerberos::mechanism::{Context, Initiator};
+use crate::base::disk_calls;
 use crate::config::{Config, KerberosKeys, SaslUsers};
 
 #[doc(hidden)]
@@ -34,7 +35,8 @@ impl Context for GssContext {
     fn step(&mut self, token: &[u8]) -> Result<(Vec<u8>, bool), String> {
         match &self.to {
             Some(to) => self.context.connect(&self.credentials, to, token),
-            None => self.context.accept(&self.credentials, token),
+            // The library reads the keytab, and contacts no KDC.
+            None => disk_calls::track(|| self.context.accept(&self.credentials, token)),
         }
     }
 

@@ -7,6 +7,7 @@ use log::Level;
 
 use super::Connection;
 use crate::auth::{AuthError, EnforceAuth};
+use crate::base::disk_calls::{self, Waiter};
 use crate::net::round::Round;
 use crate::wire::proto::{AuthPacket, SaslToken};
 use crate::wire::{ErrorCode, Id, Reader, Record, code};
@@ -67,7 +68,8 @@ impl Connection {
         let Some(token) = token else {
             return self.close(Level::Warn, format_args!("Malformed SASL packet: no token"));
         };
-        let answer = server.answer(self.sasl.get_or_insert_default(), &token).and_then(|answer| {
+        let step = || server.answer(self.sasl.get_or_insert_default(), &token);
+        let answer = disk_calls::on_behalf_of(Waiter::AllRequests, step).and_then(|answer| {
             let ids = self.with_ids(answer.ids).ok_or("too many identities")?;
             Ok((answer.token, ids))
         });

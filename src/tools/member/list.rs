@@ -73,6 +73,12 @@ fn list(arguments: &Arguments, remote: &Remote) -> Result<(Report, bool)> {
     {
         return Err(error);
     }
+    // A standalone server whose disk has stalled opens no session, but still has alerts.
+    if let [server] = &servers[..]
+        && State::ask(remote, server).is_ok_and(|it| it.mode.as_deref() == Some("standalone"))
+    {
+        return of_standalone(remote);
+    }
     progress("Membership unknown: listing only --server. Pass --config to see every member");
     let row = |address: &Address| Row::without_id(address.clone(), State::ask(remote, address));
     Ok(of_rows(&servers.iter().map(row).collect::<Vec<_>>()))
