@@ -120,3 +120,47 @@ impl Handover {
         if now - self.lease <= sync_limit_ms { reports } else { Vec::new() }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::session::TrackerKind;
+
+    const SESSION: i64 = 7;
+
+    /// The leader of epoch 5, established at time 0, and a session with a timeout of 10 s.
+    fn new_leader() -> (Expiry, SessionTracker) {
+        let kind = TrackerKind::Leader { local_sessions: false };
+        let mut tracker = SessionTracker::new(kind, &[(SESSION, 10_000)].into(), 1, 1 << 56, 0);
+        let mut expiry = Expiry::new(5, 4, 0);
+        expiry.inherit(1, 0, &mut tracker);
+        (expiry, tracker)
+    }
+
+    #[test]
+    fn only_the_previous_leader_lowers_a_deadline_and_not_below_reported_activity() {
+        let activity = |ms| SessionReport::Activity(vec![(SESSION, ms)]);
+        let handover = |epoch| SessionReport::Handover { epoch, sessions: vec![(SESSION, 3_000)] };
+        for (reports, deadline) in [
+            (vec![activity(6_000)], 10_000),
+            (vec![handover(3)], 10_000),
+            (vec![handover(4)], 3_000),
+            (vec![activity(6_000), handover(4)], 6_000),
+            (vec![handover(4), activity(6_000), activity(4_000)], 6_000),
+        ] {
+            let (mut expiry, mut tracker) = new_leader();
+            reports.into_iter().for_each(|report| expiry.receive(report, &mut tracker, 0));
+            assert_eq!(tracker.global().expire(deadline), []);
+            assert_eq!(tracker.global().expire(deadline + 1), [SESSION]);
+        }
+    }
+
+    #[test]
+    fn a_long_pause_counts_as_200_ms_and_counted_time_stays_counted() {
+        let (mut expiry, mut tracker) = new_leader();
+        for (now, left) in [(2_000, 8_000), (7_000, 7_800), (8_000, 6_800), (60_000, 6_600)] {
+            expiry.renew(now, &mut tracker, now);
+            assert_eq!(tracker.global().remaining(now), [(SESSION, left)]);
+        }
+    }
+}

@@ -12,11 +12,16 @@ mod mutate;
 #[path = "../support/process.rs"]
 mod process;
 
+mod admin_access;
+mod assumptions;
 mod cleanup;
 mod command_line;
 mod config;
+mod credentials;
 mod election_live;
 mod four_letter_words;
+mod harness;
 mod hostile;
+mod permissions;
 mod scripts;
 mod shell;

@@ -479,6 +479,27 @@ fn a_deposed_side_drops_its_clients_before_their_sessions_expire() {
     }
 }
 
+/// The lease ends long before the hold would.
+#[test]
+fn held_connections_close_when_their_lease_ends() {
+    for seed in 0..SEEDS {
+        let mut world = healthy(seed, |knobs| {
+            (knobs.observers, knobs.local_sessions) = (0, false);
+            (knobs.idle_clients, knobs.session_timeouts) = (knobs.clients, vec![2_000]);
+        });
+        let leader = world.leader().expect("a leader");
+        let has_clients = |w: &World, s| w.open_connections(s).count() > 0;
+        let follower = (0..world.knobs.voters).find(|s| *s != leader && has_clients(&world, *s));
+        let follower = follower.expect("a follower with clients");
+        world.isolate(follower);
+        world.reset_links_of(follower);
+        world.wait(SECOND);
+        assert!(has_clients(&world, follower), "seed {seed}: no connection is held");
+        world.wait(1_200 * MS);
+        assert!(!has_clients(&world, follower), "seed {seed}: held beyond the lease");
+    }
+}
+
 /// A follower has unanswered writes of clients that have since continued on other servers, and does
 /// not know that they have left. `check_session_order` fails if it submits those writes again.
 #[test]

@@ -4,7 +4,7 @@ mod port;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,7 @@ pub struct Server {
     /// With `zoo.cfg`, `data` and `log`, what it says.
     pub dir: PathBuf,
     pub port: u16,
+    command: Command,
 }
 
 impl Server {
@@ -29,6 +30,16 @@ impl Server {
     /// `launcher`: the words of a command that becomes the one behind them: program, `server` and
     /// configuration file.
     pub fn start_by(launcher: &[&str], name: &str, config: &str) -> Server {
+        Server::start_with(launcher, name, config, |_, _| {})
+    }
+
+    /// `prepare` gets the directory and the command before the first start.
+    pub fn start_with(
+        launcher: &[&str],
+        name: &str,
+        config: &str,
+        prepare: impl FnOnce(&Path, &mut Command),
+    ) -> Server {
         let dir = std::env::temp_dir().join(format!("ironkeeper-{name}-{}", std::process::id()));
         std::fs::create_dir_all(dir.join("data")).unwrap();
         std::fs::write(dir.join("data/myid"), "1").unwrap();
@@ -40,16 +51,26 @@ impl Server {
         let file = dir.join("zoo.cfg").display().to_string();
         let log = std::fs::File::create(dir.join("log")).unwrap();
         // The kernel kills it if we die.
-        let process = Command::new("setpriv")
+        let mut command = Command::new("setpriv");
+        command
             .args(["--pdeathsig", "KILL", "--"])
             .args(launcher)
             .args([env!("CARGO_BIN_EXE_ironkeeper"), "server", &file])
             .env("ZOO_LOG4J_PROP", "INFO,CONSOLE")
             .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        Server { process, dir, port }
+            .stderr(log);
+        prepare(&dir, &mut command);
+        Server { process: command.spawn().unwrap(), dir, port, command }
+    }
+
+    pub fn kill(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+
+    pub fn restart(&mut self) {
+        self.kill();
+        self.process = self.command.spawn().unwrap();
     }
 
     /// What the server answers to these bytes before it closes the connection.
@@ -80,8 +101,12 @@ pub fn read_all(mut stream: TcpStream) -> Option<String> {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
+        self.kill();
+        if std::thread::panicking() {
+            let log = std::fs::read_to_string(self.dir.join("log")).unwrap_or_default();
+            let tail = Vec::from_iter(log.lines().skip(log.lines().count().saturating_sub(30)));
+            eprintln!("--- {}\n{}", self.dir.display(), tail.join("\n"));
+        }
         std::fs::remove_dir_all(&self.dir).unwrap();
     }
 }
