@@ -156,6 +156,16 @@ mod tests {
     }
 
     #[test]
+    fn expiry_waits_for_a_silent_learner_until_its_lease_has_ended() {
+        let (mut expiry, _) = new_leader();
+        expiry.horizon().expect(1, 2, 5_000);
+        for (now, due_until) in [(6_000, 5_000), (7_499, 5_000), (7_500, 7_500)] {
+            expiry.advance_lease(now);
+            assert_eq!(expiry.due_until(), due_until);
+        }
+    }
+
+    #[test]
     fn a_long_pause_counts_as_200_ms_and_counted_time_stays_counted() {
         let (mut expiry, mut tracker) = new_leader();
         for (now, left) in [(2_000, 8_000), (7_000, 7_800), (8_000, 6_800), (60_000, 6_600)] {

@@ -278,6 +278,18 @@ fn observer() -> (Bench, LinkId) {
 }
 
 #[test]
+fn part_of_a_packet_keeps_a_link_alive() {
+    let (mut bench, link) = observer();
+    for _ in 0..5 {
+        bench.advance_to(bench.host.now.mono + 8_000);
+        bench.step(Event::Link { link, event: LinkEvent::Packets(Vec::new()) });
+    }
+    assert!(bench.replica().role_serves());
+    bench.advance_to(bench.host.now.mono + 12_000);
+    assert!(!bench.replica().role_serves());
+}
+
+#[test]
 fn an_observer_without_a_log_that_becomes_a_voter_has_what_its_disk_has() {
     let (mut bench, link) = observer();
     let (path, text) = ("/zookeeper/config".to_owned(), config("participant", FIRST + 1));

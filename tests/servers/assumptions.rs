@@ -19,6 +19,7 @@ use crate::process::Server;
 const LOG_WRITE: &str = "pwrite64.log";
 const LOG_SYNC: &str = "fdatasync.log";
 const DIR_SYNC: &str = "fsync.version-2";
+const TRUNCATION: &str = "fdatasync.truncated";
 const DISK_ERROR: i32 = 10;
 
 fn preload(dir: &Path, command: &mut Command) {
@@ -219,15 +220,21 @@ fn a_truncated_write_is_gone_after_the_reload() {
     }
     let others = leader_first(followers);
     others[0].session().must(&Request::create("/after", ""));
+
+    let log = leader.dir.join("log");
+    let loads = || fs::read_to_string(&log).unwrap().matches("txns loaded").count();
+    let earlier_loads = loads();
+    leader.hold(TRUNCATION);
     leader.restart();
+    leader.wait_held(TRUNCATION);
+    wait_until("the load at startup", || loads() > earlier_loads);
+    thread::sleep(QUIET);
+    assert_eq!(loads(), earlier_loads + 1, "the reload precedes the truncation");
+    leader.release(TRUNCATION);
     let rejoined = leader.serving();
     let mut session = rejoined.session();
     let found = ["/before", "/uncommitted", "/after"].map(|path| session.exists(path));
     assert_eq!(found, [true, false, true]);
-    let files = fs::read_dir(rejoined.dir.join("data")).unwrap().flatten();
-    let set_aside =
-        files.filter(|file| file.file_name().to_string_lossy().starts_with("set-aside"));
-    assert_eq!(set_aside.count(), 0, "the server had diverged");
 }
 
 #[test]

@@ -479,7 +479,21 @@ fn a_deposed_side_drops_its_clients_before_their_sessions_expire() {
     }
 }
 
-/// The lease ends long before the hold would.
+/// Its status looks healthy, so only the failed attempt keeps it from winning again.
+#[test]
+fn a_candidate_with_a_closed_quorum_port_yields() {
+    for seed in 0..2 {
+        let mut world = healthy(seed, |knobs| knobs.idle_clients = knobs.clients);
+        let best = world.knobs.voters - 1;
+        world.knobs.environment.closed_quorum_port = Some(best);
+        let (leader, leaders) = (world.leader().expect("a leader"), world.coverage.leaders);
+        (0..world.servers.len()).filter(|s| *s != leader).for_each(|s| world.reset_links_of(s));
+        let is_replaced = |w: &World| w.coverage.leaders > leaders;
+        assert!(world.run(world.now + 5 * SECOND, is_replaced), "seed {seed}");
+    }
+}
+
+/// The hold begins late, so the lease ends before the clients would give up by themselves.
 #[test]
 fn held_connections_close_when_their_lease_ends() {
     for seed in 0..SEEDS {
@@ -492,10 +506,11 @@ fn held_connections_close_when_their_lease_ends() {
         let follower = (0..world.knobs.voters).find(|s| *s != leader && has_clients(&world, *s));
         let follower = follower.expect("a follower with clients");
         world.isolate(follower);
+        world.wait(1_650 * MS);
         world.reset_links_of(follower);
-        world.wait(SECOND);
+        world.wait(50 * MS);
         assert!(has_clients(&world, follower), "seed {seed}: no connection is held");
-        world.wait(1_200 * MS);
+        world.wait(500 * MS);
         assert!(!has_clients(&world, follower), "seed {seed}: held beyond the lease");
     }
 }
