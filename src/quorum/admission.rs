@@ -1,6 +1,6 @@
 //! Which peers belong to this ensemble, and which ID it has: the rules in "Ensembles" of
-//! `replica/PROTOCOL.md`. Each rule compares the identities that two servers send each other, so
-//! both reach the same result.
+//! `replica/PROTOCOL.md`. [`judge`] compares the identities that two servers send each other, so
+//! each can also compute the other's verdict.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,100 @@ impl Identities {
     }
 }
 
+/// What a peer may do, and why it may not do more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Its votes and its membership count.
+    Accept,
+    /// It has no vote, but nothing shows that it is another server than it claims.
+    Ignore(Reason),
+    /// Nor may it replace an open election connection with the same server ID.
+    Distrust(Reason),
+    /// It belongs to another ensemble, by its data and by its address.
+    Disconnect(Reason),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// This server has no line for the peer.
+    Unlisted,
+    /// The line that was dialled has another server ID than the peer's `myid`.
+    OtherServerId,
+    /// This server's line for the peer does not reach it.
+    OwnLine,
+    /// The peer's line for this server is missing, or does not reach it.
+    PeersLine,
+    ForeignData,
+    /// See [`Evidence::NoCommonServer`].
+    NoCommonServer,
+}
+
+/// What the membership in a vote shows about its sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    None,
+    /// It has no server in common with this server's initial lines.
+    NoCommonServer,
+    /// It succeeds this empty server's membership, and the operator has run `recover` on it.
+    Recovered,
+}
+
+/// Applies all admission rules to the peer that is connected as server `sid`. Java and releases up
+/// to 0.3.0 send no identity.
+pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evidence) -> Verdict {
+    let Some(peer) = peer else {
+        return match vote {
+            Evidence::NoCommonServer => Verdict::Ignore(Reason::NoCommonServer),
+            _ => Verdict::Accept,
+        };
+    };
+    let epoch = own.epoch_without_id();
+    let has_served = epoch > Some(0);
+    let is_same_epoch = epoch.is_some() && epoch == peer.epoch_without_id();
+    let needs_one_line = match (own.lists_peer(), peer.lists_peer()) {
+        // An outdated line has worked before the upgrade.
+        (true, true) => has_served && is_same_epoch,
+        // This server is joining.
+        (true, false) => !own.is_bound(),
+        // It has missed the peer's addition.
+        (false, _) => has_served || is_same_epoch || vote == Evidence::Recovered,
+    };
+    let reason = match (own.reaches(peer), peer.reaches(own)) {
+        _ if own.lists_peer() && peer.sid != sid => Reason::OtherServerId,
+        _ if own.has_same_id(peer) => return Verdict::Accept,
+        (false, is_reached) if !(is_reached && needs_one_line) => match own.lists_peer() {
+            true => Reason::OwnLine,
+            false => Reason::Unlisted,
+        },
+        (true, false) if !needs_one_line => Reason::PeersLine,
+        _ if own.is_foreign_to(peer) => Reason::ForeignData,
+        _ => return Verdict::Accept,
+    };
+    let is_elsewhere = own.lists_peer() && !own.reaches(peer);
+    match (own.has_other_id(peer), is_elsewhere) {
+        (false, false) => Verdict::Ignore(reason),
+        (true, true) => Verdict::Disconnect(reason),
+        _ => Verdict::Distrust(reason),
+    }
+}
+
+impl Verdict {
+    pub fn reason(self) -> Option<Reason> {
+        match self {
+            Self::Accept => None,
+            Self::Ignore(reason) | Self::Distrust(reason) | Self::Disconnect(reason) => {
+                Some(reason)
+            }
+        }
+    }
+}
+
 impl Identity {
     pub fn committed_id(&self) -> Option<EnsembleId> {
         self.ensemble.filter(|it| it.is_committed).map(|it| it.id)
     }
 
-    /// Its ensemble, unless it may be a copy.
+    /// Its ensemble, unless its server lines have changed since.
     pub fn unmoved(&self) -> Option<Ensemble> {
         self.ensemble.filter(|_| !self.is_moved)
     }
@@ -50,12 +138,7 @@ impl Identity {
         self.receiver_address == Some(peer.address) || self.receiver_instance == Some(peer.instance)
     }
 
-    /// Whether the peer uses the ID of a member, but is not at that member's address.
-    pub fn has_other_address_for(&self, peer: &Self) -> bool {
-        self.lists_peer() && !self.reaches(peer)
-    }
-
-    pub fn has_same_id(&self, peer: &Self) -> bool {
+    fn has_same_id(&self, peer: &Self) -> bool {
         self.unmoved().zip(peer.unmoved()).is_some_and(|(own, theirs)| own.id == theirs.id)
     }
 
@@ -63,66 +146,55 @@ impl Identity {
         self.committed_id().zip(peer.committed_id()).is_some_and(|(own, theirs)| own != theirs)
     }
 
-    /// Whether it was down while the peer's ensemble replaced its ID.
-    fn precedes(&self, peer: &Self) -> bool {
-        peer.unmoved()
-            .is_some_and(|it| it.previous == self.committed_id() && self.current_epoch < it.epoch)
-    }
-
     /// Whether the two hold the data of different ensembles.
     pub fn is_foreign_to(&self, peer: &Self) -> bool {
-        self.has_other_id(peer) && !self.precedes(peer) && !peer.precedes(self)
-    }
-
-    /// Whether the peer has no ID, and data from elsewhere that could win an election.
-    fn distrusts(&self, peer: &Self) -> bool {
-        let could_win = |it: Ensemble| it.is_committed && peer.current_epoch >= it.epoch;
-        peer.is_moved && peer.ensemble.is_none() && self.unmoved().is_some_and(could_win)
-    }
-
-    /// The epoch that it has joined here before its ensemble had an ID, as during an upgrade.
-    fn epoch_without_id(&self) -> Option<i64> {
-        Some(self.current_epoch).filter(|it| *it > 0 && self.ensemble.is_none() && !self.is_moved)
-    }
-
-    /// Whether it counts the peer's votes, and adopts the peer's membership.
-    pub fn accepts(&self, peer: &Self) -> bool {
-        let epoch = self.epoch_without_id();
-        let is_configured = match (self.lists_peer(), peer.lists_peer()) {
-            // An outdated line has worked before the upgrade.
-            (true, true) if epoch.is_some() && epoch == peer.epoch_without_id() => {
-                self.reaches(peer) || peer.reaches(self)
+        let committed = |it: &Self| it.ensemble.filter(|it| it.is_committed);
+        match committed(self).zip(committed(peer)) {
+            Some((own, theirs)) if own.id == theirs.id => false,
+            Some((own, theirs)) => {
+                !self.continues(own, peer, theirs) && !peer.continues(theirs, self, own)
             }
-            (true, true) => self.reaches(peer) && peer.reaches(self),
-            // It is joining.
-            (true, false) => self.reaches(peer) && !self.is_bound(),
-            // It has missed the peer's addition.
-            (false, _) => peer.reaches(self) && epoch.is_some(),
-        };
-        let has_other_data =
-            self.is_foreign_to(peer) || self.distrusts(peer) || peer.distrusts(self);
-        self.has_same_id(peer) || is_configured && !has_other_data
+            None => self.endangers(peer) || peer.endangers(self),
+        }
+    }
+
+    /// Whether edits of the server lines explain that its ID is `own`, and the peer's `theirs`.
+    fn continues(&self, own: Ensemble, peer: &Self, theirs: Ensemble) -> bool {
+        let is_related = [theirs.id, theirs.first_id()].contains(&own.first_id());
+        let peer_was_down = own.previous.is_some() && peer.current_epoch < own.epoch;
+        match (self.is_copy, peer.is_copy) {
+            // Release 0.4.0 forgets the first ID at the second change.
+            (false, false) => is_related || self.is_moved && peer_was_down,
+            // The whole ensemble has moved, and the peer cannot win an election.
+            (_, true) => is_related && peer_was_down,
+            (true, false) => false,
+        }
+    }
+
+    /// Whether it is a copy without an ID that could win an election in the peer's ensemble.
+    fn endangers(&self, peer: &Self) -> bool {
+        let could_win = |it: Ensemble| it.is_committed && self.current_epoch >= it.epoch;
+        self.is_copy && self.ensemble.is_none() && peer.unmoved().is_some_and(could_win)
+    }
+
+    /// Its epoch, if it has no ID and has not moved: it is new, or has just been upgraded.
+    fn epoch_without_id(&self) -> Option<i64> {
+        (self.ensemble.is_none() && !self.is_moved).then_some(self.current_epoch)
+    }
+
+    /// The verdict by the identities alone.
+    pub fn verdict_on(&self, peer: &Self) -> Verdict {
+        judge(self, peer.sid, Some(peer), Evidence::None)
     }
 
     /// Whether it may join a quorum that the peer belongs to, although it has no vote there.
     pub fn may_join(&self, peer: &Self) -> bool {
-        self.reaches(peer) && !peer.disconnects(self)
-    }
-
-    /// Whether the peer belongs to another ensemble, by its data and by its address.
-    pub fn disconnects(&self, peer: &Self) -> bool {
-        self.has_other_id(peer) && self.has_other_address_for(peer)
-    }
-
-    /// Whether the peer may replace an open election connection with the same server ID.
-    pub fn allows_replacement_by(&self, peer: &Self) -> bool {
-        self.has_same_id(peer) || !self.has_other_id(peer) && !self.has_other_address_for(peer)
+        self.reaches(peer) && !matches!(peer.verdict_on(self), Verdict::Disconnect(_))
     }
 
     /// Whether a leader or observer master lets a learner sync.
     pub fn admits(&self, learner: &Self, has_quorum: bool) -> bool {
-        self.accepts(learner)
-            || learner.accepts(self)
+        [self.verdict_on(learner), learner.verdict_on(self)].contains(&Verdict::Accept)
             || has_quorum && learner.has_found_quorum && learner.may_join(self)
     }
 }
@@ -135,8 +207,9 @@ pub(crate) fn choose_id(quorum: &[Identity], epoch: i64, new_id: EnsembleId) -> 
         Some(latest) if latest.is_committed => latest,
         Some(latest) => Ensemble { epoch, ..latest },
         None => {
-            let previous = quorum.iter().filter_map(|it| it.ensemble).max_by_key(rank);
-            Ensemble { id: new_id, epoch, is_committed: false, previous: previous.map(|it| it.id) }
+            let latest = quorum.iter().filter_map(|it| it.ensemble).max_by_key(rank);
+            let previous = latest.map(Ensemble::first_id);
+            Ensemble { id: new_id, epoch, is_committed: false, previous }
         }
     }
 }

@@ -151,7 +151,7 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
 /// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an
 /// IP address that the original still dials, and the newer configuration would then merge the two.
 /// Only initial lines prove this: otherwise, members may know each other by different names.
-/// This is for peers that send no identity; `admission.rs` judges the others.
+/// `admission.rs` uses this for peers that send no identity.
 pub(crate) fn is_foreign(
     own: Configured<'_>,
     has_data: bool,
@@ -281,7 +281,7 @@ pub(crate) fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
     config.servers.get(&server.id).is_some_and(|entry| entry.addresses.same_as(&server.addresses))
 }
 
-fn has_wildcard(server: &ServerSpec) -> bool {
+pub(crate) fn has_wildcard(server: &ServerSpec) -> bool {
     server.addresses.iter().any(|address| address.election().is_wildcard())
 }
 

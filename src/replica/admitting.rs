@@ -4,6 +4,7 @@ use super::identity::Learner;
 use super::leading::close_learner;
 use super::{Cx, Outputs, Replica};
 use crate::config::QuorumConfig;
+use crate::quorum::admission::{Evidence, Reason, judge};
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::LearnerOutput;
 use crate::quorum::stored_membership::lists;
@@ -42,8 +43,17 @@ impl Replica {
         out: &mut Outputs,
     ) -> Admission {
         let peer = Identity::take_from(vote);
-        if peer.is_none() && self.is_foreign(from, vote, cx) {
-            self.election.log_foreign_vote(from, cx.now.mono);
+        let own = self.identity_for(from);
+        let peer = peer.filter(|_| own.is_some());
+        let own = own.unwrap_or_default();
+        let evidence = match peer {
+            None if self.is_foreign(from, vote, cx) => Evidence::NoCommonServer,
+            Some(_) if self.is_recovered_by(&own, vote) => Evidence::Recovered,
+            _ => Evidence::None,
+        };
+        let reason = judge(&own, from, peer.as_ref(), evidence).reason();
+        self.record_verdict(from, &own, peer, reason);
+        if peer.is_none() && reason.is_some() {
             return Admission::Rejected;
         }
         let is_vote = !Identity::was_notice(vote);
@@ -51,10 +61,8 @@ impl Replica {
         if let Some(tracker) = self.identity.as_mut().filter(|_| is_vote) {
             tracker.set_has_leader(from, peer, !is_looking);
         }
-        let Some((own, peer)) = self.identity_for(from).zip(peer) else { return Admission::Whole };
-        let is_accepted =
-            self.is_recovered_by(&own, &peer, vote) || self.accepts(from, &own, &peer);
-        if is_vote && (is_accepted || own.has_found_quorum) {
+        let has_found_quorum = || self.identity_for(from).is_some_and(|it| it.has_found_quorum);
+        if peer.is_none() || is_vote && (reason.is_none() || has_found_quorum()) {
             return Admission::Whole;
         }
         if is_vote && !own.lists_peer() {
@@ -68,15 +76,13 @@ impl Replica {
         Admission::Rejected
     }
 
-    /// Whether this server is empty, and the operator has run `recover` on a peer that lists it.
+    /// Whether this server is empty, and the operator has run `recover` on the sender.
     /// If that peer was added later, nothing else can tell this server about it.
-    fn is_recovered_by(&self, own: &Identity, peer: &Identity, vote: &Notification) -> bool {
+    fn is_recovered_by(&self, own: &Identity, vote: &Notification) -> bool {
         let is_empty =
             own.ensemble.is_none() && own.current_epoch == 0 && self.log.last_zxid() <= 0;
         let condition = || DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
         is_empty
-            && !own.lists_peer()
-            && peer.reaches(own)
             && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
             && self.has_later_membership(vote)
     }
@@ -94,57 +100,78 @@ impl Replica {
     }
 
     /// Checks the address of a peer that is not accepted, and tells the operator if that lasts.
-    fn accepts(&mut self, sid: i64, own: &Identity, peer: &Identity) -> bool {
-        let Some(tracker) = &mut self.identity else { return true };
-        let is_other_server = own.lists_peer() && peer.sid != sid;
-        if own.accepts(peer) && !is_other_server {
-            tracker.accepted(peer);
-            return true;
+    fn record_verdict(
+        &mut self,
+        sid: i64,
+        own: &Identity,
+        peer: Option<Identity>,
+        reason: Option<Reason>,
+    ) {
+        let Some(tracker) = &mut self.identity else { return };
+        let Some(reason) = reason else {
+            return peer.iter().for_each(|peer| tracker.accepted(peer));
+        };
+        peer.iter().for_each(|peer| tracker.query(peer, self.now));
+        let peer = peer.unwrap_or_default();
+        let is_joining = reason == Reason::Unlisted && !peer.is_bound();
+        if !is_joining && tracker.should_warn(sid, &peer, self.now) {
+            self.log_rejection(sid, own, &peer, reason);
         }
-        tracker.query(peer, self.now);
-        let is_joining = !own.lists_peer() && !peer.is_bound();
-        if !is_joining && tracker.should_warn(sid, peer, self.now) {
-            log::warn!("{}", self.explain_rejection(sid, own, peer));
-        }
-        false
     }
 
-    fn explain_rejection(&self, sid: i64, own: &Identity, peer: &Identity) -> String {
+    fn log_rejection(&self, sid: i64, own: &Identity, peer: &Identity, reason: Reason) {
         let id = |it: &Identity| it.ensemble.map_or("none".into(), |it| it.id.to_string());
         let my_id = own.sid;
-        let cause = if !own.lists_peer() {
-            format!("This server has no server.{sid} line. Correct the server lines of one of them")
-        } else if peer.sid != sid {
-            format!("Its myid is {}. Correct that, or the server.{sid} line here", peer.sid)
-        } else if !own.reaches(peer) {
-            format!(
+        let advice = match reason {
+            Reason::Unlisted => format!(
+                "This server has no server.{sid} line. Correct the server lines of one of them"
+            ),
+            Reason::OtherServerId => {
+                format!("Its myid is {}. Correct that, or the server.{sid} line here", peer.sid)
+            }
+            Reason::OwnLine => format!(
                 "It is not at the address of server.{sid}. If it is a member, correct that line \
                  here; otherwise correct its server.{my_id} line"
-            )
-        } else if !peer.reaches(own) {
-            format!(
+            ),
+            Reason::PeersLine => format!(
                 "Its configuration does not have server.{my_id} at this server's address. If it is \
                  a member, correct that line there; otherwise correct the server.{sid} line here"
-            )
-        } else {
-            "One of the two has the wrong data: stop it, and mount its own volume or move its \
-             version-2 directories away"
-                .into()
+            ),
+            Reason::NoCommonServer => "Its configuration has no address in common with this one. \
+                Either an IP address was reused, or the hostnames in the server lines have \
+                changed: use the same ones on all servers"
+                .into(),
+            Reason::ForeignData => self.advice_on_foreign_data(own, peer),
         };
-        let mut message = format!(
+        log::warn!(
             "Ignoring a vote from server {sid} of another ensemble: its ensemble ID is {}, and \
-             this server's is {}. {cause}",
+             this server's is {}. {advice}",
             id(peer),
             id(own)
         );
-        if own.committed_id().is_some() && own.reaches(peer) && !self.role_serves() {
-            message += &format!(
-                ". If the lines and the data of both are correct, stop this server and run \
-                 'rm {}/version-2/{FILE_NAME}'",
-                self.settings.data_dir
-            );
+    }
+
+    /// Neither server knows which data is right, so neither advises to discard any.
+    fn advice_on_foreign_data(&self, own: &Identity, peer: &Identity) -> String {
+        let check = match (own.is_copy, peer.is_copy) {
+            (true, false) => "This server's data is from other hosts: check its volume",
+            (false, true) => "Its data is from other hosts: check its volume",
+            _ => "Check the volumes of both",
+        };
+        if self.role_serves() {
+            return check.into();
         }
-        message
+        // Data that has served elsewhere is still a copy without the file.
+        let has_served_elsewhere =
+            own.is_copy && own.ensemble.is_none_or(|it| it.previous.is_some());
+        let remedy = match has_served_elsewhere && !peer.is_copy {
+            true => format!("stop server {} and delete its file {FILE_NAME}", peer.sid),
+            false => {
+                let dir = &self.settings.data_dir;
+                format!("stop this server and run 'rm {dir}/version-2/{FILE_NAME}'")
+            }
+        };
+        format!("{check}. If both have data of this ensemble, {remedy}: the later data then wins")
     }
 
     /// A process has answered at the configured address of server `sid`, or none has.
@@ -215,8 +242,11 @@ impl Replica {
         let Some(tracker) = &mut self.identity else { return };
         if tracker.role.master.replace(master).is_some() {
             self.on_id_announced(&master, out);
-        } else if !master.admits(&own, true) && tracker.should_warn(sid, &master, self.now) {
-            log::warn!("{}", self.explain_rejection(sid, &own, &master));
+        } else if !master.admits(&own, true)
+            && let Some(reason) = judge(&own, sid, Some(&master), Evidence::None).reason()
+            && tracker.should_warn(sid, &master, self.now)
+        {
+            self.log_rejection(sid, &own, &master, reason);
         }
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use super::election_history::ElectionHistory;
 use super::events::UnreachableCause;
-use crate::base::log_limiter::LogLimiter;
 use crate::quorum::deadlines::Deadlines;
 use crate::quorum::election::{Election, Output};
 use crate::wire::election::Notification;
@@ -20,7 +19,6 @@ pub(super) struct ElectionState {
     unavailable_since: Option<i64>,
     pub deadlines: Deadlines,
     pub history: ElectionHistory,
-    foreign_votes: Option<LogLimiter>,
 }
 
 impl ElectionState {
@@ -39,16 +37,6 @@ impl ElectionState {
             step(election, &mut outputs);
         }
         outputs
-    }
-
-    pub fn log_foreign_vote(&mut self, from: i64, now: i64) {
-        if self.foreign_votes.get_or_insert_with(LogLimiter::per_minute).allows(now) {
-            log::warn!(
-                "Ignoring a vote from server {from} of another ensemble: its configuration has no \
-                 address in common with this one. Either an IP address was reused, or the \
-                 hostnames in the server lines have changed: use the same ones on all servers"
-            );
-        }
     }
 
     /// Stops claiming the role that the last election decided.

@@ -1,14 +1,14 @@
 //! Chooses the ensemble ID. A leader proposes it, the learners store and acknowledge it, and the
 //! leader commits it once a quorum has.
 
-use super::identity::{IdentityTracker, voters_checksum};
+use super::identity::{IdentityTracker, Recorded, keeps_voter, voters_checksum};
 use super::{LogMark, LogOrder, Outputs, Replica};
-use crate::config::QuorumConfig;
+use crate::config::{Address, ServerSpec};
 use crate::quorum::admission::choose_id;
 use crate::quorum::leader::LinkId;
 use crate::storage::LogCommand;
 use crate::storage::ensemble_id::StoredEnsemble;
-use crate::tree::{CONFIG_NODE, DataTree};
+use crate::tree::DataTree;
 use crate::wire::Record;
 use crate::wire::data_report::Condition;
 use crate::wire::identity::{Ensemble, EnsembleId, Identity};
@@ -34,17 +34,31 @@ impl Replica {
         voters_checksum(&self.membership.committed)
     }
 
+    /// If the server lines keep no voter of the data, asks `has_alias` whether any pair of an old
+    /// and a new address is the same socket. Call before [`Replica::start`].
+    pub(crate) fn detect_renaming(
+        &mut self,
+        tree: &DataTree,
+        has_alias: impl FnOnce(Vec<[Address; 2]>) -> bool,
+    ) {
+        let (recorded, lines) =
+            (Recorded::of(self.recovery.state(), tree), &self.membership.committed);
+        let address = |server: &ServerSpec| {
+            Some(server.addresses.iter().next()?.election()).filter(|it| !it.is_wildcard())
+        };
+        let pair =
+            |voter: &ServerSpec| Some([address(voter)?, address(lines.servers.get(&voter.id)?)?]);
+        if let Some(tracker) = &mut self.identity
+            && let Some(served) = recorded.latest().first().filter(|it| !keeps_voter(it, lines))
+        {
+            tracker.has_renamed_voter = has_alias(served.participants().filter_map(pair).collect());
+        }
+    }
+
     /// Call once the membership to start with is known.
     pub(super) fn start_identity(&mut self, tree: &DataTree) {
         let state = self.recovery.state();
-        let published = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data());
-        let texts = match state.committed.as_str() {
-            // Java keeps no member state.
-            "" => vec![str::from_utf8(published.unwrap_or_default()).unwrap_or_default()],
-            committed => vec![committed, &state.proposed],
-        };
-        let configs = texts.into_iter().filter_map(|text| QuorumConfig::parse(text, true).ok());
-        let recorded: Vec<_> = configs.filter(|config| !config.servers.is_empty()).collect();
+        let recorded = Recorded::of(state, tree);
         let is_in_doubt = self.recovery.is(Condition::New) || state.foreign_epoch > 0;
         if let Some(tracker) = &mut self.identity {
             tracker.start(&self.membership, &recorded, is_in_doubt);

@@ -8,7 +8,10 @@ use crate::config::{PeerRole, QuorumConfig, ServerSpec};
 use crate::quorum::QuorumVerifier;
 use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
+use crate::quorum::stored_membership::has_wildcard;
+use crate::storage::MemberState;
 use crate::storage::ensemble_id::{Location, StoredEnsemble};
+use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::counter_of;
 use crate::wire::identity::{Ensemble, Identity};
 
@@ -53,6 +56,35 @@ pub(super) struct RoleIdentities {
     pub master: Option<Identity>,
 }
 
+/// The memberships in a server's data.
+pub(super) struct Recorded {
+    in_member_state: Vec<QuorumConfig>,
+    in_tree: Option<QuorumConfig>,
+}
+
+impl Recorded {
+    pub fn of(state: &MemberState, tree: &DataTree) -> Self {
+        let parse =
+            |text: &str| QuorumConfig::parse(text, true).ok().filter(|it| !it.servers.is_empty());
+        let published = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data());
+        let committed = parse(&state.committed);
+        let proposed = parse(&state.proposed).filter(|_| committed.is_some());
+        Self {
+            in_member_state: committed.into_iter().chain(proposed).collect(),
+            in_tree: published.and_then(|data| parse(str::from_utf8(data).ok()?)),
+        }
+    }
+
+    /// Java keeps no member state.
+    pub fn latest(&self) -> &[QuorumConfig] {
+        if self.in_member_state.is_empty() {
+            self.in_tree.as_slice()
+        } else {
+            &self.in_member_state
+        }
+    }
+}
+
 /// Invariants:
 /// - The host has `identities` and `stored`, or they are in `changes`.
 /// - A server with an ID stays `is_moved` until it adopts that of a leader.
@@ -62,6 +94,8 @@ pub(super) struct IdentityTracker {
     identities: Identities,
     stored: Option<StoredEnsemble>,
     location: Location,
+    /// A voter that the data records has another name in the server lines, but the same IP address.
+    pub has_renamed_voter: bool,
     queries: BTreeMap<i64, Query>,
     /// The members that have a leader, and that this server may join. `None` has sent no identity.
     with_leader: BTreeMap<i64, Option<Identity>>,
@@ -79,20 +113,30 @@ impl IdentityTracker {
         Self { identities: Identities { own, ..Identities::default() }, stored, ..Self::default() }
     }
 
-    /// Decides whether this server has moved. `recorded`: the memberships in its data.
+    /// Decides whether this server has moved, and whether its data is a copy.
     /// `is_in_doubt`: a restore or another program may have replaced the data that had the ID.
-    pub fn start(&mut self, membership: &Membership, recorded: &[QuorumConfig], is_in_doubt: bool) {
+    pub fn start(&mut self, membership: &Membership, recorded: &Recorded, is_in_doubt: bool) {
         self.set_members(membership);
         let now = self.location;
-        let recorded: Vec<_> = recorded.iter().map(|it| location(it, self.own().sid)).collect();
+        let location_of = |config: &QuorumConfig| location(config, self.own().sid);
+        let mut served: Vec<_> = recorded.latest().iter().collect();
         let is_moved = match self.stored {
             Some(StoredEnsemble { location, .. }) => {
-                let is_reconfigured = now.reconfig > location.reconfig && recorded.contains(&now);
+                let is_reconfigured = now.reconfig > location.reconfig
+                    && served.iter().any(|it| location_of(it) == now);
+                // An earlier start may have recorded lines with which the data has not served.
+                served.extend(&recorded.in_tree);
+                served.retain(|it| location_of(it).checksum == location.checksum);
                 now.checksum != location.checksum && !is_reconfigured
             }
-            None => !recorded.is_empty() && recorded.iter().all(|it| it.checksum != now.checksum),
+            None => {
+                !served.is_empty()
+                    && served.iter().all(|it| location_of(it).checksum != now.checksum)
+            }
         };
+        let keeps_voter = served.iter().any(|it| keeps_voter(it, &membership.committed));
         self.identities.own.is_moved = is_moved;
+        self.identities.own.is_copy = is_moved && !keeps_voter && !self.has_renamed_voter;
         if let Some(mut stored) = self.stored {
             if is_moved {
                 stored.location.reconfig = i64::MAX;
@@ -108,6 +152,7 @@ impl IdentityTracker {
     /// Data without an ID belongs to the quorum that it serves in.
     pub fn on_serving(&mut self) {
         self.identities.own.is_moved &= self.stored.is_some();
+        self.identities.own.is_copy = false;
         self.publish();
     }
 
@@ -151,6 +196,7 @@ impl IdentityTracker {
     /// Takes this ID with the current server lines. Returns whether it has to be saved.
     pub fn adopt(&mut self, ensemble: Ensemble) -> bool {
         self.identities.own.is_moved = false;
+        self.identities.own.is_copy = false;
         self.store(StoredEnsemble { ensemble, location: self.location });
         self.publish();
         self.changes.stored.is_some()
@@ -236,6 +282,15 @@ fn location(config: &QuorumConfig, my_id: i64) -> Location {
         checksum: checksum(config.servers.values().filter(counts)),
         reconfig: if counter_of(config.version) == 0 { 0 } else { config.version },
     }
+}
+
+/// Whether `lines` have a voter of `served` at its address. A wildcard says nothing about the host.
+pub(super) fn keeps_voter(served: &QuorumConfig, lines: &QuorumConfig) -> bool {
+    let is_kept = |voter: &ServerSpec| {
+        lines.servers.get(&voter.id).is_some_and(|line| checksum([line]) == checksum([voter]))
+    };
+    let mut named = served.participants().filter(|voter| !has_wildcard(voter)).peekable();
+    named.peek().is_none() || named.any(is_kept)
 }
 
 /// The same on every member.

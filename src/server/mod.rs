@@ -214,13 +214,19 @@ fn heed_signals() -> io::Result<Receiver<()>> {
     Ok(told_to_end)
 }
 
-fn configure_replica(replica: Replica, config: &Config, storage: &StorageSettings) -> Replica {
+fn configure_replica(
+    replica: Replica,
+    config: &Config,
+    storage: &StorageSettings,
+    db: &Db,
+) -> Replica {
     let mut replica = replica
         .with_failover_timeout(config.failover_timeout_ms())
         .with_initial_membership(config.initial_membership());
     if config.distributed {
         let stored = StoredEnsemble::load(&*storage.disk, &storage.layout);
         set_identity(&mut replica, stored, boot::random());
+        replica.detect_renaming(&db.read().tree, dns::has_alias);
     }
     replica
 }
@@ -291,7 +297,7 @@ impl Server {
         let mut settings = boot::node_settings(&config, auth, net.clients().io_threads());
         settings.log_backlog = limit.log_queue();
         let node = Replica::new(settings, metrics.shard(), policy, boot).with_member_state(state);
-        let node = configure_replica(node.with_memory_limit(limit), &config, &storage);
+        let node = configure_replica(node.with_memory_limit(limit), &config, &storage, &db);
         let keepalive = Keepalive::start(&node, &links)?;
         let peers = config.distributed.then(|| {
             start_peers(&config, peer_security, &storage, links, &events, &arrivals, &view)

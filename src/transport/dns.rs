@@ -19,6 +19,9 @@ use crate::config::{Address, Config};
 /// connect to the leader.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How long [`has_alias`] may delay the first start with new hostnames.
+const ALIAS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The cache needs a bound, because peers announce names that are not in the configuration.
 const MAX_CACHED_HOSTS: usize = 256;
 
@@ -87,6 +90,23 @@ pub fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
     }
     found.iter_mut().for_each(|found| found.set_port(address.port));
     Ok(ORDER.get().copied().unwrap_or_default().apply(found))
+}
+
+/// Whether the addresses of any pair resolve to the same socket. A slow lookup counts as different.
+pub(crate) fn has_alias(pairs: Vec<[Address; 2]>) -> bool {
+    let (found, alias) = bounded(1);
+    for pair in pairs {
+        let found = found.clone();
+        let _ = thread::Builder::new().name("resolve".into()).spawn(move || {
+            if let [Ok(first), Ok(second)] = pair.each_ref().map(resolve)
+                && first.iter().any(|address| second.contains(address))
+            {
+                let _ = found.try_send(());
+            }
+        });
+    }
+    drop(found);
+    alias.recv_timeout(ALIAS_TIMEOUT).is_ok()
 }
 
 /// The [confirmed name](confirmed_name) of a peer's address, with the cache as a fallback.

@@ -45,7 +45,7 @@ pub(crate) struct Ensemble {
     pub epoch: i64,
     /// A quorum has stored the ID.
     pub is_committed: bool,
-    /// The ID that the servers had before they moved.
+    /// The ensemble's first ID, if it has changed. Release 0.4.0 stores the last one instead.
     pub previous: Option<EnsembleId>,
 }
 
@@ -56,6 +56,10 @@ impl fmt::Display for Ensemble {
 }
 
 impl Ensemble {
+    pub fn first_id(self) -> EnsembleId {
+        self.previous.unwrap_or(self.id)
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split(',');
         Some(Self {
@@ -77,8 +81,10 @@ pub(crate) struct Identity {
     pub address: u32,
     pub current_epoch: i64,
     pub ensemble: Option<Ensemble>,
-    /// Its data was stored with other server lines, so it may be a copy.
+    /// Its data was stored with other server lines.
     pub is_moved: bool,
+    /// Its lines have none of the voters with which that data last served.
+    pub is_copy: bool,
     /// The `address` that its configuration has for the receiver; `None` if that has no line.
     pub receiver_address: Option<u32>,
     /// The `instance` that has answered at that address.
@@ -140,7 +146,7 @@ impl Identity {
     /// Fields that a later release appends are ignored.
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split(' ');
-        Some(Self {
+        let identity = Self {
             sid: fields.next()?.parse().ok()?,
             instance: fields.next()?.parse().ok()?,
             address: fields.next()?.parse().ok()?,
@@ -150,7 +156,10 @@ impl Identity {
             receiver_address: fields.next()?.parse().ok(),
             receiver_instance: fields.next()?.parse().ok(),
             has_found_quorum: fields.next()?.parse().ok()?,
-        })
+            is_copy: fields.next() != Some("false"),
+        };
+        // Release 0.4.0 does not send the last field, so any data that has moved may be a copy.
+        Some(Self { is_copy: identity.is_copy && identity.is_moved, ..identity })
     }
 }
 
@@ -159,10 +168,11 @@ impl fmt::Display for Identity {
         let Self { sid, instance, address, current_epoch, is_moved, has_found_quorum, .. } = self;
         write!(
             f,
-            "{sid} {instance} {address} {current_epoch} {} {is_moved} {} {} {has_found_quorum}",
+            "{sid} {instance} {address} {current_epoch} {} {is_moved} {} {} {has_found_quorum} {}",
             optional(self.ensemble),
             optional(self.receiver_address),
-            optional(self.receiver_instance)
+            optional(self.receiver_instance),
+            self.is_copy
         )
     }
 }
@@ -180,8 +190,9 @@ mod tests {
 
     #[test]
     fn the_line_is_stable_and_can_grow() {
-        let identity = Identity::parse(&format!("{LINE} later")).unwrap();
-        assert_eq!(identity.to_string(), LINE);
+        let identity = Identity::parse(&format!("{LINE} false later")).unwrap();
+        assert_eq!(identity.to_string(), format!("{LINE} false"));
+        assert_eq!(Identity::parse(LINE), Some(Identity { is_copy: true, ..identity }));
         assert_eq!(identity.ensemble.unwrap().previous, Some(EnsembleId(0xcd)));
         assert_eq!(Identity::parse(&Identity::default().to_string()), Some(Identity::default()));
         for end in 0..LINE.len() {

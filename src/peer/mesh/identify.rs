@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::{MeshEvent, Shared, dial, lock};
 use crate::config::Address;
+use crate::quorum::admission::Verdict::{Disconnect, Distrust};
 use crate::transport::stream::Stream;
 use crate::wire::election::{Notification, ServerState, read_frame, write_frame};
 use crate::wire::identity::{INSTANCE_QUERY, Identity};
@@ -41,7 +42,7 @@ pub(super) fn read_first(shared: &Shared, stream: &Stream) -> io::Result<Option<
 /// Whether the sender may not replace the open connection. Both replicas then get a notice.
 pub(super) fn rejects(shared: &Shared, sid: i64, stream: &Stream, first: &Notification) -> bool {
     match identities(shared, sid, first) {
-        Some((own, peer)) if !own.allows_replacement_by(&peer) => {
+        Some((own, peer)) if matches!(own.verdict_on(&peer), Distrust(_) | Disconnect(_)) => {
             send_notice(stream, &own, ServerState::Observing);
             report(shared, sid, peer.notice(ServerState::Looking));
             true
@@ -52,7 +53,8 @@ pub(super) fn rejects(shared: &Shared, sid: i64, stream: &Stream, first: &Notifi
 
 /// Whether to close the connection of this vote, so that the member can be dialled.
 pub(super) fn is_foreign(shared: &Shared, sid: i64, vote: &Notification) -> bool {
-    identities(shared, sid, vote).is_some_and(|(own, peer)| own.disconnects(&peer))
+    identities(shared, sid, vote)
+        .is_some_and(|(own, peer)| matches!(own.verdict_on(&peer), Disconnect(_)))
 }
 
 /// Completes a request to be dialled. A peer that does not reject it closes the connection.

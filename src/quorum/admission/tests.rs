@@ -19,13 +19,25 @@ fn server(address: u32, line: u32, ensemble: Option<Ensemble>) -> Identity {
 }
 
 fn moved(identity: Identity) -> Identity {
+    Identity { is_copy: true, ..edited(identity) }
+}
+
+/// Its lines have changed, but keep a voter.
+fn edited(identity: Identity) -> Identity {
     Identity { is_moved: true, ..identity }
+}
+
+impl Identity {
+    fn accepts(&self, peer: &Self) -> bool {
+        self.verdict_on(peer) == Verdict::Accept
+    }
 }
 
 #[test]
 fn two_servers_agree_on_whether_they_vote_together() {
     let member = server(1, 2, Some(X));
     let proposed = Ensemble { is_committed: false, ..UNRELATED };
+    let twice = Ensemble { previous: Some(EnsembleId(8)), ..COPY };
     for (what, peer, expected) in [
         ("a member", server(2, 1, Some(X)), true),
         ("a member that a reconfiguration has moved", server(9, 1, Some(X)), true),
@@ -33,6 +45,11 @@ fn two_servers_agree_on_whether_they_vote_together() {
         ("an ID that no quorum has stored", server(2, 1, Some(proposed)), true),
         ("a new address in both configurations", moved(server(2, 1, Some(X))), true),
         ("a quorum that moved while the member was down", server(2, 1, Some(COPY)), true),
+        ("a survivor that fails back", edited(server(2, 1, Some(COPY))), true),
+        ("a survivor of two edits on 0.4.0", edited(server(2, 1, Some(twice))), true),
+        ("a survivor from Java", edited(Identity { current_epoch: 5, ..server(2, 1, None) }), true),
+        ("another ensemble with the same lines", server(2, 1, Some(twice)), false),
+        ("another ensemble with a common line", edited(server(2, 1, Some(UNRELATED))), false),
         ("a foreign disk", moved(server(2, 1, Some(UNRELATED))), false),
         (
             "a foreign disk from Java",
@@ -68,11 +85,46 @@ fn the_original_is_foreign_to_a_copy_once_it_could_win_an_election() {
 #[test]
 fn another_name_counts_once_the_process_has_answered_at_the_configured_one() {
     let (member, renamed) = (server(1, 2, Some(X)), moved(server(9, 1, Some(X))));
-    for (answer, expected) in [(None, false), (Some(2), false), (Some(9), true)] {
+    let elsewhere = Verdict::Distrust(Reason::OwnLine);
+    for (answer, expected) in [(None, elsewhere), (Some(2), elsewhere), (Some(9), Verdict::Accept)]
+    {
         let member = Identity { receiver_instance: answer, ..member };
-        assert_eq!(member.accepts(&renamed), expected);
-        assert_eq!(member.allows_replacement_by(&renamed), expected);
+        assert_eq!(member.verdict_on(&renamed), expected);
     }
+}
+
+#[test]
+fn no_number_of_edits_makes_members_foreign() {
+    let mut ids = vec![X];
+    for epoch in 2..6 {
+        let quorum = [edited(server(1, 2, ids.last().copied()))];
+        let chosen = choose_id(&quorum, epoch, EnsembleId(epoch as u64));
+        ids.push(Ensemble { is_committed: true, ..chosen });
+    }
+    for own in &ids {
+        for theirs in &ids {
+            // Both may have served since.
+            let own = Identity { current_epoch: 9, ..server(1, 2, Some(*own)) };
+            let peer = Identity { current_epoch: 9, ..server(2, 1, Some(*theirs)) };
+            assert!(own.accepts(&peer) && own.accepts(&edited(peer)), "{own} and {peer}");
+        }
+    }
+}
+
+#[test]
+fn a_verdict_names_its_reason() {
+    let member = server(1, 2, Some(X));
+    for (peer, expected) in [
+        (server(2, 9, None), Verdict::Ignore(Reason::PeersLine)),
+        (Identity { sid: 7, ..server(2, 1, Some(X)) }, Verdict::Ignore(Reason::OtherServerId)),
+        (server(2, 1, Some(UNRELATED)), Verdict::Distrust(Reason::ForeignData)),
+        (server(9, 1, Some(COPY)), Verdict::Disconnect(Reason::OwnLine)),
+    ] {
+        assert_eq!(judge(&member, 0, Some(&peer), Evidence::None), expected);
+    }
+    assert_eq!(judge(&member, 0, None, Evidence::None), Verdict::Accept);
+    let unrelated = judge(&member, 0, None, Evidence::NoCommonServer);
+    assert_eq!(unrelated.reason(), Some(Reason::NoCommonServer));
 }
 
 #[test]
@@ -90,11 +142,13 @@ fn a_server_without_a_vote_joins_only_a_leader_that_has_a_quorum() {
 }
 
 #[test]
-fn an_empty_server_adopts_nothing_from_a_server_that_it_does_not_list() {
+fn an_empty_server_adopts_nothing_from_an_ensemble_that_it_does_not_list() {
     let member = server(1, 2, Some(X));
     let empty = Identity { receiver_address: None, ..server(2, 1, None) };
     assert!(!empty.accepts(&member) && !member.accepts(&empty));
     assert!(Identity { current_epoch: 1, ..empty }.accepts(&member), "an upgraded member");
+    assert!(empty.accepts(&server(1, 2, None)), "neither has data");
+    assert_eq!(judge(&empty, 0, Some(&member), Evidence::Recovered), Verdict::Accept);
 }
 
 #[test]

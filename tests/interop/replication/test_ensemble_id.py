@@ -235,6 +235,67 @@ def test_a_member_that_missed_the_move_of_a_quorum_completes_the_next_one(lab):
     assert common_id(ensemble) == new != old
 
 
+@pytest.mark.parametrize("change", ("name", "address"))
+def test_a_survivor_fails_back_from_another_line_of_its_own(lab, change):
+    """From another address, its data looks like a clone's, so it needs the logged remedy."""
+    ensemble, paths, _ = serving(lab, config={"standaloneEnabled": "false"})
+    assert_all_serve(ensemble, paths)
+    kill(*ensemble)
+    survivor, returning, last = ensemble
+    original = dict(survivor.config)
+    line = original["server.1"].replace(
+        "127.0.0.1", "localhost" if change == "name" else "127.0.0.2", 1
+    )
+    survivor.config |= {"server.1": line, "server.2": None, "server.3": None}
+    paths += write([survivor.start()], "outage")
+    common_id([survivor])
+    survivor.stop()
+    survivor.config = original
+    launch(survivor, returning)
+    if change == "address":
+        wait_logged(survivor, "stop server 2 and delete its file ensembleId")
+        wait_logged(returning, "Its data is from other hosts")
+        returning.stop()
+        run_remedy(current_log(returning))
+        launch(returning)
+    assert_all_serve([survivor, returning], paths)
+    launch(last)
+    assert_all_serve(ensemble, paths)
+
+
+@pytest.mark.parametrize("has_data", (False, True))
+def test_an_observer_adopts_a_later_membership_from_a_voter_that_it_does_not_list(lab, has_data):
+    ensemble = new_ensemble(lab, config=DYNAMIC | {"standaloneEnabled": "false"})
+    first, observer, added = ensemble
+    voter = {n: f"server.{n}={first.config[f'server.{n}']}" for n in (1, 2, 3)}
+    observing = {n: line.replace("participant", "observer") for n, line in voter.items()}
+
+    def configure(server, version, *lines):
+        file = server.directory / f"zoo.cfg.dynamic.{version}"
+        file.write_text("\n".join(lines))
+        server.config |= {f"server.{n}": None for n in voter} | {"dynamicConfigFile": file}
+        server.keeps_config = True
+
+    configure(observer, "100000000", voter[1], observing[2])
+    paths = []
+    if has_data:
+        configure(first, "100000000", voter[1], observing[2])
+        configure(added, "0", voter[1], observing[3])
+        start(*ensemble)
+        common_id(ensemble)
+        observer.kill()
+        for n in (3, 2):
+            reconfigure(ensemble, voter[n], None)
+            paths += write([added], f"with-{n}")
+        first.kill()
+    else:
+        configure(added, "200000000", voter[2], voter[3])
+        launch(added)
+    launch(observer)
+    assert_all_serve([observer, added], paths)
+    assert {observer.mode(), added.mode()} == {"leader", "follower"}
+
+
 def test_another_observer_line_keeps_the_id(lab):
     ensemble, _, own = serving(lab)
     ensemble.stop()
