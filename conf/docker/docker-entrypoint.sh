@@ -17,7 +17,7 @@
 #                rejoins their ensemble; see README.md
 #   ZOO_RUN_DIR  with ZOO_JOIN, a directory that survives a restart, but not the container's deletion
 #                (default: ZOO_CONF_DIR if it is writable, else ZOO_LOG_DIR)
-#   ZOO_ALLOW_MISSING_LOGS  if true, ZOO_JOIN accepts Java's snapshots without a transaction log
+#   ZOO_ALLOW_MISSING_LOGS  if true, the server starts from a snapshot without a transaction log
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -272,6 +272,9 @@ elif $starts_server || [[ ! -f $config ]] || has_copied_config; then
   fi
 fi
 [[ -f $ZOO_DATA_DIR/myid ]] || echo "$id" | create "$ZOO_DATA_DIR/myid"
+if $starts_server && [[ ${ZOO_ALLOW_MISSING_LOGS:-} == true ]] && ! has_log; then
+  rm -f "$ZOO_DATA_DIR/version-2/lastLog"
+fi
 
 unset ZOO_SUPER_PASSWORD EXTRA_SETTINGS
 if [[ -n $join ]] && $starts_server; then supervise "$@"; fi

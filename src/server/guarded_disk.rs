@@ -74,10 +74,10 @@ impl GuardedDisk {
     }
 
     /// Only its creator appends to a log. So a directory that ends with a log of this process is a
-    /// copy, and has nothing that memory lacks.
+    /// copy, and has nothing that memory lacks. Nor has one that ends at the last clean stop.
     fn has_other_data(&self, dir: &Path) -> io::Result<bool> {
         let last = LogId::newest(&RealDisk, dir).or_else(|| LogId::recorded_in(&RealDisk, dir));
-        if self.manifest.get().zip(last).is_some_and(|(manifest, log)| manifest.has_created(log)) {
+        if self.manifest.get().zip(last).is_some_and(|(manifest, log)| manifest.is_own_log(log)) {
             return Ok(false);
         }
         let is_data = |name: &str| layout::log_zxid(name).or(layout::snapshot_zxid(name)).is_some();
@@ -128,6 +128,10 @@ impl Disk for GuardedDisk {
 
     fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
         RealDisk.list_dirs(dir)
+    }
+
+    fn is_linked(&self, path: &Path) -> bool {
+        RealDisk.is_linked(path)
     }
 
     fn stat(&self, path: &Path) -> io::Result<FileStat> {

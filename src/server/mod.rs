@@ -10,6 +10,7 @@ mod defragmentation;
 pub(crate) mod disk_space;
 mod exit;
 mod file_monitor;
+mod final_snapshot;
 mod guarded_disk;
 mod heap;
 mod keepalive;
@@ -66,6 +67,7 @@ use arrivals::Arrivals;
 use boot::StorageSettings;
 use commit_thread::CommitThread;
 use file_monitor::FileMonitor;
+use final_snapshot::FinalSnapshot;
 use guarded_disk::GuardedDisk;
 use keepalive::Keepalive;
 use log_thread::Reports;
@@ -242,6 +244,7 @@ struct Server {
     log: thread::JoinHandle<()>,
     watchdog: Watchdog,
     files: Arc<FileMonitor>,
+    final_snapshot: Option<FinalSnapshot>,
 }
 
 /// I/O threads hand their batches straight to the commit thread's queue.
@@ -291,6 +294,7 @@ impl Server {
         let purge = purge_plan(&config);
         let snapshots =
             Snapshots::start(&storage, purge, &view.memory, &files, &events, metrics.shard())?;
+        let final_snapshot = FinalSnapshot::new(&storage, &snapshots, config.distributed);
         let admin_server = admin::start_admin_server(&context, https, client_tls)?;
         let http = [admin_server, admin::start_metrics(&context)?];
         let auth = Arc::clone(&context.auth);
@@ -320,12 +324,13 @@ impl Server {
         memory::start(Arc::clone(&db), net.clients().clone(), Arc::clone(&view.memory))?;
         memory_monitor::start(Arc::clone(&view.memory), net.clients().clone())?;
         let watchdog = Watchdog::start(events.clone(), net.clients().clone())?;
-        Ok(Self { db, http, net, events, commit, log, watchdog, files })
+        Ok(Self { db, http, net, events, commit, log, watchdog, files, final_snapshot })
     }
 
     /// The replica stops before its clients leave. A leader would otherwise revalidate their
     /// sessions on followers that close them again at once, which kazoo takes for a failed login.
     fn stop(self) {
+        let started = Instant::now();
         let stop_replica = || drop(self.events.send(Event::Stop.into()));
         drop((self.watchdog, self.http));
         if self.files.needs_repair() {
@@ -339,6 +344,9 @@ impl Server {
         }
         let _ = self.commit.join();
         let _ = self.log.join();
+        if let Some(snapshot) = &self.final_snapshot {
+            snapshot.take(&self.db, started);
+        }
         // The process ends: there is no need to take the tree to pieces, which takes its time.
         std::mem::forget(self.db);
     }

@@ -44,6 +44,7 @@ pub struct PurgePlan {
 type Job = (FrozenTree, Option<SnapshotFor>, Option<large_snapshot::Pending>);
 
 /// The way to the snapshot thread.
+#[derive(Clone)]
 pub struct Snapshots {
     jobs: Sender<Job>,
     memory: Arc<MemoryGauge>,
@@ -78,6 +79,11 @@ impl Snapshots {
         if self.jobs.try_send((tree, whom, is_large.then(large_snapshot::Pending::new))).is_err() {
             log::warn!("Too busy to snap, skipping");
         }
+    }
+
+    /// Queues a snapshot after the pending one. Drops `whom` if the deadline comes first.
+    pub fn take_before(&self, deadline: Instant, tree: FrozenTree, whom: SnapshotFor) {
+        let _ = self.jobs.send_deadline((tree, Some(whom), None), deadline);
     }
 }
 

@@ -24,13 +24,34 @@ impl DataDir<'_> {
     /// Reads as much of the history as is consistent.
     pub fn salvage(&self) -> Result<Salvage> {
         self.discard_obsolete_state()?;
-        let mismatch = self.mismatch()?;
+        self.accept_import()?;
+        let salvage = self.salvage_as_recorded()?;
+        if salvage.damage.is_none() {
+            return Ok(salvage);
+        }
+        // The state files only describe the data, so digests that confirm more of it prevail. Two
+        // trees may not fit in memory.
+        let Salvage { tree, damage } = salvage;
+        let recorded_end = tree.last_zxid();
+        drop(tree);
+        let tree = self.consistent_prefix(i64::MAX, &Watermark::default())?;
+        if tree.last_zxid() == recorded_end || tree.last_zxid() > recorded_end && tree.is_verified()
+        {
+            return Ok(Salvage { tree, damage });
+        }
+        drop(tree);
+        self.salvage_as_recorded()
+    }
+
+    /// Reads the history up to where it contradicts itself or the state files.
+    fn salvage_as_recorded(&self) -> Result<Salvage> {
+        let (mismatch, watermark) = (self.mismatch()?, self.readable_watermark());
         if let Some(foreign) = &mismatch
             && let Problem::ForeignLog(_) = foreign.problem
         {
             return self.without_logs(foreign);
         }
-        match (self.load_with(&self.readable_watermark()), &mismatch) {
+        match (self.load_with(&watermark), &mismatch) {
             // The logs lack the recorded one, and their digests show another history.
             (Ok(recovered), Some(mismatch))
                 if recovered.stats.flaw.is_some() && recovered.tree.digest_is_conclusive() =>
@@ -43,24 +64,27 @@ impl DataDir<'_> {
             (Err(error), _) if self.is_damage(&error) => {
                 let limit =
                     if let StorageError::Gap { last, .. } = error { last } else { i64::MAX };
-                Ok(Salvage { tree: self.consistent_prefix(limit)?, damage: Some(error) })
+                Ok(Salvage {
+                    tree: self.consistent_prefix(limit, &watermark)?,
+                    damage: Some(error),
+                })
             }
             (Err(error), _) => Err(error),
         }
     }
 
     fn without_logs(&self, mismatch: &Mismatch<'_>) -> Result<Salvage> {
-        Ok(Salvage { tree: self.consistent_prefix(0)?, damage: Some(mismatch.as_damage()) })
+        let tree = self.consistent_prefix(0, &Watermark::default())?;
+        Ok(Salvage { tree, damage: Some(mismatch.as_damage()) })
     }
 
-    fn consistent_prefix(&self, limit: i64) -> Result<DataTree> {
+    fn consistent_prefix(&self, limit: i64, watermark: &Watermark) -> Result<DataTree> {
         let disk = self.disk;
-        let watermark = self.readable_watermark();
         let snapshots = snap_store::snapshots(disk, &self.layout.snap_dir())?;
         let base = snapshots.iter().find_map(|f| snap_store::load(disk, f, self.options.tree).ok());
         let mut has_base = base.is_some();
         let mut tree = base.unwrap_or_else(|| DataTree::new(self.options.tree));
-        let mut cursor = self.logs_after(tree.last_zxid(), &watermark)?;
+        let mut cursor = self.logs_after(tree.last_zxid(), watermark)?;
         while cursor
             .advance(disk)
             .or_else(|e| if self.is_damage(&e) { Ok(false) } else { Err(e) })?
@@ -73,6 +97,9 @@ impl DataDir<'_> {
             match TxnRecord::read(&mut Reader::new(cursor.record().bytes)) {
                 Ok(record) if !has_gap && next <= limit => {
                     tree.apply(&record.header, &record.txn, &mut |_| {});
+                    if let Some(digest) = &record.digest {
+                        tree.compare_digest(next, digest);
+                    }
                     has_base = true;
                 }
                 _ => break,

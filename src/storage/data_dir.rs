@@ -53,7 +53,15 @@ impl DataDir<'_> {
     }
 
     fn check_standalone_dirs(&self) -> Result<()> {
-        self.mismatch()?.map_or(Ok(()), |mismatch| Err(mismatch.as_refusal()))
+        match self.mismatch()? {
+            Some(mismatch) if !mismatch.has_own_dirs => return Err(mismatch.as_refusal()),
+            Some(mismatch) => log::warn!(
+                "{mismatch}. Starting from the files as they are. Unless you have restored or \
+                 replaced them, writes are missing"
+            ),
+            None => {}
+        }
+        Ok(())
     }
 
     /// The watermark decides whether a member's log is missing, since a leader may have had it
@@ -72,6 +80,7 @@ impl DataDir<'_> {
     /// continues outside any ensemble, so it forgets its former peers.
     pub fn open_standalone(&self) -> Result<Recovered> {
         self.discard_obsolete_state()?;
+        self.accept_import()?;
         let path = self.layout.snap_dir().join(member_state::FILE_NAME);
         if MemberState::load(self.disk, self.layout)?.condition == Condition::Damaged {
             return Err(StorageError::corrupt(&path, 0, "it marks this server as recovering"));
@@ -104,9 +113,7 @@ impl DataDir<'_> {
         }
         set_aside::cancel(disk, layout)?;
         // Java starts despite a gap, and its snapshots then hide it from all but the digests.
-        let is_sound =
-            || self.load_with(&Watermark::default()).is_ok_and(|it| it.stats.flaw.is_none());
-        if state.condition == Condition::Damaged && !is_sound() {
+        if state.condition == Condition::Damaged && !self.is_sound() {
             return MemberState { scope: Some(Scope::UNLIMITED), ..state }.save(disk, layout);
         }
         log::info!(
@@ -115,6 +122,28 @@ impl DataDir<'_> {
             layout.data_dir.display()
         );
         self.forget_membership()
+    }
+
+    /// Whether the snapshots and logs agree with each other, whatever the state files say.
+    fn is_sound(&self) -> bool {
+        self.load_with(&Watermark::default()).is_ok_and(|it| it.stats.flaw.is_none())
+    }
+
+    /// If the operator has copied another history over a member's, the state files describe data
+    /// that is gone. The member counts as restored, so it never outvotes a peer that remembers it.
+    pub(super) fn accept_import(&self) -> Result<()> {
+        let is_import =
+            |it: &Mismatch<'_>| it.has_own_dirs && matches!(it.problem, Problem::ForeignLog(_));
+        let Some(mismatch) = self.mismatch()?.filter(is_import) else { return Ok(()) };
+        if !self.has(watermark::FILE_NAME) || !self.is_sound() {
+            return Ok(());
+        }
+        log::warn!("{mismatch}. The logs and snapshots are consistent, so they count as restored");
+        let mut state = MemberState { condition: Condition::New, ..MemberState::default() };
+        state.extend_to(self.highest_epoch()?);
+        state.save(self.disk, self.layout)?;
+        layout::remove_if_present(self.disk, &self.layout.snap_dir().join(watermark::FILE_NAME))?;
+        last_log::forget(self.disk, self.layout)
     }
 
     /// The member state as far as it is readable, and whether Java has run since it was saved.
@@ -160,7 +189,7 @@ impl DataDir<'_> {
         let layout = self.layout;
         layout.prepare(disk, self.options.create_dirs)?;
         self.discard_obsolete_state()?;
-        set_aside::finish(disk, layout)?;
+        self.accept_import()?;
         let has_epochs = self.has(epoch::CURRENT) || self.has(epoch::ACCEPTED);
         if !has_epochs && last_log::is_of_standalone(disk, layout)? {
             // A standalone server is becoming a member, so no peer has its data yet.

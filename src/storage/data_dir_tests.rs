@@ -13,6 +13,8 @@ struct Member {
     layout: Layout,
     options: RecoveryOptions,
     tree: DataTree,
+    /// The time of its transactions, which distinguishes two histories.
+    time: i64,
 }
 
 fn log_options() -> LogOptions {
@@ -23,7 +25,7 @@ impl Member {
     fn new() -> Self {
         let (disk, layout) = (MemDisk::new(), Layout::new("/d", None));
         let tree = DataTree::new(TreeOptions::default());
-        let member = Self { disk, layout, options: RecoveryOptions::default(), tree };
+        let member = Self { disk, layout, options: RecoveryOptions::default(), tree, time: 0 };
         assert_eq!(member.open(), (Condition::New, 0));
         member
     }
@@ -42,7 +44,7 @@ impl Member {
         let (path, acl) = (format!("/café-{zxid}"), Vec::new().into());
         let txn =
             Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 });
-        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: txn.op() };
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: self.time, op: txn.op() };
         self.tree.apply(&header, &txn, &mut |_| {});
         let digest =
             Some(TxnDigest { version: DIGEST_VERSION, digest: self.tree.digest() + offset });
@@ -200,4 +202,50 @@ fn a_restart_without_force_sync_is_not_taken_for_another_program() {
     assert_eq!(foreign_epoch(), 1);
     MemberState::default().save(&member.disk, &member.layout).unwrap();
     assert_eq!(foreign_epoch(), 0);
+}
+
+/// A member that has logged `own`, and whose logs were then replaced with two other epochs.
+fn with_imported_logs(own: &[i64], digest_offset: i64) -> Member {
+    let mut member = Member::new();
+    MemberState::default().save(&member.disk, &member.layout).unwrap();
+    let (disk, layout) = (member.disk.shared(), member.layout.clone());
+    let mut worker = LogWorker::new(disk, layout, log_options(), SnapshotOptions::default(), 0);
+    for &zxid in own {
+        let append = LogCommand::Append { zxid, txn: member.create(zxid, 0).into() };
+        worker.execute([append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
+    }
+    member.disk.crash(Unsynced::Kept);
+    member.remove_log(1);
+    (member.tree, member.time) = (DataTree::new(TreeOptions::default()), 1);
+    member.run_java(1, 0);
+    member.run_java(2, digest_offset);
+    member
+}
+
+#[test]
+fn consistent_imported_files_count_as_restored_despite_a_crash() {
+    for operations in 1.. {
+        let member = with_imported_logs(&[0x1_0000_0001, 0x5_0000_0001], 0);
+        member.disk.fail(operations, Fault::PowerCut);
+        if member.dir().open_member(true).is_ok() {
+            break;
+        }
+        member.disk.crash(Unsynced::Lost);
+        assert_eq!(member.open(), (Condition::New, 0x2_0000_0001), "{operations}");
+    }
+    assert_eq!(with_imported_logs(&[0x1_0000_0001], 7).open(), (Condition::Damaged, -1));
+}
+
+#[test]
+fn a_recovery_keeps_what_the_digests_confirm_against_any_state_file() {
+    // Without the copy the logs are foreign. Without the record the first epoch lacks its end.
+    for (removed, unconfirmed) in [("lastLog.copy", 0), ("lastLog", 0x1_0000_0001)] {
+        for (offset, expected) in [(0, 0x2_0000_0001), (7, unconfirmed)] {
+            let member = with_imported_logs(&[0x1_0000_0001, 0x1_0000_0002, 0x2_0000_0001], offset);
+            member.disk.remove(&member.layout.snap_dir().join(removed)).unwrap();
+            assert_eq!(member.open().0, Condition::Damaged);
+            member.dir().accept_loss(true).unwrap();
+            assert_eq!(member.open(), (Condition::Survivor, expected), "{removed}, {offset}");
+        }
+    }
 }

@@ -109,6 +109,11 @@ pub trait Disk: Send + Sync {
     fn stat(&self, path: &Path) -> io::Result<FileStat> {
         Ok(FileStat { inode: 0, len: self.open(path)?.size()? })
     }
+    /// Whether the file has another name, as in a backup of hard links. Not a stable interface.
+    #[doc(hidden)]
+    fn is_linked(&self, _path: &Path) -> bool {
+        false
+    }
     /// Drops a file from the page cache, if possible.
     fn evict(&self, _path: &Path) {}
     /// Opens an existing file for reading.
@@ -219,12 +224,6 @@ pub fn parent(path: &Path) -> &Path {
 pub(super) fn modified(path: &Path) -> Option<SystemTime> {
     let _call = DiskCall::begin();
     fs::metadata(path).and_then(|file| file.modified()).ok()
-}
-
-/// Whether a file of the real file system has another name, for example in a backup of hard links.
-pub(super) fn is_linked(path: &Path) -> bool {
-    let _call = DiskCall::begin();
-    fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file() || meta.nlink() > 1)
 }
 
 /// Runs each task once: concurrently, unless no thread can be started.
@@ -356,6 +355,11 @@ impl Disk for RealDisk {
         let meta = metadata(path)?;
         // A snapshot of a file system has the same inode numbers, on another device.
         Ok(FileStat { inode: meta.ino() ^ meta.dev().reverse_bits(), len: meta.len() })
+    }
+
+    fn is_linked(&self, path: &Path) -> bool {
+        let _call = DiskCall::begin();
+        fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file() || meta.nlink() > 1)
     }
 
     #[cfg(target_os = "linux")]

@@ -5,6 +5,7 @@
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
+use super::state_file::{self, Durability};
 use crate::wire::identity::Ensemble;
 
 pub(crate) const FILE_NAME: &str = "ensembleId";
@@ -41,20 +42,10 @@ impl StoredEnsemble {
     /// ensemble. If any other change is lost, the next leader repeats it.
     pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
         let path = layout.snap_dir().join(FILE_NAME);
-        let proposal = |it: &Self| (it.ensemble.id, it.ensemble.epoch);
         let saved = disk::read_all(disk, &path).ok().and_then(|bytes| Self::parse(&bytes));
-        if saved.is_some_and(|saved| proposal(&saved) == proposal(self))
-            && !disk::is_linked(&path)
-            && let Ok(mut file) = disk.open_write(&path)
-        {
-            let mut written = file.write_at(0, self.text().as_bytes());
-            if self.ensemble.is_committed && saved.is_some_and(|it| !it.ensemble.is_committed) {
-                written = written.and_then(|()| file.sync_data().map(drop));
-            }
-            return written.map_err(StorageError::io("writing", &path));
-        }
+        let durability = Durability::synced_if(saved.is_none_or(|it| it.ensemble != self.ensemble));
         layout::recreating(disk, &layout.snap_dir(), || {
-            disk::write_atomically(disk, &path, self.text().as_bytes())
+            state_file::write(disk, &path, self.text().as_bytes(), durability)
                 .map_err(StorageError::io("writing", &path))
         })
     }

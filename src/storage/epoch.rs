@@ -1,13 +1,13 @@
 //! `acceptedEpoch` and `currentEpoch`: what this server has promised, one decimal number a file.
 //! Java: `QuorumPeer.{read,write}LongToFile`, `loadDataBase`.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout;
 use super::overlap::Overlap;
+use super::state_file::{self, Durability};
 use crate::wire::epoch_of;
 
 /// The epoch this server has joined: its log is that of this epoch's leader.
@@ -52,18 +52,10 @@ pub(super) fn update(
     epoch: i64,
 ) -> Result<()> {
     let (path, text) = (snap_dir.join(name), epoch.to_string());
-    if !disk::is_linked(&path)
-        && let Ok(mut file) = disk.open_write(&path)
-        && file.size().is_ok_and(|len| len == text.len() as u64)
-    {
-        let overwrite = || file.write_at(0, text.as_bytes()).and_then(|()| file.sync_data());
-        // Java or the operator may have created the file without syncing its directory.
-        match overlap.run(overwrite, || disk.sync_dir(snap_dir)) {
-            Err(e) if e.kind() == ErrorKind::NotFound => {}
-            written => return written.map(drop).map_err(StorageError::io("writing", &path)),
-        }
-    }
-    write(disk, snap_dir, name, epoch)
+    layout::recreating(disk, snap_dir, || {
+        state_file::write(disk, &path, text.as_bytes(), Durability::Synced(overlap))
+            .map_err(StorageError::io("writing", &path))
+    })
 }
 
 /// What a starting server knows of epochs: `last_zxid` is the last transaction of its database.

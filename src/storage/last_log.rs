@@ -4,16 +4,18 @@
 //!
 //! The record may be outdated, because it is not synced and other programs ignore it. It is written
 //! after the transaction that it names, and removed before the history is truncated or replaced.
+//! Only [`LogState::Superseded`] is withdrawn durably, before the next write is acknowledged.
 
 use std::fmt;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::disk::{self, Disk, Existing};
+use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
 use super::log_reader::{LogCursor, RawTxn, log_files};
 use super::snap_store;
+use super::state_file::{self, Durability};
 
 const FILE_NAME: &str = "lastLog";
 
@@ -42,14 +44,35 @@ impl LogId {
     pub(crate) fn recorded_in(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         Some(Record::read(disk, &dir.join(FILE_NAME)).ok()??.log)
     }
+
+    /// The log that the snapshot of the last clean stop has superseded.
+    pub(super) fn superseded(disk: &dyn Disk, layout: &Layout) -> Option<Self> {
+        let record = Record::read(disk, &record_path(layout)).ok()??;
+        (record.state == LogState::Superseded).then_some(record.log)
+    }
+}
+
+/// The values are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LogState {
+    /// With `forceSync=no`, a power failure may keep the record and lose the log.
+    Unsynced = 0,
+    Durable = 1,
+    /// The server has stopped with a snapshot of all logs.
+    Superseded = 2,
+}
+
+impl LogState {
+    fn of_new_log(is_durable: bool) -> Self {
+        if is_durable { Self::Durable } else { Self::Unsynced }
+    }
 }
 
 /// The content of both files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Record {
     log: LogId,
-    /// False with `forceSync=no`: a power failure may then keep the record and lose the log.
-    is_durable: bool,
+    state: LogState,
     is_member: bool,
 }
 
@@ -57,8 +80,8 @@ impl Record {
     /// The length is fixed, so that one write within a sector replaces a record.
     fn to_text(self) -> String {
         let LogId { zxid, checksum } = self.log;
-        let [is_durable, is_member] = [self.is_durable, self.is_member].map(u8::from);
-        let body = format!("{zxid:016x} {checksum:08x} {is_durable} {is_member}");
+        let (state, is_member) = (self.state as u8, u8::from(self.is_member));
+        let body = format!("{zxid:016x} {checksum:08x} {state} {is_member}");
         format!("{body} {:08x}\n", crc32fast::hash(body.as_bytes()))
     }
 
@@ -67,9 +90,14 @@ impl Record {
         let mut fields = text.split(' ');
         let zxid = i64::from_str_radix(fields.next()?, 16).ok().filter(|zxid| *zxid >= 0)?;
         let checksum = u32::from_str_radix(fields.next()?, 16).ok()?;
-        let is_durable = fields.next()? == "1";
+        let state = match fields.next()? {
+            "0" => LogState::Unsynced,
+            "1" => LogState::Durable,
+            "2" => LogState::Superseded,
+            _ => return None,
+        };
         let is_member = fields.next()? == "1";
-        let record = Self { log: LogId { zxid, checksum }, is_durable, is_member };
+        let record = Self { log: LogId { zxid, checksum }, state, is_member };
         (record.to_text() == text).then_some(record)
     }
 
@@ -79,7 +107,8 @@ impl Record {
     }
 
     fn write(self, disk: &dyn Disk, path: &Path, sync: bool) -> Result<()> {
-        match self.overwrite(disk, path, sync) {
+        match state_file::write(disk, path, self.to_text().as_bytes(), Durability::synced_if(sync))
+        {
             // The server outlasts a full or deleted directory, and the next log is recorded again.
             Err(e) if disk::is_full(e.kind()) || e.kind() == ErrorKind::NotFound => {
                 log::warn!("Failed to record the newest log in {}: {e}", path.display());
@@ -88,34 +117,12 @@ impl Record {
             written => written.map_err(StorageError::io("writing", path)),
         }
     }
-
-    fn overwrite(self, disk: &dyn Disk, path: &Path, sync: bool) -> io::Result<()> {
-        // Any other file may be a link to something else, or belong to another user.
-        let existing = disk.open_write(path).ok().filter(|file| {
-            let mut bytes = [0; 64];
-            file.read_at(0, &mut bytes).is_ok_and(|len| Self::parse(&bytes[..len]).is_some())
-        });
-        let mut file = match existing {
-            Some(file) => file,
-            None => remove(disk, path).and_then(|()| disk.create(path, Existing::Replace))?,
-        };
-        file.write_at(0, self.to_text().as_bytes())?;
-        if sync {
-            file.sync_data()?;
-            disk.sync_dir(disk::parent(path))?;
-        }
-        Ok(())
-    }
 }
 
 /// Whether a standalone server is on record as the writer of the newest log.
 pub(crate) fn is_standalone(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> bool {
     let record = Record::read(disk, &snap_dir.join(FILE_NAME)).ok().flatten();
     record.is_some_and(|it| !it.is_member && Some(it.log) == LogId::newest(disk, log_dir))
-}
-
-fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    disk.remove(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
 }
 
 fn record_path(layout: &Layout) -> PathBuf {
@@ -135,8 +142,9 @@ pub(super) fn record(
     is_durable: bool,
     is_member: bool,
 ) -> Result<()> {
-    let (record, path) = (Record { log, is_durable, is_member }, record_path(layout));
-    let sync = is_durable && !is_member && Record::read(disk, &path)?.is_none();
+    let record = Record { log, state: LogState::of_new_log(is_durable), is_member };
+    let path = record_path(layout);
+    let sync = is_durable && !is_member && !is_needed(disk, layout)?;
     record.write(disk, &copy_path(layout), false)?;
     record.write(disk, &path, sync)
 }
@@ -149,7 +157,7 @@ pub(crate) fn record_synced(
     log: LogId,
     is_durable: bool,
 ) -> Result<()> {
-    let record = Record { log, is_durable, is_member: false };
+    let record = Record { log, state: LogState::of_new_log(is_durable), is_member: false };
     record.write(disk, &copy_path(layout), true)?;
     record.write(disk, &record_path(layout), true)
 }
@@ -168,7 +176,7 @@ pub(super) fn refresh(
             (recorded, Some(log))
                 if recorded.is_none_or(|it| it.log != log || it.is_member != is_member) =>
             {
-                Record { log, is_durable: true, is_member }.write(disk, &path, true)?;
+                Record { log, state: LogState::Durable, is_member }.write(disk, &path, true)?;
             }
             (Some(recorded), None) if recorded.log.zxid > last_zxid => {
                 layout::remove_if_present(disk, &path)?;
@@ -177,6 +185,23 @@ pub(super) fn refresh(
         }
     }
     Ok(())
+}
+
+/// Whether the record names a log that the next start will ask for.
+pub(crate) fn is_needed(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    let record = Record::read(disk, &record_path(layout))?;
+    Ok(record.is_some_and(|it| it.state != LogState::Superseded))
+}
+
+/// Records that a durable snapshot has every logged transaction of a standalone server.
+pub(crate) fn supersede(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    let newest = LogId::newest(disk, &layout.log_dir());
+    let Some(log) = newest.or_else(|| LogId::recorded_in(disk, &layout.snap_dir())) else {
+        return Ok(());
+    };
+    let record = Record { log, state: LogState::Durable, is_member: false };
+    record.write(disk, &copy_path(layout), false)?;
+    Record { state: LogState::Superseded, ..record }.write(disk, &record_path(layout), true)
 }
 
 pub(super) fn exists(disk: &dyn Disk, layout: &Layout) -> bool {
@@ -190,7 +215,10 @@ pub(super) fn is_of_standalone(disk: &dyn Disk, layout: &Layout) -> Result<bool>
 /// Removes the record. The caller syncs the snapshot directory.
 pub(super) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     let path = record_path(layout);
-    remove(disk, &path).map_err(StorageError::io("removing", &path))
+    match disk.remove(&path) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(StorageError::io("removing", &path)),
+    }
 }
 
 /// Removes the record if a script that knows only Java's files has emptied both directories.
@@ -228,10 +256,12 @@ pub(super) enum Problem {
     MissingSnapshots,
 }
 
-/// Directories that do not belong together.
+/// Files that contradict the record.
 #[derive(Debug)]
 pub(super) struct Mismatch<'a> {
     pub problem: Problem,
+    /// The copy shows that no directory is missing: the files in them were deleted or replaced.
+    pub has_own_dirs: bool,
     layout: &'a Layout,
     /// Whether a snapshot has data that `ironkeeper recover` can keep.
     is_recoverable: bool,
@@ -260,8 +290,16 @@ impl Mismatch<'_> {
             }
             _ => "To start from the files as they are,",
         };
+        let container = match self.problem {
+            Problem::MissingLog(_) => {
+                " A container needs a volume for /datalog; ZOO_ALLOW_MISSING_LOGS=true starts it \
+                 without the writes since its last snapshot."
+            }
+            _ => "",
+        };
         StorageError::Datadir(format!(
-            "{self}. Mount the right disk, or correct {setting}.{recover} {otherwise} delete {}",
+            "{self}. Mount the right disk, or correct {setting}.{container}{recover} \
+             {otherwise} delete {}",
             file.display()
         ))
     }
@@ -294,15 +332,19 @@ impl fmt::Display for Mismatch<'_> {
 pub(super) fn check<'a>(disk: &dyn Disk, layout: &'a Layout) -> Result<Option<Mismatch<'a>>> {
     let copy = Record::read(disk, &copy_path(layout))?;
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
-    let problem = match Record::read(disk, &record_path(layout))? {
+    let record = Record::read(disk, &record_path(layout))?;
+    let is_one_dir = layout.snap_dir() == layout.log_dir();
+    let problem = match record {
         Some(record) => check_log(disk, layout, record, copy)?,
-        None if copy.is_some() && snapshots.is_empty() && layout.snap_dir() != layout.log_dir() => {
+        None if copy.is_some() && snapshots.is_empty() && !is_one_dir => {
             Some(Problem::MissingSnapshots)
         }
         None => None,
     };
+    // Without the copy, a single directory has lost its `dataLogDir` setting.
+    let has_own_dirs = record.zip(copy).is_some_and(|(it, copy)| is_one_dir || it.log == copy.log);
     let is_recoverable = snapshots.iter().any(|file| file.zxid > 0);
-    Ok(problem.map(|problem| Mismatch { problem, layout, is_recoverable }))
+    Ok(problem.map(|problem| Mismatch { problem, has_own_dirs, layout, is_recoverable }))
 }
 
 fn check_log(
@@ -323,9 +365,11 @@ fn check_log(
     let newest_log = log_files(disk, &log_dir)?.pop().map(|(first, _)| first);
     let is_own_dir = copy.is_some_and(|copy| copy.log == record.log);
     let may_be_own_dir = copy.is_none() || log_dir == layout.snap_dir();
-    let is_purged = (is_own_dir || may_be_own_dir && newest_log > Some(zxid))
+    let is_superseded = record.state == LogState::Superseded && newest_log < Some(zxid);
+    let is_purged = (is_own_dir || is_superseded || may_be_own_dir && newest_log > Some(zxid))
         && snapshots.iter().any(|file| file.zxid >= zxid && snap_store::is_whole(disk, file));
-    let is_unsynced = !record.is_durable && (copy.is_some() || newest_log.is_some());
+    let is_unsynced =
+        record.state == LogState::Unsynced && (copy.is_some() || newest_log.is_some());
     Ok((!is_purged && !is_unsynced).then_some(Problem::MissingLog(zxid)))
 }
 

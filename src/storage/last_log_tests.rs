@@ -1,5 +1,7 @@
 //! Tests which pairs of directories a standalone server opens, on an in-memory disk.
 
+use std::cell::Cell;
+
 use super::*;
 use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
@@ -54,6 +56,13 @@ impl Server {
     fn compact(&self) -> Result<()> {
         let tree = self.open()?.freeze();
         compaction::compact(&self.disk, &self.layout, &tree, self.options.snapshot, &mut 0)
+    }
+
+    /// What a clean stop does.
+    fn supersede(&self) -> Result<()> {
+        let tree = self.open()?.freeze();
+        snap_store::save(&self.disk, &self.layout.snap_dir(), &tree, self.options.snapshot)?;
+        supersede(&self.disk, &self.layout)
     }
 
     fn remove(&self, path: &str) {
@@ -130,6 +139,7 @@ fn an_interrupted_recovery_never_replays_a_foreign_log() {
         server.run().unwrap();
         server.disk.open(&record_path(&server.layout)).unwrap().sync_data().unwrap();
         server.remove("/logs/version-2/log.2");
+        server.remove("/logs/version-2/lastLog.copy");
         server.log_unrecorded(2);
         server.assert_refused("Foreign transaction log");
         server
@@ -158,6 +168,7 @@ fn another_program_may_purge_the_recorded_log() {
     server.remove("/logs/version-2/lastLog.copy");
     assert_eq!(server.open().unwrap().last_zxid(), 2);
     server.remove("/logs/version-2/log.2");
+    server.remove("/logs/version-2/lastLog.copy");
     server.assert_refused("Missing transaction log");
 }
 
@@ -216,4 +227,56 @@ fn a_restart_and_a_later_log_need_no_fsync() {
     refresh(&server.disk, &server.layout, 1, false).unwrap();
     record(&server.disk, &server.layout, LogId { zxid: 2, checksum: 0 }, true, false).unwrap();
     assert_eq!(server.disk.syncs(), before);
+}
+
+#[test]
+fn logs_can_be_deleted_or_replaced_in_the_own_directories() {
+    for log_dir in ["/data", "/logs"] {
+        let mut server = Server::new();
+        server.layout.data_log_dir = log_dir.into();
+        server.run().unwrap();
+        server.run().unwrap();
+        server.remove(&format!("{log_dir}/version-2/log.2"));
+        assert_eq!(server.run().unwrap(), 2);
+        server.remove(&format!("{log_dir}/version-2/log.2"));
+        server.log_unrecorded(2);
+        assert_eq!(server.run().unwrap(), 3);
+    }
+}
+
+#[test]
+fn no_crash_permits_a_start_without_an_acknowledged_write() {
+    let (acknowledged, starts) = (Cell::new(0), Cell::new(0));
+    let prepare = || {
+        let server = Server::new();
+        acknowledged.set(server.run().unwrap());
+        server
+    };
+    let steps = |server: &Server| {
+        server.supersede()?;
+        acknowledged.set(server.run()?);
+        server.supersede()
+    };
+    crash_at_each_step(prepare, steps, |mut server| {
+        server.layout.data_log_dir = "/unmounted".into();
+        if let Ok(tree) = server.open() {
+            assert!(tree.last_zxid() >= acknowledged.get());
+            starts.set(starts.get() + 1);
+        }
+    });
+    assert!(starts.get() > 0);
+}
+
+#[test]
+fn a_clean_stop_permits_earlier_logs_but_no_other_history() {
+    let mut server = Server::new();
+    for log_dir in ["/logs", "/unmounted", "/logs"] {
+        server.layout.data_log_dir = log_dir.into();
+        server.run().unwrap();
+        server.supersede().unwrap();
+    }
+    server.layout.data_log_dir = "/other".into();
+    assert_eq!(server.open().unwrap().last_zxid(), 3);
+    server.log_unrecorded(3);
+    server.assert_refused("Foreign transaction log");
 }

@@ -169,8 +169,9 @@ struct State {
     /// Logs that begin at or before this zxid are entirely covered by a snapshot.
     rolled_at: i64,
     writing_snapshot: bool,
-    /// The last [`REMEMBERED_LOGS`] that this process has created, newest first.
-    created_logs: Vec<LogId>,
+    /// The last [`REMEMBERED_LOGS`] that this process has created, newest first, and the one that
+    /// its predecessor has superseded. Memory has all their transactions.
+    own_logs: Vec<LogId>,
     /// Reported, and not yet superseded.
     defective: BTreeSet<PathBuf>,
 }
@@ -185,6 +186,7 @@ impl Manifest {
         }
         let mut state = State::default();
         state.expected.snapshot = candidates.first().map(|file| ExpectedSnapshot::new(disk, file));
+        state.own_logs.extend(LogId::superseded(disk, layout));
         if last > snapshot {
             for (first, path) in files_after(&log_files(disk, &layout.log_dir())?, snapshot) {
                 state.expected.logs.insert(*first, ExpectedLog::closed(disk, path));
@@ -198,13 +200,13 @@ impl Manifest {
     }
 
     pub(super) fn log_created(&self, log: LogId) {
-        let logs = &mut self.lock().created_logs;
+        let logs = &mut self.lock().own_logs;
         logs.insert(0, log);
         logs.truncate(REMEMBERED_LOGS);
     }
 
-    pub(crate) fn has_created(&self, log: LogId) -> bool {
-        self.lock().created_logs.contains(&log)
+    pub(crate) fn is_own_log(&self, log: LogId) -> bool {
+        self.lock().own_logs.contains(&log)
     }
 
     /// Records a commit to the log that begins with `first`.

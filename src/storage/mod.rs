@@ -52,6 +52,7 @@ pub(crate) mod restore;
 pub mod set_aside;
 pub mod snap_store;
 pub mod snapshot;
+mod state_file;
 pub mod txnlog;
 pub(crate) mod verify;
 mod watermark;

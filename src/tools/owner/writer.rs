@@ -229,6 +229,10 @@ impl Disk for Writer {
         RealDisk.list_dirs(dir)
     }
 
+    fn is_linked(&self, path: &Path) -> bool {
+        RealDisk.is_linked(path)
+    }
+
     fn stat(&self, path: &Path) -> io::Result<FileStat> {
         RealDisk.stat(path)
     }

@@ -185,6 +185,30 @@ def test_a_volume_that_never_had_logs_starts_when_that_is_allowed(containers, la
     assert "zookeeper" in containers.cli(1, "ls", "/")
 
 
+def test_a_standalone_container_without_a_log_volume_needs_a_clean_stop(containers):
+    containers.size = 1
+
+    def recreate(**variables):
+        shutil.rmtree(containers.env(1)["ZOO_DATA_LOG_DIR"])
+        containers.start(1, ZOO_JOIN="", **variables)
+        return containers.processes[1]
+
+    container = recreate()
+    containers.wait_ready()
+    containers.cli(1, "create", "/kept")
+    os.kill(int(run("pgrep", "-P", str(container.pid)).stdout), signal.SIGTERM)
+    assert container.wait(90) == 0
+    recreate()
+    containers.wait_ready()
+    containers.cli(1, "create", "/kept/logged")
+    containers.kill(1)
+    assert recreate().wait(90) == 3
+    containers.wait_log(1, "a volume for /datalog; ZOO_ALLOW_MISSING_LOGS=true")
+    recreate(ZOO_ALLOW_MISSING_LOGS="true")
+    containers.wait_ready()
+    assert "kept" in containers.cli(1, "ls", "/")
+
+
 def test_a_removed_container_joins_again_only_when_recreated(containers):
     containers.size = 1
     containers.start(1)

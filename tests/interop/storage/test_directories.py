@@ -7,9 +7,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from kazoo.client import KazooClient
 
 import wire
-from harness import corruption, disks, tree, zk
+from harness import corruption, disks, log_files, tree, zk
 from harness.corruption import assert_all_serve, recover
 from harness.prerequisites import unavailable
 from harness.sessions import sees
@@ -105,6 +106,64 @@ def test_a_snapshot_alone_needs_one_command(lab, remedy):
     assert_refused(server, "ironkeeper recover")
     remedy(server)
     assert sees(server.start(), "/own-snapshot") and not sees(server, "/own-log")
+
+
+def test_a_clean_stop_under_load_leaves_every_logged_write_in_the_snapshot(lab):
+    server, paths = with_log_dir(lab.server(zk.OURS)), []
+    for run in range(3):
+        client = KazooClient(server.start().address)
+        client.start()
+        replies = [client.create_async(f"/{run}-{n}") for n in range(500)]
+        replies[50].get()
+        server.stop()
+        client.stop()
+        client.close()
+        paths += [reply.value for reply in replies if reply.successful()]
+        (log,) = logs(server).glob("version-2/log.*")
+        logged = log_files.zxid_of(log) + len(log_files.records(log)) - 1
+        assert log_files.zxid_of(log_files.files(server, "snapshot")[-1]) == logged
+        shutil.rmtree(logs(server))
+    assert corruption.paths_on(server.start()) >= set(paths)
+
+
+@pytest.mark.parametrize("mounted_while", ["running", "stopped", "killed"])
+def test_a_late_mount_after_a_clean_stop_loses_nothing(lab, mounted_while):
+    server = with_log_dir(lab.server(zk.OURS))
+    put(server.start(), "/before")
+    server.stop()
+    disk = logs(server).rename(lab.directory / "disk")
+    put(server.start(), "/unmounted")
+    if mounted_while == "killed":
+        server.kill()
+        with mounted(disk, logs(server)):
+            assert_refused(server, MISSING)
+        server.start()
+    if mounted_while != "running":
+        server.stop()
+    with mounted(disk, logs(server)):
+        if server.alive:
+            server.wait_logged("Data files repaired")
+        put(server if server.alive else server.start(), "/mounted")
+        server.kill()
+        assert corruption.paths_on(server.start()) == {"/before", "/unmounted", "/mounted"}
+        server.kill()
+
+
+def test_a_deleted_log_in_the_own_directory_is_only_a_warning(lab):
+    server = stopped(lab)
+    corruption.remove(list(logs(server).glob("version-2/log.*")))
+    assert check(server).returncode == 0
+    assert sees(server.start(), "/own-snapshot")
+    server.wait_logged(MISSING)
+
+
+def test_a_run_does_not_change_a_copy_of_hard_links(lab):
+    server, copy = stopped(lab), lab.directory / "copy"
+    subprocess.run(["cp", "-al", server.data, copy], check=True)
+    before = contents(copy)
+    put(server.start(), "/later")
+    server.stop()
+    assert contents(copy) == before
 
 
 def test_a_snapshot_in_new_directories_needs_none(lab):
