@@ -38,7 +38,7 @@ pub(crate) enum Verdict {
     Disconnect(Reason),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reason {
     /// This server has no line for the peer.
     Unlisted,
@@ -95,9 +95,11 @@ pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evi
         _ => return Verdict::Accept,
     };
     let is_elsewhere = own.lists_peer() && !own.reaches(peer);
+    // Reconnecting after its address has answered could make a survivor miss the election.
+    let may_fail_back = (own.is_moved || peer.is_moved) && !own.is_foreign_to(peer);
     match (own.has_other_id(peer), is_elsewhere) {
         (false, false) => Verdict::Ignore(reason),
-        (true, true) => Verdict::Disconnect(reason),
+        (true, true) if !may_fail_back => Verdict::Disconnect(reason),
         _ => Verdict::Distrust(reason),
     }
 }
@@ -142,7 +144,7 @@ impl Identity {
         self.unmoved().zip(peer.unmoved()).is_some_and(|(own, theirs)| own.id == theirs.id)
     }
 
-    pub fn has_other_id(&self, peer: &Self) -> bool {
+    fn has_other_id(&self, peer: &Self) -> bool {
         self.committed_id().zip(peer.committed_id()).is_some_and(|(own, theirs)| own != theirs)
     }
 

@@ -281,7 +281,7 @@ pub(crate) fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
     config.servers.get(&server.id).is_some_and(|entry| entry.addresses.same_as(&server.addresses))
 }
 
-pub(crate) fn has_wildcard(server: &ServerSpec) -> bool {
+fn has_wildcard(server: &ServerSpec) -> bool {
     server.addresses.iter().any(|address| address.election().is_wildcard())
 }
 

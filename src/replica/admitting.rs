@@ -114,7 +114,7 @@ impl Replica {
         peer.iter().for_each(|peer| tracker.query(peer, self.now));
         let peer = peer.unwrap_or_default();
         let is_joining = reason == Reason::Unlisted && !peer.is_bound();
-        if !is_joining && tracker.should_warn(sid, &peer, self.now) {
+        if !is_joining && tracker.should_warn(sid, &peer, reason, self.now) {
             self.log_rejection(sid, own, &peer, reason);
         }
     }
@@ -171,7 +171,10 @@ impl Replica {
                 format!("stop this server and run 'rm {dir}/version-2/{FILE_NAME}'")
             }
         };
-        format!("{check}. If both have data of this ensemble, {remedy}: the later data then wins")
+        format!(
+            "{check}. If neither has the disk of a clone or of another ensemble, {remedy}: the \
+             later data then replaces the earlier"
+        )
     }
 
     /// A process has answered at the configured address of server `sid`, or none has.
@@ -244,7 +247,7 @@ impl Replica {
             self.on_id_announced(&master, out);
         } else if !master.admits(&own, true)
             && let Some(reason) = judge(&own, sid, Some(&master), Evidence::None).reason()
-            && tracker.should_warn(sid, &master, self.now)
+            && tracker.should_warn(sid, &master, reason, self.now)
         {
             self.log_rejection(sid, &own, &master, reason);
         }

@@ -1,9 +1,9 @@
 //! Chooses the ensemble ID. A leader proposes it, the learners store and acknowledge it, and the
 //! leader commits it once a quorum has.
 
-use super::identity::{IdentityTracker, Recorded, keeps_voter, voters_checksum};
+use super::identity::{IdentityTracker, Recorded, address_changes, is_same_host, voters_checksum};
 use super::{LogMark, LogOrder, Outputs, Replica};
-use crate::config::{Address, ServerSpec};
+use crate::config::Address;
 use crate::quorum::admission::choose_id;
 use crate::quorum::leader::LinkId;
 use crate::storage::LogCommand;
@@ -34,24 +34,20 @@ impl Replica {
         voters_checksum(&self.membership.committed)
     }
 
-    /// If the server lines keep no voter of the data, asks `has_alias` whether any pair of an old
+    /// If the data has served at other addresses, asks `has_alias` whether any pair of an old
     /// and a new address is the same socket. Call before [`Replica::start`].
     pub(crate) fn detect_renaming(
         &mut self,
         tree: &DataTree,
         has_alias: impl FnOnce(Vec<[Address; 2]>) -> bool,
     ) {
-        let (recorded, lines) =
-            (Recorded::of(self.recovery.state(), tree), &self.membership.committed);
-        let address = |server: &ServerSpec| {
-            Some(server.addresses.iter().next()?.election()).filter(|it| !it.is_wildcard())
-        };
-        let pair =
-            |voter: &ServerSpec| Some([address(voter)?, address(lines.servers.get(&voter.id)?)?]);
+        let recorded = Recorded::of(self.recovery.state(), tree);
+        let (lines, my_id) = (&self.membership.committed, self.settings.my_id);
         if let Some(tracker) = &mut self.identity
-            && let Some(served) = recorded.latest().first().filter(|it| !keeps_voter(it, lines))
+            && let Some(served) = recorded.latest().first()
+            && !is_same_host(served, lines, my_id)
         {
-            tracker.has_renamed_voter = has_alias(served.participants().filter_map(pair).collect());
+            tracker.is_renamed = has_alias(address_changes(served, lines, my_id));
         }
     }
 

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use super::Membership;
 use crate::base::log_limiter::LogLimiter;
-use crate::config::{PeerRole, QuorumConfig, ServerSpec};
+use crate::config::{Address, PeerRole, QuorumConfig, ServerSpec};
 use crate::quorum::QuorumVerifier;
-use crate::quorum::admission::Identities;
+use crate::quorum::admission::{Identities, Reason};
 use crate::quorum::leader::LinkId;
-use crate::quorum::stored_membership::has_wildcard;
 use crate::storage::MemberState;
 use crate::storage::ensemble_id::{Location, StoredEnsemble};
 use crate::tree::{CONFIG_NODE, DataTree};
@@ -94,13 +93,13 @@ pub(super) struct IdentityTracker {
     identities: Identities,
     stored: Option<StoredEnsemble>,
     location: Location,
-    /// A voter that the data records has another name in the server lines, but the same IP address.
-    pub has_renamed_voter: bool,
+    /// The data has served under other hostnames, which resolve to the same address.
+    pub is_renamed: bool,
     queries: BTreeMap<i64, Query>,
     /// The members that have a leader, and that this server may join. `None` has sent no identity.
     with_leader: BTreeMap<i64, Option<Identity>>,
-    /// The rejected process for each member's ID; all other IDs share the key `None`.
-    rejected: BTreeMap<Option<i64>, (u64, LogLimiter)>,
+    /// The rejected process for each member's ID and reason; all other IDs share `None`.
+    rejected: BTreeMap<(Option<i64>, Reason), (u64, LogLimiter)>,
     changes: Changes,
     pub role: RoleIdentities,
 }
@@ -134,9 +133,10 @@ impl IdentityTracker {
                     && served.iter().all(|it| location_of(it).checksum != now.checksum)
             }
         };
-        let keeps_voter = served.iter().any(|it| keeps_voter(it, &membership.committed));
+        let has_stayed =
+            served.iter().any(|it| is_same_host(it, &membership.committed, self.own().sid));
         self.identities.own.is_moved = is_moved;
-        self.identities.own.is_copy = is_moved && !keeps_voter && !self.has_renamed_voter;
+        self.identities.own.is_copy = is_moved && !has_stayed && !self.is_renamed;
         if let Some(mut stored) = self.stored {
             if is_moved {
                 stored.location.reconfig = i64::MAX;
@@ -181,7 +181,7 @@ impl IdentityTracker {
         instances.retain(|address, _| addresses.values().any(|it| it == address));
         self.queries.retain(|sid, _| addresses.contains_key(sid));
         self.with_leader.retain(|sid, _| addresses.contains_key(sid));
-        self.rejected.retain(|sid, _| sid.is_none_or(|sid| addresses.contains_key(&sid)));
+        self.rejected.retain(|(sid, _), _| sid.is_none_or(|sid| addresses.contains_key(&sid)));
         // A removed server keeps its address.
         if let Some(server) = committed.member(last_seen, own.sid) {
             own.address = checksum([server]);
@@ -260,12 +260,12 @@ impl IdentityTracker {
 
     /// Records that the peer on the connection of server `sid` is rejected. Returns whether to log
     /// that now.
-    pub fn should_warn(&mut self, sid: i64, peer: &Identity, now: i64) -> bool {
+    pub fn should_warn(&mut self, sid: i64, peer: &Identity, reason: Reason, now: i64) -> bool {
         let own = self.for_peer(sid);
-        let delay = if own.has_other_id(peer) { 0 } else { WARN_AFTER_MS };
+        let delay = if own.is_foreign_to(peer) { 0 } else { WARN_AFTER_MS };
         let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + delay));
         let key = own.lists_peer().then_some(sid);
-        let (instance, limiter) = self.rejected.entry(key).or_insert(fresh);
+        let (instance, limiter) = self.rejected.entry((key, reason)).or_insert(fresh);
         *instance = peer.instance;
         limiter.allows(now)
     }
@@ -284,13 +284,33 @@ fn location(config: &QuorumConfig, my_id: i64) -> Location {
     }
 }
 
-/// Whether `lines` have a voter of `served` at its address. A wildcard says nothing about the host.
-pub(super) fn keeps_voter(served: &QuorumConfig, lines: &QuorumConfig) -> bool {
-    let is_kept = |voter: &ServerSpec| {
-        lines.servers.get(&voter.id).is_some_and(|line| checksum([line]) == checksum([voter]))
+/// The election addresses, before and after, that show whether this server's data is still on the
+/// same host: its own, or else those of the other voters, since a wildcard says nothing about that.
+pub(super) fn address_changes(
+    served: &QuorumConfig,
+    lines: &QuorumConfig,
+    my_id: i64,
+) -> Vec<[Address; 2]> {
+    let addresses = |config: &QuorumConfig, sid| {
+        let all = config.servers.get(&sid).into_iter().flat_map(|it| it.addresses.iter());
+        all.map(|it| it.election()).filter(|it| !it.is_wildcard()).collect::<Vec<_>>()
     };
-    let mut named = served.participants().filter(|voter| !has_wildcard(voter)).peekable();
-    named.peek().is_none() || named.any(is_kept)
+    let changes = |sid| {
+        let mut pairs = Vec::new();
+        for before in addresses(served, sid) {
+            pairs.extend(addresses(lines, sid).into_iter().map(|after| [before.clone(), after]));
+        }
+        pairs
+    };
+    let own = changes(my_id);
+    if own.is_empty() { served.participants().flat_map(|it| changes(it.id)).collect() } else { own }
+}
+
+/// Whether the data has served at this address. A sole survivor with a wildcard may have.
+pub(super) fn is_same_host(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> bool {
+    let is_same = |[a, b]: &[Address; 2]| a.port == b.port && a.host.eq_ignore_ascii_case(&b.host);
+    let changes = address_changes(served, lines, my_id);
+    served.servers.contains_key(&my_id) && (changes.is_empty() || changes.iter().any(is_same))
 }
 
 /// The same on every member.

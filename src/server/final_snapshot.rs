@@ -1,13 +1,14 @@
 //! The snapshot that a standalone server with a separate `dataLogDir` takes at a clean stop. Its
 //! `dataDir` then has all data, so a container that has no volume for the log can be recreated.
 
+use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::bounded;
 
 use super::boot::StorageSettings;
 use super::snapshots::Snapshots;
-use crate::replica::SnapshotFor;
 use crate::storage::log_reader::LogCursor;
 use crate::storage::{StorageError, last_log};
 use crate::tree::{DataTree, Db};
@@ -31,8 +32,11 @@ impl FinalSnapshot {
     }
 
     /// Call once the commit thread and the log thread have exited.
-    pub fn take(&self, db: &Db, stopping_since: Instant) {
-        match self.supersede_logs(db, stopping_since + TIMEOUT) {
+    pub fn take(self, db: Arc<Db>, stopping_since: Instant) {
+        let (done, result) = bounded(1);
+        let work = move || drop(done.send(self.supersede_logs(&db)));
+        let _ = thread::Builder::new().name("snapshot-final".into()).spawn(work);
+        match result.recv_deadline(stopping_since + TIMEOUT).unwrap_or(Ok(false)) {
             Ok(true) => {}
             Ok(false) => log::info!("No snapshot at shutdown: the next start needs dataLogDir"),
             Err(e) => log::warn!("No snapshot at shutdown: {e}. The next start needs dataLogDir"),
@@ -40,7 +44,7 @@ impl FinalSnapshot {
     }
 
     /// Returns whether the next start needs no log.
-    fn supersede_logs(&self, db: &Db, deadline: Instant) -> Result<bool, StorageError> {
+    fn supersede_logs(&self, db: &Db) -> Result<bool, StorageError> {
         let StorageSettings { disk, layout, .. } = &self.storage;
         if !last_log::is_needed(&**disk, layout)? {
             return Ok(true);
@@ -50,10 +54,9 @@ impl FinalSnapshot {
             return Ok(false);
         }
         self.apply_rest_of_log(tree)?;
-        let (done, saved) = bounded(1);
-        let report = SnapshotFor(Box::new(move |file| drop(done.send(file))));
-        self.snapshots.take_before(deadline, tree.freeze(), report);
-        let Ok(Some(_)) = saved.recv_deadline(deadline) else { return Ok(false) };
+        if self.snapshots.take_and_wait(tree.freeze()).is_none() {
+            return Ok(false);
+        }
         last_log::supersede(&**disk, layout).map(|()| true)
     }
 

@@ -344,8 +344,8 @@ impl Server {
         }
         let _ = self.commit.join();
         let _ = self.log.join();
-        if let Some(snapshot) = &self.final_snapshot {
-            snapshot.take(&self.db, started);
+        if let Some(snapshot) = self.final_snapshot {
+            snapshot.take(Arc::clone(&self.db), started);
         }
         // The process ends: there is no need to take the tree to pieces, which takes its time.
         std::mem::forget(self.db);

@@ -81,9 +81,12 @@ impl Snapshots {
         }
     }
 
-    /// Queues a snapshot after the pending one. Drops `whom` if the deadline comes first.
-    pub fn take_before(&self, deadline: Instant, tree: FrozenTree, whom: SnapshotFor) {
-        let _ = self.jobs.send_deadline((tree, Some(whom), None), deadline);
+    /// Writes a snapshot after the pending one.
+    pub fn take_and_wait(&self, tree: FrozenTree) -> Option<SnapshotFile> {
+        let (done, saved) = bounded(1);
+        let report = SnapshotFor(Box::new(move |file| drop(done.send(file))));
+        self.jobs.send((tree, Some(report), None)).ok()?;
+        saved.recv().ok()?
     }
 }
 

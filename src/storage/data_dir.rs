@@ -53,13 +53,20 @@ impl DataDir<'_> {
     }
 
     fn check_standalone_dirs(&self) -> Result<()> {
-        match self.mismatch()? {
-            Some(mismatch) if !mismatch.has_own_dirs => return Err(mismatch.as_refusal()),
-            Some(mismatch) => log::warn!(
+        let Some(mismatch) = self.mismatch()? else { return Ok(()) };
+        if last_log::is_superseded(self.disk, self.layout, self.options.tree)? {
+            log::warn!(
+                "{mismatch}. Starting from the snapshot of the last clean stop, which has all \
+                 writes unless Java or an earlier release has run since. Check the mount of \
+                 dataLogDir"
+            );
+        } else if mismatch.has_own_dirs {
+            log::warn!(
                 "{mismatch}. Starting from the files as they are. Unless you have restored or \
                  replaced them, writes are missing"
-            ),
-            None => {}
+            );
+        } else {
+            return Err(mismatch.as_refusal());
         }
         Ok(())
     }

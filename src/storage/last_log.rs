@@ -16,8 +16,11 @@ use super::layout::{self, Layout};
 use super::log_reader::{LogCursor, RawTxn, log_files};
 use super::snap_store;
 use super::state_file::{self, Durability};
+use crate::tree::TreeOptions;
+use crate::wire::{Reader, Record as _, TxnRecord};
 
 const FILE_NAME: &str = "lastLog";
+const COPY_NAME: &str = "lastLog.copy";
 
 /// Session, cxid, zxid and time: the part of a transaction that every program encodes alike.
 const IDENTIFYING_BYTES: usize = 28;
@@ -130,7 +133,7 @@ fn record_path(layout: &Layout) -> PathBuf {
 }
 
 fn copy_path(layout: &Layout) -> PathBuf {
-    layout.log_dir().join("lastLog.copy")
+    layout.log_dir().join(COPY_NAME)
 }
 
 /// Records a log after its first commit. Only the first record of a standalone server is synced:
@@ -171,6 +174,15 @@ pub(super) fn refresh(
     is_member: bool,
 ) -> Result<()> {
     let newest = LogId::newest(disk, &layout.log_dir());
+    if layout.snap_dir() != layout.log_dir() {
+        // From a time with one directory. It would hide the loss of the `dataLogDir` setting.
+        layout::remove_if_present(disk, &layout.snap_dir().join(COPY_NAME))?;
+    }
+    let is_ahead = |it: LogId| it.zxid <= last_zxid && newest.is_some_and(|log| log.zxid < it.zxid);
+    if !is_member && LogId::superseded(disk, layout).is_some_and(is_ahead) {
+        // The disk with the recorded log may be mounted later.
+        return Ok(());
+    }
     for path in [copy_path(layout), record_path(layout)] {
         match (Record::read(disk, &path)?, newest) {
             (recorded, Some(log))
@@ -265,6 +277,7 @@ pub(super) struct Mismatch<'a> {
     layout: &'a Layout,
     /// Whether a snapshot has data that `ironkeeper recover` can keep.
     is_recoverable: bool,
+    has_logs: bool,
 }
 
 impl Mismatch<'_> {
@@ -290,7 +303,11 @@ impl Mismatch<'_> {
             }
             _ => "To start from the files as they are,",
         };
-        let container = match self.problem {
+        let hint = match self.problem {
+            Problem::MissingLog(_) if self.has_logs => {
+                " If the server has run before this disk was mounted, the log is below the mount \
+                 point: unmount the disk, start and stop the server, and mount it again."
+            }
             Problem::MissingLog(_) => {
                 " A container needs a volume for /datalog; ZOO_ALLOW_MISSING_LOGS=true starts it \
                  without the writes since its last snapshot."
@@ -298,7 +315,7 @@ impl Mismatch<'_> {
             _ => "",
         };
         StorageError::Datadir(format!(
-            "{self}. Mount the right disk, or correct {setting}.{container}{recover} \
+            "{self}. Mount the right disk, or correct {setting}.{hint}{recover} \
              {otherwise} delete {}",
             file.display()
         ))
@@ -344,7 +361,27 @@ pub(super) fn check<'a>(disk: &dyn Disk, layout: &'a Layout) -> Result<Option<Mi
     // Without the copy, a single directory has lost its `dataLogDir` setting.
     let has_own_dirs = record.zip(copy).is_some_and(|(it, copy)| is_one_dir || it.log == copy.log);
     let is_recoverable = snapshots.iter().any(|file| file.zxid > 0);
-    Ok(problem.map(|problem| Mismatch { problem, has_own_dirs, layout, is_recoverable }))
+    let has_logs = !log_files(disk, &layout.log_dir())?.is_empty();
+    Ok(problem.map(|problem| Mismatch { problem, has_own_dirs, layout, is_recoverable, has_logs }))
+}
+
+/// Whether the snapshot of a clean stop has superseded the missing log. Any logs in `dataLogDir`
+/// must end at an earlier snapshot, with its digest: otherwise they may be another server's.
+pub(super) fn is_superseded(disk: &dyn Disk, layout: &Layout, tree: TreeOptions) -> Result<bool> {
+    let Some(log) = LogId::superseded(disk, layout) else { return Ok(false) };
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
+    if !snapshots.first().is_some_and(|it| it.zxid >= log.zxid && snap_store::is_whole(disk, it)) {
+        return Ok(false);
+    }
+    let Some(newest) = log_files(disk, &layout.log_dir())?.pop() else { return Ok(true) };
+    let (mut cursor, mut last) = (LogCursor::over(&[newest], None), None);
+    while cursor.advance(disk)? {
+        last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
+    }
+    let Some(last) = last.filter(|it| it.header.zxid < log.zxid) else { return Ok(false) };
+    let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
+    let tree = snapshot.and_then(|it| snap_store::load(disk, it, tree).ok());
+    Ok(tree.is_some_and(|tree| last.digest.is_none_or(|it| it.digest == tree.digest())))
 }
 
 fn check_log(
@@ -365,8 +402,7 @@ fn check_log(
     let newest_log = log_files(disk, &log_dir)?.pop().map(|(first, _)| first);
     let is_own_dir = copy.is_some_and(|copy| copy.log == record.log);
     let may_be_own_dir = copy.is_none() || log_dir == layout.snap_dir();
-    let is_superseded = record.state == LogState::Superseded && newest_log < Some(zxid);
-    let is_purged = (is_own_dir || is_superseded || may_be_own_dir && newest_log > Some(zxid))
+    let is_purged = (is_own_dir || may_be_own_dir && newest_log > Some(zxid))
         && snapshots.iter().any(|file| file.zxid >= zxid && snap_store::is_whole(disk, file));
     let is_unsynced =
         record.state == LogState::Unsynced && (copy.is_some() || newest_log.is_some());

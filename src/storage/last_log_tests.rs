@@ -275,8 +275,22 @@ fn a_clean_stop_permits_earlier_logs_but_no_other_history() {
         server.run().unwrap();
         server.supersede().unwrap();
     }
-    server.layout.data_log_dir = "/other".into();
-    assert_eq!(server.open().unwrap().last_zxid(), 3);
+    for log_dir in ["/unmounted", "/other"] {
+        server.layout.data_log_dir = log_dir.into();
+        assert_eq!(server.open().unwrap().last_zxid(), 3);
+    }
     server.log_unrecorded(3);
     server.assert_refused("Foreign transaction log");
+}
+
+#[test]
+fn a_copy_from_a_time_with_one_directory_hides_no_missing_log() {
+    let mut server = Server::new();
+    server.layout.data_log_dir = "/data".into();
+    server.run().unwrap();
+    server.compact().unwrap();
+    server.layout.data_log_dir = "/logs".into();
+    server.run().unwrap();
+    server.layout.data_log_dir = "/data".into();
+    server.assert_refused("Missing transaction log");
 }

@@ -83,7 +83,7 @@ pub(crate) struct Identity {
     pub ensemble: Option<Ensemble>,
     /// Its data was stored with other server lines.
     pub is_moved: bool,
-    /// Its lines have none of the voters with which that data last served.
+    /// That data last served on another host.
     pub is_copy: bool,
     /// The `address` that its configuration has for the receiver; `None` if that has no line.
     pub receiver_address: Option<u32>,

@@ -22,7 +22,7 @@ fn moved(identity: Identity) -> Identity {
     Identity { is_copy: true, ..edited(identity) }
 }
 
-/// Its lines have changed, but keep a voter.
+/// Its lines have changed, but not its own address.
 fn edited(identity: Identity) -> Identity {
     Identity { is_moved: true, ..identity }
 }
@@ -118,6 +118,7 @@ fn a_verdict_names_its_reason() {
         (server(2, 9, None), Verdict::Ignore(Reason::PeersLine)),
         (Identity { sid: 7, ..server(2, 1, Some(X)) }, Verdict::Ignore(Reason::OtherServerId)),
         (server(2, 1, Some(UNRELATED)), Verdict::Distrust(Reason::ForeignData)),
+        (edited(server(9, 1, Some(COPY))), Verdict::Distrust(Reason::OwnLine)),
         (server(9, 1, Some(COPY)), Verdict::Disconnect(Reason::OwnLine)),
     ] {
         assert_eq!(judge(&member, 0, Some(&peer), Evidence::None), expected);

@@ -125,6 +125,22 @@ def test_the_disk_of_a_copy_does_not_replace_a_reconfigured_original(lab, has_id
     assert common_id(ensemble.servers[:2]) == own
 
 
+def test_the_disk_of_a_copy_that_kept_one_original_line_has_no_vote(lab):
+    ensemble, paths, _ = serving(lab)
+    ensemble.stop()
+    copy = new_ensemble(lab)
+    for original, server in zip(ensemble, copy, strict=True):
+        histories.restore(original.version_2, server)
+        server.config["server.1"] = original.config["server.1"]
+    histories.run_epochs(copy.servers[1:], "copy-1", "copy-2")
+    histories.restore(copy[3].version_2, ensemble[3])
+    launch(ensemble[3], ensemble[1])
+    wait_logged(ensemble[1], "Its data is from other hosts")
+    launch(ensemble[2])
+    assert_all_serve(ensemble.servers[:2], paths)
+    assert corruption.paths_on(ensemble[1]) == set(paths)
+
+
 def test_the_logged_command_resolves_two_ids_for_the_same_data(lab):
     (ensemble, paths, own), (other, _, _) = serving(lab), serving(lab)
     kill(*ensemble, *other)

@@ -136,7 +136,7 @@ def test_a_late_mount_after_a_clean_stop_loses_nothing(lab, mounted_while):
     if mounted_while == "killed":
         server.kill()
         with mounted(disk, logs(server)):
-            assert_refused(server, MISSING)
+            assert_refused(server, "unmount the disk, start and stop the server")
         server.start()
     if mounted_while != "running":
         server.stop()
@@ -147,6 +147,26 @@ def test_a_late_mount_after_a_clean_stop_loses_nothing(lab, mounted_while):
         server.kill()
         assert corruption.paths_on(server.start()) == {"/before", "/unmounted", "/mounted"}
         server.kill()
+
+
+def test_a_clean_stop_does_not_permit_the_earlier_logs_of_another_server(lab):
+    """They end at the zxid of one of this server's snapshots."""
+    server, other = (with_log_dir(lab.server(zk.OURS)) for _ in range(2))
+    for each, path in ((other, "/other"), (server, "/first"), (server, "/second")):
+        put(each.start(), path)
+        each.stop()
+    server.config["dataLogDir"] = logs(other)
+    assert_refused(server, MISSING)
+
+
+def test_the_last_run_is_undone_by_deleting_its_log_and_its_snapshot(lab):
+    server = with_log_dir(lab.server(zk.OURS))
+    for path in ("/kept", "/undone"):
+        put(server.start(), path)
+        server.stop()
+    max(logs(server).glob("version-2/log.*"), key=log_files.zxid_of).unlink()
+    log_files.files(server, "snapshot")[-1].unlink()
+    assert corruption.paths_on(server.start()) == {"/kept"}
 
 
 def test_a_deleted_log_in_the_own_directory_is_only_a_warning(lab):
