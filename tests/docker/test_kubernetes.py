@@ -349,9 +349,8 @@ def test_a_removed_pod_joins_again_only_if_it_is_created_again(release):
 @pytest.fixture
 def released_chart(tmp_path):
     """The chart of 0.3.0. The image's tag `released` has that release's program and scripts."""
-    run("git", "-C", zk.REPO, "archive", "-o", tmp_path / "source.tar", "406def3", "bin", "conf")
-    run("tar", "-xf", tmp_path / "source.tar", "-C", tmp_path)
-    shutil.copy(releases.binary("406def3"), tmp_path / "bin/ironkeeper")
+    releases.extract(releases.COMMITS["0.3.0"], tmp_path, "bin", "conf")
+    shutil.copy(releases.binary(releases.COMMITS["0.3.0"]), tmp_path / "bin/ironkeeper")
     (tmp_path / "Dockerfile").write_text(
         f"FROM {IMAGE}\nCOPY bin /opt/ironkeeper/bin\nCOPY conf/docker/*.sh /\n"
     )

@@ -8,7 +8,8 @@ import pytest
 # Failed assertions in the harness then show their operands, as those in tests do.
 pytest.register_assert_rewrite("harness")
 
-from harness import certificates, ensembles, zk
+from harness import certificates, ensembles, tiers, zk
+from harness.cpu_times import CpuTimes
 from harness.network import NameServer, Network
 from harness.prerequisites import unavailable
 
@@ -35,9 +36,15 @@ def pytest_addoption(parser):
     parser.addoption(
         "--seeds", type=seeds, help="the histories of storage/test_model.py, such as 7,100-120"
     )
+    parser.addoption(
+        "--cpu-times", type=int, metavar="N", help="show the cost of each file and the top N tests"
+    )
 
 
 def pytest_configure(config):
+    config.pluginmanager.register(tiers)
+    if (count := config.getoption("--cpu-times")) is not None:
+        config.pluginmanager.register(CpuTimes(count))
     zk.JVM_OPTIONS.extend(SIMPLE_LOGGER)
     if config.getoption("--long"):
         ensembles.Load.pause = 0
@@ -49,12 +56,9 @@ def seeds(text):
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config, items):
+def pytest_collection_modifyitems(items):
     """Tests that share servers of their module stay with one worker; all others go to any."""
-    repetitions = set((zk.INTEROP / "repetitions.txt").read_text().splitlines())
     for item in items:
-        if f"{item.path.name}::{item.name}" in repetitions and not config.getoption("--long"):
-            item.add_marker(pytest.mark.skip("only with --long"))
         fixtures = item._fixtureinfo.name2fixturedefs.values()
         if item.path.stem in HEAVY:
             item.add_marker(pytest.mark.xdist_group("heavy"))

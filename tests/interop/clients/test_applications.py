@@ -60,9 +60,7 @@ class Distribution:
 
 
 @pytest.fixture
-def distribution(long, tmp_path):
-    if not long:
-        pytest.skip("needs --long")
+def distribution(tmp_path):
     return Distribution(tmp_path)
 
 
@@ -95,6 +93,7 @@ def write_through_failures(ensemble, ephemeral, write):
     return ["first", *failures]
 
 
+@pytest.mark.long
 def test_solr(distribution, ensemble, tmp_path):
     port, root = zk.free_port(), distribution.root
     properties = {
@@ -142,6 +141,7 @@ def test_solr(distribution, ensemble, tmp_path):
     ensembles.assert_one_tree(ensemble, [f"/collections/{it}/state.json" for it in names])
 
 
+@pytest.mark.long
 def test_kafka(distribution, ensemble, tmp_path):
     address = f"127.0.0.1:{zk.free_port()}"
     settings = {

@@ -1,33 +1,77 @@
-"""The binaries of earlier releases."""
+"""The releases of IronKeeper, and their binaries. `python -m harness.releases` builds the last."""
 
+import fcntl
 import os
 import shutil
 import subprocess
 import tempfile
 from pathlib import Path
+from typing import NamedTuple
+
+import pytest
 
 from harness import zk
-from harness.prerequisites import unavailable
 
-LAST = "793a6fb"
+
+class Release(NamedTuple):
+    commit: str
+    version: str
+    # The revision of the files that it writes. tests/golden/formats has a sample of each.
+    format: int
+
+
+# Oldest first. The first three have the same version.
+RELEASES = (
+    Release("1d4d29d", "0.1.0", format=1),
+    Release("a0c898d", "0.1.0", format=1),
+    Release("793a6fb", "0.1.0", format=2),
+    Release("8ee3517", "0.2.0", format=3),
+    Release("406def3", "0.3.0", format=4),
+    Release("1cdfd7c", "0.4.0", format=5),
+)
+LAST = RELEASES[-1].commit
+# The commit of the last release with each version.
+COMMITS = {release.version: release.commit for release in RELEASES}
+
+
+def extract(commit: str, directory: Path, *paths: str) -> None:
+    """Writes the sources of a release, or some of them. Without the commit, skips the test even in
+    strict mode: a shallow clone or a source archive is a valid checkout."""
+    git = ["git", "-C", str(zk.REPO)]
+    found = subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False)
+    if found.returncode != 0:
+        pytest.skip(f"Release {commit} is not tested: this checkout lacks its Git history")
+    archive = subprocess.check_output([*git, "archive", commit, *paths])
+    # With the commit's time on the files, Cargo would reuse the build of another release.
+    subprocess.run(["tar", "x", "--touch"], cwd=directory, input=archive, check=True)
 
 
 def binary(commit: str) -> Path:
-    """$IRONKEEPER_BIN_<commit>, or else an unoptimized build, which is cached."""
+    """$IRONKEEPER_BIN_<commit>, or else an unoptimized build without TLS, which is cached."""
     if prebuilt := os.environ.get(f"IRONKEEPER_BIN_{commit}"):
         return Path(prebuilt).resolve(strict=True)
     program = zk.cache() / f"ironkeeper-{commit}"
-    if program.exists():
-        return program
-    archive = subprocess.run(
-        ["git", "archive", commit], cwd=zk.REPO, capture_output=True, check=False
-    )
-    if archive.returncode != 0:
-        unavailable(f"commit {commit} is not in this clone: {archive.stderr.decode()}")
-    profile = ["--config", "profile.dev.opt-level=0", "--config", "profile.dev.debug=false"]
-    build = ["cargo", "build", "--quiet", "--locked", "--target-dir", "target", *profile]
-    with tempfile.TemporaryDirectory() as source:
-        subprocess.run(["tar", "x"], cwd=source, input=archive.stdout, check=True)
-        subprocess.run(build, cwd=source, check=True)
-        shutil.move(Path(source) / "target/debug/ironkeeper", program)
+    with open(zk.cache() / "releases.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not program.exists():
+            shutil.move(_build(commit), program)
     return program
+
+
+def _build(commit: str) -> Path:
+    target = zk.cache() / "releases-target"
+    build = ["cargo", "build", "--quiet", "--locked", "--bin=ironkeeper", f"--target-dir={target}"]
+    for setting in ("opt-level=0", "debug=false", "incremental=false"):
+        build += ["--config", f"profile.dev.{setting}"]
+    with tempfile.TemporaryDirectory() as source:
+        extract(commit, Path(source))
+        subprocess.run(build, cwd=source, check=True)
+    # Cargo's own file is a hard link, which the next build could overwrite.
+    return Path(shutil.copy(target / "debug/ironkeeper", target))
+
+
+if __name__ == "__main__":
+    try:
+        print(binary(LAST))
+    except pytest.skip.Exception as skipped:
+        print(skipped)

@@ -42,10 +42,8 @@ def machines(request, lab, network, release):
 
 
 @pytest.fixture
-def debian_packages(lab, long):
+def debian_packages(lab):
     """Debian's ZooKeeper packages, which are downloaded only with --long."""
-    if not long:
-        pytest.skip("only with --long")
     directory = lab.directory / "debians"
     directory.mkdir()
     subprocess.run(["apt-get", "download", "zookeeper", "zookeeperd"], cwd=directory, check=True)

@@ -95,9 +95,8 @@ def test_an_adopted_installation_is_checked_as_the_service_user(home):
     assert "would not start" in script("check")
 
 
-def test_the_scripts_run_with_an_old_bash_as_sh(home, long):
-    if not long:
-        pytest.skip("only with --long")
+@pytest.mark.long
+def test_the_scripts_run_with_an_old_bash_as_sh(home):
     (home / "sh").symlink_to(conda.install("old-bash", "bash=4.4") / "bash")
     run("install", home)
     (home / "conf/java.env").write_bytes(b"ZOOCFG=/named/in/java.env\r\n")

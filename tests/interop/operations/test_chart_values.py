@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import conda, zk
+from harness import conda, releases, zk
 from harness.prerequisites import unavailable
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -158,8 +158,8 @@ def test_no_value_of_the_chart_is_reported(render, tmp_path):
 def test_the_values_of_the_first_release_still_work(render, tmp_path):
     """With --reuse-values, they replace values.yaml."""
     chart = shutil.copytree(CHART, tmp_path / "chart")
-    command = ["git", "-C", zk.REPO, "show", "8ee3517:conf/kubernetes/values.yaml"]
-    (chart / "values.yaml").write_bytes(subprocess.check_output(command))
+    releases.extract(releases.COMMITS["0.2.0"], tmp_path, "conf/kubernetes/values.yaml")
+    shutil.copy(tmp_path / "conf/kubernetes/values.yaml", chart)
     values = "auth.superuser.existingSecret=super,service.type=LoadBalancer"
     assert render(values, chart=chart) == render(values)
 

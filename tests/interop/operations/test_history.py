@@ -120,12 +120,11 @@ def test_an_election_within_one_log_needs_no_digest(lab):
     assert paths(history(*SINCE, "--from", cluster[1].data)) == ["/a", "/b"]
 
 
-def test_a_member_of_release_0_3_0_contributes_its_last_range(lab, long):
-    if not long:
-        pytest.skip("only with --long")
+@pytest.mark.long
+def test_a_member_of_release_0_3_0_contributes_its_last_range(lab):
     cluster = Cluster(lab, flags=ALWAYS_SNAP)
     for server in cluster.servers:
-        server.program = releases.binary("406def3")
+        server.program = releases.binary(releases.COMMITS["0.3.0"])
     cluster.start().run("put", "/a")
     write_without(cluster, cluster[1], "/b")
     cluster.run("put", "/c")

@@ -221,6 +221,7 @@ def test_locking_down_a_live_ensemble(machines, network):
     assert "world" in machines["zoo1"].run("zkCli.sh get /hello; ironkeeper member list")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [4], indirect=True)
 def test_enabling_a_session_secret(machines, network):
     run_page("conf/docs/README.md", machines)
@@ -323,6 +324,7 @@ def test_migration_from_java_and_rollback(machines, network):
     assert outputs == ["java\n"] * 3, "every machine must run Java again"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 def test_replacing_debians_package_and_rollback(debian_packages, lab, machines):
     """The configuration, JVM flags, myid and data carry over, and survive a purge of that

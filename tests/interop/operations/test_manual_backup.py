@@ -5,13 +5,8 @@ import pytest
 from harness.machines import run_page
 
 
-@pytest.fixture
-def only_long(long):
-    if not long:
-        pytest.skip("only with --long")
-
-
+@pytest.mark.long
 @pytest.mark.parametrize("size", [4], indirect=True)
-def test_backup_and_restore(only_long, machines):
+def test_backup_and_restore(machines):
     run_page("conf/docs/README.md", machines)
     run_page("conf/docs/backup-and-restore.md", machines)

@@ -40,12 +40,6 @@ def release(lab):
 
 
 @pytest.fixture
-def only_long(long):
-    if not long:
-        pytest.skip("only with --long")
-
-
-@pytest.fixture
 def new_host(machines, network):
     return lambda layout, n=1: JavaHost(machines[f"zoo{n}"], network.servers[n - 1].ip, layout)
 
@@ -124,6 +118,7 @@ def assert_later_edits_apply(host):
     assert write_and_count(host) == 4
 
 
+@pytest.mark.long("simple-1", "runuser-1", "kafka-1", "direct-1", "pulsar-1")
 @alone
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_a_layout_keeps_its_data_and_its_refusals(new_host, layout):
@@ -146,9 +141,10 @@ def test_a_layout_keeps_its_data_and_its_refusals(new_host, layout):
         assert "Rolled back" in host.roll_back()
 
 
+@pytest.mark.long
 @alone
 @pytest.mark.parametrize("name", [name for name in LAYOUTS if name != "direct"])
-def test_variations_in_combination(only_long, new_host, name):
+def test_variations_in_combination(new_host, name):
     draw = random.Random(name)
     host = new_host(LAYOUTS[name])
     sources = {"launcher": "", "variable": "", "argfile": "", "tool": ""}
@@ -169,8 +165,9 @@ def test_variations_in_combination(only_long, new_host, name):
     assert_round_trip(host)
 
 
+@pytest.mark.long
 @alone
-def test_a_session_secret_prevents_both_directions(only_long, new_host):
+def test_a_session_secret_prevents_both_directions(new_host):
     setting = "sessionSecretFile=/opt/java/conf/secrets"
     host = serving(new_host(LAYOUTS["simple"]), settings=setting)
     host.machine.run("openssl rand -hex 32 > /opt/java/conf/secrets")
@@ -190,6 +187,7 @@ def test_a_session_secret_prevents_both_directions(only_long, new_host):
     host.wait("java")
 
 
+@pytest.mark.long
 @alone
 def test_debians_package(debian_packages, lab, new_host):
     for file in debian_packages:
@@ -237,8 +235,9 @@ def test_nothing_is_stopped_in_doubt(new_host):
     assert "ironkeeper" not in run("ls -A /opt; systemctl cat zookeeper | grep ExecStart")
 
 
+@pytest.mark.long
 @alone
-def test_only_the_servers_user_executes_its_files(only_long, new_host):
+def test_only_the_servers_user_executes_its_files(new_host):
     host = serving(new_host(LAYOUTS["pulsar"]))
     host.machine.run("chmod 755 /opt/java/conf")
     host.set_options("$(touch /tmp/ran-as-$(id -un))")
@@ -253,6 +252,7 @@ def test_only_the_servers_user_executes_its_files(only_long, new_host):
     assert "Using config: /joined" in host.machine.run("/opt/ironkeeper/bin/zkServer.sh version")
 
 
+@pytest.mark.long(keep=["-Dother=1-forking-1"])
 @alone
 @pytest.mark.parametrize("layout", ["forking", "script"])
 @pytest.mark.parametrize("fault", ["-Dother=1", "@/missing"])
@@ -270,9 +270,10 @@ def test_java_returns_if_the_new_server_differs_or_fails(new_host, layout, fault
     assert ("/missing" if "@" in fault else "Server started") in logs
 
 
+@pytest.mark.long
 @alone
 @pytest.mark.parametrize(("version", "has_jetty"), [("3.9.5", False), ("3.8.0", True)])
-def test_javas_defaults_are_kept(only_long, new_host, version, has_jetty):
+def test_javas_defaults_are_kept(new_host, version, has_jetty):
     host = new_host(LAYOUTS["script"])
     run = host.machine.run
     jars = [it for it in zk.classpath(version).split(":") if has_jetty or "jetty" not in it]
@@ -292,9 +293,10 @@ def test_javas_defaults_are_kept(only_long, new_host, version, has_jetty):
     assert "Rolled back" in host.roll_back()
 
 
+@pytest.mark.long
 @alone
 @pytest.mark.parametrize("setting", ["ExecStartPre", "ExecStartPost"])
-def test_paired_commands_of_a_unit_remain(only_long, new_host, setting):
+def test_paired_commands_of_a_unit_remain(new_host, setting):
     simple = LAYOUTS["simple"]
     commands = f"{setting}=+mkdir /run/held\nExecStopPost=+rmdir /run/held\nExecReload=echo a b"
     host = serving(new_host(Layout(simple.script, f"{simple.service}\n{commands}")))
@@ -307,8 +309,9 @@ def test_paired_commands_of_a_unit_remain(only_long, new_host, setting):
     assert write_and_count(host) == 2
 
 
+@pytest.mark.long
 @alone
-def test_a_rollback_keeps_later_restrictions(only_long, new_host):
+def test_a_rollback_keeps_later_restrictions(new_host):
     host = serving(new_host(LAYOUTS["kafka"]))
     host.migrate()
     host.machine.write("/opt/java/conf/jaas.conf", JAAS)
@@ -327,8 +330,9 @@ def test_a_rollback_keeps_later_restrictions(only_long, new_host):
     assert (write_and_count(host, True), accepts_anonymous(host)) == (2, False)
 
 
+@pytest.mark.long
 @alone
-def test_an_environment_file_that_only_root_reads_is_named(only_long, new_host):
+def test_an_environment_file_that_only_root_reads_is_named(new_host):
     script = LAYOUTS["simple"].script.replace("exec ", "exec runuser -u zookeeper -- ")
     host = serving(new_host(Layout(script, f"ExecStart={START} start-foreground")))
     for mode in "600", "640":
@@ -338,8 +342,9 @@ def test_an_environment_file_that_only_root_reads_is_named(only_long, new_host):
         assert ("Environment file:" in plan) == (mode == "640")
 
 
+@pytest.mark.long
 @alone
-def test_a_deleted_working_directory_is_named(only_long, new_host):
+def test_a_deleted_working_directory_is_named(new_host):
     host = new_host(LAYOUTS["script"])
     host.install("dataDir=/opt/java/data")
     host.start(f"mkdir /tmp/start; cd /tmp/start; {START} start")
@@ -354,8 +359,9 @@ def test_a_deleted_working_directory_is_named(only_long, new_host):
     host.wait("java")
 
 
+@pytest.mark.long
 @alone
-def test_ironkeeper_returns_if_java_is_gone(only_long, new_host):
+def test_ironkeeper_returns_if_java_is_gone(new_host):
     host = serving(new_host(LAYOUTS["forking"]))
     host.migrate()
     host.machine.run(f"rm {START}")
@@ -363,8 +369,9 @@ def test_ironkeeper_returns_if_java_is_gone(only_long, new_host):
     assert write_and_count(host) == 2
 
 
+@pytest.mark.long
 @alone
-def test_another_supervisor_gets_a_command_line(only_long, new_host):
+def test_another_supervisor_gets_a_command_line(new_host):
     service = f"User=zookeeper\nExecStart=timeout 1h {START} start-foreground"
     host = serving(new_host(Layout(LAYOUTS["simple"].script, service)))
     command = assert_refused(host, "Unknown supervisor").splitlines()[-2]
@@ -373,8 +380,9 @@ def test_another_supervisor_gets_a_command_line(only_long, new_host):
     assert write_and_count(host) == 2
 
 
+@pytest.mark.long
 @alone
-def test_one_of_several_servers_is_chosen(only_long, new_host):
+def test_one_of_several_servers_is_chosen(new_host):
     host = serving(new_host(LAYOUTS["kafka"]))
     first = host.wait("java")
     second = host.machine.run("""cd /opt/java/conf
@@ -404,12 +412,11 @@ def cut_power(host, machines, network, lab):
     host.machine = machines[name] = Machine(name, server, lab.directory, names)
 
 
+@pytest.mark.long
 @alone
 @pytest.mark.parametrize("verb", ["daemon-reload", "try-restart"])
 @pytest.mark.parametrize("reboots", [False, True])
-def test_an_interrupted_switch_is_repeated(
-    only_long, new_host, machines, network, lab, verb, reboots
-):
+def test_an_interrupted_switch_is_repeated(new_host, machines, network, lab, verb, reboots):
     host = serving(new_host(LAYOUTS["runuser"]))
     host.machine.run("cp /usr/bin/systemctl /root/")
     kill = f'[ "$1" != {verb} ] || ! rm /run/kill 2> /dev/null || kill -KILL $PPID'
@@ -424,10 +431,9 @@ def test_an_interrupted_switch_is_repeated(
         assert write_and_count(host) == count
 
 
+@pytest.mark.long
 @alone
-def test_a_server_started_in_roots_home_returns_after_a_reboot(
-    only_long, new_host, machines, network, lab
-):
+def test_a_server_started_in_roots_home_returns_after_a_reboot(new_host, machines, network, lab):
     host = new_host(LAYOUTS["script"])
     host.install("dataDir=/opt/java/data", "-XX:+UsePerfData")
     host.start(f"{START} start")
@@ -439,10 +445,9 @@ def test_a_server_started_in_roots_home_returns_after_a_reboot(
     assert write_and_count(host) == 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
-def test_an_ensemble_under_load_loses_no_write(
-    only_long, new_host, machines, network, lab, version
-):
+def test_an_ensemble_under_load_loses_no_write(new_host, machines, network, lab, version):
     hosts = [new_host(LAYOUTS[it], n) for n, it in enumerate(["simple", "forking", "kafka"], 1)]
     settings = "initLimit=20\nsyncLimit=10\n"
     for n, server in enumerate(network.servers, 1):
@@ -505,7 +510,8 @@ def install_ensemble(new_host, settings, client_port=""):
     return hosts
 
 
-def test_an_ensemble_with_only_tls_migrates_and_rolls_back(only_long, new_host, network, lab):
+@pytest.mark.long
+def test_an_ensemble_with_only_tls_migrates_and_rolls_back(new_host, network, lab):
     authority = CertificateAuthority(lab.directory)
     names = ",".join(f"DNS:zoo{n},IP:{it.ip}" for n, it in enumerate(network.servers, 1))
     key, pem = authority.issue("server", extensions=f"subjectAltName={names}")
@@ -531,7 +537,8 @@ def test_an_ensemble_with_only_tls_migrates_and_rolls_back(only_long, new_host, 
             assert not host.mode(), "a plaintext client was answered"
 
 
-def test_member_join_uses_the_unit_of_a_migrated_server(only_long, new_host):
+@pytest.mark.long
+def test_member_join_uses_the_unit_of_a_migrated_server(new_host):
     settings = ["dataDir=/opt/java/data", "reconfigEnabled=true", "admin.enableServer=true"]
     settings += [f"DigestAuthenticationProvider.superDigest={digest(f'super:{SECRET}')}"]
     hosts = install_ensemble(new_host, settings, ";2181")
@@ -557,6 +564,7 @@ def test_member_join_uses_the_unit_of_a_migrated_server(only_long, new_host):
     assert write_and_count(host) == 4
 
 
+@pytest.mark.long("pulsar-1")
 @alone
 @pytest.mark.parametrize("layout", ["kafka", "pulsar"])
 def test_a_migration_by_hand_names_what_it_would_lose(new_host, layout):
@@ -578,8 +586,9 @@ def test_a_migration_by_hand_names_what_it_would_lose(new_host, layout):
     assert write_and_count(host) == 2
 
 
+@pytest.mark.long
 @alone
-def test_an_adopted_link_can_be_pointed_at_ironkeeper(only_long, new_host):
+def test_an_adopted_link_can_be_pointed_at_ironkeeper(new_host):
     host = serving(new_host(LAYOUTS["script"]), settings="dataDir=/opt/java-1.0/data")
     host.machine.run("/root/unpacked/ironkeeper install --adopt /opt/java /opt/new")
     host.machine.run("ln -sfn new /opt/java")

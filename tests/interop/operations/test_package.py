@@ -213,14 +213,9 @@ def assert_removed(machine):
     assert machine.run(f"set +e; {left}") == ""
 
 
-@pytest.fixture
-def only_long(long):
-    if not long:
-        pytest.skip("only with --long")
-
-
+@pytest.mark.long
 @pytest.mark.parametrize("size", [3], indirect=True)
-def test_the_quick_start_applies_to_the_package(only_long, machines):
+def test_the_quick_start_applies_to_the_package(machines):
     """Follows the changes that installation.md lists."""
     hosts = machines.values()
     text = (zk.REPO / "conf/docs/README.md").read_text()
@@ -233,20 +228,22 @@ def test_the_quick_start_applies_to_the_package(only_long, machines):
 
 
 @pytest.fixture
-def released_package(only_long, lab, commit):
+def released_package(lab, commit):
     """A release's binary, packaged by its own scripts from the Git history."""
     released = releases.binary(commit)
     directory = lab.directory / "released"
     directory.mkdir()
-    archive = subprocess.check_output(["git", "archive", commit], cwd=zk.REPO)
-    subprocess.run(["tar", "-x"], input=archive, cwd=directory, check=True)
+    releases.extract(commit, directory)
     build = [directory / "conf/package/debian", released, directory]
     return subprocess.check_output(build, text=True).strip()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize("state", ["enabled active", "disabled inactive"])
-@pytest.mark.parametrize("commit", ["793a6fb", "406def3"])
+@pytest.mark.parametrize(
+    "commit", [releases.COMMITS["0.1.0"], releases.COMMITS["0.3.0"], releases.LAST]
+)
 def test_upgrade_from_the_release(released_package, lab, machine, state):
     shutil.copy(released_package, lab.directory / "shared/released.deb")
     machine.run(f"dpkg --install /mnt/released.deb\n{WAIT}zkCli.sh create /kept here")
@@ -305,6 +302,7 @@ def debian_host(debian_packages, lab, machine):
     return machine
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize("reason", OTHER_LAYOUTS)
 def test_only_debians_stock_layout_is_replaced(debian_host, reason):
@@ -319,6 +317,7 @@ def test_only_debians_stock_layout_is_replaced(debian_host, reason):
     debian_host.run("test ! -e /etc/zookeeper/conf_ironkeeper/zoo.cfg")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 def test_a_second_replacement_takes_the_current_files_and_state(debian_host):
     debian_host.run(INSTALL)
@@ -329,6 +328,7 @@ def test_a_second_replacement_takes_the_current_files_and_state(debian_host):
     assert debian_host.run("cat /var/lib/zookeeper/myid") == "7\n"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize("reason", UNDONE_LAYOUTS)
 def test_an_early_refusal_keeps_debians_server(debian_host, reason):
@@ -343,6 +343,7 @@ def test_an_early_refusal_keeps_debians_server(debian_host, reason):
     debian_host.run("test ! -e /tmp/sourced")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 def test_a_replacement_fails_until_the_server_starts(debian_host):
     ours = "/etc/zookeeper/conf_ironkeeper/zoo.cfg"
@@ -369,6 +370,7 @@ OVERRIDES = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize(
     ("version", "override", "expected"),

@@ -24,6 +24,7 @@ def rehearse_on_spare_host(network, server, directory, *options):
     )
 
 
+@pytest.mark.long("Following")
 @pytest.mark.parametrize("phase", ["Syncing", "Following"])
 def test_a_rehearsal_leaves_when_it_falls_behind(lab, network, tmp_path, long, phase):
     kinds = [zk.JAVA if long else zk.OURS] * 2

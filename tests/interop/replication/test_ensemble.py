@@ -108,6 +108,8 @@ def test_no_majority_no_service(lab, quorum_kind):
     left.wait_serving()
 
 
+# test_roles.py and test_observers.py also pair each kind of voter and observer.
+@pytest.mark.long("java-ours", "ours-java")
 @pytest.mark.parametrize("voters, observer", [("ours", "ours"), ("java", "ours"), ("ours", "java")])
 def test_observer(lab, quorum_kind, voters, observer):
     kinds = {"ours": quorum_kind, "java": zk.JAVA}

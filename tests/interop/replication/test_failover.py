@@ -64,6 +64,7 @@ def transferred(leader, network):
 FAILURES = [frozen, partitioned, unable_to_receive, killed, stopped, transferred]
 
 
+@pytest.mark.long("5")
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("size", [3, 5], indirect=True)
 def test_clients_do_not_notice_leader_failures(network, size, long):
@@ -91,10 +92,9 @@ def test_clients_do_not_notice_leader_failures(network, size, long):
     tolerating_stalls(scenario)
 
 
-def test_roles_outlast_a_network_outage_and_stalled_connections_are_replaced(lab, network, long):
+@pytest.mark.long
+def test_roles_outlast_a_network_outage_and_stalled_connections_are_replaced(lab, network):
     """The old connections would resume in the same epoch, five seconds after the repair."""
-    if not long:
-        pytest.skip("only with --long")
     ensemble = failover.start(lab, [zk.OURS] * 3, LONG_SYNC_LIMIT, network=network)
     assert_one_tree(ensemble)
     for pair in itertools.combinations((1, 2, 3), 2):

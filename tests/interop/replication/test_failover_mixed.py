@@ -31,13 +31,12 @@ def test_a_java_voter_disables_fast_detection_and_transfer(lab):
     failover.assert_stays(3, lambda: all(server.mode() == "follower" for server in followers))
 
 
+@pytest.mark.long("partitioned-*")
 @pytest.mark.parametrize("size", [4], indirect=True)
 @pytest.mark.parametrize("failure", ["frozen", "partitioned"])
-def test_a_java_observer_drops_its_client_before_the_session_expires(lab, network, failure, long):
+def test_a_java_observer_drops_its_client_before_the_session_expires(lab, network, failure):
     """The observer cannot reach the new leader. It notices a frozen leader only after `syncLimit`,
     which is longer than the session timeout."""
-    if failure == "partitioned" and not long:
-        pytest.skip("only with --long")
     kinds = [zk.JAVA, *[zk.OURS] * 3]
     ensemble = failover.start(lab, kinds, CONFIG, observers=[1], network=network)
     leader = ensemble.leader()

@@ -34,12 +34,11 @@ def replace_leader(ensemble, cause):
     return new
 
 
+@pytest.mark.long(keep=["frozen-open"])
 @pytest.mark.parametrize("socket", ["open", "closed"])
 @pytest.mark.parametrize("cause", ["frozen", "transferred"])
-def test_elections_do_not_keep_a_dead_client_alive(lab, cause, socket, long):
+def test_elections_do_not_keep_a_dead_client_alive(lab, cause, socket):
     """No leader lasts for as long as the session timeout."""
-    if (cause, socket) != ("frozen", "open") and not long:
-        pytest.skip("only with --long")
     ensemble = failover.start(lab, [zk.OURS] * 3, CONFIG)
     last_heard = time.monotonic()
     holder = lock(ensemble.leader(), 6000)

@@ -211,11 +211,10 @@ def test_a_fragmented_heap_kills_no_server(lab, size, least):
         assert cgroup.close() == 0
 
 
+@pytest.mark.long("600")
 @pytest.mark.parametrize("megabytes", [40, 600])
-def test_gaps_are_returned_without_a_walk_of_a_large_heap(lab, long, megabytes):
+def test_gaps_are_returned_without_a_walk_of_a_large_heap(lab, megabytes):
     """The library aborts the server at a call that would block all allocation for long."""
-    if megabytes > 512 and not long:
-        pytest.skip("needs --long")
     server = lab.server(zk.OURS, {"forceSync": "no", "memoryLimitMb": 4 * megabytes})
     walks = Disk(server, build_library(lab.directory / "walks.so", HEAP_WALKS))
     client, value = tree.client(server.start()), random.Random(1).randbytes(20_000)
@@ -303,10 +302,8 @@ def test_a_hung_snapshot_and_a_restore_give_way(lab):
 
 
 @pytest.fixture
-def confine(lab, long):
+def confine(lab):
     """Limits the memory of servers. The test fails if the kernel kills one."""
-    if not long:
-        pytest.skip("needs --long")
     cgroups = []
 
     def limit(*servers, megabytes=256):
@@ -318,6 +315,7 @@ def confine(lab, long):
     assert not any(kills)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("leader_kind", [zk.OURS, zk.JAVA])
 def test_a_tree_that_does_not_fit_twice(lab, confine, leader_kind):
     """It has grown under a leader with more memory. The others take a SNAP, then the lead."""
@@ -369,6 +367,7 @@ def test_a_snap_waits_for_the_snapshot_of_a_large_tree(lab):
     assert_everywhere([learner], paths, LARGE)
 
 
+@pytest.mark.long
 def test_a_diff_larger_than_the_memory(lab, confine):
     ensemble = lab.ensemble([zk.OURS] * 3, {"initLimit": 60, "syncLimit": 150}, [SLOW_DETECTION])
     confine(*ensemble)
@@ -486,6 +485,7 @@ def full(lab, confine, authority, request):
     tree.must(tree.client(ensemble[1]), wire.CREATE, create("/more", LARGE), SYSTEM_ERROR)
 
 
+@pytest.mark.long
 def test_a_small_server_survives_all_loads_in_the_memory_that_znodes_leave(lab, confine):
     server = lab.server(zk.OURS)
     confine(server)
@@ -498,6 +498,7 @@ def test_a_small_server_survives_all_loads_in_the_memory_that_znodes_leave(lab, 
     server.wait_logged("Too many watches")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_three_small_servers_survive_each_load(full):
     for load in LOADS:
@@ -509,6 +510,7 @@ def test_three_small_servers_survive_each_load(full):
     assert log.count("Peer state changed: leading") == 1
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_three_small_servers_survive_all_loads_a_leader_change_and_a_snap(full):
     acknowledged = []
@@ -639,6 +641,7 @@ def run_commands_beside(server, backup):
         assert done.returncode == 0 or "memory" in output.lower(), output
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("megabytes", "percent"), [(256, 75), (256, 7.5), (2048, 75)])
 def test_a_seeded_mix(lab, confine, authority, megabytes, percent):

@@ -8,10 +8,9 @@ from harness.ensembles import CONFIG, Loads, assert_one_tree, begin
 from harness.reconfig import membership, reconfigure
 
 
+@pytest.mark.long("leader-first")
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader-last", "leader-first"])
 def test_migration_under_load(lab, quorum_kind, long, order):
-    if order[0] == 3 and not long:
-        pytest.skip("only with --long")
     ensemble = begin(lab, [zk.JAVA] * 3)
     for connection in tree.write(ensemble[1]):
         connection.end()  # Their sessions would expire while the trees are compared.

@@ -39,20 +39,14 @@ def mix(request, quorum_kind):
     return mixes(quorum_kind)[request.param]
 
 
-@pytest.fixture
-def main_mix(mix, request, long):
-    """In the short form only some of them: each kind leads, and each follows each."""
-    if not long and request.node.callspec.params["mix"] not in (0, 3, 6, 7, 8):
-        pytest.skip("only with --long")
-    return mix
-
-
-def test_everything_through_every_server(lab, main_mix):
-    ensemble = begin(lab, main_mix)
+# Each scenario keeps two mixes with Java, one led by each implementation.
+@pytest.mark.long(keep=["ours-java-java", "old-ours-ours", "ours-ours-ours"])
+def test_everything_through_every_server(lab, mix):
+    ensemble = begin(lab, mix)
     assert [server.mode() for server in ensemble] == ["follower", "follower", "leader"]
     live = []
     for number, server in enumerate(ensemble, 1):
-        live += tree.write(server, f"/v{number}", zk.OLD_JAVA in main_mix)
+        live += tree.write(server, f"/v{number}", zk.OLD_JAVA in mix)
     assert_one_tree(ensemble)
     watches_across(ensemble)
     failed_multi(ensemble)
@@ -152,10 +146,11 @@ def epoch(server):
     return int(zxid, 16) >> 32
 
 
-def test_leader_killed_and_back(lab, main_mix):
+@pytest.mark.long(keep=["java-java-ours", "ours-java-old", "ours-ours-ours"])
+def test_leader_killed_and_back(lab, mix):
     """Each time the leader goes – killed, or told to – the one with the greatest number of those
     that remain, who have the same, leads a new epoch; and goes on when the old one is back."""
-    ensemble = begin(lab, main_mix)
+    ensemble = begin(lab, mix)
     put(tree.client(ensemble[1]), "/a")
     paths, epochs = ["/a"], [epoch(ensemble[3])]
     for round_ in range(3):
@@ -177,10 +172,11 @@ def test_leader_killed_and_back(lab, main_mix):
     assert_one_tree(ensemble, paths)
 
 
-def test_whole_ensemble_restarts(lab, main_mix):
+@pytest.mark.long(keep=["java-java-ours", "ours-java-old", "ours-ours-ours"])
+def test_whole_ensemble_restarts(lab, mix):
     """Killed at once and started again: sessions live on, with their ephemerals."""
-    ensemble = begin(lab, main_mix)
-    live = tree.write(ensemble[1], old=zk.OLD_JAVA in main_mix)
+    ensemble = begin(lab, mix)
+    live = tree.write(ensemble[1], old=zk.OLD_JAVA in mix)
     ensemble.kill()
     ensemble.start()
     assert_one_tree(ensemble, ["/v", "/v/eph-a", "/v/eph-b"])

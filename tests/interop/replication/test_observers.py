@@ -16,13 +16,13 @@ VOTERS, OBSERVER = 3, 4
 
 # Who was away for long is brought up to date from the logs on disk.
 FEW_KEPT = "-Dzookeeper.commitLogCount=50"
+# The other cases already pair each kind of master and observer.
+MIXED = [pytest.param(case, marks=pytest.mark.long) for case in ("mixed-ours", "mixed-java")]
 
 
-@pytest.fixture(params=["ours-ours", "java-ours", "ours-java", "mixed-ours", "mixed-java"])
-def kinds(request, quorum_kind, long):
+@pytest.fixture(params=["ours-ours", "java-ours", "ours-java", *MIXED])
+def kinds(request, quorum_kind):
     """Of three voters and an observer."""
-    if request.param.startswith("mixed") and not long:
-        pytest.skip("only with --long: the other cases pair each kind of master and observer")
     voters, observer = (
         {"ours": [quorum_kind], "java": [zk.JAVA], "mixed": [quorum_kind, zk.JAVA]}[word]
         for word in request.param.split("-")
@@ -203,6 +203,8 @@ def test_an_older_connection_writes_nothing(lab, quorum_kind):
     session_moves(master, watching)
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-3.9.5")
 @pytest.mark.parametrize("all_of", [zk.JAVA, "ours"])
 def test_masters_count(lab, quorum_kind, all_of):
     """Sessions that an observer asks about, which the leader is asked about, too; and observers

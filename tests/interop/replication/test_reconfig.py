@@ -398,12 +398,11 @@ def test_as_java(lab, quorum_kind, scenario):
     assert expected == play(lab, scenario, [quorum_kind] * 5)
 
 
+@pytest.mark.long(keep=["grows_and_shrinks-*"])
 @pytest.mark.parametrize("leads", (zk.JAVA, "under test"))
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda s: s.__name__)
-def test_mixed(lab, quorum_kind, scenario, leads, long):
+def test_mixed(lab, quorum_kind, scenario, leads):
     """The highest id leads at first. In the short form the scenario with most steps alone."""
-    if not long and scenario is not grows_and_shrinks:
-        pytest.skip("only with --long")
     one, other = (quorum_kind, zk.JAVA) if leads == zk.JAVA else (zk.JAVA, quorum_kind)
     assert play(lab, scenario, [one, one, other, one, other])
 
@@ -443,6 +442,7 @@ def leave(cluster, number):
     cluster.mode(number, "follower")
 
 
+@pytest.mark.long("2-2", "3-1")
 @pytest.mark.parametrize("size, leaver", ((3, 1), (3, 3), (2, 1), (2, 2)))
 def test_removed_server_restarts(lab, quorum_kind, size, leaver):
     """Who is no member does not start, be it a follower that left or the leader; nor does it on

@@ -81,11 +81,10 @@ def check_move(ensemble, source, target):
     assert next_reply(watcher) == (wire.NOTIFICATION_XID, NODE_DATA_CHANGED)
 
 
+@pytest.mark.long("java-*", keep=["java-leader-masters"])
 @pytest.mark.parametrize("variant", ["direct", "masters", "local"])
 @pytest.mark.parametrize("mode", MODES)
-def test_requests_follow_the_writes_of_earlier_connections(lab, long, mode, variant):
-    if zk.JAVA in MODES[mode] and (mode, variant) != ("java-leader", "masters") and not long:
-        pytest.skip("only with --long")
+def test_requests_follow_the_writes_of_earlier_connections(lab, mode, variant):
     config = {
         "direct": {},
         "masters": {"observerMasterPort": zk.free_port()},
@@ -123,13 +122,12 @@ def test_a_late_request_of_an_earlier_connection_answers_nothing(lab):
         assert reply is None or reply[12:16] == i32(BAD_VERSION), late
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("released", [(4,), (2, 3), (1,)], ids=["leader", "masters", "observer"])
-def test_replies_in_an_ensemble_with_release_0_3_0(lab, long, released):
-    if not long:
-        pytest.skip("only with --long")
+def test_replies_in_an_ensemble_with_release_0_3_0(lab, released):
     ensemble = prepare(lab, "fast", {"observerMasterPort": zk.free_port()})
     for number in released:
-        ensemble[number].program = releases.binary("406def3")
+        ensemble[number].program = releases.binary(releases.COMMITS["0.3.0"])
     ensemble.start_led_by_last()
     _, *followers, leader = ensemble
     for source, target in itertools.permutations(ensemble, 2):

@@ -232,6 +232,8 @@ def test_eager_acl_check(lab, quorum_kind, members):
         assert answer(wire.DELETE, string("/zookeeper") + i32(-1)) == (True, -8)
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-3.9.5")
 @pytest.mark.parametrize("members", [zk.JAVA, "ours"])
 def test_times_of_writes(lab, quorum_kind, members):
     """Which server counts which latency."""
@@ -262,6 +264,8 @@ def test_times_of_writes(lab, quorum_kind, members):
     assert counted(watching) == observes | more
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-3.9.5-java-3.9.5")
 @pytest.mark.parametrize("observer", [zk.JAVA, "ours"])
 @pytest.mark.parametrize("voters", [zk.JAVA, "ours"])
 def test_observer(lab, quorum_kind, voters, observer):

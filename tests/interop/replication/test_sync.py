@@ -77,6 +77,8 @@ class Writer(threading.Thread):
         self.join(20)
 
 
+# test_mixed.py and test_divergence.py also sync with 3.8.0.
+@pytest.mark.long("*old*")
 def test_every_way(lab, pair):
     leading, learning = pair
     ensemble = begin(lab, [leading, leading, learning], [*FLAGS, SLOW_DETECTION])
@@ -122,11 +124,11 @@ FEW_KEPT = "-Dzookeeper.commitLogCount=20"
 MANY = [f"/many-{n}" for n in range(700)]
 
 
+# test_every_way has a SNAP from and to Java.
+@pytest.mark.long("*old*", "*java*-SNAP")
 @pytest.mark.parametrize("factor, way", [("0.33", "DIFF"), ("-1", "SNAP")])
-def test_transactions_from_the_leaders_disk(lab, pair, factor, way, long):
+def test_transactions_from_the_leaders_disk(lab, pair, factor, way):
     """The leader sends from its log what it has no longer in memory, unless it is told not to."""
-    if zk.OLD_JAVA in pair and not long:
-        pytest.skip("only with --long")
     leading, learning = pair
     flags = [FEW_KEPT, f"-Dzookeeper.snapshotSizeFactor={factor}"]
     ensemble = begin(lab, [learning, leading, leading], flags)

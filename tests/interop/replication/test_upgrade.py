@@ -10,13 +10,12 @@ from harness.ensembles import CONFIG, Loads, assert_one_tree, wait_leader_among
 from harness.operator_commands import Cluster
 
 
-@pytest.fixture(params=["a0c898d", "793a6fb", "8ee3517", "406def3"])
-def release(only_ours, long, request):
-    if not long:
-        pytest.skip("only with --long")
+@pytest.fixture(params=[release.commit for release in releases.RELEASES])
+def release(only_ours, request):
     return releases.binary(request.param)
 
 
+@pytest.mark.long(keep=[f"{releases.LAST}-leader-last"])
 @pytest.mark.parametrize("leader_first", [False, True], ids=["leader-last", "leader-first"])
 def test_upgrade_and_rollback_under_load(lab, release, leader_first):
     """The leader is killed at every stage, so that each mix of versions holds an election."""
@@ -41,7 +40,8 @@ def test_upgrade_and_rollback_under_load(lab, release, leader_first):
     assert_one_tree(ensemble, loads.acknowledged())
 
 
-@pytest.mark.parametrize("release", ["406def3"], indirect=True)
+@pytest.mark.long(keep=[releases.LAST])
+@pytest.mark.parametrize("release", [releases.COMMITS["0.3.0"], releases.LAST], indirect=True)
 def test_two_releases_continue_and_restore_one_backup(lab, release):
     def command(program, *arguments):
         return json.loads(subprocess.check_output([program, *map(str, arguments), "--json"]))

@@ -17,11 +17,10 @@ WRONG_PASSWORD = (
 )
 
 
+@pytest.mark.long("with-java")
 @pytest.mark.parametrize("java", [(), (1, 3)], ids=["ours", "with-java"])
-def test_rolling_upgrade_to_sasl(lab, quorum_kind, long, java):
+def test_rolling_upgrade_to_sasl(lab, quorum_kind, java):
     """Follows the steps of Apache's manual, under load."""
-    if java and not long:
-        pytest.skip("only with --long")
     kinds = [zk.JAVA if number in java else quorum_kind for number in (1, 2, 3)]
     ensemble = lab.ensemble(kinds, CONFIG, jaas_flags(lab.directory)).start_led_by_last()
     with Loads(ensemble) as loads:

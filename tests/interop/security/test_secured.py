@@ -99,15 +99,14 @@ def test_migration(lab, quorum_kind, authority):
     assert_one_tree(ensemble, [*ACLS, *loads.acknowledged()])
 
 
+@pytest.mark.long(keep=["unified-sasl"])
 @pytest.mark.parametrize("sasl", [{}, quorum_sasl.ALL], ids=["no-sasl", "sasl"])
 @pytest.mark.parametrize(
     "tls",
     [PLAIN, UNIFIED, TLS_UNIFIED, TLS_ONLY],
     ids=["plain", "unified", "tls-unified", "tls-only"],
 )
-def test_each_kind_leads(lab, quorum_kind, authority, long, tls, sasl):
-    if not long and not (sasl and tls == UNIFIED):
-        pytest.skip("only with --long")
+def test_each_kind_leads(lab, quorum_kind, authority, tls, sasl):
     ensemble = secured(lab, [quorum_kind, quorum_kind, zk.JAVA], authority, tls | sasl)
     protect(ensemble.start_led_by_last()[1], authority)
     assert_protected(ensemble[2], authority)

@@ -111,6 +111,8 @@ def real_clients(cluster):
         assert owners() == before
 
 
+# The three cases have the same steps.
+@pytest.mark.long("rotate", "disable")
 @pytest.mark.parametrize("change", ["enable", "rotate", "disable"])
 def test_rolling_restarts_keep_the_sessions_of_real_clients(lab, change):
     old, new = {"enable": (JAVA, NEW), "rotate": (OLD, NEW), "disable": (OLD, JAVA)}[change]

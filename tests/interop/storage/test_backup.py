@@ -425,10 +425,9 @@ def test_an_uneven_restore_never_diverges(lab):
     assert_all_have(trees[1])
 
 
-def test_time_for_a_million_znodes(lab, long):
+@pytest.mark.long
+def test_time_for_a_million_znodes(lab):
     """Prints each time in server starts; the goal is at most 3. Needs a release build and an idle machine."""
-    if not long:
-        pytest.skip("only with --long")
     cluster, backup = standalone(lab, **{"audit.enable": "false"}).start(), lab.directory / "backup"
     with superuser(cluster) as client:
         for n in range(1000):

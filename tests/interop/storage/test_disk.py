@@ -83,6 +83,8 @@ def record_flags(name):
     return ["-Dzookeeper.digest.enabled=false"] if name == "no-digest" else []
 
 
+# Java also reads our compressed snapshots in test_directory_after_kill.
+@pytest.mark.long("gz", "snappy")
 @pytest.mark.parametrize("compression", COMPRESSIONS, ids=lambda c: c or "plain")
 def test_java_s_tools_read_our_files(lab, kind, compression):
     server = lab.server(kind, tree.CONFIG, flags(compression)).start()

@@ -42,13 +42,12 @@ from harness.log_files import files, last_logged, zxid_of
 from harness.reconfig import make_standalone, reconfigure
 
 ORDERS = list(itertools.permutations((1, 2, 3)))
+UNSORTED = [pytest.param(order, marks=pytest.mark.long) for order in ORDERS[1:-1]]
 
 
-@pytest.fixture(params=ORDERS, ids=str)
-def order(request, long):
+@pytest.fixture(params=[ORDERS[0], *UNSORTED, ORDERS[-1]], ids=str)
+def order(request):
     """The start order. Without --long, only ascending and descending."""
-    if not long and request.param not in (ORDERS[0], ORDERS[-1]):
-        pytest.skip("only with --long")
     return request.param
 
 
@@ -392,11 +391,11 @@ def test_one_of_two_servers_continues_with_an_oracle(lab):
     assert_no_alarm(ensemble, kept)
 
 
+# test_migration.py covers nearly the same with 3.9.5.
+@pytest.mark.long("java-3.9.5")
 @pytest.mark.parametrize("before", (zk.OLD_JAVA, zk.JAVA))
-def test_rolling_upgrade_and_rollback(lab, before, long):
+def test_rolling_upgrade_and_rollback(lab, before):
     """Under load, with digests disabled on one server."""
-    if before == zk.JAVA and not long:
-        pytest.skip("only with --long: test_migration.py covers nearly the same")
     ensemble = new_ensemble(lab, [before] * 3)
     ensemble[2].flags.append("-Dzookeeper.digest.enabled=false")
     ensemble.start_led_by_last()

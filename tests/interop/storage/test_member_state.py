@@ -31,12 +31,12 @@ def remove_keys(server, first):
 
 
 def to_format_2(server):
-    """Removes the keys of memberState that release 793a6fb does not write."""
+    """Removes the keys of memberState that release 0.1.0 does not write."""
     remove_keys(server, b"scope=")
 
 
 def without_history(server):
-    """Leaves memberState as release 8ee3517 writes it."""
+    """Leaves memberState as release 0.2.0 writes it."""
     remove_keys(server, b"history=")
 
 
@@ -232,11 +232,10 @@ def test_a_reset_configuration_does_not_bring_back_the_old_quorum(lab, convert):
     assert membership(pair[0]).count("server.") == 5
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)  # It may have to build the release.
-def test_the_membership_survives_an_upgrade_and_a_rollback(lab, long):
-    if not long:
-        pytest.skip("only with --long")
-    released = releases.binary("8ee3517")
+def test_the_membership_survives_an_upgrade_and_a_rollback(lab):
+    released = releases.binary(releases.COMMITS["0.2.0"])
     ensemble, paths = grown_to_five(lab, released)
     pair, quorum = ensemble.servers[:2], ensemble.servers[:3]
     for step, program in enumerate((None, released, None)):

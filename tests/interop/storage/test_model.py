@@ -10,7 +10,7 @@ from harness.model.generator import CURRENT, JAVA, generate
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
-# On commit 793a6fb these find a forgotten membership, a diverged leader that wins, and a stale
+# On release 0.1.0 these find a forgotten membership, a diverged leader that wins, and a stale
 # recovery order. Choose them again after changing the generator.
 SAMPLE = (65, 118, 603)
 OFFSET = int(os.environ.get("SIM_OFFSET", "0"))
