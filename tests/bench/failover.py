@@ -15,12 +15,11 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 from pathlib import Path
 from statistics import mean
-from typing import NamedTuple
 
 # Importing the harness puts `wire` on the path.
 from harness import zk
 from harness.network import Network
-from matrix.cluster import sample_timing
+from matrix.cluster import Cluster, sample_timing
 
 # isort: split
 import wire
@@ -136,25 +135,21 @@ class Writer:
         return max(later - earlier for earlier, later in pairwise(times) if later > start)
 
 
-class Cluster(NamedTuple):
-    network: Network
-    leader: zk.Server
-    followers: list[zk.Server]
+def cut_off_leader(cluster: Cluster) -> None:
+    link = next(host.link for host in cluster.network.servers if host.ip == cluster.leader.host)
+    cluster.network.hub.run(f"ip link set {link} nomaster")
 
-    def cut_off_leader(self) -> None:
-        link = next(host.link for host in self.network.servers if host.ip == self.leader.host)
-        self.network.hub.run(f"ip link set {link} nomaster")
 
-    def drop_packets_to_leader(self) -> None:
-        host = next(host for host in self.network.servers if host.ip == self.leader.host)
-        host.run("iptables -A INPUT -j DROP")
+def drop_packets_to_leader(cluster: Cluster) -> None:
+    host = next(host for host in cluster.network.servers if host.ip == cluster.leader.host)
+    host.run("iptables -A INPUT -j DROP")
 
 
 Failure = Callable[[Cluster], None]
 FAILURES: dict[str, Failure] = {
     "frozen": lambda cluster: cluster.leader.pause(),
-    "cut off": Cluster.cut_off_leader,
-    "able to send but not receive": Cluster.drop_packets_to_leader,
+    "cut off": cut_off_leader,
+    "able to send but not receive": drop_packets_to_leader,
     "killed": lambda cluster: cluster.leader.kill(),
     "stopped": lambda cluster: cluster.leader.stop(),
 }
@@ -175,7 +170,9 @@ def new_cluster(kind: str) -> Iterator[Cluster]:
         leader = zk.wait_for(
             "a leader", lambda: next((s for s in lab.servers if s.mode() == "leader"), None)
         )
-        yield Cluster(network, leader, [s for s in lab.servers if s is not leader])
+        cluster = Cluster(network, lab.servers, realm=None)
+        cluster.assign_roles(leader)
+        yield cluster
 
 
 def outage(kind: str, failure: Failure) -> tuple[float, int]:

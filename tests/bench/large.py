@@ -90,9 +90,9 @@ class LargeEnsemble(Ensemble):
         wait_for("idle servers", is_idle, 300)
 
 
-def poll(what: str, condition: Callable[[], object]) -> None:
+def poll(what: str, condition: Callable[[], object], every: float = 0.02) -> None:
     """Asking more often would take CPU time from the servers."""
-    wait_for(what, lambda: condition() or time.sleep(0.02), 300)
+    wait_for(what, condition, 300, every)
 
 
 def fill(figures: Figures, ensemble: LargeEnsemble) -> None:
@@ -178,7 +178,7 @@ def expire_sessions(figures: Figures, ensemble: LargeEnsemble) -> None:
     if ephemerals() != len(clients):
         raise RuntimeError("sessions have expired while others were being opened")
     with timed(figures, f"{len(clients):,} sessions expire", ensemble.servers):
-        poll("the expiry", lambda: time.sleep(0.2) or ephemerals() == 0)
+        poll("the expiry", lambda: ephemerals() == 0, every=0.2)
     for client in clients:
         client.socket.close()
 

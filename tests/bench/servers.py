@@ -38,13 +38,13 @@ def free_ports(count):
     return found
 
 
-def wait_for(what, condition, seconds=60):
+def wait_for(what, condition, seconds=60, every=0.001):
     """Gives the first true value of the condition."""
     end = time.monotonic() + seconds
     while not (value := condition()):
         if time.monotonic() > end:
             raise RuntimeError(f"waited {seconds} s in vain for {what}")
-        time.sleep(0.001)
+        time.sleep(every)
     return value
 
 

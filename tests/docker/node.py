@@ -124,7 +124,8 @@ class Pod:
 
     def volume(self, volume: dict) -> Path | None:
         """Its directory, or None while its source is missing."""
-        path, files = self.api.directory / self.uid / volume["name"], {}
+        path = self.api.directory / self.uid / volume["name"]
+        files: dict[str, str] = {}
         if claim := volume.get("persistentVolumeClaim"):
             if not (path := self.node.claim_directory(self.namespace, claim["claimName"])):
                 return None
@@ -198,7 +199,7 @@ class PodRunner:
         self.loop = self.threads.submit(self.run)
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *exception: object) -> None:
         self.stopping.set()
         with contextlib.suppress(Exception):
             self.loop.result()
@@ -210,7 +211,9 @@ class PodRunner:
 
     def run(self) -> None:
         while not self.stopping.wait(0.5):
-            listed = self.api.request("/pods")["items"]
+            response = self.api.request("/pods")
+            assert response
+            listed = response["items"]
             live = [Pod(self, it) for it in listed if "deletionTimestamp" not in it["metadata"]]
             for key, (pod, task) in list(self.pods.items()):
                 if all(it.uid != pod.uid for it in live):
@@ -224,5 +227,6 @@ class PodRunner:
 
     def claim_directory(self, namespace: str, name: str) -> Path | None:
         claim = self.api.request(f"/namespaces/{namespace}/persistentvolumeclaims/{name}")
-        is_usable = claim and "deletionTimestamp" not in claim["metadata"]
-        return self.api.directory / claim["metadata"]["uid"] if is_usable else None
+        if not claim or "deletionTimestamp" in claim["metadata"]:
+            return None
+        return self.api.directory / claim["metadata"]["uid"]

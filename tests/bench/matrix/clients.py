@@ -48,6 +48,7 @@ class Session:
         self.servers.append(self.servers.pop(0))
 
     def read(self, length: int) -> bytes:
+        assert self.socket
         data = b""
         while len(data) < length:
             if not (chunk := self.socket.recv(length - len(data))):
@@ -59,12 +60,14 @@ class Session:
         return self.read(int.from_bytes(self.read(4), "big"))
 
     def send(self, kind: int, body: bytes = b"") -> None:
+        assert self.socket
         self.xid += 1
         self.socket.sendall(wire.buffer(wire.i32(self.xid) + wire.i32(kind) + body))
 
     def call(self, kind: int, body: bytes) -> bytes | None:
         """Returns the result, or None for an error. Pings after a third of the session timeout,
         and gives up after another third."""
+        assert self.socket
         self.send(kind, body)
         while True:
             if not select.select([self.socket], [], [], self.timeout / 3)[0]:

@@ -80,7 +80,10 @@ class Cluster:
         zk.wait_for("all servers", lambda: all(s.mode() for s in self.servers), 120, 0.2)
         # TCP's backoff from an earlier partition would delay the next election.
         zk.wait_for("TCP to recover", lambda: not any(map(retransmits, self.servers)), 60, 0.2)
-        self.leader = zk.wait_for("a leader", self.find_leader)
+        self.assign_roles(zk.wait_for("a leader", self.find_leader))
+
+    def assign_roles(self, leader: zk.Server) -> None:
+        self.leader = leader
         self.followers = [s for s in reversed(self.servers) if s is not self.leader]
         self.follower = self.followers[0]
         self.events.clear()

@@ -160,6 +160,7 @@ def close_quorum_port_and_kill_leader(c: Cluster) -> None:
 
 
 def silence_kdc_and_kill_leader(c: Cluster) -> None:
+    assert c.realm
     c.realm.kdc.send_signal(SIGSTOP)
     kill_leader(c)
 

@@ -4,6 +4,7 @@ import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 from statistics import mean
+from typing import TypeVar
 
 from harness import zk
 from matrix.clients import LONG_SESSION_SECONDS, Client, LockHolder, LockMonitor, Session, Writer
@@ -15,6 +16,8 @@ DEAD_SESSION_SECONDS = 10
 DEAD_CLIENTS, DEATH_INTERVAL = 4, 0.5
 # How long after the repair a measurement ends at the latest.
 RECOVERY_SECONDS = 40
+
+AnyClient = TypeVar("AnyClient", bound=Client)
 
 
 class Trial:
@@ -30,7 +33,7 @@ class Trial:
         cluster, servers, short = self.cluster, self.cluster.servers, self.failure.short_session
         pool = stack.enter_context(ThreadPoolExecutor(max_workers=4 * len(servers)))
 
-        def start(kind: type[Client], session: Session, interval: float) -> Client:
+        def start(kind: type[AnyClient], session: Session, interval: float) -> AnyClient:
             client = kind(cluster, session, interval)
             stack.callback(pool.submit(client.run).result)
             stack.callback(client.stop)

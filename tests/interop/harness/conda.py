@@ -17,8 +17,10 @@ def install(name: str, *packages: str) -> Path:
         if not (prefix / "complete").exists():
             if not shutil.which("micromamba"):
                 unavailable(f"micromamba is needed to install {name}")
-            command = ["micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge", *packages]
-            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            command = ["micromamba", "create", "-qy", f"--prefix={prefix}", "-c", "conda-forge"]
+            done = subprocess.run(
+                [*command, *packages], capture_output=True, text=True, check=False
+            )
             if done.returncode != 0:
                 unavailable(f"cannot install {name}: {done.stderr}")
             (prefix / "complete").touch()

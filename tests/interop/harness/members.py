@@ -4,7 +4,6 @@ the same ports, as real hosts do."""
 import contextlib
 import json
 import os
-import re
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -20,7 +19,7 @@ from harness.ensembles import Loads
 KEY_PASSWORD = "pass word \"of\\ 'the # key"
 
 
-class Cluster:
+class Hosts:
     """An ensemble whose members' lines have no client port. With a CA, it has only TLS ports, and
     quorum SASL; all of that is set by system properties."""
 
@@ -34,7 +33,9 @@ class Cluster:
         self.lab, self.authority = lab, authority
         self.port, self.admin_port, quorum, election = (zk.free_port() for _ in range(4))
         numbers = range(1, len(kinds) + 1)
-        self.config = {f"server.{n}": f"{ip(n)}:{quorum}:{election}" for n in numbers}
+        self.config: dict[str, object] = {
+            f"server.{n}": f"{ip(n)}:{quorum}:{election}" for n in numbers
+        }
         self.config |= {"initLimit": 10, "syncLimit": 5, "failoverTimeoutMs": 5000}
         self.config |= {"reconfigEnabled": "true", "standaloneEnabled": "false"} | (config or {})
         (lab.directory / "password").write_text("test\n")
@@ -42,7 +43,8 @@ class Cluster:
 
     def _server(self, number: int, kind: str) -> zk.Server:
         host, directory = ip(number), self.directory(number)
-        config = {"clientPortAddress": host, "admin.enableServer": str(kind == zk.OURS).lower()}
+        config: dict[str, object] = {"clientPortAddress": host}
+        config |= {"admin.enableServer": str(kind == zk.OURS).lower()}
         config |= {"admin.serverAddress": host, "admin.serverPort": self.admin_port}
         config |= {"4lw.commands.whitelist": None}
         flags = [tree.SUPER, "-Djute.maxbuffer=2000000", "-Dzookeeper.preAllocSize=64"]
@@ -68,6 +70,7 @@ class Cluster:
         return directory
 
     def install_credentials(self, number: int) -> None:
+        assert self.authority
         names = f"subjectAltName=IP:{ip(number)}"
         key, pem = self.authority.issue(f"host{number}", key="ec", extensions=names)
         files = ["-inkey", key, "-in", pem, "-out", self.directory(number) / "key.p12"]
@@ -75,7 +78,7 @@ class Cluster:
         subprocess.run(["openssl", "pkcs12", "-export", *files, *password], check=True)
         quorum_sasl.jaas_flags(self.directory(number))
 
-    def start(self) -> "Cluster":
+    def start(self) -> "Hosts":
         for server in self.servers.values():
             server.start(wait=False)
         self.wait_healthy()
@@ -133,6 +136,7 @@ class Cluster:
         a run succeeds. Returns how often it was killed."""
         for kills in range(20):
             process = self.spawn(*words, **options)
+            assert process.stderr
             lines = [process.stderr.readline() for _ in range(kills + 1)]
             if lines[-1]:
                 process.kill()
@@ -209,4 +213,4 @@ def finish(process: subprocess.Popen[str]) -> subprocess.CompletedProcess[str]:
 def listening_ports(pid: int) -> set[int]:
     table = subprocess.check_output(["ss", "-Hltnp"], text=True).splitlines()
     own = (line.split()[3] for line in table if f"pid={pid}," in line)
-    return {int(re.search(r"\d+$", address)[0]) for address in own}
+    return {int(address.rpartition(":")[2]) for address in own}

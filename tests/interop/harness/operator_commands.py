@@ -6,6 +6,7 @@ import socket
 import ssl
 import subprocess
 from collections.abc import Iterable, Sequence
+from functools import partial
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from typing import Any
@@ -69,7 +70,8 @@ class Cluster:
         self.directory.mkdir()
         self.password_file = self.directory / "password"
         self.password_file.write_text(f"{PASSWORD}\n")
-        self.authority = CertificateAuthority(self.directory) if tls else None
+        if tls:
+            self.authority = CertificateAuthority(self.directory)
         lines = self.shared_config() | (config or {})
         if len(kinds) == 1:
             self.ensemble, self.servers = None, [lab.server(kinds[0], lines, flags)]
@@ -115,7 +117,7 @@ class Cluster:
                 server.config[key] = value.split(";")[0]
         server.config |= {"clientPort": None, "clientPortAddress": None}
         server.config |= {"secureClientPort": server.port, "secureClientPortAddress": server.host}
-        server.word = lambda word, timeout=5.0: self.word_over_tls(server, word, timeout)
+        server.word = partial(self.word_over_tls, server)  # type: ignore[method-assign]
 
     def start(self) -> "Cluster":
         """Starts the servers so that the last one leads."""
@@ -133,7 +135,7 @@ class Cluster:
         context.load_cert_chain(self.keystore(name))
         return context
 
-    def word_over_tls(self, server: zk.Server, word: str, timeout: float) -> str:
+    def word_over_tls(self, server: zk.Server, word: str, timeout: float = 5.0) -> str:
         response = b""
         try:
             with (
@@ -175,6 +177,7 @@ class Cluster:
     ) -> tuple[int, dict]:
         """The status and JSON of an AdminServer command."""
         address = (server.host, server.config["admin.serverPort"])
+        connection: HTTPConnection
         if self.tls:
             connection = HTTPSConnection(*address, timeout=30, context=self.context())
         else:

@@ -117,7 +117,7 @@ def test_the_log_has_the_address_warnings_of_check(lab):
 
 
 def test_join_keeps_a_data_directory_as_text(lab):
-    cluster = members.Cluster(lab, [zk.OURS]).start()
+    cluster = members.Hosts(lab, [zk.OURS]).start()
     data = f"{cluster.directory(2)}/it's $(echo a) `echo b` \\t"
     try:
         refused = cluster.run(*members.join(2, f"dataDir={data}\n/data"), on=2)

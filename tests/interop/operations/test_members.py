@@ -8,7 +8,7 @@ import pytest
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
 from harness import members, probes, zk
-from harness.members import Cluster, finish, ip, join
+from harness.members import Hosts, finish, ip, join
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -21,7 +21,7 @@ def start(request, lab):
     clusters = []
 
     def start(kinds=THREE, authority=None, config=None):
-        clusters.append(Cluster(lab, kinds, authority, config))
+        clusters.append(Hosts(lab, kinds, authority, config))
         return clusters[-1].start()
 
     yield start
@@ -256,7 +256,7 @@ def test_a_leader_that_serves_no_clients(start):
 
 
 def test_no_removed_server_can_restart_standalone(lab):
-    cluster = Cluster(lab, THREE[:2])
+    cluster = Hosts(lab, THREE[:2])
     cluster.servers[2].config["standaloneEnabled"] = "true"
     assert_fails(cluster.start(), REFUSED, "as a standalone server", "member", "remove", 2)
 

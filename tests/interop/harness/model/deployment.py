@@ -215,6 +215,7 @@ class Deployment:
         def attempt() -> object:
             with contextlib.suppress(NewConfigNoQuorumError, ReconfigInProcessError):
                 return client.retry(client.reconfig, None, None, lines)
+            return None
 
         with self._client(self.running[0]) as client:
             zk.wait_for("the reconfiguration", attempt, TIMEOUT)

@@ -38,7 +38,7 @@ class Side:
         self.paths.add(path)
         eventually(lambda: self._write_and_compare(path))
         for server in self.servers:
-            served = set()
+            served: set[str] = set()
             with contextlib.suppress(AssertionError, OSError):
                 served = corruption.paths_on(server) if server.mode() else set()
             assert served <= self.paths, f"{self.name} serves foreign data on {server.address}"
