@@ -3,6 +3,7 @@
 
     record.py wire [SCENARIO...]    tests/golden/wire/*.txt, one file a scenario
     record.py disk                  tests/golden/disk/*, data directories and Java's dumps of them
+    record.py formats               tests/golden/formats/*, written by our own releases instead
 
 Run by hand when a scenario is added; the tests read the files.
 """
@@ -107,6 +108,10 @@ def main():
         import disk
 
         disk.record(HERE / "disk")
+    elif what == "formats":
+        import formats
+
+        formats.record(HERE / "formats")
     else:
         raise SystemExit(__doc__)
 

@@ -15,10 +15,10 @@ use ironkeeper::storage::{
 use ironkeeper::tree::{DataTree, NodeId, OwnerRules, TreeOptions};
 
 /// A directory of its own, gone at the end.
-struct Dir(PathBuf);
+pub struct Dir(pub PathBuf);
 
 impl Dir {
-    fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let (pid, made) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
         let dir = std::env::temp_dir().join(format!("ironkeeper-{name}-{pid}-{made}"));
@@ -39,7 +39,7 @@ impl Dir {
         dir
     }
 
-    fn layout(&self) -> Layout {
+    pub fn layout(&self) -> Layout {
         Layout::new(&self.0, None)
     }
 }
@@ -54,7 +54,7 @@ fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/disk").join(name)
 }
 
-fn tree_options() -> TreeOptions {
+pub fn tree_options() -> TreeOptions {
     let owner_rules = OwnerRules { extended_types: true, ..OwnerRules::default() };
     TreeOptions { owner_rules, ..TreeOptions::default() }
 }
@@ -65,7 +65,7 @@ fn recovered(dir: &Dir) -> Result<Recovered, StorageError> {
 }
 
 /// A tree as tests/interop/tree.py prints it.
-fn dump(tree: &DataTree) -> Vec<String> {
+pub fn dump(tree: &DataTree) -> Vec<String> {
     let mut lines = Vec::new();
     dump_below(tree, tree.root(), &mut lines);
     lines.sort();
@@ -111,7 +111,7 @@ fn expected(name: &str) -> Vec<String> {
     fs::read_to_string(golden(name).join("tree.txt")).unwrap().lines().map(String::from).collect()
 }
 
-fn assert_same(ours: &[String], javas: &[String], what: &str) {
+pub fn assert_same(ours: &[String], javas: &[String], what: &str) {
     for (ours, javas) in ours.iter().zip(javas) {
         assert_eq!(ours, javas, "{what}");
     }

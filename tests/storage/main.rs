@@ -1,10 +1,13 @@
-//! Transaction logs and snapshots: Java's data directories, power loss and corruption.
+//! Transaction logs and snapshots: the files of Java and of each release, power loss and corruption.
 //!
 //! `cargo test --test storage`              a sample of the faults, in seconds
 //! `SIM_LONG=1 cargo test --test storage`   many more
 
 mod harness;
+#[path = "../support/port.rs"]
+mod port;
 
 mod corruption;
+mod formats;
 mod golden;
 mod power_loss;

@@ -1,0 +1,87 @@
+"""Data directories and backups written by IronKeeper's releases, for record.py."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import wire
+from harness import javatools, releases, tree, zk
+from harness.ensembles import put, synced
+from harness.operator_commands import Cluster
+from harness.reconfig import reconfigure
+
+FLAGS = ["-Dzookeeper.extendedTypesEnabled=true", "-Dzookeeper.preAllocSize=1"]
+FIRST_WITH_BACKUPS = 2
+
+
+def record(directory: Path) -> None:
+    """Adds each missing format, as its first release writes it."""
+    for release in releases.RELEASES:
+        target = directory / str(release.format)
+        if target.exists():
+            continue
+        with zk.Lab() as lab:
+            recorded = lab.directory / "recorded"
+            recorded.mkdir()
+            standalone(lab, release, recorded)
+            member(lab, release, recorded)
+            shutil.copytree(recorded, target)
+
+
+def write(server: zk.Server, top: str) -> wire.Connection:
+    """Writes every kind of znode. Returns the session that owns the ephemeral one."""
+    client = tree.client(server)
+    tree.authenticate(client, "bob:secret")
+    put(client, top, f"{top}/é世")
+    tree.access(client, top)
+    tree.multis(client, top, wire.CREATE2)
+    return client
+
+
+def restart(server: zk.Server) -> None:
+    server.kill()
+    server.start()
+
+
+def kill_and_keep(server: zk.Server, target: Path) -> None:
+    synced(server).end()
+    lines = tree.dump(server)
+    server.kill()
+    shutil.copytree(server.version_2, target / "version-2")
+    (target / "tree.txt").write_text("\n".join(lines) + "\n")
+
+
+def standalone(lab: zk.Lab, release: releases.Release, target: Path) -> None:
+    server = lab.server(zk.OURS, {"snapCount": 12}, [*FLAGS, tree.SUPER])
+    server.program = releases.binary(release.commit)
+    tree.quota(write(server.start(), "/first"), "/first")
+    zk.wait_for("a snapshot", lambda: len(javatools.log_files(server.version_2, "snapshot")) > 1)
+    del server.config["snapCount"]
+    restart(server)
+    write(server, "/second")
+    kill_and_keep(server, target / "standalone")
+
+
+def member(lab: zk.Lab, release: releases.Release, target: Path) -> None:
+    """One of three voters after a reconfiguration and two epochs, and two runs of a backup."""
+    program = releases.binary(release.commit)
+    cluster = Cluster(lab, config={"reconfigEnabled": "true"}, flags=FLAGS)
+    assert cluster.ensemble
+    for server in cluster.servers:
+        server.program, server.keeps_config = program, True
+    cluster.ensemble.start_led_by_last()
+
+    def write_and_back_up(top: str) -> None:
+        write(cluster[1], top).end()
+        if release.format >= FIRST_WITH_BACKUPS:
+            command = [program, "backup", target / "backup", *cluster.options()]
+            subprocess.run(list(map(str, command)), check=True)
+
+    quorum, election, client = (zk.free_port() for _ in range(3))
+    observer = f"server.4=127.0.0.1:{quorum}:{election}:observer;127.0.0.1:{client}"
+    reconfigure(cluster.ensemble, observer, None)
+    write_and_back_up("/first")
+    restart(cluster[3])
+    cluster.ensemble.wait_serving()
+    write_and_back_up("/second")
+    kill_and_keep(cluster[3], target / "member")
