@@ -134,6 +134,8 @@ def each_kind(request, quorum_kind):
     return zk.JAVA if request.param == zk.JAVA else quorum_kind
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-*")
 def test_sessions_that_come_back_are_counted_once(lab, each_kind):
     """By the server they come to; and by the leader, when it is asked about them."""
     servers = begin(lab, [each_kind] * 3)
@@ -152,6 +154,8 @@ def test_sessions_that_come_back_are_counted_once(lab, each_kind):
     ]
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-*")
 @pytest.mark.parametrize("way", ["diff", "snap"])
 def test_synchronisations_are_counted(lab, each_kind, way):
     """Once as one begins, and once as it ends."""
@@ -169,6 +173,8 @@ def test_synchronisations_are_counted(lab, each_kind, way):
     assert counts(leader, *expected) == expected
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-*")
 def test_who_is_not_supported_any_more_counts_it(lab, each_kind):
     """2 votes for 3, does not find it where it looks, and looks for a leader again. Unless it is
     told how long, Java's waits until initLimit is over."""

@@ -1,6 +1,7 @@
 """Test keys, certificates and stores, generated on demand with openssl and keytool."""
 
 import functools
+import os
 import subprocess
 from pathlib import Path
 
@@ -8,7 +9,9 @@ PASSWORD = "secret-of-the-store"
 
 
 def run(*command):
-    done = subprocess.run([str(arg) for arg in command], capture_output=True, check=False)
+    # openssl would spend most of its time loading the system's CAs.
+    env = os.environ | {"SSL_CERT_FILE": os.devnull}
+    done = subprocess.run([str(arg) for arg in command], env=env, capture_output=True, check=False)
     assert done.returncode == 0, f"{command}: {done.stdout.decode()}{done.stderr.decode()}"
 
 

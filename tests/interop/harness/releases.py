@@ -51,6 +51,8 @@ def binary(commit: str) -> Path:
     if prebuilt := os.environ.get(f"IRONKEEPER_BIN_{commit}"):
         return Path(prebuilt).resolve(strict=True)
     program = zk.cache() / f"ironkeeper-{commit}"
+    if program.exists():
+        return program
     with open(zk.cache() / "releases.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not program.exists():

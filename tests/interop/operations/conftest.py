@@ -10,10 +10,10 @@ from harness.machines import Machine, missing_support
 from harness.prerequisites import unavailable
 
 
-@pytest.fixture
-def release(lab):
+@pytest.fixture(scope="session")
+def release(tmp_path_factory):
     """The release tarball and the Debian package, built from the binary under test."""
-    build = [zk.REPO / "conf/package/build", zk.binary(), lab.directory]
+    build = [zk.REPO / "conf/package/build", zk.binary(), tmp_path_factory.mktemp("release")]
     return subprocess.check_output(build, text=True).split()
 
 

@@ -116,6 +116,8 @@ def interrupt_transfer(cluster, successor):
     return False
 
 
+# The case with TLS has the same steps.
+@pytest.mark.long("plain")
 def test_each_command_can_be_killed_and_run_again(cluster):
     prepare_host(cluster, 4)
     with cluster.loads(1, 2, 3) as loads:
@@ -140,6 +142,8 @@ def test_each_command_can_be_killed_and_run_again(cluster):
     assert_fails(cluster, REFUSED, "claimed for another address", *join(5, "--id", new), on=5)
 
 
+# The case with TLS has the same steps.
+@pytest.mark.long("plain")
 def test_recovering_from_a_lost_quorum(cluster):
     survivor = cluster.servers[1]
     with cluster.loads(1) as loads:

@@ -82,9 +82,9 @@ def test_every_command_and_option_is_completed(commands):
     assert subprocess.run([zk.binary(), "completion", "zsh"], check=False).returncode == 2
 
 
-def test_the_checksums_cover_each_file_and_the_sbom_each_licensed_crate(release, lab):
+def test_the_checksums_cover_each_file_and_the_sbom_each_licensed_crate(release):
     tarball, _, sbom, sums = map(Path, release)
-    checked = subprocess.check_output(["sha256sum", "-c", sums], cwd=lab.directory, text=True)
+    checked = subprocess.check_output(["sha256sum", "-c", sums], cwd=sums.parent, text=True)
     assert checked.splitlines() == [f"{Path(file).name}: OK" for file in release[:3]]
     extract = ["tar", "-xOf", tarball, "--wildcards", "*/THIRD-PARTY-LICENSES"]
     licensed = re.findall(r"\n==== (\S+) (\S+) ", subprocess.check_output(extract, text=True))

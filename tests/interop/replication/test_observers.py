@@ -101,6 +101,8 @@ def test_observer_master(masters):
     assert_one_tree(servers)
 
 
+# The observer chooses its master, so the cases with our observer remain.
+@pytest.mark.long("ours-java")
 def test_masters_come_and_go(masters):
     servers, watching = masters, masters[OBSERVER]
     mine = write_through(watching, "/by-observer")

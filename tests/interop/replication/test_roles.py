@@ -201,6 +201,8 @@ def with_observer(lab, kinds, config=None):
     return servers, servers[len(kinds)]
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-3.9.5")
 @pytest.mark.parametrize("members", [zk.JAVA, "ours"])
 def test_eager_acl_check(lab, quorum_kind, members):
     """A member refuses what its own tree forbids: then there is no zxid in the answer."""

@@ -212,6 +212,7 @@ def test_a_leader_comes_back_from_an_epoch_of_its_own(lab, quorum_kind, learning
     assert_one_tree(ensemble, ["/before", "/after"])
 
 
+@pytest.mark.long("*old*")
 def test_who_has_accepted_a_later_epoch(lab, pair):
     """It was told of one before it went, and cannot follow an earlier one. (Java's leader leaves it
     out until there is another election.)"""

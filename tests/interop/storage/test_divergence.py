@@ -69,6 +69,8 @@ def kinds_of(*names):
 # ---- a volume of another ensemble ------------------------------------------------------------
 
 
+# Each history remains, with one of the two server IDs.
+@pytest.mark.long("ahead-*-1", "behind-*-3")
 @pytest.mark.parametrize("diverged", (1, 3))
 @pytest.mark.parametrize("epochs", (1, 2, 4), ids=("younger", "same-age", "older"))
 @pytest.mark.parametrize("count", (3, 30), ids=("ahead", "behind"))

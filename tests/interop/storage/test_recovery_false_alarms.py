@@ -129,6 +129,7 @@ def test_digests_are_disabled_and_enabled_by_rolling_restarts(lab):
     assert_no_alarm(ensemble, paths)
 
 
+@pytest.mark.long("ISO-8859-1")
 @pytest.mark.parametrize("encoding", ("US-ASCII", "ISO-8859-1"))
 def test_a_java_leader_computes_digests_in_another_encoding(lab, encoding):
     ensemble = begin(lab, JAVA_LEADS)
