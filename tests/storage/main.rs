@@ -1,4 +1,4 @@
-//! Transaction logs and snapshots: the files of Java and of each release, power loss and corruption.
+//! Transaction logs and snapshots: the files of Java and our releases, power loss and corruption.
 //!
 //! `cargo test --test storage`              a sample of the faults, in seconds
 //! `SIM_LONG=1 cargo test --test storage`   many more
