@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use super::Membership;
 use crate::base::log_limiter::LogLimiter;
-use crate::config::{PeerRole, QuorumConfig, ServerSpec};
+use crate::config::{Address, PeerRole, QuorumConfig, ServerSpec};
 use crate::quorum::QuorumVerifier;
-use crate::quorum::admission::Identities;
+use crate::quorum::admission::{Identities, Reason};
 use crate::quorum::leader::LinkId;
+use crate::storage::MemberState;
 use crate::storage::ensemble_id::{Location, StoredEnsemble};
+use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::counter_of;
 use crate::wire::identity::{Ensemble, Identity};
 
@@ -53,6 +55,35 @@ pub(super) struct RoleIdentities {
     pub master: Option<Identity>,
 }
 
+/// The memberships in a server's data.
+pub(super) struct Recorded {
+    in_member_state: Vec<QuorumConfig>,
+    in_tree: Option<QuorumConfig>,
+}
+
+impl Recorded {
+    pub fn of(state: &MemberState, tree: &DataTree) -> Self {
+        let parse =
+            |text: &str| QuorumConfig::parse(text, true).ok().filter(|it| !it.servers.is_empty());
+        let published = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data());
+        let committed = parse(&state.committed);
+        let proposed = parse(&state.proposed).filter(|_| committed.is_some());
+        Self {
+            in_member_state: committed.into_iter().chain(proposed).collect(),
+            in_tree: published.and_then(|data| parse(str::from_utf8(data).ok()?)),
+        }
+    }
+
+    /// Java keeps no member state.
+    pub fn latest(&self) -> &[QuorumConfig] {
+        if self.in_member_state.is_empty() {
+            self.in_tree.as_slice()
+        } else {
+            &self.in_member_state
+        }
+    }
+}
+
 /// Invariants:
 /// - The host has `identities` and `stored`, or they are in `changes`.
 /// - A server with an ID stays `is_moved` until it adopts that of a leader.
@@ -62,11 +93,13 @@ pub(super) struct IdentityTracker {
     identities: Identities,
     stored: Option<StoredEnsemble>,
     location: Location,
+    /// The data has served under other hostnames, which resolve to the same address.
+    pub is_renamed: bool,
     queries: BTreeMap<i64, Query>,
     /// The members that have a leader, and that this server may join. `None` has sent no identity.
     with_leader: BTreeMap<i64, Option<Identity>>,
-    /// The rejected process for each member's ID; all other IDs share the key `None`.
-    rejected: BTreeMap<Option<i64>, (u64, LogLimiter)>,
+    /// The rejected process for each member's ID and reason; all other IDs share `None`.
+    rejected: BTreeMap<(Option<i64>, Reason), (u64, LogLimiter)>,
     changes: Changes,
     pub role: RoleIdentities,
 }
@@ -79,20 +112,31 @@ impl IdentityTracker {
         Self { identities: Identities { own, ..Identities::default() }, stored, ..Self::default() }
     }
 
-    /// Decides whether this server has moved. `recorded`: the memberships in its data.
+    /// Decides whether this server has moved, and whether its data is a copy.
     /// `is_in_doubt`: a restore or another program may have replaced the data that had the ID.
-    pub fn start(&mut self, membership: &Membership, recorded: &[QuorumConfig], is_in_doubt: bool) {
+    pub fn start(&mut self, membership: &Membership, recorded: &Recorded, is_in_doubt: bool) {
         self.set_members(membership);
         let now = self.location;
-        let recorded: Vec<_> = recorded.iter().map(|it| location(it, self.own().sid)).collect();
+        let location_of = |config: &QuorumConfig| location(config, self.own().sid);
+        let mut served: Vec<_> = recorded.latest().iter().collect();
         let is_moved = match self.stored {
             Some(StoredEnsemble { location, .. }) => {
-                let is_reconfigured = now.reconfig > location.reconfig && recorded.contains(&now);
+                let is_reconfigured = now.reconfig > location.reconfig
+                    && served.iter().any(|it| location_of(it) == now);
+                // An earlier start may have recorded lines with which the data has not served.
+                served.extend(&recorded.in_tree);
+                served.retain(|it| location_of(it).checksum == location.checksum);
                 now.checksum != location.checksum && !is_reconfigured
             }
-            None => !recorded.is_empty() && recorded.iter().all(|it| it.checksum != now.checksum),
+            None => {
+                !served.is_empty()
+                    && served.iter().all(|it| location_of(it).checksum != now.checksum)
+            }
         };
+        let has_stayed =
+            served.iter().any(|it| is_same_host(it, &membership.committed, self.own().sid));
         self.identities.own.is_moved = is_moved;
+        self.identities.own.is_copy = is_moved && !has_stayed && !self.is_renamed;
         if let Some(mut stored) = self.stored {
             if is_moved {
                 stored.location.reconfig = i64::MAX;
@@ -108,6 +152,7 @@ impl IdentityTracker {
     /// Data without an ID belongs to the quorum that it serves in.
     pub fn on_serving(&mut self) {
         self.identities.own.is_moved &= self.stored.is_some();
+        self.identities.own.is_copy = false;
         self.publish();
     }
 
@@ -136,7 +181,7 @@ impl IdentityTracker {
         instances.retain(|address, _| addresses.values().any(|it| it == address));
         self.queries.retain(|sid, _| addresses.contains_key(sid));
         self.with_leader.retain(|sid, _| addresses.contains_key(sid));
-        self.rejected.retain(|sid, _| sid.is_none_or(|sid| addresses.contains_key(&sid)));
+        self.rejected.retain(|(sid, _), _| sid.is_none_or(|sid| addresses.contains_key(&sid)));
         // A removed server keeps its address.
         if let Some(server) = committed.member(last_seen, own.sid) {
             own.address = checksum([server]);
@@ -151,6 +196,7 @@ impl IdentityTracker {
     /// Takes this ID with the current server lines. Returns whether it has to be saved.
     pub fn adopt(&mut self, ensemble: Ensemble) -> bool {
         self.identities.own.is_moved = false;
+        self.identities.own.is_copy = false;
         self.store(StoredEnsemble { ensemble, location: self.location });
         self.publish();
         self.changes.stored.is_some()
@@ -214,12 +260,12 @@ impl IdentityTracker {
 
     /// Records that the peer on the connection of server `sid` is rejected. Returns whether to log
     /// that now.
-    pub fn should_warn(&mut self, sid: i64, peer: &Identity, now: i64) -> bool {
+    pub fn should_warn(&mut self, sid: i64, peer: &Identity, reason: Reason, now: i64) -> bool {
         let own = self.for_peer(sid);
-        let delay = if own.has_other_id(peer) { 0 } else { WARN_AFTER_MS };
+        let delay = if own.is_foreign_to(peer) { 0 } else { WARN_AFTER_MS };
         let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + delay));
         let key = own.lists_peer().then_some(sid);
-        let (instance, limiter) = self.rejected.entry(key).or_insert(fresh);
+        let (instance, limiter) = self.rejected.entry((key, reason)).or_insert(fresh);
         *instance = peer.instance;
         limiter.allows(now)
     }
@@ -236,6 +282,35 @@ fn location(config: &QuorumConfig, my_id: i64) -> Location {
         checksum: checksum(config.servers.values().filter(counts)),
         reconfig: if counter_of(config.version) == 0 { 0 } else { config.version },
     }
+}
+
+/// The election addresses, before and after, that show whether this server's data is still on the
+/// same host: its own, or else those of the other voters, since a wildcard says nothing about that.
+pub(super) fn address_changes(
+    served: &QuorumConfig,
+    lines: &QuorumConfig,
+    my_id: i64,
+) -> Vec<[Address; 2]> {
+    let addresses = |config: &QuorumConfig, sid| {
+        let all = config.servers.get(&sid).into_iter().flat_map(|it| it.addresses.iter());
+        all.map(|it| it.election()).filter(|it| !it.is_wildcard()).collect::<Vec<_>>()
+    };
+    let changes = |sid| {
+        let mut pairs = Vec::new();
+        for before in addresses(served, sid) {
+            pairs.extend(addresses(lines, sid).into_iter().map(|after| [before.clone(), after]));
+        }
+        pairs
+    };
+    let own = changes(my_id);
+    if own.is_empty() { served.participants().flat_map(|it| changes(it.id)).collect() } else { own }
+}
+
+/// Whether the data has served at this address. A sole survivor with a wildcard may have.
+pub(super) fn is_same_host(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> bool {
+    let is_same = |[a, b]: &[Address; 2]| a.port == b.port && a.host.eq_ignore_ascii_case(&b.host);
+    let changes = address_changes(served, lines, my_id);
+    served.servers.contains_key(&my_id) && (changes.is_empty() || changes.iter().any(is_same))
 }
 
 /// The same on every member.

@@ -44,6 +44,7 @@ pub struct PurgePlan {
 type Job = (FrozenTree, Option<SnapshotFor>, Option<large_snapshot::Pending>);
 
 /// The way to the snapshot thread.
+#[derive(Clone)]
 pub struct Snapshots {
     jobs: Sender<Job>,
     memory: Arc<MemoryGauge>,
@@ -78,6 +79,14 @@ impl Snapshots {
         if self.jobs.try_send((tree, whom, is_large.then(large_snapshot::Pending::new))).is_err() {
             log::warn!("Too busy to snap, skipping");
         }
+    }
+
+    /// Writes a snapshot after the pending one.
+    pub fn take_and_wait(&self, tree: FrozenTree) -> Option<SnapshotFile> {
+        let (done, saved) = bounded(1);
+        let report = SnapshotFor(Box::new(move |file| drop(done.send(file))));
+        self.jobs.send((tree, Some(report), None)).ok()?;
+        saved.recv().ok()?
     }
 }
 

@@ -4,18 +4,23 @@
 //!
 //! The record may be outdated, because it is not synced and other programs ignore it. It is written
 //! after the transaction that it names, and removed before the history is truncated or replaced.
+//! Only [`LogState::Superseded`] is withdrawn durably, before the next write is acknowledged.
 
 use std::fmt;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::disk::{self, Disk, Existing};
+use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
 use super::log_reader::{LogCursor, RawTxn, log_files};
 use super::snap_store;
+use super::state_file::{self, Durability};
+use crate::tree::TreeOptions;
+use crate::wire::{Reader, Record as _, TxnRecord};
 
 const FILE_NAME: &str = "lastLog";
+const COPY_NAME: &str = "lastLog.copy";
 
 /// Session, cxid, zxid and time: the part of a transaction that every program encodes alike.
 const IDENTIFYING_BYTES: usize = 28;
@@ -42,14 +47,35 @@ impl LogId {
     pub(crate) fn recorded_in(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         Some(Record::read(disk, &dir.join(FILE_NAME)).ok()??.log)
     }
+
+    /// The log that the snapshot of the last clean stop has superseded.
+    pub(super) fn superseded(disk: &dyn Disk, layout: &Layout) -> Option<Self> {
+        let record = Record::read(disk, &record_path(layout)).ok()??;
+        (record.state == LogState::Superseded).then_some(record.log)
+    }
+}
+
+/// The values are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LogState {
+    /// With `forceSync=no`, a power failure may keep the record and lose the log.
+    Unsynced = 0,
+    Durable = 1,
+    /// The server has stopped with a snapshot of all logs.
+    Superseded = 2,
+}
+
+impl LogState {
+    fn of_new_log(is_durable: bool) -> Self {
+        if is_durable { Self::Durable } else { Self::Unsynced }
+    }
 }
 
 /// The content of both files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Record {
     log: LogId,
-    /// False with `forceSync=no`: a power failure may then keep the record and lose the log.
-    is_durable: bool,
+    state: LogState,
     is_member: bool,
 }
 
@@ -57,8 +83,8 @@ impl Record {
     /// The length is fixed, so that one write within a sector replaces a record.
     fn to_text(self) -> String {
         let LogId { zxid, checksum } = self.log;
-        let [is_durable, is_member] = [self.is_durable, self.is_member].map(u8::from);
-        let body = format!("{zxid:016x} {checksum:08x} {is_durable} {is_member}");
+        let (state, is_member) = (self.state as u8, u8::from(self.is_member));
+        let body = format!("{zxid:016x} {checksum:08x} {state} {is_member}");
         format!("{body} {:08x}\n", crc32fast::hash(body.as_bytes()))
     }
 
@@ -67,9 +93,14 @@ impl Record {
         let mut fields = text.split(' ');
         let zxid = i64::from_str_radix(fields.next()?, 16).ok().filter(|zxid| *zxid >= 0)?;
         let checksum = u32::from_str_radix(fields.next()?, 16).ok()?;
-        let is_durable = fields.next()? == "1";
+        let state = match fields.next()? {
+            "0" => LogState::Unsynced,
+            "1" => LogState::Durable,
+            "2" => LogState::Superseded,
+            _ => return None,
+        };
         let is_member = fields.next()? == "1";
-        let record = Self { log: LogId { zxid, checksum }, is_durable, is_member };
+        let record = Self { log: LogId { zxid, checksum }, state, is_member };
         (record.to_text() == text).then_some(record)
     }
 
@@ -79,7 +110,8 @@ impl Record {
     }
 
     fn write(self, disk: &dyn Disk, path: &Path, sync: bool) -> Result<()> {
-        match self.overwrite(disk, path, sync) {
+        match state_file::write(disk, path, self.to_text().as_bytes(), Durability::synced_if(sync))
+        {
             // The server outlasts a full or deleted directory, and the next log is recorded again.
             Err(e) if disk::is_full(e.kind()) || e.kind() == ErrorKind::NotFound => {
                 log::warn!("Failed to record the newest log in {}: {e}", path.display());
@@ -87,24 +119,6 @@ impl Record {
             }
             written => written.map_err(StorageError::io("writing", path)),
         }
-    }
-
-    fn overwrite(self, disk: &dyn Disk, path: &Path, sync: bool) -> io::Result<()> {
-        // Any other file may be a link to something else, or belong to another user.
-        let existing = disk.open_write(path).ok().filter(|file| {
-            let mut bytes = [0; 64];
-            file.read_at(0, &mut bytes).is_ok_and(|len| Self::parse(&bytes[..len]).is_some())
-        });
-        let mut file = match existing {
-            Some(file) => file,
-            None => remove(disk, path).and_then(|()| disk.create(path, Existing::Replace))?,
-        };
-        file.write_at(0, self.to_text().as_bytes())?;
-        if sync {
-            file.sync_data()?;
-            disk.sync_dir(disk::parent(path))?;
-        }
-        Ok(())
     }
 }
 
@@ -114,16 +128,12 @@ pub(crate) fn is_standalone(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) ->
     record.is_some_and(|it| !it.is_member && Some(it.log) == LogId::newest(disk, log_dir))
 }
 
-fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    disk.remove(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
-}
-
 fn record_path(layout: &Layout) -> PathBuf {
     layout.snap_dir().join(FILE_NAME)
 }
 
 fn copy_path(layout: &Layout) -> PathBuf {
-    layout.log_dir().join("lastLog.copy")
+    layout.log_dir().join(COPY_NAME)
 }
 
 /// Records a log after its first commit. Only the first record of a standalone server is synced:
@@ -135,8 +145,9 @@ pub(super) fn record(
     is_durable: bool,
     is_member: bool,
 ) -> Result<()> {
-    let (record, path) = (Record { log, is_durable, is_member }, record_path(layout));
-    let sync = is_durable && !is_member && Record::read(disk, &path)?.is_none();
+    let record = Record { log, state: LogState::of_new_log(is_durable), is_member };
+    let path = record_path(layout);
+    let sync = is_durable && !is_member && !is_needed(disk, layout)?;
     record.write(disk, &copy_path(layout), false)?;
     record.write(disk, &path, sync)
 }
@@ -149,7 +160,7 @@ pub(crate) fn record_synced(
     log: LogId,
     is_durable: bool,
 ) -> Result<()> {
-    let record = Record { log, is_durable, is_member: false };
+    let record = Record { log, state: LogState::of_new_log(is_durable), is_member: false };
     record.write(disk, &copy_path(layout), true)?;
     record.write(disk, &record_path(layout), true)
 }
@@ -163,12 +174,21 @@ pub(super) fn refresh(
     is_member: bool,
 ) -> Result<()> {
     let newest = LogId::newest(disk, &layout.log_dir());
+    if layout.snap_dir() != layout.log_dir() {
+        // From a time with one directory. It would hide the loss of the `dataLogDir` setting.
+        layout::remove_if_present(disk, &layout.snap_dir().join(COPY_NAME))?;
+    }
+    let is_ahead = |it: LogId| it.zxid <= last_zxid && newest.is_some_and(|log| log.zxid < it.zxid);
+    if !is_member && LogId::superseded(disk, layout).is_some_and(is_ahead) {
+        // The disk with the recorded log may be mounted later.
+        return Ok(());
+    }
     for path in [copy_path(layout), record_path(layout)] {
         match (Record::read(disk, &path)?, newest) {
             (recorded, Some(log))
                 if recorded.is_none_or(|it| it.log != log || it.is_member != is_member) =>
             {
-                Record { log, is_durable: true, is_member }.write(disk, &path, true)?;
+                Record { log, state: LogState::Durable, is_member }.write(disk, &path, true)?;
             }
             (Some(recorded), None) if recorded.log.zxid > last_zxid => {
                 layout::remove_if_present(disk, &path)?;
@@ -177,6 +197,23 @@ pub(super) fn refresh(
         }
     }
     Ok(())
+}
+
+/// Whether the record names a log that the next start will ask for.
+pub(crate) fn is_needed(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    let record = Record::read(disk, &record_path(layout))?;
+    Ok(record.is_some_and(|it| it.state != LogState::Superseded))
+}
+
+/// Records that a durable snapshot has every logged transaction of a standalone server.
+pub(crate) fn supersede(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    let newest = LogId::newest(disk, &layout.log_dir());
+    let Some(log) = newest.or_else(|| LogId::recorded_in(disk, &layout.snap_dir())) else {
+        return Ok(());
+    };
+    let record = Record { log, state: LogState::Durable, is_member: false };
+    record.write(disk, &copy_path(layout), false)?;
+    Record { state: LogState::Superseded, ..record }.write(disk, &record_path(layout), true)
 }
 
 pub(super) fn exists(disk: &dyn Disk, layout: &Layout) -> bool {
@@ -190,7 +227,10 @@ pub(super) fn is_of_standalone(disk: &dyn Disk, layout: &Layout) -> Result<bool>
 /// Removes the record. The caller syncs the snapshot directory.
 pub(super) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     let path = record_path(layout);
-    remove(disk, &path).map_err(StorageError::io("removing", &path))
+    match disk.remove(&path) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(StorageError::io("removing", &path)),
+    }
 }
 
 /// Removes the record if a script that knows only Java's files has emptied both directories.
@@ -228,13 +268,16 @@ pub(super) enum Problem {
     MissingSnapshots,
 }
 
-/// Directories that do not belong together.
+/// Files that contradict the record.
 #[derive(Debug)]
 pub(super) struct Mismatch<'a> {
     pub problem: Problem,
+    /// The copy shows that no directory is missing: the files in them were deleted or replaced.
+    pub has_own_dirs: bool,
     layout: &'a Layout,
     /// Whether a snapshot has data that `ironkeeper recover` can keep.
     is_recoverable: bool,
+    has_logs: bool,
 }
 
 impl Mismatch<'_> {
@@ -260,8 +303,20 @@ impl Mismatch<'_> {
             }
             _ => "To start from the files as they are,",
         };
+        let hint = match self.problem {
+            Problem::MissingLog(_) if self.has_logs => {
+                " If the server has run before this disk was mounted, the log is below the mount \
+                 point: unmount the disk, start and stop the server, and mount it again."
+            }
+            Problem::MissingLog(_) => {
+                " A container needs a volume for /datalog; ZOO_ALLOW_MISSING_LOGS=true starts it \
+                 without the writes since its last snapshot."
+            }
+            _ => "",
+        };
         StorageError::Datadir(format!(
-            "{self}. Mount the right disk, or correct {setting}.{recover} {otherwise} delete {}",
+            "{self}. Mount the right disk, or correct {setting}.{hint}{recover} \
+             {otherwise} delete {}",
             file.display()
         ))
     }
@@ -294,15 +349,39 @@ impl fmt::Display for Mismatch<'_> {
 pub(super) fn check<'a>(disk: &dyn Disk, layout: &'a Layout) -> Result<Option<Mismatch<'a>>> {
     let copy = Record::read(disk, &copy_path(layout))?;
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
-    let problem = match Record::read(disk, &record_path(layout))? {
+    let record = Record::read(disk, &record_path(layout))?;
+    let is_one_dir = layout.snap_dir() == layout.log_dir();
+    let problem = match record {
         Some(record) => check_log(disk, layout, record, copy)?,
-        None if copy.is_some() && snapshots.is_empty() && layout.snap_dir() != layout.log_dir() => {
+        None if copy.is_some() && snapshots.is_empty() && !is_one_dir => {
             Some(Problem::MissingSnapshots)
         }
         None => None,
     };
+    // Without the copy, a single directory has lost its `dataLogDir` setting.
+    let has_own_dirs = record.zip(copy).is_some_and(|(it, copy)| is_one_dir || it.log == copy.log);
     let is_recoverable = snapshots.iter().any(|file| file.zxid > 0);
-    Ok(problem.map(|problem| Mismatch { problem, layout, is_recoverable }))
+    let has_logs = !log_files(disk, &layout.log_dir())?.is_empty();
+    Ok(problem.map(|problem| Mismatch { problem, has_own_dirs, layout, is_recoverable, has_logs }))
+}
+
+/// Whether the snapshot of a clean stop has superseded the missing log. Any logs in `dataLogDir`
+/// must end at an earlier snapshot, with its digest: otherwise they may be another server's.
+pub(super) fn is_superseded(disk: &dyn Disk, layout: &Layout, tree: TreeOptions) -> Result<bool> {
+    let Some(log) = LogId::superseded(disk, layout) else { return Ok(false) };
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
+    if !snapshots.first().is_some_and(|it| it.zxid >= log.zxid && snap_store::is_whole(disk, it)) {
+        return Ok(false);
+    }
+    let Some(newest) = log_files(disk, &layout.log_dir())?.pop() else { return Ok(true) };
+    let (mut cursor, mut last) = (LogCursor::over(&[newest], None), None);
+    while cursor.advance(disk)? {
+        last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
+    }
+    let Some(last) = last.filter(|it| it.header.zxid < log.zxid) else { return Ok(false) };
+    let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
+    let tree = snapshot.and_then(|it| snap_store::load(disk, it, tree).ok());
+    Ok(tree.is_some_and(|tree| last.digest.is_none_or(|it| it.digest == tree.digest())))
 }
 
 fn check_log(
@@ -325,7 +404,8 @@ fn check_log(
     let may_be_own_dir = copy.is_none() || log_dir == layout.snap_dir();
     let is_purged = (is_own_dir || may_be_own_dir && newest_log > Some(zxid))
         && snapshots.iter().any(|file| file.zxid >= zxid && snap_store::is_whole(disk, file));
-    let is_unsynced = !record.is_durable && (copy.is_some() || newest_log.is_some());
+    let is_unsynced =
+        record.state == LogState::Unsynced && (copy.is_some() || newest_log.is_some());
     Ok((!is_purged && !is_unsynced).then_some(Problem::MissingLog(zxid)))
 }
 

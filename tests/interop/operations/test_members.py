@@ -8,7 +8,7 @@ import pytest
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
 from harness import members, probes, zk
-from harness.members import Cluster, finish, ip, join
+from harness.members import Hosts, finish, ip, join
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -21,7 +21,7 @@ def start(request, lab):
     clusters = []
 
     def start(kinds=THREE, authority=None, config=None):
-        clusters.append(Cluster(lab, kinds, authority, config))
+        clusters.append(Hosts(lab, kinds, authority, config))
         return clusters[-1].start()
 
     yield start
@@ -116,6 +116,8 @@ def interrupt_transfer(cluster, successor):
     return False
 
 
+# The case with TLS has the same steps.
+@pytest.mark.long("plain")
 def test_each_command_can_be_killed_and_run_again(cluster):
     prepare_host(cluster, 4)
     with cluster.loads(1, 2, 3) as loads:
@@ -140,6 +142,8 @@ def test_each_command_can_be_killed_and_run_again(cluster):
     assert_fails(cluster, REFUSED, "claimed for another address", *join(5, "--id", new), on=5)
 
 
+# The case with TLS has the same steps.
+@pytest.mark.long("plain")
 def test_recovering_from_a_lost_quorum(cluster):
     survivor = cluster.servers[1]
     with cluster.loads(1) as loads:
@@ -256,7 +260,7 @@ def test_a_leader_that_serves_no_clients(start):
 
 
 def test_no_removed_server_can_restart_standalone(lab):
-    cluster = Cluster(lab, THREE[:2])
+    cluster = Hosts(lab, THREE[:2])
     cluster.servers[2].config["standaloneEnabled"] = "true"
     assert_fails(cluster.start(), REFUSED, "as a standalone server", "member", "remove", 2)
 

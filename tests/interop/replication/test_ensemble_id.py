@@ -125,6 +125,22 @@ def test_the_disk_of_a_copy_does_not_replace_a_reconfigured_original(lab, has_id
     assert common_id(ensemble.servers[:2]) == own
 
 
+def test_the_disk_of_a_copy_that_kept_one_original_line_has_no_vote(lab):
+    ensemble, paths, _ = serving(lab)
+    ensemble.stop()
+    copy = new_ensemble(lab)
+    for original, server in zip(ensemble, copy, strict=True):
+        histories.restore(original.version_2, server)
+        server.config["server.1"] = original.config["server.1"]
+    histories.run_epochs(copy.servers[1:], "copy-1", "copy-2")
+    histories.restore(copy[3].version_2, ensemble[3])
+    launch(ensemble[3], ensemble[1])
+    wait_logged(ensemble[1], "Its data is from other hosts")
+    launch(ensemble[2])
+    assert_all_serve(ensemble.servers[:2], paths)
+    assert corruption.paths_on(ensemble[1]) == set(paths)
+
+
 def test_the_logged_command_resolves_two_ids_for_the_same_data(lab):
     (ensemble, paths, own), (other, _, _) = serving(lab), serving(lab)
     kill(*ensemble, *other)
@@ -233,6 +249,67 @@ def test_a_member_that_missed_the_move_of_a_quorum_completes_the_next_one(lab):
     start(ensemble[2])
     assert_no_alarm(ensemble, paths)
     assert common_id(ensemble) == new != old
+
+
+@pytest.mark.parametrize("change", ("name", "address"))
+def test_a_survivor_fails_back_from_another_line_of_its_own(lab, change):
+    """From another address, its data looks like a clone's, so it needs the logged remedy."""
+    ensemble, paths, _ = serving(lab, config={"standaloneEnabled": "false"})
+    assert_all_serve(ensemble, paths)
+    kill(*ensemble)
+    survivor, returning, last = ensemble
+    original = dict(survivor.config)
+    line = original["server.1"].replace(
+        "127.0.0.1", "localhost" if change == "name" else "127.0.0.2", 1
+    )
+    survivor.config |= {"server.1": line, "server.2": None, "server.3": None}
+    paths += write([survivor.start()], "outage")
+    common_id([survivor])
+    survivor.stop()
+    survivor.config = original
+    launch(survivor, returning)
+    if change == "address":
+        wait_logged(survivor, "stop server 2 and delete its file ensembleId")
+        wait_logged(returning, "Its data is from other hosts")
+        returning.stop()
+        run_remedy(current_log(returning))
+        launch(returning)
+    assert_all_serve([survivor, returning], paths)
+    launch(last)
+    assert_all_serve(ensemble, paths)
+
+
+@pytest.mark.parametrize("has_data", (False, True))
+def test_an_observer_adopts_a_later_membership_from_a_voter_that_it_does_not_list(lab, has_data):
+    ensemble = new_ensemble(lab, config=DYNAMIC | {"standaloneEnabled": "false"})
+    first, observer, added = ensemble
+    voter = {n: f"server.{n}={first.config[f'server.{n}']}" for n in (1, 2, 3)}
+    observing = {n: line.replace("participant", "observer") for n, line in voter.items()}
+
+    def configure(server, version, *lines):
+        file = server.directory / f"zoo.cfg.dynamic.{version}"
+        file.write_text("\n".join(lines))
+        server.config |= {f"server.{n}": None for n in voter} | {"dynamicConfigFile": file}
+        server.keeps_config = True
+
+    configure(observer, "100000000", voter[1], observing[2])
+    paths = []
+    if has_data:
+        configure(first, "100000000", voter[1], observing[2])
+        configure(added, "0", voter[1], observing[3])
+        start(*ensemble)
+        common_id(ensemble)
+        observer.kill()
+        for n in (3, 2):
+            reconfigure(ensemble, voter[n], None)
+            paths += write([added], f"with-{n}")
+        first.kill()
+    else:
+        configure(added, "200000000", voter[2], voter[3])
+        launch(added)
+    launch(observer)
+    assert_all_serve([observer, added], paths)
+    assert {observer.mode(), added.mode()} == {"leader", "follower"}
 
 
 def test_another_observer_line_keeps_the_id(lab):

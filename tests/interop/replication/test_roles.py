@@ -201,6 +201,8 @@ def with_observer(lab, kinds, config=None):
     return servers, servers[len(kinds)]
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-3.9.5")
 @pytest.mark.parametrize("members", [zk.JAVA, "ours"])
 def test_eager_acl_check(lab, quorum_kind, members):
     """A member refuses what its own tree forbids: then there is no zxid in the answer."""
@@ -232,6 +234,8 @@ def test_eager_acl_check(lab, quorum_kind, members):
         assert answer(wire.DELETE, string("/zookeeper") + i32(-1)) == (True, -8)
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-3.9.5")
 @pytest.mark.parametrize("members", [zk.JAVA, "ours"])
 def test_times_of_writes(lab, quorum_kind, members):
     """Which server counts which latency."""
@@ -262,6 +266,8 @@ def test_times_of_writes(lab, quorum_kind, members):
     assert counted(watching) == observes | more
 
 
+# With only Java servers, it validates the test.
+@pytest.mark.long("java-3.9.5-java-3.9.5")
 @pytest.mark.parametrize("observer", [zk.JAVA, "ours"])
 @pytest.mark.parametrize("voters", [zk.JAVA, "ours"])
 def test_observer(lab, quorum_kind, voters, observer):
