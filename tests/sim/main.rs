@@ -2,7 +2,7 @@
 //! in one thread over a simulated network, disk and clock, with everything going wrong that can.
 //! One number, the seed, is one history: it happens again in exactly the same way.
 //!
-//! `cargo test --test sim`                       500 histories; `tests/run` asks for 1,000
+//! `cargo test --test sim`                       500 histories
 //! `SIM_SEED=17 cargo test --test sim`           one history, with its trace
 //! `SIM_SEEDS=5000 SIM_FROM=1000000 cargo test --test sim`
 //! `SIM_FROM=1000000000 …`                       histories in which disks are replaced (`disks.rs`)

@@ -342,10 +342,9 @@ def test_members_behind_proxies_form_an_ensemble_and_replace_a_disk(lab, request
     assert common_id(ensemble) == own
 
 
-def test_distant_members_with_tls_and_wildcards_agree_and_repair_a_foreign_disk(lab, network, long):
+@pytest.mark.long
+def test_distant_members_with_tls_and_wildcards_agree_and_repair_a_foreign_disk(lab, network):
     """With a wildcard, each server must ask its peers' addresses which process listens there."""
-    if not long:
-        pytest.skip("only with --long")
     authority, keystore = CertificateAuthority(lab.directory), lab.directory / "keystore.pem"
     names = ",".join(f"IP:{host.ip}" for host in network.servers)
     files = authority.issue("server", extensions=f"subjectAltName={names}")
@@ -381,18 +380,17 @@ def test_a_rehearsal_is_no_foreign_server(lab, tls):
     assert not any(FOREIGN in current_log(server) for server in cluster.servers)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)  # It may have to build the release.
-@pytest.mark.parametrize("earlier", ("java", "406def3"))
-def test_a_second_migration_after_the_other_disks_were_replaced(lab, long, earlier):
-    if not long:
-        pytest.skip("only with --long")
+@pytest.mark.parametrize("earlier", ("java", "0.3.0"))
+def test_a_second_migration_after_the_other_disks_were_replaced(lab, earlier):
     ensemble, paths, old = serving(lab)
 
     def restart(server, program, wipe=False):
         server.stop()
         if wipe:
             histories.wipe_disk(server)
-        server.program = releases.binary(program) if program == "406def3" else None
+        server.program = releases.binary(releases.COMMITS[program]) if program == "0.3.0" else None
         server.become(zk.JAVA if program == "java" else zk.OURS).start()
         ensemble.wait_serving()
         paths.extend(write(ensemble, f"step-{len(paths)}"))

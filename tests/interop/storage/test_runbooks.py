@@ -12,14 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from harness import zk
+from harness import releases, zk
 from harness.model import runbooks
 from harness.model.executor import perform
 from harness.model.runbooks import FIVE, ONE, THREE, TWO_SITES, Layout, Runbook, generate
 
 VERDICTS = Path(__file__).with_name("runbook_verdicts.txt")
 SERVES = "serves"
-RELEASE_0_4_0 = "1cdfd7c"
 
 # Choose and record them again after changing the generator.
 SAMPLE = (5, 37, 39, 49, 123, 238, 273, 275, 338)
@@ -44,7 +43,7 @@ def failback_to_two_sites():
 def failback_after_an_upgrade():
     """Release 0.4.0 gives the survivors a new ensemble ID."""
     runbook = Runbook(FIVE)
-    runbook.steps.insert(0, ("install", RELEASE_0_4_0))
+    runbook.steps.insert(0, ("install", releases.COMMITS["0.4.0"]))
     runbook.shrink_to(Layout([4, 5], []))
     runbook.emit("install", None)
     runbook.fail_back(FIVE)
@@ -101,10 +100,7 @@ def pytest_generate_tests(metafunc):
 
 @pytest.mark.timeout(1800)  # It may have to build a release.
 @pytest.mark.parametrize("script", SCRIPTS)
-def test_scripted(kind, long, script):
-    needs_build = kind == zk.OURS and f"IRONKEEPER_BIN_{RELEASE_0_4_0}" not in os.environ
-    if script is failback_after_an_upgrade and needs_build and not long:
-        pytest.skip("only with --long, or with a binary of the release")
+def test_scripted(kind, script):
     runbook = script()
     runbook.restart()
     compare_with_record(kind, script.__name__, runbook.steps)
