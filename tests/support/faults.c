@@ -39,8 +39,11 @@ static int intercept(const char *name) {
     if (syscall(SYS_gettid) == getpid()) return 0;
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s/hold.%s", getenv("FAULTS"), name);
-    if (access(path, F_OK) == 0) trace("held", name);
-    while (access(path, F_OK) == 0) usleep(5000);
+    while (access(path, F_OK) == 0) {
+        // Repeated, because a test may release the call and hold it again during one sleep.
+        trace("held", name);
+        usleep(10000);
+    }
     snprintf(path, sizeof path, "%s/fail.%s", getenv("FAULTS"), name);
     return unlink(path) == 0;
 }
