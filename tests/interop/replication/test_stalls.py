@@ -104,6 +104,8 @@ WRAP(fsync, 1, )
 WRAP(pwrite64, 1, )
 WRAP(close, 1, )
 WRAP(statvfs, 1, )
+#pragma GCC diagnostic ignored "-Wbuiltin-declaration-mismatch"
+WRAP(exit, 1, )
 WRAP(opendir, strstr((char *)a, "version-2"), )
 WRAP(statx, b && !strcmp(basename((char *)b), "version-2"), )
 
@@ -190,9 +192,12 @@ def test_a_stall_of_another_thread_does_not_excuse_a_hang(start):
     stall(server, "file-check.statx")
     zk.wait_for("the stall", lambda: stalled_seconds(server, "a background task"))
     assert server.http("/ready")[0] == 200
-    stall(server, "log.clock_gettime")
-    assert server.process.wait(600) == 1
-    assert "thread log has been unresponsive for 300 s" in server.tail()
+    # With its fast clock, the watchdog would not wait for its last message to be written.
+    stall(server, "log.clock_gettime", "watchdog.exit")
+    verdict = "thread log has been unresponsive for 300 s"
+    zk.wait_for("the watchdog", lambda: verdict in server.tail(), 600, every=0.5)
+    (server.directory / "watchdog.exit").unlink()
+    assert server.process.wait(30) == 1
 
 
 def test_an_error_at_the_end_of_a_stall_exits(start):
