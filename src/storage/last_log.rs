@@ -148,8 +148,8 @@ pub(super) fn record(
     let record = Record { log, state: LogState::of_new_log(is_durable), is_member };
     let path = record_path(layout);
     let sync = is_durable && !is_member && !is_needed(disk, layout)?;
-    record.write(disk, &copy_path(layout), false)?;
-    record.write(disk, &path, sync)
+    record.write(disk, &path, sync)?;
+    record.write(disk, &copy_path(layout), false)
 }
 
 /// As [`record`], for a standalone server's thread that no client waits for. A power failure then
@@ -161,8 +161,9 @@ pub(crate) fn record_synced(
     is_durable: bool,
 ) -> Result<()> {
     let record = Record { log, state: LogState::of_new_log(is_durable), is_member: false };
-    record.write(disk, &copy_path(layout), true)?;
-    record.write(disk, &record_path(layout), true)
+    // The copy is last: after a repair, only it explains why the previous log is absent.
+    record.write(disk, &record_path(layout), true)?;
+    record.write(disk, &copy_path(layout), true)
 }
 
 /// Updates the record after a recovery up to `last_zxid`, which has synced the newest log. Writes

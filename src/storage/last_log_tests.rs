@@ -7,7 +7,7 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
 use crate::tree::DataTree;
-use crate::wire::{Record as _, Txn, TxnHeader, TxnRecord, code};
+use crate::wire::{Txn, TxnHeader, TxnRecord, code};
 
 struct Server {
     disk: MemDisk,
@@ -293,4 +293,24 @@ fn a_copy_from_a_time_with_one_directory_hides_no_missing_log() {
     server.run().unwrap();
     server.layout.data_log_dir = "/data".into();
     server.assert_refused("Missing transaction log");
+}
+
+#[test]
+fn a_crash_while_the_log_after_a_repair_is_recorded_permits_the_next_start() {
+    let repaired = || {
+        let server = Server::new();
+        server.run().unwrap();
+        let tree = server.open().unwrap().freeze();
+        snap_store::save(&server.disk, &server.layout.snap_dir(), &tree, server.options.snapshot)
+            .unwrap();
+        server.remove("/logs/version-2/log.1");
+        restore_copy(&server.disk, &server.layout).unwrap();
+        server.log_unrecorded(2);
+        server
+    };
+    let record_newest = |it: &Server| {
+        let log = LogId::of(RawTxn { zxid: 2, bytes: &txn(2, 1) });
+        record_synced(&it.disk, &it.layout, log, true)
+    };
+    crash_at_each_step(repaired, record_newest, |it| assert_eq!(it.run().unwrap(), 3));
 }
