@@ -95,11 +95,10 @@ pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evi
         _ => return Verdict::Accept,
     };
     let is_elsewhere = own.lists_peer() && !own.reaches(peer);
-    // Reconnecting after its address has answered could make a survivor miss the election.
-    let may_fail_back = (own.is_moved || peer.is_moved) && !own.is_foreign_to(peer);
     match (own.has_other_id(peer), is_elsewhere) {
         (false, false) => Verdict::Ignore(reason),
-        (true, true) if !may_fail_back => Verdict::Disconnect(reason),
+        // Reconnecting after its address has answered could make a survivor miss the election.
+        (true, true) if own.has_unexplained_id(peer) => Verdict::Disconnect(reason),
         _ => Verdict::Distrust(reason),
     }
 }
@@ -146,6 +145,12 @@ impl Identity {
 
     fn has_other_id(&self, peer: &Self) -> bool {
         self.committed_id().zip(peer.committed_id()).is_some_and(|(own, theirs)| own != theirs)
+    }
+
+    /// Whether their IDs differ, and no failback in progress can be the cause.
+    pub fn has_unexplained_id(&self, peer: &Self) -> bool {
+        let may_fail_back = (self.is_moved || peer.is_moved) && !self.is_foreign_to(peer);
+        self.has_other_id(peer) && !may_fail_back
     }
 
     /// Whether the two hold the data of different ensembles.

@@ -262,7 +262,7 @@ impl IdentityTracker {
     /// that now.
     pub fn should_warn(&mut self, sid: i64, peer: &Identity, reason: Reason, now: i64) -> bool {
         let own = self.for_peer(sid);
-        let delay = if own.is_foreign_to(peer) { 0 } else { WARN_AFTER_MS };
+        let delay = if own.has_unexplained_id(peer) { 0 } else { WARN_AFTER_MS };
         let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + delay));
         let key = own.lists_peer().then_some(sid);
         let (instance, limiter) = self.rejected.entry((key, reason)).or_insert(fresh);
