@@ -60,7 +60,7 @@ impl FinalSnapshot {
         last_log::supersede(&**disk, layout).map(|()| true)
     }
 
-    /// These transactions were never acknowledged, but a start without them would reuse their zxids.
+    /// These transactions were not acknowledged, but a start without them would reuse their zxids.
     fn apply_rest_of_log(&self, tree: &mut DataTree) -> Result<(), StorageError> {
         let (disk, dir) = (&*self.storage.disk, self.storage.layout.log_dir());
         let mut cursor = LogCursor::after(disk, &dir, Some(tree.last_zxid()))?;

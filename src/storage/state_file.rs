@@ -19,7 +19,7 @@ impl Durability<'_> {
     }
 }
 
-/// Overwrites the file, which takes the time of one fsync at most. Replaces it instead if its length
+/// Overwrites the file, in the time of one fsync at most. Replaces it instead if its length
 /// changes, if it is not writable, or if it has another name, as in a copy made with `cp -al`.
 pub(super) fn write(
     disk: &dyn Disk,

@@ -134,9 +134,11 @@ fn the_watermark_reveals_a_lost_log() {
 }
 
 #[test]
-fn last_log_reveals_a_lost_log() {
+fn last_log_reveals_a_missing_log_directory() {
     for format in formats_since(LAST_LOG) {
         let dir = without_newest_log(format, "standalone");
+        // While the copy is there, the log counts as deleted on purpose.
+        fs::remove_file(dir.layout().log_dir().join("lastLog.copy")).unwrap();
         let error = boot::open(&settings(&dir), false).map(drop).unwrap_err();
         assert!(error.to_string().contains("lastLog"), "format {format}: {error}");
     }

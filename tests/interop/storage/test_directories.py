@@ -10,7 +10,7 @@ import pytest
 from kazoo.client import KazooClient
 
 import wire
-from harness import corruption, disks, log_files, tree, zk
+from harness import corruption, disks, log_files, releases, tree, zk
 from harness.corruption import assert_all_serve, recover
 from harness.prerequisites import unavailable
 from harness.sessions import sees
@@ -167,6 +167,19 @@ def test_the_last_run_is_undone_by_deleting_its_log_and_its_snapshot(lab):
     max(logs(server).glob("version-2/log.*"), key=log_files.zxid_of).unlink()
     log_files.files(server, "snapshot")[-1].unlink()
     assert corruption.paths_on(server.start()) == {"/kept"}
+
+
+@pytest.mark.timeout(1800)  # It may have to build the release.
+def test_release_0_4_0_starts_after_a_clean_stop_and_its_log_is_needed(lab):
+    server = with_log_dir(lab.server(zk.OURS))
+    put(server.start(), "/current")
+    server.stop()
+    server.program = releases.binary(releases.COMMITS["0.4.0"])
+    put(server.start(), "/earlier")
+    server.stop()
+    server.program, server.config["dataLogDir"] = None, lab.directory / "unmounted"
+    assert_refused(server, MISSING)
+    assert corruption.paths_on(with_log_dir(server).start()) == {"/current", "/earlier"}
 
 
 def test_a_deleted_log_in_the_own_directory_is_only_a_warning(lab):
