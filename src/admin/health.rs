@@ -13,6 +13,7 @@ use super::tree_scan::limits::{Scanner, TreeLimits};
 use super::usage::viewer::Viewer;
 use super::{conf, history};
 use crate::base::log_limiter::LogLimiter;
+use crate::base::metrics::{OTHER, sums_by_limit};
 use crate::base::{disk_calls, sys};
 use crate::config::{QuorumConfig, ServerSpec};
 use crate::replica::{Replica, ReplicaReport, UnreachableCause};
@@ -289,13 +290,13 @@ fn diagnose(reason: &Option<UnreachableCause>) -> &str {
 
 /// Summarizes rejected clients by limit, and names the address with the most rejections.
 fn rejected_clients(rejected: &BTreeMap<Box<str>, i64>) -> Option<String> {
-    let mut by_limit = BTreeMap::new();
+    let by_limit = sums_by_limit(rejected);
     let mut by_address = BTreeMap::new();
     for (key, count) in rejected {
-        let (limit, address) = key.split_once(' ')?;
-        *by_limit.entry(limit).or_insert(0) += count;
+        let (_, address) = key.split_once(' ')?;
         *by_address.entry(address).or_insert(0) += count;
     }
+    by_address.remove(OTHER);
     let (address, most) = by_address.into_iter().max_by_key(|(_, count)| *count)?;
     let limits = by_limit.iter().map(|(limit, count)| format!("{count} by {limit}"));
     let limits = limits.collect::<Vec<_>>().join(", ");

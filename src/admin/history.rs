@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::certificates::Certificate;
 use super::json::Json;
 use super::tree_scan::limits::TreeLimits;
-use crate::base::metrics::{SummaryTotal, Totals};
+use crate::base::metrics::{OTHER, SummaryTotal, Totals, sums_by_limit};
 use crate::wire::{epoch_of, epoch_start};
 
 /// The sampling interval.
@@ -38,6 +38,7 @@ pub struct History {
     transactions: VecDeque<u32>,
     last_zxid: Option<i64>,
     rejections: RecentCounts,
+    rejections_by_limit: RecentCounts,
     slow_fsyncs: RecentCounts,
     /// The result of the last keystore check.
     pub certificates: Vec<Certificate>,
@@ -56,8 +57,10 @@ struct RecentCounts {
 impl RecentCounts {
     fn add<'a>(&mut self, now: impl Iterator<Item = (&'a str, i64)>) {
         self.quiet_steps += 1;
+        let last = std::mem::take(&mut self.last);
         for (key, count) in now {
-            let before = self.last.insert(key.into(), count).unwrap_or(0);
+            self.last.insert(key.into(), count);
+            let before = last.get(key).copied().unwrap_or(0);
             // A lower value means that the counter was reset.
             let new = if before <= count { count - before } else { count };
             if new > 0 {
@@ -65,6 +68,7 @@ impl RecentCounts {
                 self.quiet_steps = 0;
             }
         }
+        self.counts.retain(|key, _| self.last.contains_key(key));
         if self.quiet_steps > MAX_QUIET_STEPS {
             self.counts.clear();
         }
@@ -85,8 +89,7 @@ impl History {
     /// Records a sample of the activity since the previous call. `zxid` is the last one applied, or
     /// `None` without a quorum, so that catching up with a leader does not count as load.
     pub fn add(&mut self, totals: &Totals, zxid: Option<i64>) {
-        let refused = totals.refused_clients.iter();
-        self.rejections.add(refused.map(|(key, clients)| (&**key, *clients)));
+        self.add_rejections(&totals.refused_clients);
         self.slow_fsyncs.add(iter::once(("", totals.slow_fsyncs)));
         let summaries = || totals.basic.iter().chain(&totals.advanced);
         let now = SOURCES.map(|(_, name)| {
@@ -112,6 +115,20 @@ impl History {
         self.transactions.push_back(transactions);
         self.samples.push_back(samples);
         self.last = now;
+    }
+
+    /// The totals move the counts of forgotten addresses to [`OTHER`]. Those are not new, so its
+    /// recent count is what the known addresses leave of the limit's.
+    fn add_rejections(&mut self, totals: &BTreeMap<Box<str>, i64>) {
+        let known = totals.iter().filter(|(key, _)| !key.ends_with(OTHER));
+        self.rejections.add(known.map(|(key, count)| (&**key, *count)));
+        self.rejections_by_limit.add(sums_by_limit(totals).into_iter());
+        for (limit, all) in &self.rejections_by_limit.counts {
+            let known = sums_by_limit(&self.rejections.counts).remove(&**limit).unwrap_or(0);
+            if *all > known {
+                self.rejections.counts.insert(format!("{limit} {OTHER}").into(), all - known);
+            }
+        }
     }
 
     /// The series, oldest sample first. The p99 of a step without observations is `null`.
@@ -142,6 +159,22 @@ impl History {
 mod tests {
     use super::*;
     use crate::base::metrics::Registry;
+
+    #[test]
+    fn rejections_are_counted_and_attributed_after_any_number_of_addresses() {
+        let registry = Registry::default();
+        let (shard, mut history) = (registry.shard(), History::default());
+        let refuse = |address: u32| shard.count_refusal("maxCnxns", address.to_be_bytes().into());
+        (0..900).for_each(refuse);
+        (0..=MAX_QUIET_STEPS + 1).for_each(|_| history.add(&registry.totals(), None));
+        (900..3_400).chain([u32::MAX; 50]).for_each(refuse);
+        history.add(&registry.totals(), None);
+        let totals = registry.totals().refused_clients;
+        assert_eq!(sums_by_limit(&totals)["maxCnxns"], 3_450);
+        assert_eq!(sums_by_limit(history.refusals())["maxCnxns"], 2_550);
+        assert_eq!(history.refusals()["maxCnxns 255.255.255.255"], 50);
+        assert!(totals.len() <= 1_000 && history.refusals().len() <= 1_000);
+    }
 
     #[test]
     fn recent_counts_reset_after_a_quiet_period() {

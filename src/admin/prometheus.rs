@@ -16,7 +16,7 @@ use super::java_text::double;
 use super::memory::MemoryUse;
 use super::monitor::{gauges, mode, operation_counters};
 use super::{Value, host};
-use crate::base::metrics::{SummaryTotal, Totals};
+use crate::base::metrics::{SummaryTotal, Totals, sums_by_limit};
 use crate::base::sys;
 use crate::config::{COMMIT, VERSION_NUMBER};
 use crate::net::Serving;
@@ -170,8 +170,7 @@ impl Exposition {
         text.single("slow_fsyncs_total", "counter", &now.slow_fsyncs.into());
         let exceeded = now.quota_exceeded.iter().map(|(ns, count)| (&**ns, *count));
         text.by_key("quota_exceeded_error_per_namespace", "counter", exceeded);
-        let refused = now.refused_clients.iter();
-        let refused = refused.filter_map(|(k, n)| Some((k.split_once(' ')?.0, *n)));
+        let refused = sums_by_limit(&now.refused_clients);
         let refused = sums(LIMITS.map(|limit| (limit, 0)).into_iter().chain(refused));
         text.by_key("refused_clients_total", "counter", refused.into_iter());
         for ((name, summary), (_, before)) in now.basic.iter().zip(&baseline.basic) {

@@ -4,6 +4,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -101,7 +102,7 @@ impl Summary {
             min: self.min.load(Relaxed),
             max: self.max.load(Relaxed),
         });
-        for (sum, bucket) in total.buckets.iter_mut().zip(&self.buckets) {
+        for (sum, bucket) in total.first_buckets(BUCKETS).iter_mut().zip(&self.buckets) {
             *sum += bucket.get();
         }
     }
@@ -127,19 +128,22 @@ fn bucket_top(bucket: usize) -> i64 {
 }
 
 /// A summary added up over all shards.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct SummaryTotal {
     pub basics: Basics,
-    buckets: [i64; BUCKETS],
-}
-
-impl Default for SummaryTotal {
-    fn default() -> Self {
-        Self { basics: Basics::default(), buckets: [0; BUCKETS] }
-    }
+    /// Omits empty buckets at the end, since each thread has a summary for each namespace.
+    buckets: Vec<i64>,
 }
 
 impl SummaryTotal {
+    fn first_buckets(&mut self, count: usize) -> &mut [i64] {
+        if self.buckets.len() < count {
+            self.buckets.reserve_exact(count - self.buckets.len());
+            self.buckets.resize(count, 0);
+        }
+        &mut self.buckets[..count]
+    }
+
     /// What was observed after an earlier moment; everything, if there was a reset in between.
     /// Minimum and maximum stay what they are.
     pub fn since(&self, earlier: &Self) -> Self {
@@ -225,17 +229,20 @@ impl Tally for i64 {
 impl Tally for SummaryTotal {
     fn add(&mut self, value: i64) {
         self.basics.add_all(&Basics { count: 1, sum: value, min: value, max: value });
-        self.buckets[bucket_of(value)] += 1;
+        let bucket = bucket_of(value);
+        self.first_buckets(bucket + 1)[bucket] += 1;
     }
 
     fn add_all(&mut self, other: &Self) {
         self.basics.add_all(&other.basics);
-        self.buckets.iter_mut().zip(&other.buckets).for_each(|(sum, bucket)| *sum += bucket);
+        let sums = self.first_buckets(other.buckets.len());
+        sums.iter_mut().zip(&other.buckets).for_each(|(sum, bucket)| *sum += bucket);
     }
 }
 
-/// Keys of a [`KeyedSet`]; values of further keys are not counted, for keys are never forgotten.
+/// Keys of a [`KeyedSet`]; the values of further keys are counted under [`OTHER`].
 const MAX_KEYS: usize = 1_000;
+pub(crate) const OTHER: &str = "_other";
 
 /// Tallies by a key that turns up as the server runs.
 #[derive(Debug, Default)]
@@ -255,18 +262,17 @@ impl<T: Tally> Tallies<T> {
         self.all.get_mut(self.last).map(|(key, tally)| (&**key, tally))
     }
 
-    /// None for a new key when there are too many.
-    fn find(&mut self, key: &str) -> Option<&mut T> {
+    fn find(&mut self, key: &str) -> &mut T {
         self.last = match self.by_key.get(key) {
             Some(index) => *index,
-            None if self.all.len() == MAX_KEYS => return None,
+            None if self.all.len() >= MAX_KEYS && key != OTHER => return self.find(OTHER),
             None => {
                 self.by_key.insert(key.into(), self.all.len());
                 self.all.push((key.into(), T::default()));
                 self.all.len() - 1
             }
         };
-        Some(&mut self.all[self.last].1)
+        &mut self.all[self.last].1
     }
 }
 
@@ -280,9 +286,7 @@ pub struct OpenSet<'a, T>(RefCell<MutexGuard<'a, Tallies<T>>>);
 
 impl<T: Tally> OpenSet<'_, T> {
     pub fn add(&self, key: &str, value: i64) {
-        if let Some(tally) = self.0.borrow_mut().find(key) {
-            tally.add(value);
-        }
+        self.0.borrow_mut().find(key).add(value);
     }
 
     /// Adds to the namespace of a path, which is its first component; the root has none.
@@ -316,7 +320,7 @@ impl<T: Tally> KeyedSet<T> {
     }
 
     fn add_to(&self, total: &mut BTreeMap<Box<str>, T>) {
-        // Requests wait for the lock, so the large entries are allocated without it.
+        // Requests wait for the lock, so the entries are inserted without it.
         let keys: Vec<_> = self.lock().by_key.keys().cloned().collect();
         for key in keys {
             total.entry(key).or_default();
@@ -468,6 +472,31 @@ macro_rules! metrics {
             }
         }
     };
+}
+
+impl ServerMetrics {
+    /// A full table forgets its addresses, and keeps the sum of each limit under [`OTHER`].
+    pub(crate) fn count_refusal(&self, limit: &str, address: IpAddr) {
+        let mut refusals = self.refused_clients.lock();
+        if refusals.all.len() >= MAX_KEYS {
+            let full = std::mem::take(&mut *refusals).all;
+            for (limit, sum) in sums_by_limit(full.iter().map(|(key, count)| (key, count))) {
+                *refusals.find(&format!("{limit} {OTHER}")) = sum;
+            }
+        }
+        *refusals.find(&format!("{limit} {address}")) += 1;
+    }
+}
+
+/// Adds up the entries of `refused_clients` over all addresses.
+pub(crate) fn sums_by_limit<'a>(
+    refusals: impl IntoIterator<Item = (&'a Box<str>, &'a i64)>,
+) -> BTreeMap<&'a str, i64> {
+    let mut sums = BTreeMap::new();
+    for (key, count) in refusals {
+        *sums.entry(key.split(' ').next().unwrap_or_default()).or_default() += count;
+    }
+    sums
 }
 
 /// All shards added up: names as Java prints them (without `zk_`) and values.
@@ -679,7 +708,7 @@ mod tests {
         set.add("0", 1);
         let mut all = BTreeMap::new();
         set.add_to(&mut all);
-        assert_eq!((all.len(), all["0"]), (MAX_KEYS, 2));
+        assert_eq!((all.len(), all["0"], all[OTHER]), (MAX_KEYS + 1, 2, MAX_KEYS as i64));
     }
 
     #[test]

@@ -73,7 +73,7 @@ impl Acceptor {
     fn deal_out(&mut self, socket: TcpStream, peer: SocketAddr) {
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         if let Err((limit, why)) = self.admit(&socket, peer.ip()) {
-            self.metrics.refused_clients.add(&format!("{limit} {}", peer.ip()), 1);
+            self.metrics.count_refusal(limit, peer.ip());
             // Nobody is to wait for what this one may still send.
             if let Err(e) = sys::reset_on_close(socket.as_fd()) {
                 log::warn!("Unable to set socket linger to 0 for {peer}: {e}");

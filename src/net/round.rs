@@ -216,7 +216,7 @@ impl Tally {
             }
         }
         for (limit, ip) in &self.refused {
-            metrics.refused_clients.add(&format!("{limit} {ip}"), 1);
+            metrics.count_refusal(limit, *ip);
         }
         let ended = std::mem::take(&mut self.run.ended);
         let sampler = std::mem::take(&mut self.sampler);
