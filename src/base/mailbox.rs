@@ -126,6 +126,12 @@ impl<T, B: Notify> Sender<T, B> {
         }
     }
 
+    /// Whether [`Self::wake`] would wake the receiver.
+    pub(crate) fn needs_waking(&self) -> bool {
+        let letters = self.0.lock();
+        letters.receiver_asleep && !letters.waiting.is_empty()
+    }
+
     /// Wakes the receiver, whatever there is for it.
     pub fn ring(&self) {
         self.0.notifier.ring();

@@ -379,6 +379,9 @@ settings! {
         "Memory that the server may use, in megabytes. If not set, the limit is the memory of its \
          cgroup or host. Writes that would grow the data beyond about 80% of it fail. Their error \
          is QuotaExceeded if you set the limit, and SystemError otherwise. 0 means no limit";
+    io_threads: Option<u32> = None, Property "ioThreads", Optional(Whole(1..=256)),
+        "Number of threads that serve client connections. Half as many perform TLS handshakes. If \
+         not set, it is the number of CPUs, up to 8";
 }
 "Znodes" {
     enforce_quota: bool = false, Property "enforceQuota", FLAG,

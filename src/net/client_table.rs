@@ -17,8 +17,8 @@ use crate::transport::stream::Stream;
 const INDEX_BITS: u32 = 20;
 const MAX_ENTRIES: usize = 1 << INDEX_BITS;
 const MAX_GENERATIONS: u32 = 1 << (48 - INDEX_BITS);
-/// The number and the maximum size of the output buffers kept for reuse.
-const SPARE_BUFFERS: usize = 64;
+/// The number and the maximum size of the output buffers that all threads keep for reuse.
+const SPARE_BUFFERS: usize = 128;
 const SPARE_BUFFER_MAX: usize = 256 << 10;
 /// The maximum bytes per write to a socket.
 pub const WRITE_CHUNK: usize = 128 << 10;
@@ -80,6 +80,7 @@ pub struct ClientTable {
     /// Active since their sessions were last reported.
     pub touched: Vec<ConnId>,
     spare_buffers: Vec<Vec<u8>>,
+    max_spare_buffers: usize,
     buckets: BTreeMap<i64, Vec<ConnId>>,
 }
 
@@ -122,8 +123,9 @@ impl Client {
 }
 
 impl ClientTable {
-    pub fn new(io_thread: usize) -> Self {
-        Self { io_thread, ..Self::default() }
+    pub fn new(io_thread: usize, io_threads: usize) -> Self {
+        let max_spare_buffers = SPARE_BUFFERS.div_ceil(io_threads.max(2));
+        Self { io_thread, max_spare_buffers, ..Self::default() }
     }
 
     fn index_of(id: ConnId) -> usize {
@@ -322,7 +324,7 @@ impl ClientTable {
         }
         if let Some(buffer) = spare
             && (1..=SPARE_BUFFER_MAX).contains(&buffer.capacity())
-            && self.spare_buffers.len() < SPARE_BUFFERS
+            && self.spare_buffers.len() < self.max_spare_buffers
         {
             self.spare_buffers.push(buffer);
         }

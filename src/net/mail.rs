@@ -19,6 +19,8 @@ pub enum Mail {
     Commit(ToIo),
     /// From the commit thread: whether the connection has a pending barrier.
     Barrier(ConnId, bool),
+    /// From the commit thread: wake these I/O threads.
+    Wake(Vec<usize>),
     /// From the reader thread: the reply to a long read of the tree at `zxid`.
     LongRead { conn: ConnId, reply: Vec<u8>, zxid: i64 },
     /// From an I/O thread: flush the connection, and report its buffers to the budget.

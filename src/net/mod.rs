@@ -68,6 +68,9 @@ use worker::Worker;
 /// The log target of the line that names the client of a session that writes.
 pub(crate) const FIRST_WRITE_TARGET: &str = concat!(module_path!(), "::first_write");
 
+/// The commit thread wakes this many I/O threads itself. Each takes a system call.
+const MAX_DIRECT_WAKEUPS: usize = 2;
+
 /// What the front end needs of the rest of the server.
 pub struct Backend {
     pub db: Arc<Db>,
@@ -117,9 +120,21 @@ impl Clients {
 
     /// Wakes the I/O threads that something has been sent to. A lone reply is written here and now.
     pub fn wake(&self) {
-        for (mailbox, worker) in self.shared.mailboxes.iter().zip(&*self.workers) {
+        self.wake_only(&mut (0..self.io_threads()).collect());
+    }
+
+    /// As [`Self::wake`], for these threads. Empties the list.
+    pub(crate) fn wake_only(&self, io_threads: &mut Vec<usize>) {
+        io_threads.retain(|i| self.shared.mailboxes[*i].needs_waking());
+        if io_threads.len() > MAX_DIRECT_WAKEUPS {
+            // A thread that sleeps has no backlog, so it wakes the others promptly.
+            let others = io_threads.split_off(1);
+            self.shared.mailboxes[io_threads[0]].leave(Mail::Wake(others));
+        }
+        for i in io_threads.drain(..) {
+            let mailbox = &self.shared.mailboxes[i];
             if mailbox.sleeps_on(Mail::is_lone_reply)
-                && let Ok(mut worker) = worker.try_lock()
+                && let Ok(mut worker) = self.workers[i].try_lock()
                 && let Some(worker) = &mut *worker
             {
                 worker.answer();

@@ -6,6 +6,13 @@ use crate::pipeline::throttle::{BlueOptions, RequestLimits, Weights};
 /// TLS handshakes at a time, if nobody sets a limit: more would not be over in time.
 const MAX_HANDSHAKES: usize = 10_000;
 
+/// Each I/O thread takes memory and makes the commit thread's batches smaller.
+const MAX_DEFAULT_IO_THREADS: usize = 8;
+
+fn default_io_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from).min(MAX_DEFAULT_IO_THREADS)
+}
+
 /// How clients are served.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -37,7 +44,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            io_threads: std::thread::available_parallelism().map_or(1, usize::from),
+            io_threads: default_io_threads(),
             backlog: -1,
             max_client_cnxns: 60,
             max_cnxns: 0,
@@ -56,6 +63,7 @@ impl Default for Options {
 impl Options {
     pub fn from_config(c: &Config) -> Self {
         Self {
+            io_threads: c.io_threads().map_or_else(default_io_threads, |count| count as usize),
             backlog: c.client_port_listen_backlog,
             max_client_cnxns: c.max_client_cnxns.max(0) as usize,
             max_cnxns: c.max_cnxns.max(0) as usize,
@@ -78,7 +86,6 @@ impl Options {
                 large_threshold: usize::try_from(c.large_request_threshold).ok(),
                 large_max_bytes: i64::from(c.large_request_max_bytes),
             },
-            ..Self::default()
         }
     }
 }

@@ -247,6 +247,26 @@ fn get(path: &str, watch: bool) -> Vec<u8> {
 }
 
 #[test]
+fn one_wakeup_reaches_any_number_of_sleeping_threads() {
+    let server = server(Options { io_threads: 6, ..Options::default() });
+    let clients = server.net().clients();
+    for count in 1..=6 {
+        let (answer, answers) = unbounded();
+        for mailbox in &clients.shared.mailboxes[..count] {
+            // A thread without connections sleeps until it is woken.
+            wait_until("the thread sleeps", || {
+                mailbox.leave(Mail::ResetConnections);
+                thread::sleep(Duration::from_millis(5));
+                mailbox.needs_waking()
+            });
+            mailbox.leave(Mail::Probe(answer.clone()));
+        }
+        clients.wake();
+        (0..count).for_each(|_| answers.recv_timeout(PATIENCE).unwrap());
+    }
+}
+
+#[test]
 fn a_session_reads_writes_and_closes() {
     let server = server(Options { io_threads: 2, ..Options::default() });
     let (mut client, conn) = server.client(0x100);

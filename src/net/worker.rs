@@ -89,13 +89,13 @@ impl Worker {
     ) -> Self {
         Self {
             index,
+            clients: ClientTable::new(index, shared.mailboxes.len()),
             shared,
             submit,
             words,
             metrics,
             registry,
             mail,
-            clients: ClientTable::new(index),
             deferred: Deferred::new(reader),
             arena: vec![0; ARENA].into_boxed_slice(),
             control_messages: Vec::new(),
@@ -389,6 +389,7 @@ impl Worker {
     fn handle_control_messages(&mut self) {
         for message in std::mem::take(&mut self.control_messages) {
             match message {
+                Mail::Wake(others) => others.iter().for_each(|i| self.shared.mailboxes[*i].wake()),
                 Mail::Accepted(stream, peer) => self.accept(stream, peer),
                 Mail::Inspect(reply) => {
                     let options = &self.shared.options;

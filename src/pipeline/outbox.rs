@@ -1,6 +1,7 @@
 //! What the commit thread has for the I/O threads, gathered over a batch: replies end to end in
 //! one buffer a thread, watch events in their place between them. Pure.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{ConnId, ReplyEntry, ToIo};
@@ -18,6 +19,7 @@ struct Lane {
     messages: Vec<ToIo>,
     bytes: Vec<u8>,
     entries: Vec<ReplyEntry>,
+    is_used: bool,
 }
 
 impl Lane {
@@ -48,22 +50,33 @@ fn hand_over<T: Copy>(buffer: &mut Vec<T>) -> Vec<T> {
 #[derive(Debug)]
 pub struct IoOutbox {
     lanes: Vec<Lane>,
+    /// The lanes with `is_used`, so that a batch does not visit the others.
+    used: Vec<usize>,
 }
 
 impl IoOutbox {
     pub fn new(io_threads: usize) -> Self {
-        Self { lanes: (0..io_threads).map(|_| Lane::default()).collect() }
+        Self { lanes: (0..io_threads).map(|_| Lane::default()).collect(), used: Vec::new() }
+    }
+
+    fn lane(&mut self, io_thread: usize) -> &mut Lane {
+        let lane = &mut self.lanes[io_thread];
+        if !std::mem::replace(&mut lane.is_used, true) {
+            self.used.push(io_thread);
+        }
+        lane
     }
 
     pub fn push(&mut self, conn: ConnId, message: ToIo) {
-        let lane = &mut self.lanes[conn.io_thread()];
+        let lane = self.lane(conn.io_thread());
         lane.seal();
         lane.messages.push(message);
     }
 
     /// A message for every I/O thread.
     pub fn push_all(&mut self, mut message: impl FnMut() -> ToIo) {
-        for lane in &mut self.lanes {
+        for io_thread in 0..self.lanes.len() {
+            let lane = self.lane(io_thread);
             lane.seal();
             lane.messages.push(message());
         }
@@ -78,7 +91,7 @@ impl IoOutbox {
         then_close: bool,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
-        let lane = &mut self.lanes[conn.io_thread()];
+        let lane = self.lane(conn.io_thread());
         let start = lane.bytes.len() as u32;
         write(&mut lane.bytes);
         let end = lane.bytes.len() as u32;
@@ -93,20 +106,20 @@ impl IoOutbox {
 
     /// One event for several watchers, which may sit on several threads.
     pub fn event(&mut self, frame: &Arc<[u8]>, acl: &Arc<[Acl]>, watchers: &[ConnId]) {
-        for (io_thread, lane) in self.lanes.iter_mut().enumerate() {
-            let conns: Vec<ConnId> =
-                watchers.iter().copied().filter(|c| c.io_thread() == io_thread).collect();
-            if !conns.is_empty() {
-                lane.seal();
-                let (frame, acl) = (Arc::clone(frame), Arc::clone(acl));
-                lane.messages.push(ToIo::Event { frame, acl, conns });
-            }
+        let mut by_thread = BTreeMap::<usize, Vec<ConnId>>::new();
+        watchers.iter().for_each(|conn| by_thread.entry(conn.io_thread()).or_default().push(*conn));
+        for conns in by_thread.into_values() {
+            let (frame, acl) = (Arc::clone(frame), Arc::clone(acl));
+            self.push(conns[0], ToIo::Event { frame, acl, conns });
         }
     }
 
     /// Hands over what has gathered, each thread's messages in order.
     pub fn drain(&mut self, mut deliver: impl FnMut(usize, ToIo)) {
-        for (io_thread, lane) in self.lanes.iter_mut().enumerate() {
+        self.used.sort_unstable();
+        for io_thread in self.used.drain(..) {
+            let lane = &mut self.lanes[io_thread];
+            lane.is_used = false;
             lane.seal();
             lane.messages.drain(..).for_each(|message| deliver(io_thread, message));
         }

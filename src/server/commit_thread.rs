@@ -34,6 +34,8 @@ const BEHIND: &str = "Transaction log is falling behind: the dataLogDir disk is 
 /// Everything the commit thread delivers to.
 pub struct CommitThread {
     pub clients: Clients,
+    /// The I/O threads that have been sent a message since they were last woken.
+    pub to_wake: Vec<usize>,
     /// Of clients.
     pub listener: Arc<Listener>,
     pub view: Arc<ServerView>,
@@ -161,9 +163,18 @@ impl Host for CommitThread {
             Output::Identities(identities) => self.peers().set_identities(identities),
             Output::QueryInstance(sid) => self.peers().query_instance(sid),
             Output::RefuseClients => self.view.set_serving(Serving::No),
-            Output::Client(io_thread, message) => self.clients.send(io_thread, message),
-            Output::Barrier(conn, is_pending) => self.clients.set_barrier(conn, is_pending),
-            Output::WakeClients => self.clients.wake(),
+            Output::Client(io_thread, message) => {
+                self.clients.send(io_thread, message);
+                self.to_wake.push(io_thread);
+            }
+            Output::Barrier(conn, is_pending) => {
+                self.clients.set_barrier(conn, is_pending);
+                self.to_wake.push(conn.io_thread());
+            }
+            Output::WakeClients => {
+                self.to_wake.dedup();
+                self.clients.wake_only(&mut self.to_wake);
+            }
             Output::Keepalive(links) => {
                 if let Some(keepalive) = &self.keepalive {
                     keepalive.end_batch(links);

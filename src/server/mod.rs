@@ -309,6 +309,7 @@ impl Server {
         let peers = peers.transpose()?;
         let commit = CommitThread {
             clients: net.clients().clone(),
+            to_wake: Vec::new(),
             listener: Arc::clone(net.listener()),
             view: Arc::clone(&view),
             log: orders,

@@ -22,6 +22,7 @@ mod election_live;
 mod four_letter_words;
 mod harness;
 mod hostile;
+mod io_threads;
 mod permissions;
 mod scripts;
 mod shell;
