@@ -55,6 +55,7 @@ class Server:
         self.kind, self.directory, self.port = kind, Path(directory), port
         self.binary = binary
         self.process = None
+        self.environment = dict(os.environ)
         # The default of Apache's zkServer.sh.
         self.heap_mb = 1000
         # Where the load goes, and how it is to speak there.
@@ -87,7 +88,7 @@ class Server:
         begin = time.monotonic()
         with open(self.directory / "log", "ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log,
-                                            stderr=log)  # fmt: skip
+                                            stderr=log, env=self.environment)  # fmt: skip
         if wait:
             self.wait()
         return time.monotonic() - begin
