@@ -5,6 +5,7 @@
 //! reused has no effect on any result, so pure code may use this module.
 
 use std::cell::RefCell;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::thread::LocalKey;
 
@@ -16,8 +17,12 @@ const BUCKETS: usize = 32;
 /// A bucket is full at either limit, so each of the three pools holds about 8 MB at most.
 const BUCKET_BUFFERS: usize = 4096;
 const BUCKET_BYTES: usize = 256 << 10;
+/// The capacities of the buffers for the packets of one link and batch, and how many are kept.
+const PACKET_BYTES: RangeInclusive<usize> = 16 << 10..=64 << 10;
+const PACKET_BUFFERS: usize = 8;
 
 thread_local! {
+    static PACKETS: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
     static STRINGS: RefCell<Pool<String>> = const { RefCell::new(Pool::new()) };
     static BOXED: RefCell<Pool<Box<[u8]>>> = const { RefCell::new(Pool::new()) };
     static SHARED: RefCell<Pool<Arc<[u8]>>> = const { RefCell::new(Pool::new()) };
@@ -94,6 +99,20 @@ pub(crate) fn shared(bytes: &[u8]) -> Arc<[u8]> {
         return buffer;
     }
     bytes.into()
+}
+
+/// An empty buffer for the packets of one link and batch.
+pub(crate) fn packets() -> Vec<u8> {
+    PACKETS.with_borrow_mut(Vec::pop).unwrap_or_else(|| Vec::with_capacity(*PACKET_BYTES.start()))
+}
+
+pub(crate) fn recycle_packets(mut buffer: Vec<u8>) {
+    buffer.clear();
+    PACKETS.with_borrow_mut(|spare| {
+        if spare.len() < PACKET_BUFFERS && PACKET_BYTES.contains(&buffer.capacity()) {
+            spare.push(buffer);
+        }
+    });
 }
 
 pub(crate) fn recycle_string(string: String) {

@@ -17,8 +17,8 @@ pub use super::link_settings::{FIRST_LEARNER_LINK, LinkSettings, MAX_WAITING};
 use super::link_stats::{LinkStats, Packets};
 use super::packets::{self, PacketReader, Steady};
 pub use super::progress::TransferProgress;
-use crate::base::background;
 use crate::base::memory_gauge::MemoryGauge;
+use crate::base::{background, buffer_pool};
 use crate::quorum::leader::LinkId;
 use crate::quorum::sync_plan::OnDisk;
 use crate::replica::{LinkCommand, LinkEvent};
@@ -184,7 +184,7 @@ impl Link {
             let taken = self.stream.write_now(bytes).unwrap_or(0);
             if taken == bytes.len() {
                 counted.iter().for_each(|(stats, packets)| stats.sent(*packets));
-                return;
+                return buffer_pool::recycle_packets(std::mem::take(bytes));
             }
             bytes.drain(..taken);
         }

@@ -20,8 +20,8 @@ use super::learners::{self, Learner, LearnerMessage, Learners, Stage};
 use super::observation::violation;
 use super::sync_plan::{LearnerLog, OnDisk};
 use super::verifier::QuorumVerifier;
-use crate::base::buffer_pool;
 use crate::base::log_limiter::LogLimiter;
+use crate::base::{buffer_pool, cache};
 use crate::config::QuorumConfig;
 use crate::wire::quorum::{QuorumPacket, Revalidated, SessionTouch, packet};
 use crate::wire::{Id, LAST_EPOCH, epoch_of, epoch_start};
@@ -521,7 +521,7 @@ impl LeaderCore {
                 session: request.session_id,
                 cxid: request.cxid,
                 op: request.op,
-                body: request.body.into(),
+                body: buffer_pool::boxed(request.body),
                 ids,
             }),
         }
@@ -604,6 +604,8 @@ impl LeaderCore {
     }
 
     fn commit_upto(&mut self, upto: i64, out: &mut Vec<LeaderOutput>) {
+        let committed = self.outstanding.iter().take_while(|o| o.zxid <= upto);
+        cache::prefetch(committed.map(|o| o.proposal.payload()));
         let mut last = 0;
         while self.outstanding.front().is_some_and(|o| o.zxid <= upto) {
             let Some(done) = self.outstanding.pop_front() else { break };

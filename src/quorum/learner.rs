@@ -10,10 +10,13 @@
 //! the ACK (3023); proposals must be contiguous (4925).
 
 use std::collections::VecDeque;
+use std::hint::black_box;
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use super::deadlines::Deadlines;
 use super::observation::violation;
+use crate::base::cache;
 use crate::wire::quorum::{
     LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, QuorumPacket, Revalidated, TreeState, packet,
     read_inform_and_activate,
@@ -595,6 +598,14 @@ impl LearnerCore {
             self.pending.push_back(Proposal { record, bytes });
         }
         Ok(())
+    }
+
+    /// Loads the oldest proposals into the CPU cache, which they have left while they were logged.
+    pub(crate) fn prefetch(&self, count: usize) {
+        let oldest = self.pending.iter().take(count);
+        let touch = |p: &Proposal| (p.zxid(), p.record.digest, discriminant(&p.record.txn));
+        oldest.clone().for_each(|proposal| _ = black_box(touch(proposal)));
+        cache::prefetch(oldest.map(|proposal| &*proposal.bytes));
     }
 
     /// Takes the record out of a [`LearnerOutput::Commit`], and keeps its box for a later proposal.

@@ -68,10 +68,10 @@ impl Replica {
     pub(super) fn on_io_batch(&mut self, events: Vec<IoEvent>, cx: Cx<'_>, out: &mut Outputs) {
         let mut events = events.into_iter();
         while events.len() > 0 {
-            let group = events.as_slice().iter().take(PREFETCH_GROUP);
-            cache::prefetch(group.clone().filter_map(body_of));
+            let group = events.as_slice().iter().take(PREFETCH_GROUP).filter_map(request_of);
+            cache::prefetch(group.clone().map(|request| &*request.body));
             if self.role.sequencer().is_some() {
-                cx.db.tree.prefetch(group.filter_map(path_of));
+                cx.db.tree.prefetch(group.filter_map(|request| path_of(request.op, &request.body)));
             }
             events.by_ref().take(PREFETCH_GROUP).for_each(|event| self.on_io(event, cx, out));
         }
@@ -249,19 +249,15 @@ impl Replica {
     }
 }
 
-fn body_of(event: &IoEvent) -> Option<&[u8]> {
-    if let IoEvent::Request(request) = event { Some(&request.body) } else { None }
+fn request_of(event: &IoEvent) -> Option<&ClientRequest> {
+    if let IoEvent::Request(request) = event { Some(request) } else { None }
 }
 
 /// The path of a common request, for prefetching.
-fn path_of(event: &IoEvent) -> Option<&[u8]> {
+pub(super) fn path_of(op: i32, body: &[u8]) -> Option<&[u8]> {
     use code::{CREATE, CREATE2, DELETE, GET_DATA, SET_DATA};
-    match event {
-        IoEvent::Request(ClientRequest {
-            op: CREATE | CREATE2 | DELETE | GET_DATA | SET_DATA,
-            body,
-            ..
-        }) => Reader::new(body).buffer().ok()?,
+    match op {
+        CREATE | CREATE2 | DELETE | GET_DATA | SET_DATA => Reader::new(body).buffer().ok()?,
         _ => None,
     }
 }

@@ -90,6 +90,10 @@ impl CommitQueue {
 
     /// Removes the next piece of work, which the caller passes to [`Self::apply`] or drops.
     pub fn pop(&mut self) -> Option<Work> {
+        if self.ready.is_empty() {
+            // Rewinds the ring buffer, so that the next batch uses memory that is still cached.
+            self.ready.clear();
+        }
         self.ready.pop_front()
     }
 

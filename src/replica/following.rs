@@ -152,6 +152,9 @@ impl Replica {
     /// One packet after the other, each with all that comes of it: one may end the role, and the
     /// core must not have taken what follows it.
     fn on_leader_packets(&mut self, packets: Vec<QuorumPacket>, cx: Cx<'_>, out: &mut Outputs) {
+        if let Some(core) = &self.role.following().core {
+            core.prefetch(packets.iter().filter(|packet| packet.kind == packet::COMMIT).count());
+        }
         for packet in packets {
             if self.monitor_master(&packet, cx, out) {
                 continue;

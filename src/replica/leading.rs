@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
+use super::clients::path_of;
 use super::epochs::EpochTracker;
 use super::expiry::Expiry;
 use super::outputs::reuse;
 use super::{
     Command, Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer,
 };
+use crate::base::buffer_pool;
 use crate::pipeline::commit::Origin;
 use crate::pipeline::history::{CommittedLog, digest_after};
 use crate::pipeline::prep::PrepRequest;
@@ -21,9 +23,11 @@ use crate::quorum::sync_plan::{
     History, LearnerLog, OnDisk, RingView, Source, SyncPlan, needs_disk, sync_plan,
 };
 use crate::storage::log_range::Wanted;
-use crate::tree::DataTree;
+use crate::tree::{DataTree, PREFETCH_GROUP};
 use crate::wire::data_report::Condition;
-use crate::wire::quorum::{QuorumPacket, Revalidated, SessionTouch, TreeState, packet};
+use crate::wire::quorum::{
+    ForwardedRequest, QuorumPacket, Revalidated, SessionTouch, TreeState, packet,
+};
 use crate::wire::{Record, TxnDigest, code, counter_of, epoch_of, epoch_start};
 
 impl Replica {
@@ -136,9 +140,13 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        let mut packets = packets.into_iter().peekable();
+        let mut paths = packets.iter().filter_map(forwarded_path).peekable();
+        while paths.peek().is_some() {
+            cx.db.tree.prefetch(paths.by_ref().take(PREFETCH_GROUP));
+        }
+        let mut packets = packets.into_iter();
         while let Some(packet) = packets.next() {
-            if packets.peek().is_some_and(|next| is_superseded(&packet, next))
+            if packets.as_slice().first().is_some_and(|next| is_superseded(&packet, next))
                 || self.identify_learner(link, &packet, out)
                 || self.take_learner_report(link, &packet, cx, out)
                 || self.monitor_learner(link, &packet, out)
@@ -225,6 +233,7 @@ impl Replica {
                     let own = PrepRequest::own(session, op, &body);
                     self.decide(PrepRequest { cxid, origin, ..own }, cx, out);
                 }
+                buffer_pool::recycle_boxed(body);
             }
             LeaderOutput::Touch { sessions, .. } => self.role.touch_all(&sessions, cx.now.mono),
             LeaderOutput::Revalidate { link, observer, session: session_id, timeout } => {
@@ -453,6 +462,13 @@ impl Role {
         };
         begun.map_err(|reason| close_learner(link, &reason, out)).is_ok()
     }
+}
+
+/// The path of a common request, for prefetching.
+fn forwarded_path(packet: &QuorumPacket) -> Option<&[u8]> {
+    let payload = packet.data.as_deref().filter(|_| packet.kind == packet::REQUEST)?;
+    let request = ForwardedRequest::read(payload).ok()?;
+    path_of(request.op, request.body)
 }
 
 /// Whether an acknowledgement of a proposal says nothing that the next one does not say, too: a

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::events::{Inspection, SnapshotFor};
+use crate::base::buffer_pool;
 use crate::config::{Address, PeerAddress, QuorumConfig};
 use crate::pipeline::outbox::IoOutbox;
 use crate::quorum::leader::LinkId;
@@ -14,9 +15,6 @@ use crate::tree::FrozenTree;
 use crate::wire::Record;
 use crate::wire::election::Notification;
 use crate::wire::quorum::QuorumPacket;
-
-/// The initial capacity for the packets of one link and batch.
-const LINK_BUFFER: usize = 16 << 10;
 
 /// The outputs of a batch of events.
 #[derive(Debug)]
@@ -52,7 +50,7 @@ impl Outputs {
     pub(super) fn encode(&mut self, link: LinkId, write: impl FnOnce(&mut Vec<u8>)) {
         let queue = self.links.entry(link).or_default();
         if !matches!(queue.last(), Some(LinkCommand::Bytes(_))) {
-            queue.push(LinkCommand::Bytes(Vec::with_capacity(LINK_BUFFER)));
+            queue.push(LinkCommand::Bytes(buffer_pool::packets()));
         }
         if let Some(LinkCommand::Bytes(bytes)) = queue.last_mut() {
             write(bytes);

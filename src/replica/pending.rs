@@ -9,6 +9,9 @@ use crate::pipeline::ConnId;
 use crate::pipeline::commit::{ReplyTo, Work};
 use crate::wire::{TxnHeader, code};
 
+const SPARE_QUEUES: usize = 128;
+const SPARE_CAPACITY: usize = 16;
+
 /// An unanswered request.
 pub(super) enum Pending {
     /// A write or a `sync`, with its body, so that it can be submitted to another leader.
@@ -45,11 +48,15 @@ impl Pending {
 #[derive(Default)]
 pub(super) struct PendingRequests {
     by_session: IdMap<i64, VecDeque<Pending>>,
+    /// Empty queues. A client that waits for each reply would need a new one for each request.
+    spare: Vec<VecDeque<Pending>>,
 }
 
 impl PendingRequests {
     pub fn add(&mut self, session: i64, to: ReplyTo, body: Box<[u8]>) {
-        self.by_session.entry(session).or_default().push_back(Pending::Request(to, body));
+        let queue = self.by_session.entry(session);
+        let queue = queue.or_insert_with(|| self.spare.pop().unwrap_or_default());
+        queue.push_back(Pending::Request(to, body));
     }
 
     /// Queues `work` after the session's unanswered requests. Returns it if there are none.
@@ -139,8 +146,13 @@ impl PendingRequests {
     fn pop(&mut self, session: i64) -> Option<Pending> {
         let queue = self.by_session.get_mut(&session)?;
         let oldest = queue.pop_front();
-        if queue.is_empty() {
-            self.by_session.remove(&session);
+        if queue.is_empty()
+            && let Some(mut queue) = self.by_session.remove(&session)
+            && queue.capacity() <= SPARE_CAPACITY
+            && self.spare.len() < SPARE_QUEUES
+        {
+            queue.clear();
+            self.spare.push(queue);
         }
         oldest
     }

@@ -57,6 +57,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
+    #[inline]
     pub fn take(&mut self, n: usize) -> Result<&'a [u8]> {
         if n > self.rest.len() {
             return Err(DecodeError::Truncated { needed: n, left: self.rest.len() });
@@ -66,6 +67,7 @@ impl<'a> Reader<'a> {
         Ok(head)
     }
 
+    #[inline]
     pub fn array<const N: usize>(&mut self) -> Result<&'a [u8; N]> {
         let left = self.rest.len();
         let truncated = DecodeError::Truncated { needed: N, left };
@@ -78,16 +80,19 @@ impl<'a> Reader<'a> {
         Ok(self.take(1)?[0] != 0)
     }
 
+    #[inline]
     pub fn i32(&mut self) -> Result<i32> {
         self.array().map(|bytes| i32::from_be_bytes(*bytes))
     }
 
+    #[inline]
     pub fn i64(&mut self) -> Result<i64> {
         self.array().map(|bytes| i64::from_be_bytes(*bytes))
     }
 
     /// A length or count: `None` is null (−1). Bounded by what is left, so that nobody can make us
     /// allocate for bytes that were never sent.
+    #[inline]
     fn length(&mut self) -> Result<Option<usize>> {
         match self.i32()? {
             -1 => Ok(None),
@@ -97,6 +102,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A buffer, borrowed; `None` is null.
+    #[inline]
     pub fn buffer(&mut self) -> Result<Option<&'a [u8]>> {
         match self.length()? {
             None => Ok(None),
@@ -115,6 +121,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The count of a vector; null reads as `None`. Each item takes at least one byte.
+    #[inline]
     pub fn count(&mut self) -> Result<Option<usize>> {
         match self.length()? {
             Some(n) if n > self.rest.len() => {

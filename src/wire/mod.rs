@@ -1,6 +1,7 @@
 //! What goes over wires and onto disk, byte by byte: the jute codec and every record in it.
 //! Pure: knows bytes and numbers, no socket, no file, no state.
 
+pub(crate) mod authinfo;
 pub(crate) mod data_report;
 #[doc(hidden)]
 pub mod election;

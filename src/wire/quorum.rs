@@ -7,6 +7,7 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use super::authinfo;
 use super::jute::{self, DecodeError, Put, Reader, Record, Result};
 use super::proto::Id;
 use super::txn::TxnDigest;
@@ -88,6 +89,9 @@ pub const PROTOCOL_VERSION: i32 = 0x10000;
 /// Java learner keeps what its newest snapshot has of that (ZOOKEEPER-4837).
 pub const PROTOCOL_UNDOES: i32 = 0x10001;
 
+/// The encoded size of a packet without data.
+pub(crate) const BARE_PACKET_BYTES: usize = 20;
+
 /// One message between learner and leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QuorumPacket {
@@ -139,19 +143,20 @@ impl QuorumPacket {
 }
 
 impl Record for QuorumPacket {
+    #[inline]
     fn read(r: &mut Reader<'_>) -> Result<Self> {
         Ok(Self {
             kind: r.i32()?,
             zxid: r.i64()?,
             data: r.buffer()?.map(buffer_pool::shared),
-            authinfo: Record::read(r)?,
+            authinfo: authinfo::read(r)?,
         })
     }
 
     fn write(&self, out: &mut Vec<u8>) {
         if self.data.is_none() && self.authinfo.is_none() {
             // Most packets are ACKs and COMMITs, so these take one copy.
-            let mut bare = [0xff; 20];
+            let mut bare = [0xff; BARE_PACKET_BYTES];
             bare[..4].copy_from_slice(&self.kind.to_be_bytes());
             bare[4..12].copy_from_slice(&self.zxid.to_be_bytes());
             return out.extend_from_slice(&bare);

@@ -18,7 +18,9 @@ use crate::session::lease::Horizon;
 use crate::session::unconfirmed::UnconfirmedReports;
 use crate::tree::DataTree;
 use crate::wire::heartbeat::OvertakingReply;
-use crate::wire::quorum::{ForwardedRequest, QuorumPacket, SessionTouch, TreeState};
+use crate::wire::quorum::{
+    BARE_PACKET_BYTES, ForwardedRequest, QuorumPacket, SessionTouch, TreeState,
+};
 use crate::wire::{Record, TxnRecord, code};
 
 /// The body of a `sync` of `/`.
@@ -215,7 +217,9 @@ impl Following {
     pub fn acknowledge_when_logged(&mut self, out: &mut Outputs) {
         let mut bytes = Vec::new();
         if let Some(core) = &mut self.core {
-            core.acknowledge_appended().for_each(|ack| ack.write(&mut bytes));
+            let acks = core.acknowledge_appended();
+            bytes.reserve(acks.size_hint().0 * BARE_PACKET_BYTES);
+            acks.for_each(|ack| ack.write(&mut bytes));
         }
         if !bytes.is_empty() {
             out.log.push(LogOrder::Send { link: self.link, bytes });

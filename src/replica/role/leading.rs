@@ -1,6 +1,7 @@
 //! The state of a leader, which ends with that role.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::pipeline::Caller;
 use crate::quorum::failure_detector::LearnerMonitor;
@@ -10,7 +11,7 @@ use crate::replica::expiry::Expiry;
 use crate::replica::hold::Unfinished;
 use crate::replica::pending::PendingRequests;
 use crate::session::Owner;
-use crate::wire::Id;
+use crate::wire::{Id, authinfo};
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy)]
@@ -87,10 +88,14 @@ impl Leading {
         Owner::Learner { link: first.unwrap_or(link), observer }
     }
 
-    /// The caller of a forwarded request. Consecutive equal identity lists share one allocation.
-    pub(in crate::replica) fn caller(&mut self, ids: Vec<Id>) -> Caller {
-        if *self.last_caller.ids != *ids {
-            self.last_caller.ids = ids.into();
+    /// The caller of a forwarded request. It reuses the memory of the previous one.
+    pub(in crate::replica) fn caller(&mut self, mut ids: Vec<Id>) -> Caller {
+        match Arc::get_mut(&mut self.last_caller.ids) {
+            Some(last) if last.len() == ids.len() => {
+                last.swap_with_slice(&mut ids);
+                authinfo::recycle(ids);
+            }
+            _ => self.last_caller.ids = ids.into(),
         }
         self.last_caller.clone()
     }
