@@ -18,9 +18,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-// Like `run_both`, it uses a thread on whose timing no result depends.
-pub(super) use crate::base::handoff;
-
 use crate::base::disk_calls::{self, DiskCall};
 use crate::base::sys;
 

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use super::compress::{
     Finish, GZIP_MAGIC, GzipReader, GzipWriter, SNAPPY_MAGIC, SnappyReader, SnappyWriter,
 };
-use super::disk::handoff::{self, Pass};
 use super::disk::{self, Disk, DiskFile, Existing, FileReader};
 use super::error::{Result, StorageError};
 use super::layout::{self, Compression};
 use super::log_reader::LogCursor;
 use super::snapshot::{self, TERMINATOR};
+use crate::base::handoff::{self, Pass};
 use crate::tree::{DataTree, FrozenTree, TreeOptions};
 
 /// Bytes handed to the medium at once.

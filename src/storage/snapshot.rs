@@ -11,8 +11,8 @@ use byteorder::{BigEndian, ByteOrder};
 
 use super::adler::Adler32;
 use super::compress::Finish;
-use super::disk::handoff::{self, Pass};
 use super::znode_batch::{Fields, ZnodeBatch};
+use crate::base::handoff::{self, Pass};
 use crate::tree::{DataTree, FrozenTree, TreeBuilder, TreeOptions, ZxidDigest};
 use crate::wire::jute::text;
 use crate::wire::{Acl, Put, Reader, Record, StatPersisted};

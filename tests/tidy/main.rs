@@ -42,7 +42,7 @@ const ADDRESSES: [&str; 7] = [
 ];
 /// Paths into the world outside, and to threads. A table that is made by `new` has a random hash;
 /// those of `hash` are made by `with_hasher`. (What libc does is unsafe, so `sys` alone does it.)
-const WORLD: [&str; 24] = [
+const WORLD: [&str; 25] = [
     "std::fs",
     "std::net",
     "std::thread",
@@ -59,6 +59,7 @@ const WORLD: [&str; 24] = [
     "crate::base::background",
     "crate::base::disk_calls",
     "crate::base::handoff",
+    "crate::base::request_buffers",
     "crate::base::sys",
     "crate::transport",
     "crate::auth::kerberos::libgssapi",
@@ -67,6 +68,14 @@ const WORLD: [&str; 24] = [
     "HashMap::with_capacity",
     "HashSet::new",
     "HashSet::with_capacity",
+];
+/// The uses of [`WORLD`] on which no result depends, each with the code that may make them.
+const WITHOUT_EFFECT: [(&str, &str); 3] = [
+    // A second thread consumes the batches in their order.
+    ("crate::base::handoff", "src/storage/snapshot.rs"),
+    ("crate::base::handoff", "src/storage/snap_store.rs"),
+    // A channel returns spent buffers to the I/O threads.
+    ("crate::base::request_buffers", "src/replica/"),
 ];
 /// Names that give away a clock, randomness or talk.
 const WORLDLY_WORDS: [&str; 9] = [
@@ -204,11 +213,15 @@ fn the_storage_layer_touches_files_and_clocks_in_one_place() {
 
 /// What of the world outside a source names.
 fn worldly(source: &Source) -> Vec<String> {
+    let is_without_effect = |path: &str| {
+        WITHOUT_EFFECT.iter().any(|(it, user)| is_under(path, it) && source.path.starts_with(user))
+    };
     let paths = source
         .paths()
         .into_iter()
         .filter(|(_, path)| WORLD.iter().any(|outside| is_under(path, outside)))
         .filter(|(_, path)| !ADDRESSES.iter().any(|address| is_under(path, address)))
+        .filter(|(_, path)| !is_without_effect(path))
         .map(|(line, path)| format!(":{line}: {path}"));
     let words = source
         .words()
