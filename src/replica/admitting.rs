@@ -1,7 +1,7 @@
 //! Keeps the votes and the learners of other ensembles out, by the rules of `quorum/admission.rs`.
 
 use super::identity::Learner;
-use super::leading::close_learner;
+use super::outputs::close_learner;
 use super::{Cx, Outputs, Replica};
 use crate::config::QuorumConfig;
 use crate::quorum::admission::{Evidence, Reason, judge};

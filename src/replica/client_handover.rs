@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use super::failover::SEARCH_HOLD_MS;
 use super::forwarded::SyncSender;
-use super::hold::{Hold, LoggedTxn, Tenure, Unfinished};
-use super::pending::{Pending, PendingRequests};
+use super::hold::{Hold, Tenure};
+use super::pending::{LoggedTxn, Pending, PendingRequests, Unfinished};
 use super::{Command, Cx, Outputs, Replica, Role};
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::outbox::IoOutbox;

@@ -26,6 +26,14 @@ pub(super) struct Connection {
     has_old_password: bool,
 }
 
+/// A connection to this server that resumes a session.
+#[derive(Clone, Copy)]
+pub(super) struct Reconnect {
+    pub session: i64,
+    pub conn: ConnId,
+    pub timeout_ms: i32,
+}
+
 /// A connect request that has not been answered.
 #[derive(Debug, Clone, Copy)]
 struct Connecting {

@@ -1,13 +1,18 @@
 //! What a leader knows for session expiry. The steps are those of "Session expiry" in
 //! `PROTOCOL.md`; `expiring.rs` connects them to the replica. Times are in ms.
 
-use super::hold::is_next_epoch;
 use crate::session::lease::{Horizon, LEASE_MS};
 use crate::session::{SessionTracker, Sessions};
 use crate::wire::session_report::SessionReport;
 
 /// So much of an interruption counts, so that sessions expire on a server that is always slow.
 const COUNTED_MS: i64 = 200;
+
+/// Whether no epoch was established between `last` and `epoch`. `before` is the last one that the
+/// leader of `epoch` had joined, if known.
+pub(super) fn is_next_epoch(last: i64, epoch: i64, before: Option<i64>) -> bool {
+    epoch > last && (epoch == last + 1 || before == Some(last))
+}
 
 /// The expiry state of one established leadership.
 ///

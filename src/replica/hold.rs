@@ -13,29 +13,17 @@
 //!    until the leader has said how much of it survives.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use super::commit_queue::CommitQueue;
 use super::connections::Connections;
+use super::expiry::is_next_epoch;
 use super::outputs::Outputs;
-use super::pending::{Pending, PendingRequests};
+use super::pending::{LoggedTxn, PendingRequests};
 use crate::pipeline::CloseReason;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::history::{CommittedLog, digest_after};
 use crate::pipeline::outbox::IoOutbox;
-use crate::wire::{Txn, TxnDigest, TxnHeader, TxnRecord, code, epoch_of};
-
-/// A transaction, decoded and as logged.
-pub(super) type LoggedTxn = (TxnRecord, Arc<[u8]>);
-
-/// What a role leaves behind when it ends.
-#[derive(Default)]
-pub(super) struct Unfinished {
-    /// The unanswered requests with their sessions, each session's in order.
-    pub requests: Vec<(i64, Pending)>,
-    /// Logged, but not known to be committed. Memory must get what survives (ZOOKEEPER-2845).
-    pub uncommitted: Vec<LoggedTxn>,
-}
+use crate::wire::{Txn, TxnDigest, TxnHeader, code, epoch_of};
 
 /// The leadership under which connections were served.
 #[derive(Debug, Clone, Copy)]
@@ -56,12 +44,6 @@ impl Tenure {
         }
         is_next_epoch(self.epoch, epoch, epoch_before)
     }
-}
-
-/// Whether no epoch was established between `last` and `epoch`. `before` is the last one that the
-/// leader of `epoch` had joined, if known.
-pub(super) fn is_next_epoch(last: i64, epoch: i64, before: Option<i64>) -> bool {
-    epoch > last && (epoch == last + 1 || before == Some(last))
 }
 
 pub(super) struct Hold {
@@ -129,7 +111,10 @@ impl Hold {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::wire::TxnRecord;
 
     #[test]
     fn proposals_are_kept_only_if_they_are_unapplied_and_of_the_same_epoch() {

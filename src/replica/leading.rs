@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::clients::path_of;
 use super::epochs::EpochTracker;
 use super::expiry::Expiry;
-use super::outputs::reuse;
+use super::outputs::{close_learner, reuse};
 use super::{
     Command, Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer,
 };
@@ -478,10 +478,4 @@ fn is_superseded(packet: &QuorumPacket, next: &QuorumPacket) -> bool {
         && counter_of(packet.zxid) != 0
         && epoch_of(packet.zxid) == epoch_of(next.zxid)
         && packet.zxid < next.zxid
-}
-
-/// Lets a learner go.
-pub(super) fn close_learner(link: LinkId, reason: &str, out: &mut Outputs) {
-    log::warn!("Closing connection to learner: link {link}: {reason}");
-    out.link(link, LinkCommand::Close);
 }

@@ -7,9 +7,9 @@ use log::Level;
 
 use super::admitting::Admission;
 use super::election_history::ElectionHistory;
-use super::hold::Unfinished;
 use super::observing::some_of;
 use super::outputs::RoleReport;
+use super::pending::Unfinished;
 use super::sync_state::BACKOFF_MS;
 use super::{Command, Cx, Draining, Event, LinkCommand, LogMark, Looking, Outputs, Replica, Role};
 use crate::config::{PeerRole, QuorumConfig};

@@ -67,7 +67,7 @@ use crate::pipeline::prep::is_session_move;
 use crate::pipeline::{CloseReason, ConnId};
 use crate::quorum::divergence::Divergence;
 use crate::quorum::recovery::Recovery;
-use crate::session::Sessions;
+use crate::session::{LearnerSessionTracker, Sessions};
 use crate::storage::{LogCommand, MemberState, SnapshotPolicy, Token};
 use crate::tree::{DataTree, DbState, PREFETCH_GROUP};
 use commit_queue::CommitQueue;
@@ -81,7 +81,6 @@ use log_tracker::{LogMark, LogTracker};
 use membership::Membership;
 use observing::MasterChoice;
 use report::{count_latency, count_writes};
-use role::{Draining, Looking, Role};
 use snapshots::SnapshotScheduler;
 use sync_state::SyncState;
 
@@ -164,6 +163,40 @@ pub struct Replica {
     identity: Option<IdentityTracker>,
     /// Present while client connections are held for the next leader.
     hold: Option<Box<Hold>>,
+}
+
+/// The server's current role. Each owns the state that only it needs, which ends with it.
+enum Role {
+    /// Not part of an ensemble.
+    Standalone(Box<Sequencer>),
+    /// Between two roles: the log completes its pending commands, then an election starts.
+    Draining(Draining),
+    Looking(Looking),
+    Leading(Box<Leading>),
+    Following(Box<Following>),
+}
+
+/// The state of a server between two roles.
+#[derive(Debug, Default)]
+struct Draining {
+    /// The tree must be reloaded from disk first.
+    reload: bool,
+    /// How long to wait after draining before the election starts, ms.
+    delay: i64,
+    /// When that wait ends, monotonic ms.
+    looks_at: Option<i64>,
+    /// The backup that a standalone server is restoring.
+    restored: Option<Restoration>,
+    /// The master of the ended role, if its snapshot has replaced this server's history.
+    snapshot_source: Option<i64>,
+}
+
+/// The state of a server that takes part in an election.
+#[derive(Debug)]
+struct Looking {
+    since: i64,
+    /// Present while this server serves read-only; all its sessions are local.
+    read_only: Option<Box<LearnerSessionTracker>>,
 }
 
 impl Replica {

@@ -2,7 +2,7 @@
 //! connections when the lease expires. `pre_vote.rs` decides whether a timeout ends a role.
 
 use super::failover::Failover;
-use super::leading::close_learner;
+use super::outputs::close_learner;
 use super::{Cx, Outputs, Replica, Role};
 use crate::quorum::deadlines::Deadlines;
 use crate::quorum::failure_detector::{LearnerMonitor, MasterMonitor};

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::forwarded::Revalidator;
-use super::leading::close_learner;
+use super::outputs::close_learner;
 use super::{Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica};
 use crate::quorum::leader::LinkId;
 use crate::quorum::observer_master::{

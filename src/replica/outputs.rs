@@ -62,6 +62,12 @@ impl Outputs {
     }
 }
 
+/// Lets a learner go.
+pub(super) fn close_learner(link: LinkId, reason: &str, out: &mut Outputs) {
+    log::warn!("Closing connection to learner: link {link}: {reason}");
+    out.link(link, LinkCommand::Close);
+}
+
 /// Gives an empty `queue` the allocation of its drained predecessor, unless that is large.
 pub(super) fn reuse<T>(drained: Vec<T>, queue: &mut Vec<T>) {
     if queue.is_empty() && drained.capacity() <= 4096 {

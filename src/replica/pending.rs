@@ -1,13 +1,14 @@
 //! The unanswered requests of each session, in order. Java: `CommitProcessor.pendingRequests`.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use super::commit_queue::CommitQueue;
 use crate::base::hash::IdMap;
 use crate::base::request_buffers;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{ReplyTo, Work};
-use crate::wire::{TxnHeader, code};
+use crate::wire::{TxnHeader, TxnRecord, code};
 
 const SPARE_QUEUES: usize = 128;
 const SPARE_CAPACITY: usize = 16;
@@ -42,6 +43,18 @@ impl Pending {
             Self::Local(_) | Self::Barrier(_) => None,
         }
     }
+}
+
+/// A transaction, decoded and as logged.
+pub(super) type LoggedTxn = (TxnRecord, Arc<[u8]>);
+
+/// What a role leaves behind when it ends.
+#[derive(Default)]
+pub(super) struct Unfinished {
+    /// The unanswered requests with their sessions, each session's in order.
+    pub requests: Vec<(i64, Pending)>,
+    /// Logged, but not known to be committed. Memory must get what survives (ZOOKEEPER-2845).
+    pub uncommitted: Vec<LoggedTxn>,
 }
 
 /// Invariant: no queue begins with a [`Pending::Local`], except just after `take_write`.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::membership::EnsembleView;
-use super::{Cx, Leading, Outputs, Replica, Role};
+use super::{Cx, Outputs, Replica, Role};
 use crate::config::QuorumConfig;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::{self, Context, Outcome, Prep, PrepRequest, Prepared};
@@ -59,9 +59,8 @@ impl Replica {
         let (sequencer, ensemble) = match &mut self.role {
             Role::Standalone(sequencer) => (&mut **sequencer, None),
             Role::Leading(leading) if leading.may_propose() => {
-                let Leading { core, authority: sequencer, .. } = &mut **leading;
-                ensemble = EnsembleView { membership: &self.membership, leader: core };
-                (sequencer.as_mut()?, Some(&ensemble as &dyn prep::Ensemble))
+                ensemble = EnsembleView { membership: &self.membership, leader: &leading.core };
+                (leading.authority.as_mut()?, Some(&ensemble as &dyn prep::Ensemble))
             }
             _ => return None,
         };

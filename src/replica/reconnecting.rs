@@ -4,8 +4,7 @@
 
 use std::net::IpAddr;
 
-use super::connections::close_unserved;
-use super::sequencer::Reconnect;
+use super::connections::{Reconnect, close_unserved};
 use super::{Cx, Outputs, Replica, Role};
 use crate::auth::session_secrets::Verdict;
 use crate::pipeline::{CloseReason, ConnId};

@@ -1,4 +1,4 @@
-//! The roles of a server. Each owns the state that only it needs, which is dropped when it ends.
+//! Access to the state that several roles have.
 
 mod following;
 mod leading;
@@ -8,46 +8,12 @@ pub use leading::Leading;
 pub(super) use leading::Transfer;
 
 use super::expiry::Expiry;
-use super::{Restoration, Sequencer};
+use super::{Role, Sequencer};
 use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::LinkId;
 use crate::quorum::observer_master::ObserverMasterCore;
 use crate::session::lease::Horizon;
-use crate::session::{LearnerSessionTracker, SessionTracker, Sessions};
-
-/// The server's current role.
-pub(super) enum Role {
-    /// Not part of an ensemble.
-    Standalone(Box<Sequencer>),
-    /// Between two roles: the log completes its pending commands, then an election starts.
-    Draining(Draining),
-    Looking(Looking),
-    Leading(Box<Leading>),
-    Following(Box<Following>),
-}
-
-/// The state of a server between two roles.
-#[derive(Debug, Default)]
-pub(super) struct Draining {
-    /// The tree must be reloaded from disk first.
-    pub reload: bool,
-    /// How long to wait after draining before the election starts, ms.
-    pub delay: i64,
-    /// When that wait ends, monotonic ms.
-    pub looks_at: Option<i64>,
-    /// The backup that a standalone server is restoring.
-    pub restored: Option<Restoration>,
-    /// The master of the ended role, if its snapshot has replaced this server's history.
-    pub snapshot_source: Option<i64>,
-}
-
-/// The state of a server that takes part in an election.
-#[derive(Debug)]
-pub(super) struct Looking {
-    pub since: i64,
-    /// Present while this server serves read-only; all its sessions are local.
-    pub read_only: Option<Box<LearnerSessionTracker>>,
-}
+use crate::session::{SessionTracker, Sessions};
 
 impl Role {
     /// For code that only a learner reaches.

@@ -3,11 +3,10 @@
 
 use std::collections::VecDeque;
 
-use super::hold::Unfinished;
-use super::pending::Pending;
+use super::connections::Reconnect;
+use super::pending::{Pending, Unfinished};
 use super::{Cx, Now, ReplicaSettings};
 use crate::base::request_buffers;
-use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::Prep;
 use crate::session::{Owner, SessionTracker, Sessions, TrackerKind, first_session_id};
@@ -27,14 +26,6 @@ struct InFlight {
     work: Work,
     /// On a leader, the body of a local client's write.
     body: Option<Box<[u8]>>,
-}
-
-/// A connection to this server that resumes a session.
-#[derive(Clone, Copy)]
-pub(super) struct Reconnect {
-    pub session: i64,
-    pub conn: ConnId,
-    pub timeout_ms: i32,
 }
 
 /// Turns requests into an ordered stream of transactions, and owns the sessions that it checks them

@@ -4,7 +4,7 @@
 //!
 //! The zxid field of a reply has the lag of an observer master's horizon (`session/lease.rs`).
 
-use super::leading::close_learner;
+use super::outputs::close_learner;
 use super::{Cx, Outputs, Replica, Role};
 use crate::quorum::leader::LinkId;
 use crate::quorum::observation::violation;

@@ -8,8 +8,7 @@ use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::{LeaderCore, LeaderOutput, LinkId};
 use crate::replica::Sequencer;
 use crate::replica::expiry::Expiry;
-use crate::replica::hold::Unfinished;
-use crate::replica::pending::PendingRequests;
+use crate::replica::pending::{PendingRequests, Unfinished};
 use crate::session::Owner;
 use crate::wire::{Id, authinfo};
 
