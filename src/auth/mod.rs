@@ -111,9 +111,10 @@ pub struct AuthSchemes {
     skip_acl: bool,
     providers: Vec<Box<dyn Provider>>,
     sasl: Option<SaslServer>,
-    /// Kept with the other access rules, which every thread that answers reads shares.
+    // A program that assembles a server from released items gets these settings only through
+    // `boot::auth_registry`, and would silently lose them anywhere else.
     pub(crate) multi_read_limits: MultiReadLimits,
-    /// `multi.create2Enabled`. The released `PrepOptions` cannot gain a field.
+    /// `multi.create2Enabled`.
     pub(crate) multi_create2: bool,
     pub(crate) session_secrets: SessionSecrets,
 }

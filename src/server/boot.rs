@@ -34,7 +34,7 @@ use crate::storage::{
 };
 use crate::tls;
 use crate::transport::listener;
-use crate::tree::{DataTree, OwnerRules, Seed, TreeOptions};
+use crate::tree::{DataTree, OwnerRules, Seed, TreeOptions, Values};
 
 /// How long the data may still be those of a server that ends: it takes time to give back memory.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
@@ -94,7 +94,13 @@ pub struct StorageSettings {
 
 impl StorageSettings {
     pub(crate) fn data_dir<'a>(&'a self, clock: &'a dyn Fn() -> i64) -> DataDir<'a> {
-        DataDir { disk: &*self.disk, layout: &self.layout, options: &self.recovery, clock }
+        DataDir {
+            disk: &*self.disk,
+            layout: &self.layout,
+            options: &self.recovery,
+            values: &Values::All,
+            clock,
+        }
     }
 }
 
@@ -196,6 +202,30 @@ pub fn lock_directories(
     settings: &StorageSettings,
     client_address: Option<&Address>,
 ) -> Result<bool, StorageError> {
+    match try_lock_directories(settings, client_address)? {
+        Lock::Acquired => Ok(true),
+        Lock::Released => Ok(false),
+        Lock::Held(dir) => Err(StorageError::Datadir(format!(
+            "Data directory {} is locked by another server. Stop that server, or give this one \
+             its own dataDir and dataLogDir",
+            dir.display()
+        ))),
+    }
+}
+
+/// The outcome of an attempt to lock data directories.
+pub(crate) enum Lock {
+    Acquired,
+    /// Another server had the lock until now, so the caller must try again.
+    Released,
+    /// A running server has the lock of this directory.
+    Held(PathBuf),
+}
+
+pub(crate) fn try_lock_directories(
+    settings: &StorageSettings,
+    client_address: Option<&Address>,
+) -> Result<Lock, StorageError> {
     let in_use = |e: io::Error| e.kind() == io::ErrorKind::AddrInUse;
     let is_served = || client_address.is_some_and(|a| listener::bind(a, -1).is_err_and(in_use));
     let ends = |waited| waited < SERVES_AFTER || (waited < LOCK_PATIENCE && !is_served());
@@ -209,7 +239,11 @@ pub fn lock_directories(
         // Both may be one, whatever they are called.
         if identity != locked {
             let file = lockable(file, &dir);
-            at_once &= lock(&file, &dir, ends)?;
+            match lock(&file, &dir, ends) {
+                Lock::Acquired => {}
+                Lock::Released => at_once = false,
+                held @ Lock::Held(_) => return Ok(held),
+            }
             locks.push(file);
             locked = identity;
         }
@@ -218,7 +252,7 @@ pub fn lock_directories(
         // Only the end of the process closes them.
         locks.into_iter().for_each(std::mem::forget);
     }
-    Ok(at_once)
+    Ok(if at_once { Lock::Acquired } else { Lock::Released })
 }
 
 /// What is locked for a directory: itself; or a file in it, if that is refused. NFS takes locks on
@@ -234,26 +268,22 @@ fn lockable(opened: File, dir: &Path) -> File {
     }
 }
 
-/// `ends`: whether who has the lock may yet end, after so long. True if nobody had it.
-fn lock(file: &File, dir: &Path, ends: impl Fn(Duration) -> bool) -> Result<bool, StorageError> {
-    let (dir, started) = (dir.display(), Instant::now());
+/// `ends`: whether who has the lock may yet end, after so long.
+fn lock(file: &File, path: &Path, ends: impl Fn(Duration) -> bool) -> Lock {
+    let (dir, started) = (path.display(), Instant::now());
     let mut at_once = true;
     loop {
         match sys::lock(file) {
-            Ok(()) => return Ok(at_once),
+            Ok(()) if at_once => return Lock::Acquired,
+            Ok(()) => return Lock::Released,
             Err(e) if e.kind() != io::ErrorKind::WouldBlock => {
                 log::info!(
                     "Failed to lock data directory {dir}: {e}. Continuing without protection \
                      against a second server"
                 );
-                return Ok(true);
+                return Lock::Acquired;
             }
-            Err(_) if !ends(started.elapsed()) => {
-                return Err(StorageError::Datadir(format!(
-                    "Data directory {dir} is locked by another server. Stop that server, or give \
-                     this one its own dataDir and dataLogDir"
-                )));
-            }
+            Err(_) if !ends(started.elapsed()) => return Lock::Held(path.into()),
             Err(_) => {
                 if std::mem::take(&mut at_once) {
                     log::info!("Waiting for another server to release data directory {dir}");
@@ -269,7 +299,15 @@ pub fn recover(
     settings: &StorageSettings,
     distributed: bool,
 ) -> Result<(DataTree, Boot, RecoveryStats), StorageError> {
-    let recovered = settings.data_dir(&stopwatch()).load()?;
+    recover_with(settings, distributed, &Values::All)
+}
+
+pub(crate) fn recover_with(
+    settings: &StorageSettings,
+    distributed: bool,
+    values: &Values,
+) -> Result<(DataTree, Boot, RecoveryStats), StorageError> {
+    let recovered = DataDir { values, ..settings.data_dir(&stopwatch()) }.load()?;
     let epochs = match distributed {
         true => epoch::load(&*settings.disk, &settings.layout.snap_dir(), recovered.last_zxid)?,
         false => epoch::Epochs::default(),
@@ -284,8 +322,16 @@ pub fn open(
     settings: &StorageSettings,
     distributed: bool,
 ) -> Result<(DataTree, Boot, RecoveryStats, MemberState), StorageError> {
+    open_with(settings, distributed, &Values::All)
+}
+
+pub(crate) fn open_with(
+    settings: &StorageSettings,
+    distributed: bool,
+    values: &Values,
+) -> Result<(DataTree, Boot, RecoveryStats, MemberState), StorageError> {
     let clock = stopwatch();
-    let data_dir = settings.data_dir(&clock);
+    let data_dir = DataDir { values, ..settings.data_dir(&clock) };
     let (recovered, epochs, state) = match distributed {
         true => data_dir.open_member(settings.log.force_sync)?,
         false => (data_dir.open_standalone()?, epoch::Epochs::default(), MemberState::default()),
@@ -512,9 +558,12 @@ mod tests {
         let words = CommandLine::sort(&["2181".into(), "/d".into()], &[]);
         let config = config_read_by(&words, &|_| Err(io::ErrorKind::NotFound.into())).unwrap();
         let layout = Layout::new(data.clone(), Some(alias));
-        lock_directories(&StorageSettings { layout, ..storage_settings(&config) }, None).unwrap();
+        let settings = StorageSettings { layout, ..storage_settings(&config) };
+        lock_directories(&settings, None).unwrap();
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let served = Address::new("127.0.0.1", server.local_addr().unwrap().port());
         let data = data.join("version-2");
-        let refused = lock(&File::open(&data).unwrap(), &data, |_| false).unwrap_err();
+        let refused = lock_directories(&settings, Some(&served)).unwrap_err();
         let expected = format!("Data directory {} is locked by another server", data.display());
         assert!(refused.to_string().starts_with(&expected), "{refused}");
         std::fs::remove_dir_all(&dir).unwrap();
@@ -547,9 +596,8 @@ mod tests {
         // Nothing that is opened like this can be locked.
         let open = || File::options().read(true).custom_flags(libc::O_PATH).open(&dir).unwrap();
         let first = lockable(open(), &dir);
-        assert!(lock(&first, &dir, |_| false).unwrap());
-        let refused = lock(&lockable(open(), &dir), &dir, |_| false).unwrap_err();
-        assert!(refused.to_string().contains("is locked by another server"), "{refused}");
+        assert!(matches!(lock(&first, &dir, |_| false), Lock::Acquired));
+        assert!(matches!(lock(&lockable(open(), &dir), &dir, |_| false), Lock::Held(_)));
         std::fs::remove_dir_all(&dir).unwrap();
     }
 

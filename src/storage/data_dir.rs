@@ -16,6 +16,7 @@ use super::recovery::{Flaw, Recovered, RecoveryOptions, recover_verified};
 use super::watermark::{self, Watermark};
 use super::{ensemble_id, epoch_floor, set_aside, snap_store};
 use crate::config::QuorumConfig;
+use crate::tree::Values;
 use crate::wire::data_report::Condition;
 use crate::wire::{counter_of, epoch_of};
 
@@ -25,6 +26,7 @@ pub(crate) struct DataDir<'a> {
     pub disk: &'a dyn Disk,
     pub layout: &'a Layout,
     pub options: &'a RecoveryOptions,
+    pub values: &'a Values,
     /// Milliseconds, for statistics only.
     pub clock: &'a dyn Fn() -> i64,
 }
@@ -37,7 +39,14 @@ impl DataDir<'_> {
     }
 
     pub(super) fn load_with(&self, watermark: &Watermark) -> Result<Recovered> {
-        recover_verified(self.disk, self.layout, self.options, self.clock, Some(watermark))
+        recover_verified(
+            self.disk,
+            self.layout,
+            self.options,
+            self.values,
+            self.clock,
+            Some(watermark),
+        )
     }
 
     /// Whether `dataDir` and `dataLogDir` fail to belong together. This precedes recovery, which
@@ -54,7 +63,8 @@ impl DataDir<'_> {
 
     fn check_standalone_dirs(&self) -> Result<()> {
         let Some(mismatch) = self.mismatch()? else { return Ok(()) };
-        if last_log::is_superseded(self.disk, self.layout, self.options.tree)? {
+        if last_log::is_superseded(self.disk, self.layout, self.options.tree.keeping(self.values))?
+        {
             log::warn!(
                 "{mismatch}. Starting from the snapshot of the last clean stop, which has all \
                  writes unless Java or an earlier release has run since. Check the mount of \

@@ -4,7 +4,7 @@ use super::*;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::restore::Restore;
 use crate::storage::{LogCommand, LogOptions, LogWorker, SnapshotOptions, TxnLog};
-use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions};
+use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions, Values};
 use crate::wire::txn::CreateTxn;
 use crate::wire::{Record, Txn, TxnDigest, TxnHeader, TxnRecord, epoch_start};
 
@@ -31,7 +31,13 @@ impl Member {
     }
 
     fn dir(&self) -> DataDir<'_> {
-        DataDir { disk: &self.disk, layout: &self.layout, options: &self.options, clock: &|| 0 }
+        DataDir {
+            disk: &self.disk,
+            layout: &self.layout,
+            options: &self.options,
+            values: &Values::All,
+            clock: &|| 0,
+        }
     }
 
     fn open(&self) -> (Condition, i64) {

@@ -16,7 +16,7 @@ use super::layout::{self, Layout};
 use super::log_reader::{LogCursor, RawTxn, log_files};
 use super::snap_store;
 use super::state_file::{self, Durability};
-use crate::tree::TreeOptions;
+use crate::tree::LoadOptions;
 use crate::wire::{Reader, Record as _, TxnRecord};
 
 const FILE_NAME: &str = "lastLog";
@@ -368,7 +368,11 @@ pub(super) fn check<'a>(disk: &dyn Disk, layout: &'a Layout) -> Result<Option<Mi
 
 /// Whether the snapshot of a clean stop has superseded the missing log. Any logs in `dataLogDir`
 /// must end at an earlier snapshot, with its digest: otherwise they may be another server's.
-pub(super) fn is_superseded(disk: &dyn Disk, layout: &Layout, tree: TreeOptions) -> Result<bool> {
+pub(super) fn is_superseded(
+    disk: &dyn Disk,
+    layout: &Layout,
+    tree: LoadOptions<'_>,
+) -> Result<bool> {
     let Some(log) = LogId::superseded(disk, layout) else { return Ok(false) };
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
     if !snapshots.first().is_some_and(|it| it.zxid >= log.zxid && snap_store::is_whole(disk, it)) {
@@ -381,7 +385,7 @@ pub(super) fn is_superseded(disk: &dyn Disk, layout: &Layout, tree: TreeOptions)
     }
     let Some(last) = last.filter(|it| it.header.zxid < log.zxid) else { return Ok(false) };
     let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
-    let tree = snapshot.and_then(|it| snap_store::load(disk, it, tree).ok());
+    let tree = snapshot.and_then(|it| snap_store::load_with(disk, it, tree).ok());
     Ok(tree.is_some_and(|tree| last.digest.is_none_or(|it| it.digest == tree.digest())))
 }
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
-use crate::tree::DataTree;
+use crate::tree::{DataTree, Values};
 use crate::wire::{Txn, TxnHeader, TxnRecord, code};
 
 struct Server {
@@ -29,7 +29,13 @@ impl Server {
     }
 
     fn dir(&self) -> DataDir<'_> {
-        DataDir { disk: &self.disk, layout: &self.layout, options: &self.options, clock: &|| 0 }
+        DataDir {
+            disk: &self.disk,
+            layout: &self.layout,
+            options: &self.options,
+            values: &Values::All,
+            clock: &|| 0,
+        }
     }
 
     fn open(&self) -> Result<DataTree> {

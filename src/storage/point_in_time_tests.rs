@@ -5,6 +5,7 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::restore::Restore;
 use crate::storage::{LogOptions, RecoveryOptions, SnapshotOptions, TxnLog, epoch};
+use crate::tree::{TreeOptions, Values};
 use crate::wire::txn::{CreateTxn, SetDataTxn};
 use crate::wire::{Acl, Txn, TxnDigest, TxnHeader, code, epoch_start};
 
@@ -58,7 +59,10 @@ fn history(disk: &MemDisk) -> History {
 }
 
 fn tree_at(disk: &MemDisk, zxid: Option<i64>) -> Result<DataTree> {
-    Ok(history(disk).state_at(disk, zxid, TreeOptions::default())?.replay.tree)
+    Ok(history(disk)
+        .state_at(disk, zxid, TreeOptions::default().keeping(&Values::All))?
+        .replay
+        .tree)
 }
 
 fn created(tree: &DataTree) -> usize {
@@ -96,7 +100,7 @@ fn a_time_is_located_between_two_transactions() {
 
 #[test]
 fn a_gap_at_the_end_of_an_epoch_is_found_and_its_neighbours_are_named() {
-    let options = TreeOptions::default();
+    let options = TreeOptions::default().keeping(&Values::All);
     for snapshot in [None, Some(FIRST + 4), Some(SECOND)] {
         let disk = disk();
         if let Some(zxid) = snapshot {
@@ -129,7 +133,7 @@ fn start_epoch(disk: &MemDisk, epoch: i64, txn: Txn, has_digest: bool) -> (i64, 
 
 #[test]
 fn without_digests_a_new_epoch_is_unproven_and_a_skipped_one_is_refused() {
-    let (disk, options) = (disk(), TreeOptions::default());
+    let (disk, options) = (disk(), TreeOptions::default().keeping(&Values::All));
     let boundary = start_epoch(&disk, 3, Txn::Error(-101), false);
     assert!(matches!(tree_at(&disk, Some(epoch_start(3))), Err(HistoryError::Unproven { .. })));
     assert_eq!(history(&disk).state_at(&disk, None, options).unwrap().replay.unproven, [boundary]);
@@ -145,7 +149,11 @@ fn a_transaction_that_can_hide_a_gap_proves_nothing() {
     for (txn, is_proof) in [(set(1), true), (set(2), false), (Txn::Delete(path()), false)] {
         let disk = disk();
         let boundary = start_epoch(&disk, 3, txn, true);
-        let proof = history(&disk).prove_adjacent(&disk, boundary, TreeOptions::default());
+        let proof = history(&disk).prove_adjacent(
+            &disk,
+            boundary,
+            TreeOptions::default().keeping(&Values::All),
+        );
         assert_eq!(proof.is_ok(), is_proof);
     }
 }
@@ -199,7 +207,11 @@ fn a_fuzzy_snapshot_is_avoided_for_points_that_it_has_passed() {
     snap_store::save(&disk, &dirs().snap_dir(), &fuzzy, SnapshotOptions::default()).unwrap();
     assert_eq!(created(&tree_at(&disk, Some(FIRST + 3)).unwrap()), 3);
     disk.remove(&dirs().snap_dir().join("snapshot.0")).unwrap();
-    let state = |zxid| history(&disk).state_at(&disk, Some(zxid), TreeOptions::default()).unwrap();
+    let state = |zxid| {
+        history(&disk)
+            .state_at(&disk, Some(zxid), TreeOptions::default().keeping(&Values::All))
+            .unwrap()
+    };
     assert!(!state(FIRST + 3).is_exact);
     assert!(state(FIRST + 4).is_exact);
 }
@@ -208,7 +220,7 @@ fn a_fuzzy_snapshot_is_avoided_for_points_that_it_has_passed() {
 /// `None` if it does not trust its data.
 fn start(disk: &MemDisk, is_member: bool) -> Option<(usize, i64)> {
     let (layout, options) = (&dirs(), &RecoveryOptions::default());
-    let dir = DataDir { disk, layout, options, clock: &|| 0 };
+    let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
     if !is_member {
         return dir.open_standalone().ok().map(|it| (created(&it.tree), epoch_of(it.last_zxid)));
     }
@@ -222,7 +234,7 @@ fn a_crash_during_a_restore_leaves_the_old_data_the_new_or_none() {
     let (layout, options) = (&dirs(), &RecoveryOptions::default());
     let restore = |target: &MemDisk, is_member| {
         let mut tree = tree_at(&disk(), Some(FIRST + 1)).unwrap();
-        let dir = DataDir { disk: target, layout, options, clock: &|| 0 };
+        let dir = DataDir { disk: target, layout, options, values: &Values::All, clock: &|| 0 };
         dir.restore(&mut tree, Restore { is_member, source_epoch: 1 })
     };
     for (is_member, unsynced) in
@@ -253,7 +265,7 @@ fn epochs_that_would_overflow_are_refused() {
     let (disk, layout, options) = (&disk(), &dirs(), &RecoveryOptions::default());
     let (files, mut tree) = (disk.files(), DataTree::new(TreeOptions::default()));
     tree.set_last_zxid(epoch_start(1 << 30));
-    let dir = DataDir { disk, layout, options, clock: &|| 0 };
+    let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
     assert!(dir.restore(&mut tree, Restore { is_member: true, source_epoch: 0 }).is_err());
     assert_eq!(disk.files(), files);
 }

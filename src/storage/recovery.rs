@@ -16,7 +16,7 @@ use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::txnlog;
 use super::watermark::Watermark;
-use crate::tree::{DataTree, FrozenTree, TreeOptions};
+use crate::tree::{DataTree, FrozenTree, TreeOptions, Values};
 use crate::wire::{Reader, Record, TxnDigest, TxnRecord, counter_of, epoch_of, epoch_start};
 
 /// The most that a replay keeps in memory for learners. They get the rest from the logs.
@@ -109,7 +109,7 @@ pub fn recover(
     options: &RecoveryOptions,
     clock: &dyn Fn() -> i64,
 ) -> Result<Recovered> {
-    recover_verified(disk, layout, options, clock, None)
+    recover_verified(disk, layout, options, &Values::All, clock, None)
 }
 
 /// As [`recover`]. With a watermark, a missing transaction is an error, and no log is modified.
@@ -117,6 +117,7 @@ pub(super) fn recover_verified(
     disk: &dyn Disk,
     layout: &Layout,
     options: &RecoveryOptions,
+    values: &Values,
     clock: &dyn Fn() -> i64,
     watermark: Option<&Watermark>,
 ) -> Result<Recovered> {
@@ -124,7 +125,8 @@ pub(super) fn recover_verified(
     set_aside::finish(disk, layout)?;
     let (snap_dir, log_dir) = (layout.snap_dir(), layout.log_dir());
     let start = clock();
-    let loaded = snap_store::load_newest(disk, &snap_dir, &log_dir, options.tree)?;
+    let loaded =
+        snap_store::load_newest_with(disk, &snap_dir, &log_dir, options.tree.keeping(values))?;
     let mut stats = RecoveryStats { snapshot_ms: clock() - start, ..RecoveryStats::default() };
     let (snapshot, tree) = match loaded {
         Some((file, tree)) => (Some(file), tree),

@@ -13,7 +13,7 @@ use super::layout::{self, Compression};
 use super::log_reader::LogCursor;
 use super::snapshot::{self, TERMINATOR};
 use crate::base::handoff::{self, Pass};
-use crate::tree::{DataTree, FrozenTree, TreeOptions};
+use crate::tree::{DataTree, FrozenTree, LoadOptions, TreeOptions, Values};
 
 /// Bytes handed to the medium at once.
 const CHUNK: usize = 256 << 10;
@@ -297,13 +297,22 @@ pub(super) fn unpacked(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<Box<d
 
 /// Loads one snapshot.
 pub fn load(disk: &dyn Disk, file: &SnapshotFile, options: TreeOptions) -> io::Result<DataTree> {
-    snapshot::read_file(unpacked(disk, file)?, file.zxid, options)
+    load_with(disk, file, options.keeping(&Values::All))
+}
+
+pub(super) fn load_with(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    options: LoadOptions<'_>,
+) -> io::Result<DataTree> {
+    snapshot::read_with(unpacked(disk, file)?, Some(file.zxid), options)
 }
 
 /// The memory that loading a snapshot takes, if that exceeds `limit`.
 pub(crate) fn memory_above(
     disk: &dyn Disk,
     path: &Path,
+    values: &Values,
     limit: usize,
 ) -> io::Result<Option<usize>> {
     let size = disk.stat(path)?.len;
@@ -311,8 +320,8 @@ pub(crate) fn memory_above(
     if compression_of(path) == Compression::None && size < limit as u64 / 2 {
         return Ok(None);
     }
-    let bytes =
-        snapshot::measure(unpacked(disk, &SnapshotFile { zxid: 0, path: path.into(), size })?)?;
+    let file = SnapshotFile { zxid: 0, path: path.into(), size };
+    let bytes = snapshot::measure(unpacked(disk, &file)?, values)?;
     Ok((bytes > limit).then_some(bytes))
 }
 
@@ -321,9 +330,9 @@ pub(crate) fn memory_above(
 fn load_finished(
     disk: &dyn Disk,
     file: &SnapshotFile,
-    options: TreeOptions,
+    options: LoadOptions<'_>,
 ) -> io::Result<Option<DataTree>> {
-    match load(disk, file, options) {
+    match load_with(disk, file, options) {
         Err(_) if !ends_whole(disk, file)? => Ok(None),
         loaded => {
             let tree = loaded?;
@@ -355,6 +364,15 @@ pub fn load_newest(
     dir: &Path,
     log_dir: &Path,
     options: TreeOptions,
+) -> Result<Option<(SnapshotFile, DataTree)>> {
+    load_newest_with(disk, dir, log_dir, options.keeping(&Values::All))
+}
+
+pub(super) fn load_newest_with(
+    disk: &dyn Disk,
+    dir: &Path,
+    log_dir: &Path,
+    options: LoadOptions<'_>,
 ) -> Result<Option<(SnapshotFile, DataTree)>> {
     let mut skipped = None;
     for file in snapshots(disk, dir)? {

@@ -13,7 +13,9 @@ use super::adler::Adler32;
 use super::compress::Finish;
 use super::znode_batch::{Fields, ZnodeBatch};
 use crate::base::handoff::{self, Pass};
-use crate::tree::{DataTree, FrozenTree, TreeBuilder, TreeOptions, ZxidDigest};
+use crate::tree::{
+    DataTree, FrozenTree, LoadOptions, TreeBuilder, TreeOptions, Values, ZxidDigest,
+};
 use crate::wire::jute::text;
 use crate::wire::{Acl, Put, Reader, Record, StatPersisted};
 
@@ -141,7 +143,16 @@ fn put_path(buf: &mut Vec<u8>, path: &[u8]) {
 /// Reads a snapshot file's content. `zxid` is the one in the file's name, which is the one that
 /// counts. Anything not as it should be is an error: the snapshot is then no snapshot.
 pub fn read_file(input: impl Read, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
-    read_sealed(input, Some(zxid), options, usize::MAX)
+    read_with(input, Some(zxid), options.keeping(&Values::All))
+}
+
+/// As [`read_file`], or without a zxid as [`read_nameless`].
+pub(crate) fn read_with(
+    input: impl Read,
+    zxid: Option<i64>,
+    options: LoadOptions<'_>,
+) -> io::Result<DataTree> {
+    read_sealed(input, zxid, options, usize::MAX)
 }
 
 /// As [`read_file`], of a file whose name is not known: it has to say itself how far it goes.
@@ -156,13 +167,13 @@ pub(crate) fn read_upload(
     options: TreeOptions,
     max_field: usize,
 ) -> io::Result<DataTree> {
-    read_sealed(input, None, options, max_field)
+    read_sealed(input, None, options.keeping(&Values::All), max_field)
 }
 
 fn read_sealed(
     input: impl Read,
     zxid: Option<i64>,
-    options: TreeOptions,
+    options: LoadOptions<'_>,
     max_field: usize,
 ) -> io::Result<DataTree> {
     let mut decoder = Decoder { max_field, ..Decoder::new(input, READ_CHUNK, true) };
@@ -180,11 +191,11 @@ fn read_sealed(
 }
 
 /// The memory that the znodes of a snapshot file would take, without loading them.
-pub(super) fn measure(input: impl Read) -> io::Result<usize> {
+pub(super) fn measure(input: impl Read, values: &Values) -> io::Result<usize> {
     let options = TreeOptions { digest_enabled: false, ..TreeOptions::default() };
     let mut decoder = Decoder::new(input, READ_CHUNK, false);
     decoder.take(HEADER.len())?;
-    let builder = decoder.sessions_and_acls(options)?;
+    let builder = decoder.sessions_and_acls(options.keeping(values))?;
     let mut bytes = 0;
     decoder.nodes(&options, &mut |batch| {
         batch.drain(|path, data, _| {
@@ -361,7 +372,7 @@ impl<R: Read> Decoder<R> {
     }
 
     fn stream(&mut self, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
-        let builder = self.tree(options)?;
+        let builder = self.tree(options.keeping(&Values::All))?;
         let signature = self.buffer()?;
         if signature != STREAM_SIGNATURE.as_bytes() {
             let got = String::from_utf8_lossy(signature).into_owned();
@@ -370,7 +381,7 @@ impl<R: Read> Decoder<R> {
         builder.finish(zxid, None).map_err(|e| self.error(&e.to_string()))
     }
 
-    fn tree(&mut self, options: TreeOptions) -> io::Result<TreeBuilder> {
+    fn tree(&mut self, options: LoadOptions<'_>) -> io::Result<TreeBuilder> {
         let mut builder = self.sessions_and_acls(options)?;
         let build = |batch: &mut ZnodeBatch| {
             batch.drain(|path, data, Fields { position, acl_index, stat, digest }| {
@@ -378,12 +389,12 @@ impl<R: Read> Decoder<R> {
                 added.map_err(|error| invalid_at(*position, error))
             })
         };
-        handoff::run("snapshot-build", |pass| self.nodes(&options, pass), build)?;
+        handoff::run("snapshot-build", |pass| self.nodes(&options.tree, pass), build)?;
         Ok(builder)
     }
 
-    fn sessions_and_acls(&mut self, options: TreeOptions) -> io::Result<TreeBuilder> {
-        let mut builder = TreeBuilder::new(options);
+    fn sessions_and_acls(&mut self, options: LoadOptions<'_>) -> io::Result<TreeBuilder> {
+        let mut builder = TreeBuilder::with(options);
         for _ in 0..self.i32()? {
             let (id, timeout) = (self.i64()?, self.i32()?);
             builder.add_session(id, timeout);

@@ -23,7 +23,6 @@ use super::memory_guard;
 use super::remote::{self, DRY_RUN, Remote, Report};
 use crate::base::duration::{DAY, parse_duration};
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
-use crate::tree::Values;
 use plan::Policy;
 use source::{Point, Source};
 
@@ -103,7 +102,7 @@ fn backup(arguments: &Arguments) -> remote::Result<Report> {
     };
     let remote = Remote::new(arguments)?;
     let run = if arguments.has(DRY_RUN.long) { take::dry_run } else { take::run };
-    Ok(Values::None.during(|| run(&remote, &dir, keep))?)
+    Ok(run(&remote, &dir, keep)?)
 }
 
 fn restore(arguments: &Arguments) -> remote::Result<Report> {

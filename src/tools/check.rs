@@ -261,12 +261,12 @@ impl Report {
         self.collect_log();
         let before = self.clone();
         let stop = |it| _ = shortage.set(it);
-        let load = || match memory_guard::admit_newest(&*dry_run().disk, &storage.layout.snap_dir())
-        {
+        let dir = storage.layout.snap_dir();
+        let load = || match memory_guard::admit_newest(&*dry_run().disk, &dir, &Values::None) {
             Ok(()) => self.load_data(config, &dry_run, is_in_use),
             Err(found) => stop(found),
         };
-        memory_guard::watch(stop, || Values::None.during(load));
+        memory_guard::watch(stop, load);
         if let Some(shortage) = shortage.get() {
             // The failed reads say nothing about the files.
             *self = before;
@@ -281,7 +281,7 @@ impl Report {
         is_in_use: bool,
     ) {
         for attempts_left in (0..if is_in_use { READ_ATTEMPTS } else { 1 }).rev() {
-            match boot::open(&dry_run(), config.distributed) {
+            match boot::open_with(&dry_run(), config.distributed, &Values::None) {
                 // A running server may have changed the files while they were read.
                 Ok((.., state)) if state.is_recovering() && attempts_left > 0 => {
                     LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -290,8 +290,9 @@ impl Report {
                     let conflict = preflight::check_membership(config, &tree, &state).err();
                     self.errors.extend(conflict.map(|it| it.to_string()));
                     self.collect_log();
-                    let finding =
-                        boot::recover(&dry_run(), true).err().map(|error| error.to_string());
+                    let finding = boot::recover_with(&dry_run(), true, &Values::None)
+                        .err()
+                        .map(|error| error.to_string());
                     self.would_recover = true;
                     return self.errors.push(finding.unwrap_or("Data directory is corrupt".into()));
                 }

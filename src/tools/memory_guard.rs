@@ -15,6 +15,7 @@ use crate::cli::{self, err, program};
 use crate::client::security;
 use crate::server::memory_detection::Cgroups;
 use crate::storage::{Disk, snap_store};
+use crate::tree::Values;
 
 const MAX_RESERVE: usize = 64 << 20;
 /// A command that uses less is never stopped.
@@ -58,18 +59,22 @@ fn spare_in(cgroups: &Cgroups) -> usize {
 
 /// Refuses a snapshot whose tree does not fit. One that cannot be read fails when it is loaded.
 /// Call under [`watch`], since a corrupt length or count makes even measuring take memory.
-pub(super) fn admit(disk: &dyn Disk, snapshot: Option<&Path>) -> Result<(), Shortage> {
+pub(super) fn admit(
+    disk: &dyn Disk,
+    snapshot: Option<&Path>,
+    values: &Values,
+) -> Result<(), Shortage> {
     let available = spare().max(SMALL_BYTES);
-    match snapshot.and_then(|path| snap_store::memory_above(disk, path, available).ok()?) {
+    match snapshot.and_then(|path| snap_store::memory_above(disk, path, values, available).ok()?) {
         None => Ok(()),
         needed => Err(Shortage { available, needed }),
     }
 }
 
 /// As [`admit`], for the newest snapshot in a directory.
-pub(super) fn admit_newest(disk: &dyn Disk, dir: &Path) -> Result<(), Shortage> {
+pub(super) fn admit_newest(disk: &dyn Disk, dir: &Path, values: &Values) -> Result<(), Shortage> {
     let snapshots = snap_store::snapshots(disk, dir).unwrap_or_default();
-    admit(disk, snapshots.first().map(|file| file.path.as_path()))
+    admit(disk, snapshots.first().map(|file| file.path.as_path()), values)
 }
 
 /// Runs `work`. If memory runs out meanwhile, another thread calls `stop`.

@@ -15,10 +15,11 @@ use crate::cli::{err, out};
 use crate::config::{self, Config, QuorumConfig};
 use crate::quorum::JointVerifier;
 use crate::quorum::stored_membership::{self, Configured};
-use crate::server::boot::{self, StorageSettings};
+use crate::server::boot::{self, Lock, StorageSettings};
 use crate::storage::StorageError;
 use crate::storage::data_dir::DataDir;
 use crate::transport::listener;
+use crate::tree::Values;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "recover",
@@ -118,7 +119,7 @@ fn recover_in(
     if !dry_run {
         lock(storage, config)?;
     }
-    let admit = || memory_guard::admit_newest(&*storage.disk, &layout.snap_dir());
+    let admit = || memory_guard::admit_newest(&*storage.disk, &layout.snap_dir(), &Values::All);
     memory_guard::or_exit(false, admit).map_err(RecoverError::Memory)?;
     let data_dir = storage.data_dir(&|| 0);
     let salvage = || DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage();
@@ -160,15 +161,11 @@ pub(super) fn membership_to_keep(storage: &StorageSettings, config: &Config) -> 
 }
 
 pub(super) fn lock(storage: &StorageSettings, config: &Config) -> Result<(), RecoverError> {
-    storage.layout.prepare(&*storage.disk, storage.recovery.create_dirs)?;
     loop {
-        match boot::lock_directories(storage, config.client_address.as_ref()) {
-            Ok(true) if is_java_running(storage, config) => return Err(RecoverError::Running),
-            Ok(true) => return Ok(()),
-            Ok(false) => {}
-            // The directories themselves were checked above.
-            Err(StorageError::Datadir(_)) => return Err(RecoverError::Running),
-            Err(error) => return Err(error.into()),
+        match boot::try_lock_directories(storage, config.client_address.as_ref())? {
+            Lock::Acquired if !is_java_running(storage, config) => return Ok(()),
+            Lock::Acquired | Lock::Held(_) => return Err(RecoverError::Running),
+            Lock::Released => {}
         }
     }
 }

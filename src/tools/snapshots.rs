@@ -16,7 +16,7 @@ use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcomman
 use crate::storage::excluded_files::original_name;
 use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::{RealDisk, layout};
-use crate::tree::{DataTree, NodeId, TreeOptions, Znode};
+use crate::tree::{DataTree, NodeId, TreeOptions, Values, Znode};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "snapshot",
@@ -87,7 +87,7 @@ pub(super) fn load(file: &str) -> Option<DataTree> {
     // A copy may have been renamed.
     let zxid = layout::snapshot_zxid(&name).unwrap_or(0);
     let snapshot = SnapshotFile { zxid, path: path.to_owned(), size: 0 };
-    let admit = || super::memory_guard::admit(&RealDisk, Some(path));
+    let admit = || super::memory_guard::admit(&RealDisk, Some(path), &Values::All);
     super::memory_guard::or_exit(false, admit).inspect_err(|shortage| err!("{shortage}")).ok()?;
     let load = || snap_store::load(&RealDisk, &snapshot, TreeOptions::default());
     match super::memory_guard::or_exit(false, load) {

@@ -38,6 +38,19 @@ impl fmt::Display for BuildError {
 
 impl std::error::Error for BuildError {}
 
+/// How to build a tree from a snapshot.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LoadOptions<'a> {
+    pub tree: TreeOptions,
+    pub values: &'a Values,
+}
+
+impl TreeOptions {
+    pub(crate) fn keeping(self, values: &Values) -> LoadOptions<'_> {
+        LoadOptions { tree: self, values }
+    }
+}
+
 /// Takes a snapshot's sessions, ACLs and nodes, in this order.
 #[derive(Debug)]
 pub struct TreeBuilder {
@@ -52,8 +65,12 @@ pub struct TreeBuilder {
 
 impl TreeBuilder {
     pub fn new(options: TreeOptions) -> Self {
-        let mut tree = DataTree::bare(options);
-        tree.values = Values::current();
+        Self::with(options.keeping(&Values::All))
+    }
+
+    pub(crate) fn with(options: LoadOptions<'_>) -> Self {
+        let mut tree = DataTree::bare(options.tree);
+        tree.values = options.values.clone();
         let acls = BTreeMap::from([(-1, AclId::OPEN)]);
         let bulk = Some(Bulk::new(tree.root()));
         Self { tree, rooted: false, acls, unknown_acls: 0, bulk }

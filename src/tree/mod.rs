@@ -33,6 +33,7 @@ pub use crate::base::hash::Seed;
 pub use acl::AclId;
 pub(crate) use acl::acl_bytes;
 pub use apply::{Applied, OnTrigger, Trigger};
+pub(crate) use build::LoadOptions;
 pub use build::{BuildError, TreeBuilder};
 pub(crate) use data_tree::ContainerScan;
 pub use data_tree::{CONFIG_NODE, DataTree, TreeOptions, split_path};

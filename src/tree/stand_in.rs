@@ -4,17 +4,10 @@
 //! the znode the same CRC. All digests are therefore those of the real tree. Data lengths and quota
 //! usage are not, and writing a snapshot of such a tree panics.
 
-use std::cell::RefCell;
-
 use super::digest::{content_crc, is_exempt};
 
 const LEN: usize = 8;
 const CRC_POLYNOMIAL: u32 = 0xedb8_8320;
-
-thread_local! {
-    // It belongs into `TreeOptions`, which is released and so cannot gain a field.
-    static CURRENT: RefCell<Values> = const { RefCell::new(Values::All) };
-}
 
 /// The values that a tree keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,22 +19,6 @@ pub(crate) enum Values {
 }
 
 impl Values {
-    /// Applies to the trees that `load` reads from snapshots on this thread, for their lifetime.
-    pub fn during<T>(self, load: impl FnOnce() -> T) -> T {
-        struct Restore(Values);
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                CURRENT.set(self.0.clone());
-            }
-        }
-        let _outer = Restore(CURRENT.replace(self));
-        load()
-    }
-
-    pub(super) fn current() -> Self {
-        CURRENT.with_borrow(Self::clone)
-    }
-
     fn keeps(&self, path: &str) -> bool {
         match self {
             Self::All => true,
@@ -102,8 +79,8 @@ mod tests {
         ["", "/a", "/a/b", "/a/bb", "/é", "/a/b/c", "/zookeeper", "/zookeeper/config"];
 
     /// Loads and changes a tree. Also returns its digest and real size after each step.
-    fn replayed() -> (DataTree, Vec<(i64, usize)>) {
-        let mut builder = TreeBuilder::new(TreeOptions::default());
+    fn replayed(values: &Values) -> (DataTree, Vec<(i64, usize)>) {
+        let mut builder = TreeBuilder::with(TreeOptions::default().keeping(values));
         for path in PATHS {
             builder.add_node(path, Some(&[7; 2000]), -1, &Default::default()).unwrap();
         }
@@ -140,8 +117,8 @@ mod tests {
             (Values::Around("/".into()), &[]),
         ];
         for (values, replaced) in rows {
-            let (tree, sums) = values.during(replayed);
-            let (real, real_sums) = replayed();
+            let (tree, sums) = replayed(&values);
+            let (real, real_sums) = replayed(&Values::All);
             assert_eq!(sums, real_sums);
             assert_eq!(tree.memory_bytes_with_values(), real.memory_bytes());
             assert!(real.freeze().has_data() && !tree.freeze().has_data());

@@ -6,9 +6,10 @@
 use super::error::Result;
 use super::manifest::Generation;
 use super::source::parse_zxid;
-use super::store::{Store, tree_options};
+use super::store::{Store, load_options};
 use crate::storage::RealDisk;
 use crate::tools::remote::Response;
+use crate::tree::Values;
 
 /// The earliest transaction that has left a trace on a server.
 #[derive(Clone, Copy)]
@@ -41,7 +42,8 @@ impl Origin {
             let history = store.history(generation, generation.logs.len());
             return Ok(history.time_at(&RealDisk, self.zxid) == Some(time));
         }
-        let state = store.history(generation, 0).state_at(&RealDisk, None, tree_options())?;
+        let state =
+            store.history(generation, 0).state_at(&RealDisk, None, load_options(&Values::None))?;
         let tree = state.replay.tree.freeze();
         let mut walk = tree.walk();
         while let Some(node) = walk.next_node() {

@@ -16,7 +16,7 @@ use crate::storage::point_in_time::{self, History, HistoryError, Position, State
 use crate::storage::{Disk, RealDisk, epoch};
 use crate::tools::memory_guard;
 use crate::tools::remote::{printable, progress};
-use crate::tree::{DataTree, TreeOptions};
+use crate::tree::{DataTree, LoadOptions, TreeOptions};
 use crate::wire::epoch_of;
 
 pub(super) const FUZZY: &str = "fuzzy snapshot. Java wrote it under load, so it holds \
@@ -139,15 +139,16 @@ pub(super) fn warn_of_damage(store: &Store) {
 
 impl Source {
     /// Compares digests even if `options` disable them.
-    pub fn load(&self, options: TreeOptions) -> Result<Loaded> {
-        let mut loaded = self.read(TreeOptions { digest_enabled: true, ..options })?;
-        if !options.digest_enabled {
+    pub fn load(&self, options: LoadOptions<'_>) -> Result<Loaded> {
+        let tree = TreeOptions { digest_enabled: true, ..options.tree };
+        let mut loaded = self.read(tree.keeping(options.values))?;
+        if !options.tree.digest_enabled {
             loaded.tree.disable_digest();
         }
         Ok(loaded)
     }
 
-    fn read(&self, options: TreeOptions) -> Result<Loaded> {
+    fn read(&self, options: LoadOptions<'_>) -> Result<Loaded> {
         progress(format_args!("Reading and verifying {}", self.path.display()));
         let metadata = fs::metadata(&self.path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => Error::NoSource(self.path.clone()),
@@ -178,8 +179,8 @@ impl Source {
         (files(&self.path), files(self.log_dir.as_ref().unwrap_or(&self.path)))
     }
 
-    fn load_snapshot(&self, options: TreeOptions) -> Result<Loaded> {
-        memory_guard::admit(&RealDisk, Some(&self.path))?;
+    fn load_snapshot(&self, options: LoadOptions<'_>) -> Result<Loaded> {
+        memory_guard::admit(&RealDisk, Some(&self.path), options.values)?;
         let state = point_in_time::load_snapshot(&RealDisk, &self.path, options)?;
         let zxid = state.replay.tree.last_zxid();
         if ![Point::Latest, Point::Zxid(zxid)].contains(&self.point) {
@@ -188,7 +189,7 @@ impl Source {
         Ok(Loaded::new(self, state, 0))
     }
 
-    fn load_data_directory(&self, options: TreeOptions) -> Result<Loaded> {
+    fn load_data_directory(&self, options: LoadOptions<'_>) -> Result<Loaded> {
         let (snap_dir, log_dir) = self.directories();
         let history = History::in_directories(&RealDisk, &snap_dir, &log_dir)?;
         if !history.has_snapshots() {
@@ -224,7 +225,7 @@ impl Source {
                 }
             },
         };
-        memory_guard::admit(&RealDisk, history.snapshot_for(zxid))?;
+        memory_guard::admit(&RealDisk, history.snapshot_for(zxid), options.values)?;
         let state = history.state_at(&RealDisk, zxid, options);
         let state = state.map_err(|error| refusal(error.into(), zxid))?;
         if !state.is_exact && (has_logs || zxid.is_some()) {
@@ -245,7 +246,7 @@ impl Source {
         Ok(loaded)
     }
 
-    fn load_backup(&self, store: &Store, options: TreeOptions) -> Result<Loaded> {
+    fn load_backup(&self, store: &Store, options: LoadOptions<'_>) -> Result<Loaded> {
         if store.manifest.generations.is_empty() {
             return Err(Error::NoSource(self.path.clone()));
         }
@@ -254,7 +255,11 @@ impl Source {
             Point::Zxid(zxid) => (select(store, Some(zxid))?, zxid),
             Point::Time(time) => timeline::locate(store, time.ms)?,
         };
-        memory_guard::admit(&RealDisk, store.history(generation, 0).snapshot_for(None))?;
+        memory_guard::admit(
+            &RealDisk,
+            store.history(generation, 0).snapshot_for(None),
+            options.values,
+        )?;
         let state = state_in(store, generation, zxid, options)
             .map_err(|error| error.near(store.nearest(generation, zxid)))?;
         let epochs = store.manifest.generations.iter().map(|it| epoch_of(it.last_zxid));
@@ -276,7 +281,7 @@ fn state_in(
     store: &Store,
     generation: &Generation,
     zxid: i64,
-    options: TreeOptions,
+    options: LoadOptions<'_>,
 ) -> Result<State> {
     // A corrupt log loses only the restore points from its first transaction on.
     let (history, damage) = store.intact_history(generation)?;

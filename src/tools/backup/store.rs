@@ -17,7 +17,7 @@ use crate::storage::layout::VERSION_DIR;
 use crate::storage::point_in_time::History;
 use crate::storage::{Disk, RealDisk, SnapshotFile, disk};
 use crate::tools::owner::Writer;
-use crate::tree::{Seed, TreeOptions};
+use crate::tree::{LoadOptions, Seed, TreeOptions, Values};
 use crate::wire::identity::EnsembleId;
 
 const LOCK_NAME: &str = "backup.lock";
@@ -29,8 +29,9 @@ const BUFFER: usize = 256 << 10;
 const MAX_DIRTY: u64 = 1 << 20;
 
 /// For a tree that no server's configuration applies to.
-pub(super) fn tree_options() -> TreeOptions {
+pub(super) fn load_options(values: &Values) -> LoadOptions<'_> {
     TreeOptions { seed: Seed(boot::random(), boot::random()), ..TreeOptions::default() }
+        .keeping(values)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -161,7 +162,7 @@ impl Store {
     pub fn nearest(&self, generation: &Generation, zxid: i64) -> Vec<(i64, Option<i64>)> {
         let up_to = |generation: &Generation, zxid| {
             let (history, _) = self.intact_history(generation).ok()?;
-            let zxid = history.nearest(&RealDisk, zxid, tree_options())[0]?;
+            let zxid = history.nearest(&RealDisk, zxid, load_options(&Values::None))[0]?;
             Some((zxid, history.time_at(&RealDisk, zxid).or(Some(generation.from))))
         };
         let all = self.manifest.generations.iter();

@@ -9,7 +9,7 @@ use std::{iter, thread};
 use super::error::{Error, Result};
 use super::plan::{Exception, Live, Plan, Policy, Tally, Write};
 use super::source::{Loaded, Source};
-use super::store::tree_options;
+use super::store::load_options;
 use crate::admin::Json;
 use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
 use crate::client::multi::{self, Op, OpResult};
@@ -60,7 +60,7 @@ impl Counts {
 type Failures = BTreeMap<i32, Tally>;
 
 pub(super) fn run(remote: &Remote, source: &Source, path: &str, policy: Policy) -> Result<Report> {
-    let loaded = Values::Around(path.into()).during(|| source.load(tree_options()))?;
+    let loaded = source.load(load_options(&Values::Around(path.into())))?;
     let dry_run = policy.is_dry_run;
     let tree = &loaded.tree;
     let top = tree.lookup(path).filter(|id| tree.node(*id).kind() != EphemeralKind::Normal);

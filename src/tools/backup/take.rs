@@ -13,7 +13,7 @@ use super::error::{Error, Result};
 use super::lineage::Origin;
 use super::manifest::{Generation, Manifest, Range};
 use super::source::{self, parse_zxid};
-use super::store::{Ensemble, Incoming, Store, tree_options};
+use super::store::{Ensemble, Incoming, Store, load_options};
 use super::time;
 use super::warnings::warn;
 use crate::admin::Json;
@@ -304,7 +304,7 @@ impl Backup {
         let latest = self.store.manifest.runs().next_back();
         let holds = |generation: &Generation| {
             let history = self.store.history(generation, generation.logs.len());
-            let state = history.state_at(&RealDisk, Some(zxid), tree_options());
+            let state = history.state_at(&RealDisk, Some(zxid), load_options(&Values::None));
             state.is_ok_and(|state| state.replay.tree.digest() == digest)
         };
         // After a resync from Java, a member's zxid may be the start of an epoch.
@@ -349,7 +349,7 @@ impl Backup {
         // The server closes a connection that stalls, so the download comes before the replay.
         let file = self.download_log(&mut transactions)?;
         let history = self.store.history(&newest, newest.logs.len());
-        let mut replay = match history.state_at(&RealDisk, None, tree_options()) {
+        let mut replay = match history.state_at(&RealDisk, None, load_options(&Values::None)) {
             Ok(state) => state.replay,
             Err(error) => return Ok(Step::Snapshot(Some(Gap::Corrupt(error.into())))),
         };
@@ -419,7 +419,7 @@ impl Backup {
             return Ok(Step::Snapshot(Some(Gap::NoMemory(bytes))));
         };
         let history = self.store.history(newest, newest.logs.len());
-        let state = Values::All.during(|| history.state_at(&RealDisk, None, tree_options()))?;
+        let state = history.state_at(&RealDisk, None, load_options(&Values::All))?;
         // The process is about to exit.
         let tree = &*mem::ManuallyDrop::new(state.replay.tree);
         if tree.zxid_digest() != verified {
@@ -596,8 +596,8 @@ fn replay_log(
 /// Reads a snapshot to its end. Java does not say how it is compressed, but its first byte does.
 fn read_snapshot(input: impl Read, zxid: i64) -> io::Result<(DataTree, Compression)> {
     let mut input = BufReader::new(input);
-    let options = tree_options();
-    let read = |input: &mut dyn Read| snapshot::read_file(input, zxid, options);
+    let options = load_options(&Values::None);
+    let read = |input: &mut dyn Read| snapshot::read_with(input, Some(zxid), options);
     let loaded = match input.fill_buf()?.first() {
         Some(byte) if *byte == GZIP_MAGIC[0] => {
             (read(&mut GzipReader::new(&mut input)?)?, Compression::Gzip)

@@ -18,6 +18,7 @@ use crate::storage::{self, RealDisk, set_aside};
 use crate::tools::data_dirs::DataDirs;
 use crate::tools::recover::{self, RecoverError};
 use crate::tools::remote::{self, LocalServer, Member, Remote, Report, printable, progress};
+use crate::tree::Values;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -94,7 +95,7 @@ fn lock(dirs: &DataDirs, config: &Config) -> Result<()> {
 
 /// The source may be the server's own data directory, which the restore replaces.
 fn load(storage: &StorageSettings, source: &mut Source) -> Result<Loaded> {
-    let options = storage.recovery.tree;
+    let options = storage.recovery.tree.keeping(&Values::All);
     let identity = |dir: &Path| fs::metadata(dir).map(|it| (it.dev(), it.ino())).ok();
     let own = identity(&storage.layout.snap_dir());
     if own.is_none() || own != identity(&source.directories().0) {
@@ -135,7 +136,8 @@ fn find_set_aside(
         let log_dir = folders().find(|it| it != &path && it.file_name() == path.file_name());
         Source { path: path.clone(), log_dir: log_dir.cloned(), point }
     });
-    let mut states = sources.filter_map(|source| source.load(storage.recovery.tree).ok());
+    let mut states =
+        sources.filter_map(|source| source.load(storage.recovery.tree.keeping(&Values::All)).ok());
     states.find(is_target)
 }
 

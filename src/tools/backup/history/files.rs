@@ -9,7 +9,7 @@ use crate::storage::point_in_time::{History, Stamp};
 use crate::storage::{RealDisk, StorageError, committed, last_log};
 use crate::tools::backup::error::Error as BackupError;
 use crate::tools::backup::source::Source;
-use crate::tools::backup::store::{Store, tree_options};
+use crate::tools::backup::store::{Store, load_options};
 use crate::tools::remote::{Error, Result};
 use crate::tree::Values;
 use crate::wire::{TxnHeader, counter_of};
@@ -130,11 +130,13 @@ fn find_runs(
 /// At a change of leader, Java's files may prove this only through digests. That takes a replay,
 /// which is not worth it before the period in question.
 fn continues(history: &History, last: i64, next: &TxnHeader, period: Period) -> bool {
-    let prove = || history.prove_adjacent(&RealDisk, (last, next.zxid), tree_options()).is_ok();
+    let prove = || {
+        history.prove_adjacent(&RealDisk, (last, next.zxid), load_options(&Values::None)).is_ok()
+    };
     history.is_adjacent(last, next.zxid).is_ok_and(|is_proven| {
         is_proven
             || is_within_log(history, last, next.zxid)
-            || !period.starts_after(next.time) && Values::None.during(prove)
+            || !period.starts_after(next.time) && prove()
     })
 }
 
