@@ -342,12 +342,7 @@ pub(crate) fn open_with(
 
 /// Answers a running member's order to reload its tree. Damaged files give a tree at zxid −1.
 pub fn reload(settings: &StorageSettings) -> Result<Event, StorageError> {
-    let clock = stopwatch();
-    let data_dir = settings.data_dir(&clock);
-    let recovered = match data_dir.load() {
-        Err(error) if data_dir.is_damage(&error) => data_dir.recovering(&error.finding()).0,
-        loaded => loaded?,
-    };
+    let recovered = settings.data_dir(&stopwatch()).reload()?;
     let recent = ring(&recovered.committed, settings.recovery.committed_log);
     Ok(Event::Reloaded { tree: Box::new(recovered.tree), recent })
 }

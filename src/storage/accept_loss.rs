@@ -1,6 +1,7 @@
 //! Accepts data loss at the operator's request: keeps the longest consistent prefix of the history.
 //! Transactions after a gap are not applied, because the result would be a tree that never existed.
 
+use super::damage::Damage;
 use super::data_dir::DataDir;
 use super::error::{Result, StorageError};
 use super::last_log::{Mismatch, Problem};
@@ -17,7 +18,7 @@ use crate::wire::{Reader, Record, TxnRecord, counter_of, epoch_of, epoch_start};
 pub(crate) struct Salvage {
     pub tree: DataTree,
     /// What is wrong with the logs or snapshots; `None` if the tree holds all that they do.
-    pub damage: Option<StorageError>,
+    pub damage: Option<Damage>,
 }
 
 impl DataDir<'_> {
@@ -59,23 +60,23 @@ impl DataDir<'_> {
                 self.without_logs(mismatch)
             }
             (Ok(recovered), _) => {
-                Ok(Salvage { tree: recovered.tree, damage: mismatch.map(|it| it.as_damage()) })
+                Ok(Salvage { tree: recovered.tree, damage: mismatch.map(Damage::Directories) })
             }
             (Err(error), _) if self.is_damage(&error) => {
                 let limit =
                     if let StorageError::Gap { last, .. } = error { last } else { i64::MAX };
                 Ok(Salvage {
                     tree: self.consistent_prefix(limit, &watermark)?,
-                    damage: Some(error),
+                    damage: Some(Damage::Unreadable(error)),
                 })
             }
             (Err(error), _) => Err(error),
         }
     }
 
-    fn without_logs(&self, mismatch: &Mismatch<'_>) -> Result<Salvage> {
+    fn without_logs(&self, mismatch: &Mismatch) -> Result<Salvage> {
         let tree = self.consistent_prefix(0, &Watermark::default())?;
-        Ok(Salvage { tree, damage: Some(mismatch.as_damage()) })
+        Ok(Salvage { tree, damage: Some(Damage::Directories(mismatch.clone())) })
     }
 
     fn consistent_prefix(&self, limit: i64, watermark: &Watermark) -> Result<DataTree> {

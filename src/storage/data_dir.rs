@@ -1,8 +1,9 @@
-//! Opens a data directory at startup, and decides whether the server can trust its contents.
+//! Opens a data directory at startup: reads its state files, and does what `startup.rs` decides.
 //!
 //! Invariants: damage is recorded in `memberState` before the member talks to a peer, and the logs
 //! and snapshots of a damaged member are not modified until they are set aside.
 
+use std::fmt::Display;
 use std::io::ErrorKind;
 
 use super::disk::{self, Disk};
@@ -13,6 +14,7 @@ use super::layout::{self, Layout};
 use super::log_reader::log_files;
 use super::member_state::{self, MemberState, Scope};
 use super::recovery::{Flaw, Recovered, RecoveryOptions, recover_verified};
+use super::startup::{self, Files, Found, Mode, Obstacle, Plan, Warning};
 use super::watermark::{self, Watermark};
 use super::{ensemble_id, epoch_floor, set_aside, snap_store};
 use crate::config::QuorumConfig;
@@ -34,8 +36,21 @@ pub(crate) struct DataDir<'a> {
 impl DataDir<'_> {
     /// Loads the database; fails if a transaction is known to be missing.
     pub fn load(&self) -> Result<Recovered> {
-        self.check_member_dirs()?;
-        self.load_with(&Watermark::load_for_replay(self.disk, self.layout)?)
+        self.try_load().map_err(|obstacle| self.error_for(obstacle))
+    }
+
+    /// As [`Self::load`], for a running member. Damaged files give a tree at zxid −1.
+    pub fn reload(&self) -> Result<Recovered> {
+        self.try_load().or_else(|obstacle| match obstacle {
+            Obstacle::Damage(damage) => Ok(self.recovering(damage).0),
+            obstacle => Err(self.error_for(obstacle)),
+        })
+    }
+
+    fn try_load(&self) -> std::result::Result<Recovered, Obstacle> {
+        self.files()?.check_directories()?;
+        let watermark = Watermark::load_for_replay(self.disk, self.layout)?;
+        self.load_with(&watermark).map_err(|error| self.obstacle_of(error))
     }
 
     pub(super) fn load_with(&self, watermark: &Watermark) -> Result<Recovered> {
@@ -51,7 +66,7 @@ impl DataDir<'_> {
 
     /// Whether `dataDir` and `dataLogDir` fail to belong together. This precedes recovery, which
     /// modifies logs.
-    pub(super) fn mismatch(&self) -> Result<Option<Mismatch<'_>>> {
+    pub(super) fn mismatch(&self) -> Result<Option<Mismatch>> {
         self.layout.prepare(self.disk, self.options.create_dirs)?;
         set_aside::finish(self.disk, self.layout)?;
         last_log::forget_if_wiped(self.disk, self.layout)?;
@@ -61,49 +76,66 @@ impl DataDir<'_> {
         Ok(mismatch.filter(|it| !(needs_snapshot && it.problem == Problem::MissingSnapshots)))
     }
 
-    fn check_standalone_dirs(&self) -> Result<()> {
-        let Some(mismatch) = self.mismatch()? else { return Ok(()) };
-        if last_log::is_superseded(self.disk, self.layout, self.options.tree.keeping(self.values))?
-        {
-            log::warn!(
+    fn files(&self) -> Result<Files> {
+        Ok(Files {
+            // First, since it completes an interrupted replacement of the history.
+            mismatch: self.mismatch()?,
+            snap_dir: self.layout.snap_dir(),
+            present: startup::NAMES.into_iter().filter(|name| self.has(name)).collect(),
+            has_snapshot: !snap_store::snapshots(self.disk, &self.layout.snap_dir())?.is_empty(),
+            newest_log: log_files(self.disk, &self.layout.log_dir())?.pop().map(|(zxid, _)| zxid),
+        })
+    }
+
+    fn find(&self) -> Result<Found> {
+        let Self { disk, layout, options, values, .. } = *self;
+        let files = self.files()?;
+        let current = self.epoch(epoch::CURRENT);
+        Ok(Found {
+            state: MemberState::load(disk, layout),
+            watermark: Watermark::load_for_replay(disk, layout),
+            current_epoch: current.and_then(|it| self.epoch(epoch::ACCEPTED).and(Ok(it))),
+            was_standalone: last_log::is_of_standalone(disk, layout)?,
+            is_superseded: match files.mismatch {
+                Some(_) => last_log::is_superseded(disk, layout, options.tree.keeping(values)),
+                None => Ok(false),
+            },
+            files,
+        })
+    }
+
+    /// Makes the plan, and executes it up to its obstacle.
+    fn begin(&self, mode: Mode) -> Result<Plan> {
+        self.discard_obsolete_state()?;
+        self.accept_import()?;
+        let plan = startup::plan(self.find()?, mode, self.options.trust_empty);
+        match &plan.warning {
+            Some(Warning::Superseded(mismatch)) => log::warn!(
                 "{mismatch}. Starting from the snapshot of the last clean stop, which has all \
                  writes unless Java or an earlier release has run since. Check the mount of \
                  dataLogDir"
-            );
-        } else if mismatch.has_own_dirs {
-            log::warn!(
+            ),
+            Some(Warning::FilesReplaced(mismatch)) => log::warn!(
                 "{mismatch}. Starting from the files as they are. Unless you have restored or \
                  replaced them, writes are missing"
-            );
-        } else {
-            return Err(mismatch.as_refusal());
+            ),
+            None => {}
         }
-        Ok(())
-    }
-
-    /// The watermark decides whether a member's log is missing, since a leader may have had it
-    /// truncated. An operator who deletes the watermark vouches for the logs.
-    fn check_member_dirs(&self) -> Result<()> {
-        let Some(mismatch) = self.mismatch()? else { return Ok(()) };
-        let is_damage = match mismatch.problem {
-            Problem::MissingLog(_) => false,
-            Problem::ForeignLog(_) => self.has(watermark::FILE_NAME),
-            Problem::MissingSnapshots => self.newest_log()? > 0,
-        };
-        if is_damage { Err(mismatch.as_damage()) } else { Ok(()) }
+        if plan.removes_state_files {
+            last_log::forget(self.disk, self.layout)?;
+            self.forget_membership()?;
+        }
+        Ok(plan)
     }
 
     /// A standalone server has no peer to resync from, so damage is an error. Its history now
     /// continues outside any ensemble, so it forgets its former peers.
     pub fn open_standalone(&self) -> Result<Recovered> {
-        self.discard_obsolete_state()?;
-        self.accept_import()?;
-        let path = self.layout.snap_dir().join(member_state::FILE_NAME);
-        if MemberState::load(self.disk, self.layout)?.condition == Condition::Damaged {
-            return Err(StorageError::corrupt(&path, 0, "it marks this server as recovering"));
+        let plan = self.begin(Mode::Standalone)?;
+        if let Some(obstacle) = plan.obstacle {
+            return Err(self.error_for(obstacle));
         }
-        self.check_standalone_dirs()?;
-        let recovered = self.load()?;
+        let recovered = self.load_with(&plan.watermark)?;
         last_log::refresh(self.disk, self.layout, recovered.last_zxid, false)?;
         if counter_of(recovered.last_zxid.max(0)) > 0
             && self.newest_log()? == 0
@@ -150,7 +182,7 @@ impl DataDir<'_> {
     /// that is gone. The member counts as restored, so it never outvotes a peer that remembers it.
     pub(super) fn accept_import(&self) -> Result<()> {
         let is_import =
-            |it: &Mismatch<'_>| it.has_own_dirs && matches!(it.problem, Problem::ForeignLog(_));
+            |it: &Mismatch| it.has_own_dirs && matches!(it.problem, Problem::ForeignLog(_));
         let Some(mismatch) = self.mismatch()?.filter(is_import) else { return Ok(()) };
         if !self.has(watermark::FILE_NAME) || !self.is_sound() {
             return Ok(());
@@ -205,30 +237,22 @@ impl DataDir<'_> {
         let disk = self.disk;
         let layout = self.layout;
         layout.prepare(disk, self.options.create_dirs)?;
-        self.discard_obsolete_state()?;
-        self.accept_import()?;
-        let has_epochs = self.has(epoch::CURRENT) || self.has(epoch::ACCEPTED);
-        if !has_epochs && last_log::is_of_standalone(disk, layout)? {
-            // A standalone server is becoming a member, so no peer has its data yet.
-            self.check_standalone_dirs()?;
-        }
-        if !has_epochs && log_files(disk, &layout.log_dir())?.is_empty() {
-            // A script that knows only Java's files has wiped or restored the directory.
-            last_log::forget(disk, layout)?;
-            self.forget_membership()?;
-        }
-        let (mut watermark, mut state) = Default::default();
-        let (recovered, epochs) = match self.load_member(&mut watermark, &mut state) {
-            Ok(Some(loaded)) => loaded,
-            Ok(None) => self.recovering("found before the last restart"),
-            Err(error) if self.is_damage(&error) => {
+        let Plan { obstacle, mut watermark, mut state, .. } = self.begin(Mode::Member)?;
+        let loaded = match obstacle {
+            Some(obstacle) => Err(obstacle),
+            None => self.load_member(&mut watermark, &mut state).map_err(|e| self.obstacle_of(e)),
+        };
+        let (recovered, epochs) = match loaded {
+            Ok(loaded) => loaded,
+            Err(Obstacle::Recovering) => self.recovering("found before the last restart"),
+            Err(Obstacle::Damage(damage)) => {
                 state.condition = Condition::Damaged;
                 state.damaged_at = watermark.zxid;
                 state.scope = Some(Scope::UNLIMITED);
                 state.save(disk, layout)?;
-                self.recovering(&error.finding())
+                self.recovering(damage)
             }
-            Err(error) => return Err(error),
+            Err(Obstacle::Refusal(error)) => return Err(error),
         };
         state.scope.take_if(|scope| *scope == Scope::UNLIMITED);
         let joined = watermark.current_epoch.max(self.readable_epoch(epoch::CURRENT));
@@ -247,32 +271,16 @@ impl DataDir<'_> {
         Ok((recovered, epochs, state))
     }
 
-    /// Returns `None` if the member is already marked as damaged. Fills in `mark` and `state` as
-    /// far as they are readable.
+    /// Loads the data of a member, and updates `mark` and `state` from it.
     fn load_member(
         &self,
         mark: &mut Watermark,
         state: &mut MemberState,
-    ) -> Result<Option<(Recovered, Epochs)>> {
+    ) -> Result<(Recovered, Epochs)> {
         let disk = self.disk;
         let dir = self.layout.snap_dir();
-        *mark = Watermark::load_for_replay(disk, self.layout).inspect_err(|_| {
-            *state = MemberState::load(disk, self.layout).unwrap_or_default();
-        })?;
-        *state = MemberState::load(disk, self.layout)?;
-        if state.condition == Condition::Damaged {
-            // An upgrade from ZooKeeper 3.4 that was first tried without `snapshot.trust.empty`.
-            let is_upgrade = self.options.trust_empty && state.voters.is_empty() && mark.zxid == 0;
-            if !is_upgrade || !snap_store::snapshots(disk, &dir)?.is_empty() {
-                return Ok(None);
-            }
-            state.condition = Condition::Intact;
-        }
-        self.check_files_exist(state)?;
         let current = self.epoch(epoch::CURRENT)?;
         let accepted = self.epoch(epoch::ACCEPTED)?;
-        current.map_or(Ok(()), |current| self.check_epoch(current, mark))?;
-        self.check_member_dirs()?;
         let recovered = self.load_with(mark)?;
         last_log::refresh(disk, self.layout, recovered.last_zxid, true)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
@@ -302,25 +310,12 @@ impl DataDir<'_> {
         }
         mark.zxid = recovered.last_zxid;
         mark.current_epoch = epochs.current;
-        Ok(Some((recovered, epochs)))
+        Ok((recovered, epochs))
     }
 
     /// Whether another program has joined `epoch`, since that leaves the watermark behind.
     fn is_foreign_epoch(&self, epoch: i64, mark: &Watermark) -> Result<bool> {
         Ok(epoch > mark.current_epoch && self.newest_log()? > mark.zxid)
-    }
-
-    /// `memberState` is created before the watermark, and lists voters only once all files exist.
-    fn check_files_exist(&self, state: &MemberState) -> Result<()> {
-        let required: &[&str] = match state.voters.is_empty() {
-            false => &[watermark::FILE_NAME, epoch::CURRENT, epoch::ACCEPTED],
-            true if self.has(watermark::FILE_NAME) => &[member_state::FILE_NAME],
-            true => &[],
-        };
-        required.iter().find(|name| !self.has(name)).map_or(Ok(()), |name| {
-            let path = self.layout.snap_dir().join(name);
-            Err(StorageError::Epoch(format!("{} is missing", path.display())))
-        })
     }
 
     /// Reads an epoch file. A leader could not choose a later epoch than one that is out of range.
@@ -334,25 +329,24 @@ impl DataDir<'_> {
         }
     }
 
-    /// Checks `currentEpoch`. Every server writes a snapshot before it joins its first epoch.
-    fn check_epoch(&self, current: i64, mark: &Watermark) -> Result<()> {
-        let dir = self.layout.snap_dir();
-        let mut files = layout::list(self.disk, &dir)?;
-        files.extend(layout::list(self.disk, &self.layout.log_dir())?);
-        let is_data = |name: &str| layout::snapshot_zxid(name).or(layout::log_zxid(name)).is_some();
-        let contradiction = if current < mark.current_epoch {
-            format!("this server had joined epoch {}", mark.current_epoch)
-        } else if current > 0 && !files.iter().any(|file| is_data(&file.name)) {
-            "there is no snapshot and no transaction log".into()
-        } else {
-            return Ok(());
-        };
-        let dir = dir.display();
-        Err(StorageError::Epoch(format!("currentEpoch in {dir} is {current}, but {contradiction}")))
+    fn obstacle_of(&self, error: StorageError) -> Obstacle {
+        if self.is_damage(&error) { error.into() } else { Obstacle::Refusal(error) }
+    }
+
+    /// The error of a caller that cannot resync.
+    fn error_for(&self, obstacle: Obstacle) -> StorageError {
+        match obstacle {
+            Obstacle::Recovering => {
+                let path = self.layout.snap_dir().join(member_state::FILE_NAME);
+                StorageError::corrupt(&path, 0, "it marks this server as recovering")
+            }
+            Obstacle::Damage(damage) => damage.into_error(),
+            Obstacle::Refusal(error) => error,
+        }
     }
 
     /// Whether the error proves that data is lost. A file that cannot be accessed proves nothing.
-    pub fn is_damage(&self, error: &StorageError) -> bool {
+    pub(super) fn is_damage(&self, error: &StorageError) -> bool {
         let is_denied = |file: &snap_store::SnapshotFile| {
             self.disk.open(&file.path).is_err_and(|e| e.kind() == ErrorKind::PermissionDenied)
         };
@@ -369,7 +363,7 @@ impl DataDir<'_> {
 
     /// Logs the damage and returns what a recovering member starts with. It preserves
     /// `acceptedEpoch` if that file is readable.
-    pub fn recovering(&self, finding: &str) -> (Recovered, Epochs) {
+    fn recovering(&self, finding: impl Display) -> (Recovered, Epochs) {
         log::error!(
             "Unable to load database on disk. Data directory is damaged: {}: {finding}. This \
              server is recovering: it will resync from a leader automatically, and does not vote \

@@ -260,7 +260,7 @@ pub(super) fn restore_copy(disk: &dyn Disk, layout: &Layout) -> Result<()> {
 
 /// How the directories contradict the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Problem {
+pub(crate) enum Problem {
     /// The logs lack the transaction with this zxid.
     MissingLog(i64),
     /// The logs have another transaction with this zxid.
@@ -270,28 +270,23 @@ pub(super) enum Problem {
 }
 
 /// Files that contradict the record.
-#[derive(Debug)]
-pub(super) struct Mismatch<'a> {
+#[derive(Debug, Clone)]
+pub(crate) struct Mismatch {
     pub problem: Problem,
     /// The copy shows that no directory is missing: the files in them were deleted or replaced.
     pub has_own_dirs: bool,
-    layout: &'a Layout,
+    layout: Layout,
     /// Whether a snapshot has data that `ironkeeper recover` can keep.
     is_recoverable: bool,
     has_logs: bool,
 }
 
-impl Mismatch<'_> {
-    /// The error of a member, which resyncs.
-    pub fn as_damage(&self) -> StorageError {
-        StorageError::Epoch(self.to_string())
-    }
-
+impl Mismatch {
     /// The error of a server that has no peer to resync from.
     pub fn as_refusal(&self) -> StorageError {
         let (setting, file) = match self.problem {
-            Problem::MissingSnapshots => ("dataDir", copy_path(self.layout)),
-            _ => ("dataLogDir", record_path(self.layout)),
+            Problem::MissingSnapshots => ("dataDir", copy_path(&self.layout)),
+            _ => ("dataLogDir", record_path(&self.layout)),
         };
         let recover = match self.is_recoverable {
             true => " If the log is lost, accept that with 'ironkeeper recover CONFIG'.",
@@ -323,7 +318,7 @@ impl Mismatch<'_> {
     }
 }
 
-impl fmt::Display for Mismatch<'_> {
+impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (snap_dir, log_dir) = (self.layout.snap_dir(), self.layout.log_dir());
         let (snap_dir, log_dir) = (snap_dir.display(), log_dir.display());
@@ -347,7 +342,7 @@ impl fmt::Display for Mismatch<'_> {
 }
 
 /// Compares the directories with the record, and changes nothing.
-pub(super) fn check<'a>(disk: &dyn Disk, layout: &'a Layout) -> Result<Option<Mismatch<'a>>> {
+pub(super) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Option<Mismatch>> {
     let copy = Record::read(disk, &copy_path(layout))?;
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
     let record = Record::read(disk, &record_path(layout))?;
@@ -363,6 +358,7 @@ pub(super) fn check<'a>(disk: &dyn Disk, layout: &'a Layout) -> Result<Option<Mi
     let has_own_dirs = record.zip(copy).is_some_and(|(it, copy)| is_one_dir || it.log == copy.log);
     let is_recoverable = snapshots.iter().any(|file| file.zxid > 0);
     let has_logs = !log_files(disk, &layout.log_dir())?.is_empty();
+    let layout = layout.clone();
     Ok(problem.map(|problem| Mismatch { problem, has_own_dirs, layout, is_recoverable, has_logs }))
 }
 

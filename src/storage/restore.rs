@@ -10,31 +10,15 @@ use super::data_dir::DataDir;
 use super::error::{Result, StorageError};
 use super::log_reader::log_files;
 use super::member_state::{MemberState, Scope};
+use super::restore_target::Target;
 use super::snap_store::{self, SnapshotFile};
-use super::{disk, epoch, epoch_floor, layout, set_aside, watermark};
+use super::{epoch, epoch_floor, layout, set_aside, watermark};
 use crate::tree::DataTree;
 use crate::wire::data_report::{Condition, MAX_EPOCH_FLOOR};
 use crate::wire::{epoch_of, epoch_start};
 
 /// The `alert` of a directory whose restore has not finished.
 const INTERRUPTED: &str = "Restore interrupted: run 'ironkeeper restore' again";
-
-/// Holds the [`Target`] of a member's restore until that has finished. A member starts despite an
-/// interrupted restore, and then replaces its `alert`.
-const TARGET_FILE: &str = "restoreTarget";
-
-/// Identifies the state that is being restored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Target {
-    zxid: i64,
-    digest: i64,
-}
-
-impl Target {
-    pub fn of(tree: &DataTree) -> Self {
-        Self { zxid: tree.last_zxid(), digest: tree.digest() }
-    }
-}
 
 /// What a restore has to know besides the tree.
 #[derive(Debug, Clone, Copy)]
@@ -74,15 +58,7 @@ impl DataDir<'_> {
 
     /// The target of the last restore, if that has not finished, whatever the member did since.
     pub fn unfinished_target(&self) -> Option<Target> {
-        let bytes = disk::read_all(self.disk, &self.layout.snap_dir().join(TARGET_FILE)).ok()?;
-        let (zxid, digest) = str::from_utf8(&bytes).ok()?.trim_end().split_once(' ')?;
-        Some(Target { zxid: zxid.parse().ok()?, digest: digest.parse().ok()? })
-    }
-
-    fn record_target(&self, Target { zxid, digest }: Target) -> Result<()> {
-        let path = self.layout.snap_dir().join(TARGET_FILE);
-        disk::write_atomically(self.disk, &path, format!("{zxid} {digest}\n").as_bytes())
-            .map_err(StorageError::io("writing", &path))
+        Target::load(self.disk, self.layout)
     }
 
     /// Makes `tree` the server's data, and sets the previous logs and snapshots aside.
@@ -107,7 +83,7 @@ impl DataDir<'_> {
         let current = epoch_of(tree.last_zxid());
         let mark = || {
             if restore.is_member {
-                self.record_target(target)?;
+                target.save(disk, layout)?;
             }
             let state = self.state_during_replacement(known.max(current))?;
             MemberState { alert: INTERRUPTED.into(), ..state }.save(disk, layout)?;
@@ -135,6 +111,6 @@ impl DataDir<'_> {
             false => MemberState::default(),
         };
         state.save(disk, layout)?;
-        layout::remove_if_present(disk, &dir.join(TARGET_FILE))
+        Target::remove(disk, layout)
     }
 }

@@ -124,7 +124,7 @@ fn recover_in(
     let data_dir = storage.data_dir(&|| 0);
     let salvage = || DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage();
     let salvage = memory_guard::or_exit(false, salvage)?;
-    salvage.damage.iter().for_each(|damage| out!("Corruption: {}", damage.finding()));
+    salvage.damage.iter().for_each(|damage| out!("Corruption: {damage}"));
     let zxid = salvage.tree.last_zxid();
     let znodes = salvage.tree.node_count();
     if zxid <= 0 {

@@ -1,0 +1,54 @@
+//! Proof that a server has lost data. A member then resyncs, and a standalone server exits.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use super::error::StorageError;
+use super::last_log::Mismatch;
+
+#[derive(Debug)]
+pub(crate) enum Damage {
+    /// A file is corrupt, or the logs and snapshots have a gap.
+    Unreadable(StorageError),
+    MissingFile(PathBuf),
+    EpochBehind {
+        dir: PathBuf,
+        current: i64,
+        joined: i64,
+    },
+    EpochWithoutData {
+        dir: PathBuf,
+        current: i64,
+    },
+    Directories(Mismatch),
+}
+
+impl Damage {
+    /// For the released functions. The message gains its remedy.
+    pub fn into_error(self) -> StorageError {
+        match self {
+            Self::Unreadable(error) => error,
+            other => StorageError::Epoch(other.to_string()),
+        }
+    }
+}
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreadable(error) => f.write_str(&error.finding()),
+            Self::MissingFile(path) => write!(f, "{} is missing", path.display()),
+            Self::EpochBehind { dir, current, joined } => write!(
+                f,
+                "currentEpoch in {} is {current}, but this server had joined epoch {joined}",
+                dir.display()
+            ),
+            Self::EpochWithoutData { dir, current } => write!(
+                f,
+                "currentEpoch in {} is {current}, but there is no snapshot and no transaction log",
+                dir.display()
+            ),
+            Self::Directories(mismatch) => mismatch.fmt(f),
+        }
+    }
+}
