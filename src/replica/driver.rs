@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::clients::CloseSessionError;
+use super::requests::clients::CloseSessionError;
 use super::{
     Command, Cx, Event, LinkCommand, LogMark, LogOrder, Now, Outputs, Replica, TransferError,
 };

@@ -1,8 +1,10 @@
 //! The state of fast failover that outlives roles.
 
+mod heartbeats;
+
 use std::collections::BTreeMap;
 
-use super::expiry::Handover;
+use super::sessions::expiry::Handover;
 use crate::config::{PeerRole, QuorumConfig};
 use crate::quorum::connectivity::Connectivity;
 use crate::quorum::failure_detector::{DiskMonitor, Timeouts};

@@ -2,13 +2,15 @@
 //! clients' writes on to the leader.
 //! Java: `FollowerZooKeeperServer`, `ObserverZooKeeperServer`, `LearnerZooKeeperServer`.
 
+pub(super) mod state;
+
 use std::sync::Arc;
 
-use super::epochs::EpochTracker;
-use super::forwarded::{Revalidator, SyncSender};
-use super::hold::Hold;
+use super::held_connections::Hold;
 use super::outputs::reuse;
+use super::persistence::epochs::EpochTracker;
 use super::report::count_latency;
+use super::requests::forwarded::{Revalidator, SyncSender};
 use super::{Command, Cx, Following, LinkEvent, Now, Outputs, Replica, Role};
 use crate::pipeline::CloseReason;
 use crate::pipeline::commit::Work;

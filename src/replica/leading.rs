@@ -1,12 +1,14 @@
 //! The node as leader: carries out what [`LeaderCore`] puts out, with the history it owns.
 //! Java: `LeaderZooKeeperServer`, and the server half of `Leader`.
 
+pub(super) mod state;
+
 use std::sync::Arc;
 
-use super::clients::path_of;
-use super::epochs::EpochTracker;
-use super::expiry::Expiry;
 use super::outputs::{close_learner, reuse};
+use super::persistence::epochs::EpochTracker;
+use super::requests::clients::path_of;
+use super::sessions::expiry::Expiry;
 use super::{
     Command, Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer,
 };

@@ -1,5 +1,7 @@
 //! The committed configuration of the ensemble and the last proposed one.
 
+mod reconfiguring;
+
 use std::sync::Arc;
 
 use super::QuorumSettings;

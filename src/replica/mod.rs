@@ -2,59 +2,33 @@
 //! `driver.rs`: it has the one input type, the one output type, and the loop between them.
 //! Java: `QuorumPeer`, and `ZooKeeperServer` with its per-role subclasses.
 
-// Components.
-mod commit_queue;
-mod connections;
-mod election_history;
-mod election_state;
-mod epochs;
-mod expiry;
-mod failover;
-mod forwarded;
-mod hold;
-mod identity;
-mod log_tracker;
-mod membership;
-mod observing;
-mod pending;
-mod sequencer;
-mod snapshots;
-mod sync_state;
-
 // Inputs and outputs.
 pub(crate) mod driver;
 mod events;
 mod outputs;
+mod report;
 mod settings;
 
-// Roles, and the methods of `Replica` that coordinate the components.
-mod admin_restore;
-mod admitting;
-mod attempts;
-mod client_handover;
-mod clients;
-mod diverging;
-mod ensemble_id;
-mod expiring;
-mod file_rewrite;
+// Roles.
 mod following;
+mod leading;
+mod observing;
+mod role;
+
+// Each of these has the state of one concern, and its folder has the rules.
+mod election;
+mod ensemble;
+mod failover;
+mod held_connections;
+mod membership;
+mod persistence;
+mod requests;
+mod sessions;
+mod synchronization;
+
 #[cfg(feature = "internals")]
 mod invariants;
-mod leading;
-mod local;
-mod looking;
 mod memory;
-mod monitoring;
-mod observer_master;
-mod pre_vote;
-mod proposing;
-mod reconfiguring;
-mod reconnecting;
-mod report;
-mod role;
-mod session_reports;
-mod transferring;
-mod vote_eligibility;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,38 +44,39 @@ use crate::quorum::recovery::Recovery;
 use crate::session::{LearnerSessionTracker, Sessions};
 use crate::storage::{LogCommand, MemberState, SnapshotPolicy, Token};
 use crate::tree::{DataTree, DbState, PREFETCH_GROUP};
-use commit_queue::CommitQueue;
-use connections::Connections;
-use election_state::ElectionState;
-use epochs::EpochTracker;
+use election::ElectionState;
+use ensemble::IdentityTracker;
 use failover::Failover;
-use hold::Hold;
-use identity::IdentityTracker;
-use log_tracker::{LogMark, LogTracker};
+use held_connections::Hold;
 use membership::Membership;
 use observing::MasterChoice;
+use persistence::epochs::EpochTracker;
+use persistence::snapshots::SnapshotScheduler;
+use persistence::{LogMark, LogTracker};
 use report::{count_latency, count_writes};
-use snapshots::SnapshotScheduler;
-use sync_state::SyncState;
+use requests::commit_queue::CommitQueue;
+use sessions::Connections;
+use synchronization::SyncState;
 
 #[doc(hidden)]
 pub use crate::compat::replica::*;
-pub(crate) use election_history::{ElectionCause, ElectionHistory};
-pub(crate) use ensemble_id::set_identity;
+pub(crate) use election::history::{ElectionCause, ElectionHistory};
+pub use election::transfer::TransferError;
+pub(crate) use ensemble::choosing_id::set_identity;
 pub use events::{Event, Inspection, LinkEvent, Restoration, SnapshotFor, UnreachableCause};
+pub use following::state::Following;
+pub use leading::state::Leading;
 pub use outputs::{Command, LearnerPort, LinkCommand, LogOrder, Outputs, RoleReport};
 pub use report::{LearnerReport, ReplicaReport};
-pub use role::{Following, Leading};
-pub use sequencer::Sequencer;
+pub use requests::sequencer::Sequencer;
 pub use settings::{ObserverSettings, QuorumSettings, ReplicaSettings};
-pub use transferring::TransferError;
 
 /// Private items for this repository's tests. They can change in any release.
 #[cfg(feature = "internals")]
 pub mod internals {
     pub use crate::quorum::observation::{OBSERVER, Observation};
     pub use crate::replica::driver::{Driver, Host, Input, Output};
-    pub use crate::replica::ensemble_id::set_identity;
+    pub use crate::replica::ensemble::choosing_id::set_identity;
     pub use crate::session::lease::lease_limit;
     pub use crate::storage::ensemble_id::StoredEnsemble;
     pub use crate::wire::heartbeat::keepalive;

@@ -2,6 +2,8 @@
 //! one after the other, in an order of its own, and the leader when none of them serves it;
 //! elsewhere the leader. Java: `QuorumPeer.findLearnerMaster`, `Observer.waitForReconnectDelay`.
 
+mod observer_master;
+
 use super::membership::Membership;
 use super::settings::ReplicaSettings;
 use crate::config::PeerAddress;

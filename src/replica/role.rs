@@ -1,14 +1,7 @@
 //! Access to the state that several roles have.
 
-mod following;
-mod leading;
-
-pub use following::Following;
-pub use leading::Leading;
-pub(super) use leading::Transfer;
-
-use super::expiry::Expiry;
-use super::{Role, Sequencer};
+use super::sessions::expiry::Expiry;
+use super::{Following, Role, Sequencer};
 use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::LinkId;
 use crate::quorum::observer_master::ObserverMasterCore;

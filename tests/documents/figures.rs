@@ -51,7 +51,7 @@ pipeline/read.rs SHARED_BYTES KB: share a value of {} KB
 tools/memory_guard.rs MAX_RESERVE MB: available up to {} MB
 
 recovery
-replica/vote_eligibility.rs GRACE_MS s: reachable within {} s
+replica/election/vote_eligibility.rs GRACE_MS s: reachable within {} s
 storage/epoch_floor.rs JUMP: skips {} epochs
 server/file_monitor.rs MIN_SCRUB_PAUSE s: every {} s to
 server/file_monitor.rs MAX_SCRUB_PAUSE h: to {} h
@@ -71,7 +71,7 @@ admin/commands/transfer.rs TIMEOUT s: does not lead within {} s
 
 monitoring
 base/disk_calls.rs STALL_SECONDS: disk call has taken {} s
-replica/election_history.rs MAX_ELECTIONS: last {} elections
+replica/election/history.rs MAX_ELECTIONS: last {} elections
 net/sampler.rs WINDOW_SECONDS: last {} seconds
 net/sampler.rs TARGET_SAMPLES: about {} samples
 admin/commands/usage.rs MAX_WALKS: at most {} such commands

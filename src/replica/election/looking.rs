@@ -1,0 +1,395 @@
+//! The node without a leader: stepping down from a role in good order, and the election of the
+//! next one. Java: `QuorumPeer.run`.
+
+use std::sync::Arc;
+
+use log::Level;
+
+use super::history::ElectionHistory;
+use crate::config::{PeerRole, QuorumConfig};
+use crate::quorum::Vote;
+use crate::quorum::deadlines::Deadlines;
+use crate::quorum::election::{self, Election};
+use crate::quorum::leader::{LeaderCore, LeaderOutput};
+use crate::replica::ensemble::admission::Admission;
+use crate::replica::observing::some_of;
+use crate::replica::outputs::RoleReport;
+use crate::replica::requests::Unfinished;
+use crate::replica::synchronization::BACKOFF_MS;
+use crate::replica::{
+    Command, Cx, Draining, Event, LinkCommand, LogMark, Looking, Outputs, Replica, Role,
+};
+use crate::wire::data_report;
+use crate::wire::election::{Abstention, Notification, ServerState};
+use crate::wire::peer_status::{PeerStatus, Phase};
+
+impl Replica {
+    /// Leaves the role: peers are let go, clients are held or let go, and when the log has nothing
+    /// left to do, an election starts. Nothing of the old role can arrive late: links have new
+    /// numbers, and the log is drained first (ZOOKEEPER-4712).
+    pub(in crate::replica) fn step_down(&mut self, reason: &str, out: &mut Outputs) {
+        assert!(self.settings.quorum.is_some(), "a standalone server steps down: {reason}");
+        self.election.history.role_ended(reason);
+        let delay = self.record_failed_attempt();
+        self.prepare_handover();
+        self.begin_hold(out);
+        if matches!(self.role, Role::Leading(_)) || self.role.observers().is_some() {
+            out.commands.push(Command::ListenForLearners(None));
+        }
+        self.role.learner_links().into_iter().for_each(|link| out.link(link, LinkCommand::Close));
+        let role = std::mem::replace(&mut self.role, Role::Draining(Draining::default()));
+        let mut next = Draining { snapshot_source: role.snapshot_source(), ..Draining::default() };
+        let is_planned = self.membership.appointed.is_some();
+        let level = if is_planned { Level::Info } else { Level::Warn };
+        let unfinished = match role {
+            Role::Leading(leading) => {
+                log::log!(level, "Shutdown called. For the reason {reason}");
+                self.epochs.note_accepted_by_learner(leading.core.highest_accepted());
+                next.delay = delay;
+                leading.into_unfinished()
+            }
+            Role::Following(following) => {
+                let what = match (is_planned, following.observer) {
+                    (true, _) => "Leaving",
+                    (false, true) => "Exception when observing",
+                    (false, false) => "Exception when following",
+                };
+                log::log!(level, "{what} the leader (server {}): {reason}", following.leader);
+                out.link(following.link, LinkCommand::Close);
+                if let Some(core) = &following.core {
+                    self.sync.record_interruption(core, following.serves());
+                }
+                next.delay = self.sync.end_attempt(following.core.is_some() && !following.serves());
+                if following.observer {
+                    next.delay += some_of(self.settings.observers.election_delay_ms, out.random);
+                }
+                next.reload = following.doubts_memory
+                    || following.core.as_ref().is_some_and(|core| core.tree_in_doubt())
+                    || self.must_forget_unlogged(self.membership.committed());
+                following.into_unfinished()
+            }
+            Role::Standalone(_) | Role::Draining(_) | Role::Looking(_) => Unfinished::default(),
+        };
+        self.keep_unfinished(unfinished, out);
+        self.drain(next, out);
+    }
+
+    /// As [`Replica::step_down`], once what is committed is applied and answered.
+    pub(in crate::replica) fn leave(&mut self, reason: &str, out: &mut Outputs) {
+        let waits = self.has_ready();
+        match self.role.leaving().filter(|_| waits) {
+            Some(leaving) => _ = leaving.get_or_insert_with(|| reason.to_string()),
+            None => self.step_down(reason, out),
+        }
+    }
+
+    /// Whether a configuration makes a voter of an observer that kept no log: a voter has only what
+    /// it has on disk, and gets the rest anew.
+    fn must_forget_unlogged(&self, config: &QuorumConfig) -> bool {
+        self.log.has_unlogged() && config.role_of(self.settings.my_id) == PeerRole::Participant
+    }
+
+    fn drain(&mut self, draining: Draining, out: &mut Outputs) {
+        assert!(self.role.is_vacant(), "draining before the last role has ended");
+        self.end_read_only(out);
+        self.election.end_role();
+        if let Some(tracker) = &mut self.identity {
+            tracker.role = Default::default();
+        }
+        let reload = draining.reload;
+        self.role = Role::Draining(draining);
+        self.report_role("", "election", out);
+        if reload {
+            self.abandon_hold_with_tree("the data tree is reloaded", out);
+            self.commits.clear();
+            self.log.reload(out);
+        } else {
+            self.log.mark_next_flush(LogMark::Drained);
+        }
+    }
+
+    /// An observer waits a little: many may have lost the same master at once. So does a voter that
+    /// its leader does not take: it would come back as fast as it is refused.
+    pub(in crate::replica) fn look_soon(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        match &mut self.role {
+            Role::Draining(draining) if draining.delay > 0 => {
+                draining.looks_at = Some(cx.now.mono + draining.delay);
+            }
+            _ => self.start_looking(cx, out),
+        }
+    }
+
+    pub(in crate::replica) fn tick_draining(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if let Role::Draining(Draining { looks_at: Some(at), .. }) = self.role
+            && at <= cx.now.mono
+        {
+            self.start_looking(cx, out);
+        }
+    }
+
+    /// Starts an election with what the log has.
+    pub(in crate::replica) fn start_looking(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        assert!(self.role.is_vacant(), "an election before the last role has ended");
+        if !matches!(self.role, Role::Looking(_)) {
+            log::info!("Peer state changed: looking");
+            let id = self.settings.my_id;
+            log::info!(
+                "LOOKING - New election. My id = {id}, applied zxid={:#x}",
+                cx.db.tree.last_zxid()
+            );
+        }
+        self.role = Role::Looking(Looking { since: cx.now.mono, read_only: None });
+        self.election.begin_outage(cx.now.mono);
+        self.metrics.looking_count.add(1);
+        self.report_role("", "election", out);
+        self.show_config(cx);
+        let shunned = self.divergence.shunned(cx.now.mono);
+        self.step_election(election::Event::Shun(shunned), cx, out);
+        let (current_epoch, last_logged_zxid) = self.own_candidacy(cx);
+        let start = election::Event::Start { current_epoch, last_logged_zxid };
+        self.step_election(start, cx, out);
+    }
+
+    /// The epoch and zxid in this server's vote for itself.
+    pub(super) fn own_candidacy(&self, cx: Cx<'_>) -> (i64, i64) {
+        let abstention = self.recovery.abstention(&self.membership.verifier());
+        abstention
+            .or(self.divergence.abstention(cx.now.mono))
+            .map_or((self.epochs.current(), self.log.last_zxid()), Abstention::vote)
+    }
+
+    pub(in crate::replica) fn on_election_event(
+        &mut self,
+        event: Event,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let event = match event {
+            Event::Vote { from, mut notification } => {
+                let admission = self.admit_vote(from, &mut notification, cx, out);
+                if admission == Admission::Rejected {
+                    return;
+                }
+                let support = data_report::take_failover_support(&mut notification);
+                self.record_support(from, support);
+                self.on_overtaking_heartbeat(from, &mut notification, cx, out);
+                self.on_overtaking_reply(from, &mut notification, cx, out);
+                let status = PeerStatus::take_from(&mut notification);
+                self.on_report(from, &mut notification, cx, out);
+                if let Some(status) = status {
+                    self.on_status((from, &notification), status, cx, out);
+                    // A delayed vote or transfer can produce a second leader, and split the voters.
+                    if status.phase == Phase::Electing && notification.leader != self.settings.my_id
+                    {
+                        self.as_waiting_leader(|core, out| core.supporter_looks(from, out));
+                    }
+                    // No server should join a leader on the word of one that suspects it.
+                    if status.phase == Phase::Suspecting {
+                        return;
+                    }
+                }
+                if notification.state == ServerState::Looking {
+                    self.on_peer_looking(from, &notification, cx, out);
+                }
+                if admission == Admission::WithoutMembership {
+                    notification.config = None;
+                }
+                election::Event::Received { from, notification }
+            }
+            Event::PeerConnected { sid } => {
+                self.election.peer_connected(sid);
+                election::Event::Connected { sid }
+            }
+            Event::PeerDisconnected { sid } => {
+                if let Some(f) = &mut self.failover {
+                    f.connectivity.disconnected(sid);
+                }
+                if let Some(tracker) = &mut self.identity {
+                    tracker.set_has_leader(sid, None, false);
+                }
+                self.update_recovery(|recovery| recovery.disconnected(sid), cx, out);
+                self.as_waiting_leader(|core, out| core.supporter_unreachable(sid, out));
+                election::Event::Disconnected { sid }
+            }
+            other => unreachable!("not an election event: {other:?}"),
+        };
+        self.step_election(event, cx, out);
+    }
+
+    /// Precedes a leader's answer to the vote, which would send the peer back to it.
+    fn on_peer_looking(&mut self, from: i64, vote: &Notification, cx: Cx<'_>, out: &mut Outputs) {
+        let Role::Leading(leading) = &mut self.role else { return };
+        if vote.leader == from {
+            leading.core.stands(from, vote.zxid);
+            if Abstention::is_total(vote.zxid) {
+                leading.core.discard_epoch_ack(from);
+            }
+        }
+        // The end of its link may arrive later, or be queued behind lost packets.
+        if let Some(link) = leading.core.link_of(from) {
+            leading.core.review_answers(link, cx.now.mono, &mut leading.out);
+        }
+        if leading.core.has_timed_out() {
+            self.run_role(cx, out);
+        }
+    }
+
+    pub(crate) fn election_history(&self) -> ElectionHistory {
+        self.election.history.clone()
+    }
+
+    pub(in crate::replica) fn tick_election(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if self.election.next_deadline().is_some_and(|at| at <= cx.now.mono) {
+            self.step_election(election::Event::Tick, cx, out);
+        }
+    }
+
+    /// Leader or follower of an established epoch, and about to serve: votes say so from now on
+    /// (ZOOKEEPER-1732).
+    pub(in crate::replica) fn tell_election(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
+        assert!(self.role_serves(), "epoch {epoch:#x} is announced before it is established");
+        let leader = match &self.role {
+            Role::Following(following) => following.leader,
+            _ => self.settings.my_id,
+        };
+        let took_ms = self.election.outage_ms(cx.now.mono);
+        self.election.history.role_established(leader, epoch, took_ms, cx.now.mono);
+        if let Some(took) = self.election.end_outage(cx.now.mono) {
+            self.metrics.unavailable_time.add(took);
+            if matches!(self.role, Role::Leading(_)) {
+                self.metrics.leader_unavailable_time.add(took);
+            }
+        }
+        self.set_deadlines(Deadlines::default());
+        self.identity.iter_mut().for_each(|tracker| tracker.on_serving());
+        self.connections.prune_activity(&cx.db.tree);
+        self.remember_voters();
+        self.step_election(election::Event::EpochEstablished { epoch }, cx, out);
+    }
+
+    pub(in crate::replica) fn step_election(
+        &mut self,
+        event: election::Event,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        self.with_election(cx, out, |election, now, outputs| election.step(event, now, outputs));
+    }
+
+    /// Runs `step` on the election with the current time, and executes its outputs.
+    pub(in crate::replica) fn with_election(
+        &mut self,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+        step: impl FnOnce(&mut Election, u64, &mut Vec<election::Output>),
+    ) {
+        let now = cx.now.mono as u64;
+        let create = || {
+            let quorum = self.settings.quorum.as_ref()?;
+            let role = self.membership.committed().role_of(self.settings.my_id);
+            Some(Election::new(quorum.election.clone(), self.membership.verifier(), role))
+        };
+        for output in self.election.step(|election, out| step(election, now, out), create) {
+            match output {
+                election::Output::Send { to, mut notification } => {
+                    if let Some(identity) = self.identity_for(to) {
+                        identity.attach_to(&mut notification);
+                    }
+                    self.attach_report(to, &mut notification);
+                    if self.failover.is_some() {
+                        data_report::attach_failover_support(&mut notification);
+                        self.attach_status(to, &mut notification, cx);
+                        self.attach_overtaking_heartbeat(to, &mut notification);
+                        self.attach_overtaking_reply(to, &mut notification);
+                    }
+                    out.commands.push(Command::SendVote { to, notification });
+                }
+                election::Output::Decided { state, vote, supporters } => {
+                    self.on_decided(state, vote, cx, out);
+                    if let Role::Leading(leading) = &mut self.role {
+                        log::info!("Elected by supporters, sids: {supporters:?}");
+                        leading.core.elected_by(supporters);
+                    }
+                }
+                election::Output::NewerConfig { from, config } => {
+                    log::info!("Received a newer configuration from server {from}");
+                    self.on_newer_config(config, cx, out);
+                }
+                election::Output::PeerLooking { sid } => {
+                    self.as_waiting_leader(|core, out| core.supporter_looks(sid, out));
+                }
+            }
+        }
+    }
+
+    /// Another server's vote shows a later configuration. If memory has to be forgotten first, the
+    /// next vote brings it again.
+    fn on_newer_config(&mut self, config: QuorumConfig, cx: Cx<'_>, out: &mut Outputs) {
+        if !self.must_forget_unlogged(&config) {
+            self.activate(Arc::new(config), None, cx, out);
+        } else if matches!(self.role, Role::Looking(_)) {
+            self.drain(Draining { reload: true, ..Draining::default() }, out);
+        }
+    }
+
+    /// Tells the leader, if this server is one, that it may have lost a voter; `hears` gives
+    /// whether it steps down for that.
+    fn as_waiting_leader(
+        &mut self,
+        hears: impl FnOnce(&mut LeaderCore, &mut Vec<LeaderOutput>) -> bool,
+    ) {
+        if let Role::Leading(leading) = &mut self.role
+            && hears(&mut leading.core, &mut leading.out)
+        {
+            self.metrics.quit_leading_due_to_disloyal_voter.add(1);
+        }
+    }
+
+    fn on_decided(&mut self, state: ServerState, vote: Vote, cx: Cx<'_>, out: &mut Outputs) {
+        let leader = vote.leader;
+        // An earlier output of the same election step may have begun a reload.
+        let Role::Looking(looking) = &mut self.role else { return };
+        let took = cx.now.mono - looking.since;
+        self.end_read_only(out);
+        if self.refuses_to_join(leader, vote.peer_epoch, cx) {
+            return;
+        }
+        self.metrics.election_time.add(took);
+        let name = format!("{state:?}").to_uppercase();
+        log::info!("{name} - LEADER ELECTION TOOK - {took} MS, leader is {leader}");
+        self.take_role(state, leader, cx, out);
+    }
+
+    pub(in crate::replica) fn take_role(
+        &mut self,
+        state: ServerState,
+        leader: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        match state {
+            // Under a waiver, recovering members can agree before they hear a better candidate.
+            ServerState::Leading if self.recovery.is_recovering() => {
+                self.drain(Draining { delay: BACKOFF_MS, ..Draining::default() }, out);
+            }
+            ServerState::Leading => self.start_leading(cx, out),
+            ServerState::Following => self.start_following(leader, false, cx, out),
+            ServerState::Observing => self.start_following(leader, true, cx, out),
+            ServerState::Looking => {}
+        }
+    }
+
+    pub(in crate::replica) fn report_role(
+        &self,
+        mode: &'static str,
+        zab_state: &'static str,
+        out: &mut Outputs,
+    ) {
+        let leader = match &self.role {
+            Role::Leading(_) => Some(self.settings.my_id),
+            Role::Following(f) => Some(f.master),
+            _ => None,
+        };
+        out.commands.push(Command::Report(RoleReport { mode, zab_state, leader }));
+    }
+}

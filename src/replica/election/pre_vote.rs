@@ -1,0 +1,287 @@
+//! Connects `quorum/connectivity.rs` to roles and elections. A timeout ends a role only if some
+//! server can lead, and elections pass over the servers that cannot.
+
+use std::collections::BTreeSet;
+
+use crate::quorum::connectivity::LocalState;
+use crate::quorum::deadlines::snapshot_timeout;
+use crate::replica::failover::Failover;
+use crate::replica::{Cx, Outputs, Replica, Role};
+use crate::session::lease::LEASE_MS;
+use crate::wire::data_report::Condition;
+use crate::wire::election::{Notification, ServerState};
+use crate::wire::peer_status::{PeerStatus, Phase, SyncStatus};
+
+impl Replica {
+    /// Call after each batch.
+    pub(in crate::replica) fn update_election_cost(&mut self) {
+        // No connection is held across an election that a reconfiguration in flight survives.
+        let drops_clients =
+            self.membership.is_changing_in(self.epochs.current()) && self.role_serves();
+        let Some(Failover { timeouts, disk, connectivity, .. }) = &mut self.failover else {
+            return;
+        };
+        disk.observe(self.log.current_write(), timeouts.running());
+        let least = if drops_clients { timeouts.max_assumed_cost() } else { 0 };
+        let of_snapshot = snapshot_timeout(connectivity.snapshot_restarts(timeouts));
+        let cost = disk.election_cost(timeouts).max(least).max(of_snapshot);
+        let cost = if cost > 0 && self.has_fast_failover() { cost } else { 0 };
+        if let Some(failover) = &mut self.failover {
+            failover.timeouts.set_election_cost(cost);
+        }
+    }
+
+    /// Whether the role has timed out and its lease has expired.
+    pub(in crate::replica) fn is_partitioned(&self, cx: Cx<'_>) -> bool {
+        self.has_lost_lease(cx) && self.suspicion().is_some()
+    }
+
+    fn has_lost_lease(&self, cx: Cx<'_>) -> bool {
+        self.lease().is_some_and(|at| cx.now.mono - at >= LEASE_MS)
+    }
+
+    fn is_disk_hung(&self) -> bool {
+        self.failover.as_ref().is_some_and(|Failover { timeouts, disk, .. }| {
+            disk.wait(self.log.current_write(), timeouts.running()) >= disk.timeout(timeouts)
+        }) && self.has_fast_failover()
+    }
+
+    /// Why this server's established role has timed out, if it has.
+    fn suspicion(&self) -> Option<String> {
+        let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
+        self.lease()?;
+        match &self.role {
+            Role::Leading(leading) => {
+                let core = &leading.core;
+                let now = timeouts.clock().now;
+                let is_lost = |link| {
+                    // A follower that is still syncing sends its status instead of heartbeats.
+                    let is_syncing = !leading.monitor.covers(link, timeouts);
+                    let has_failed = |sid| {
+                        connectivity.reports_hung_disk(sid, timeouts)
+                            || is_syncing && !connectivity.hears(sid, timeouts)
+                            || self.has_stalled_sync(sid)
+                    };
+                    leading.monitor.has_timed_out(link, timeouts)
+                        || core.sid_of(link).is_some_and(has_failed) && self.has_fast_failover()
+                };
+                let reason = "Not sufficient followers synced: no heartbeats from a quorum of \
+                              servers whose disks respond";
+                (!core.has_quorum_without(now, is_lost, !self.is_disk_hung()))
+                    .then(|| reason.into())
+            }
+            Role::Following(f) => match f.master_monitor.as_ref()?.timed_out(timeouts) {
+                Some(silence) => Some(format!("heartbeat timeout: no packet for {silence} ms")),
+                None => (connectivity.reports_no_quorum(f.leader, timeouts)
+                    || self.infers_no_quorum())
+                .then(|| "it receives no heartbeats from a quorum".into()),
+            },
+            _ => None,
+        }
+    }
+
+    /// Without an election connection, a leader cannot report that it has no quorum. The age of
+    /// this server's lease suggests that too, but also grows in a pause of all servers.
+    fn infers_no_quorum(&self) -> bool {
+        let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
+            return false;
+        };
+        f.master_monitor.as_ref().is_some_and(|m| m.reports_old_lease(&failover.timeouts))
+            && self.election.unreachable().iter().any(|(sid, _)| *sid == f.leader)
+    }
+
+    /// A follower's status shows that it runs, but not that its link carries the sync.
+    fn has_stalled_sync(&self, sid: i64) -> bool {
+        let (Role::Leading(leading), Some(failover)) = (&self.role, &self.failover) else {
+            return false;
+        };
+        leading.core.awaited_since(sid).is_some_and(|at| {
+            failover.connectivity.reports_stalled_sync(sid, self.now - at, &failover.timeouts)
+        })
+    }
+
+    fn sync_status(&mut self) -> SyncStatus {
+        let (Role::Following(following), Some(failover)) = (&mut self.role, &self.failover) else {
+            return SyncStatus::default();
+        };
+        let now = failover.timeouts.running();
+        // The link is not read while the log is behind.
+        match following.core.as_ref().filter(|it| it.needs_bytes() && !self.log.is_behind()) {
+            Some(core) => SyncStatus {
+                wait: now - *following.waiting_since.get_or_insert(now),
+                restarts: self.sync.snapshot_restarts(core),
+            },
+            None => {
+                following.waiting_since = None;
+                SyncStatus::default()
+            }
+        }
+    }
+
+    fn update_connectivity(&mut self, cx: Cx<'_>) {
+        let my_id = self.settings.my_id;
+        let verifier = self.membership.verifier();
+        let (leader, is_alone) = match &self.role {
+            Role::Leading(leading) => (Some(my_id), leading.core.is_alone()),
+            Role::Following(following) => (Some(following.leader), false),
+            _ => (None, false),
+        };
+        let phase = match self.suspicion() {
+            Some(_) => Phase::Suspecting,
+            None if self.role_serves() => Phase::Serving,
+            None => Phase::Electing,
+        };
+        let sync = self.sync_status();
+        let log = self.own_candidacy(cx);
+        let is_eligible = verifier.may_lead(my_id) && !is_alone && !self.abstains(cx);
+        let Some(Failover { timeouts, connectivity, disk, .. }) = &mut self.failover else {
+            return;
+        };
+        let disk_wait = disk.wait(self.log.current_write(), timeouts.running());
+        let disk_timeout = disk.timeout(timeouts);
+        let local = LocalState { phase, leader, is_eligible, disk_wait, disk_timeout, log, sync };
+        timeouts.set_round_trip(connectivity.round_trip(&verifier, timeouts));
+        connectivity.update(local, &verifier, timeouts);
+    }
+
+    fn abstains(&self, cx: Cx<'_>) -> bool {
+        self.recovery.is_recovering() || self.divergence.abstention(cx.now.mono).is_some()
+    }
+
+    pub(super) fn attach_status(&mut self, to: i64, vote: &mut Notification, cx: Cx<'_>) {
+        self.update_connectivity(cx);
+        let has_fast_failover = self.has_fast_failover();
+        let Some(failover) = &mut self.failover else { return };
+        if !failover.is_legacy(to) {
+            let mut status = failover.connectivity.next_status(to, &failover.timeouts);
+            // A peer that has not heard from the legacy voter must not exclude this server.
+            status.can_lead |= !has_fast_failover && status.phase != Phase::Serving;
+            status.yields &= has_fast_failover;
+            status.wants_reply &= has_fast_failover;
+            status.attach_to(vote);
+        }
+    }
+
+    /// Processes the status in a vote, before the vote is counted.
+    pub(super) fn on_status(
+        &mut self,
+        (from, vote): (i64, &Notification),
+        status: PeerStatus,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let Some(failover) = &mut self.failover else { return };
+        failover.connectivity.receive(from, status, &failover.timeouts);
+        if status.wants_reply {
+            self.with_election(cx, out, |election, _, out| election.repeat_to(from, out));
+        }
+        self.review_connectivity(cx, out);
+        if !self.has_fast_failover() {
+            return;
+        }
+        if matches!(&self.role, Role::Following(f) if !f.serves())
+            && self.election.has_withdrawn(from, vote)
+        {
+            self.leave("it has given up its candidacy", out);
+        } else if matches!(self.role, Role::Leading(_))
+            && self.has_lost_lease(cx)
+            && vote.peer_epoch > self.epochs.accepted()
+            && vote.state == ServerState::Looking
+            && self.membership.verifier().is_voter(from)
+        {
+            // Replies that a partition has delayed can extend the timeout up to `syncLimit`.
+            self.leave("Not sufficient followers synced: a later epoch has begun", out);
+        } else if vote.state == ServerState::Leading
+            && self.failover.as_ref().is_some_and(|f| f.connectivity.can_lead(from, &f.timeouts))
+            // A server that may replace its data needs a quorum's word on who leads.
+            && self.recovery.is(Condition::Intact)
+            && !self.abstains(cx)
+        {
+            let is_established =
+                status.phase == Phase::Serving && vote.peer_epoch >= self.epochs.accepted();
+            self.with_election(cx, out, |election, _, out| {
+                election.follow_unconfirmed(from, vote, is_established, out);
+            });
+        }
+    }
+
+    /// Sends the status if it is due, ends a role that has failed, and updates the candidates.
+    pub(in crate::replica) fn review_connectivity(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if self.failover.is_none() {
+            return;
+        }
+        self.update_connectivity(cx);
+        let has_fast_failover = self.has_fast_failover();
+        let Some(Failover { timeouts, connectivity, .. }) = &mut self.failover else { return };
+        let is_due = connectivity.take_broadcast(timeouts) && has_fast_failover;
+        let mut excluded = BTreeSet::new();
+        if has_fast_failover && connectivity.is_viable() {
+            excluded = self.membership.verifier().voters();
+            excluded.insert(self.settings.my_id);
+            excluded.retain(|sid| connectivity.is_excluded(*sid, timeouts));
+        }
+        let my_id = self.settings.my_id;
+        if excluded.contains(&my_id) && connectivity.has_hung_disk(my_id) {
+            // Joining an epoch needs the disk, so the clients are served sooner elsewhere.
+            self.release_global_sessions("the disk does not respond", cx, out);
+        }
+        if is_due {
+            self.with_election(cx, out, |election, _, out| election.repeat_to_connected(out));
+        }
+        if let Some(reason) = self.failure(&excluded).filter(|_| has_fast_failover)
+            && self.role.leaving().is_some_and(|leaving| leaving.is_none())
+        {
+            if self.role_serves()
+                && let Some(failover) = &mut self.failover
+            {
+                failover.timeouts.record_expiry();
+            }
+            self.leave(&reason, out);
+        }
+        self.with_election(cx, out, |election, now, out| {
+            election.set_votes_repeated(has_fast_failover);
+            election.exclude(excluded, now, out);
+        });
+    }
+
+    /// Why the role should end in favour of a server that can lead.
+    fn failure(&self, excluded: &BTreeSet<i64>) -> Option<String> {
+        let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
+        let has_failed = match &self.role {
+            _ if !connectivity.is_viable() || self.keeps_link_for_local_sessions() => false,
+            _ if self.role_serves() => return self.suspicion(),
+            Role::Following(following) => excluded.contains(&following.leader),
+            Role::Leading(leading) => {
+                let is_lost =
+                    |sid| connectivity.is_unresponsive(sid, timeouts) || self.has_stalled_sync(sid);
+                excluded.contains(&self.settings.my_id)
+                    || !leading.core.has_support_without(is_lost)
+            }
+            _ => false,
+        };
+        let reason = "election timeout: the new leader, its disk or its quorum is unresponsive";
+        has_failed.then(|| reason.into())
+    }
+
+    /// A local session ends with its connection, which may not outlast the setup of a new link. So
+    /// under a working leader, the link gets `syncLimit`, as in Java.
+    fn keeps_link_for_local_sessions(&self) -> bool {
+        let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
+            return false;
+        };
+        self.settings.local_sessions
+            && failover.connectivity.leads_quorum(f.leader, &failover.timeouts)
+    }
+
+    /// When [`Replica::review_connectivity`] is due.
+    pub(in crate::replica) fn connectivity_deadline(&self) -> Option<i64> {
+        let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
+        let is_outdated = match connectivity.phase() {
+            Phase::Serving => !self.role_serves() || self.infers_no_quorum(),
+            Phase::Suspecting => !self.role_serves(),
+            Phase::Electing => self.role_serves(),
+        };
+        let is_outdated = is_outdated || !connectivity.had_hung_disk() && self.is_disk_hung();
+        if is_outdated { Some(0) } else { connectivity.next_broadcast(timeouts) }
+    }
+}

@@ -1,0 +1,190 @@
+//! Connects [`Recovery`] to the replica's elections and roles.
+
+use std::collections::BTreeSet;
+
+use crate::quorum::election;
+use crate::quorum::observation::Observation;
+use crate::quorum::recovery::Recovery;
+use crate::replica::{Cx, Outputs, Replica, Role};
+use crate::storage::MemberState;
+use crate::wire::data_report::{self, DataReport};
+use crate::wire::election::{Notification, ServerState};
+
+/// How long running peers get to answer before a survivor leads alone or an alert is raised, ms.
+const GRACE_MS: i64 = 3_000;
+
+impl Replica {
+    /// Sets the state that was loaded from disk. Call before [`Replica::start`].
+    pub fn with_member_state(mut self, state: MemberState) -> Self {
+        self.recovery = Recovery::new(self.settings.my_id, state);
+        self
+    }
+
+    /// The member state, if it has changed. The driver must save it before any later log command.
+    pub fn take_member_state(&mut self) -> Option<&MemberState> {
+        self.recovery.take_change(self.epochs.accepted())
+    }
+
+    pub(crate) fn member_state(&self) -> &MemberState {
+        self.recovery.state()
+    }
+
+    /// The last epoch that this server joined; 0 for a standalone server.
+    pub(crate) fn current_epoch(&self) -> i64 {
+        self.epochs.current()
+    }
+
+    pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
+        let verifier = self.membership.verifier();
+        self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote);
+        if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
+            data_report::attach_proposal(vote, &next.config().to_string());
+        }
+    }
+
+    /// Processes a vote's report. This precedes the vote itself, so that a replaced disk never
+    /// supports the peer that knows about it.
+    pub(super) fn on_report(
+        &mut self,
+        from: i64,
+        vote: &mut Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let (report, verifier) = (DataReport::take_from(vote), self.membership.verifier());
+        let proposal = data_report::take_proposal(vote);
+        if verifier.is_voter(from) && from != self.settings.my_id && !self.serves_with_quorum() {
+            self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
+            if let Some(text) = proposal.filter(|_| self.grace_has_passed(cx))
+                && vote.config == Some(self.membership.committed().to_string())
+            {
+                self.adopt_proposal(&text, cx, out);
+            }
+        }
+    }
+
+    /// Applies `update` and the transitions that follow; votes again if the vote has changed.
+    pub(super) fn update_recovery(
+        &mut self,
+        update: impl FnOnce(&mut Recovery),
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let verifier = self.membership.verifier();
+        let abstention = self.recovery.abstention(&verifier);
+        update(&mut self.recovery);
+        if !matches!(self.role, Role::Looking(_) | Role::Leading(_)) {
+            return;
+        }
+        if let Some(witness) = self.recovery.detect_replacement() {
+            log::info!(
+                "Joining an existing ensemble: server {witness} has history, and this disk has not \
+                 joined an epoch. This server is recovering until it has synced from a leader"
+            );
+        }
+        if self.recovery.start_over_if_all_empty(self.log.last_zxid(), &verifier) {
+            log::warn!("All voters have empty disks: forming a new ensemble");
+        }
+        if self.recovery.rejoin_if_reachable(&verifier) {
+            self.vote_again("a quorum of voters is reachable again", cx, out);
+        } else if self.recovery.abstention(&verifier) != abstention {
+            self.vote_again("this server is recovering", cx, out);
+        }
+    }
+
+    fn vote_again(&mut self, reason: &str, cx: Cx<'_>, out: &mut Outputs) {
+        if matches!(self.role, Role::Looking(_)) {
+            self.end_read_only(out);
+            self.start_looking(cx, out);
+        } else {
+            self.step_down(reason, out);
+        }
+    }
+
+    /// Records that this running server has found its files corrupt or its history diverged.
+    pub(in crate::replica) fn mark_damaged(&mut self) {
+        self.recovery.mark_damaged(self.log.last_zxid());
+        self.snapshots.cancel_scheduled();
+        match &mut self.role {
+            Role::Following(following) => following.has_snapshot = false,
+            Role::Draining(draining) => draining.snapshot_source = None,
+            _ => {}
+        }
+    }
+
+    /// Called when `currentEpoch` is durable, and with it all that the leader sent before
+    /// NEWLEADER.
+    pub(in crate::replica) fn on_epoch_joined(&mut self) {
+        self.recovery.joined_epoch();
+        if let Some(master) = self.role.snapshot_source()
+            && self.recovery.is_recovering()
+        {
+            let zxid = self.log.last_zxid();
+            log::info!("Recovery complete: resynced from server {master} up to zxid {zxid:#x}");
+            self.recovery.resynced(self.membership.committed());
+        }
+    }
+
+    pub(in crate::replica) fn serves_with_quorum(&self) -> bool {
+        match &self.role {
+            Role::Leading(leading) => leading.authority.is_some() && !leading.core.is_alone(),
+            Role::Following(following) => following.serves() && !self.recovery.is_recovering(),
+            _ => false,
+        }
+    }
+
+    /// Call when this server begins to serve, and when the committed configuration changes.
+    pub(in crate::replica) fn remember_voters(&mut self) {
+        if self.serves_with_quorum() {
+            self.recovery.serving(self.membership.committed(), self.epochs.current());
+        }
+    }
+
+    /// The voters that a new leader must not count if they come with an empty disk.
+    pub(in crate::replica) fn voters_with_history(&self) -> BTreeSet<i64> {
+        let verifier = self.membership.verifier();
+        let (mut voters, is_waived) = (verifier.voters(), self.recovery.is_waived(&verifier));
+        voters.retain(|sid| !is_waived && self.recovery.expects_data_of(*sid, &verifier));
+        voters
+    }
+
+    pub(in crate::replica) fn review_recovery(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if !self.recovery.begin_review(cx.now.mono) {
+            return;
+        }
+        self.update_recovery(|_| {}, cx, out);
+        if !self.grace_has_passed(cx) {
+            return;
+        }
+        if !self.recovery.may_lead_alone() {
+            let alert =
+                self.recovery.update_alert(self.log.last_zxid(), &self.membership.verifier());
+            if let Some(alert) = alert {
+                log::warn!("{alert}");
+                Observation::NoIntactQuorum.report();
+            }
+        } else if matches!(self.role, Role::Looking(_)) {
+            self.lead_alone(cx, out);
+        }
+    }
+
+    fn grace_has_passed(&self, cx: Cx<'_>) -> bool {
+        self.election.outage_ms(cx.now.mono).is_some_and(|ms| ms >= GRACE_MS)
+    }
+
+    fn lead_alone(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.end_read_only(out);
+        let event = election::Event::Appointed {
+            state: ServerState::Leading,
+            leader: self.settings.my_id,
+            current_epoch: self.epochs.current(),
+            last_logged_zxid: self.log.last_zxid(),
+        };
+        self.step_election(event, cx, out);
+        self.start_leading(cx, out);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.core.lead_alone(cx.now.mono, &mut leading.out);
+        }
+        log::warn!("{}", self.recovery.alert_leading_alone());
+    }
+}

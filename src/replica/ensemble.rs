@@ -1,0 +1,334 @@
+//! This server's ensemble ID and addresses, and what it has learned about the identity of peers.
+
+pub(super) mod admission;
+pub(super) mod choosing_id;
+
+use std::collections::BTreeMap;
+
+use super::Membership;
+use crate::base::log_limiter::LogLimiter;
+use crate::config::{Address, PeerRole, QuorumConfig, ServerSpec};
+use crate::quorum::QuorumVerifier;
+use crate::quorum::admission::{Identities, Reason};
+use crate::quorum::leader::LinkId;
+use crate::storage::MemberState;
+use crate::storage::ensemble_id::{Location, StoredEnsemble};
+use crate::tree::{CONFIG_NODE, DataTree};
+use crate::wire::counter_of;
+use crate::wire::identity::{Ensemble, Identity};
+
+/// How long to wait before the same process is looked for again at a member's address, ms.
+const QUERY_INTERVAL_MS: i64 = 1_000;
+/// A peer may be rejected for this long while its address is checked, ms.
+const WARN_AFTER_MS: i64 = 3_000;
+
+/// What the host has to do. [`super::Outputs`] is released, so it cannot hold these.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub stored: Option<StoredEnsemble>,
+    pub identities: Option<Identities>,
+    /// The members at whose addresses to ask which process listens.
+    pub queries: Vec<i64>,
+}
+
+/// The last question to a member's address.
+#[derive(Debug)]
+struct Query {
+    address: u32,
+    /// The process whose vote has caused it.
+    instance: u64,
+    /// Monotonic ms; `None` while it is in progress.
+    answered_at: Option<i64>,
+}
+
+/// A learner that has sent its identity.
+#[derive(Debug)]
+pub(super) struct Learner {
+    pub identity: Identity,
+    /// It has been sent this server's history, so it may store this server's ID.
+    pub has_history: bool,
+}
+
+/// The part that ends with a role.
+#[derive(Debug, Default)]
+pub(super) struct RoleIdentities {
+    /// The epoch that this server leads, once a quorum has acknowledged it.
+    pub epoch: Option<i64>,
+    pub learners: BTreeMap<LinkId, Learner>,
+    pub master: Option<Identity>,
+}
+
+/// The memberships in a server's data.
+pub(super) struct Recorded {
+    in_member_state: Vec<QuorumConfig>,
+    in_tree: Option<QuorumConfig>,
+}
+
+impl Recorded {
+    pub fn of(state: &MemberState, tree: &DataTree) -> Self {
+        let parse =
+            |text: &str| QuorumConfig::parse(text, true).ok().filter(|it| !it.servers.is_empty());
+        let published = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data());
+        let committed = parse(&state.committed);
+        let proposed = parse(&state.proposed).filter(|_| committed.is_some());
+        Self {
+            in_member_state: committed.into_iter().chain(proposed).collect(),
+            in_tree: published.and_then(|data| parse(str::from_utf8(data).ok()?)),
+        }
+    }
+
+    /// Java keeps no member state.
+    pub fn latest(&self) -> &[QuorumConfig] {
+        if self.in_member_state.is_empty() {
+            self.in_tree.as_slice()
+        } else {
+            &self.in_member_state
+        }
+    }
+}
+
+/// Invariants:
+/// - The host has `identities` and `stored`, or they are in `changes`.
+/// - A server with an ID stays `is_moved` until it adopts that of a leader.
+/// - The tables by server ID have members only.
+#[derive(Debug, Default)]
+pub(super) struct IdentityTracker {
+    identities: Identities,
+    stored: Option<StoredEnsemble>,
+    location: Location,
+    /// The data has served under other hostnames, which resolve to the same address.
+    pub is_renamed: bool,
+    queries: BTreeMap<i64, Query>,
+    /// The members that have a leader, and that this server may join. `None` has sent no identity.
+    with_leader: BTreeMap<i64, Option<Identity>>,
+    /// The rejected process for each member's ID and reason; all other IDs share `None`.
+    rejected: BTreeMap<(Option<i64>, Reason), (u64, LogLimiter)>,
+    changes: Changes,
+    pub role: RoleIdentities,
+}
+
+impl IdentityTracker {
+    pub fn new(sid: i64, instance: u64, stored: Option<StoredEnsemble>) -> Self {
+        let ensemble = stored.map(|it| it.ensemble);
+        // Until `start`, so that the stored location stays.
+        let own = Identity { sid, instance, ensemble, is_moved: true, ..Identity::default() };
+        Self { identities: Identities { own, ..Identities::default() }, stored, ..Self::default() }
+    }
+
+    /// Decides whether this server has moved, and whether its data is a copy.
+    /// `is_in_doubt`: a restore or another program may have replaced the data that had the ID.
+    pub fn start(&mut self, membership: &Membership, recorded: &Recorded, is_in_doubt: bool) {
+        self.set_members(membership);
+        let now = self.location;
+        let location_of = |config: &QuorumConfig| location(config, self.own().sid);
+        let mut served: Vec<_> = recorded.latest().iter().collect();
+        let is_moved = match self.stored {
+            Some(StoredEnsemble { location, .. }) => {
+                let is_reconfigured = now.reconfig > location.reconfig
+                    && served.iter().any(|it| location_of(it) == now);
+                // An earlier start may have recorded lines with which the data has not served.
+                served.extend(&recorded.in_tree);
+                served.retain(|it| location_of(it).checksum == location.checksum);
+                now.checksum != location.checksum && !is_reconfigured
+            }
+            None => {
+                !served.is_empty()
+                    && served.iter().all(|it| location_of(it).checksum != now.checksum)
+            }
+        };
+        let has_stayed =
+            served.iter().any(|it| is_same_host(it, &membership.committed, self.own().sid));
+        self.identities.own.is_moved = is_moved;
+        self.identities.own.is_copy = is_moved && !has_stayed && !self.is_renamed;
+        if let Some(mut stored) = self.stored {
+            if is_moved {
+                stored.location.reconfig = i64::MAX;
+            }
+            if is_in_doubt {
+                stored.ensemble = Ensemble { epoch: 0, is_committed: false, ..stored.ensemble };
+            }
+            self.store(stored);
+        }
+        self.publish();
+    }
+
+    /// Data without an ID belongs to the quorum that it serves in.
+    pub fn on_serving(&mut self) {
+        self.identities.own.is_moved &= self.stored.is_some();
+        self.identities.own.is_copy = false;
+        self.publish();
+    }
+
+    pub fn own(&self) -> &Identity {
+        &self.identities.own
+    }
+
+    pub fn for_peer(&self, sid: i64) -> Identity {
+        self.identities.for_peer(sid)
+    }
+
+    pub fn take_changes(&mut self) -> Changes {
+        std::mem::take(&mut self.changes)
+    }
+
+    fn publish(&mut self) {
+        self.changes.identities = Some(self.identities.clone());
+    }
+
+    // ---- this server -----------------------------------------------------------------------
+
+    pub fn set_members(&mut self, Membership { committed, last_seen, .. }: &Membership) {
+        let Identities { own, addresses, instances } = &mut self.identities;
+        let servers = last_seen.servers.values().chain(committed.servers.values());
+        *addresses = servers.map(|server| (server.id, checksum([server]))).collect();
+        instances.retain(|address, _| addresses.values().any(|it| it == address));
+        self.queries.retain(|sid, _| addresses.contains_key(sid));
+        self.with_leader.retain(|sid, _| addresses.contains_key(sid));
+        self.rejected.retain(|(sid, _), _| sid.is_none_or(|sid| addresses.contains_key(&sid)));
+        // A removed server keeps its address.
+        if let Some(server) = committed.member(last_seen, own.sid) {
+            own.address = checksum([server]);
+        }
+        self.location = location(committed, own.sid);
+        if let Some(ensemble) = own.unmoved() {
+            self.adopt(ensemble);
+        }
+        self.publish();
+    }
+
+    /// Takes this ID with the current server lines. Returns whether it has to be saved.
+    pub fn adopt(&mut self, ensemble: Ensemble) -> bool {
+        self.identities.own.is_moved = false;
+        self.identities.own.is_copy = false;
+        self.store(StoredEnsemble { ensemble, location: self.location });
+        self.publish();
+        self.changes.stored.is_some()
+    }
+
+    fn store(&mut self, stored: StoredEnsemble) {
+        self.identities.own.ensemble = Some(stored.ensemble);
+        if self.stored.replace(stored) != Some(stored) {
+            self.save_again();
+        }
+    }
+
+    pub fn save_again(&mut self) {
+        self.changes.stored = self.stored;
+    }
+
+    // ---- peers -----------------------------------------------------------------------------
+
+    /// Finds out whether a peer that has another name for itself is at its configured address.
+    pub fn query(&mut self, peer: &Identity, now: i64) {
+        let own = self.for_peer(peer.sid);
+        let is_due = self.queries.get(&peer.sid).is_none_or(|last| {
+            let interval = if last.instance == peer.instance { QUERY_INTERVAL_MS } else { 0 };
+            last.answered_at.is_some_and(|at| now >= at + interval)
+        });
+        if let Some(address) = own.receiver_address.filter(|_| is_due && !own.reaches(peer)) {
+            let query = Query { address, instance: peer.instance, answered_at: None };
+            self.queries.insert(peer.sid, query);
+            self.changes.queries.push(peer.sid);
+        }
+    }
+
+    /// Returns whether another process has answered than the last time.
+    pub fn on_answer(&mut self, sid: i64, instance: Option<u64>, now: i64) -> bool {
+        let Some(query) = self.queries.get_mut(&sid) else { return false };
+        query.answered_at = Some(now);
+        let Some(instance) = instance else { return false };
+        let previous = self.identities.instances.insert(query.address, instance);
+        self.publish();
+        previous != Some(instance)
+    }
+
+    /// Records the last vote of a peer, or the end of its connection.
+    pub fn set_has_leader(&mut self, sid: i64, peer: Option<Identity>, has_leader: bool) {
+        let own = self.for_peer(sid);
+        if has_leader && own.lists_peer() && peer.is_none_or(|peer| own.may_join(&peer)) {
+            self.with_leader.insert(sid, peer);
+        } else {
+            self.with_leader.remove(&sid);
+        }
+    }
+
+    /// Whether a quorum that has a leader, and the ID of server `sid`, is at the configured
+    /// addresses.
+    pub fn has_found_quorum(&self, sid: i64, voters: &QuorumVerifier) -> bool {
+        let Some(Some(peer)) = self.with_leader.get(&sid) else { return false };
+        let id = |identity: &Identity| identity.ensemble.map(|it| it.id);
+        let agrees = |voter: &Option<Identity>| voter.is_none_or(|voter| id(&voter) == id(peer));
+        voters.is_quorum(|voter| self.with_leader.get(&voter).is_some_and(agrees))
+    }
+
+    /// Records that the peer on the connection of server `sid` is rejected. Returns whether to log
+    /// that now.
+    pub fn should_warn(&mut self, sid: i64, peer: &Identity, reason: Reason, now: i64) -> bool {
+        let own = self.for_peer(sid);
+        let delay = if own.has_unexplained_id(peer) { 0 } else { WARN_AFTER_MS };
+        let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + delay));
+        let key = own.lists_peer().then_some(sid);
+        let (instance, limiter) = self.rejected.entry((key, reason)).or_insert(fresh);
+        *instance = peer.instance;
+        limiter.allows(now)
+    }
+
+    pub fn accepted(&mut self, peer: &Identity) {
+        self.rejected.retain(|_, (instance, _)| *instance != peer.instance);
+    }
+}
+
+/// Other observers are left out, so that adding one does not change the ensemble's ID.
+fn location(config: &QuorumConfig, my_id: i64) -> Location {
+    let counts = |it: &&ServerSpec| it.role == PeerRole::Participant || it.id == my_id;
+    Location {
+        checksum: checksum(config.servers.values().filter(counts)),
+        reconfig: if counter_of(config.version) == 0 { 0 } else { config.version },
+    }
+}
+
+/// The election addresses, before and after, that show whether this server's data is still on the
+/// same host: its own, or else those of the other voters, since a wildcard says nothing about that.
+pub(super) fn address_changes(
+    served: &QuorumConfig,
+    lines: &QuorumConfig,
+    my_id: i64,
+) -> Vec<[Address; 2]> {
+    let addresses = |config: &QuorumConfig, sid| {
+        let all = config.servers.get(&sid).into_iter().flat_map(|it| it.addresses.iter());
+        all.map(|it| it.election()).filter(|it| !it.is_wildcard()).collect::<Vec<_>>()
+    };
+    let changes = |sid| {
+        let mut pairs = Vec::new();
+        for before in addresses(served, sid) {
+            pairs.extend(addresses(lines, sid).into_iter().map(|after| [before.clone(), after]));
+        }
+        pairs
+    };
+    let own = changes(my_id);
+    if own.is_empty() { served.participants().flat_map(|it| changes(it.id)).collect() } else { own }
+}
+
+/// Whether the data has served at this address. A sole survivor with a wildcard may have.
+pub(super) fn is_same_host(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> bool {
+    let is_same = |[a, b]: &[Address; 2]| a.port == b.port && a.host.eq_ignore_ascii_case(&b.host);
+    let changes = address_changes(served, lines, my_id);
+    served.servers.contains_key(&my_id) && (changes.is_empty() || changes.iter().any(is_same))
+}
+
+/// The same on every member.
+pub(super) fn voters_checksum(config: &QuorumConfig) -> u32 {
+    checksum(config.servers.values().filter(|it| it.role == PeerRole::Participant))
+}
+
+/// Covers server IDs and election addresses. It is stored and sent, so it must never change.
+fn checksum<'a>(servers: impl IntoIterator<Item = &'a ServerSpec>) -> u32 {
+    let mut lines = Vec::new();
+    for server in servers {
+        for address in &server.addresses {
+            lines.push(format!("{} {}", server.id, address.election()).to_ascii_lowercase());
+        }
+    }
+    lines.sort();
+    crc32fast::hash(lines.join("\n").as_bytes())
+}

@@ -1,0 +1,277 @@
+//! Keeps the votes and the learners of other ensembles out, by the rules of `quorum/admission.rs`.
+
+use super::Learner;
+use crate::config::QuorumConfig;
+use crate::quorum::admission::{Evidence, Reason, judge};
+use crate::quorum::leader::LinkId;
+use crate::quorum::learner::LearnerOutput;
+use crate::quorum::stored_membership::lists;
+use crate::replica::outputs::close_learner;
+use crate::replica::{Cx, Outputs, Replica};
+use crate::storage::ensemble_id::FILE_NAME;
+use crate::wire::data_report::{Condition, DataReport};
+use crate::wire::election::{Notification, ServerState};
+use crate::wire::identity::Identity;
+use crate::wire::quorum::{QuorumPacket, packet};
+
+/// How much of a vote may be used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::replica) enum Admission {
+    Whole,
+    /// The sender is no member. It gets an answer, since it may be joining or observing.
+    WithoutMembership,
+    Rejected,
+}
+
+impl Replica {
+    /// What this server tells server `sid` about itself.
+    pub(in crate::replica) fn identity_for(&self, sid: i64) -> Option<Identity> {
+        let tracker = self.identity.as_ref()?;
+        Some(Identity {
+            current_epoch: self.epochs.current(),
+            has_found_quorum: tracker.has_found_quorum(sid, self.membership.verifier().current()),
+            ..tracker.for_peer(sid)
+        })
+    }
+
+    /// Removes the sender's identity from a vote, and judges it.
+    pub(in crate::replica) fn admit_vote(
+        &mut self,
+        from: i64,
+        vote: &mut Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> Admission {
+        let peer = Identity::take_from(vote);
+        let own = self.identity_for(from);
+        let peer = peer.filter(|_| own.is_some());
+        let own = own.unwrap_or_default();
+        let evidence = match peer {
+            None if self.is_foreign(from, vote, cx) => Evidence::NoCommonServer,
+            Some(_) if self.is_recovered_by(&own, vote) => Evidence::Recovered,
+            _ => Evidence::None,
+        };
+        let reason = judge(&own, from, peer.as_ref(), evidence).reason();
+        self.record_verdict(from, &own, peer, reason);
+        if peer.is_none() && reason.is_some() {
+            return Admission::Rejected;
+        }
+        let is_vote = !Identity::was_notice(vote);
+        let is_looking = vote.state == ServerState::Looking;
+        if let Some(tracker) = self.identity.as_mut().filter(|_| is_vote) {
+            tracker.set_has_leader(from, peer, !is_looking);
+        }
+        let has_found_quorum = || self.identity_for(from).is_some_and(|it| it.has_found_quorum);
+        if peer.is_none() || is_vote && (reason.is_none() || has_found_quorum()) {
+            return Admission::Whole;
+        }
+        if is_vote && !own.lists_peer() {
+            return Admission::WithoutMembership;
+        }
+        // The sender may join once a quorum has answered. If an open connection keeps it out, the
+        // answer goes there, and shows whether that connection is still alive.
+        if is_looking && (self.role_serves() || !is_vote) {
+            self.repeat_vote_to(from, cx, out);
+        }
+        Admission::Rejected
+    }
+
+    /// Whether this server is empty, and the operator has run `recover` on the sender.
+    /// If that peer was added later, nothing else can tell this server about it.
+    fn is_recovered_by(&self, own: &Identity, vote: &Notification) -> bool {
+        let is_empty =
+            own.ensemble.is_none() && own.current_epoch == 0 && self.log.last_zxid() <= 0;
+        let condition = || DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
+        is_empty
+            && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
+            && self.has_later_membership(vote)
+    }
+
+    /// Whether a vote has a later configuration that lists a quorum of this server's voters at the
+    /// same addresses. One wrong line in another ensemble is then not enough.
+    fn has_later_membership(&self, vote: &Notification) -> bool {
+        let text = vote.config.as_ref().filter(|_| self.reconfig_enabled());
+        let Some(Ok(theirs)) = text.map(|text| QuorumConfig::parse(text, true)) else {
+            return false;
+        };
+        let own = &self.membership.committed;
+        let is_listed = |sid| own.servers.get(&sid).is_some_and(|server| lists(&theirs, server));
+        theirs.version > own.version && self.membership.verifier().is_quorum(is_listed)
+    }
+
+    /// Checks the address of a peer that is not accepted, and tells the operator if that lasts.
+    fn record_verdict(
+        &mut self,
+        sid: i64,
+        own: &Identity,
+        peer: Option<Identity>,
+        reason: Option<Reason>,
+    ) {
+        let Some(tracker) = &mut self.identity else { return };
+        let Some(reason) = reason else {
+            return peer.iter().for_each(|peer| tracker.accepted(peer));
+        };
+        peer.iter().for_each(|peer| tracker.query(peer, self.now));
+        let peer = peer.unwrap_or_default();
+        let is_joining = reason == Reason::Unlisted && !peer.is_bound();
+        if !is_joining && tracker.should_warn(sid, &peer, reason, self.now) {
+            self.log_rejection(sid, own, &peer, reason);
+        }
+    }
+
+    fn log_rejection(&self, sid: i64, own: &Identity, peer: &Identity, reason: Reason) {
+        let id = |it: &Identity| it.ensemble.map_or("none".into(), |it| it.id.to_string());
+        let my_id = own.sid;
+        let advice = match reason {
+            Reason::Unlisted => format!(
+                "This server has no server.{sid} line. Correct the server lines of one of them"
+            ),
+            Reason::OtherServerId => {
+                format!("Its myid is {}. Correct that, or the server.{sid} line here", peer.sid)
+            }
+            Reason::OwnLine => format!(
+                "It is not at the address of server.{sid}. If it is a member, correct that line \
+                 here; otherwise correct its server.{my_id} line"
+            ),
+            Reason::PeersLine => format!(
+                "Its configuration does not have server.{my_id} at this server's address. If it is \
+                 a member, correct that line there; otherwise correct the server.{sid} line here"
+            ),
+            Reason::NoCommonServer => "Its configuration has no address in common with this one. \
+                Either an IP address was reused, or the hostnames in the server lines have \
+                changed: use the same ones on all servers"
+                .into(),
+            Reason::ForeignData => self.advice_on_foreign_data(own, peer),
+        };
+        log::warn!(
+            "Ignoring a vote from server {sid} of another ensemble: its ensemble ID is {}, and \
+             this server's is {}. {advice}",
+            id(peer),
+            id(own)
+        );
+    }
+
+    /// Neither server knows which data is right, so neither advises to discard any.
+    fn advice_on_foreign_data(&self, own: &Identity, peer: &Identity) -> String {
+        let check = match (own.is_copy, peer.is_copy) {
+            (true, false) => "This server's data is from other hosts: check its volume",
+            (false, true) => "Its data is from other hosts: check its volume",
+            _ => "Check the volumes of both",
+        };
+        if self.role_serves() {
+            return check.into();
+        }
+        // Data that has served elsewhere is still a copy without the file.
+        let has_served_elsewhere =
+            own.is_copy && own.ensemble.is_none_or(|it| it.previous.is_some());
+        let remedy = match has_served_elsewhere && !peer.is_copy {
+            true => format!("stop server {} and delete its file {FILE_NAME}", peer.sid),
+            false => {
+                let dir = &self.settings.data_dir;
+                format!("stop this server and run 'rm {dir}/version-2/{FILE_NAME}'")
+            }
+        };
+        format!(
+            "{check}. If neither has the disk of a clone or of another ensemble, {remedy}: the \
+             later data then replaces the earlier"
+        )
+    }
+
+    /// A process has answered at the configured address of server `sid`, or none has.
+    pub(in crate::replica) fn on_instance(
+        &mut self,
+        sid: i64,
+        instance: Option<u64>,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        if self.identity.as_mut().is_some_and(|it| it.on_answer(sid, instance, cx.now.mono)) {
+            self.repeat_vote_to(sid, cx, out);
+        }
+    }
+
+    fn repeat_vote_to(&mut self, sid: i64, cx: Cx<'_>, out: &mut Outputs) {
+        self.with_election(cx, out, |election, _, outputs| election.repeat_to(sid, outputs));
+    }
+
+    /// Inspects a learner's packet. Returns whether the core must not see it.
+    pub(in crate::replica) fn identify_learner(
+        &mut self,
+        link: LinkId,
+        packet: &QuorumPacket,
+        out: &mut Outputs,
+    ) -> bool {
+        let Some(identity) = Identity::of_packet(packet) else { return false };
+        let Some(own) = self.identity_for(identity.sid) else { return false };
+        if packet.kind == packet::IDENTITY {
+            self.on_id_stored(link, identity, out);
+            return true;
+        }
+        let is_admitted = own.admits(&identity, self.serves_with_quorum());
+        let Some(tracker) = &mut self.identity else { return false };
+        if is_admitted {
+            let links = self.role.learner_links();
+            tracker.role.learners.retain(|link, _| links.contains(link));
+            tracker.role.learners.insert(link, Learner { identity, has_history: false });
+            tracker.accepted(&identity);
+        } else {
+            tracker.query(&identity, self.now);
+            self.role.learner_disconnected(link);
+        }
+        // Also after a rejection, so that the learner can log the reason.
+        out.send(link, &own.to_packet());
+        if !is_admitted {
+            let reason = format!("server {} is not known to belong to this ensemble", identity.sid);
+            close_learner(link, &reason, out);
+        }
+        !is_admitted
+    }
+
+    /// Adds this server's identity to the first packet of its new link.
+    pub(in crate::replica) fn introduce_to(&mut self, master: i64) {
+        if let Some(identity) = self.identity_for(master)
+            && let Some(LearnerOutput::Send(info)) = self.role.following().out.last_mut()
+        {
+            identity.append_to(info);
+        }
+    }
+
+    /// Handles IDENTITY from the leader or observer master. The first one precedes LEADERINFO.
+    pub(in crate::replica) fn on_master_identity(
+        &mut self,
+        packet: &QuorumPacket,
+        out: &mut Outputs,
+    ) {
+        let sid = self.role.following().master;
+        let Some((own, master)) = self.identity_for(sid).zip(Identity::of_packet(packet)) else {
+            return;
+        };
+        let Some(tracker) = &mut self.identity else { return };
+        if tracker.role.master.replace(master).is_some() {
+            self.on_id_announced(&master, out);
+        } else if !master.admits(&own, true)
+            && let Some(reason) = judge(&own, sid, Some(&master), Evidence::None).reason()
+            && tracker.should_warn(sid, &master, reason, self.now)
+        {
+            self.log_rejection(sid, &own, &master, reason);
+        }
+    }
+
+    /// Call after LEADERINFO, unless this server has refused to join. Only a master with a quorum
+    /// admits foreign data, and that data must not be continued by a DIFF or silently replaced.
+    pub(in crate::replica) fn resync_if_foreign(&mut self, out: &mut Outputs) {
+        let Some(master) = self.identity.as_ref().and_then(|it| it.role.master) else { return };
+        if let Some(own) = self.identity_for(master.sid).filter(|own| own.is_foreign_to(&master))
+            && let Some((own_id, id)) = own.committed_id().zip(master.committed_id())
+            && !self.gives_up_history()
+        {
+            let dir = &self.settings.data_dir;
+            log::error!(
+                "Ensemble ID mismatch: the data in {dir} belongs to ensemble {own_id}, but the \
+                 configured servers are ensemble {id}. This server will resync, and keep its files \
+                 in {dir}/set-aside.*"
+            );
+            self.resync_from(master.sid, out);
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! Connects the failure detector to the replica: exchanges heartbeats, and closes client
+//! connections when the lease expires. `pre_vote.rs` decides whether a timeout ends a role.
+
+use super::Failover;
+use crate::quorum::deadlines::Deadlines;
+use crate::quorum::failure_detector::{LearnerMonitor, MasterMonitor};
+use crate::quorum::leader::LinkId;
+use crate::replica::outputs::close_learner;
+use crate::replica::{Cx, Outputs, Replica, Role};
+use crate::session::lease::{CHECK_MS, LEASE_MS, OVERDUE_MS};
+use crate::wire::QuorumPacket;
+use crate::wire::election::Notification;
+use crate::wire::heartbeat::{self, Heartbeat};
+use crate::wire::peer_status::Phase;
+use crate::wire::quorum::packet::{self, HEARTBEAT};
+
+impl Replica {
+    /// Enables fast failover with this timeout, in ms; 0 leaves it disabled. Call before
+    /// [`Replica::start`].
+    pub fn with_failover_timeout(mut self, timeout_ms: i64) -> Self {
+        let settings = &self.settings;
+        if timeout_ms <= 0 || settings.quorum.is_none() {
+            return self;
+        }
+        let failover =
+            Failover::new(settings.my_id, timeout_ms, settings.tick_ms * settings.sync_limit);
+        self.failover = Some(failover);
+        if self.epochs.current() == 0 {
+            self.set_deadlines(Deadlines::of_first_epoch(settings.tick_ms * settings.init_limit));
+        }
+        self
+    }
+
+    /// Whether the ensemble uses fast failover, as far as this server knows. Otherwise it behaves
+    /// as Java's does. An oracle grants quorums that no peer can see.
+    pub(in crate::replica) fn has_fast_failover(&self) -> bool {
+        let Some(failover) = &self.failover else { return false };
+        self.membership.oracle().is_none()
+            && failover.legacy_voter(self.membership.committed()).is_none()
+    }
+
+    /// The time between two heartbeats, ms; `None` if fast failover is disabled.
+    pub(crate) fn heartbeat_interval(&self) -> Option<i64> {
+        self.failover.as_ref().map(|failover| failover.timeouts.interval())
+    }
+
+    /// The links whose peers expect heartbeats from this server.
+    pub(crate) fn monitored_links(&self) -> impl Iterator<Item = LinkId> {
+        let master = match &self.role {
+            Role::Following(following) => following.master_monitor.as_ref().map(|_| following.link),
+            _ => None,
+        };
+        self.role.learner_monitor().into_iter().flat_map(LearnerMonitor::accepted).chain(master)
+    }
+
+    /// When a quorum last confirmed the leader; `None` without fast failure detection.
+    pub(in crate::replica) fn lease(&self) -> Option<i64> {
+        match &self.role {
+            Role::Leading(leading) if leading.authority.is_some() => {
+                self.has_fast_failover().then_some(leading.expiry.lease())
+            }
+            Role::Following(following) => following.master_monitor.as_ref()?.lease(),
+            _ => None,
+        }
+    }
+
+    pub(in crate::replica) fn record_support(&mut self, sid: i64, supports: bool) {
+        if let Some(failover) = &mut self.failover {
+            failover.record_support(sid, self.membership.server(sid).is_some(), supports);
+        }
+    }
+
+    /// Any bytes show that a peer is alive, even part of a large packet.
+    pub(in crate::replica) fn heard_on(&mut self, link: LinkId) {
+        let Some(clock) = self.failover.as_ref().map(|f| f.timeouts.clock()) else { return };
+        match &mut self.role {
+            Role::Following(following) if following.link == link => {
+                following.waiting_since = None;
+                if let Some(monitor) = &mut following.master_monitor {
+                    monitor.heard(clock);
+                }
+            }
+            role => {
+                if let Some(monitor) = role.learner_monitor_mut() {
+                    monitor.heard(link, clock);
+                }
+            }
+        }
+    }
+
+    // ---- as a master -----------------------------------------------------------------------
+
+    /// Sends a packet to a learner. UPTODATE is followed by the offer of heartbeats.
+    pub(in crate::replica) fn send_to_learner(
+        &mut self,
+        link: LinkId,
+        packet: &QuorumPacket,
+        out: &mut Outputs,
+    ) {
+        if packet.kind == packet::NEWLEADER {
+            self.on_history_sent(link, out);
+        }
+        out.send(link, packet);
+        let (Some(failover), packet::UPTODATE) = (&self.failover, packet.kind) else { return };
+        let clock = failover.timeouts.clock();
+        let lease = self.lease();
+        let Some(monitor) = self.role.learner_monitor_mut() else { return };
+        out.send(link, &monitor.offer(link, lease, clock).to_packet());
+        if let (Some(sid), Some(horizon)) = (self.learner_id(link), self.role.horizon()) {
+            horizon.expect(link, sid, clock.now);
+        }
+    }
+
+    /// Inspects a learner's packet. Returns whether it was a heartbeat, which no core knows.
+    pub(in crate::replica) fn monitor_learner(
+        &mut self,
+        link: LinkId,
+        packet: &QuorumPacket,
+        out: &mut Outputs,
+    ) -> bool {
+        let (Some(failover), HEARTBEAT | packet::PING) = (&self.failover, packet.kind) else {
+            return false;
+        };
+        let clock = failover.timeouts.clock();
+        let lease = self.lease();
+        let (Some(sid), Some(monitor)) = (self.learner_id(link), self.role.learner_monitor_mut())
+        else {
+            return false;
+        };
+        if packet.kind == packet::PING {
+            // The offer precedes every PING that a learner answers.
+            if monitor.confirmed_at(link).is_none() {
+                self.record_support(sid, false);
+            }
+            return false;
+        }
+        let Ok(reply) = packet.decode() else { return true };
+        if let Some(first) = monitor.on_reply(link, reply, lease, clock) {
+            out.send(link, &first.to_packet());
+        }
+        if !monitor.is_overtaken(link, reply)
+            && let (Some(echo), Some(horizon)) = (monitor.confirmed_at(link), self.role.horizon())
+        {
+            horizon.advance(link, sid, (echo, packet.zxid), clock.now);
+            self.record_support(sid, true);
+        }
+        true
+    }
+
+    fn send_heartbeats(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let links = self.role.learner_links();
+        let Some(failover) = &self.failover else { return };
+        let Some(monitor) = self.role.learner_monitor_mut() else { return };
+        if !monitor.begin_round(&failover.timeouts) {
+            return;
+        }
+        monitor.retain(|link| links.contains(&link));
+        let clock = failover.timeouts.clock();
+        self.check_quorum(cx.now.mono, out);
+        let Some(monitor) = self.role.learner_monitor() else { return };
+        for (link, heartbeat) in monitor.heartbeats(self.lease(), clock) {
+            out.send(link, &heartbeat.to_packet());
+        }
+        for link in links {
+            if self.overtaking_heartbeat(link).is_some()
+                && let Some(sid) = self.learner_id(link)
+            {
+                self.with_election(cx, out, |election, _, out| election.repeat_to(sid, out));
+            }
+        }
+    }
+
+    pub(in crate::replica) fn monitored_link_of(&self, learner: i64) -> Option<LinkId> {
+        self.monitored_links().find(|link| self.learner_id(*link) == Some(learner))
+    }
+
+    fn overtaking_heartbeat(&self, link: LinkId) -> Option<(Heartbeat, i64)> {
+        let timeouts = &self.failover.as_ref()?.timeouts;
+        self.role.learner_monitor()?.overtaking_heartbeat(link, self.lease()?, timeouts)
+    }
+
+    /// Heartbeats that queue behind transactions are repeated on the election connection, so that a
+    /// lagging learner keeps its lease.
+    pub(in crate::replica) fn attach_overtaking_heartbeat(&self, to: i64, vote: &mut Notification) {
+        let link = self.monitored_link_of(to);
+        if let Some((heartbeat, offered_at)) = link.and_then(|it| self.overtaking_heartbeat(it)) {
+            heartbeat.attach_to(offered_at, vote);
+        }
+    }
+
+    /// Renews the leader's lease, or steps down if too few followers are connected.
+    fn check_quorum(&mut self, now: i64, out: &mut Outputs) {
+        // An observer master sends heartbeats too, but has no quorum.
+        let Role::Leading(leading) = &self.role else { return };
+        if !self.has_fast_failover() {
+            // Legacy voters confirm nothing. The lease starts when the last one is gone.
+            return self.renew_lease(now, now);
+        }
+        let has_quorum = leading.core.has_quorum_without(now, |_| false, true);
+        let confirmed_at =
+            leading.core.confirmed_by_quorum(now, |link| leading.monitor.confirmed_at(link));
+        self.renew_lease(confirmed_at.unwrap_or_default(), now);
+        if !has_quorum {
+            self.leave("Not sufficient followers synced: no heartbeats from a quorum", out);
+        }
+    }
+
+    // ---- as a learner ----------------------------------------------------------------------
+
+    /// Inspects a packet from the master. Returns whether it was a heartbeat or the offer of them.
+    pub(in crate::replica) fn monitor_master(
+        &mut self,
+        packet: &QuorumPacket,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        let (Role::Following(following), Some(_)) = (&self.role, &self.failover) else {
+            return false;
+        };
+        if following.serves()
+            && let Some(heartbeat) = Heartbeat::from_packet(packet)
+        {
+            self.on_heartbeat(heartbeat, cx, out);
+            return true;
+        }
+        packet.kind == HEARTBEAT
+    }
+
+    pub(in crate::replica) fn on_overtaking_heartbeat(
+        &mut self,
+        from: i64,
+        vote: &mut Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        if let Some((heartbeat, offered_at)) = Heartbeat::take_from(vote)
+            && let (Role::Following(following), Some(failover)) = (&self.role, &self.failover)
+            && following.master == from
+            && let Some(monitor) = &following.master_monitor
+            && monitor.accepts_overtaking(offered_at, &failover.timeouts)
+        {
+            self.on_heartbeat(heartbeat, cx, out);
+        }
+    }
+
+    fn on_heartbeat(&mut self, mut heartbeat: Heartbeat, cx: Cx<'_>, out: &mut Outputs) {
+        let clock = self.failover.as_ref().expect("heartbeats need fast failover").timeouts.clock();
+        let following = self.role.following();
+        if following.master != following.leader {
+            // Changing to another observer master costs the connections, so it is not hurried.
+            heartbeat.allowance += LEASE_MS;
+        }
+        let is_offer = following.master_monitor.is_none();
+        let new = || MasterMonitor::new(following.synced_at, clock);
+        let reply = following.master_monitor.get_or_insert_with(new).on_heartbeat(heartbeat, clock);
+        self.answer_heartbeat(reply, is_offer, cx, out);
+        self.record_delivery(heartbeat.echo, clock.now);
+        if let Some(echo) = heartbeat.echo {
+            self.repeat_reply(reply, echo, cx, out);
+        }
+    }
+
+    fn check_master(&mut self, out: &mut Outputs) {
+        let (Role::Following(following), Some(failover)) = (&mut self.role, &self.failover) else {
+            return;
+        };
+        let Some(monitor) = &mut following.master_monitor else { return };
+        if self.log.is_behind() {
+            // The link is not read until the log has caught up.
+            monitor.heard(failover.timeouts.clock());
+        }
+        if monitor.take_keepalive(&failover.timeouts) {
+            out.send(following.link, &heartbeat::keepalive());
+        }
+    }
+
+    // ---- time ------------------------------------------------------------------------------
+
+    pub(in crate::replica) fn tick_failover(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.check_master(out);
+        self.send_heartbeats(cx, out);
+        self.review_connectivity(cx, out);
+        self.finish_transfer(cx, out);
+        if self.next_limit_check().is_some_and(|at| at <= cx.now.mono) {
+            if let Some(failover) = &mut self.failover {
+                failover.checked_at = cx.now.mono;
+            }
+            self.limit_hold(cx, out);
+            self.limit_lease(cx, out);
+        }
+    }
+
+    /// Drops the clients of an unconfirmed leader, and legacy learners, which would keep theirs.
+    fn limit_lease(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let age = self.lease().map(|lease| cx.now.mono - lease);
+        let Some(age) = age.filter(|age| *age >= LEASE_MS) else { return };
+        assert!(self.role_serves(), "a lease outlives its role");
+        let reason = format!("no quorum has confirmed the leader for {age} ms");
+        let count = self.connections.len();
+        self.connections.close_unleased(cx.now.mono - age, cx, out);
+        if self.connections.len() < count {
+            log::warn!("Closing {} client connections: {reason}", count - self.connections.len());
+        }
+        // A learner that has only just synced has no clients yet.
+        let monitor = self.role.learner_monitor().into_iter();
+        let silent = monitor.flat_map(|monitor| monitor.unanswered_since(cx.now.mono - LEASE_MS));
+        let legacy: Vec<_> = silent.filter(|link| !self.has_own_lease(*link)).collect();
+        for link in legacy {
+            close_learner(link, &reason, out);
+            self.role.learner_disconnected(link);
+        }
+    }
+
+    fn has_own_lease(&self, link: LinkId) -> bool {
+        let Some(failover) = &self.failover else { return false };
+        self.learner_id(link).is_some_and(|sid| failover.is_supported_by(sid))
+    }
+
+    /// The lease of the open connections, and when the I/O threads must enforce it themselves.
+    pub(crate) fn client_lease(&self) -> Option<(i64, i64)> {
+        let lease =
+            self.hold.as_ref().map_or_else(|| self.lease(), |hold| Some(hold.tenure.lease))?;
+        Some((lease, self.next_limit_check()?.max(lease + LEASE_MS) + OVERDUE_MS))
+    }
+
+    fn next_limit_check(&self) -> Option<i64> {
+        let from = if self.hold.is_some() { 0 } else { self.lease()? + LEASE_MS };
+        Some(from.max(self.failover.as_ref()?.checked_at + CHECK_MS))
+    }
+
+    /// When [`Replica::tick_failover`] is due.
+    pub(in crate::replica) fn failover_deadline(&self) -> Option<i64> {
+        let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
+        let master = match &self.role {
+            Role::Following(following) => following.master_monitor.as_ref(),
+            _ => None,
+        };
+        // A timeout that has been noticed is reviewed with each broadcast of the status.
+        let master = master.filter(|_| connectivity.phase() == Phase::Serving);
+        let master = master.map(|monitor| monitor.next_deadline(timeouts));
+        let learners = self.role.learner_monitor().map(LearnerMonitor::next_round);
+        let limits = self.next_limit_check();
+        let status = self.connectivity_deadline();
+        [master, learners, limits, status].into_iter().flatten().min()
+    }
+}

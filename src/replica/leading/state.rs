@@ -1,0 +1,107 @@
+//! The state of a leader, which ends with that role.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::pipeline::Caller;
+use crate::quorum::failure_detector::LearnerMonitor;
+use crate::quorum::leader::{LeaderCore, LeaderOutput, LinkId};
+use crate::replica::Sequencer;
+use crate::replica::requests::{PendingRequests, Unfinished};
+use crate::replica::sessions::expiry::Expiry;
+use crate::session::Owner;
+use crate::wire::{Id, authinfo};
+
+/// A leadership transfer in progress.
+#[derive(Clone, Copy)]
+pub(in crate::replica) struct Transfer {
+    /// The successor's link.
+    pub link: LinkId,
+    /// When to step down even if the successor has not left, ms.
+    pub deadline: i64,
+}
+
+/// The leader's role.
+pub struct Leading {
+    pub core: LeaderCore,
+    /// Present once the leader is established.
+    pub authority: Option<Sequencer>,
+    pub out: Vec<LeaderOutput>,
+    pub(in crate::replica) leaving: Option<String>,
+    pub(in crate::replica) started: i64,
+    /// The last epoch that this server had joined when it was elected.
+    pub(in crate::replica) epoch_before: i64,
+    pub(in crate::replica) monitor: LearnerMonitor,
+    /// The sender of the REVALIDATE that is being handled has a barrier.
+    pub(in crate::replica) revalidator_has_barrier: bool,
+    /// The confirmation round after which the held connections resume.
+    pub(in crate::replica) hold_round: Option<i64>,
+    pub(in crate::replica) transfer: Option<Transfer>,
+    /// The requests of local clients that arrived after the last proposal.
+    pub(in crate::replica) stalled: PendingRequests,
+    pub(in crate::replica) expiry: Expiry,
+    /// The first link of each learner, by server id.
+    first_links: BTreeMap<i64, LinkId>,
+    /// The identities of the last forwarded request.
+    last_caller: Caller,
+}
+
+impl Leading {
+    pub(in crate::replica) fn new(
+        core: LeaderCore,
+        out: Vec<LeaderOutput>,
+        epoch_before: i64,
+        now: i64,
+    ) -> Self {
+        Self {
+            core,
+            authority: None,
+            out,
+            leaving: None,
+            started: now,
+            epoch_before,
+            monitor: LearnerMonitor::default(),
+            revalidator_has_barrier: false,
+            hold_round: None,
+            transfer: None,
+            stalled: PendingRequests::default(),
+            expiry: Expiry::default(),
+            first_links: BTreeMap::new(),
+            last_caller: Caller::default(),
+        }
+    }
+
+    pub fn next_deadline(&self) -> i64 {
+        let core = self.core.next_deadline();
+        self.authority.as_ref().map_or(core, |sequencer| core.min(sequencer.next_reaping()))
+    }
+
+    pub(in crate::replica) fn may_propose(&self) -> bool {
+        self.core.may_propose() && self.transfer.is_none()
+    }
+
+    /// The owner of the sessions behind a link. A learner that reconnects keeps its sessions, since
+    /// it may have held their connections; its earlier link is closed by then.
+    pub(in crate::replica) fn owner(&mut self, link: LinkId, observer: i64) -> Owner {
+        let first = self.core.sid_of(link).map(|sid| *self.first_links.entry(sid).or_insert(link));
+        Owner::Learner { link: first.unwrap_or(link), observer }
+    }
+
+    /// The caller of a forwarded request. It reuses the memory of the previous one.
+    pub(in crate::replica) fn caller(&mut self, mut ids: Vec<Id>) -> Caller {
+        match Arc::get_mut(&mut self.last_caller.ids) {
+            Some(last) if last.len() == ids.len() => {
+                last.swap_with_slice(&mut ids);
+                authinfo::recycle(ids);
+            }
+            _ => self.last_caller.ids = ids.into(),
+        }
+        self.last_caller.clone()
+    }
+
+    pub(in crate::replica) fn into_unfinished(self) -> Unfinished {
+        let mut unfinished = self.authority.map(Sequencer::into_unfinished).unwrap_or_default();
+        unfinished.requests.extend(self.stalled.into_requests());
+        unfinished
+    }
+}

@@ -1,0 +1,109 @@
+//! Committed work that waits for the tree's write lock, and the stage that applies it.
+//! Java: `CommitProcessor.committedRequests`, `Leader.toBeApplied`.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::base::metrics::ServerMetrics;
+use crate::pipeline::commit::{CommitStage, SessionChange, Work};
+use crate::pipeline::history::CommittedLog;
+use crate::pipeline::outbox::IoOutbox;
+use crate::tree::{DataTree, DbState, PREFETCH_GROUP};
+use crate::wire::Txn;
+
+/// Invariants:
+/// - Work is applied in the order in which it was queued, and after a pending replacement.
+/// - Unless a replacement is pending, [`Self::unapplied`] continues [`Self::recent`].
+pub(in crate::replica) struct CommitQueue {
+    ready: VecDeque<Work>,
+    /// A tree that replaces the one in memory, with the transactions that led up to it.
+    replacement: Option<(Box<DataTree>, CommittedLog)>,
+    stage: CommitStage,
+}
+
+impl CommitQueue {
+    pub fn new(stage: CommitStage) -> Self {
+        Self { ready: VecDeque::new(), replacement: None, stage }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.ready.is_empty() && self.replacement.is_none()
+    }
+
+    /// The most recently applied transactions.
+    pub fn recent(&self) -> &CommittedLog {
+        self.stage.ring()
+    }
+
+    pub fn limit_recent(&mut self, bytes: usize) {
+        self.stage.max_ring_bytes = bytes;
+    }
+
+    /// The zxid and bytes of each queued transaction, oldest first.
+    pub fn unapplied(&self) -> impl DoubleEndedIterator<Item = (i64, Arc<[u8]>)> {
+        self.ready.iter().filter_map(Work::txn)
+    }
+
+    /// The paths that the next transactions change, for prefetching.
+    pub fn next_paths(&self) -> impl Iterator<Item = &[u8]> {
+        self.ready.iter().take(PREFETCH_GROUP).filter_map(|work| match work {
+            Work::Txn { record, .. } => match &record.txn {
+                Txn::SetData(txn) => Some(txn.path.as_bytes()),
+                Txn::Create(txn) | Txn::Create2(txn) => Some(txn.path.as_bytes()),
+                Txn::Delete(path) => Some(path.as_bytes()),
+                _ => None,
+            },
+            _ => None,
+        })
+    }
+
+    pub fn push(&mut self, work: Work) {
+        self.ready.push_back(work);
+    }
+
+    pub fn extend(&mut self, work: impl IntoIterator<Item = Work>) {
+        self.ready.extend(work);
+    }
+
+    pub fn replace_tree(&mut self, tree: Box<DataTree>, recent: CommittedLog) {
+        self.replacement = Some((tree, recent));
+    }
+
+    /// Drops the queued work and a pending replacement.
+    pub fn clear(&mut self) {
+        self.replacement = None;
+        self.ready.clear();
+    }
+
+    /// Drops the queued work, except for removing the watches of closed connections.
+    pub fn retain_watch_cleanup(&mut self) {
+        self.ready.retain(|work| matches!(work, Work::Forget(_)));
+    }
+
+    /// Installs the pending replacement. Returns whether there was one.
+    pub fn install_replacement(&mut self, db: &mut DbState) -> bool {
+        let Some((tree, recent)) = self.replacement.take() else { return false };
+        db.tree = *tree;
+        self.stage.reset(recent);
+        true
+    }
+
+    /// Removes the next piece of work, which the caller passes to [`Self::apply`] or drops.
+    pub fn pop(&mut self) -> Option<Work> {
+        if self.ready.is_empty() {
+            // Rewinds the ring buffer, so that the next batch uses memory that is still cached.
+            self.ready.clear();
+        }
+        self.ready.pop_front()
+    }
+
+    pub fn apply(
+        &mut self,
+        work: Work,
+        db: &mut DbState,
+        io: &mut IoOutbox,
+        metrics: &ServerMetrics,
+    ) -> Option<SessionChange> {
+        self.stage.perform(work, db, io, metrics)
+    }
+}

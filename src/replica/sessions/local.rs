@@ -1,0 +1,112 @@
+//! Local sessions: known to this server only, until an ephemeral node wants a global one; and the
+//! read-only server, all of whose sessions are local.
+//! Java: `UpgradeableSessionTracker`, `QuorumZooKeeperServer.checkUpgradeSession`,
+//! `ReadOnlyZooKeeperServer`.
+
+use crate::pipeline::CloseReason;
+use crate::pipeline::commit::Origin;
+use crate::pipeline::prep::creates_ephemeral;
+use crate::replica::{Command, Cx, Looking, Outputs, Replica, Role};
+use crate::session::{LearnerSessionTracker, first_session_id};
+use crate::wire::ErrorCode;
+
+/// Shortest time without a leader after which a server serves read-only, ms.
+const READ_ONLY_AFTER_MS: i64 = 2_000;
+
+impl Replica {
+    pub(in crate::replica) fn is_local_session(&self, session: i64) -> bool {
+        self.role.sessions().is_some_and(|sessions| sessions.is_local(session))
+    }
+
+    pub(in crate::replica) fn forget_session(&mut self, session: i64) {
+        self.connections.activity.remove(session);
+        if let Some(sessions) = self.role.sessions_mut() {
+            sessions.remove_session(session);
+        }
+        if let Role::Following(following) = &mut self.role {
+            following.forget_requests(session);
+        }
+    }
+
+    /// The time of a local session is up.
+    pub(in crate::replica) fn expire_local(
+        &mut self,
+        session: i64,
+        timeout: i32,
+        out: &mut Outputs,
+    ) {
+        log::info!("Expiring local session {session:#x}, timeout of {timeout}ms exceeded");
+        self.metrics.stale_sessions_expired.add(1);
+        self.forget_session(session);
+        self.connections.close(session, CloseReason::SessionExpired, out);
+    }
+
+    /// Makes the session global first if the request is to create an ephemeral node. Gives the
+    /// error that the request is to fail with if that is not allowed.
+    pub(in crate::replica) fn upgrade_if_needed(
+        &mut self,
+        session: i64,
+        op: i32,
+        request: &[u8],
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> Option<ErrorCode> {
+        if !self.is_local_session(session) || !creates_ephemeral(op, request) {
+            return None;
+        }
+        if !self.settings.local_sessions_upgrading {
+            return Some(ErrorCode::EphemeralOnLocalSession);
+        }
+        log::info!("Upgrading session {session:#x}");
+        let timeout_ms = self.role.sessions_mut()?.upgrade_session(session, cx.now.mono)?;
+        self.make_global(session, timeout_ms, Origin::Nobody, cx, out);
+        None
+    }
+
+    // ---- read-only ----------------------------------------------------------------------------
+
+    /// When a server without a leader begins to serve read-only, monotonic ms, if it is to.
+    pub(in crate::replica) fn read_only_from(&self, looking: &Looking) -> Option<i64> {
+        let is_to = self.settings.read_only_mode
+            && looking.read_only.is_none()
+            && !self.recovery.is_recovering();
+        is_to.then(|| looking.since + self.settings.tick_ms.max(READ_ONLY_AFTER_MS))
+    }
+
+    /// Without a leader for long enough, the tree is served as it is to those who are content
+    /// with that.
+    pub(in crate::replica) fn try_read_only(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        let Role::Looking(looking) = &self.role else { return };
+        if self.read_only_from(looking).is_none_or(|from| cx.now.mono < from) {
+            return;
+        }
+        self.abandon_hold("this server becomes read-only", out);
+        let sessions = self.learner_sessions(true, cx);
+        if let Role::Looking(looking) = &mut self.role {
+            looking.read_only = Some(Box::new(sessions));
+        }
+        log::info!("Read-only server started");
+        self.report_role("read-only", "election", out);
+        out.commands.push(Command::Serve { read_only: true });
+    }
+
+    /// Disconnects read-only clients, if there are any.
+    pub(in crate::replica) fn end_read_only(&mut self, out: &mut Outputs) {
+        if let Role::Looking(looking) = &mut self.role
+            && looking.read_only.take().is_some()
+        {
+            self.connections.stop_serving(out);
+        }
+    }
+
+    /// Those that the tree has; a leader expires the global ones.
+    pub(in crate::replica) fn learner_sessions(
+        &self,
+        local: bool,
+        cx: Cx<'_>,
+    ) -> LearnerSessionTracker {
+        let known = cx.db.tree.sessions().clone();
+        let first_id = first_session_id(cx.now.wall, self.settings.my_id);
+        LearnerSessionTracker::new(known, self.settings.tick_ms, first_id, local)
+    }
+}

@@ -1,0 +1,112 @@
+//! Resumes a session on a new connection. The connection is accepted without waiting for a disk,
+//! and a *barrier* separates its requests from those of earlier connections. `PROTOCOL.md` has the
+//! rule. Java: `ZooKeeperServer.reopenSession`, which has no barrier.
+
+use std::net::IpAddr;
+
+use super::{Reconnect, close_unserved};
+use crate::auth::session_secrets::Verdict;
+use crate::pipeline::{CloseReason, ConnId};
+use crate::replica::{Cx, Outputs, Replica, Role};
+use crate::session::Owner;
+use crate::wire::proto::ConnectRequest;
+
+impl Replica {
+    /// The connected clients that presented the password of another secret than the first.
+    pub(crate) fn old_session_passwords(&self) -> usize {
+        self.connections.count_old_passwords()
+    }
+
+    pub(in crate::replica) fn reopen_session(
+        &mut self,
+        conn: ConnId,
+        addr: IpAddr,
+        request: &ConnectRequest,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let ConnectRequest { session_id: session, timeout: timeout_ms, .. } = *request;
+        let password = request.passwd.as_deref().unwrap_or_default();
+        let verdict = self.connections.verify_password(conn, session, password);
+        // Java disconnects the owner whatever the password, which a secret must prevent.
+        if verdict != Verdict::Wrong || !self.settings.auth.session_secrets.has_secret() {
+            self.connections.close(session, CloseReason::ClientReconnected, out);
+        }
+        if verdict == Verdict::Old {
+            log::info!("Old password from {addr} for session {session:#x}");
+        } else if verdict == Verdict::Wrong {
+            log::warn!("Incorrect password from {addr} for session {session:#x}");
+            return self.connections.finish_reopen(conn, session, timeout_ms, false, out);
+        }
+        let now = cx.now.mono;
+        // A role that does not serve yet does not know the sessions.
+        let Some(sessions) = self.role.sessions_mut() else { return close_unserved(conn, out) };
+        let is_local = sessions.is_local(session);
+        let valid = if is_local {
+            sessions.touch_session(session, timeout_ms, now)
+        } else {
+            log::info!("Revalidating client: {session:#x}");
+            if let Role::Following(following) = &mut self.role {
+                self.connections.begin_barrier(session, conn);
+                return following.revalidate(session, conn, timeout_ms);
+            }
+            let Some(sequencer) = self.role.sequencer() else { return close_unserved(conn, out) };
+            sequencer.take_over(session, timeout_ms, Owner::ThisServer, now)
+        };
+        let reconnect = Reconnect { session, conn, timeout_ms };
+        if valid && !is_local && self.failover.is_some() {
+            return self.move_to_leader(reconnect, cx, out);
+        }
+        if valid {
+            self.await_earlier_requests(reconnect);
+        }
+        self.connections.finish_reopen(conn, session, timeout_ms, valid, out);
+    }
+
+    /// Logs the move, and accepts the connection once a quorum has confirmed this leader.
+    fn move_to_leader(&mut self, reconnect: Reconnect, cx: Cx<'_>, out: &mut Outputs) {
+        let round = match &mut self.role {
+            Role::Leading(l) if l.may_propose() => l.core.request_confirmation(&mut l.out),
+            // The role is about to end, which closes the connection.
+            _ => return,
+        };
+        self.record_move(reconnect.session, cx, out);
+        self.await_earlier_requests(reconnect);
+        if let Some(sequencer) = self.role.sequencer() {
+            sequencer.await_confirmation(reconnect, round);
+        }
+    }
+
+    /// Adds a barrier if the session has unfinished requests. This server must know all of them.
+    fn await_earlier_requests(&mut self, reconnect: Reconnect) {
+        let Reconnect { session, conn, .. } = reconnect;
+        if let Role::Following(following) = &mut self.role
+            && following.forwarded.pending.has_session(session)
+        {
+            following.add_barrier(session, conn);
+            self.connections.begin_barrier(session, conn);
+        } else if let Some(sequencer) = self.role.sequencer()
+            && sequencer.has_in_flight(session)
+        {
+            sequencer.add_barrier(reconnect);
+            self.connections.begin_barrier(session, conn);
+        }
+    }
+
+    /// Call after queuing what a leader or a standalone server has committed.
+    pub(in crate::replica) fn advance_reconnects(
+        &mut self,
+        confirmed_round: i64,
+        out: &mut Outputs,
+    ) {
+        let Some(sequencer) = self.role.sequencer() else { return };
+        while let Some(reconnect) = sequencer.pop_confirmed(confirmed_round) {
+            let Reconnect { session, conn, timeout_ms } = reconnect;
+            self.connections.close(session, CloseReason::ClientReconnected, out);
+            self.connections.attach(conn, session, timeout_ms, out);
+        }
+        while let Some(Reconnect { session, conn, .. }) = sequencer.pop_barrier() {
+            self.connections.end_barrier(session, conn);
+        }
+    }
+}

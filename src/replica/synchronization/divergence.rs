@@ -1,0 +1,392 @@
+//! Handles data that has diverged from the leader's: applies the decisions of [`Divergence`], and
+//! logs the cause and the remedy for the operator.
+//!
+//! [`Divergence`]: crate::quorum::divergence::Divergence
+
+use crate::quorum::divergence::{Leadership, Remedy};
+use crate::quorum::observation::Observation;
+use crate::replica::{Cx, Draining, Now, Outputs, Replica, Role};
+use crate::tree::{DataTree, Descent};
+use crate::wire::data_report::Condition;
+use crate::wire::quorum::{QuorumPacket, TreeState};
+use crate::wire::{Reader, Record, TxnDigest, TxnRecord, epoch_of, follows, time_of};
+
+/// How long a server that refuses to join waits before the next election, ms.
+const REJOIN_DELAY_MS: i64 = 10_000;
+
+impl Replica {
+    /// The leader and epoch that this learner is connected to.
+    fn leadership(&self) -> Option<Leadership> {
+        let Role::Following(following) = &self.role else { return None };
+        let epoch = following.core.as_ref()?.epoch();
+        Some(Leadership { leader: following.leader, epoch })
+    }
+
+    /// Whether a quorum had established this leader without this server: the votes had its epoch.
+    fn is_established(&self, leadership: Leadership) -> bool {
+        matches!(&self.role, Role::Following(f) if f.voted_epoch == leadership.epoch)
+    }
+
+    /// Whether the operator has chosen this leader's history with `ironkeeper recover`.
+    fn is_chosen(&self, leadership: Leadership) -> bool {
+        self.recovery.condition_of(leadership.leader) == Some(Condition::LossAccepted)
+    }
+
+    /// Whether the leader's history takes precedence where the two have diverged.
+    fn prevails(&self, leadership: Leadership) -> bool {
+        self.is_established(leadership)
+            || self.is_chosen(leadership)
+            || self.recovery.is_recovering()
+    }
+
+    /// Compares the digest that the leader sent for a zxid with the local one, once the tree has
+    /// reached that zxid. Later transactions carry their own digests. Runs in every role.
+    pub(in crate::replica) fn compare_with_leader(
+        &mut self,
+        tree: &DataTree,
+        now: Now,
+        out: &mut Outputs,
+    ) {
+        let Role::Following(following) = &mut self.role else { return };
+        let last = tree.last_zxid();
+        let reached = |state: &mut TreeState| state.zxid <= last;
+        let Some(TreeState { zxid, digest }) = following.expected.take_if(reached) else { return };
+        let ours = match tree.known_digest() {
+            Some(d) if zxid == last => Some(TxnDigest { version: d.version, digest: d.digest }),
+            _ => self.commits.recent().digest_at(zxid).filter(|_| tree.trusts_logged_digest(zxid)),
+        };
+        // For a zxid before its last snapshot, the leader sends what Java may have logged.
+        let is_of_java = || {
+            tree.has_java_digest(digest.digest)
+                || tree.may_have_unknown_charset()
+                    && self.commits.recent().digest_at(zxid) == Some(digest)
+        };
+        let agrees =
+            ours == Some(digest) || zxid == last && tree.has_non_ascii_paths() && is_of_java();
+        following.may_truncate |= agrees;
+        match ours {
+            _ if agrees => self.divergence.agrees(),
+            Some(ours) if ours.version == digest.version => {
+                self.on_digest_mismatch(false, tree, now, out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Acts on the digests of the transactions just applied, of which `mismatches` differed.
+    pub(in crate::replica) fn review_digests(
+        &mut self,
+        mismatches: u64,
+        tree: &DataTree,
+        now: Now,
+        out: &mut Outputs,
+    ) {
+        if self.role_serves() {
+            self.divergence.saw_committed(tree.last_zxid());
+        }
+        // Java's LEADERINFO has no previous epoch.
+        let is_ours = matches!(&self.role, Role::Following(f) if f.epoch_before.is_some());
+        let is_current = self.leadership().is_some_and(|l| l.epoch == epoch_of(tree.last_zxid()));
+        if tree.is_verified() {
+            if is_ours && is_current {
+                self.divergence.agrees();
+            }
+        } else if mismatches > 0 {
+            self.metrics.digest_mismatches_count.add(mismatches as i64);
+            let may_be_charset = tree.has_non_ascii_paths() && !(is_ours && is_current);
+            // Java may have led an earlier epoch. For those, our leader sends a digest of its own.
+            if !(may_be_charset && is_ours) {
+                self.on_digest_mismatch(may_be_charset, tree, now, out);
+            }
+        }
+    }
+
+    /// Checks the first transaction of a Java leader's DIFF before it is logged. Java sends no
+    /// digest of the common history, and this transaction may overwrite a write that it lacks.
+    pub(in crate::replica) fn review_diff(
+        &mut self,
+        proposal: &QuorumPacket,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let following = self.role.following();
+        let tree = &cx.db.tree;
+        let is_java_diff = following.epoch_before.is_none() && !following.has_snapshot;
+        let is_next = tree.last_zxid() == self.log.last_zxid() && proposal.zxid > tree.last_zxid();
+        if is_java_diff
+            && is_next
+            && let Ok(record) = TxnRecord::read(&mut Reader::new(proposal.payload()))
+            && follows(tree.last_zxid(), record.header.zxid)
+            && tree.contradicts(&record.txn)
+        {
+            self.on_digest_mismatch(false, tree, cx.now, out);
+        }
+    }
+
+    /// Steps down if a TRUNC to `zxid` would discard a committed transaction.
+    pub(in crate::replica) fn review_truncation(&mut self, zxid: i64, now: Now, out: &mut Outputs) {
+        let lacking = self.leadership().filter(|it| self.divergence.lacks_committed(*it, zxid));
+        let Some(leadership) = lacking else { return };
+        log::error!(
+            "Leader lacks committed transactions: the history of server {} ends at {zxid:#x}, but \
+             this server has seen {:#x} committed. It gives them up only for a quorum, and then \
+             keeps them in {}/set-aside.*",
+            leadership.leader,
+            self.divergence.committed(),
+            self.settings.data_dir
+        );
+        match self.divergence.differs(leadership, self.prevails(leadership), now.mono) {
+            Remedy::LookElsewhere => self.step_down(&unresolved_divergence(leadership.leader), out),
+            Remedy::TakeOver | Remedy::GoOn => self.resync_from(leadership.leader, out),
+        }
+    }
+
+    pub(in crate::replica) fn resync_from(&mut self, leader: i64, out: &mut Outputs) {
+        self.mark_damaged();
+        Observation::Divergence.report();
+        self.step_down(&format!("Data diverged from server {leader}: resyncing"), out);
+    }
+
+    /// Handles a digest that differs from the leader's at the same zxid. `may_be_charset`: Java may
+    /// have computed it in a charset that cannot be verified.
+    fn on_digest_mismatch(
+        &mut self,
+        may_be_charset: bool,
+        tree: &DataTree,
+        now: Now,
+        out: &mut Outputs,
+    ) {
+        let Some(leadership) = self.leadership().filter(|l| !self.divergence.cannot_compare(*l))
+        else {
+            return;
+        };
+        let leader = leadership.leader;
+        // The first remedy changes no data, and lets a quorum depose a diverged leader.
+        let acts = !may_be_charset || self.divergence.is_first_mismatch(leadership);
+        let remedy = if acts && tree.digest_is_conclusive() {
+            // The first mismatch may be in memory only.
+            let has_quorum = self.prevails(leadership) && self.divergence.has_differed_from(leader);
+            self.divergence.differs(leadership, has_quorum, now.mono)
+        } else if self.divergence.may_differ(leadership) {
+            self.sync.require_snapshot();
+            Observation::Divergence.report();
+            return self.step_down("digests cannot be compared: requesting a snapshot", out);
+        } else {
+            Remedy::GoOn
+        };
+        match remedy {
+            Remedy::LookElsewhere => {
+                if let Role::Following(following) = &mut self.role {
+                    following.doubts_memory = true;
+                }
+                self.step_down(&unresolved_divergence(leader), out);
+            }
+            Remedy::TakeOver => self.resync_from(leader, out),
+            Remedy::GoOn => log::warn!(
+                "Digests are not matching even after a snapshot from server {leader}; they are not \
+                 compared for the rest of epoch {:#x}. A Java server computes other digests for \
+                 non-ASCII paths unless it runs with LC_ALL=C.UTF-8",
+                leadership.epoch
+            ),
+        }
+    }
+
+    /// Whether the leader's snapshot may replace the local tree. If not, this server steps down.
+    pub(in crate::replica) fn may_install(
+        &mut self,
+        theirs: &DataTree,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        let is_rolled_back =
+            self.sets_history_aside() || theirs.last_zxid() < self.snapshots.newest();
+        let refusal = if !self.gives_up_history()
+            && let Some(reason) = self.rejection_reason(theirs, cx)
+        {
+            reason
+        } else if is_rolled_back && self.snapshots.is_running() {
+            // It would end up among the files of the new history.
+            "a local snapshot is still being written".into()
+        } else {
+            return true;
+        };
+        self.step_down(&refusal, out);
+        false
+    }
+
+    /// The reason to reject the leader's snapshot, if any: it cannot descend from the local tree,
+    /// and no quorum has chosen between the two histories yet.
+    fn rejection_reason(&mut self, theirs: &DataTree, cx: Cx<'_>) -> Option<String> {
+        let leadership = self.leadership()?;
+        let ours = &cx.db.tree;
+        let now = cx.now.mono;
+        let leader = leadership.leader;
+        // A leader syncs only after a quorum has acknowledged its epoch.
+        if matches!(&self.role, Role::Following(following) if following.is_forgotten) {
+            self.divergence.forgotten_by(leadership);
+        }
+        // An observer master may not have applied the end of the previous epoch yet.
+        let is_short = self.role.following().master == leader
+            && self.divergence.lacks_committed(leadership, theirs.last_zxid());
+        let descent = match is_short || self.divergence.is_forgotten_by(leadership) {
+            true => Descent::Impossible,
+            false => ours.descent_given(theirs, self.divergence.committed()),
+        };
+        match descent {
+            Descent::Possible => None,
+            // A standalone server has acknowledged every one of its transactions to a client.
+            _ if epoch_of(self.log.last_zxid()) == 0 && self.epochs.current() == 0 => {
+                if theirs.node_count() < ours.node_count() {
+                    self.divergence.stay_out_of(leadership, now);
+                    return Some(format!("server {leader} has none of this server's data"));
+                }
+                self.divergence.differs(leadership, true, now);
+                None
+            }
+            Descent::NothingLeft => None,
+            Descent::Impossible => {
+                let remedy = self.divergence.differs(leadership, self.prevails(leadership), now);
+                (remedy == Remedy::LookElsewhere).then(|| unresolved_divergence(leader))
+            }
+        }
+    }
+
+    /// Whether the local files are set aside when a leader's snapshot replaces them.
+    pub(in crate::replica) fn sets_history_aside(&self) -> bool {
+        self.gives_up_history() || self.divergence.is_unexplained()
+    }
+
+    pub(in crate::replica) fn gives_up_history(&self) -> bool {
+        let is_overruled =
+            self.log.last_zxid() > 0 && self.leadership().is_some_and(|l| self.is_chosen(l));
+        is_overruled || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)
+    }
+
+    /// Logs that the leader's snapshot replaces the local history.
+    pub(in crate::replica) fn log_resync(&self, theirs: &DataTree, cx: Cx<'_>) {
+        let Some(Leadership { leader, epoch }) = self.leadership() else { return };
+        let action = format!(
+            "Resyncing from server {leader}, which has {} znodes in epoch {epoch:#x}. The old \
+             files are kept in {}/set-aside.*",
+            theirs.node_count(),
+            self.settings.data_dir
+        );
+        match self.divergence.takes_over() {
+            true => {
+                log::error!("Data diverged: this server has {}. {action}", self.describe_data(cx))
+            }
+            false => log::warn!("{action}"),
+        }
+    }
+
+    pub(in crate::replica) fn on_snapshot_accepted(&mut self) {
+        if let (Some(leadership), Role::Following(following)) = (self.leadership(), &mut self.role)
+        {
+            following.has_snapshot = true;
+            self.divergence.snapshot_installed(leadership);
+        }
+    }
+
+    /// Handles a leader that does not know an epoch in this server's log.
+    pub(in crate::replica) fn on_unknown_to_leader(&mut self, forgotten: bool, now: Now) {
+        let timeout = self.settings.tick_ms * self.settings.sync_limit;
+        let Some(leadership) = self.leadership() else { return };
+        if self.is_established(leadership) && self.recovery.is(Condition::LossAccepted) {
+            // With the epochs that it has skipped, it would win the next election.
+            log::error!(
+                "Recovery order revoked: server {} leads a quorum that has not lost its data. This \
+                 server will resync; writes that it accepted without a quorum are kept in \
+                 {}/set-aside.*",
+                leadership.leader,
+                self.settings.data_dir
+            );
+            self.mark_damaged();
+        } else if self.is_established(leadership) {
+            self.divergence.unknown_to(leadership, now.mono, timeout);
+            if forgotten {
+                self.divergence.forgotten_by(leadership);
+            }
+        } else if let Role::Following(following) = &mut self.role {
+            following.is_forgotten = forgotten;
+        }
+    }
+
+    /// Handles a leader whose epoch numbers cover every epoch in this server's log.
+    pub(in crate::replica) fn on_known_to_leader(&mut self, epoch_before: i64, out: &mut Outputs) {
+        if self.leadership().is_some_and(|l| self.divergence.comes_after(epoch_before, l)) {
+            self.mark_damaged();
+            self.step_down("the leader's history comes from a quorum that had lost an epoch", out);
+        }
+    }
+
+    /// Whether this server refuses to join the elected leader. If so, it retries later.
+    pub(in crate::replica) fn refuses_to_join(
+        &mut self,
+        leader: i64,
+        epoch: i64,
+        cx: Cx<'_>,
+    ) -> bool {
+        if !self.divergence.stays_out_of(Leadership { leader, epoch }) {
+            return false;
+        }
+        if self.divergence.must_say_so(cx.now.mono) {
+            log::error!(
+                "Refusing to join the ensemble: this server has {}, and epochs up to {:#x}, which \
+                 are unknown to the quorum that server {leader} leads in epoch {epoch:#x}. Either \
+                 the other servers have lost their data, or this data directory belongs to another \
+                 ensemble. The local data is unchanged. To resync from the ensemble: stop this \
+                 server, move {}/version-2 away, and start it again. To keep this server's data: \
+                 stop all servers, move version-2 away on the others, run 'ironkeeper recover \
+                 CONFIG' here, and start this server first",
+                self.describe_data(cx),
+                self.epochs.current(),
+                self.settings.data_dir
+            );
+        }
+        let looks_at = Some(cx.now.mono + REJOIN_DELAY_MS);
+        self.role = Role::Draining(Draining { looks_at, ..Draining::default() });
+        true
+    }
+
+    fn describe_data(&self, cx: Cx<'_>) -> String {
+        let ring = self.commits.recent();
+        let last = ring.from(ring.len().saturating_sub(1)).next();
+        let written = last.and_then(|txn| time_of(&txn.bytes));
+        let age = written.map_or(String::new(), |at| {
+            format!(" (written {} ago)", format_duration(cx.now.wall.saturating_sub(at)))
+        });
+        let znodes = cx.db.tree.node_count();
+        format!("{znodes} znodes and transactions up to {:#x}{age}", self.log.last_zxid())
+    }
+}
+
+fn unresolved_divergence(leader: i64) -> String {
+    Observation::Divergence.report();
+    format!(
+        "Data diverged from server {leader}: waiting for a quorum to agree on one history. If this \
+         repeats, start the members that are down, or run 'ironkeeper recover CONFIG' on the \
+         server whose data is correct"
+    )
+}
+
+/// Formats a duration in ms for a log message.
+fn format_duration(ms: i64) -> String {
+    let seconds = ms.max(0) / 1_000;
+    match seconds {
+        0..120 => format!("{seconds} seconds"),
+        120..7_200 => format!("{} minutes", seconds / 60),
+        7_200..172_800 => format!("{} hours", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::format_duration;
+
+    #[test]
+    fn durations_use_a_readable_unit() {
+        let formatted = [1_000, 119_999, 120_000, 7_200_000, 200_000_000].map(format_duration);
+        assert_eq!(formatted, ["1 seconds", "119 seconds", "2 minutes", "2 hours", "2 days"]);
+    }
+}
