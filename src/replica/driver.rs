@@ -12,7 +12,7 @@ use crate::base::memory_limit::MemoryLimit;
 use crate::pipeline::{ConnId, ToIo};
 use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
-use crate::storage::ensemble_id::StoredEnsemble;
+use crate::storage::state::ensemble_id::StoredEnsemble;
 use crate::storage::{LogCommand, MemberState};
 use crate::tree::{DataTree, Db};
 

@@ -12,7 +12,7 @@ use crate::quorum::QuorumVerifier;
 use crate::quorum::admission::{Identities, Reason};
 use crate::quorum::leader::LinkId;
 use crate::storage::MemberState;
-use crate::storage::ensemble_id::{Location, StoredEnsemble};
+use crate::storage::state::ensemble_id::{Location, StoredEnsemble};
 use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::counter_of;
 use crate::wire::identity::{Ensemble, Identity};

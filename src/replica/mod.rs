@@ -78,7 +78,7 @@ pub mod internals {
     pub use crate::replica::driver::{Driver, Host, Input, Output};
     pub use crate::replica::ensemble::choosing_id::set_identity;
     pub use crate::session::lease::lease_limit;
-    pub use crate::storage::ensemble_id::StoredEnsemble;
+    pub use crate::storage::state::ensemble_id::StoredEnsemble;
     pub use crate::wire::heartbeat::keepalive;
 }
 

@@ -9,8 +9,9 @@ use crossbeam_channel::bounded;
 
 use super::boot::StorageSettings;
 use super::snapshots::Snapshots;
+use crate::storage::StorageError;
 use crate::storage::log_reader::LogCursor;
-use crate::storage::{StorageError, last_log};
+use crate::storage::state::last_log;
 use crate::tree::{DataTree, Db};
 use crate::wire::{Reader, Record, TxnRecord};
 

@@ -12,8 +12,8 @@ use super::exit;
 use crate::base::disk_calls::DiskCall;
 use crate::base::sys;
 use crate::storage::disk::{DirEntry, DiskFile, Existing, FileStat};
-use crate::storage::last_log::LogId;
 use crate::storage::manifest::Manifest;
+use crate::storage::state::last_log::LogId;
 use crate::storage::{Disk, Layout, RealDisk, StorageError, layout};
 
 pub(super) struct GuardedDisk {

@@ -4,7 +4,7 @@
 //! reference count between two cores, and the commit thread would wait for every one of them.
 
 use crate::replica::LogOrder;
-use crate::storage::ensemble_id::StoredEnsemble;
+use crate::storage::state::ensemble_id::StoredEnsemble;
 use crate::storage::{LogCommand, MemberState};
 use crate::wire::{Put, Reader};
 

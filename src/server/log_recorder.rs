@@ -6,7 +6,7 @@ use std::thread::{self, JoinHandle};
 use super::boot::StorageSettings;
 use super::exit;
 use crate::base::disk_calls;
-use crate::storage::last_log::{self, LogId};
+use crate::storage::state::last_log::{self, LogId};
 
 #[derive(Default)]
 pub(super) struct LogRecorder {

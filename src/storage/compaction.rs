@@ -8,7 +8,8 @@ use super::error::{Result, StorageError};
 use super::layout::Layout;
 use super::log_reader::{LogFile, files_after, log_files, logs_and_copies};
 use super::snap_store::{self, SnapshotOptions};
-use super::{last_log, purge, txnlog, verify};
+use super::state::last_log;
+use super::{purge, txnlog, verify};
 use crate::tree::FrozenTree;
 
 /// Compacts the files from which recovery has just built `tree`. No log may be open. `newest` is

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
-use crate::storage::restore::Restore;
+use crate::storage::offline::restore::Restore;
 use crate::storage::{LogCommand, LogOptions, LogWorker, SnapshotOptions, TxnLog};
 use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions, Values};
 use crate::wire::txn::CreateTxn;

@@ -12,7 +12,7 @@ use super::error::{Result, StorageError};
 use super::layout::Layout;
 use super::log_reader::{LogCursor, RawTxn, files_after, log_files};
 use super::snap_store;
-use super::watermark::Watermark;
+use super::state::watermark::Watermark;
 use crate::wire::{Reader, Record, TxnDigest, TxnRecord, code, follows};
 
 /// Where a transaction says what it is; those that were refused change nothing.

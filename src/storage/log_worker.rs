@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::disk::SharedDisk;
+use super::epoch;
 use super::error::{Result, StorageError};
 use super::excluded_files::{self, Reason};
-use super::last_log::LogId;
 use super::layout::Layout;
 use super::log_reader::{BATCH_LIMIT, LogCursor};
 use super::manifest::Manifest;
@@ -19,9 +19,10 @@ use super::member_files::{MemberFiles, MemberOrder};
 use super::overlap::Overlap;
 use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
+use super::state::last_log::LogId;
+use super::state::watermark::WatermarkWriter;
+use super::state::{epoch_floor, last_log};
 use super::txnlog::{Committed, LogOptions, TxnLog};
-use super::watermark::WatermarkWriter;
-use super::{epoch, epoch_floor, last_log};
 use crate::tree::FrozenTree;
 use crate::wire::counter_of;
 

@@ -13,13 +13,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::disk::{Disk, SECTOR};
 use super::epoch::{self, Epochs};
 use super::error::Result;
-use super::last_log::LogId;
 use super::layout::{self, Layout};
 use super::log_reader::{files_after, log_files};
-use super::member_state::{self, MemberState};
 use super::snap_store::{self, SnapshotFile};
+use super::state::last_log::LogId;
+use super::state::member_state::{self, MemberState};
+use super::state::watermark;
 use super::verify::{self, Defect, Pace};
-use super::watermark;
 
 const REMEMBERED_LOGS: usize = 1_000;
 

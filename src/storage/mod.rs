@@ -21,20 +21,15 @@
 //! Assertions guard what depends on this code alone. File contents and the state of the disk
 //! produce a [`StorageError`] or a repair, never a panic.
 
-mod accept_loss;
 pub(crate) mod adler;
 pub(crate) mod committed;
 pub(crate) mod compaction;
 pub mod compress;
-mod damage;
 pub(crate) mod data_dir;
 pub mod disk;
-pub(crate) mod ensemble_id;
 pub mod epoch;
-mod epoch_floor;
 pub mod error;
 pub(crate) mod excluded_files;
-pub(crate) mod last_log;
 pub mod layout;
 pub mod log_range;
 pub mod log_reader;
@@ -42,23 +37,18 @@ pub mod log_worker;
 pub(crate) mod manifest;
 pub mod mem_disk;
 pub mod member_files;
-mod member_state;
-mod membership_history;
+pub(crate) mod offline;
 mod overlap;
-pub(crate) mod point_in_time;
 pub mod purge;
 pub mod quarantine;
 pub mod recovery;
-pub(crate) mod restore;
-pub(crate) mod restore_target;
 pub mod set_aside;
 pub mod snap_store;
 pub mod snapshot;
-mod startup;
+pub(crate) mod state;
 mod state_file;
 pub mod txnlog;
 pub(crate) mod verify;
-mod watermark;
 mod znode_batch;
 
 pub use disk::{Disk, RealDisk, SharedDisk};
@@ -66,9 +56,9 @@ pub use error::{Result, StorageError};
 pub use layout::{Compression, Layout};
 pub use log_worker::{LogCommand, LogEvent, LogWorker, SnapshotPolicy, Token};
 pub use member_files::{MemberFiles, MemberOrder};
-pub use member_state::MemberState;
 pub use recovery::{LoggedTxn, Recovered, RecoveryOptions, recover};
 pub use snap_store::{SnapshotFile, SnapshotOptions};
+pub use state::member_state::MemberState;
 pub use txnlog::{Committed, LogOptions, TxnLog};
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use super::disk::{Disk, parent};
 use super::error::{Result, StorageError};
 use super::excluded_files::{Reason, retain};
-use super::last_log;
 use super::layout::{self, Layout};
 use super::log_reader::logs_and_copies;
 use super::snap_store::SnapshotFile;
+use super::state::last_log;
 use super::verify::{self, Defect};
 use crate::wire::epoch_of;
 

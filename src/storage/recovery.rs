@@ -14,8 +14,8 @@ use super::layout::{self, Layout};
 use super::log_reader::{END_OF_RECORD, End, FinishedFile, LogCursor, RawTxn};
 use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
+use super::state::watermark::Watermark;
 use super::txnlog;
-use super::watermark::Watermark;
 use crate::tree::{DataTree, FrozenTree, TreeOptions, Values};
 use crate::wire::{Reader, Record, TxnDigest, TxnRecord, counter_of, epoch_of, epoch_start};
 

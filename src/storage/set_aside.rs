@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use super::disk::{Disk, Existing};
 use super::error::{Result, StorageError};
 use super::excluded_files;
-use super::last_log;
 use super::layout::{self, Layout, VERSION_DIR};
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
+use super::state::last_log;
 use crate::tree::FrozenTree;
 
 /// Purge and scripts that match `log.*` or `snapshot.*` ignore names with this prefix.

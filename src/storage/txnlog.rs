@@ -14,13 +14,13 @@ use super::adler::adler32;
 use super::disk::{Disk, DiskFile, Existing, FileReader, KEPT_BUFFER, SMALL_WRITE, SharedDisk};
 use super::error::{Result, StorageError};
 use super::excluded_files::{self, Reason};
-use super::last_log::LogId;
 use super::layout;
 use super::log_reader::{BATCH_LIMIT, END_OF_RECORD, HEADER, LogFile, RawTxn, logs_and_copies};
 use super::manifest::{ExpectedLog, Manifest, finding};
 use super::overlap::Overlap;
 use super::quarantine;
 use super::snap_store::{self, SnapshotFile};
+use super::state::last_log::LogId;
 use crate::wire::follows;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -52,7 +52,7 @@ tools/memory_guard.rs MAX_RESERVE MB: available up to {} MB
 
 recovery
 replica/election/vote_eligibility.rs GRACE_MS s: reachable within {} s
-storage/epoch_floor.rs JUMP: skips {} epochs
+storage/state/epoch_floor.rs JUMP: skips {} epochs
 server/file_monitor.rs MIN_SCRUB_PAUSE s: every {} s to
 server/file_monitor.rs MAX_SCRUB_PAUSE h: to {} h
 

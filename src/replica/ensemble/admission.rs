@@ -8,7 +8,7 @@ use crate::quorum::learner::LearnerOutput;
 use crate::quorum::stored_membership::lists;
 use crate::replica::outputs::close_learner;
 use crate::replica::{Cx, Outputs, Replica};
-use crate::storage::ensemble_id::FILE_NAME;
+use crate::storage::state::ensemble_id::FILE_NAME;
 use crate::wire::data_report::{Condition, DataReport};
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::identity::Identity;

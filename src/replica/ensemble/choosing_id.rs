@@ -7,7 +7,7 @@ use crate::quorum::admission::choose_id;
 use crate::quorum::leader::LinkId;
 use crate::replica::{LogMark, LogOrder, Outputs, Replica};
 use crate::storage::LogCommand;
-use crate::storage::ensemble_id::StoredEnsemble;
+use crate::storage::state::ensemble_id::StoredEnsemble;
 use crate::tree::DataTree;
 use crate::wire::Record;
 use crate::wire::data_report::Condition;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::manifest::{ManifestError, Range};
 use super::time;
 use crate::storage::StorageError;
-use crate::storage::point_in_time::{HistoryError, Stamp};
+use crate::storage::offline::point_in_time::{HistoryError, Stamp};
 use crate::tools::memory_guard::Shortage;
 use crate::tools::remote::{self, Kind, printable};
 use crate::wire::identity::EnsembleId;

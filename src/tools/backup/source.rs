@@ -12,7 +12,7 @@ use super::timeline;
 use super::warnings::warn;
 use crate::admin::Json;
 use crate::storage::layout::VERSION_DIR;
-use crate::storage::point_in_time::{self, History, HistoryError, Position, State};
+use crate::storage::offline::point_in_time::{self, History, HistoryError, Position, State};
 use crate::storage::{Disk, RealDisk, epoch};
 use crate::tools::memory_guard;
 use crate::tools::remote::{printable, progress};

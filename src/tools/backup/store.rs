@@ -14,7 +14,7 @@ use crate::base::sys;
 use crate::server::boot;
 use crate::storage::compress::Finish;
 use crate::storage::layout::VERSION_DIR;
-use crate::storage::point_in_time::History;
+use crate::storage::offline::point_in_time::History;
 use crate::storage::{Disk, RealDisk, SnapshotFile, disk};
 use crate::tools::owner::Writer;
 use crate::tree::{LoadOptions, Seed, TreeOptions, Values};

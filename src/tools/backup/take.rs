@@ -19,7 +19,7 @@ use super::warnings::warn;
 use crate::admin::Json;
 use crate::storage::compress::{GZIP_MAGIC, GzipReader, SNAPPY_MAGIC, SnappyReader};
 use crate::storage::log_reader::{HEADER, LogFile};
-use crate::storage::point_in_time::{HistoryError, Replay, Stamp};
+use crate::storage::offline::point_in_time::{HistoryError, Replay, Stamp};
 use crate::storage::{Compression, RealDisk, layout, snapshot};
 use crate::tools::memory_guard;
 use crate::tools::owner::{Resolved, Writer};

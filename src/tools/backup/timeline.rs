@@ -9,7 +9,7 @@ use super::store::Store;
 use super::time;
 use super::warnings::warn;
 use crate::storage::RealDisk;
-use crate::storage::point_in_time::Position;
+use crate::storage::offline::point_in_time::Position;
 
 /// The zxid of the state at `time`, and the generation that holds it.
 pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {

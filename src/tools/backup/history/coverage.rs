@@ -3,7 +3,7 @@
 //! Every source states its content in one way: as runs of consecutive transactions, each of which
 //! is known to be committed up to some point. Whatever lies outside the runs is unknown.
 
-use crate::storage::point_in_time::Stamp;
+use crate::storage::offline::point_in_time::Stamp;
 use crate::wire::epoch_start;
 
 /// The times in question. Without a bound, the question reaches as far as the record does.

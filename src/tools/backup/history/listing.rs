@@ -8,7 +8,7 @@ use super::events::{self, Event};
 use super::summary;
 use crate::admin::Json;
 use crate::cli::print;
-use crate::storage::point_in_time::Stamp;
+use crate::storage::offline::point_in_time::Stamp;
 use crate::tools::backup::{time, warnings};
 use crate::tools::remote::{Error, Remote, Result, printable, progress, without_controls};
 use crate::tools::session::inventory::{Inventory, Session};

@@ -2,7 +2,7 @@
 
 use super::coverage::{Coverage, Gap, Period, Span};
 use crate::admin::Json;
-use crate::storage::point_in_time::Stamp;
+use crate::storage::offline::point_in_time::Stamp;
 use crate::tools::backup::time;
 
 pub(super) fn text(coverage: &Coverage, period: Period) -> String {

@@ -1,15 +1,16 @@
 //! Accepts data loss at the operator's request: keeps the longest consistent prefix of the history.
 //! Transactions after a gap are not applied, because the result would be a tree that never existed.
 
-use super::damage::Damage;
-use super::data_dir::DataDir;
-use super::error::{Result, StorageError};
-use super::last_log::{Mismatch, Problem};
-use super::log_reader::{LogCursor, files_after, log_files};
-use super::member_state::Scope;
-use super::recovery::is_first;
-use super::watermark::{self, Watermark};
-use super::{epoch, epoch_floor, layout, set_aside, snap_store};
+use crate::storage::data_dir::DataDir;
+use crate::storage::error::{Result, StorageError};
+use crate::storage::log_reader::{LogCursor, files_after, log_files};
+use crate::storage::recovery::is_first;
+use crate::storage::state::damage::Damage;
+use crate::storage::state::epoch_floor;
+use crate::storage::state::last_log::{Mismatch, Problem};
+use crate::storage::state::member_state::Scope;
+use crate::storage::state::watermark::{self, Watermark};
+use crate::storage::{epoch, layout, set_aside, snap_store};
 use crate::tree::DataTree;
 use crate::wire::data_report::Condition;
 use crate::wire::{Reader, Record, TxnRecord, counter_of, epoch_of, epoch_start};

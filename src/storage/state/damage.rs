@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::error::StorageError;
 use super::last_log::Mismatch;
+use crate::storage::error::StorageError;
 
 #[derive(Debug)]
 pub(crate) enum Damage {

@@ -4,20 +4,20 @@
 //! skips [`JUMP`] epochs. `epochFloor` records the last jump. It is outside `version-2`, which a
 //! restore replaces, so that a second restore of the same backup jumps further.
 
-use super::disk::Disk;
-use super::epoch;
-use super::layout::Layout;
+use crate::storage::disk::Disk;
+use crate::storage::epoch;
+use crate::storage::layout::Layout;
 
 const FILE_NAME: &str = "epochFloor";
 pub(super) const JUMP: i64 = 1 << 16;
 
 /// An epoch beyond the discarded history. `known` is the highest epoch in the remaining files.
-pub(super) fn after_rollback(disk: &dyn Disk, layout: &Layout, known: i64) -> i64 {
+pub(in crate::storage) fn after_rollback(disk: &dyn Disk, layout: &Layout, known: i64) -> i64 {
     known.max(recorded(disk, layout)).saturating_add(JUMP)
 }
 
 /// Records an accepted epoch. Writes only once per [`JUMP`] epochs.
-pub(super) fn record(disk: &dyn Disk, layout: &Layout, accepted: i64) {
+pub(in crate::storage) fn record(disk: &dyn Disk, layout: &Layout, accepted: i64) {
     if accepted >= JUMP
         && accepted / JUMP > recorded(disk, layout) / JUMP
         // Only `version-2` is required to be writable.

@@ -11,12 +11,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::disk::{self, Disk, DiskFile, SECTOR};
-use super::error::{Result, StorageError};
-use super::layout::{self, Layout};
+use crate::storage::disk::{self, Disk, DiskFile, SECTOR};
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
 use crate::wire::{Put, Reader, epoch_of};
 
-pub(crate) const FILE_NAME: &str = super::error::WATERMARK_FILE;
+pub(crate) const FILE_NAME: &str = crate::storage::error::WATERMARK_FILE;
 
 /// The content and its checksum fill one sector, so a crash cannot tear an overwrite.
 const CONTENT_LEN: usize = SECTOR as usize - 4;
@@ -80,12 +80,12 @@ impl Watermark {
     }
 
     /// Keeps only the epoch, which is durable even with `forceSync=no`.
-    pub(super) fn forget_log(&mut self) {
+    pub(in crate::storage) fn forget_log(&mut self) {
         *self = Self { current_epoch: self.current_epoch, ..Self::default() };
     }
 
     /// Records that `next` is the first transaction of its epoch, and follows `last`.
-    pub(super) fn add_boundary(&mut self, last: i64, next: i64) {
+    pub(in crate::storage) fn add_boundary(&mut self, last: i64, next: i64) {
         self.boundaries.insert(epoch_of(next), last);
         if self.boundaries.len() > MAX_BOUNDARIES {
             self.boundaries.pop_first();
@@ -120,7 +120,7 @@ impl Watermark {
 }
 
 /// Keeps the file in step with the log. A standalone server has no such file.
-pub(super) struct WatermarkWriter {
+pub(in crate::storage) struct WatermarkWriter {
     path: PathBuf,
     file: Option<Box<dyn DiskFile>>,
     mark: Watermark,

@@ -7,17 +7,18 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::disk::{self, Disk};
-use super::error::{Result, StorageError};
-use super::layout::{self, Layout};
+use super::epoch_floor;
 use super::membership_history::MembershipHistory;
 use super::watermark::Watermark;
-use super::{epoch, epoch_floor};
+use crate::storage::disk::{self, Disk};
+use crate::storage::epoch;
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
 use crate::wire::data_report::Condition;
 
 pub(crate) const FILE_NAME: &str = "memberState";
 
-pub(super) const ORDER_PENDING: &str = "Recovery order pending: after 'ironkeeper recover', this \
+pub(in crate::storage) const ORDER_PENDING: &str = "Recovery order pending: after 'ironkeeper recover', this \
     server's history can replace that of the other members. If they still have their data, start \
     this server only once they are serving, or empty its version-2 directories";
 
@@ -32,9 +33,9 @@ pub(crate) struct Scope {
 
 impl Scope {
     /// Until the next start, which narrows it.
-    pub(super) const UNLIMITED: Self = Self::up_to(i64::MAX);
+    pub(in crate::storage) const UNLIMITED: Self = Self::up_to(i64::MAX);
 
-    pub(super) const fn up_to(epoch: i64) -> Self {
+    pub(in crate::storage) const fn up_to(epoch: i64) -> Self {
         Self { epoch, zxid: i64::MAX }
     }
 }
@@ -105,7 +106,7 @@ impl MemberState {
         Ok(if state.is_obsolete(disk, layout) { Self::default() } else { state })
     }
 
-    pub(super) fn read(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
+    pub(in crate::storage) fn read(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
         let path = layout.snap_dir().join(FILE_NAME);
         let Some(bytes) = layout::read_if_present(disk, &path)? else { return Ok(Self::default()) };
 
@@ -115,7 +116,7 @@ impl MemberState {
 
     /// Whether another program has joined a later epoch, or has continued the log. An order is also
     /// obsolete if the files have been replaced with earlier ones.
-    pub(super) fn is_obsolete(&self, disk: &dyn Disk, layout: &Layout) -> bool {
+    pub(in crate::storage) fn is_obsolete(&self, disk: &dyn Disk, layout: &Layout) -> bool {
         let Some(scope) = self.scope else { return false };
         let [current, accepted] = [epoch::CURRENT, epoch::ACCEPTED]
             .map(|name| epoch::read(disk, &layout.snap_dir(), name).ok().flatten());

@@ -6,13 +6,14 @@
 
 use std::io;
 
-use super::data_dir::DataDir;
-use super::error::{Result, StorageError};
-use super::log_reader::log_files;
-use super::member_state::{MemberState, Scope};
-use super::restore_target::Target;
-use super::snap_store::{self, SnapshotFile};
-use super::{epoch, epoch_floor, layout, set_aside, watermark};
+use crate::storage::data_dir::DataDir;
+use crate::storage::error::{Result, StorageError};
+use crate::storage::log_reader::log_files;
+use crate::storage::snap_store::{self, SnapshotFile};
+use crate::storage::state::member_state::{MemberState, Scope};
+use crate::storage::state::restore_target::Target;
+use crate::storage::state::{epoch_floor, watermark};
+use crate::storage::{epoch, layout, set_aside};
 use crate::tree::DataTree;
 use crate::wire::data_report::{Condition, MAX_EPOCH_FLOOR};
 use crate::wire::{epoch_of, epoch_start};

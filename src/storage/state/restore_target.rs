@@ -1,9 +1,9 @@
 //! The `restoreTarget` file, which exists until a member's restore has finished. A member starts
 //! despite an interrupted restore, and then replaces the `alert` in its `memberState`.
 
-use super::disk::{self, Disk};
-use super::error::{Result, StorageError};
-use super::layout::{self, Layout};
+use crate::storage::disk::{self, Disk};
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
 use crate::tree::DataTree;
 
 const FILE_NAME: &str = "restoreTarget";

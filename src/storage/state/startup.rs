@@ -20,25 +20,25 @@
 use std::path::PathBuf;
 
 use super::damage::Damage;
-use super::epoch::{ACCEPTED, CURRENT};
-use super::error::{Result, StorageError};
 use super::last_log::{Mismatch, Problem};
 use super::member_state::{self, MemberState};
 use super::watermark::{self, Watermark};
+use crate::storage::epoch::{ACCEPTED, CURRENT};
+use crate::storage::error::{Result, StorageError};
 use crate::wire::data_report::Condition;
 
 /// The files whose existence matters.
-pub(super) const NAMES: [&str; 4] =
+pub(in crate::storage) const NAMES: [&str; 4] =
     [member_state::FILE_NAME, watermark::FILE_NAME, CURRENT, ACCEPTED];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(in crate::storage) enum Mode {
     Standalone,
     Member,
 }
 
 /// What is on disk. An error counts only if a rule needs that file.
-pub(super) struct Found {
+pub(in crate::storage) struct Found {
     pub files: Files,
     pub state: Result<MemberState>,
     pub watermark: Result<Watermark>,
@@ -51,7 +51,7 @@ pub(super) struct Found {
 }
 
 /// Which files exist.
-pub(super) struct Files {
+pub(in crate::storage) struct Files {
     pub snap_dir: PathBuf,
     /// A subset of [`NAMES`].
     pub present: Vec<&'static str>,
@@ -63,7 +63,7 @@ pub(super) struct Files {
 
 /// What startup does, in the order of the fields.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(in crate::storage) struct Plan {
     pub warning: Option<Warning>,
     /// A script that knows only Java's files has wiped or restored the directory.
     pub removes_state_files: bool,
@@ -75,12 +75,12 @@ pub(super) struct Plan {
 }
 
 /// Why a server without a peer starts despite invariant 5.
-pub(super) enum Warning {
+pub(in crate::storage) enum Warning {
     Superseded(Mismatch),
     FilesReplaced(Mismatch),
 }
 
-pub(super) enum Obstacle {
+pub(in crate::storage) enum Obstacle {
     /// An earlier start has found damage.
     Recovering,
     Damage(Damage),
@@ -101,7 +101,7 @@ impl From<StorageError> for Obstacle {
 type Check = std::result::Result<(), Obstacle>;
 
 /// `trust_empty` is the setting `snapshot.trust.empty`.
-pub(super) fn plan(found: Found, mode: Mode, trust_empty: bool) -> Plan {
+pub(in crate::storage) fn plan(found: Found, mode: Mode, trust_empty: bool) -> Plan {
     let mut plan = Plan::default();
     let checked = match mode {
         Mode::Standalone => plan.check_standalone(found),

@@ -5,13 +5,13 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::disk::Disk;
-use super::error::StorageError;
-use super::layout::{self, Layout};
-use super::log_reader::{LogCursor, RawTxn, files_after, log_files};
-use super::snap_store::{self, SnapshotFile};
-use super::watermark::Watermark;
-use super::{disk, recovery, set_aside, snapshot};
+use crate::storage::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::layout::{self, Layout};
+use crate::storage::log_reader::{LogCursor, RawTxn, files_after, log_files};
+use crate::storage::snap_store::{self, SnapshotFile};
+use crate::storage::state::watermark::Watermark;
+use crate::storage::{disk, recovery, set_aside, snapshot};
 use crate::tree::{DataTree, LoadOptions};
 use crate::wire::{
     DecodeError, Record, Txn, TxnRecord, counter_of, epoch_of, follows, path, time_of,

@@ -3,7 +3,7 @@
 use super::*;
 use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
-use crate::storage::restore::Restore;
+use crate::storage::offline::restore::Restore;
 use crate::storage::{LogOptions, RecoveryOptions, SnapshotOptions, TxnLog, epoch};
 use crate::tree::{TreeOptions, Values};
 use crate::wire::txn::{CreateTxn, SetDataTxn};

@@ -2,10 +2,10 @@
 //!
 //! A member without the file is accepted by its peers, so its loss is not damage.
 
-use super::disk::{self, Disk};
-use super::error::{Result, StorageError};
-use super::layout::{self, Layout};
-use super::state_file::{self, Durability};
+use crate::storage::disk::{self, Disk};
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
+use crate::storage::state_file::{self, Durability};
 use crate::wire::identity::Ensemble;
 
 pub(crate) const FILE_NAME: &str = "ensembleId";

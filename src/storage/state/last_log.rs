@@ -10,12 +10,12 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::disk::{self, Disk};
-use super::error::{Result, StorageError};
-use super::layout::{self, Layout};
-use super::log_reader::{LogCursor, RawTxn, log_files};
-use super::snap_store;
-use super::state_file::{self, Durability};
+use crate::storage::disk::{self, Disk};
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
+use crate::storage::log_reader::{LogCursor, RawTxn, log_files};
+use crate::storage::snap_store;
+use crate::storage::state_file::{self, Durability};
 use crate::tree::LoadOptions;
 use crate::wire::{Reader, Record as _, TxnRecord};
 
@@ -33,7 +33,7 @@ pub(crate) struct LogId {
 }
 
 impl LogId {
-    pub(super) fn of(RawTxn { zxid, bytes }: RawTxn<'_>) -> Self {
+    pub(in crate::storage) fn of(RawTxn { zxid, bytes }: RawTxn<'_>) -> Self {
         Self { zxid, checksum: crc32fast::hash(bytes.get(..IDENTIFYING_BYTES).unwrap_or(bytes)) }
     }
 
@@ -49,7 +49,7 @@ impl LogId {
     }
 
     /// The log that the snapshot of the last clean stop has superseded.
-    pub(super) fn superseded(disk: &dyn Disk, layout: &Layout) -> Option<Self> {
+    pub(in crate::storage) fn superseded(disk: &dyn Disk, layout: &Layout) -> Option<Self> {
         let record = Record::read(disk, &record_path(layout)).ok()??;
         (record.state == LogState::Superseded).then_some(record.log)
     }
@@ -138,7 +138,7 @@ fn copy_path(layout: &Layout) -> PathBuf {
 
 /// Records a log after its first commit. Only the first record of a standalone server is synced:
 /// an outdated one still shows that there was a log, and so does a member's high watermark.
-pub(super) fn record(
+pub(in crate::storage) fn record(
     disk: &dyn Disk,
     layout: &Layout,
     log: LogId,
@@ -168,7 +168,7 @@ pub(crate) fn record_synced(
 
 /// Updates the record after a recovery up to `last_zxid`, which has synced the newest log. Writes
 /// nothing if the record is current.
-pub(super) fn refresh(
+pub(in crate::storage) fn refresh(
     disk: &dyn Disk,
     layout: &Layout,
     last_zxid: i64,
@@ -217,16 +217,16 @@ pub(crate) fn supersede(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     Record { state: LogState::Superseded, ..record }.write(disk, &record_path(layout), true)
 }
 
-pub(super) fn exists(disk: &dyn Disk, layout: &Layout) -> bool {
+pub(in crate::storage) fn exists(disk: &dyn Disk, layout: &Layout) -> bool {
     disk.stat(&record_path(layout)).is_ok()
 }
 
-pub(super) fn is_of_standalone(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+pub(in crate::storage) fn is_of_standalone(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
     Ok(Record::read(disk, &record_path(layout))?.is_some_and(|record| !record.is_member))
 }
 
 /// Removes the record. The caller syncs the snapshot directory.
-pub(super) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+pub(in crate::storage) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     let path = record_path(layout);
     match disk.remove(&path) {
         Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
@@ -235,7 +235,7 @@ pub(super) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
 }
 
 /// Removes the record if a script that knows only Java's files has emptied both directories.
-pub(super) fn forget_if_wiped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+pub(in crate::storage) fn forget_if_wiped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     let (path, copy) = (record_path(layout), copy_path(layout));
     if exists(disk, layout)
         && snap_store::snapshots(disk, &layout.snap_dir())?.is_empty()
@@ -250,7 +250,7 @@ pub(super) fn forget_if_wiped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
 
 /// Makes both files equal and durable, so that the recorded log may be absent once a snapshot has
 /// superseded it.
-pub(super) fn restore_copy(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+pub(in crate::storage) fn restore_copy(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     let path = record_path(layout);
     let Some(record) = Record::read(disk, &path)? else { return Ok(()) };
     record.write(disk, &copy_path(layout), true)?;
@@ -342,7 +342,7 @@ impl fmt::Display for Mismatch {
 }
 
 /// Compares the directories with the record, and changes nothing.
-pub(super) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Option<Mismatch>> {
+pub(in crate::storage) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Option<Mismatch>> {
     let copy = Record::read(disk, &copy_path(layout))?;
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
     let record = Record::read(disk, &record_path(layout))?;
@@ -364,7 +364,7 @@ pub(super) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Option<Mismatch>
 
 /// Whether the snapshot of a clean stop has superseded the missing log. Any logs in `dataLogDir`
 /// must end at an earlier snapshot, with its digest: otherwise they may be another server's.
-pub(super) fn is_superseded(
+pub(in crate::storage) fn is_superseded(
     disk: &dyn Disk,
     layout: &Layout,
     tree: LoadOptions<'_>,

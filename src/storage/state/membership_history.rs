@@ -34,7 +34,7 @@ impl MembershipHistory {
         self.started_as == Some(my_id)
     }
 
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(in crate::storage) fn parse(text: &str) -> Option<Self> {
         let (id, checksums) = text.split_once(':')?;
         let started_as = if id.is_empty() { None } else { Some(id.parse().ok()?) };
         let checksums = checksums.split_terminator(',').map(|it| u32::from_str_radix(it, 16).ok());

@@ -1,0 +1,5 @@
+//! What commands do with data files. No running server executes this code.
+
+mod accept_loss;
+pub(crate) mod point_in_time;
+pub(crate) mod restore;

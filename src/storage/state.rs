@@ -1,0 +1,12 @@
+//! The files that IronKeeper adds to Java's: `memberState`, `highWatermark`, `lastLog` and its copy,
+//! `ensembleId`, `epochFloor` and `restoreTarget`. `startup.rs` states their joint invariants.
+
+pub(super) mod damage;
+pub(crate) mod ensemble_id;
+pub(super) mod epoch_floor;
+pub(crate) mod last_log;
+pub(super) mod member_state;
+mod membership_history;
+pub(crate) mod restore_target;
+pub(super) mod startup;
+pub(super) mod watermark;
