@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::arrivals::Arrivals;
-use super::defragmentation::Defragmentation;
 use super::exit;
 use super::file_monitor::FileMonitor;
 use super::keepalive::Keepalive;
 use super::log_orders::{self, Packed};
 use super::log_thread::Orders;
+use super::memory::defragmentation::Defragmentation;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
 use crate::admin::Status;

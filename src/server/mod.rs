@@ -6,21 +6,17 @@ mod arrivals;
 pub mod boot;
 mod bound_address;
 mod commit_thread;
-mod defragmentation;
 pub(crate) mod disk_space;
 mod exit;
 mod file_monitor;
 mod final_snapshot;
 mod guarded_disk;
-mod heap;
 mod keepalive;
 mod log_orders;
 mod log_recorder;
 mod log_thread;
 pub mod logging;
-mod memory;
-pub(crate) mod memory_detection;
-mod memory_monitor;
+pub(crate) mod memory;
 mod oracle;
 mod peers;
 #[cfg(test)]
@@ -129,7 +125,7 @@ impl From<StartError> for Failure {
 
 /// Runs a server, with the words behind `server`, until it is told to end.
 pub fn run(arguments: &[String]) -> ! {
-    heap::configure();
+    memory::heap::configure();
     exit::heed_panics();
     sys::ignore_hangup();
     // This may fork, which is cheap only before the data is loaded.
@@ -322,8 +318,8 @@ impl Server {
         };
         let (builder, data) = (thread::Builder::new().name("commit".into()), Arc::clone(&db));
         let commit = builder.spawn(move || commit.run(node, data, arrivals))?;
-        memory::start(Arc::clone(&db), net.clients().clone(), Arc::clone(&view.memory))?;
-        memory_monitor::start(Arc::clone(&view.memory), net.clients().clone())?;
+        memory::trimming::start(Arc::clone(&db), net.clients().clone(), Arc::clone(&view.memory))?;
+        memory::monitor::start(Arc::clone(&view.memory), net.clients().clone())?;
         let watchdog = Watchdog::start(events.clone(), net.clients().clone())?;
         Ok(Self { db, http, net, events, commit, log, watchdog, files, final_snapshot })
     }
@@ -354,8 +350,8 @@ impl Server {
 }
 
 fn server_view(config: &Config) -> Arc<ServerView> {
-    let (limit, source) = memory_detection::find_limit(config);
-    memory_detection::log_limit(limit, source);
+    let (limit, source) = memory::detection::find_limit(config);
+    memory::detection::log_limit(limit, source);
     let view = ServerView::new(config.min_session_timeout_ms, config.max_session_timeout_ms);
     Arc::new(view.with_memory_limit(limit))
 }

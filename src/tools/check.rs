@@ -24,7 +24,8 @@ use crate::config::load::Loaded;
 use crate::config::{self, Config, Severity};
 use crate::server::boot::{self, StorageSettings};
 use crate::server::logging::{self, one_line};
-use crate::server::{memory_detection, preflight, secret_file};
+use crate::server::memory::detection;
+use crate::server::{preflight, secret_file};
 use crate::storage::{Disk, layout};
 use crate::transport::{dns, listener};
 use crate::tree::{DataTree, Values};
@@ -320,7 +321,7 @@ impl Report {
             ..=0 => format!("Data directory {dir} has no data yet"),
             _ => format!("Data directory {dir} has data up to zxid 0x{zxid:x}: {nodes} znodes"),
         });
-        let (limit, source) = memory_detection::find_limit(config);
+        let (limit, source) = detection::find_limit(config);
         let Some(total) = limit.total().filter(|_| zxid > 0) else { return };
         let bytes = tree.memory_bytes_with_values();
         let [used, allowed, total] = [bytes, limit.data(), total].map(|it| it >> 20);

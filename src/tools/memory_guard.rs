@@ -13,7 +13,7 @@ use crate::admin::host;
 use crate::base::sys;
 use crate::cli::{self, err, program};
 use crate::client::security;
-use crate::server::memory_detection::Cgroups;
+use crate::server::memory::detection::Cgroups;
 use crate::storage::{Disk, snap_store};
 use crate::tree::Values;
 

@@ -32,7 +32,7 @@ pub(crate) fn find_limit(config: &Config) -> (MemoryLimit, &'static str) {
     }
 }
 
-pub(super) fn log_limit(limit: MemoryLimit, source: &str) {
+pub(in crate::server) fn log_limit(limit: MemoryLimit, source: &str) {
     match limit.total() {
         Some(total) => log::info!(
             "Memory limit: {} MB ({source}), of which {} MB are for znodes",

@@ -21,7 +21,7 @@ static IS_TRIMMING: AtomicBool = AtomicBool::new(false);
 
 /// With a heap for each thread, a rewritten znode cannot reuse the memory of one that another
 /// thread has loaded, so a tree can take twice its size. Call before the first thread starts.
-pub(super) fn configure() {
+pub(in crate::server) fn configure() {
     sys::use_one_heap();
     LazyLock::force(&START);
 }
@@ -41,7 +41,7 @@ pub(super) fn is_trimming() -> bool {
 }
 
 /// May take long, but blocks other threads only briefly.
-pub(super) fn trim() {
+pub(in crate::server) fn trim() {
     if is_small() {
         return sys::give_back_memory();
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use super::detection::{self, Cgroups};
 use super::heap;
-use super::memory_detection::{self, Cgroups};
 use crate::admin::host;
 use crate::base::memory_gauge::MemoryGauge;
 use crate::base::memory_limit::MemoryLimit;
@@ -35,7 +35,7 @@ struct Monitor {
 }
 
 /// Starts the thread, which runs until the process exits.
-pub(super) fn start(gauge: Arc<MemoryGauge>, clients: Clients) -> io::Result<()> {
+pub(in crate::server) fn start(gauge: Arc<MemoryGauge>, clients: Clients) -> io::Result<()> {
     let limit = gauge.limit();
     if limit == MemoryLimit::NONE {
         return Ok(());
@@ -85,13 +85,13 @@ impl Monitor {
         // No limit is found while the process is out of file descriptors.
         if limit != self.limit && limit != MemoryLimit::NONE {
             self.limit = limit;
-            memory_detection::log_limit(limit, source);
+            detection::log_limit(limit, source);
         }
     }
 
     fn used(&self) -> Option<usize> {
         let stat = self.statistics.as_ref().and_then(|path| fs::read_to_string(path).ok());
-        let kernel = stat.map_or(0, |stat| memory_detection::kernel_bytes(&stat));
+        let kernel = stat.map_or(0, |stat| detection::kernel_bytes(&stat));
         Some(host::anonymous_bytes()? as usize + kernel)
     }
 

@@ -13,7 +13,7 @@ const MAX_STEP_BYTES: usize = 8 << 20;
 const SPACING: u32 = 20;
 
 #[derive(Default)]
-pub(super) struct Defragmentation {
+pub(in crate::server) struct Defragmentation {
     position: usize,
     /// The tree's zxid at the last step. Only writes need the memory.
     zxid: i64,
