@@ -3,18 +3,17 @@
 //! `take` fills a `store`. A restore gets a tree from its `source`, and then either replaces a
 //! server's data (`whole`), or writes a `subtree` to a live ensemble according to a `plan`.
 
-mod error;
-mod history;
+pub(super) mod error;
 mod lineage;
 mod manifest;
 mod plan;
-mod source;
-mod store;
+pub(super) mod source;
+pub(super) mod store;
 mod subtree;
-mod take;
-mod time;
+pub(super) mod take;
+pub(super) mod time;
 mod timeline;
-mod warnings;
+pub(super) mod warnings;
 mod whole;
 
 use std::path::PathBuf;
@@ -26,7 +25,7 @@ use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
 use plan::Policy;
 use source::{Point, Source};
 
-pub(super) const SUBCOMMANDS: &[Subcommand] = &[BACKUP, RESTORE, history::SUBCOMMAND];
+pub(super) const SUBCOMMANDS: &[Subcommand] = &[BACKUP, RESTORE];
 
 const BACKUP: Subcommand = Subcommand {
     name: "backup",

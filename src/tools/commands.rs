@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use super::{
-    backup, check, compare, digest, environment, four_letter_word, input_files, install, member,
-    migrate, purge, recover, reference, session, set_aside, settings, snapshots, status, txn_log,
-    usage, znodes,
+    backup, check, compare, digest, environment, four_letter_word, history, input_files, install,
+    member, migrate, purge, recover, reference, rehearse, session, set_aside, settings, snapshots,
+    status, txn_log, usage, znodes,
 };
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, JSON, Subcommand, UsageError};
@@ -25,7 +25,9 @@ const SECTIONS: &[(&str, &[&[Subcommand]])] = &[
         "Operator commands",
         &[
             member::SUBCOMMANDS,
+            &[rehearse::SUBCOMMAND],
             backup::SUBCOMMANDS,
+            &[history::SUBCOMMAND],
             usage::SUBCOMMANDS,
             session::SUBCOMMANDS,
             znodes::SUBCOMMANDS,

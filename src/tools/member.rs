@@ -1,29 +1,23 @@
 //! `ironkeeper member` and `ironkeeper leader`: the membership, and who leads.
 
 mod bootstrap;
-mod change;
-mod health;
+pub(super) mod change;
+pub(super) mod health;
 mod host;
 mod ids;
-mod join;
+pub(super) mod join;
 mod list;
 mod provision;
 mod reconfig;
-mod refusal;
-mod rehearse;
+pub(super) mod refusal;
 mod remove;
 pub(super) mod secrets;
-mod survey;
-mod template;
+pub(super) mod survey;
+pub(super) mod template;
 mod tolerance;
 mod transfer;
 
 use crate::cli::program::Subcommand;
 
-pub(super) const SUBCOMMANDS: &[Subcommand] = &[
-    list::SUBCOMMAND,
-    join::SUBCOMMAND,
-    remove::SUBCOMMAND,
-    transfer::SUBCOMMAND,
-    rehearse::SUBCOMMAND,
-];
+pub(super) const SUBCOMMANDS: &[Subcommand] =
+    &[list::SUBCOMMAND, join::SUBCOMMAND, remove::SUBCOMMAND, transfer::SUBCOMMAND];

@@ -18,8 +18,8 @@ server/watchdog.rs BEATS: hangs for {} s
 server/watchdog.rs LOG_BEATS: transaction log for {} s
 
 migration
-tools/member/rehearse/backlog.rs MIN_LAG s: observer lags by {} s
-tools/member/rehearse/backlog.rs MAX_UNMEASURED s: member responds for {} s
+tools/rehearse/backlog.rs MIN_LAG s: observer lags by {} s
+tools/rehearse/backlog.rs MAX_UNMEASURED s: member responds for {} s
 
 operations
 replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s

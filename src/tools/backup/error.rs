@@ -15,7 +15,7 @@ use crate::wire::identity::EnsembleId;
 pub(super) type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug)]
-pub(super) enum Error {
+pub(in crate::tools) enum Error {
     Remote(remote::Error),
     Io(PathBuf, io::Error),
     /// Writing the server's files has failed.

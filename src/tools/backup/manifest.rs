@@ -14,7 +14,7 @@ const HEADER: &str = "ironkeeper-backup 1\n";
 
 /// A snapshot or log of a generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(in crate::tools) struct Entry {
     pub name: String,
     pub size: u64,
     pub crc32: u32,
@@ -29,7 +29,7 @@ impl Entry {
 
 /// A snapshot, and the logs that are proven to continue it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Generation {
+pub(in crate::tools) struct Generation {
     pub number: u32,
     /// The snapshot is the last state of the previous generation. Otherwise a gap precedes it.
     pub is_continuous: bool,
@@ -60,7 +60,7 @@ pub(super) fn directory(number: u32) -> PathBuf {
 
 /// Consecutive restore points, from the first to the last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Range {
+pub(in crate::tools) struct Range {
     pub zxids: (i64, i64),
     /// A snapshot alone does not show its time.
     pub times: Option<(i64, i64)>,
@@ -80,7 +80,7 @@ impl Range {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Manifest {
+pub(in crate::tools) struct Manifest {
     /// Oldest first.
     pub generations: Vec<Generation>,
     /// Files to delete, by generation and name. A file is listed here before it gets its name and
@@ -90,7 +90,7 @@ pub(super) struct Manifest {
 
 /// Why a manifest cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ManifestError {
+pub(in crate::tools) enum ManifestError {
     Checksum,
     Version,
     Line(usize),

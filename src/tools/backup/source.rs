@@ -30,13 +30,13 @@ const ATTEMPTS: usize = 3;
 
 /// The state to restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Point {
+pub(in crate::tools) enum Point {
     Latest,
     Zxid(i64),
     Time(Time),
 }
 
-pub(super) struct Source {
+pub(in crate::tools) struct Source {
     pub path: PathBuf,
     /// The `dataLogDir` of a data directory.
     pub log_dir: Option<PathBuf>,
@@ -122,7 +122,7 @@ fn newest_mtime(tree: &DataTree) -> Option<i64> {
     (newest > 0).then_some(newest)
 }
 
-pub(super) fn parse_zxid(text: &str) -> Option<i64> {
+pub(in crate::tools) fn parse_zxid(text: &str) -> Option<i64> {
     let digits = text.strip_prefix("0x").filter(|it| it.bytes().all(|b| b.is_ascii_hexdigit()))?;
     i64::from_str_radix(digits, 16).ok()
 }
@@ -139,7 +139,7 @@ pub(super) fn warn_of_damage(store: &Store) {
 
 impl Source {
     /// Compares digests even if `options` disable them.
-    pub fn load(&self, options: LoadOptions<'_>) -> Result<Loaded> {
+    pub(super) fn load(&self, options: LoadOptions<'_>) -> Result<Loaded> {
         let tree = TreeOptions { digest_enabled: true, ..options.tree };
         let mut loaded = self.read(tree.keeping(options.values))?;
         if !options.tree.digest_enabled {

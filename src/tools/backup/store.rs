@@ -29,7 +29,7 @@ const BUFFER: usize = 256 << 10;
 const MAX_DIRTY: u64 = 1 << 20;
 
 /// For a tree that no server's configuration applies to.
-pub(super) fn load_options(values: &Values) -> LoadOptions<'_> {
+pub(in crate::tools) fn load_options(values: &Values) -> LoadOptions<'_> {
     TreeOptions { seed: Seed(boot::random(), boot::random()), ..TreeOptions::default() }
         .keeping(values)
 }
@@ -48,7 +48,7 @@ impl Ensemble {
 }
 
 /// A backup directory, as of when its manifest was read.
-pub(super) struct Store {
+pub(in crate::tools) struct Store {
     pub dir: PathBuf,
     pub manifest: Manifest,
     writer: Writer,
@@ -173,7 +173,7 @@ impl Store {
     }
 
     /// Starts a file that gets its name from [`Store::add`].
-    pub fn incoming(&self) -> Result<Incoming> {
+    pub(super) fn incoming(&self) -> Result<Incoming> {
         let path = self.dir.join(INCOMING_NAME);
         let file = create_anew(self.writer, &path).map_err(Error::io(&path))?;
         let out = BufWriter::with_capacity(BUFFER, Checksummed::new(file));
@@ -182,7 +182,12 @@ impl Store {
 
     /// Makes a file durable under its name. It is obsolete until the caller lists the entry in a
     /// generation and calls [`Store::commit`].
-    pub fn add(&mut self, generation: u32, name: String, mut file: Incoming) -> Result<Entry> {
+    pub(super) fn add(
+        &mut self,
+        generation: u32,
+        name: String,
+        mut file: Incoming,
+    ) -> Result<Entry> {
         file.flush().and_then(|()| file.sync()).map_err(Error::io(&file.path))?;
         self.manifest.obsolete.push((generation, name.clone()));
         self.commit()?;
@@ -197,7 +202,7 @@ impl Store {
     }
 
     /// The ensemble of the newest generation, if its server has reported one.
-    pub fn ensemble(&self) -> Option<Ensemble> {
+    pub(super) fn ensemble(&self) -> Option<Ensemble> {
         let text = fs::read_to_string(self.ensemble_path()).ok()?;
         let mut fields = text.split_whitespace();
         Ensemble::parse(fields.next()?, fields.next()?)
@@ -207,7 +212,7 @@ impl Store {
         self.dir.join(ENSEMBLE_NAME)
     }
 
-    pub fn record_ensemble(&self, ensemble: Ensemble) -> Result<()> {
+    pub(super) fn record_ensemble(&self, ensemble: Ensemble) -> Result<()> {
         if self.ensemble() == Some(ensemble) {
             return Ok(());
         }

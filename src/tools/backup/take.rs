@@ -27,7 +27,7 @@ use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response
 use crate::tree::{DataTree, Values};
 
 /// A server responds only when it has written its snapshot, or has checked its logs.
-pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
+pub(in crate::tools) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to retry while the server is busy with another snapshot, or rate-limits requests.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a member gets to catch up with the one that answered last time.
@@ -137,7 +137,7 @@ impl Transactions {
     }
 }
 
-pub(super) fn header<T>(
+pub(in crate::tools) fn header<T>(
     response: &Response,
     name: &str,
     parse: impl Fn(&str) -> Option<T>,

@@ -39,7 +39,7 @@ const AFTER_CLOCK: &str = concat!(
 
 /// Why a text names no time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TimeError {
+pub(in crate::tools) enum TimeError {
     Syntax,
     /// A local time that a change of the UTC offset skips or repeats.
     Ambiguous,
@@ -74,13 +74,13 @@ impl fmt::Display for TimeError {
 
 /// A parsed time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Time {
+pub(in crate::tools) struct Time {
     pub ms: i64,
     /// It depends on when the command runs.
     pub is_relative: bool,
 }
 
-pub(super) fn now() -> i64 {
+pub(in crate::tools) fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
@@ -88,7 +88,7 @@ pub(super) fn now() -> i64 {
 type Zone = fn(i64) -> (i64, String);
 
 /// The host's [`Zone`].
-pub(super) fn local_zone(time: i64) -> (i64, String) {
+pub(in crate::tools) fn local_zone(time: i64) -> (i64, String) {
     let seconds = time.div_euclid(SECOND);
     sys::local_time(seconds).map_or_else(Default::default, |local| {
         let day = days_from_civil(local.year.into(), local.month as i64 + 1, local.day.into());
@@ -98,7 +98,7 @@ pub(super) fn local_zone(time: i64) -> (i64, String) {
 }
 
 /// Parses one end of a period, for which a date alone stands for `time_of_day` on that date.
-pub(super) fn parse_bound(
+pub(in crate::tools) fn parse_bound(
     text: &str,
     time_of_day: &str,
     now: i64,
@@ -240,7 +240,7 @@ impl<'a> Fields<'a> {
 }
 
 /// Formats a time in RFC 3339, in UTC.
-pub(super) fn format(time: i64) -> String {
+pub(in crate::tools) fn format(time: i64) -> String {
     let ((year, month, day), ms) = (civil_from_days(time.div_euclid(DAY)), time.rem_euclid(DAY));
     let (hour, minute, second) = (ms / HOUR, ms % HOUR / MINUTE, ms % MINUTE / SECOND);
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % SECOND)

@@ -10,12 +10,12 @@ thread_local! {
     static WARNINGS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-pub(super) fn warn(message: impl Display) {
+pub(in crate::tools) fn warn(message: impl Display) {
     progress(format_args!("Warning: {message}"));
     WARNINGS.with_borrow_mut(|warnings| warnings.push(message.to_string()));
 }
 
-pub(super) fn take() -> Json {
+pub(in crate::tools) fn take() -> Json {
     Json::list(WARNINGS.take())
 }
 

@@ -8,7 +8,7 @@ use crate::config::{Address, Hostnames, PeerRole, QuorumConfig, ServerSpec};
 use crate::quorum::QuorumVerifier;
 
 /// Sessions carry the id in one byte, and 255 is reserved for TTL znodes.
-pub(super) const MAX_ID: i64 = 254;
+pub(in crate::tools) const MAX_ID: i64 = 254;
 
 /// The id for a new server: above all that were ever used, or else the lowest that never was.
 pub(super) fn next_id(used: &BTreeSet<i64>) -> Result<i64, Refusal> {
@@ -17,7 +17,7 @@ pub(super) fn next_id(used: &BTreeSet<i64>) -> Result<i64, Refusal> {
 }
 
 /// The membership with `server`, which as a voter joins `group`.
-pub(super) fn with(
+pub(in crate::tools) fn with(
     current: &QuorumConfig,
     server: &ServerSpec,
     group: Option<i64>,

@@ -7,7 +7,7 @@ use crate::admin::Json;
 use crate::config::Address;
 use crate::tools::remote::{Admin, Member, Remote};
 
-pub(super) const DIGEST_MISMATCHES: &str = "digest_mismatches_count";
+pub(in crate::tools) const DIGEST_MISMATCHES: &str = "digest_mismatches_count";
 
 /// A server's alerts; `None` if it cannot be asked. Java reports only digest mismatches.
 pub(super) fn alerts(
@@ -45,7 +45,7 @@ pub(super) fn is_java(version: &str) -> bool {
 }
 
 /// The alerts of the serving members that could be asked, by server id.
-pub(super) fn of_members(remote: &Remote, survey: &Survey) -> BTreeMap<i64, Vec<String>> {
+pub(in crate::tools) fn of_members(remote: &Remote, survey: &Survey) -> BTreeMap<i64, Vec<String>> {
     let serving: Vec<Member> = survey.serving().map(|it| it.member.clone()).collect();
     let responses = Remote::for_each(&serving, |member| {
         let address = survey.member(member.id)?.address.as_ref();

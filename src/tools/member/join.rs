@@ -126,7 +126,7 @@ impl Request {
 }
 
 /// The settings in `--settings`, followed by the operands.
-pub(super) fn overrides(
+pub(in crate::tools) fn overrides(
     arguments: &Arguments,
 ) -> std::result::Result<Vec<(String, String)>, UsageError> {
     let setting = |operand: &String| match operand.split_once('=') {
@@ -438,7 +438,7 @@ fn wait(
 }
 
 /// The settings of a serving member, preferably one that `--server` names.
-pub(super) fn fetch_template<'a>(
+pub(in crate::tools) fn fetch_template<'a>(
     remote: &Remote,
     survey: &'a Survey,
 ) -> Result<(&'a ServerSpec, Template)> {

@@ -10,7 +10,7 @@ const ONE_TIME_STEP: &str = "See 'Dynamic reconfiguration' in the manual's opera
 
 /// Why the ensemble cannot be changed as requested.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(in crate::tools) enum Refusal {
     Standalone,
     UnknownId(i64),
     NotAVoter(i64),
@@ -134,7 +134,7 @@ impl std::error::Error for LacksMemory {}
 
 /// Why this host cannot run the new server.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum HostRefusal {
+pub(in crate::tools) enum HostRefusal {
     NoAdminServer(String),
     IdClaimed(i64),
     ReservedSetting(String),

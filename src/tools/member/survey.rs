@@ -13,11 +13,11 @@ use crate::tools::remote::{Admin, Error, Kind, Member, Remote, Result, Session, 
 use crate::wire::identity::EnsembleId;
 use crate::wire::{counter_of, epoch_of};
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(in crate::tools) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What a server says about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct State {
+pub(in crate::tools) struct State {
     /// As in `srvr`; `None` while the server is not serving.
     pub mode: Option<String>,
     pub version: Option<String>,
@@ -28,7 +28,7 @@ pub(super) struct State {
 
 /// In bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ProposalSizes {
+pub(in crate::tools) struct ProposalSizes {
     pub last: u64,
     pub max: u64,
 }
@@ -94,7 +94,7 @@ pub(super) fn release(version: &str) -> String {
 }
 
 /// A member, with its client port and its response there.
-pub(super) struct Surveyed {
+pub(in crate::tools) struct Surveyed {
     pub member: Member,
     pub address: Option<Address>,
     pub state: Result<State>,
@@ -134,13 +134,13 @@ impl Surveyed {
 
 /// What a command must be able to reach.
 #[derive(Clone, Copy)]
-pub(super) enum Needs {
+pub(in crate::tools) enum Needs {
     Leader,
     /// The members' own addresses. Otherwise a hidden one would count as down, and go unchecked.
     Network,
 }
 
-pub(super) struct Survey {
+pub(in crate::tools) struct Survey {
     pub membership: QuorumConfig,
     pub members: Vec<Surveyed>,
     pub ensemble_id: Option<EnsembleId>,

@@ -28,7 +28,7 @@ const OTHER_HOST_KEYS: [&str; 4] = ["dataDir", "dataLogDir", "Address", "httpHos
 
 /// A server's configuration without its membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Template {
+pub(in crate::tools) struct Template {
     /// The entries of `zoo.cfg`.
     pub settings: BTreeMap<String, String>,
     /// System properties by their full names. All secrets are here.

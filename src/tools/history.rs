@@ -10,10 +10,10 @@ mod summary;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use super::source::{Point, Source};
-use super::store::Store;
-use super::time;
-use super::warnings::warn;
+use super::backup::source::{Point, Source};
+use super::backup::store::Store;
+use super::backup::time;
+use super::backup::warnings::warn;
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
 use crate::session::parse_session_id;
 use crate::tools::memory_guard;

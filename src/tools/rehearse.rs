@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use super::change::{self, MAX_ID};
-use super::health::{self, DIGEST_MISMATCHES};
-use super::refusal::HostRefusal;
-use super::survey::{Needs, POLL_INTERVAL, State, Survey};
-use super::template::Template;
+use super::member::change::{self, MAX_ID};
+use super::member::health::{self, DIGEST_MISMATCHES};
+use super::member::refusal::HostRefusal;
+use super::member::survey::{Needs, POLL_INTERVAL, State, Survey};
+use super::member::template::Template;
 use crate::admin::Json;
 use crate::base::duration::parse_seconds;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
