@@ -47,14 +47,14 @@ impl ElectionState {
     }
 
     /// Stops claiming the role that the last election decided.
-    pub fn end_role(&mut self) {
+    fn end_role(&mut self) {
         if let Some(election) = &mut self.election {
             election.end_role();
         }
     }
 
     /// See [`Election::has_withdrawn`].
-    pub fn has_withdrawn(&self, from: i64, vote: &Notification) -> bool {
+    fn has_withdrawn(&self, from: i64, vote: &Notification) -> bool {
         self.election.as_ref().is_some_and(|election| election.has_withdrawn(from, vote))
     }
 
@@ -69,7 +69,7 @@ impl ElectionState {
         Some((vote.peer_epoch, vote.zxid))
     }
 
-    pub fn peer_connected(&mut self, sid: i64) {
+    fn peer_connected(&mut self, sid: i64) {
         self.failures.remove(&sid);
     }
 
@@ -84,17 +84,17 @@ impl ElectionState {
     }
 
     /// Starts timing an outage, unless one is in progress.
-    pub fn begin_outage(&mut self, now: i64) {
+    fn begin_outage(&mut self, now: i64) {
         self.unavailable_since.get_or_insert(now);
     }
 
     /// How long the current outage has lasted, ms.
-    pub fn outage_ms(&self, now: i64) -> Option<i64> {
+    fn outage_ms(&self, now: i64) -> Option<i64> {
         self.unavailable_since.map(|since| now - since)
     }
 
     /// Ends the current outage and returns its duration, ms.
-    pub fn end_outage(&mut self, now: i64) -> Option<i64> {
+    fn end_outage(&mut self, now: i64) -> Option<i64> {
         self.unavailable_since.take().map(|since| now - since)
     }
 }

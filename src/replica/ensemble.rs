@@ -46,7 +46,7 @@ struct Query {
 pub(super) struct Learner {
     pub identity: Identity,
     /// It has been sent this server's history, so it may store this server's ID.
-    pub has_history: bool,
+    has_history: bool,
 }
 
 /// The part that ends with a role.
@@ -78,7 +78,7 @@ impl Recorded {
     }
 
     /// Java keeps no member state.
-    pub fn latest(&self) -> &[QuorumConfig] {
+    fn latest(&self) -> &[QuorumConfig] {
         if self.in_member_state.is_empty() {
             self.in_tree.as_slice()
         } else {
@@ -97,7 +97,7 @@ pub(super) struct IdentityTracker {
     stored: Option<StoredEnsemble>,
     location: Location,
     /// The data has served under other hostnames, which resolve to the same address.
-    pub is_renamed: bool,
+    is_renamed: bool,
     queries: BTreeMap<i64, Query>,
     /// The members that have a leader, and that this server may join. `None` has sent no identity.
     with_leader: BTreeMap<i64, Option<Identity>>,
@@ -163,7 +163,7 @@ impl IdentityTracker {
         &self.identities.own
     }
 
-    pub fn for_peer(&self, sid: i64) -> Identity {
+    fn for_peer(&self, sid: i64) -> Identity {
         self.identities.for_peer(sid)
     }
 
@@ -197,7 +197,7 @@ impl IdentityTracker {
     }
 
     /// Takes this ID with the current server lines. Returns whether it has to be saved.
-    pub fn adopt(&mut self, ensemble: Ensemble) -> bool {
+    fn adopt(&mut self, ensemble: Ensemble) -> bool {
         self.identities.own.is_moved = false;
         self.identities.own.is_copy = false;
         self.store(StoredEnsemble { ensemble, location: self.location });
@@ -233,7 +233,7 @@ impl IdentityTracker {
     }
 
     /// Returns whether another process has answered than the last time.
-    pub fn on_answer(&mut self, sid: i64, instance: Option<u64>, now: i64) -> bool {
+    fn on_answer(&mut self, sid: i64, instance: Option<u64>, now: i64) -> bool {
         let Some(query) = self.queries.get_mut(&sid) else { return false };
         query.answered_at = Some(now);
         let Some(instance) = instance else { return false };
@@ -254,7 +254,7 @@ impl IdentityTracker {
 
     /// Whether a quorum that has a leader, and the ID of server `sid`, is at the configured
     /// addresses.
-    pub fn has_found_quorum(&self, sid: i64, voters: &QuorumVerifier) -> bool {
+    fn has_found_quorum(&self, sid: i64, voters: &QuorumVerifier) -> bool {
         let Some(Some(peer)) = self.with_leader.get(&sid) else { return false };
         let id = |identity: &Identity| identity.ensemble.map(|it| it.id);
         let agrees = |voter: &Option<Identity>| voter.is_none_or(|voter| id(&voter) == id(peer));
@@ -263,7 +263,7 @@ impl IdentityTracker {
 
     /// Records that the peer on the connection of server `sid` is rejected. Returns whether to log
     /// that now.
-    pub fn should_warn(&mut self, sid: i64, peer: &Identity, reason: Reason, now: i64) -> bool {
+    fn should_warn(&mut self, sid: i64, peer: &Identity, reason: Reason, now: i64) -> bool {
         let own = self.for_peer(sid);
         let delay = if own.has_unexplained_id(peer) { 0 } else { WARN_AFTER_MS };
         let fresh = (peer.instance, LogLimiter::per_minute().not_before(now + delay));
@@ -289,11 +289,7 @@ fn location(config: &QuorumConfig, my_id: i64) -> Location {
 
 /// The election addresses, before and after, that show whether this server's data is still on the
 /// same host: its own, or else those of the other voters, since a wildcard says nothing about that.
-pub(super) fn address_changes(
-    served: &QuorumConfig,
-    lines: &QuorumConfig,
-    my_id: i64,
-) -> Vec<[Address; 2]> {
+fn address_changes(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> Vec<[Address; 2]> {
     let addresses = |config: &QuorumConfig, sid| {
         let all = config.servers.get(&sid).into_iter().flat_map(|it| it.addresses.iter());
         all.map(|it| it.election()).filter(|it| !it.is_wildcard()).collect::<Vec<_>>()
@@ -310,14 +306,14 @@ pub(super) fn address_changes(
 }
 
 /// Whether the data has served at this address. A sole survivor with a wildcard may have.
-pub(super) fn is_same_host(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> bool {
+fn is_same_host(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> bool {
     let is_same = |[a, b]: &[Address; 2]| a.port == b.port && a.host.eq_ignore_ascii_case(&b.host);
     let changes = address_changes(served, lines, my_id);
     served.servers.contains_key(&my_id) && (changes.is_empty() || changes.iter().any(is_same))
 }
 
 /// The same on every member.
-pub(super) fn voters_checksum(config: &QuorumConfig) -> u32 {
+fn voters_checksum(config: &QuorumConfig) -> u32 {
     checksum(config.servers.values().filter(|it| it.role == PeerRole::Participant))
 }
 

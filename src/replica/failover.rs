@@ -21,7 +21,7 @@ pub(super) struct Failover {
     pub connectivity: Connectivity,
     pub disk: DiskMonitor,
     /// When the time limits on connections were last checked, ms.
-    pub checked_at: i64,
+    checked_at: i64,
     pub handover: Handover,
     /// Whether each member supports fast failover, by its latest message.
     members: BTreeMap<i64, bool>,
@@ -52,7 +52,7 @@ impl Failover {
         }
     }
 
-    pub fn is_supported_by(&self, sid: i64) -> bool {
+    fn is_supported_by(&self, sid: i64) -> bool {
         self.members.get(&sid) == Some(&true)
     }
 

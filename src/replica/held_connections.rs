@@ -32,7 +32,7 @@ use crate::wire::{Txn, TxnDigest, TxnHeader, code, epoch_of};
 pub(super) struct Tenure {
     pub epoch: i64,
     /// Requests went to the leader without an observer master in between.
-    pub is_direct: bool,
+    is_direct: bool,
     /// When a quorum last confirmed the leader.
     pub lease: i64,
 }
@@ -40,7 +40,7 @@ pub(super) struct Tenure {
 impl Tenure {
     /// Whether conditions 1 and 2 hold under the leader of `epoch`. `epoch_before` is the last one
     /// that it had joined, if known: an epoch in between might not have logged session moves.
-    pub fn may_resume_in(self, epoch: i64, epoch_before: Option<i64>, is_direct: bool) -> bool {
+    fn may_resume_in(self, epoch: i64, epoch_before: Option<i64>, is_direct: bool) -> bool {
         if epoch == self.epoch {
             return self.is_direct && is_direct;
         }
@@ -88,13 +88,13 @@ impl Hold {
 
     /// Whether all that the log has after `committed` was proposed in `epoch`, and none of it is
     /// applied.
-    pub fn has_proposals_of(&self, epoch: i64, committed: i64) -> bool {
+    fn has_proposals_of(&self, epoch: i64, committed: i64) -> bool {
         epoch == self.tenure.epoch
             && epoch == epoch_of(committed)
             && self.has_uncommitted(committed + 1)
     }
 
-    pub fn uncommitted_reconfig(&self) -> Option<&TxnHeader> {
+    fn uncommitted_reconfig(&self) -> Option<&TxnHeader> {
         let mut records = self.uncommitted.iter().map(|(record, _)| record);
         records.rfind(|record| matches!(record.txn, Txn::Reconfig(_))).map(|record| &record.header)
     }

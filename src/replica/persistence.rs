@@ -103,7 +103,7 @@ impl LogTracker {
     }
 
     /// Whether no pending command changes anything but the end of the log.
-    pub fn is_only_appending(&self) -> bool {
+    fn is_only_appending(&self) -> bool {
         self.marks()
             .all(|mark| matches!(mark, LogMark::Appended { .. } | LogMark::Rolled | LogMark::Probe))
     }

@@ -87,7 +87,7 @@ impl Connections {
         self.connecting.insert(conn, Connecting { asked_at: now, has_old_password: false });
     }
 
-    pub fn verify_password(&mut self, conn: ConnId, session: i64, password: &[u8]) -> Verdict {
+    fn verify_password(&mut self, conn: ConnId, session: i64, password: &[u8]) -> Verdict {
         let verdict = self.secrets.verify(session, password);
         if let Some(connecting) = self.connecting.get_mut(&conn) {
             connecting.has_old_password = verdict == Verdict::Old;
@@ -95,7 +95,7 @@ impl Connections {
         verdict
     }
 
-    pub fn count_old_passwords(&self) -> usize {
+    fn count_old_passwords(&self) -> usize {
         match self.secrets.has_secret() {
             true => self.by_session.iter().filter(|(_, it)| it.has_old_password).count(),
             false => 0,
@@ -158,7 +158,7 @@ impl Connections {
     }
 
     /// Call before the connection is attached, and before its move can be committed.
-    pub fn begin_barrier(&mut self, session: i64, conn: ConnId) {
+    fn begin_barrier(&mut self, session: i64, conn: ConnId) {
         self.barriers.insert((session, conn), 0);
         self.barrier_changes.insert(conn, true);
     }

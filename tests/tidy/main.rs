@@ -75,7 +75,7 @@ const WITHOUT_EFFECT: [(&str, &str); 3] = [
     ("crate::base::handoff", "src/storage/snapshot.rs"),
     ("crate::base::handoff", "src/storage/snap_store.rs"),
     // A channel returns spent buffers to the I/O threads.
-    ("crate::base::request_buffers", "src/replica/"),
+    ("crate::base::request_buffers", "src/replica/requests"),
 ];
 /// Names that give away a clock, randomness or talk.
 const WORLDLY_WORDS: [&str; 9] = [
