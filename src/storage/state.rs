@@ -1,5 +1,5 @@
-//! The files that IronKeeper adds to Java's: `memberState`, `highWatermark`, `lastLog` and its copy,
-//! `ensembleId`, `epochFloor` and `restoreTarget`. `startup.rs` states their joint invariants.
+//! The files that IronKeeper adds to Java's: `memberState`, `highWatermark`, `lastLog` and its
+//! copy, `ensembleId`, `epochFloor` and `restoreTarget`. `startup.rs` has their joint invariants.
 
 pub(super) mod damage;
 pub(crate) mod ensemble_id;

@@ -18,9 +18,9 @@ use crate::wire::data_report::Condition;
 
 pub(crate) const FILE_NAME: &str = "memberState";
 
-pub(in crate::storage) const ORDER_PENDING: &str = "Recovery order pending: after 'ironkeeper recover', this \
-    server's history can replace that of the other members. If they still have their data, start \
-    this server only once they are serving, or empty its version-2 directories";
+pub(in crate::storage) const ORDER_PENDING: &str = "Recovery order pending: after 'ironkeeper \
+    recover', this server's history can replace that of the other members. If they still have \
+    their data, start this server only once they are serving, or empty its version-2 directories";
 
 /// The files that a condition was recorded for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
