@@ -10,6 +10,7 @@
 //! `SIM_FROM=3000000000 …`                       short histories with time bounds (`outages.rs`)
 //! `SIM_FROM=4000000000 …`                       with and without fast failover (`differential.rs`)
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
+//! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories: before a release
 //! `SIM_OFFSET=123456 …`                         other seeds of each kind, as `tests/run --long`
 //!
@@ -52,6 +53,7 @@ use knobs::Knobs;
 use world::World;
 
 const HISTORIES: u64 = 500;
+const HISTORIES_SHORT: u64 = 100;
 const HISTORIES_LONG: u64 = 50_000;
 /// So many histories find a bug that 0.7 % of them show with a probability of 99.9 %.
 const THOROUGH: u64 = 1_000;
@@ -156,7 +158,11 @@ fn offset() -> u64 {
 
 /// As many histories as were asked for.
 fn most() -> u64 {
-    if std::env::var("SIM_LONG").is_ok() { HISTORIES_LONG } else { HISTORIES }
+    match ["SIM_LONG", "SIM_SHORT"].map(std::env::var_os) {
+        [Some(_), _] => HISTORIES_LONG,
+        [None, Some(_)] => HISTORIES_SHORT,
+        [None, None] => HISTORIES,
+    }
 }
 
 /// A fraction of the histories, which is thorough if the whole is.

@@ -2,7 +2,7 @@
 //! interleaving of packet deliveries, disk completions, two writes, one crash and one link failure,
 //! to the depth in a test's name. The simulator samples long histories; this exhausts short ones.
 //!
-//! The search is breadth-first. A server's state is a function of the sequence of steps that
+//! The search is depth-first. A server's state is a function of the sequence of steps that
 //! affected it, so two executions that differ only in the order of steps on different servers
 //! reach the same state, which is visited once.
 //!
@@ -11,6 +11,7 @@
 //!
 //! `cargo test --test consensus model_check`
 //! `SIM_LONG=1 cargo test --test consensus model_check`   two steps deeper
+//! `SIM_SHORT=1 cargo test --test consensus model_check`  one step less
 
 mod checks;
 mod clients;
@@ -25,29 +26,15 @@ use ensemble::{Ensemble, Scenario, Step};
 /// An execution that is longer than this makes no progress.
 const MAX_STEPS: usize = 2_000;
 
-/// A discovered state. Servers cannot be cloned, so it is rebuilt by replaying its steps.
-struct State {
-    parent: usize,
-    step: Step,
-}
-
-struct Outcome {
-    states: usize,
+#[derive(Default)]
+struct Search {
+    /// The fingerprints of the discovered states.
+    seen: HashSet<u64>,
+    /// The steps to the current state. After a violation, they are the counterexample.
+    steps: Vec<Step>,
     /// All interleavings of up to this many steps were checked.
     depth: usize,
-    /// The violated invariant, and the shortest counterexample.
-    violation: Option<(String, Vec<Step>)>,
     coverage: Coverage,
-}
-
-fn steps_to(states: &[State], mut index: usize) -> Vec<Step> {
-    let mut steps = Vec::new();
-    while index > 0 {
-        steps.push(states[index].step);
-        index = states[index].parent;
-    }
-    steps.reverse();
-    steps
 }
 
 /// Returns the message of a violated invariant as an error.
@@ -58,58 +45,64 @@ fn checked<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     })
 }
 
-/// Runs on without further faults until the ensemble is stable, and appends the steps.
-fn finish(ensemble: &mut Ensemble, steps: &mut Vec<Step>) {
-    while let Some(step) = ensemble.steps().into_iter().find(|step| !step.is_optional()) {
-        assert!(steps.len() < MAX_STEPS, "no stable leader after {MAX_STEPS} steps");
-        steps.push(step);
-        ensemble.take(step);
+impl Search {
+    fn run(&mut self, scenario: Scenario, max_depth: usize) -> Result<(), String> {
+        checked(|| self.visit(Ensemble::new(scenario), scenario, max_depth))
     }
-    assert!(!ensemble.has_waiting_client(), "a request is unanswered after {} steps", steps.len());
-}
 
-fn search(scenario: Scenario, max_depth: usize) -> Outcome {
-    let mut coverage = Coverage::new();
-    let mut states = vec![State { parent: 0, step: Step::Timeout }];
-    let mut seen = HashSet::new();
-    // `level_end` is the index of the first state that is deeper than `depth`.
-    let (mut next, mut depth, mut level_end) = (0, 0, 1);
-    while next < states.len() && (next < level_end || depth < max_depth) {
-        if next == level_end {
-            (depth, level_end) = (depth + 1, states.len());
+    fn visit(&mut self, mut ensemble: Ensemble, scenario: Scenario, max_depth: usize) {
+        let depth = self.steps.len();
+        self.depth = self.depth.max(depth);
+        let mut next = ensemble.steps();
+        let is_stable = next.iter().all(|step| step.is_optional());
+        next.retain(|step| depth < max_depth && self.seen.insert(ensemble.state_after(*step)));
+        // From any other state, the run to the end begins with a step to a visited state.
+        if scenario.has_fast_failover() && (is_stable || depth == max_depth) {
+            self.finish(&mut ensemble);
         }
-        let mut steps = steps_to(&states, next);
-        let visit = || {
-            let mut ensemble = Ensemble::new(scenario);
-            steps.iter().for_each(|step| ensemble.take(*step));
-            for step in ensemble.steps() {
-                if seen.insert(ensemble.state_after(step)) {
-                    states.push(State { parent: next, step });
-                }
-            }
-            if scenario.has_fast_failover() {
-                finish(&mut ensemble, &mut steps);
-            }
-            coverage.append(&mut ensemble.coverage);
-        };
-        if let Err(message) = checked(visit) {
-            return Outcome { states: next, depth, violation: Some((message, steps)), coverage };
+        self.coverage.append(&mut ensemble.coverage);
+        let mut unused = Some(ensemble);
+        for step in next {
+            self.steps.truncate(depth);
+            let mut ensemble = unused.take().unwrap_or_else(|| self.replay(scenario));
+            self.steps.push(step);
+            ensemble.take(step);
+            self.visit(ensemble, scenario, max_depth);
         }
-        next += 1;
     }
-    Outcome { states: next, depth, violation: None, coverage }
+
+    /// Servers cannot be cloned, so a state is rebuilt from its steps. That is most of the cost.
+    fn replay(&self, scenario: Scenario) -> Ensemble {
+        let mut ensemble = Ensemble::new(scenario);
+        self.steps.iter().for_each(|step| ensemble.take(*step));
+        ensemble
+    }
+
+    /// Runs on without further faults until the ensemble is stable.
+    fn finish(&mut self, ensemble: &mut Ensemble) {
+        while let Some(step) = ensemble.steps().into_iter().find(|step| !step.is_optional()) {
+            assert!(self.steps.len() < MAX_STEPS, "no stable leader after {MAX_STEPS} steps");
+            self.steps.push(step);
+            ensemble.take(step);
+        }
+        assert!(!ensemble.has_waiting_client(), "a request is unanswered");
+    }
 }
 
 #[track_caller]
 fn assert_safe(scenario: Scenario, steps: usize) -> Coverage {
-    let wanted = if std::env::var_os("SIM_LONG").is_some() { steps + 2 } else { steps };
-    let Outcome { states, depth, violation, coverage } = search(scenario, wanted);
-    if let Some((message, steps)) = violation {
-        panic!("{scenario:?}: {message}\nafter {steps:#?}");
+    let depth = match ["SIM_LONG", "SIM_SHORT"].map(std::env::var_os) {
+        [Some(_), _] => steps + 2,
+        [None, Some(_)] => steps - 1,
+        [None, None] => steps,
+    };
+    let mut search = Search::default();
+    if let Err(message) = search.run(scenario, depth) {
+        panic!("{scenario:?}: {message}\nafter {:#?}", search.steps);
     }
-    assert_eq!(depth, wanted, "{scenario:?} has run out of steps");
-    println!("{scenario:?}: {states} states, all interleavings of {depth} steps");
-    coverage
+    assert_eq!(search.depth, depth, "{scenario:?} has run out of steps");
+    println!("{scenario:?}: {} states, all interleavings of {depth} steps", search.seen.len() + 1);
+    search.coverage
 }
 
 /// Also asserts that the clients of both the leader and the follower have resumed in these ways.
@@ -156,8 +149,9 @@ fn a_deposed_leader_answers_no_sync_from_its_own_history_to_depth_5() {
 /// Tests the checker itself by injecting ZOOKEEPER-4646: an ACK before the log is durable.
 #[test]
 fn an_injected_bug_is_found() {
-    let outcome = search(Scenario::AcknowledgesTooEarly, 4);
-    let (message, steps) = outcome.violation.expect("the injected bug was not found");
-    println!("found after {} states: {message}\n{steps:?}", outcome.states);
+    let mut search = Search::default();
+    let result = search.run(Scenario::AcknowledgesTooEarly, 4);
+    let message = result.expect_err("the injected bug was not found");
+    println!("found after {} states: {message}\n{:?}", search.seen.len(), search.steps);
     assert!(message.contains("durable on only"), "{message}");
 }
