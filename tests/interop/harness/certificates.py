@@ -6,6 +6,9 @@ import subprocess
 from pathlib import Path
 
 PASSWORD = "secret-of-the-store"
+RSA = "rsa:2048"
+# Each RSA key that this process has generated, and the directory of the CA that used it last.
+_rsa_keys: dict[bytes, Path] = {}
 
 
 def run(*command):
@@ -18,6 +21,15 @@ def run(*command):
 def keytool(*args):
     passwords = ("-storepass", PASSWORD, "-noprompt")
     run("keytool", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", *args, *passwords)
+
+
+def _write_rsa_key(path: Path) -> None:
+    """Generation is slow, so a key is used again once its test has removed its directory."""
+    key = next((key for key, directory in _rsa_keys.items() if not directory.exists()), None)
+    key = key or subprocess.check_output(["openssl", "genrsa", "2048"])
+    _rsa_keys[key] = path.parent
+    path.touch(0o600)
+    path.write_bytes(key)
 
 
 class CertificateAuthority:
@@ -43,7 +55,7 @@ class CertificateAuthority:
     def pem(self):
         return self / "ca.pem"
 
-    def issue(self, name, subject=None, key="rsa:2048", days=3650, extensions=None):
+    def issue(self, name, subject=None, key=RSA, days=3650, extensions=None):
         """Returns the PEM files of a key and its certificate. Empty `extensions` give an X.509 v1
         certificate."""
         pem, private = self / f"{name}.pem", self / f"{name}.key"
@@ -52,8 +64,12 @@ class CertificateAuthority:
         request, extension = self / f"{name}.csr", self / f"{name}.ext"
         curve = ("-pkeyopt", "ec_paramgen_curve:P-256") if key == "ec" else ()
         names = ("-subj", subject or f"/CN={name}", "-utf8", "-multivalue-rdn")
-        new_key = ("-newkey", key, *curve, "-nodes", "-keyout", private, "-out", request)
-        run("openssl", "req", *new_key, *names)
+        if key == RSA:
+            _write_rsa_key(private)
+            source = ("-new", "-key", private)
+        else:
+            source = ("-newkey", key, *curve, "-nodes", "-keyout", private)
+        run("openssl", "req", *source, "-out", request, *names)
         if extensions is None:
             extensions = "subjectAltName=DNS:localhost,IP:127.0.0.1"
         extension.write_text(extensions)
