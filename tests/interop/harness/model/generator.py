@@ -29,6 +29,7 @@ class _Generator:
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
         self.programs = dict.fromkeys((1, 2, 3), CURRENT)
+        self.after_java = RELEASE if seed % 4 == 0 else CURRENT
         self.membership = "dynamic" if self.chance(0.7) else "static"
         self.steps: list[Step] = []
         self.emit("create", self.membership, self.random.choice(("updates", "all writes")))
@@ -197,9 +198,12 @@ class _Generator:
             self.emit("backup", self.random.choice(ids))
 
     def switch_program(self, ids: list[int]) -> None:
-        """Never from Java to the last release, which trusts the state files that Java ignored."""
-        is_rollback = self.are_current(ids)
-        self.install(ids, self.random.choice((JAVA, JAVA, RELEASE)) if is_rollback else CURRENT)
+        if self.are_current(ids):
+            self.install(ids, self.random.choice((JAVA, JAVA, RELEASE)))
+        elif all(self.programs[n] == JAVA for n in ids):
+            self.install(ids, self.after_java)
+        else:
+            self.install(ids, CURRENT)
 
     def install(self, ids: list[int], program: str) -> None:
         if changed := [n for n in ids if self.programs[n] != program]:
