@@ -244,8 +244,12 @@ impl World {
     /// The subset of `records` that is on at least one disk.
     fn on_disks(&self, records: &HashSet<Header>) -> HashSet<Header> {
         let mut found = HashSet::new();
+        // Hashing every window would be slow, and few contain the zxid of a record.
+        let zxids = || records.iter().map(zxid_of);
+        let range = zxids().min().unwrap_or_default()..=zxids().max().unwrap_or_default();
         for (_, bytes) in self.servers.iter().flat_map(|server| server.disk.files()) {
-            let windows = bytes.windows(size_of::<Header>());
+            let windows = bytes.windows(size_of::<Header>()).flat_map(<&Header>::try_from);
+            let windows = windows.filter(|window| range.contains(&zxid_of(window)));
             found.extend(windows.filter_map(|window| records.get(window)).copied());
         }
         found
