@@ -208,6 +208,13 @@ fn the_peer_ports_can_require_sasl() {
 #[cfg(feature = "tls")]
 mod tls_and_https {
     use std::io::Read;
+    use std::sync::Arc;
+
+    use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+    use rustls::pki_types::pem::PemObject;
+    use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
     use super::*;
     use crate::harness::contains;
@@ -285,6 +292,33 @@ mod tls_and_https {
                     credentials == "right",
                     "{request:?} with {credentials}: {result:?}"
                 );
+            }
+        }
+    }
+
+    /// The client is rustls itself, which can present a certificate with another key.
+    #[test]
+    fn a_certificate_counts_only_with_its_key() {
+        let (files, port) = (certificates("tls-key"), free_port());
+        let settings = format!("secureClientPort={port}\n{}", stores(&files, "ssl", "right"));
+        let _server = Server::start("tls-key", &settings).serving();
+        let certificate = |name| CertificateDer::from_pem_file(files.0.join(name)).unwrap();
+        let mut roots = RootCertStore::empty();
+        roots.add(certificate("right-ca.pem")).unwrap();
+        for version in rustls::ALL_VERSIONS {
+            for name in ["wrong.pem", "right.pem"] {
+                let key = PrivateKeyDer::from_pem_file(files.0.join(name)).unwrap();
+                let key = any_supported_type(&key).unwrap();
+                let identity = CertifiedKey::new(vec![certificate("right.pem")], key);
+                let config = ClientConfig::builder_with_protocol_versions(&[version])
+                    .with_root_certificates(roots.clone())
+                    .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+                let tls = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap());
+                let (mut stream, mut reply) = (StreamOwned::new(tls.unwrap(), dial(port)), vec![]);
+                let result =
+                    stream.write_all(b"srvr").and_then(|()| stream.read_to_end(&mut reply));
+                let is_answered = contains(&reply, "Mode: ");
+                assert_eq!(is_answered, name == "right.pem", "{version:?}, {name}: {result:?}");
             }
         }
     }

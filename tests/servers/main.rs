@@ -19,6 +19,7 @@ mod command_line;
 mod config;
 mod credentials;
 mod election_live;
+mod ensembles;
 mod four_letter_words;
 mod harness;
 mod hostile;
