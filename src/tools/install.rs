@@ -4,13 +4,12 @@
 pub(super) mod adopt;
 pub(super) mod launcher;
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::{owner, reference};
+use super::{durable, owner, reference};
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
 use crate::storage::disk::{self, Disk, RealDisk};
@@ -149,23 +148,10 @@ fn write_text(path: &Path, text: &str) -> io::Result<()> {
     replace_file(path, 0o644, text.as_bytes())
 }
 
-/// Replaces the file by renaming, because the old one may be executing. After a power cut it is
-/// either the old or the new one.
-fn replace_file(path: &Path, mode: u32, mut content: impl Read) -> io::Result<()> {
+fn replace_file(path: &Path, mode: u32, content: impl Read) -> io::Result<()> {
     owner::with_file(path, |path| {
-        let folder = disk::parent(path);
-        RealDisk.create_dir_all(folder)?;
-        let new = path.with_extension("new");
-        // If a leftover cannot be removed, creating the file fails.
-        let _ = fs::remove_file(&new);
-        let mut file = File::create_new(&new)?;
-        io::copy(&mut content, &mut file)?;
-        file.set_permissions(Permissions::from_mode(mode))?;
-        file.sync_all()?;
-        // A program cannot be executed while it is open for writing.
-        drop(file);
-        fs::rename(&new, path)?;
-        RealDisk.sync_dir(folder)
+        RealDisk.create_dir_all(disk::parent(path))?;
+        durable::replace(path, mode, None, content)
     })
 }
 

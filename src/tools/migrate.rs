@@ -4,7 +4,6 @@
 //! The record is durable before Java stops, and is deleted only once Java serves again, so either
 //! direction can be repeated after an interruption.
 
-mod durable;
 mod error;
 mod facts;
 mod invocation;

@@ -7,6 +7,7 @@ pub mod compare;
 mod data_dirs;
 pub mod digest;
 mod dry_run_disk;
+mod durable;
 mod environment;
 pub mod four_letter_word;
 mod history;

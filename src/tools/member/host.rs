@@ -1,14 +1,13 @@
 //! The installation on this host: its scripts, its configuration directory and its service.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{self as unix, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::fs::{self, File};
+use std::os::unix::fs::{self as unix, MetadataExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, iter, thread};
+use std::{env, io, iter, thread};
 
 use super::survey::POLL_INTERVAL;
 use crate::base::sys;
@@ -16,7 +15,7 @@ use crate::cli::program::PASSWORD_VARIABLE;
 use crate::storage::disk;
 use crate::tools::owner::{self, Owner, Resolved};
 use crate::tools::remote::LocalServer;
-use crate::tools::{migrate, processes};
+use crate::tools::{durable, migrate, processes};
 
 const SCRIPT: &str = "zkServer.sh";
 const UNIT: &str = "zookeeper";
@@ -272,23 +271,8 @@ impl User {
     }
 }
 
-/// Follows no link in the last component: the server's user may own the directory.
 fn write_file(path: &Path, text: &str, mode: u32, owner: Option<(u32, u32)>) -> io::Result<()> {
-    let temporary = disk::tmp_name(path);
-    let write = || {
-        let _ = fs::remove_file(&temporary);
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        if let Some((uid, gid)) = owner.filter(|_| is_root()) {
-            unix::fchown(&file, Some(uid), Some(gid))?;
-        }
-        file.set_permissions(Permissions::from_mode(mode))?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        File::open(disk::parent(path))?.sync_all()
-    };
-    write().map_err(about(path))
+    durable::replace(path, mode, owner.filter(|_| is_root()), text.as_bytes()).map_err(about(path))
 }
 
 fn is_root() -> bool {

@@ -5,7 +5,6 @@ use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::durable;
 use super::error::{Context, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
@@ -17,10 +16,11 @@ use crate::cli::out;
 use crate::config::jvm::Properties;
 use crate::config::jvm_options::argfile_line;
 use crate::config::load::FLAG_VARIABLES;
+use crate::storage::disk::{Disk, RealDisk};
 use crate::tools::install::launcher::{self, Launcher};
 use crate::tools::install::{self, adopt};
-use crate::tools::processes;
 use crate::tools::running::{self, Server, Setup, Variables};
+use crate::tools::{durable, processes};
 
 const OPTIONS_FILE: &str = "saved.options";
 const ADMIN_SERVER: &str = "zookeeper.admin.enableServer";
@@ -197,7 +197,7 @@ impl Plan {
             lchown(&logs, Some(self.java.account.uid), None).at(&logs)?;
             fs::set_permissions(&logs, fs::Permissions::from_mode(0o700)).at(&logs)?;
         }
-        config_dir.ancestors().try_for_each(durable::sync)
+        config_dir.ancestors().try_for_each(|dir| RealDisk.sync_dir(dir).at(dir))
     }
 
     fn write_launcher(&self, directory: &Path) -> Result<PathBuf> {
@@ -209,7 +209,8 @@ impl Plan {
         let config_dir = launcher.write(directory).at(directory)?;
         let lines =
             self.fixed.iter().map(|(name, value)| argfile_line(&format!("-D{name}={value}")));
-        durable::write_private(&file, self.java.account.uid, String::from_iter(lines).as_bytes())?;
+        let owner = Some((self.java.account.uid, 0));
+        durable::replace(&file, 0o400, owner, String::from_iter(lines).as_bytes()).at(&file)?;
         Ok(config_dir)
     }
 

@@ -7,8 +7,9 @@ use std::{fs, io};
 use super::error::{Context, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
-use super::{durable, systemd};
+use super::systemd;
 use crate::admin::Json;
+use crate::tools::durable;
 use crate::tools::owner::Account;
 use crate::tools::running::Variables;
 
@@ -49,11 +50,13 @@ impl Record {
     }
 
     pub fn save(&self, directory: &Path) -> Result<()> {
-        durable::write_private(&directory.join(FILE), 0, self.to_json().to_string().as_bytes())
+        let path = directory.join(FILE);
+        durable::replace(&path, 0o400, None, self.to_json().to_string().as_bytes()).at(&path)
     }
 
     pub fn delete(directory: &Path) -> Result<()> {
-        durable::remove(&directory.join(FILE))
+        let path = directory.join(FILE);
+        durable::remove(&path).at(&path)
     }
 
     /// Updates the facts from today's files. Without a unit, Java is started with its recorded

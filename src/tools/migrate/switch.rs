@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use super::error::{Context, Error, Result};
 use super::record::{Record, Supervisor};
 use super::status::{self, Status};
-use super::{durable, facts, invocation, systemd};
+use super::{facts, invocation, systemd};
 use crate::cli::{err, out};
+use crate::tools::durable;
 use crate::tools::running::{self, Server};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -252,7 +253,7 @@ impl Switch<'_> {
         if java.output.is_file() {
             let copy = self.directory.join("java-before-migration.out");
             let file = java.account.act(|| File::open(&java.output)).and_then(|it| it);
-            durable::write_private(&copy, 0, file.at(&java.output)?)?;
+            durable::replace(&copy, 0o400, None, file.at(&java.output)?).at(&copy)?;
             err!("Java's earlier output: {}", copy.display());
         }
         Ok(())

@@ -5,9 +5,10 @@ use std::process::Command;
 use std::{fs, iter};
 
 use super::error::{Context, Error, Refusal, Result};
+use super::invocation;
 use super::unit::{self, Unit};
-use super::{durable, invocation};
-use crate::storage::disk::{self, RealDisk};
+use crate::storage::disk::{self, Disk, RealDisk};
+use crate::tools::durable;
 use crate::tools::processes::{self, Process};
 use crate::tools::running::Variables;
 
@@ -90,9 +91,8 @@ pub fn drop_in_path(unit: &str) -> PathBuf {
 pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
     let path = drop_in_path(unit);
     let dir = disk::parent(&path);
-    fs::create_dir_all(dir).at(dir)?;
-    disk::write_atomically(&RealDisk, &path, text.as_bytes()).at(&path)?;
-    durable::sync(disk::parent(dir))?;
+    RealDisk.create_dir_all(dir).at(dir)?;
+    durable::replace(&path, 0o644, None, text.as_bytes()).at(&path)?;
     systemctl(&["daemon-reload"])?;
     match show(unit)?.get("ExecStart").contains(&unit::start_command(directory)) {
         true => Ok(()),
@@ -102,7 +102,7 @@ pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
 
 pub fn remove_drop_in(unit: &str) -> Result<()> {
     let path = drop_in_path(unit);
-    durable::remove(&path)?;
+    durable::remove(&path).at(&path)?;
     // The directory remains if it has other drop-ins.
     _ = fs::remove_dir(disk::parent(&path));
     systemctl(&["daemon-reload"]).map(drop)
