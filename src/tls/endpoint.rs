@@ -17,6 +17,7 @@ use rustls::{
 };
 
 use super::certificate::Certificate;
+use super::extensions::Usage;
 use super::host::is_for;
 use super::key_manager::KeyManager;
 use super::key_store::KeyStore;
@@ -89,7 +90,7 @@ impl Server {
         let own = Arc::new(own_keys(settings)?.ok_or_else(missing)?);
         let verifier = match settings.client_auth {
             ClientAuth::None => None,
-            wanted => Some(verifier(settings, wanted == ClientAuth::Need)?),
+            wanted => Some(verifier(settings, Usage::Client, wanted == ClientAuth::Need)?),
         };
         let verifier =
             verifier.map(|verifier| Arc::new(verifier.deferring_revocation(defers_revocation)));
@@ -210,7 +211,7 @@ impl Client {
 
     fn config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, String> {
         let provider = Arc::new(provider(settings)?);
-        let verifier = Arc::new(verifier(settings, true)?);
+        let verifier = Arc::new(verifier(settings, Usage::Server, true)?);
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(settings))
             .map_err(|e| e.to_string())?;
@@ -341,13 +342,19 @@ fn own_keys(settings: &TlsSettings) -> Result<Option<KeyManager>, String> {
     }
 }
 
-fn verifier(settings: &TlsSettings, mandatory: bool) -> Result<Verifier, String> {
+fn verifier(settings: &TlsSettings, peer: Usage, mandatory: bool) -> Result<Verifier, String> {
     let missing = || {
         let prefix = settings.prefix;
         format!("{prefix}trustStore.location is not set; it is needed to verify peer certificates")
     };
     let store = settings.trust_store.as_ref().ok_or_else(missing)?;
-    let trust = TrustStore::new(read(store)?.trusted);
+    let KeyStore { keys, mut trusted } = read(store)?;
+    // A client that has only the server's own keystore, as `status` may, trusts its chains.
+    let is_keystore = settings.key_store.as_ref().is_some_and(|it| it.path == store.path);
+    if matches!(peer, Usage::Server) && is_keystore && trusted.is_empty() {
+        trusted.extend(keys.into_iter().flat_map(|(_, chain)| chain));
+    }
+    let trust = TrustStore::new(trusted);
     if trust.entries().next().is_none() {
         return Err(format!("{}: the truststore contains no trusted certificate", store.setting));
     }

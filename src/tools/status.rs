@@ -92,6 +92,14 @@ pub(super) fn own_security(config: &Config) -> io::Result<Security> {
     for check in ["hostnameVerification", "crl", "ocsp"] {
         properties.insert(format!("zookeeper.ssl.{check}"), "false".into());
     }
+    // A server that asks for no client certificate needs no truststore. Trust its own certificate.
+    if config.property("zookeeper.ssl.trustStore.location").is_none() {
+        for (name, value) in &config.properties {
+            if let Some(suffix) = name.strip_prefix("zookeeper.ssl.keyStore.") {
+                properties.insert(format!("zookeeper.ssl.trustStore.{suffix}"), value.clone());
+            }
+        }
+    }
     Security::for_questions(properties).map_err(io::Error::other)
 }
 
