@@ -77,8 +77,13 @@ as_user() { # UID:GID PROGRAM [ARGUMENT...]
   else
     [ "$gid" != 0 ] || gid=65534
     groups="$(id -G "$uid" 2> /dev/null)" || groups=$gid
-    env -u IRONKEEPER_PASSWORD \
-      setsid -w setpriv --reuid="$uid" --regid="$gid" --groups="${groups// /,}" "$@"
+    # A child of a subshell leads no process group, so setsid does not fork. util-linux 2.23 has no
+    # option to wait.
+    (
+      env -u IRONKEEPER_PASSWORD \
+        setsid setpriv --reuid="$uid" --regid="$gid" --groups="${groups// /,}" "$@"
+      exit
+    )
   fi
 }
 
