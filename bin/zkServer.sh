@@ -50,8 +50,10 @@ ZOO_DAEMON_OUT="$ZOO_LOG_DIR/zookeeper-$USER-server-$HOSTNAME.out"
 
 # Sets SERVER_WORDS, the arguments of the program. The define "main" has no effect: it is there for
 # watchdogs and start scripts, which look for a process of that name (pgrep -f QuorumPeerMain).
+# After a migration it also has "java", which Kafka's stop script looks for.
 set_words() {
-  SERVER_WORDS=(server "-Dmain=org.apache.zookeeper.server.quorum.QuorumPeerMain")
+  local java="${ZOO_WORKING_DIR:+java:}"
+  SERVER_WORDS=(server "-Dmain=${java}org.apache.zookeeper.server.quorum.QuorumPeerMain")
   if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ]; then
     SERVER_WORDS+=("-Dzookeeper.datadir.autocreate=false")
   fi

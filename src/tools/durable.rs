@@ -2,9 +2,10 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
+use super::owner::Resolved;
 use crate::storage::disk::{self, Disk, RealDisk};
 
 /// Replaces a file by renaming, so the old one may be executing. Follows no link in the last
@@ -29,6 +30,29 @@ pub fn replace(
     drop(file);
     fs::rename(&new, path)?;
     RealDisk.sync_dir(disk::parent(path))
+}
+
+/// For root: changes the content of a file if it exists, and keeps its owner and mode. Follows no
+/// link of another user. Returns whether the content has changed.
+pub fn edit(path: &Path, change: impl FnOnce(&[u8]) -> Vec<u8>) -> io::Result<bool> {
+    let dir = Resolved::new(disk::parent(path))?;
+    if dir.has_foreign_link() {
+        return Err(io::Error::other("the path has a link of another user"));
+    }
+    let path = dir.path().join(path.file_name().unwrap_or_default());
+    if !dir.is_complete || !path.symlink_metadata().is_ok_and(|it| it.is_file()) {
+        return Ok(false);
+    }
+    let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
+    let mut file = File::options().read(true).custom_flags(flags).open(&path)?;
+    let (metadata, mut old) = (file.metadata()?, Vec::new());
+    file.read_to_end(&mut old)?;
+    let new = change(&old);
+    if new != old {
+        let owner = Some((metadata.uid(), metadata.gid()));
+        replace(&path, metadata.mode() & 0o777, owner, new.as_slice())?;
+    }
+    Ok(new != old)
 }
 
 /// The file need not exist.

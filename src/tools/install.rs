@@ -56,6 +56,7 @@ const TEXTS: &[(&str, &str)] = files! {
     "conf/zoo_sample.cfg"
 };
 const WAIT_FOR_DISKS: &str = include_str!("../../conf/package/wait-for-disks");
+const FORWARD: &str = include_str!("../../conf/package/forward");
 const NOTICE: &str = include_str!("../../conf/NOTICE");
 /// The manual, which is installed in `docs`.
 const PAGES: &[(&str, &str)] = files! {
@@ -88,6 +89,18 @@ pub fn run(arguments: &[String]) -> ExitCode {
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let [directory] = arguments.exactly(["DIRECTORY"])?;
+    if let Some(right) = super::migration_from(Path::new(directory)) {
+        err!(
+            "Wrong directory: {directory} is the Java installation of a migrated server. To \
+             upgrade that server, run 'ironkeeper install {}'",
+            right.display()
+        );
+        return Ok(ExitCode::FAILURE);
+    }
+    // The server's user must be able to enter the directories.
+    if owner::effective_uid() == 0 {
+        owner::use_default_umask();
+    }
     let adopted = match arguments.value("adopt") {
         Some(java) => adopt::run(Path::new(&java), Path::new(directory)),
         None => Ok(()),
@@ -109,6 +122,7 @@ pub(super) fn install(directory: &Path) -> io::Result<()> {
     // If this is interrupted, old scripts and an old unit work with the new program.
     replace_file(&directory.join("bin/ironkeeper"), 0o755, File::open(std::env::current_exe()?)?)?;
     replace_file(&directory.join("libexec/wait-for-disks"), 0o755, WAIT_FOR_DISKS.as_bytes())?;
+    replace_file(&directory.join("libexec/forward"), 0o755, FORWARD.as_bytes())?;
     for (name, text) in SCRIPTS {
         replace_file(&directory.join(name), 0o755, text.as_bytes())?;
     }

@@ -4,23 +4,28 @@
 //! The record is durable before Java stops, and is deleted only once Java serves again, so either
 //! direction can be repeated after an interruption.
 
+mod debian;
 mod error;
 mod facts;
+mod forwarder;
 mod invocation;
 mod plan;
 mod record;
+mod release;
+mod saved;
 mod status;
+mod summary;
 mod switch;
 mod systemd;
 mod unit;
 
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{self, Path};
+use std::path::{self, Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use super::install::{adopt, launcher};
+use super::install::{self, adopt, launcher};
 use super::owner;
 use super::running::Server;
 use crate::base::sys;
@@ -29,9 +34,11 @@ use crate::cli::{err, out};
 use error::{Context, Error, Refusal, Result};
 use plan::Plan;
 use record::{Record, Supervisor};
+use release::Release;
 use switch::{Program, Switch};
 
 const LOCK: &str = "/run/ironkeeper-migrate.lock";
+const DEFAULT_DIRECTORY: &str = "/opt/ironkeeper";
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "migrate",
@@ -39,16 +46,19 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     forms: &["[OPTIONS]"],
     description: "\
 Finds the running Java server, installs IronKeeper beside it, and restarts the
-service with the same user, configuration, system properties and data. If the new
-server differs or does not serve, Java is started again. Needs root, and can be
-repeated. The exit code is 3 if it refuses, in which case it has stopped nothing.",
+service with the same user, configuration, system properties and data. Java's
+launch script then runs IronKeeper. If the new server differs or does not serve,
+Java is started again. Needs root, and can be repeated. The exit code is 3 if it
+refuses, in which case it has stopped nothing.",
     options: &[
         Opt::flag("", "dry-run", "print the plan and run the checks, but change nothing"),
         Opt::flag("", "rollback", "return to the Java server"),
         Opt::flag("", "allow-downtime", "proceed even if that interrupts the service"),
+        Opt::flag("", "assume-unchanged", "proceed although a file was touched since Java started"),
         Opt::value("", "pid", "PID", "the Java server, if this host has several"),
         Opt::value("", "directory", "DIR", "this server's installation (default: /opt/ironkeeper)"),
         Opt::value("", "timeout", "SECONDS", "time for a server to start serving (default: 300)"),
+        Opt::value("", "settings-for", "RELEASE", "only print the settings that match this Java"),
     ],
     run: execute,
     ..Subcommand::DEFAULT
@@ -60,10 +70,16 @@ struct Options<'a> {
     timeout: Duration,
     is_dry_run: bool,
     allows_downtime: bool,
+    assumes_unchanged: bool,
 }
 
 fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
     let [] = arguments.exactly([])?;
+    if let Some(text) = arguments.value("settings-for") {
+        let invalid = || UsageError::invalid("--settings-for", &text, "expected one such as 3.8.0");
+        Release::parse(&text).ok_or_else(invalid)?.settings().for_each(|line| out!("{line}"));
+        return Ok(ExitCode::SUCCESS);
+    }
     let number = |name: &str| {
         let invalid = |text: &str| {
             UsageError::invalid(&format!("--{name}"), text, "expected a positive number")
@@ -73,12 +89,13 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
         };
         arguments.value(name).map(parse).transpose()
     };
-    let named = arguments.value("directory").unwrap_or("/opt/ironkeeper".into());
+    let named = arguments.value("directory").unwrap_or(DEFAULT_DIRECTORY.into());
     // The path appears in a unit and in SERVER_JVMFLAGS, which has no quoting.
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
     let directory = path::absolute(&named)
         .ok()
-        .filter(|it| it.file_name().is_some() && it.to_string_lossy().chars().all(is_plain))
+        .filter(|it| {
+            it.file_name().is_some() && it.to_string_lossy().chars().all(launcher::is_plain)
+        })
         .ok_or_else(|| {
             UsageError::invalid("--directory", &named, "expected a path of letters, digits and ._-")
         })?;
@@ -93,6 +110,7 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
         timeout: Duration::from_secs(number("timeout")?.unwrap_or(300).into()),
         is_dry_run: arguments.has("dry-run"),
         allows_downtime: arguments.has("allow-downtime"),
+        assumes_unchanged: arguments.has("assume-unchanged"),
     };
     let run = if arguments.has("rollback") { roll_back } else { migrate };
     Ok(match prepare(&directory).and_then(|_lock| run(&options)) {
@@ -104,12 +122,22 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
     })
 }
 
-/// The systemd unit that was switched to the installation in `directory`.
-pub(super) fn unit_of(directory: &Path) -> Option<String> {
-    match Record::load(directory).ok()??.supervisor {
-        Supervisor::Systemd { unit, .. } => Some(unit),
-        Supervisor::Script => None,
-    }
+/// The systemd unit that was switched to the installation in `directory`, and the server's user.
+pub(super) fn unit_of(directory: &Path) -> Option<(String, u32)> {
+    let record = Record::load(directory).ok()??;
+    let Supervisor::Systemd { unit, .. } = record.supervisor else { return None };
+    Some((unit, record.java.account.uid))
+}
+
+/// The installation that has replaced the Java installation `java`.
+pub(super) fn replacement_of(java: &Path) -> Option<PathBuf> {
+    let bin = java.join("bin").canonicalize().ok()?;
+    forwarder::target(&bin.join("zkServer.sh")).or_else(|| {
+        // An upgrade of Java may have removed the forwarder, and release 0.4.0 added none.
+        let record = Record::load(DEFAULT_DIRECTORY.as_ref()).ok()??;
+        let scripts = forwarder::find(&record.java).ok()?;
+        scripts.iter().any(|it| it.starts_with(&bin)).then(|| DEFAULT_DIRECTORY.into())
+    })
 }
 
 /// Returns the lock that excludes other migrations on this host.
@@ -144,22 +172,77 @@ fn migrate(options: &Options<'_>) -> Result<()> {
         return Err(in_use());
     }
     let is_java = switch.running() == Some(Program::Java);
-    if switch.record.is_complete && !is_java {
-        let (server, status) = switch.wait_for(Program::IronKeeper)?;
-        out!("Already migrated: {} serves as {}.", server.process, status.mode);
-        Ok(())
-    } else if options.is_dry_run {
-        out!("Dry run: an earlier migration would be resumed.");
-        Ok(())
-    } else if is_java {
+    if options.is_dry_run {
+        if !switch.record.is_complete || is_java {
+            out!("Dry run: an earlier migration would be resumed.");
+            return Ok(());
+        }
+        return print_already_migrated(&switch);
+    }
+    switch.record.survey()?;
+    if is_java {
         // Java's set-up may have changed since, and must be read without the drop-in.
         out!("Java is running. Discarding the record of an earlier migration.");
         switch.roll_back()?;
-        replace(switch.wait_for(Program::Java)?.0, options)
-    } else {
-        out!("Resuming an interrupted migration.");
-        switch.migrate()
+        return replace(switch.wait_for(Program::Java)?.0, options);
     }
+    // Release 0.4.0 did not install what the forwarder runs.
+    if switch.record.is_legacy {
+        install::install(directory).at(directory)?;
+    }
+    switch.record.save(directory)?;
+    if switch.record.is_complete {
+        switch.add_forwarders()?;
+        print_already_migrated(&switch)?;
+    } else {
+        out!("Resuming the migration.");
+        switch.migrate()?;
+    }
+    finish(switch, options)
+}
+
+fn print_already_migrated(switch: &Switch<'_>) -> Result<()> {
+    let (server, status) = switch.wait_for(Program::IronKeeper)?;
+    out!("Already migrated: {} serves as {}.", server.process, status.mode);
+    Ok(())
+}
+
+/// The steps that need a serving IronKeeper.
+fn finish(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
+    let task = if switch.record.is_legacy { restore_commands(&mut switch, options)? } else { None };
+    let (server, _) = switch.wait_for(Program::IronKeeper)?;
+    switch.drop_redundant_options(&server)?;
+    summary::print(switch.directory, &switch.record, &server, Vec::from_iter(task));
+    Ok(())
+}
+
+/// Gives a unit back the commands that release 0.4.0 replaced. Returns what is left to do.
+fn restore_commands(switch: &mut Switch<'_>, options: &Options<'_>) -> Result<Option<String>> {
+    let Supervisor::Systemd { unit, drop_in } = switch.record.supervisor.clone() else {
+        switch.record.is_legacy = false;
+        return switch.record.save(switch.directory).map(|()| None);
+    };
+    let (server, status) = switch.wait_for(Program::IronKeeper)?;
+    if let Err(Error::Refused(Refusal::Downtime(why))) = check_downtime(&server, options) {
+        return Ok(Some(format!(
+            "Repeat this command with --allow-downtime: {unit} needs a restart to get its own \
+             commands back, and {why}"
+        )));
+    }
+    let original = systemd::remove_drop_in(&unit).and_then(|()| systemd::show(&unit));
+    systemd::add_drop_in(&unit, &drop_in, switch.directory)?;
+    let (original, Record { scripts, java, .. }) = (original?, &switch.record);
+    let is_forwarded = forwarder::has_launched(scripts, java);
+    let Some(start) = original.start(is_forwarded, debian::has_stock_init_script()) else {
+        return Ok(Some(format!(
+            "Review 'systemctl cat {unit}': its own ExecStart and ExecStop no longer run. Move \
+             whatever else they did to ExecStartPre and ExecStopPost"
+        )));
+    };
+    let drop_in = original.drop_in(start, switch.directory, java, None);
+    out!("Restarting {unit} to complete the migration by release 0.4.0.");
+    switch.record.zxid = status.last_transaction();
+    switch.change_drop_in(unit, drop_in).map(|()| None)
 }
 
 fn choose(pid: Option<u32>) -> Result<Server> {
@@ -175,32 +258,37 @@ fn choose(pid: Option<u32>) -> Result<Server> {
 fn replace(java: Server, options: &Options<'_>) -> Result<()> {
     let Options { directory, timeout, .. } = *options;
     adopt::check_unconfigured(directory).at(directory)?;
-    let mut plan = Plan::new(java)?;
+    let mut plan = Plan::new(java, options.assumes_unchanged)?;
     // The server's user may have no access to the unpacked tarball.
     let base = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
     let trial = base.join(".ironkeeper-trial");
     _ = fs::remove_dir_all(&trial);
     fs::create_dir(&trial).at(&trial)?;
-    let tried = plan.try_out(&trial, directory);
+    let tried = plan.try_out(&trial, directory, options.is_dry_run);
     fs::remove_dir_all(&trial).at(&trial)?;
     tried?;
-    let Some(supervisor) = plan.supervisor.clone() else {
-        if !options.is_dry_run {
-            plan.install(directory)?;
-        }
-        let (command, uid) = (unit::start_command(directory), plan.java.account.uid);
-        let is_installed = !options.is_dry_run;
-        return Err(Refusal::OtherSupervisor { command, uid, is_installed }.into());
-    };
     check_downtime(&plan.java, options)?;
+    let refusal = plan.obstacle.take().map(|obstacle| Refusal::OtherSupervisor {
+        obstacle,
+        command: unit::start_command(directory),
+        uid: plan.java.account.uid,
+        is_forwarded: plan.is_forwarded(),
+        is_installed: !options.is_dry_run,
+    });
     if options.is_dry_run {
+        refusal.map_or(Ok(()), Err)?;
         out!("Dry run: the server can be migrated.");
         return Ok(());
     }
     plan.install(directory)?;
-    let record = plan.record(supervisor)?;
-    record.save(directory)?;
-    Switch { directory, timeout, record }.migrate()
+    let mut switch = Switch { directory, timeout, record: plan.record()? };
+    switch.record.save(directory)?;
+    if let Some(refusal) = refusal {
+        switch.add_forwarders()?;
+        return Err(refusal.into());
+    }
+    switch.migrate()?;
+    finish(switch, options)
 }
 
 fn check_downtime(server: &Server, options: &Options<'_>) -> Result<()> {
@@ -224,6 +312,9 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
     if switch.record.is_complete && switch.running() != Some(Program::Java) {
         switch.record.read_edits(directory)?;
     }
+    // Without a unit, Java would get its recorded command line, which lacks later edits.
+    let edited = switch.record.edited.clone();
+    let is_stale = switch.record.supervisor == Supervisor::Script && !edited.is_empty();
     // A restore may have replaced the history since the migration.
     switch.record.zxid = 0;
     if let Some(server) = switch.find(Program::IronKeeper) {
@@ -239,7 +330,17 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
             switch.record.zxid = status.last_transaction();
         }
     }
+    if is_stale {
+        out!("Java's recorded command line is outdated in: {}", edited.join(", "));
+        switch.record.supervisor = Supervisor::Other;
+    }
+    switch.record.scripts.extend(forwarder::find(&switch.record.java)?);
     if options.is_dry_run {
+        if switch.record.supervisor == Supervisor::Other && switch.running() != Some(Program::Java)
+        {
+            out!("Dry run: the forwarder would be removed.");
+            return Err(Refusal::RestartNeeded("Java").into());
+        }
         out!("Dry run: the server can be rolled back.");
         return Ok(());
     }

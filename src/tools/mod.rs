@@ -79,3 +79,8 @@ impl Write for Escaping {
 fn all_commands() -> Vec<&'static crate::cli::program::Subcommand> {
     commands::all().collect()
 }
+
+/// For `install`, on which `migrate` depends.
+fn migration_from(java: &std::path::Path) -> Option<std::path::PathBuf> {
+    migrate::replacement_of(java)
+}

@@ -87,8 +87,14 @@ impl Setup {
     }
 }
 
+/// Whether a system property can affect the server.
+pub(super) fn is_setting(name: &str) -> bool {
+    let families = ["zookeeper.", "java.security.", "javax.", "jdk.", "com.sun.", "sun."];
+    families.iter().any(|it| name.starts_with(it)) || table::all().any(|it| it.name == name)
+}
+
 /// A pipe or a device would block the command.
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     match fs::metadata(path)?.is_file() {
         true => fs::read(path),
         false => Err(io::Error::other("not a regular file")),
@@ -171,12 +177,8 @@ impl Server {
 
     /// A unit or a wrapper script may give the server settings that `config` lacks.
     pub fn lost_properties(&self, config: &Config) -> Option<String> {
-        let is_setting = |name: &String| {
-            let families = ["zookeeper.", "java.security.", "javax.", "jdk.", "com.sun.", "sun."];
-            families.iter().any(|it| name.starts_with(it)) || table::all().any(|it| it.name == name)
-        };
         let is_lost = |name: &String| config.property(name) != self.setup.config.property(name);
-        let names = self.setup.properties().into_keys().filter(is_setting).filter(is_lost);
+        let names = self.setup.properties().into_keys().filter(|it| is_setting(it)).filter(is_lost);
         let names = Vec::from_iter(names).join(", ");
         (!names.is_empty()).then(|| {
             format!(

@@ -107,8 +107,13 @@ impl Launcher {
     }
 }
 
+/// Whether a character needs no quoting in a script, a unit or `SERVER_JVMFLAGS`.
+pub fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "/._-".contains(c)
+}
+
 /// One word for the shell.
-fn quoted(text: impl AsRef<Path>) -> String {
+pub fn quoted(text: impl AsRef<Path>) -> String {
     format!("'{}'", text.as_ref().to_string_lossy().replace('\'', r"'\''"))
 }
 

@@ -189,7 +189,9 @@ fn install_unit(unit: &Path) -> io::Result<()> {
     const UNIT_DIR: &str = "/etc/systemd/system";
     let drop_ins = Some(unit.with_extension("service.d")).filter(|dir| dir.exists());
     run(Command::new("cp").arg("-r").args(drop_ins).arg(unit).arg(UNIT_DIR))?;
-    run(Command::new("sync").args(["-f", UNIT_DIR])).map(drop)
+    // coreutils before 8.24 can only sync all file systems.
+    let synced = run(Command::new("sync").args(["-f", UNIT_DIR]));
+    synced.or_else(|_| run(&mut Command::new("sync"))).map(drop)
 }
 
 /// The unit that runs `script`, if this process can control it.
@@ -199,7 +201,10 @@ fn systemd_service(script: &Path) -> Option<Service> {
     if is_redirected || !is_root() || !Path::new("/run/systemd/system").is_dir() {
         return None;
     }
-    let unit = migrate::unit_of(script.ancestors().nth(2)?).unwrap_or(UNIT.into());
+    if let Some((unit, uid)) = migrate::unit_of(script.ancestors().nth(2)?) {
+        return Some(Service::Systemd { unit, file: None, user: uid.to_string() });
+    }
+    let unit = UNIT.to_owned();
     let (file, text) = match run(Command::new("systemctl").args(["cat", &unit])) {
         Ok(text) => (None, text),
         Err(_) => {

@@ -20,6 +20,7 @@ pub enum Error {
     Overridden {
         unit: String,
     },
+    NotForwarded,
     NotRunning(&'static str),
     Timeout(&'static str),
     DoesNotStop(u32),
@@ -46,6 +47,7 @@ pub enum Refusal {
     /// The process ID, user and configuration file of each.
     SeveralServers(Vec<(u32, u32, PathBuf)>),
     NotServing,
+    TlsQuery(io::Error),
     TooOld,
     Unobservable(&'static str),
     Options(OptionsError),
@@ -59,15 +61,30 @@ pub enum Refusal {
     CheckFailed,
     Downtime(Downtime),
     OtherSupervisor {
+        obstacle: Obstacle,
         command: String,
         uid: u32,
+        is_forwarded: bool,
         is_installed: bool,
     },
+    /// The operator must start the named program.
+    RestartNeeded(&'static str),
     NoRecord(PathBuf),
-    StaleCommand(Vec<String>),
     UnreadableLog,
     SecretBeforeMigration,
     SecretBeforeRollback,
+}
+
+/// Why the command cannot restart a server by itself. The strings name units.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    NoPidFile,
+    UnknownLauncher,
+    UserUnit(String),
+    Transient(String),
+    BoundBy(String),
+    OtherProcesses(String),
+    StopsAllServers(String),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -110,6 +127,10 @@ impl fmt::Display for Error {
             Self::Overridden { unit } => {
                 write!(f, "Another drop-in overrides ours. See 'systemctl cat {unit}'")
             }
+            Self::NotForwarded => f.write_str(
+                "Java was started again, bypassing the forwarder. Make the unit run a launch \
+                 script that the plan names",
+            ),
             Self::NotRunning(name) => write!(f, "{name} is not running. See its log"),
             Self::Timeout(name) => write!(f, "{name} did not serve within --timeout. See its log"),
             Self::DoesNotStop(pid) => write!(f, "Process {pid} did not stop within --timeout"),
@@ -150,6 +171,10 @@ const SECRET_BEFORE_MIGRATION: &str = "Clients may lose their sessions: sessionS
 const SECRET_BEFORE_ROLLBACK: &str = "Clients may lose their sessions: sessionSecretFile is set, \
     but Java ignores it. Rotate every member to the entry 'java', and remove the setting. To \
     accept the loss instead, stop this server, and repeat the command";
+const RESTART_AS_USUAL: &str = "restart the server as usual, and repeat the command to verify it. \
+    A supervisor that bypasses Java's launch script needs this command line";
+const REPLACE_COMMAND: &str = "stop Java, start IronKeeper, and repeat the command to verify it. \
+    Wherever Java is started, configure this command line";
 const UNREADABLE_LOG: &str = "Java may lose transactions: multi.create2Enabled is no longer \
     false. Upgrade Java to 3.7.2, 3.8.2 or later, stop this server, and repeat the command";
 
@@ -171,13 +196,17 @@ impl Refusal {
             }
             Self::TooOld => "Java before 3.5 cannot read newer logs. Upgrade it first".into(),
             Self::NotServing => NOT_SERVING.into(),
+            Self::TlsQuery(error) => format!(
+                "Cannot query the server over TLS: {error}. Name a client's truststore and \
+                 keystore in CLIENT_JVMFLAGS"
+            ),
             Self::Unobservable(what) => {
                 format!("Cannot determine Java's {what}. Migrate with 'ironkeeper install --adopt'")
             }
             Self::Options(error) => error.to_string(),
             Self::Changed(path) => format!(
                 "Changed since Java started: {path:?}. Java may be using other settings. Review \
-                 the change, and restart Java"
+                 the change, and restart Java. If the content is the same, pass --assume-unchanged"
             ),
             Self::UnitChanged(unit) => format!(
                 "Changed since Java started: {unit}. Review 'systemctl cat', run 'systemctl \
@@ -199,22 +228,43 @@ impl Refusal {
             ),
             Self::CheckFailed => "The check has failed. Correct the errors above".into(),
             Self::Downtime(why) => format!("Downtime: {why}. To proceed, pass --allow-downtime"),
-            Self::OtherSupervisor { command, uid, is_installed } => format!(
-                "Unknown supervisor: Java has neither a systemd unit of its own nor a PID file of \
-                 zkServer.sh. {} Java, and configure this command for UID {uid}:\n  {command}",
-                if *is_installed { "Stop" } else { "Repeat without --dry-run, then stop" }
-            ),
+            Self::OtherSupervisor { obstacle, command, uid, is_forwarded, is_installed } => {
+                format!(
+                    "Unknown supervisor: {obstacle}. {} {} for UID {uid}:\n  {command}",
+                    if *is_installed { "Now" } else { "Repeat without --dry-run. Then" },
+                    if *is_forwarded { RESTART_AS_USUAL } else { REPLACE_COMMAND }
+                )
+            }
+            Self::RestartNeeded(name) => {
+                format!(
+                    "Restart needed: Java's launch script now runs {name}. Restart the server with it \
+                 or with your supervisor, and repeat the command"
+                )
+            }
             Self::NoRecord(dir) => {
                 format!("No migration is recorded in {dir:?}. Check --directory")
             }
-            Self::StaleCommand(names) => format!(
-                "Java's recorded command line is outdated in: {}. Stop this server, start Java \
-                 with its own zkServer.sh, and repeat the command",
-                names.join(", ")
-            ),
             Self::UnreadableLog => UNREADABLE_LOG.into(),
             Self::SecretBeforeMigration => SECRET_BEFORE_MIGRATION.into(),
             Self::SecretBeforeRollback => SECRET_BEFORE_ROLLBACK.into(),
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoPidFile => {
+                f.write_str("Java has neither a systemd unit of its own nor zkServer.sh's PID file")
+            }
+            Self::UnknownLauncher => f.write_str("Java was not started by a known launch script"),
+            Self::UserUnit(unit) => write!(f, "{unit} belongs to a user's service manager"),
+            Self::Transient(unit) => write!(f, "{unit} is transient, or has a dynamic user"),
+            Self::BoundBy(units) => write!(f, "BindsTo would stop {units} with the server"),
+            Self::OtherProcesses(unit) => write!(f, "{unit} also runs other programs"),
+            Self::StopsAllServers(unit) => {
+                write!(f, "the stop script of {unit} would stop the other servers of this host too")
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::error::{Context, Refusal, Result};
+use super::release::CREATE2;
 use crate::config::jvm::JAAS_FILE;
 use crate::config::jvm::file_url_path;
 use crate::storage::disk;
@@ -14,8 +15,6 @@ use crate::tools::owner::Account;
 use crate::tools::processes::Process;
 use crate::tools::running::{Server, Setup};
 
-/// Java has no such property, so it is never compared.
-pub const CREATE2: &str = "zookeeper.multi.create2Enabled";
 pub const CONFIG_FILE: &str = "configuration file";
 /// Java reads its files somewhat after its start, and rewrites `zoo.cfg` after the dynamic file.
 const TOLERANCE: Duration = Duration::from_secs(1);
@@ -59,9 +58,10 @@ pub fn option_file(option: &str) -> Option<&str> {
 }
 
 /// Refuses unless the files, as IronKeeper reads them, are what Java is using.
-pub fn confirm(java: &Server) -> Result<()> {
+pub fn confirm(java: &Server, assumes_unchanged: bool) -> Result<()> {
     let started = start_time(&java.process).ok_or(Refusal::Unobservable("start time"))?;
-    let refusal = || wrong_data(java).or_else(|| changed(java, started).map(Refusal::Changed));
+    let changed = || changed(java, started).filter(|_| !assumes_unchanged);
+    let refusal = || wrong_data(java).or_else(|| changed().map(Refusal::Changed));
     let is_plugin = |(name, class): &(&String, &String)| {
         name.starts_with("zookeeper.authProvider.")
             && !class.trim().starts_with("org.apache.zookeeper.")

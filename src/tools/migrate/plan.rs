@@ -3,38 +3,34 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use super::error::{Context, Refusal, Result};
+use super::error::{Context, Obstacle, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
 use super::record::{Record, Supervisor};
+use super::release::{CREATE2, Release};
 use super::status::{self, Status};
 use super::systemd::{self, Membership};
+use super::unit::{Start, Unit};
+use super::{debian, forwarder, saved, summary};
 use crate::base::sys;
 use crate::cli::out;
 use crate::config::jvm::Properties;
-use crate::config::jvm_options::argfile_line;
 use crate::config::load::FLAG_VARIABLES;
 use crate::storage::disk::{Disk, RealDisk};
-use crate::tools::install::launcher::{self, Launcher};
+use crate::tools::install::launcher::Launcher;
 use crate::tools::install::{self, adopt};
+use crate::tools::processes;
 use crate::tools::running::{self, Server, Setup, Variables};
-use crate::tools::{durable, processes};
 
-const OPTIONS_FILE: &str = "saved.options";
 const ADMIN_SERVER: &str = "zookeeper.admin.enableServer";
-/// Properties that are true by default from 3.9, and how earlier releases behave.
-const FALSE_BEFORE_3_9: [(&str, &str); 3] = [
-    ("zookeeper.admin.snapshot.enabled", "Java has no snapshot command"),
-    ("zookeeper.admin.restore.enabled", "Java has no restore command"),
-    ("zookeeper.fips-mode", "Java verifies hostnames in quorum TLS by default"),
-];
 
 pub struct Plan {
     pub java: Server,
-    /// `None` if it is unknown, and before the trial.
-    pub supervisor: Option<Supervisor>,
+    supervisor: Supervisor,
+    /// Why the operator must restart the server. Known after the trial.
+    pub obstacle: Option<Obstacle>,
+    scripts: Vec<PathBuf>,
     status: Status,
     invocation: Invocation,
     membership: Membership,
@@ -49,11 +45,13 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(mut java: Server) -> Result<Self> {
+    pub fn new(mut java: Server, assumes_unchanged: bool) -> Result<Self> {
         if let Some(error) = java.setup.option_errors.pop() {
             return Err(Refusal::Options(error).into());
         }
-        if java.setup.config.config_text.is_empty() {
+        // A forwarder names the file on one line.
+        let has_line_break = java.setup.config_file().to_string_lossy().contains('\n');
+        if java.setup.config.config_text.is_empty() || has_line_break {
             return Err(Refusal::Unobservable("configuration file").into());
         }
         if java.process.arguments.iter().any(|it| it.contains(char::REPLACEMENT_CHARACTER)) {
@@ -66,11 +64,11 @@ impl Plan {
         if java.process.arguments[0].contains('/') && !program.exists() {
             return Err(Refusal::NoWayBack(program).into());
         }
-        let status = status::of(&java).ok_or(Refusal::NotServing)?;
-        if status.version < [3, 5, 0] {
+        let status = status::require(&java)?;
+        if status.release < Release([3, 5, 0]) {
             return Err(Refusal::TooOld.into());
         }
-        facts::confirm(&java)?;
+        facts::confirm(&java, assumes_unchanged)?;
         if (status.mode == "standalone") == java.setup.config.distributed {
             return Err(Refusal::Unobservable("membership: its mode contradicts its files").into());
         }
@@ -82,7 +80,7 @@ impl Plan {
         let mut environment = Variables::new();
         if let Membership::Dedicated(unit) = &membership {
             let files = unit.environment_files();
-            environment = systemd::environment(unit);
+            environment = systemd::environment(unit)?;
             let is_read = |file: &PathBuf| {
                 files.iter().any(|it| it == file || running::is_same_file(it, file))
             };
@@ -91,11 +89,13 @@ impl Plan {
             launcher.variables.retain(|name| !expanded.contains(name));
             launcher.variables.extend(expanded);
         }
-        let (supervisor, fixed, pid_file) = Default::default();
+        let (fixed, pid_file) = Default::default();
         Ok(Self {
             disabled: properties_to_disable(&java, &status),
             java,
-            supervisor,
+            supervisor: Supervisor::Other,
+            obstacle: None,
+            scripts: forwarder::find(&invocation)?,
             status,
             invocation,
             membership,
@@ -107,12 +107,12 @@ impl Plan {
     }
 
     /// Completes the plan for `directory` with an installation in `trial`, prints and checks it.
-    pub fn try_out(&mut self, trial: &Path, directory: &Path) -> Result<()> {
+    pub fn try_out(&mut self, trial: &Path, directory: &Path, is_dry_run: bool) -> Result<()> {
         self.install(trial)?;
         self.add_missing_options(trial)?;
         let setup = self.predict(trial)?;
         self.find_supervisor(&setup, directory)?;
-        self.print(directory)?;
+        self.print(directory, is_dry_run)?;
         let differences =
             facts::differences(&self.expected_facts()?, &facts::of(&setup, &self.java.account)?);
         if !differences.is_empty() {
@@ -121,7 +121,13 @@ impl Plan {
         let script = trial.join("bin/zkServer.sh");
         let mut bash = self.invocation.shell(trial, &self.environment)?;
         let check = bash.arg(&script).arg("check").output().at(&script)?;
-        out!("\n{}\n", String::from_utf8_lossy(&[check.stderr, check.stdout].concat()).trim_end());
+        let report = String::from_utf8_lossy(&[check.stderr, check.stdout].concat()).into_owned();
+        if is_dry_run || !check.status.success() {
+            out!("\n{}\n", report.trim_end());
+        } else {
+            let warnings = report.lines().filter_map(|line| line.strip_prefix("Warning: "));
+            warnings.for_each(|text| out!("Note: {text}"));
+        }
         if check.status.success() { Ok(()) } else { Err(Refusal::CheckFailed.into()) }
     }
 
@@ -138,8 +144,8 @@ impl Plan {
         let present = self.predict(trial)?.properties();
         self.fixed = self.java.setup.properties();
         self.fixed.retain(|name, _| !present.contains_key(name));
-        if status::of_members(&self.java)?.values().any(Status::drops_create2_in_multi) {
-            self.fixed.insert(facts::CREATE2.into(), "false".into());
+        if status::of_members(&self.java)?.values().any(|it| it.release.drops_create2_in_multi()) {
+            self.fixed.insert(CREATE2.into(), "false".into());
         }
         self.fixed.extend(self.added_properties());
         Ok(())
@@ -173,17 +179,45 @@ impl Plan {
             setup.variables.get("ZOOPIDFILE").filter(|it| !it.is_empty()).map(PathBuf::from);
         let pid_file = named.unwrap_or(setup.config.data_dir.join("zookeeper_server.pid"));
         self.pid_file = setup.working_dir.join(pid_file);
-        let listed =
-            self.java.account.act(|| processes::listed(&self.pid_file)).at(&self.pid_file)?;
-        self.supervisor = match &self.membership {
-            Membership::Dedicated(unit) => Some(Supervisor::Systemd {
-                unit: unit.name.clone(),
-                drop_in: unit.drop_in(directory, &self.invocation),
-            }),
-            Membership::None if listed == Some(self.java.process.id) => Some(Supervisor::Script),
-            Membership::None | Membership::Shared => None,
+        let Server { account, process, .. } = &self.java;
+        let names_java =
+            |file: &Path| account.act(|| processes::listed(file) == Some(process.id)).at(file);
+        let has_pid_file = names_java(&self.pid_file)?;
+        // That is how Kafka's script, which writes no PID file, redirects the output with -daemon.
+        let is_kafka_daemon = self.java.setup.config.property("kafka.logs.dir").is_some()
+            && self.invocation.output.ends_with("zookeeper.out");
+        let found = match &self.membership {
+            Membership::Dedicated(unit) => {
+                // An edited launch script may have chosen the file that the unit waits for.
+                let awaited = PathBuf::from(unit.get("PIDFile"));
+                let is_writable = account.act(|| fs::File::options().append(true).open(&awaited));
+                if !has_pid_file && is_writable.at(&awaited)?.is_ok() && names_java(&awaited)? {
+                    self.launcher.defaults.push(("ZOOPIDFILE", awaited));
+                }
+                let pid_file = has_pid_file.then_some(self.pid_file.as_path());
+                self.start(unit).ok_or(Obstacle::UnknownLauncher).map(|start| Supervisor::Systemd {
+                    unit: unit.name.clone(),
+                    drop_in: unit.drop_in(start, directory, &self.invocation, pid_file),
+                })
+            }
+            Membership::Shared(obstacle) => Err(obstacle.clone()),
+            Membership::None if !self.is_forwarded() => Err(Obstacle::UnknownLauncher),
+            Membership::None if has_pid_file || is_kafka_daemon => Ok(Supervisor::Script),
+            Membership::None => Err(Obstacle::NoPidFile),
         };
+        match found {
+            Ok(supervisor) => self.supervisor = supervisor,
+            Err(obstacle) => self.obstacle = Some(obstacle),
+        }
         Ok(())
+    }
+
+    pub fn is_forwarded(&self) -> bool {
+        forwarder::has_launched(&self.scripts, &self.invocation)
+    }
+
+    fn start(&self, unit: &Unit) -> Option<Start> {
+        unit.start(self.is_forwarded(), debian::has_stock_init_script())
     }
 
     /// Installs durably, since the next boot may depend on it.
@@ -201,75 +235,83 @@ impl Plan {
     }
 
     fn write_launcher(&self, directory: &Path) -> Result<PathBuf> {
-        let file = directory.join(launcher::DIR).join(OPTIONS_FILE);
+        let file = saved::path(directory);
         let mut launcher = self.launcher.clone();
         if !self.fixed.is_empty() {
             launcher.flags.insert(0, format!("@{}", file.display()));
         }
         let config_dir = launcher.write(directory).at(directory)?;
-        let lines =
-            self.fixed.iter().map(|(name, value)| argfile_line(&format!("-D{name}={value}")));
-        let owner = Some((self.java.account.uid, 0));
-        durable::replace(&file, 0o400, owner, String::from_iter(lines).as_bytes()).at(&file)?;
+        saved::write(directory, self.java.account.uid, &self.fixed)?;
         Ok(config_dir)
     }
 
-    pub fn record(self, supervisor: Supervisor) -> Result<Record> {
+    pub fn record(self) -> Result<Record> {
         Ok(Record {
             is_complete: false,
-            supervisor,
+            is_legacy: false,
             facts: self.expected_facts()?,
             added: self.added_facts().into_keys().collect(),
             edited: Vec::new(),
+            inherited: Vec::new(),
+            supervisor: self.supervisor,
+            config: self.java.setup.config_file(),
+            scripts: self.scripts,
+            held: debian::unheld(),
             java: self.invocation,
-            java_drops_create2: self.status.drops_create2_in_multi(),
+            java_drops_create2: self.status.release.drops_create2_in_multi(),
             pid_file: self.pid_file,
-            zxid: status::of(&self.java).ok_or(Refusal::NotServing)?.last_transaction(),
+            zxid: status::require(&self.java)?.last_transaction(),
         })
     }
 
-    fn print(&self, directory: &Path) -> Result<()> {
+    /// A dry run also prints what needs no decision.
+    fn print(&self, directory: &Path, is_dry_run: bool) -> Result<()> {
         let Server { process, account, setup, .. } = &self.java;
-        let version = self.status.version.map(|it| it.to_string()).join(".");
-        out!(
-            "Java server: {process}, release {version}, {}, UID {}",
-            self.status.mode,
-            account.uid
-        );
+        let Status { release, mode, .. } = &self.status;
+        out!("Java server: {process}, release {release}, {mode}, UID {}", account.uid);
         out!("Configuration: {}", setup.config_file().display());
         out!("Working directory: {}", self.invocation.working_dir.display());
-        out!("Installation: {}", directory.display());
-        self.print_environment_files()?;
-        let variables = self.launcher.variables.iter().map(String::as_str).chain(FLAG_VARIABLES);
-        out!("System properties from: {}", Vec::from_iter(variables).join(", "));
-        if !self.fixed.is_empty() {
-            let file = directory.join(launcher::DIR).join(OPTIONS_FILE);
-            let names = Vec::from_iter(self.fixed.keys().cloned()).join(", ");
-            out!("System properties saved in {}: {names}", file.display());
-        }
+        self.print_environment_files(is_dry_run)?;
         for (name, reason) in &self.disabled {
             match setup.config.property(name) {
-                None => out!("Keeping {name}=false: {reason}"),
-                Some("false") => {}
+                None if is_dry_run || *name == ADMIN_SERVER => {
+                    out!("Keeping {name}=false: {reason}")
+                }
+                None | Some("false") => {}
                 Some(_) => out!("Warning: {reason}, but your value of {name} will apply"),
             }
         }
-        match &self.supervisor {
-            Some(Supervisor::Systemd { unit, drop_in }) => {
-                out!("Restart {unit} with {}:", systemd::drop_in_path(unit).display());
-                drop_in.lines().skip(1).for_each(|line| out!("  {line}"));
-            }
-            Some(Supervisor::Script) => out!(
-                "Warning: No unit manages this server. Whatever starts Java at boot must run \
-                 {}/bin/zkServer.sh instead",
-                directory.display()
-            ),
-            None => {}
-        }
         if let Membership::Dedicated(unit) = &self.membership {
-            for command in unit.dropped_commands() {
-                out!("Warning: The unit will no longer run {command}");
+            let replaced: &[&str] = match self.start(unit) {
+                Some(Start::Jvm) => &["ExecStart"],
+                Some(Start::DebiansInitScript) => &["ExecStart", "ExecStop"],
+                Some(Start::Forwarded) | None => &[],
+            };
+            for name in replaced {
+                // System properties can be secrets.
+                let words = unit.command(name).split(' ').take_while(|it| !it.starts_with("-D"));
+                out!("Replacing in {}: {name}={}", unit.name, Vec::from_iter(words).join(" "));
             }
+        }
+        if is_dry_run {
+            self.print_details(directory);
+        }
+        Ok(())
+    }
+
+    fn print_details(&self, directory: &Path) {
+        out!("Installation: {}", directory.display());
+        self.scripts.iter().for_each(|it| out!("Add the forwarder to {}", it.display()));
+        debian::unheld().iter().for_each(|name| out!("Put the package {name} on hold"));
+        let variables = self.launcher.variables.iter().map(String::as_str).chain(FLAG_VARIABLES);
+        out!("System properties from: {}", Vec::from_iter(variables).join(", "));
+        if !self.fixed.is_empty() {
+            let names = Vec::from_iter(self.fixed.keys().cloned()).join(", ");
+            out!("System properties saved in {}: {names}", saved::path(directory).display());
+        }
+        if let Supervisor::Systemd { unit, drop_in } = &self.supervisor {
+            out!("Restart {unit} with {}:", systemd::drop_in_path(unit).display());
+            drop_in.lines().skip(1).for_each(|line| out!("  {line}"));
         }
         out!("JMX, JVM agents, heap options and log4j settings will no longer apply.");
         if self.status.mode == "leader" {
@@ -277,28 +319,26 @@ impl Plan {
                 "Warning: This is the leader. Migrate it last, so that there is only one election"
             );
         }
-        if has_debians_package() {
-            out!(
-                "Warning: Keep Debian's zookeeper and zookeeperd packages. Removing them deletes \
-                 myid, and purging them deletes the data"
-            );
+        if let Some(warning) = summary::temporary_data(&self.java.setup) {
+            out!("Warning: {warning}");
         }
-        Ok(())
     }
 
     /// Java's launcher may have read them as root. Our scripts run as the server's user.
-    fn print_environment_files(&self) -> Result<()> {
+    fn print_environment_files(&self, is_dry_run: bool) -> Result<()> {
         let account = &self.java.account;
         let read_by_systemd = match &self.membership {
             Membership::Dedicated(unit) => unit.environment_files(),
-            Membership::Shared | Membership::None => Vec::new(),
+            Membership::Shared(_) | Membership::None => Vec::new(),
         };
         let java_env = self.launcher.config_dir.join("java.env");
         for file in self.launcher.files.iter().chain([&java_env]).filter(|it| it.is_file()) {
             if read_by_systemd.iter().any(|it| running::is_same_file(it, file))
                 || account.act(|| fs::File::open(file).is_ok()).at(file)?
             {
-                out!("Environment file: {}", file.display());
+                if is_dry_run {
+                    out!("Environment file: {}", file.display());
+                }
             } else {
                 out!(
                     "Warning: Edits of {} will not apply, because UID {} cannot read it. Give \
@@ -312,20 +352,13 @@ impl Plan {
     }
 }
 
-fn has_debians_package() -> bool {
-    let query = Command::new("/usr/bin/dpkg-query").args(["--listfiles", "zookeeper"]).output();
-    query.is_ok_and(|output| output.status.success())
-}
-
 fn properties_to_disable(java: &Server, status: &Status) -> Vec<(&'static str, &'static str)> {
     let mut properties = Vec::new();
     // Java serves without it if Jetty is not on the class path, as in Debian's package.
     if !java.process.has_port(java.setup.config.admin_server_port) {
         properties.push((ADMIN_SERVER, "Java runs no AdminServer"));
     }
-    if status.version < [3, 9, 0] {
-        properties.extend(FALSE_BEFORE_3_9);
-    }
+    properties.extend(status.release.disabled());
     properties
 }
 

@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::error::{Context, Refusal, Result};
+use super::error::{Context, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
-use super::systemd;
+use super::{debian, forwarder, systemd};
 use crate::admin::Json;
 use crate::tools::durable;
 use crate::tools::owner::Account;
@@ -17,8 +17,13 @@ const FILE: &str = "etc/migration.json";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Supervisor {
-    Systemd { unit: String, drop_in: String },
+    Systemd {
+        unit: String,
+        drop_in: String,
+    },
     Script,
+    /// The operator restarts the server.
+    Other,
 }
 
 #[derive(Debug)]
@@ -26,6 +31,14 @@ pub struct Record {
     /// IronKeeper has passed the verification, and no rollback has begun.
     pub is_complete: bool,
     pub supervisor: Supervisor,
+    /// Release 0.4.0 made this migration, and replaced the commands of any unit.
+    pub is_legacy: bool,
+    /// Java's configuration file, whose path may have links.
+    pub config: PathBuf,
+    /// The launch scripts that may have a forwarder.
+    pub scripts: Vec<PathBuf>,
+    /// The Debian packages that the migration has put on hold.
+    pub held: Vec<String>,
     pub java: Invocation,
     pub java_drops_create2: bool,
     pub pid_file: PathBuf,
@@ -34,6 +47,8 @@ pub struct Record {
     pub added: Vec<String>,
     /// The names of the facts that the operator has changed since, which Java must have too.
     pub edited: Vec<String>,
+    /// The names of the facts that the supervisor supplies, which no file predicts.
+    pub inherited: Vec<String>,
     /// A transaction that the server must have.
     pub zxid: i64,
 }
@@ -59,20 +74,35 @@ impl Record {
         durable::remove(&path).at(&path)
     }
 
-    /// Updates the facts from today's files. Without a unit, Java is started with its recorded
-    /// command line, which lacks later edits. What a unit passes to Java shows only at its start.
+    /// Adds the launch scripts and packages that the host has now.
+    pub fn survey(&mut self) -> Result<()> {
+        self.scripts.extend(forwarder::find(&self.java)?);
+        self.scripts.sort();
+        self.scripts.dedup();
+        let unheld = debian::unheld();
+        self.held.retain(|name| !unheld.contains(name));
+        self.held.extend(unheld);
+        Ok(())
+    }
+
+    /// The names of the recorded facts that `other` contradicts.
+    pub fn differences(&self, other: &Facts) -> Vec<String> {
+        let mut names = facts::differences(&self.facts, other);
+        names.retain(|name| !self.inherited.contains(name));
+        names
+    }
+
+    /// Updates the facts from today's files. What Java gets of them shows only at its start.
     pub fn read_edits(&mut self, directory: &Path) -> Result<()> {
         let environment = match &self.supervisor {
-            Supervisor::Systemd { unit, .. } => systemd::environment(&systemd::show(unit)?),
-            Supervisor::Script => Variables::new(),
+            Supervisor::Systemd { unit, .. } => systemd::environment(&systemd::show(unit)?)?,
+            Supervisor::Script | Supervisor::Other => Variables::new(),
         };
         let current = facts::of(&self.java.predict(directory, &environment)?, &self.java.account)?;
-        let mut edited = facts::differences(&self.facts, &current);
+        self.inherited.retain(|name| !current.contains_key(name));
+        let mut edited = self.differences(&current);
         edited.retain(|name| name.starts_with("-D") || name == facts::CONFIG_FILE);
         edited.retain(|name| !self.added.contains(name));
-        if self.supervisor == Supervisor::Script && !edited.is_empty() {
-            return Err(Refusal::StaleCommand(edited).into());
-        }
         self.edited.extend(edited);
         self.facts = current;
         Ok(())
@@ -85,6 +115,12 @@ impl Record {
         let java = &self.java;
         let mut fields = vec![
             ("complete", self.is_complete.into()),
+            ("keeps_commands", (!self.is_legacy).into()),
+            ("other_supervisor", (self.supervisor == Supervisor::Other).into()),
+            ("config", path(&self.config)),
+            ("scripts", Json::list(self.scripts.iter().map(|it| path(it)))),
+            ("held", Json::list(self.held.clone())),
+            ("inherited", Json::list(self.inherited.clone())),
             ("uid", number(java.account.uid)),
             ("gid", number(java.account.gid)),
             ("groups", Json::list(java.account.groups.iter().copied().map(number))),
@@ -131,8 +167,16 @@ impl Record {
             is_complete: json.at("complete").is_true(),
             supervisor: match text(json.at("unit")) {
                 Some(unit) => Supervisor::Systemd { unit, drop_in: text(json.at("drop_in"))? },
+                None if json.at("other_supervisor").is_true() => Supervisor::Other,
                 None => Supervisor::Script,
             },
+            is_legacy: !json.at("keeps_commands").is_true(),
+            config: text(json.at("config"))
+                .or(text(json.at("facts").at(facts::CONFIG_FILE)))?
+                .into(),
+            scripts: texts(json.at("scripts"))?.into_iter().map(PathBuf::from).collect(),
+            held: texts(json.at("held"))?,
+            inherited: texts(json.at("inherited"))?,
             java,
             java_drops_create2: json.at("drops_create2").is_true(),
             pid_file: text(json.at("pid_file"))?.into(),

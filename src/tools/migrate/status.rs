@@ -2,10 +2,12 @@
 //! ensemble can spare a member.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::UdpSocket;
 use std::sync::Arc;
 
 use super::error::{Downtime, Refusal, Result};
+use super::release::Release;
 use crate::client::security::Security;
 use crate::config::{Address, Config, ServerSpec, WILDCARD};
 use crate::quorum::QuorumVerifier;
@@ -14,7 +16,7 @@ use crate::tools::running::Server;
 
 #[derive(Debug, Clone)]
 pub struct Status {
-    pub version: [u32; 3],
+    pub release: Release,
     pub mode: String,
     pub zxid: i64,
 }
@@ -23,9 +25,8 @@ impl Status {
     /// `None` unless the server accepts writes.
     fn parse(reply: &str) -> Option<Self> {
         let field = |name| reply.lines().find_map(|line| line.strip_prefix(name));
-        let version = field("Zookeeper version: ")?.split(|c: char| !c.is_ascii_digit());
         Some(Self {
-            version: Vec::from_iter(version.take(3).flat_map(str::parse)).try_into().ok()?,
+            release: Release::parse(field("Zookeeper version: ")?)?,
             mode: field("Mode: ").filter(|mode| *mode != "read-only")?.to_owned(),
             zxid: u64::from_str_radix(field("Zxid: 0x")?, 16).ok()? as i64,
         })
@@ -35,25 +36,29 @@ impl Status {
     pub fn last_transaction(&self) -> i64 {
         if self.zxid as u32 == 0 { 0 } else { self.zxid }
     }
-
-    /// ZOOKEEPER-4026.
-    pub fn drops_create2_in_multi(&self) -> bool {
-        self.version < [3, 7, 2] || ([3, 8, 0]..[3, 8, 2]).contains(&self.version)
-    }
 }
 
 /// `None` unless this very process serves.
 pub fn of(server: &Server) -> Option<Status> {
+    require(server).ok()
+}
+
+/// As [`of`], with the reason.
+pub fn require(server: &Server) -> Result<Status> {
     let config = &server.setup.config;
-    let (address, is_tls) = client_address(&config.client_address, &config.secure_client_address)?;
+    let found = client_address(&config.client_address, &config.secure_client_address);
+    let (address, is_tls) =
+        found.filter(|_| server.has_client_ports()).ok_or(Refusal::NotServing)?;
     let host = if address.host == WILDCARD { "127.0.0.1" } else { &address.host };
-    server.has_client_ports().then(|| ask(server, host, address.port, is_tls))?
+    let refusal = |error| if is_tls { Refusal::TlsQuery(error) } else { Refusal::NotServing };
+    let reply = query(server, host, address.port, is_tls).map_err(refusal)?;
+    Ok(Status::parse(&reply).ok_or(Refusal::NotServing)?)
 }
 
 /// The members that serve, by ID. `server` must be one of them.
 pub fn of_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
     let config = &server.setup.config;
-    let own = (config.server_id.unwrap_or_default(), of(server).ok_or(Refusal::NotServing)?);
+    let own = (config.server_id.unwrap_or_default(), require(server)?);
     let others = config.quorum.servers.values().filter(|it| it.id != own.0);
     let others = others.filter_map(|member| Some((member.id, of_member(server, member)?)));
     Ok(others.chain([own.clone()]).collect())
@@ -86,8 +91,12 @@ fn client_address<'a>(
     plain.as_ref().map(|it| (it, false)).or(secure.as_ref().map(|it| (it, true)))
 }
 
-/// Asks as the user of `server`, with its keystore.
 fn ask(server: &Server, host: &str, port: u16, is_tls: bool) -> Option<Status> {
+    Status::parse(&query(server, host, port, is_tls).ok()?)
+}
+
+/// Asks as the user of `server`, with its keystore.
+fn query(server: &Server, host: &str, port: u16, is_tls: bool) -> io::Result<String> {
     let ask = || {
         let mut config = server.setup.config.clone();
         for (name, path) in &mut config.properties {
@@ -101,7 +110,7 @@ fn ask(server: &Server, host: &str, port: u16, is_tls: bool) -> Option<Status> {
         };
         four_letter_word::ask(host, port, "srvr", &security)
     };
-    Status::parse(&server.account.act(ask).ok()?.ok()?)
+    server.account.act(ask)?
 }
 
 /// Why switching the server with this configuration interrupts the service, if it does.
@@ -109,7 +118,7 @@ pub fn downtime(config: &Config, serving: &BTreeMap<i64, Status>) -> Option<Down
     if !config.distributed {
         return Some(Downtime::Standalone);
     }
-    if let Some((id, _)) = serving.iter().find(|(_, it)| it.version < [3, 7, 0]) {
+    if let Some((id, _)) = serving.iter().find(|(_, it)| it.release < Release([3, 7, 0])) {
         return Some(Downtime::OldVersion(*id));
     }
     let votes = |id| serving.get(&id).is_some_and(|it| ["leader", "follower"].contains(&&*it.mode));
@@ -125,14 +134,6 @@ mod tests {
 
     fn status(version: &str, mode: &str) -> Option<Status> {
         Status::parse(&format!("Zookeeper version: {version}-a1, built\nZxid: 0x1\nMode: {mode}\n"))
-    }
-
-    #[test]
-    fn releases_without_the_fix_for_create2_are_recognized() {
-        let versions = ["3.6.4", "3.7.1", "3.7.2", "3.8.0", "3.8.1", "3.8.2", "3.9.0", "3.10.0"];
-        let old =
-            versions.iter().filter(|it| status(it, "leader").unwrap().drops_create2_in_multi());
-        assert_eq!(Vec::from_iter(old.copied()), ["3.6.4", "3.7.1", "3.8.0", "3.8.1"]);
     }
 
     #[test]

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::error::{Context, Error, Result};
+use super::error::{Context, Error, Refusal, Result};
 use super::record::{Record, Supervisor};
 use super::status::{self, Status};
-use super::{facts, invocation, systemd};
+use super::{debian, facts, forwarder, invocation, saved, systemd};
 use crate::cli::{err, out};
 use crate::tools::durable;
 use crate::tools::running::{self, Server};
@@ -52,13 +52,14 @@ pub struct Switch<'a> {
 }
 
 impl Switch<'_> {
-    pub fn migrate(mut self) -> Result<()> {
+    pub fn migrate(&mut self) -> Result<()> {
         let error = match self.run(Program::IronKeeper) {
             Ok(status) => {
                 self.set_complete(true)?;
                 out!("Migrated: IronKeeper serves as {} at zxid {:#x}.", status.mode, status.zxid);
                 return Ok(());
             }
+            Err(error) if self.record.supervisor == Supervisor::Other => return Err(error),
             Err(error) => error,
         };
         err!("Migration failed: {error}");
@@ -66,7 +67,7 @@ impl Switch<'_> {
             err!("{error}");
         }
         self.run(Program::Java).map_err(|error| Error::NotUndone(error.into()))?;
-        Record::delete(self.directory)?;
+        self.forget()?;
         Err(Error::Undone(Program::Java.name()))
     }
 
@@ -79,12 +80,13 @@ impl Switch<'_> {
         self.set_complete(false)?;
         let error = match self.run(Program::Java) {
             Ok(status) => {
-                Record::delete(self.directory)?;
+                self.forget()?;
                 out!("Rolled back: Java serves as {} at zxid {:#x}.", status.mode, status.zxid);
                 return Ok(());
             }
             // Java may be waiting for a quorum, which the rollback of other members will provide.
             Err(error @ Error::Timeout(_)) => return Err(error),
+            Err(error) if self.record.supervisor == Supervisor::Other => return Err(error),
             // They may restrict access, so Java must not keep running without them.
             Err(error @ Error::JavaLacksEdits(_)) => error,
             Err(error) if !was_running => return Err(error),
@@ -96,6 +98,64 @@ impl Switch<'_> {
         Err(Error::Undone(Program::IronKeeper.name()))
     }
 
+    /// Restarts IronKeeper with another drop-in, or else with the recorded one again.
+    pub fn change_drop_in(&mut self, unit: String, drop_in: String) -> Result<()> {
+        self.record.read_edits(self.directory)?;
+        self.set_complete(false)?;
+        systemd::stop(&unit)?;
+        let new = Supervisor::Systemd { unit: unit.clone(), drop_in };
+        let old = std::mem::replace(&mut self.record.supervisor, new);
+        let Err(error) = self.run(Program::IronKeeper) else {
+            self.record.is_legacy = false;
+            return self.set_complete(true);
+        };
+        err!("Failed to restore the commands of {unit}: {error}");
+        self.record.supervisor = old;
+        let undone = systemd::stop(&unit).and_then(|()| self.run(Program::IronKeeper));
+        undone.map_err(|error| Error::NotUndone(error.into()))?;
+        self.set_complete(true)?;
+        Err(Error::Undone(Program::IronKeeper.name()))
+    }
+
+    /// Makes Java's launch scripts run IronKeeper, and keeps apt from removing them.
+    pub fn add_forwarders(&self) -> Result<()> {
+        for script in &self.record.scripts {
+            if forwarder::add(script, self.directory, &self.record.config)? {
+                out!("Added the forwarder to {}", script.display());
+            }
+        }
+        // Another program may have dpkg's lock. The summary then asks the operator.
+        _ = debian::mark("hold", &debian::unheld());
+        Ok(())
+    }
+
+    fn remove_forwarders(&self) -> Result<()> {
+        self.record.scripts.iter().try_for_each(|it| forwarder::remove(it, self.directory))
+    }
+
+    /// Leaves to the supervisor the properties that it was seen to supply.
+    pub fn drop_redundant_options(&mut self, server: &Server) -> Result<()> {
+        // The next caller of a script may have another environment.
+        if self.record.supervisor == Supervisor::Script {
+            return Ok(());
+        }
+        let redundant = saved::redundant(self.directory, server)?;
+        self.record.inherited.extend(redundant.keys().map(|name| format!("-D{name}")));
+        self.record.save(self.directory)?;
+        saved::remove(self.directory, &redundant)
+    }
+
+    /// Call this once Java serves.
+    fn forget(&self) -> Result<()> {
+        // Another migrated server may need the packages.
+        if Server::all().all(|it| it.is_java)
+            && let Err(error) = debian::mark("unhold", &self.record.held)
+        {
+            err!("Warning: Debian's packages are still on hold. {error}");
+        }
+        Record::delete(self.directory)
+    }
+
     fn set_complete(&mut self, is_complete: bool) -> Result<()> {
         self.record.is_complete = is_complete;
         self.record.save(self.directory)
@@ -104,7 +164,14 @@ impl Switch<'_> {
     /// Makes `program` the one that serves.
     fn run(&self, program: Program) -> Result<Status> {
         out!("Switching to {} ...", program.name());
+        // First, because a monitor may start the server as soon as it stops.
+        match program {
+            Program::IronKeeper => self.add_forwarders()?,
+            Program::Java => self.remove_forwarders()?,
+        }
         match &self.record.supervisor {
+            Supervisor::Other if self.running() == Some(program) => {}
+            Supervisor::Other => return Err(Refusal::RestartNeeded(program.name()).into()),
             Supervisor::Systemd { unit, drop_in } => self.switch_unit(program, unit, drop_in)?,
             Supervisor::Script => self.switch_process(program)?,
         }
@@ -115,7 +182,7 @@ impl Switch<'_> {
         // Apart from later edits, Java's own launcher decides how Java runs.
         if program == Program::IronKeeper {
             let facts = facts::of(&server.setup, &server.account)?;
-            let differences = facts::differences(&self.record.facts, &facts);
+            let differences = self.record.differences(&facts);
             if !differences.is_empty() {
                 return Err(Error::Differs(differences));
             }
@@ -123,25 +190,25 @@ impl Switch<'_> {
         Ok(status)
     }
 
-    /// Both programs are stopped under the drop-in, which ends every process of the unit.
+    /// Each program is stopped with the settings that it was started with.
     fn switch_unit(&self, program: Program, unit: &str, drop_in: &str) -> Result<()> {
         let is_running = self.running() == Some(program);
+        if !is_running {
+            systemd::stop(unit)?;
+            // The unit may not wait for its server, or an operator may have started one outside it.
+            self.stop(Program::Java)?;
+            self.stop(Program::IronKeeper)?;
+        }
         match program {
             Program::IronKeeper => systemd::add_drop_in(unit, drop_in, self.directory)?,
-            Program::Java if is_running => systemd::remove_drop_in(unit)?,
-            Program::Java => {
-                systemd::stop(unit)?;
-                // An operator may have started it outside the unit.
-                self.stop(Program::IronKeeper)?;
-                systemd::remove_drop_in(unit)?;
-            }
+            Program::Java => systemd::remove_drop_in(unit)?,
         }
         if is_running {
             return Ok(());
         }
         // Apache's script refuses to start if any process has the ID in a stale file.
         _ = self.record.java.account.act(|| fs::remove_file(&self.record.pid_file));
-        systemd::restart(unit)
+        systemd::start(unit)
     }
 
     fn switch_process(&self, program: Program) -> Result<()> {
@@ -162,8 +229,12 @@ impl Switch<'_> {
                 self.stop(Program::IronKeeper)?;
             }
         }
-        if self.find(program).is_none() {
-            invocation::run(&mut start)?;
+        // The start fails if a monitor is faster.
+        if self.find(program).is_none()
+            && let Err(error) = invocation::run(&mut start)
+            && self.find(program).is_none()
+        {
+            return Err(error);
         }
         Ok(())
     }
@@ -228,6 +299,9 @@ impl Switch<'_> {
                     }
                 }
                 None if first.is_none() && started.elapsed() < LAUNCH_TIME => {}
+                None if program == Program::IronKeeper && self.find(Program::Java).is_some() => {
+                    return Err(Error::NotForwarded);
+                }
                 _ => return Err(Error::NotRunning(program.name())),
             }
             thread::sleep(POLL_INTERVAL);
@@ -237,7 +311,7 @@ impl Switch<'_> {
     /// Needs only the command line, so it does not wait for Java to accept clients.
     fn check_edits(&self, java: &Server) -> Result<()> {
         let facts = facts::of(&java.setup, &java.account)?;
-        let mut lacking = facts::differences(&self.record.facts, &facts);
+        let mut lacking = self.record.differences(&facts);
         lacking.retain(|name| self.record.edited.contains(name));
         if lacking.is_empty() { Ok(()) } else { Err(Error::JavaLacksEdits(lacking)) }
     }
@@ -254,7 +328,7 @@ impl Switch<'_> {
             let copy = self.directory.join("java-before-migration.out");
             let file = java.account.act(|| File::open(&java.output)).and_then(|it| it);
             durable::replace(&copy, 0o400, None, file.at(&java.output)?).at(&copy)?;
-            err!("Java's earlier output: {}", copy.display());
+            err!("Earlier output: {}", copy.display());
         }
         Ok(())
     }

@@ -4,28 +4,29 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, iter};
 
-use super::error::{Context, Error, Refusal, Result};
+use super::error::{Context, Error, Obstacle, Refusal, Result};
 use super::invocation;
 use super::unit::{self, Unit};
 use crate::storage::disk::{self, Disk, RealDisk};
 use crate::tools::durable;
 use crate::tools::processes::{self, Process};
-use crate::tools::running::Variables;
+use crate::tools::running::{Server, Variables};
 
+const PATH: &str = "/usr/bin:/bin";
 /// Otherwise systemd would also stop the units that require this one, such as a Kafka broker's.
 const ONLY_THIS_UNIT: &str = "--job-mode=ignore-dependencies";
 
 pub enum Membership {
     Dedicated(Unit),
     /// A unit that cannot be taken over would react if the server stopped, or start Java again.
-    Shared,
+    Shared(Obstacle),
     /// No unit manages the server, although one such as cron's may have started it.
     None,
 }
 
 fn systemctl(arguments: &[&str]) -> Result<String> {
     let mut command = Command::new("systemctl");
-    let output = invocation::run(command.args(arguments).env("PATH", "/usr/bin:/bin"))?;
+    let output = invocation::run(command.args(arguments).env("PATH", PATH))?;
     Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
@@ -34,9 +35,16 @@ pub fn show(name: &str) -> Result<Unit> {
 }
 
 /// The variables that the unit would set now.
-pub fn environment(unit: &Unit) -> Variables {
+pub fn environment(unit: &Unit) -> Result<Variables> {
+    let entries = unit.shown_environment().or_else(|| {
+        let mut busctl = Command::new("busctl");
+        busctl.args(["get-property", "org.freedesktop.systemd1", &unit.object_path()]);
+        busctl.args(["org.freedesktop.systemd1.Service", "Environment"]).env("PATH", PATH);
+        unit::parse_strings(&invocation::run(&mut busctl).ok()?)
+    });
+    let entries = entries.ok_or(Refusal::Unobservable("environment without D-Bus"))?;
     let texts = unit.environment_files().into_iter().flat_map(fs::read);
-    unit.environment(texts.map(|it| String::from_utf8_lossy(&it).into()))
+    Ok(unit::environment(&entries, texts.map(|it| String::from_utf8_lossy(&it).into())))
 }
 
 /// Its place in the hierarchy that systemd uses. The kernel may list both versions.
@@ -62,7 +70,7 @@ pub fn membership(server: &Process) -> Result<Membership> {
     };
     let unit = show(name)?;
     if unit.get("ControlGroup") != group {
-        return Ok(Membership::Shared);
+        return Ok(Membership::Shared(Obstacle::UserUnit(name.into())));
     }
     if unit.get("NeedDaemonReload") == "yes" || drop_in_path(name).exists() {
         return Err(Refusal::UnitChanged(name.into()).into());
@@ -74,13 +82,18 @@ pub fn membership(server: &Process) -> Result<Membership> {
     let ancestors =
         Vec::from_iter(family.iter().skip(1).map(|it| it.program().unwrap_or_default()));
     let is_main = family.iter().any(|it| it.id.to_string() == unit.get("MainPID"));
-    Ok(if unit.is_dedicated(&ancestors, others) {
-        Membership::Dedicated(unit)
-    } else if is_main || !unit.get("ExecStop").is_empty() {
-        Membership::Shared
-    } else {
-        Membership::None
+    let is_managed = is_main || !unit.get("ExecStop").is_empty();
+    Ok(match unit.obstacle(&ancestors, others).or_else(|| stops_all_servers(&unit)) {
+        None => Membership::Dedicated(unit),
+        Some(obstacle) if is_managed => Membership::Shared(obstacle),
+        Some(_) => Membership::None,
     })
+}
+
+/// Kafka's stop script signals every ZooKeeper server, which may be a quorum.
+fn stops_all_servers(unit: &Unit) -> Option<Obstacle> {
+    (unit.command("ExecStop").contains("zookeeper-server-stop") && Server::all().count() > 1)
+        .then(|| Obstacle::StopsAllServers(unit.name.clone()))
 }
 
 /// Drop-ins apply in the order of their names.
@@ -94,7 +107,8 @@ pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
     RealDisk.create_dir_all(dir).at(dir)?;
     durable::replace(&path, 0o644, None, text.as_bytes()).at(&path)?;
     systemctl(&["daemon-reload"])?;
-    match show(unit)?.get("ExecStart").contains(&unit::start_command(directory)) {
+    let command = unit::start_command(directory);
+    match !text.contains(&command) || show(unit)?.get("ExecStart").contains(&command) {
         true => Ok(()),
         false => Err(Error::Overridden { unit: unit.into() }),
     }
@@ -108,10 +122,9 @@ pub fn remove_drop_in(unit: &str) -> Result<()> {
     systemctl(&["daemon-reload"]).map(drop)
 }
 
-pub fn restart(unit: &str) -> Result<()> {
+pub fn start(unit: &str) -> Result<()> {
     // Failed starts may have exhausted the start limit. This fails if the unit is not loaded.
     _ = systemctl(&["reset-failed", "--", unit]);
-    systemctl(&["try-restart", ONLY_THIS_UNIT, "--", unit])?;
     systemctl(&["start", "--", unit]).map(drop)
 }
 

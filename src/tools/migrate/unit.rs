@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use super::debian;
+use super::error::Obstacle;
 use super::invocation::Invocation;
 use crate::config::jvm_options::split_argfile;
 use crate::tools::install::launcher;
@@ -9,6 +11,19 @@ use crate::tools::running::Variables;
 
 /// What may stand between a unit and its server without being a supervisor.
 const WRAPPERS: [&str; 6] = ["sh", "bash", "dash", "su", "runuser", "sudo"];
+/// What `ExecStart` may run that does nothing but start the JVM.
+const JVM_COMMANDS: [&str; 3] = ["java", "kafka-run-class.sh", "kafka-run-class"];
+/// The server exits with this code if a thread hangs, whereas Java keeps running.
+pub const RESTART: &str = "RestartForceExitStatus=1\n";
+
+/// How a unit starts the server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// Through a launch script with a forwarder, so its commands stay.
+    Forwarded,
+    Jvm,
+    DebiansInitScript,
+}
 
 pub struct Unit {
     pub name: String,
@@ -30,21 +45,41 @@ impl Unit {
         self.all(name).next().unwrap_or_default()
     }
 
-    /// Whether the unit exists only to run the server. `ancestors` are the programs of the server's
-    /// ancestors within the unit, and `others` counts the unit's remaining processes.
-    pub fn is_dedicated(&self, ancestors: &[PathBuf], others: usize) -> bool {
+    /// Why a restart would affect more than the server. `ancestors` are the programs of the
+    /// server's ancestors within the unit, and `others` counts the unit's remaining processes.
+    pub fn obstacle(&self, ancestors: &[PathBuf], others: usize) -> Option<Obstacle> {
         let is_wrapper = |program: &PathBuf| WRAPPERS.iter().any(|it| program.ends_with(it));
         // Otherwise the server may be a leftover of a script such as rc.local.
         let is_managed = self.get("MainPID") != "0" || !self.get("ExecStop").is_empty();
-        let is_permanent = self.get("Transient") != "yes" && self.get("DynamicUser") != "yes";
-        // systemd would stop a unit with `BindsTo`, and never start it again.
-        let is_separate = others == 0 && self.get("BoundBy").is_empty();
         let has_one_command = self.all("ExecStart").count() == 1;
-        is_separate
-            && ancestors.iter().all(is_wrapper)
-            && is_managed
-            && is_permanent
-            && has_one_command
+        if others > 0 || !ancestors.iter().all(is_wrapper) || !is_managed || !has_one_command {
+            Some(Obstacle::OtherProcesses(self.name.clone()))
+        } else if self.get("Transient") == "yes" || self.get("DynamicUser") == "yes" {
+            Some(Obstacle::Transient(self.name.clone()))
+        } else {
+            // systemd would stop these units, and never start them again.
+            let bound = self.get("BoundBy");
+            (!bound.is_empty()).then(|| Obstacle::BoundBy(bound.into()))
+        }
+    }
+
+    /// The command line of a setting such as `ExecStart`.
+    pub fn command(&self, name: &'static str) -> &str {
+        let rest = self.get(name).split_once("argv[]=").unwrap_or_default().1;
+        rest.rsplit_once(" ; ignore_errors=").unwrap_or_default().0
+    }
+
+    /// `None` for a command of the operator's own that reaches no forwarder.
+    pub fn start(&self, is_forwarded: bool, has_debians_script: bool) -> Option<Start> {
+        let mut words = self.command("ExecStart").split(' ').map(Path::new);
+        let program = words.find(|it| !it.ends_with("env"))?;
+        if JVM_COMMANDS.iter().any(|it| program.ends_with(it)) && self.get("Type") != "forking" {
+            Some(Start::Jvm)
+        } else if has_debians_script && program == Path::new(debian::INIT_SCRIPT) {
+            Some(Start::DebiansInitScript)
+        } else {
+            is_forwarded.then_some(Start::Forwarded)
+        }
     }
 
     pub fn environment_files(&self) -> Vec<PathBuf> {
@@ -52,12 +87,24 @@ impl Unit {
         entries.filter_map(|it| Some(it.rsplit_once(" (ignore_errors=")?.0.into())).collect()
     }
 
-    /// `files` are the contents of its environment files.
-    pub fn environment(&self, files: impl Iterator<Item = String>) -> Variables {
+    /// `None` if `systemctl show` has mangled a value with a space: systemd 219 does not quote it,
+    /// and 239 prints `[unprintable]`.
+    pub fn shown_environment(&self) -> Option<Vec<String>> {
         let entries = split_argfile(self.get("Environment"));
-        let pairs = entries.iter().filter_map(|entry| entry.split_once('='));
-        let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        pairs.chain(files.flat_map(|text| parse_environment_file(&text))).collect()
+        let is_intact = |it: &String| it.split_once('=').is_some_and(|(name, _)| is_name(name));
+        entries.iter().all(is_intact).then_some(entries)
+    }
+
+    /// Its name on D-Bus.
+    pub fn object_path(&self) -> String {
+        let escape = |byte: u8| match byte.is_ascii_alphabetic() {
+            true => char::from(byte).to_string(),
+            false => format!("_{byte:02x}"),
+        };
+        format!(
+            "/org/freedesktop/systemd1/unit/{}",
+            String::from_iter(self.name.bytes().map(escape))
+        )
     }
 
     /// The variables that `ExecStart` expands to JVM options, in order.
@@ -71,51 +118,92 @@ impl Unit {
         names.filter(holds_options).map(str::to_owned).collect()
     }
 
-    /// `ExecStartPre` remains, because it may provide directories or secrets. So does
-    /// `ExecStopPost`, which may undo it, and then `ExecStartPost`, which that may undo as well.
-    fn cleared_settings(&self) -> &'static [&'static str] {
-        match self.get("ExecStopPost") {
-            "" => &["ExecStartPost", "ExecReload", "ExecStop"],
-            _ => &["ExecReload", "ExecStop"],
-        }
-    }
-
-    /// The commands that the drop-in removes, as `ExecStop=COMMAND`.
-    pub fn dropped_commands(&self) -> Vec<String> {
-        let mut commands = Vec::new();
-        for name in self.cleared_settings() {
-            let entries = self.all(name).filter_map(|it| it.split_once("argv[]="));
-            let entries = entries.filter_map(|(_, it)| it.rsplit_once(" ; ignore_errors="));
-            commands.extend(entries.map(|(command, _)| format!("{name}={command}")));
-        }
-        commands
-    }
-
-    /// What Java's launcher did by itself, such as changing the user, the unit must do now.
-    pub fn drop_in(&self, directory: &Path, java: &Invocation) -> String {
-        let mut text = format!(
+    /// `pid_file` is that of the launch script, if it names Java.
+    pub fn drop_in(
+        &self,
+        start: Start,
+        directory: &Path,
+        java: &Invocation,
+        pid_file: Option<&Path>,
+    ) -> String {
+        let service = match start {
+            Start::Forwarded => self.restart_settings(pid_file),
+            Start::Jvm => format!(
+                "ExecStart=\nExecStart={}\n{}",
+                start_command(directory),
+                self.restart_settings(None)
+            ),
+            Start::DebiansInitScript => debian_settings(directory, java),
+        };
+        format!(
             "# Written by 'ironkeeper migrate'. 'ironkeeper migrate --rollback' removes it.\n\
-             [Unit]\nRequiresMountsFor={}\n\n\
-             [Service]\nType=simple\nPIDFile=\nRemainAfterExit=no\nKillMode=control-group\n\
-             ExecStart=\nExecStart={}\n",
-            directory.display(),
-            start_command(directory)
-        );
-        text.extend(self.cleared_settings().iter().map(|name| format!("{name}=\n")));
-        let account = &java.account;
-        if account.uid != 0 && ["", "0", "root"].contains(&self.get("User")) {
-            let groups = Vec::from_iter(account.groups.iter().map(u32::to_string)).join(" ");
-            text += &format!("User={}\nGroup={}\n", account.uid, account.gid);
-            text += &format!("SupplementaryGroups={groups}\nPermissionsStartOnly=yes\n");
-        }
-        if self.get("LimitNOFILE").parse().is_ok_and(|limit: u64| limit < java.open_files) {
-            text += &format!("LimitNOFILE={}\n", java.open_files);
-        }
-        if u32::from_str_radix(self.get("UMask"), 8) != Ok(java.umask) {
-            text += &format!("UMask={:04o}\n", java.umask);
-        }
-        text
+             [Unit]\nRequiresMountsFor={}\n\n[Service]\n{service}",
+            directory.display()
+        )
     }
+
+    /// systemd restarts only a main process that it knows. An init script's unit has none.
+    fn restart_settings(&self, pid_file: Option<&Path>) -> String {
+        let is_plain = |path: &&str| path.chars().all(launcher::is_plain) && !path.contains("..");
+        match self.get("Type") {
+            "forking" if self.get("PIDFile").is_empty() && self.get("GuessMainPID") == "no" => {
+                let file = pid_file.and_then(Path::to_str).filter(is_plain);
+                file.map(|it| format!("PIDFile={it}\n{RESTART}")).unwrap_or_default()
+            }
+            "oneshot" => String::new(),
+            _ if self.get("MainPID") == "0" => String::new(),
+            _ => RESTART.into(),
+        }
+    }
+}
+
+/// Does what Debian's init script does, which calls no launch script.
+fn debian_settings(directory: &Path, java: &Invocation) -> String {
+    let Invocation { account, open_files, umask, .. } = java;
+    let groups = Vec::from_iter(account.groups.iter().map(u32::to_string)).join(" ");
+    format!(
+        "Type=simple\nPIDFile=\nRemainAfterExit=no\nKillMode=control-group\n\
+         RuntimeDirectory=zookeeper\nEnvironment=ZOOPIDFILE=/run/zookeeper/zookeeper.pid\n\
+         ExecStart=\nExecStart=/bin/sh -c 'echo $$$$ > $$ZOOPIDFILE; exec {}'\nExecStop=\n\
+         User={}\nGroup={}\nSupplementaryGroups={groups}\nPermissionsStartOnly=yes\n\
+         LimitNOFILE={open_files}\nUMask={umask:04o}\n{RESTART}",
+        start_command(directory),
+        account.uid,
+        account.gid
+    )
+}
+
+/// `entries` are those of `Environment`, and `files` the contents of the environment files.
+pub fn environment(entries: &[String], files: impl Iterator<Item = String>) -> Variables {
+    let pairs = entries.iter().filter_map(|entry| entry.split_once('='));
+    let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    pairs.chain(files.flat_map(|text| parse_environment_file(&text))).collect()
+}
+
+/// The strings in the output of `busctl`, which has the syntax of C.
+pub fn parse_strings(output: &[u8]) -> Option<Vec<String>> {
+    let (mut strings, mut bytes) = (Vec::new(), output.iter().copied());
+    while bytes.any(|byte| byte == b'"') {
+        let mut string = Vec::new();
+        loop {
+            string.push(match bytes.next()? {
+                b'"' => break,
+                b'\\' => match bytes.next()? {
+                    b'n' => b'\n',
+                    b'r' => b'\r',
+                    b't' => b'\t',
+                    first @ b'0'..=b'3' => {
+                        let digits = [first, bytes.next()?, bytes.next()?];
+                        u8::from_str_radix(str::from_utf8(&digits).ok()?, 8).ok()?
+                    }
+                    other => other.is_ascii_punctuation().then_some(other)?,
+                },
+                other => other,
+            });
+        }
+        strings.push(String::from_utf8(string).ok()?);
+    }
+    Some(strings)
 }
 
 fn is_name(text: &str) -> bool {
@@ -174,7 +262,8 @@ mod tests {
     #[test]
     fn environment_files_are_not_shell_scripts() {
         let file = "#A='\nexport B=1\nC = $A \"x\" \r\nD=\"1 \\\n2\n\\$\\3\"\nE='\\' 1\\\n2";
-        let found = unit("Environment=\"A=1 2\" C=3").environment([file.to_owned()].into_iter());
+        let entries = unit("Environment=\"A=1 2\" C=3").shown_environment().unwrap();
+        let found = environment(&entries, [file.to_owned()].into_iter());
         let found = Vec::from_iter(found.iter().map(|(name, value)| format!("{name}={value}")));
         assert_eq!(found, ["A=1 2", "C=$A \"x\"", "D=1 2\n$\\3", "E=\\12"]);
     }
@@ -182,11 +271,47 @@ mod tests {
     #[test]
     fn a_unit_with_another_purpose_is_not_taken_over() {
         let simple = unit("MainPID=7\nExecStart=a");
-        assert!(simple.is_dedicated(&["/bin/bash".into()], 0));
-        assert!(unit("MainPID=0\nExecStart=a\nExecStop=b").is_dedicated(&[], 0));
-        assert!(!simple.is_dedicated(&["/usr/bin/python3".into()], 0));
-        assert!(!simple.is_dedicated(&[], 1));
-        assert!(!unit("MainPID=0\nExecStart=/etc/rc.local").is_dedicated(&[], 0));
-        assert!(!unit("MainPID=7\nExecStart=a\nTransient=yes").is_dedicated(&[], 0));
+        let shared = Some(Obstacle::OtherProcesses("a.service".into()));
+        assert_eq!(simple.obstacle(&["/bin/bash".into()], 0), None);
+        assert_eq!(simple.obstacle(&["/usr/bin/python3".into()], 0), shared);
+        assert_eq!(simple.obstacle(&[], 1), shared);
+        for (properties, expected) in [
+            ("MainPID=0\nExecStop=b", None),
+            ("MainPID=0", shared),
+            ("MainPID=7\nTransient=yes", Some(Obstacle::Transient("a.service".into()))),
+            ("MainPID=7\nBoundBy=b.service", Some(Obstacle::BoundBy("b.service".into()))),
+        ] {
+            assert_eq!(unit(&format!("ExecStart=a\n{properties}")).obstacle(&[], 0), expected);
+        }
+    }
+
+    #[test]
+    fn a_mangled_environment_is_not_trusted() {
+        assert_eq!(unit("Environment=A=1 [unprintable]").shown_environment(), None);
+        assert_eq!(unit("Environment=A=-Xmx1g -Da=b").shown_environment(), None);
+        let output = br#"as 2 "A=-Xmx1g -Da=\"b\\" "B=\303\251\t""#;
+        assert_eq!(parse_strings(output).unwrap(), ["A=-Xmx1g -Da=\"b\\", "B=\u{e9}\t"]);
+    }
+
+    #[test]
+    fn only_a_known_command_is_replaced() {
+        for (command, is_forwarded, is_stock, expected) in [
+            ("/usr/bin/env java Main", true, false, Some(Start::Jvm)),
+            ("/bin/sh -c mount /data; java Main", false, true, None),
+            ("/usr/local/bin/run-zookeeper", true, true, Some(Start::Forwarded)),
+            ("/etc/init.d/zookeeper start", false, true, Some(Start::DebiansInitScript)),
+            ("/etc/init.d/zookeeper start", false, false, None),
+        ] {
+            let unit = unit(&format!("ExecStart={{ argv[]={command} ; ignore_errors=no }}"));
+            assert_eq!(unit.start(is_forwarded, is_stock), expected, "{command}");
+        }
+    }
+
+    #[test]
+    fn a_restart_is_forced_only_where_systemd_supports_it() {
+        let settings = |it| unit(it).restart_settings(Some("/a.pid".as_ref()));
+        assert_eq!(settings("Type=forking\nMainPID=7"), RESTART);
+        assert_eq!(settings("Type=forking\nGuessMainPID=no"), format!("PIDFile=/a.pid\n{RESTART}"));
+        assert_eq!(settings("Type=oneshot"), "");
     }
 }

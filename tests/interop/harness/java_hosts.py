@@ -10,22 +10,32 @@ MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 # Stand-ins for the launchers, which pass options to the JVM in the same ways.
 APACHE = """
 . "$home/conf/java.env"
-config=$home/conf/zoo.cfg
+config=$home/conf/${2:-zoo.cfg}
+echo "Using config: $config" >&2
 pid=$(sed -n s/^dataDir=//p "$config")/zookeeper_server.pid
-run() { exec @JAVA@ -Dzookeeper.log.dir="$home/logs" $SERVER_JVMFLAGS @MAIN@ "$config"; }
+run() {
+  exec @JAVA@ -Dzookeeper.log.dir="$home/logs" -Dzookeeper.log.file=log $SERVER_JVMFLAGS \\
+    @MAIN@ "$config"
+}
 case $1 in
   start-foreground) run ;;
   start) run &> "$home/logs/java.out" < /dev/null & echo -n $! > "$pid" ;;
   stop) kill "$(cat "$pid")" && rm "$pid" ;;
 esac
 """
-KAFKA = 'exec @JAVA@ -Dkafka.logs.dir="$home/logs" $KAFKA_OPTS @MAIN@ "$1"'
+KAFKA = """
+run() { exec @JAVA@ -Dkafka.logs.dir="$home/logs" $KAFKA_OPTS @MAIN@ "$1"; }
+[ "$1" = -daemon ] || run "$1"
+run "$2" &> "$home/logs/zookeeper.out" < /dev/null &
+"""
 PULSAR = """
 . "$home/conf/pulsar_env.sh"
 cd "$home"
 exec @JAVA@ -Dzookeeper.4lw.commands.whitelist='*' -Dpulsar.log.dir="$home/logs" \\
-  $PULSAR_EXTRA_OPTS @MAIN@ "$home/conf/zookeeper.conf"
+  $PULSAR_EXTRA_OPTS @MAIN@ "${PULSAR_ZK_CONF:-$home/conf/zookeeper.conf}"
 """
+NAMES = {APACHE: "zkServer.sh", KAFKA: "zookeeper-server-start.sh", PULSAR: "pulsar"}
+# A link to the launcher.
 START = "/opt/java/bin/launch"
 FORKING = f"Type=forking\nExecStart={START} start\nExecStop={START} stop"
 
@@ -63,7 +73,7 @@ LAYOUTS = {
     ),
     "pulsar": Layout(
         PULSAR,
-        f"User=zookeeper\nExecStart={START}",
+        f"User=zookeeper\nExecStart={START} zookeeper",
         "/opt/java/conf/zookeeper.conf",
         "/opt/java/conf/pulsar_env.sh",
         "PULSAR_EXTRA_OPTS",
@@ -91,6 +101,7 @@ class JavaHost:
         layout, write = self.layout, self.machine.write
         java = shlex.join(map(str, zk.java(zk.classpath(version))))
         script = layout.script.replace("@JAVA@", f"{java} {flags}").replace("@MAIN@", MAIN)
+        self.machine.run(f"ln -sf {NAMES.get(layout.script, 'unknown')} {START}")
         write(START, f"#!/bin/bash\nhome=/opt/java/bin/..\n{script}\n")
         data = "" if "dataDir" in settings else "dataDir=data\n"
         write(layout.config, f"{data}clientPort=2181\nadmin.enableServer=false\n{settings}\n")

@@ -80,9 +80,10 @@ END
 cat > bin/zkServer.sh <<'END'
 #!/bin/bash -e
 cd /opt/apache-zookeeper-3.9.5-bin
+echo "Using config: $PWD/conf/zoo.cfg" >&2
 case $1 in
   start)
-    java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp 'lib/*' \\
+    java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp 'lib/*' -Dzookeeper.log.file=log \\
       org.apache.zookeeper.server.quorum.QuorumPeerMain $PWD/conf/zoo.cfg &> logs/out &
     echo $! > /var/lib/zookeeper/zookeeper_server.pid
     ;;
@@ -319,7 +320,8 @@ def test_migration_from_java_and_rollback(machines, network):
     client.create("/before", b"written by Java's clients")
     client.stop()
     client.close()
-    run_page("conf/docs/migration.md", machines, BEFORE)
+    # test_migrate.py runs the sections that remove Java.
+    run_page("conf/docs/migration.md", machines, BEFORE, lambda heading: "Remove" not in heading)
     outputs = run_on("ps -C java,ironkeeper -o comm=", members)
     assert outputs == ["java\n"] * 3, "every machine must run Java again"
 

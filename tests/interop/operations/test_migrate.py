@@ -9,12 +9,12 @@ import pytest
 from kazoo.client import KazooClient
 
 import wire
-from harness import ensembles, tree, zk
+from harness import ensembles, releases, tree, zk
 from harness.admin_server import digest
 from harness.certificates import CertificateAuthority
 from harness.client_tls import NETTY
-from harness.java_hosts import LAYOUTS, START, JavaHost, Layout
-from harness.machines import Machine
+from harness.java_hosts import APACHE, KAFKA, LAYOUTS, START, JavaHost, Layout
+from harness.machines import Machine, run_page
 
 pytestmark = [pytest.mark.usefixtures("only_ours"), pytest.mark.timeout(900)]
 alone = pytest.mark.parametrize("size", [1], indirect=True)
@@ -30,7 +30,8 @@ SASL = (
 )
 DROP_IN = "/etc/systemd/system/zookeeper.service.d/zz-ironkeeper.conf"
 SAVED = "/opt/ironkeeper/etc/adopted/saved.options"
-RESTART = "/opt/ironkeeper/bin/zkServer.sh restart"
+RESTART = f"{START} restart"
+PID_FILE = "/opt/java/data/zookeeper_server.pid"
 
 
 @pytest.fixture
@@ -91,8 +92,9 @@ def assert_refused(host, message, options="--allow-downtime", program="java"):
 
 def assert_round_trip(host):
     """The server must require SASL."""
-    files = "find /opt/java/{bin,conf} /etc/zookeeper -printf '%p %C@\\n' || true"
-    before = host.machine.run(files)
+    files = "find /opt/java/conf /etc/zookeeper -printf '%p %C@\\n' || true"
+    scripts = "find /opt/java/bin -type f -printf '%p %m %u:%g ' -exec md5sum {} ';' | sort"
+    before, original = host.machine.run(files), host.machine.run(scripts)
     host.wait("java")
     assert (write_and_count(host, True), accepts_anonymous(host)) == (1, False)
     assert SECRET not in host.migrate()
@@ -106,6 +108,7 @@ def assert_round_trip(host):
     assert "Mode: standalone" in host.machine.run("/opt/ironkeeper/bin/zkServer.sh status")
     host.roll_back()
     assert "Nothing to roll back" in host.roll_back()
+    assert host.machine.run(scripts) == original
     host.wait("java")
     assert (write_and_count(host, True), accepts_anonymous(host)) == (3, False)
 
@@ -133,6 +136,8 @@ def test_a_layout_keeps_its_data_and_its_refusals(new_host, layout):
     assert_round_trip(host)
     assert host.machine.run(broker) == pid
     assert_later_edits_apply(host)
+    if layout == "forking":
+        assert int(host.machine.run(f"cat {PID_FILE}")) == host.wait("ironkeeper")
     if layout == "script":
         assert_refused(host, "outdated", "--rollback --allow-downtime", "ironkeeper")
         host.machine.run("/opt/ironkeeper/bin/zkServer.sh stop")
@@ -159,7 +164,7 @@ def test_variations_in_combination(new_host, name):
     host.machine.write("/opt/java/conf/arguments", f"{sources['argfile']}\n")
     host.machine.write("/opt/java/conf/jaas.conf", JAAS)
     exports = f'export LC_ALL=C.UTF-8 JAVA_TOOL_OPTIONS="{sources["tool"]}"'
-    host.machine.run(f"sed -i '1a {exports}' {START}")
+    host.machine.run(f"sed -i --follow-symlinks '1a {exports}' {START}")
     host.set_options(sources["variable"])
     host.start()
     assert_round_trip(host)
@@ -189,7 +194,7 @@ def test_a_session_secret_prevents_both_directions(new_host):
 
 @pytest.mark.long
 @alone
-def test_debians_package(debian_packages, lab, new_host):
+def test_debians_package(debian_packages, lab, new_host, machines, network):
     for file in debian_packages:
         shutil.copy(file, lab.directory / "shared/zoo1/root")
     host = new_host(Layout("", "Debian's", "", "/etc/default/zookeeper", "JAVA_OPTS"))
@@ -205,12 +210,40 @@ def test_debians_package(debian_packages, lab, new_host):
     host.set_options(SASL)
     host.start()
     assert_round_trip(host)
-    assert "purging them deletes the data" in host.migrate("--dry-run --allow-downtime")
+    assert "zookeeper" not in host.machine.run("apt-mark showhold")
+    assert "ExecStart=/etc/init.d/zookeeper start" in host.migrate("--dry-run --allow-downtime")
     assert_later_edits_apply(host)
+    assert "purging them deletes the data" in host.migrate()
+    assert "zookeeper\nzookeeperd\n" in host.machine.run("apt-mark showhold")
+    assert int(host.machine.run("cat /run/zookeeper/zookeeper.pid")) == host.wait("ironkeeper")
     assert not has_admin_server(host)
     host.machine.run(f"sed -i /create2/d {SAVED}")
     host.start()
     assert_refused(host, "Java may lose", "--rollback --allow-downtime", "ironkeeper")
+    remove_java(machines, "Debian's packages")
+    cut_power(host, machines, network, lab)
+    host.machine.run("systemctl is-enabled zookeeper; systemctl start zookeeper")
+    assert host.machine.run("cat /var/lib/zookeeper/myid") == "1\n"
+    assert write_and_count(host) == 5
+
+
+def remove_java(machines, section):
+    sections = [f"### Remove {section}", "### Remove the JRE"]
+    run_page("conf/docs/migration.md", machines, wanted=sections.__contains__)
+    machines["zoo1"].run("! type java")
+
+
+@pytest.mark.long
+@alone
+def test_the_removal_of_apaches_tarball(new_host, machines, network, lab):
+    host = serving(new_host(LAYOUTS["forking"]))
+    host.migrate()
+    host.machine.run("ln -s java /opt/apache-zookeeper-3.9.5-bin; rm -f /var/lib/man-db/auto-update")
+    remove_java(machines, "Apache's tarball")
+    cut_power(host, machines, network, lab)
+    assert write_and_count(host) == 2
+    assert "not migrated" in host.machine.run(f"! {START} stop other.cfg")
+    assert "Already migrated" in host.migrate("")
 
 
 @alone
@@ -232,6 +265,7 @@ def test_nothing_is_stopped_in_doubt(new_host):
     assert "can be migrated" in host.migrate("--dry-run --allow-downtime")
     run("touch -d yesterday /opt/java/conf/zoo.cfg")
     assert_refused(host, "Changed since Java started")
+    assert "can be migrated" in host.migrate("--dry-run --allow-downtime --assume-unchanged")
     assert "ironkeeper" not in run("ls -A /opt; systemctl cat zookeeper | grep ExecStart")
 
 
@@ -300,9 +334,8 @@ def test_paired_commands_of_a_unit_remain(new_host, setting):
     simple = LAYOUTS["simple"]
     commands = f"{setting}=+mkdir /run/held\nExecStopPost=+rmdir /run/held\nExecReload=echo a b"
     host = serving(new_host(Layout(simple.script, f"{simple.service}\n{commands}")))
-    plan = host.migrate()
-    assert "no longer run ExecReload=echo a b\n" in plan
-    assert "/run/held" not in plan
+    assert "Replacing" not in host.migrate()
+    host.machine.run("systemctl reload zookeeper")
     host.machine.run("systemctl restart zookeeper; test -d /run/held")
     host.wait("ironkeeper")
     host.roll_back()
@@ -333,8 +366,11 @@ def test_a_rollback_keeps_later_restrictions(new_host):
 @pytest.mark.long
 @alone
 def test_an_environment_file_that_only_root_reads_is_named(new_host):
-    script = LAYOUTS["simple"].script.replace("exec ", "exec runuser -u zookeeper -- ")
-    host = serving(new_host(Layout(script, f"ExecStart={START} start-foreground")))
+    host = new_host(Layout(APACHE, f"ExecStart={START} start-foreground"))
+    host.install()
+    host.machine.run(f"sed -i --follow-symlinks 's/exec /&runuser -u zookeeper -- /' {START}")
+    host.start()
+    host.wait("java")
     for mode in "600", "640":
         host.machine.run(f"cd /opt/java/conf; chown root:zookeeper java.env; chmod {mode} java.env")
         plan = host.migrate("--dry-run --allow-downtime")
@@ -364,16 +400,16 @@ def test_a_deleted_working_directory_is_named(new_host):
 def test_ironkeeper_returns_if_java_is_gone(new_host):
     host = serving(new_host(LAYOUTS["forking"]))
     host.migrate()
-    host.machine.run(f"rm {START}")
+    host.machine.run(f"sed -i --follow-symlinks '2a exit 1' {START}")
     assert "IronKeeper serves again" in host.roll_back(code=1)
     assert write_and_count(host) == 2
 
 
 @pytest.mark.long
 @alone
-def test_another_supervisor_gets_a_command_line(new_host):
-    service = f"User=zookeeper\nExecStart=timeout 1h {START} start-foreground"
-    host = serving(new_host(Layout(LAYOUTS["simple"].script, service)))
+def test_an_unknown_launcher_gets_a_command_line(new_host):
+    host = serving(new_host(Layout(f"true\n{APACHE}", LAYOUTS["simple"].service)))
+    assert_refused(host, "Downtime", "")
     command = assert_refused(host, "Unknown supervisor").splitlines()[-2]
     host.machine.run(f"systemctl stop zookeeper; systemd-run --uid zookeeper {command}")
     host.wait("ironkeeper")
@@ -398,6 +434,8 @@ def test_one_of_several_servers_is_chosen(new_host):
     assert "its own --directory" in host.migrate(f"--allow-downtime --pid {second}", REFUSED)
     host.migrate(f"--allow-downtime --pid {second} --directory /opt/second")
     host.roll_back()
+    host.machine.run("systemctl restart second")
+    assert "Already migrated" in host.migrate("--directory /opt/second")
     assert sorted(host.machine.run("ps -C java,ironkeeper -o comm=").split()) == [
         "ironkeeper",
         "java",
@@ -414,7 +452,7 @@ def cut_power(host, machines, network, lab):
 
 @pytest.mark.long
 @alone
-@pytest.mark.parametrize("verb", ["daemon-reload", "try-restart"])
+@pytest.mark.parametrize("verb", ["stop", "daemon-reload", "start"])
 @pytest.mark.parametrize("reboots", [False, True])
 def test_an_interrupted_switch_is_repeated(new_host, machines, network, lab, verb, reboots):
     host = serving(new_host(LAYOUTS["runuser"]))
@@ -595,3 +633,119 @@ def test_an_adopted_link_can_be_pointed_at_ironkeeper(new_host):
     host.start("/opt/java/bin/zkServer.sh restart")
     host.wait("ironkeeper")
     assert write_and_count(host) == 2
+
+
+WRAPPER = f"""#!/bin/sh -e
+mountpoint -q data || mount --bind /srv/volume data
+export SERVER_JVMFLAGS="-Xmx99m -Dzookeeper.4lw.commands.whitelist=ruok"
+exec runuser -u zookeeper -- {START} start-foreground
+"""
+
+
+def serving_through_a_wrapper(new_host):
+    host = new_host(Layout(APACHE, "ExecStart=/bin/sh /srv/wrapper\nRestart=on-abnormal"))
+    host.machine.write("/srv/wrapper", WRAPPER)
+    host.machine.run("install -d -o zookeeper /srv/volume; chown zookeeper /opt/java/bin")
+    return serving(host)
+
+
+def answers_ruok(host):
+    host.wait("ironkeeper")
+    return host.machine.run("exec 3<> /dev/tcp/127.0.0.1/2181; echo ruok >&3; cat <&3") == "imok"
+
+
+def assert_the_wrapper_applies(host):
+    assert answers_ruok(host)
+    host.machine.run("systemctl stop zookeeper; umount /opt/java/data; sed -i /ruok/d /srv/wrapper")
+    host.start()
+    assert not answers_ruok(host)
+    assert write_and_count(host) == 2
+
+
+def assert_an_upgrade_names_the_right_directory(host):
+    output = host.machine.run("! /root/unpacked/ironkeeper install /opt/java")
+    assert "ironkeeper install /opt/ironkeeper" in output
+
+
+@alone
+def test_a_migration_lasts(new_host):
+    host = serving_through_a_wrapper(new_host)
+    run = host.machine.run
+    run(f"cp {START} /root/original")
+    assert host.migrate().endswith("/opt/ironkeeper/bin/ironkeeper --help\n")
+    assert "Mode: standalone" in run(f"sh {START} status zoo.cfg")
+    assert "ironkeeper" not in run(f"touch /opt/java/conf/other.cfg; {START} print-cmd other.cfg")
+    assert_an_upgrade_names_the_right_directory(host)
+    run(f"cp /root/original {START}")
+    assert "Added the forwarder" in host.migrate("")
+    assert_the_wrapper_applies(host)
+    # Exits once with the watchdog's code.
+    run("touch /run/fail; sed -i '1a ! rm /run/fail || exit 1' /srv/wrapper")
+    host.start()
+    assert write_and_count(host) == 3
+
+
+@pytest.mark.long
+@alone
+@pytest.mark.parametrize("is_completed", [False, True])
+def test_a_migration_by_0_4_0(new_host, lab, is_completed):
+    shutil.copy(releases.binary(releases.COMMITS["0.4.0"]), lab.directory / "shared/old")
+    host = serving_through_a_wrapper(new_host)
+    host.machine.run("/mnt/old migrate --allow-downtime")
+    assert_an_upgrade_names_the_right_directory(host)
+    if is_completed:
+        pid = host.wait("ironkeeper")
+        assert "with --allow-downtime" in host.migrate("")
+        assert host.wait("ironkeeper") == pid
+        host.migrate()
+        assert_the_wrapper_applies(host)
+    host.roll_back()
+    host.start()
+    host.wait("java")
+    assert write_and_count(host) == 2 + is_completed
+
+
+@pytest.mark.long
+@alone
+def test_the_operator_restarts_under_another_supervisor(new_host):
+    service = f"User=zookeeper\nExecStart=timeout 1h {START} start-foreground"
+    host = serving(new_host(Layout(APACHE, service)))
+    assert_refused(host, "also runs other programs")
+    host.start()
+    host.wait("ironkeeper")
+    assert "Migrated" in host.migrate()
+    assert_refused(host, "Restart needed", "--rollback --allow-downtime", "ironkeeper")
+    host.start()
+    host.wait("java")
+    assert "Rolled back" in host.roll_back()
+    assert write_and_count(host) == 2
+
+
+@pytest.mark.long
+@alone
+def test_kafkas_scripts_start_and_stop_the_server(new_host):
+    host = new_host(Layout(KAFKA, "", LAYOUTS["kafka"].config))
+    host.install("dataDir=/tmp/zookeeper")
+    start = f"cd /opt/java; {START} -daemon conf/zookeeper.properties"
+    host.start(start)
+    assert write_and_count(host) == 1
+    assert "Data in a temporary directory" in host.migrate()
+    host.machine.run("""kill $(ps ax | grep java | grep QuorumPeerMain | awk '!/grep/ {print $1}')
+        while pgrep -x ironkeeper; do sleep 0.1; done""")
+    host.start(start)
+    host.wait("ironkeeper")
+    assert write_and_count(host) == 2
+
+
+@pytest.mark.long
+@alone
+def test_a_server_without_a_truststore(new_host):
+    host = new_host(LAYOUTS["simple"])
+    store = "ssl.keyStore.location=/srv/key.p12\nssl.keyStore.password=secret"
+    host.install(f"serverCnxnFactory={NETTY}\nssl.clientAuth=none\n{store}")
+    host.machine.run(f"""sed -i s/^clientPort/secureClientPort/ {host.layout.config}
+        keytool -genkeypair -keyalg RSA -dname CN=zoo1 -keystore /srv/key.p12 -storepass secret""")
+    host.start()
+    assert write_and_count(host, use_ssl=True, verify_certs=False) == 1
+    host.migrate()
+    assert "Mode: standalone" in host.machine.run(f"{START} status")

@@ -1,0 +1,61 @@
+//! The end of a migration's output: what the operator still has to do.
+
+use std::path::{Path, PathBuf};
+
+use super::record::{Record, Supervisor};
+use super::{debian, forwarder, release, saved, unit};
+use crate::cli::out;
+use crate::tools::running::{self, Server, Setup};
+
+/// Cleaned up at boot, or after some days.
+const TEMPORARY_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
+
+pub fn print(directory: &Path, record: &Record, server: &Server, mut tasks: Vec<String>) {
+    let home = directory.display();
+    tasks.extend(temporary_data(&server.setup));
+    if debian::is_installed() {
+        let first = match debian::unheld().join(" ").as_str() {
+            "" => String::new(),
+            names => format!("Run 'apt-mark hold {names}'. "),
+        };
+        tasks.push(format!(
+            "{first}Remove Debian's packages and the JRE only as in 'Remove Java' of \
+             {home}/docs/migration.md: purging them deletes the data"
+        ));
+    }
+    let is_forwarded = forwarder::has_launched(&record.scripts, &record.java);
+    match &record.supervisor {
+        Supervisor::Script if !is_forwarded => {
+            tasks.push(format!("Make whatever started Java run {home}/bin/zkServer.sh instead"));
+        }
+        Supervisor::Systemd { drop_in, .. } if drop_in.contains(unit::RESTART) => {}
+        _ => tasks.push(
+            "Make sure that something restarts the server if it exits, as it does when a thread \
+             hangs"
+                .into(),
+        ),
+    }
+    let mut saved = Vec::from_iter(saved::among(directory, server.setup.properties()).into_keys());
+    saved.retain(|name| running::is_setting(name) && name != release::CREATE2);
+    saved.retain(|name| !record.added.contains(&format!("-D{name}")));
+    if !saved.is_empty() {
+        let (file, names) = (saved::path(directory), saved.join(", "));
+        tasks.push(format!("From now on, change or remove these in {}: {names}", file.display()));
+    }
+    if is_forwarded {
+        tasks.push("Repeat this command whenever an upgrade replaces Java's launch script".into());
+    }
+    out!("\n{}", if tasks.is_empty() { "Nothing is left to do." } else { "To do:" });
+    tasks.iter().for_each(|task| out!("  - {task}."));
+    out!("Operator commands: {home}/bin/ironkeeper --help");
+}
+
+pub fn temporary_data(setup: &Setup) -> Option<String> {
+    let is_temporary = |dir: &PathBuf| TEMPORARY_DIRS.iter().any(|it| dir.starts_with(it));
+    let dir = setup.data_dirs().iter().flat_map(|it| it.canonicalize()).find(is_temporary)?;
+    Some(format!(
+        "Data in a temporary directory: the system may delete {}. Move it, and set dataDir and \
+         dataLogDir",
+        dir.display()
+    ))
+}
