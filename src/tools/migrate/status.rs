@@ -118,7 +118,7 @@ pub fn downtime(config: &Config, serving: &BTreeMap<i64, Status>) -> Option<Down
     if !config.distributed {
         return Some(Downtime::Standalone);
     }
-    if let Some((id, _)) = serving.iter().find(|(_, it)| it.release < Release([3, 7, 0])) {
+    if let Some((id, _)) = serving.iter().find(|(_, it)| it.release < Release([3, 5, 5])) {
         return Some(Downtime::OldVersion(*id));
     }
     let votes = |id| serving.get(&id).is_some_and(|it| ["leader", "follower"].contains(&&*it.mode));
@@ -146,7 +146,9 @@ mod tests {
             (1, "3.8.0", "read-only", Some(Downtime::NoQuorum(vec![3]))),
             (1, "3.8.0", "standalone", Some(Downtime::NoQuorum(vec![3]))),
             (4, "3.8.0", "read-only", None),
-            (1, "3.6.4", "follower", Some(Downtime::OldVersion(1))),
+            (1, "3.6.3", "follower", None),
+            (1, "3.5.9", "follower", None),
+            (1, "3.5.4", "follower", Some(Downtime::OldVersion(1))),
         ] {
             config.server_id = Some(own);
             let modes = (1..).zip(["leader", "follower", third, "observer"]);
