@@ -31,7 +31,7 @@ use super::running::Server;
 use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
-use error::{Context, Error, Refusal, Result};
+use error::{Context, Downtime, Error, Refusal, Result};
 use plan::Plan;
 use record::{Record, Supervisor};
 use release::Release;
@@ -91,11 +91,10 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
     };
     let named = arguments.value("directory").unwrap_or(DEFAULT_DIRECTORY.into());
     // The path appears in a unit and in SERVER_JVMFLAGS, which has no quoting.
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
     let directory = path::absolute(&named)
         .ok()
-        .filter(|it| {
-            it.file_name().is_some() && it.to_string_lossy().chars().all(launcher::is_plain)
-        })
+        .filter(|it| it.file_name().is_some() && it.to_string_lossy().chars().all(is_plain))
         .ok_or_else(|| {
             UsageError::invalid("--directory", &named, "expected a path of letters, digits and ._-")
         })?;
@@ -177,6 +176,14 @@ fn migrate(options: &Options<'_>) -> Result<()> {
             out!("Dry run: an earlier migration would be resumed.");
             return Ok(());
         }
+        if switch.record.is_legacy {
+            out!("Dry run: the installation by 0.4.0 would be upgraded, and its unit restarted.");
+        }
+        for script in forwarder::find(&switch.record.java)? {
+            if forwarder::target(&script).is_none() {
+                out!("Dry run: the forwarder would be added to {}.", script.display());
+            }
+        }
         return print_already_migrated(&switch);
     }
     switch.record.survey()?;
@@ -233,13 +240,14 @@ fn restore_commands(switch: &mut Switch<'_>, options: &Options<'_>) -> Result<Op
     systemd::add_drop_in(&unit, &drop_in, switch.directory)?;
     let (original, Record { scripts, java, .. }) = (original?, &switch.record);
     let is_forwarded = forwarder::has_launched(scripts, java);
-    let Some(start) = original.start(is_forwarded, debian::has_stock_init_script()) else {
+    let start = original.start(is_forwarded, debian::has_stock_init_script());
+    let Some(start) = start.filter(|_| !systemd::stops_all_servers(&original)) else {
         return Ok(Some(format!(
             "Review 'systemctl cat {unit}': its own ExecStart and ExecStop no longer run. Move \
              whatever else they did to ExecStartPre and ExecStopPost"
         )));
     };
-    let drop_in = original.drop_in(start, switch.directory, java, None);
+    let drop_in = original.drop_in(start, switch.directory, java);
     out!("Restarting {unit} to complete the migration by release 0.4.0.");
     switch.record.zxid = status.last_transaction();
     switch.change_drop_in(unit, drop_in).map(|()| None)
@@ -324,6 +332,12 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
         }
         if is_complete && server.setup.config.session_secret_file().is_some() {
             return Err(Refusal::SecretBeforeRollback.into());
+        }
+        if let Supervisor::Systemd { unit, .. } = &switch.record.supervisor
+            && !options.allows_downtime
+            && systemd::stops_all_servers(&systemd::show(unit)?)
+        {
+            return Err(Refusal::Downtime(Downtime::StopsAllServers).into());
         }
         if let Some(status) = status::of(&server) {
             check_downtime(&server, options)?;

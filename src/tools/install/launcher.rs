@@ -27,6 +27,8 @@ pub(in crate::tools) struct Launcher {
     pub flags: Vec<String>,
     /// The variables that hold JVM options, besides Apache's.
     pub variables: Vec<String>,
+    /// Run before the files are sourced.
+    pub commands: Vec<String>,
 }
 
 impl Launcher {
@@ -42,6 +44,7 @@ impl Launcher {
             files: vec![config_dir.join("zookeeper-env.sh")],
             flags: Vec::new(),
             variables: Vec::new(),
+            commands: Vec::new(),
         }
     }
 
@@ -91,6 +94,7 @@ impl Launcher {
         for (name, value) in &self.defaults {
             lines.push(format!("[ -n \"${name}\" ] || export {name}={}", quoted(value)));
         }
+        lines.extend_from_slice(&self.commands);
         lines.join("\n") + "\n"
     }
 
@@ -105,11 +109,6 @@ impl Launcher {
         )?;
         Ok(dir)
     }
-}
-
-/// Whether a character needs no quoting in a script, a unit or `SERVER_JVMFLAGS`.
-pub fn is_plain(c: char) -> bool {
-    c.is_ascii_alphanumeric() || "/._-".contains(c)
 }
 
 /// One word for the shell.

@@ -93,6 +93,7 @@ pub enum Downtime {
     /// The other voters that were not seen to serve.
     NoQuorum(Vec<i64>),
     OldVersion(i64),
+    StopsAllServers,
 }
 
 impl Error {
@@ -172,7 +173,8 @@ const SECRET_BEFORE_ROLLBACK: &str = "Clients may lose their sessions: sessionSe
     but Java ignores it. Rotate every member to the entry 'java', and remove the setting. To \
     accept the loss instead, stop this server, and repeat the command";
 const RESTART_AS_USUAL: &str = "restart the server as usual, and repeat the command to verify it. \
-    A supervisor that bypasses Java's launch script needs this command line";
+    Any start through Java's launch script runs IronKeeper until you pass --rollback. A supervisor \
+    that bypasses the script needs this command line";
 const REPLACE_COMMAND: &str = "stop Java, start IronKeeper, and repeat the command to verify it. \
     Wherever Java is started, configure this command line";
 const UNREADABLE_LOG: &str = "Java may lose transactions: multi.create2Enabled is no longer \
@@ -257,13 +259,15 @@ impl fmt::Display for Obstacle {
             Self::NoPidFile => {
                 f.write_str("Java has neither a systemd unit of its own nor zkServer.sh's PID file")
             }
-            Self::UnknownLauncher => f.write_str("Java was not started by a known launch script"),
+            Self::UnknownLauncher => {
+                f.write_str("the script that started Java is unknown or read-only")
+            }
             Self::UserUnit(unit) => write!(f, "{unit} belongs to a user's service manager"),
             Self::Transient(unit) => write!(f, "{unit} is transient, or has a dynamic user"),
             Self::BoundBy(units) => write!(f, "BindsTo would stop {units} with the server"),
             Self::OtherProcesses(unit) => write!(f, "{unit} also runs other programs"),
             Self::StopsAllServers(unit) => {
-                write!(f, "the stop script of {unit} would stop the other servers of this host too")
+                write!(f, "the ExecStop of {unit} stops every server of this host, so remove it")
             }
         }
     }
@@ -277,9 +281,12 @@ impl fmt::Display for Downtime {
             Self::NoQuorum(ids) => {
                 write!(f, "no quorum would remain, because servers {ids:?} were not seen to serve")
             }
+            Self::StopsAllServers => {
+                f.write_str("the unit's ExecStop stops every server of this host")
+            }
             Self::OldVersion(id) => write!(
                 f,
-                "server {id} runs a release before 3.7, which must not serve clients together \
+                "server {id} runs a release before 3.5.5, which was not tested in an ensemble \
                  with IronKeeper. Upgrade it, or stop all clients until every member is switched"
             ),
         }

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::error::{Context, Result};
 use super::invocation::Invocation;
+use crate::base::sys;
+use crate::storage::disk;
 use crate::tools::install::launcher::quoted;
 use crate::tools::{durable, running};
 
@@ -74,7 +76,13 @@ pub fn find(java: &Invocation) -> Result<Vec<PathBuf>> {
     let scripts = homes.iter().flat_map(|home| names().map(|name| home.join("bin").join(name)));
     let scripts = scripts.flat_map(|it| it.canonicalize()).filter(|it| is_javas(it));
     let found = java.account.act(|| BTreeSet::from_iter(scripts)).at(&java.working_dir)?;
-    Ok(found.into_iter().collect())
+    // It may be immutable, or on a read-only file system.
+    let is_editable = |it: &PathBuf| {
+        let is_denied =
+            |e: std::io::Error| matches!(e.raw_os_error(), Some(libc::EPERM | libc::EROFS));
+        sys::check_access(disk::parent(it)).is_ok() && !sys::check_access(it).is_err_and(is_denied)
+    };
+    Ok(found.into_iter().filter(is_editable).collect())
 }
 
 fn is_javas(script: &Path) -> bool {
@@ -88,6 +96,19 @@ fn is_javas(script: &Path) -> bool {
 pub fn has_launched(scripts: &[PathBuf], java: &Invocation) -> bool {
     let mut kinds = scripts.iter().filter_map(|it| Kind::of(it));
     kinds.any(|kind| java.arguments.iter().any(|it| it.starts_with(kind.option)))
+}
+
+/// The PID file that Apache's script would use for `config`, according to `installation`'s helper.
+pub fn pid_file(
+    script: &Path,
+    config: &Path,
+    java: &Invocation,
+    installation: &Path,
+) -> Option<PathBuf> {
+    Kind::of(script).filter(|kind| kind.name == "apache")?;
+    let mut probe = java.command(installation.join("libexec/forward")).ok()?;
+    let output = probe.arg("probe").arg(script).arg("start").arg(config).output().ok()?;
+    Some(java.working_dir.join(str::from_utf8(&output.stdout).ok()?.lines().nth(1)?))
 }
 
 /// An installation that the script forwards to.

@@ -111,7 +111,9 @@ impl Plan {
         self.install(trial)?;
         self.add_missing_options(trial)?;
         let setup = self.predict(trial)?;
-        self.find_supervisor(&setup, directory)?;
+        let has_pid_file = self.find_pid_file(&setup, trial);
+        self.find_supervisor(has_pid_file, directory);
+        self.keep_limits();
         self.print(directory, is_dry_run)?;
         let differences =
             facts::differences(&self.expected_facts()?, &facts::of(&setup, &self.java.account)?);
@@ -174,30 +176,56 @@ impl Plan {
         self.invocation.predict(installation, &self.environment)
     }
 
-    fn find_supervisor(&mut self, setup: &Setup, directory: &Path) -> Result<()> {
+    /// Returns whether the file names Java.
+    fn find_pid_file(&mut self, setup: &Setup, trial: &Path) -> bool {
         let named =
             setup.variables.get("ZOOPIDFILE").filter(|it| !it.is_empty()).map(PathBuf::from);
         let pid_file = named.unwrap_or(setup.config.data_dir.join("zookeeper_server.pid"));
         self.pid_file = setup.working_dir.join(pid_file);
         let Server { account, process, .. } = &self.java;
-        let names_java =
-            |file: &Path| account.act(|| processes::listed(file) == Some(process.id)).at(file);
-        let has_pid_file = names_java(&self.pid_file)?;
+        let names_java = |file: &PathBuf| {
+            account.act(|| processes::listed(file)).is_ok_and(|it| it == Some(process.id))
+        };
+        if names_java(&self.pid_file) {
+            return true;
+        }
+        // An edited launch script may have chosen another file.
+        let config = setup.config_file();
+        let probe = |it: &PathBuf| forwarder::pid_file(it, &config, &self.invocation, trial);
+        let Some(file) = self.scripts.iter().filter_map(probe).find(names_java) else {
+            return false;
+        };
+        self.pid_file.clone_from(&file);
+        self.launcher.defaults.push(("ZOOPIDFILE", file));
+        true
+    }
+
+    /// An edited launch script may have set these. Only root can raise a hard limit.
+    fn keep_limits(&mut self) {
+        let Invocation { account, umask, open_files, .. } = &self.invocation;
+        let inherited = match &self.membership {
+            Membership::Dedicated(unit) => unit.get("UMask"),
+            Membership::Shared(_) | Membership::None => "022",
+        };
+        if u32::from_str_radix(inherited, 8) != Ok(*umask) {
+            self.launcher.commands.push(format!("umask {umask:04o}"));
+        }
+        if account.uid == 0 {
+            let raise =
+                format!("((EUID || $(ulimit -Hn) >= {open_files})) || ulimit -n {open_files}");
+            self.launcher.commands.push(raise);
+        }
+    }
+
+    fn find_supervisor(&mut self, has_pid_file: bool, directory: &Path) {
         // That is how Kafka's script, which writes no PID file, redirects the output with -daemon.
         let is_kafka_daemon = self.java.setup.config.property("kafka.logs.dir").is_some()
             && self.invocation.output.ends_with("zookeeper.out");
         let found = match &self.membership {
             Membership::Dedicated(unit) => {
-                // An edited launch script may have chosen the file that the unit waits for.
-                let awaited = PathBuf::from(unit.get("PIDFile"));
-                let is_writable = account.act(|| fs::File::options().append(true).open(&awaited));
-                if !has_pid_file && is_writable.at(&awaited)?.is_ok() && names_java(&awaited)? {
-                    self.launcher.defaults.push(("ZOOPIDFILE", awaited));
-                }
-                let pid_file = has_pid_file.then_some(self.pid_file.as_path());
                 self.start(unit).ok_or(Obstacle::UnknownLauncher).map(|start| Supervisor::Systemd {
                     unit: unit.name.clone(),
-                    drop_in: unit.drop_in(start, directory, &self.invocation, pid_file),
+                    drop_in: unit.drop_in(start, directory, &self.invocation),
                 })
             }
             Membership::Shared(obstacle) => Err(obstacle.clone()),
@@ -209,7 +237,6 @@ impl Plan {
             Ok(supervisor) => self.supervisor = supervisor,
             Err(obstacle) => self.obstacle = Some(obstacle),
         }
-        Ok(())
     }
 
     pub fn is_forwarded(&self) -> bool {

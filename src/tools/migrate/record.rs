@@ -163,6 +163,11 @@ impl Record {
             variables: map(json.at("variables"))?,
             output: text(json.at("output"))?.into(),
         };
+        // Release 0.4.0 did not record it.
+        let config = text(json.at("config"))
+            .or(java.arguments.last().filter(|it| !it.starts_with('@')).cloned())
+            .or(text(json.at("facts").at(facts::CONFIG_FILE)));
+        let config = java.working_dir.join(config?);
         Some(Self {
             is_complete: json.at("complete").is_true(),
             supervisor: match text(json.at("unit")) {
@@ -171,9 +176,7 @@ impl Record {
                 None => Supervisor::Script,
             },
             is_legacy: !json.at("keeps_commands").is_true(),
-            config: text(json.at("config"))
-                .or(text(json.at("facts").at(facts::CONFIG_FILE)))?
-                .into(),
+            config,
             scripts: texts(json.at("scripts"))?.into_iter().map(PathBuf::from).collect(),
             held: texts(json.at("held"))?,
             inherited: texts(json.at("inherited"))?,

@@ -270,6 +270,7 @@ impl Switch<'_> {
         let is_trusted = |it: &Server| [0, self.record.java.account.uid].contains(&it.account.uid);
         let is_recorded = |server: &Server| match &self.record.supervisor {
             Supervisor::Systemd { unit, .. } if systemd::is_in(&server.process, unit) => true,
+            _ if running::is_same_file(&server.setup.config_file(), &self.record.config) => true,
             _ => self.record.facts.get(facts::CONFIG_FILE).is_some_and(|file| {
                 running::is_same_file(&server.setup.config_file(), file.as_ref())
             }),

@@ -83,7 +83,8 @@ pub fn membership(server: &Process) -> Result<Membership> {
         Vec::from_iter(family.iter().skip(1).map(|it| it.program().unwrap_or_default()));
     let is_main = family.iter().any(|it| it.id.to_string() == unit.get("MainPID"));
     let is_managed = is_main || !unit.get("ExecStop").is_empty();
-    Ok(match unit.obstacle(&ancestors, others).or_else(|| stops_all_servers(&unit)) {
+    let stops_all = || stops_all_servers(&unit).then(|| Obstacle::StopsAllServers(name.into()));
+    Ok(match unit.obstacle(&ancestors, others).or_else(stops_all) {
         None => Membership::Dedicated(unit),
         Some(obstacle) if is_managed => Membership::Shared(obstacle),
         Some(_) => Membership::None,
@@ -91,9 +92,8 @@ pub fn membership(server: &Process) -> Result<Membership> {
 }
 
 /// Kafka's stop script signals every ZooKeeper server, which may be a quorum.
-fn stops_all_servers(unit: &Unit) -> Option<Obstacle> {
-    (unit.command("ExecStop").contains("zookeeper-server-stop") && Server::all().count() > 1)
-        .then(|| Obstacle::StopsAllServers(unit.name.clone()))
+pub fn stops_all_servers(unit: &Unit) -> bool {
+    unit.command("ExecStop").contains("zookeeper-server-stop") && Server::all().count() > 1
 }
 
 /// Drop-ins apply in the order of their names.

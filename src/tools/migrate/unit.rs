@@ -118,20 +118,13 @@ impl Unit {
         names.filter(holds_options).map(str::to_owned).collect()
     }
 
-    /// `pid_file` is that of the launch script, if it names Java.
-    pub fn drop_in(
-        &self,
-        start: Start,
-        directory: &Path,
-        java: &Invocation,
-        pid_file: Option<&Path>,
-    ) -> String {
+    pub fn drop_in(&self, start: Start, directory: &Path, java: &Invocation) -> String {
         let service = match start {
-            Start::Forwarded => self.restart_settings(pid_file),
+            Start::Forwarded => self.restart_setting().into(),
             Start::Jvm => format!(
                 "ExecStart=\nExecStart={}\n{}",
                 start_command(directory),
-                self.restart_settings(None)
+                self.restart_setting()
             ),
             Start::DebiansInitScript => debian_settings(directory, java),
         };
@@ -143,17 +136,15 @@ impl Unit {
     }
 
     /// systemd restarts only a main process that it knows. An init script's unit has none.
-    fn restart_settings(&self, pid_file: Option<&Path>) -> String {
-        let is_plain = |path: &&str| path.chars().all(launcher::is_plain) && !path.contains("..");
-        match self.get("Type") {
+    fn restart_setting(&self) -> &'static str {
+        let is_tracked = match self.get("Type") {
+            "oneshot" => false,
             "forking" if self.get("PIDFile").is_empty() && self.get("GuessMainPID") == "no" => {
-                let file = pid_file.and_then(Path::to_str).filter(is_plain);
-                file.map(|it| format!("PIDFile={it}\n{RESTART}")).unwrap_or_default()
+                false
             }
-            "oneshot" => String::new(),
-            _ if self.get("MainPID") == "0" => String::new(),
-            _ => RESTART.into(),
-        }
+            _ => self.get("MainPID") != "0",
+        };
+        if is_tracked { RESTART } else { "" }
     }
 }
 
@@ -163,7 +154,8 @@ fn debian_settings(directory: &Path, java: &Invocation) -> String {
     let groups = Vec::from_iter(account.groups.iter().map(u32::to_string)).join(" ");
     format!(
         "Type=simple\nPIDFile=\nRemainAfterExit=no\nKillMode=control-group\n\
-         RuntimeDirectory=zookeeper\nEnvironment=ZOOPIDFILE=/run/zookeeper/zookeeper.pid\n\
+         RuntimeDirectory=zookeeper\nRuntimeDirectoryPreserve=yes\n\
+         Environment=ZOOPIDFILE=/run/zookeeper/zookeeper.pid\n\
          ExecStart=\nExecStart=/bin/sh -c 'echo $$$$ > $$ZOOPIDFILE; exec {}'\nExecStop=\n\
          User={}\nGroup={}\nSupplementaryGroups={groups}\nPermissionsStartOnly=yes\n\
          LimitNOFILE={open_files}\nUMask={umask:04o}\n{RESTART}",
@@ -309,9 +301,9 @@ mod tests {
 
     #[test]
     fn a_restart_is_forced_only_where_systemd_supports_it() {
-        let settings = |it| unit(it).restart_settings(Some("/a.pid".as_ref()));
+        let settings = |it| unit(it).restart_setting();
         assert_eq!(settings("Type=forking\nMainPID=7"), RESTART);
-        assert_eq!(settings("Type=forking\nGuessMainPID=no"), format!("PIDFile=/a.pid\n{RESTART}"));
+        assert_eq!(settings("Type=forking\nGuessMainPID=no"), "");
         assert_eq!(settings("Type=oneshot"), "");
     }
 }

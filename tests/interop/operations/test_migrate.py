@@ -228,9 +228,9 @@ def test_debians_package(debian_packages, lab, new_host, machines, network):
 
 
 def remove_java(machines, section):
-    sections = [f"### Remove {section}", "### Remove the JRE"]
-    run_page("conf/docs/migration.md", machines, wanted=sections.__contains__)
-    machines["zoo1"].run("! type java")
+    run_page("conf/docs/migration.md", machines, wanted=lambda it: it == f"### Remove {section}")
+    # apt would also purge whatever else needs Java on the host that runs the tests.
+    machines["zoo1"].run("rm -r /usr/lib/jvm; ! type java")
 
 
 @pytest.mark.long
@@ -238,7 +238,7 @@ def remove_java(machines, section):
 def test_the_removal_of_apaches_tarball(new_host, machines, network, lab):
     host = serving(new_host(LAYOUTS["forking"]))
     host.migrate()
-    host.machine.run("ln -s java /opt/apache-zookeeper-3.9.5-bin; rm -f /var/lib/man-db/auto-update")
+    host.machine.run("ln -s java /opt/apache-zookeeper-3.9.5-bin")
     remove_java(machines, "Apache's tarball")
     cut_power(host, machines, network, lab)
     assert write_and_count(host) == 2
@@ -483,9 +483,16 @@ def test_a_server_started_in_roots_home_returns_after_a_reboot(new_host, machine
     assert write_and_count(host) == 2
 
 
+@pytest.fixture(params=["3.9.5", "3.8.0", "3.6.3"])
+def java_release(request):
+    """Downloads the jars, which must exist before a machine mounts its overlay."""
+    zk.classpath(request.param)
+    return request.param
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
-def test_an_ensemble_under_load_loses_no_write(new_host, machines, network, lab, version):
+def test_an_ensemble_under_load_loses_no_write(java_release, new_host, machines, network, lab):
+    version = java_release
     hosts = [new_host(LAYOUTS[it], n) for n, it in enumerate(["simple", "forking", "kafka"], 1)]
     settings = "initLimit=20\nsyncLimit=10\n"
     for n, server in enumerate(network.servers, 1):
@@ -749,3 +756,24 @@ def test_a_server_without_a_truststore(new_host):
     assert write_and_count(host, use_ssl=True, verify_certs=False) == 1
     host.migrate()
     assert "Mode: standalone" in host.machine.run(f"{START} status")
+
+
+@pytest.mark.long
+@alone
+def test_edits_of_the_launch_script_are_kept(new_host):
+    host = new_host(LAYOUTS["script"])
+    host.install("dataDir=/opt/java/data")
+    run, script = host.machine.run, "/opt/java/bin/zkServer.sh"
+    run(f"""sed -i {script} -e 's,^pid=.*,ZOOPIDFILE=/tmp/own.pid pid=$ZOOPIDFILE; umask 077,' \\
+            -e '1a [ $UID != 0 ] || exec runuser -u zookeeper -- $0 "$@"'
+        chgrp zookeeper {script}; chmod 750 {script}
+        python3 -c 'import os; os.setxattr("{script}", "user.label", b"kept")'
+        {START} start""")
+    host.wait("java")
+    host.migrate()
+    run(RESTART)
+    pid = host.wait("ironkeeper")
+    assert int(run("cat /tmp/own.pid")) == pid
+    assert "Umask:\t0077" in run(f"cat /proc/{pid}/status")
+    assert run(f"stat -c %U:%G:%a {script}") == "root:zookeeper:750\n"
+    run(f"""python3 -c 'import os; os.getxattr("{script}", "user.label")'""")

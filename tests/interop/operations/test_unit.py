@@ -13,11 +13,16 @@ CONFIG = "/opt/zookeeper/conf/zoo.cfg"
 DROP_INS = "/etc/systemd/system/zookeeper.service.d"
 INSTALL = """
 tar -xf ironkeeper-*.tar.gz
-ironkeeper-*/bin/ironkeeper install /opt/zookeeper
+(umask 027; ironkeeper-*/bin/ironkeeper install /opt/zookeeper)
 ln -sf /opt/zookeeper/bin/* /usr/local/bin/
 useradd --system zookeeper
 install -d -o zookeeper /opt/zookeeper/logs
 cp -r /opt/zookeeper/conf/package/zookeeper.service* /etc/systemd/system/
+"""
+# Rejects the options that util-linux 2.23 lacks.
+OLD_TOOL = """#!/bin/sh
+case " $* " in *" -w "* | *" --wait "* | *" -M "* | *" --mountpoint "*) exit 1 ;; esac
+exec "/usr/bin/${0##*/}" "$@"
 """
 RESTART = "systemctl daemon-reload; systemctl restart zookeeper\n"
 
@@ -32,6 +37,10 @@ def test_the_unit(machines):
     machine = machines["zoo1"]
     machine.receive()
     machine.run(INSTALL)
+    for tool in "setsid", "findmnt":
+        machine.run(f"install /dev/stdin /usr/local/bin/{tool}", stdin_text=OLD_TOOL)
+    # systemd 219 misreads these.
+    machine.run("! systemctl cat zookeeper | grep -E '=infinity|SystemCallFilter=@|IntervalSec'")
     assert_the_sandbox_allows_usual_directories(machine)
     assert_a_start_waits_for_disks(machine)
     assert_a_filter_may_forbid_thread_priorities(machine)
@@ -88,7 +97,7 @@ def assert_a_start_needs_a_valid_configuration_but_no_quorum(machine):
     members = [f"server.{n}=127.0.0.{n}:2888:3888" for n in (1, 2, 3)]
     configure(machine, "initLimit=5", "syncLimit=5", *members, data="/srv/member")
     assert "Job for zookeeper.service failed" in machine.run(RESTART, check=False)
-    machine.run(f"echo 1 > /srv/member/myid; {RESTART}")
+    machine.run(f"zkServer-initialize.sh --force --myid=1; {RESTART}")
     assert "Mode" not in machine.run("zkServer.sh status", check=False)
 
 
