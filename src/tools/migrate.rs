@@ -316,6 +316,10 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
         return Ok(());
     };
     let mut switch = Switch { directory, timeout, record };
+    switch.record.scripts.extend(forwarder::find(&switch.record.java)?);
+    if forwarder::are_bare(&switch.record.scripts) {
+        return Err(Refusal::JavaRemoved.into());
+    }
     // An unverified server must never prevent the return to Java.
     if switch.record.is_complete && switch.running() != Some(Program::Java) {
         switch.record.read_edits(directory)?;
@@ -348,7 +352,6 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
         out!("Java's recorded command line is outdated in: {}", edited.join(", "));
         switch.record.supervisor = Supervisor::Other;
     }
-    switch.record.scripts.extend(forwarder::find(&switch.record.java)?);
     if options.is_dry_run {
         if switch.record.supervisor == Supervisor::Other && switch.running() != Some(Program::Java)
         {

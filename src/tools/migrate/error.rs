@@ -70,6 +70,7 @@ pub enum Refusal {
     /// The operator must start the named program.
     RestartNeeded(&'static str),
     NoRecord(PathBuf),
+    JavaRemoved,
     UnreadableLog,
     SecretBeforeMigration,
     SecretBeforeRollback,
@@ -237,15 +238,14 @@ impl Refusal {
                     if *is_forwarded { RESTART_AS_USUAL } else { REPLACE_COMMAND }
                 )
             }
-            Self::RestartNeeded(name) => {
-                format!(
-                    "Restart needed: Java's launch script now runs {name}. Restart the server with it \
-                 or with your supervisor, and repeat the command"
-                )
-            }
+            Self::RestartNeeded(name) => format!(
+                "Restart needed: the launch script now runs {name}. Restart the server with it or \
+                 with your supervisor, and repeat the command"
+            ),
             Self::NoRecord(dir) => {
                 format!("No migration is recorded in {dir:?}. Check --directory")
             }
+            Self::JavaRemoved => "Java has been removed. Install it again first".into(),
             Self::UnreadableLog => UNREADABLE_LOG.into(),
             Self::SecretBeforeMigration => SECRET_BEFORE_MIGRATION.into(),
             Self::SecretBeforeRollback => SECRET_BEFORE_ROLLBACK.into(),

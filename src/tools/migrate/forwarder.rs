@@ -20,7 +20,8 @@ const DEBIAN_HOME: &str = "/usr/share/zookeeper";
 /// A launch script whose arguments `libexec/forward` understands.
 struct Kind {
     name: &'static str,
-    files: &'static [&'static str],
+    /// How its name begins. Operators copy it for further servers.
+    prefix: &'static str,
     /// Tells it from a wrapper of the same name.
     signature: &'static str,
     /// An option that it always gives Java.
@@ -30,19 +31,19 @@ struct Kind {
 static KINDS: [Kind; 3] = [
     Kind {
         name: "apache",
-        files: &["zkServer.sh"],
+        prefix: "zkServer",
         signature: "Using config: ",
         option: "-Dzookeeper.log.file=",
     },
     Kind {
         name: "kafka",
-        files: &["zookeeper-server-start.sh", "zookeeper-server-start"],
+        prefix: "zookeeper-server-start",
         signature: "QuorumPeerMain",
         option: "-Dkafka.logs.dir=",
     },
     Kind {
         name: "pulsar",
-        files: &["pulsar"],
+        prefix: "pulsar",
         signature: "PULSAR_ZK_CONF",
         option: "-Dpulsar.log.dir=",
     },
@@ -50,7 +51,9 @@ static KINDS: [Kind; 3] = [
 
 impl Kind {
     fn of(script: &Path) -> Option<&'static Self> {
-        KINDS.iter().find(|kind| kind.files.iter().any(|name| script.ends_with(name)))
+        let name = script.file_name()?.to_str()?;
+        let is_backup = script.extension().is_some_and(|it| it != "sh");
+        KINDS.iter().find(|kind| name.starts_with(kind.prefix) && !is_backup)
     }
 
     /// In POSIX syntax, because the script may be run with `sh`.
@@ -72,8 +75,8 @@ pub fn find(java: &Invocation) -> Result<Vec<PathBuf>> {
     let named = named.map(|it| if it == DEBIAN_JAR { DEBIAN_HOME } else { it });
     let named = Vec::from_iter(named.map(|it| java.working_dir.join(it)));
     let homes = BTreeSet::from_iter(named.iter().flat_map(|it| it.ancestors()));
-    let names = || KINDS.iter().flat_map(|kind| kind.files);
-    let scripts = homes.iter().flat_map(|home| names().map(|name| home.join("bin").join(name)));
+    let entries = homes.iter().flat_map(|home| home.join("bin").read_dir()).flatten().flatten();
+    let scripts = entries.map(|it| it.path()).filter(|it| Kind::of(it).is_some());
     let scripts = scripts.flat_map(|it| it.canonicalize()).filter(|it| is_javas(it));
     let found = java.account.act(|| BTreeSet::from_iter(scripts)).at(&java.working_dir)?;
     // It may be immutable, or on a read-only file system.
@@ -90,6 +93,11 @@ fn is_javas(script: &Path) -> bool {
     let text = String::from_utf8_lossy(&text);
     let is_ours = text.contains("require_ironkeeper");
     !is_ours && Kind::of(script).is_some_and(|kind| text.contains(kind.signature))
+}
+
+/// Whether only forwarders are left of these scripts, as after the removal of Java.
+pub fn are_bare(scripts: &[PathBuf]) -> bool {
+    scripts.iter().any(|it| target(it).is_some()) && !scripts.iter().any(|it| is_javas(it))
 }
 
 /// Whether Java's command line is of the kind that one of these scripts builds.

@@ -72,6 +72,7 @@ impl Plan {
         if (status.mode == "standalone") == java.setup.config.distributed {
             return Err(Refusal::Unobservable("membership: its mode contradicts its files").into());
         }
+        keep_links_in_working_dir(&mut java.setup);
         let invocation = Invocation::of(&java).ok_or(Refusal::Unobservable("limits"))?;
         let mut launcher =
             java.account.act(|| launcher_of(&java.setup)).at(java.setup.config_file())?;
@@ -376,6 +377,20 @@ impl Plan {
             }
         }
         Ok(())
+    }
+}
+
+/// An upgrade may point a link in the shell's directory at a new installation, which then needs the
+/// forwarder. Relative data directories must not move with it.
+fn keep_links_in_working_dir(java: &mut Setup) {
+    if let Some(named) = java.variables.get("PWD").map(Path::new)
+        && [named, &java.config.data_dir, &java.config.data_log_dir]
+            .iter()
+            .all(|it| it.is_absolute())
+        && running::is_same_file(named, &java.working_dir)
+        && !named.to_string_lossy().contains('\n')
+    {
+        java.working_dir = named.into();
     }
 }
 

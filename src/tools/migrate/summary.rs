@@ -43,7 +43,12 @@ pub fn print(directory: &Path, record: &Record, server: &Server, mut tasks: Vec<
         tasks.push(format!("From now on, change or remove these in {}: {names}", file.display()));
     }
     if is_forwarded {
-        tasks.push("Repeat this command whenever an upgrade replaces Java's launch script".into());
+        let scripts =
+            Vec::from_iter(record.scripts.iter().map(|it| it.to_string_lossy())).join(", ");
+        tasks.push(format!(
+            "Repeat this command whenever an upgrade replaces {scripts}. A start that bypasses the \
+             forwarder runs Java"
+        ));
     }
     out!("\n{}", if tasks.is_empty() { "Nothing is left to do." } else { "To do:" });
     tasks.iter().for_each(|task| out!("  - {task}."));

@@ -268,12 +268,16 @@ impl Switch<'_> {
 
     pub fn find(&self, program: Program) -> Option<Server> {
         let is_trusted = |it: &Server| [0, self.record.java.account.uid].contains(&it.account.uid);
-        let is_recorded = |server: &Server| match &self.record.supervisor {
-            Supervisor::Systemd { unit, .. } if systemd::is_in(&server.process, unit) => true,
-            _ if running::is_same_file(&server.setup.config_file(), &self.record.config) => true,
-            _ => self.record.facts.get(facts::CONFIG_FILE).is_some_and(|file| {
-                running::is_same_file(&server.setup.config_file(), file.as_ref())
-            }),
+        let has_fact = |name: &str, path: &Path| {
+            self.record.facts.get(name).is_some_and(|it| running::is_same_file(path, it.as_ref()))
+        };
+        // After an upgrade, Java may use the same data with another copy of the configuration.
+        let is_recorded = |Server { process, setup, .. }: &Server| match &self.record.supervisor {
+            Supervisor::Systemd { unit, .. } if systemd::is_in(process, unit) => true,
+            _ => {
+                has_fact(facts::CONFIG_FILE, &setup.config_file())
+                    || has_fact("dataDir", &setup.data_dirs()[0])
+            }
         };
         match program {
             Program::IronKeeper => started_from(self.directory).find(is_trusted),

@@ -156,7 +156,8 @@ fn debian_settings(directory: &Path, java: &Invocation) -> String {
         "Type=simple\nPIDFile=\nRemainAfterExit=no\nKillMode=control-group\n\
          RuntimeDirectory=zookeeper\nRuntimeDirectoryPreserve=yes\n\
          Environment=ZOOPIDFILE=/run/zookeeper/zookeeper.pid\n\
-         ExecStart=\nExecStart=/bin/sh -c 'echo $$$$ > $$ZOOPIDFILE; exec {}'\nExecStop=\n\
+         ExecStop=\nExecStart=\n\
+         ExecStart=/bin/sh -c 'rm -f $$ZOOPIDFILE; echo $$$$ > $$ZOOPIDFILE; exec {}'\n\
          User={}\nGroup={}\nSupplementaryGroups={groups}\nPermissionsStartOnly=yes\n\
          LimitNOFILE={open_files}\nUMask={umask:04o}\n{RESTART}",
         start_command(directory),

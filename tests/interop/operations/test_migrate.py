@@ -243,6 +243,7 @@ def test_the_removal_of_apaches_tarball(new_host, machines, network, lab):
     cut_power(host, machines, network, lab)
     assert write_and_count(host) == 2
     assert "not migrated" in host.machine.run(f"! {START} stop other.cfg")
+    assert_refused(host, "Java has been removed", "--rollback --allow-downtime", "ironkeeper")
     assert "Already migrated" in host.migrate("")
 
 
@@ -400,7 +401,7 @@ def test_a_deleted_working_directory_is_named(new_host):
 def test_ironkeeper_returns_if_java_is_gone(new_host):
     host = serving(new_host(LAYOUTS["forking"]))
     host.migrate()
-    host.machine.run(f"sed -i --follow-symlinks '2a exit 1' {START}")
+    host.machine.run("rm -r /usr/lib/jvm")
     assert "IronKeeper serves again" in host.roll_back(code=1)
     assert write_and_count(host) == 2
 
@@ -739,6 +740,12 @@ def test_kafkas_scripts_start_and_stop_the_server(new_host):
     assert "Data in a temporary directory" in host.migrate()
     host.machine.run("""kill $(ps ax | grep java | grep QuorumPeerMain | awk '!/grep/ {print $1}')
         while pgrep -x ironkeeper; do sleep 0.1; done""")
+    host.start(start)
+    host.wait("ironkeeper")
+    host.machine.run("""cd /opt; cp -a java-1.0 java-2.0; ln -sfn java-2.0 java
+        sed -i /ironkeeper/d java/bin/*.sh""")
+    assert "Added the forwarder to /opt/java-2.0" in host.migrate()
+    host.machine.run("/opt/ironkeeper/bin/zkServer.sh stop")
     host.start(start)
     host.wait("ironkeeper")
     assert write_and_count(host) == 2
