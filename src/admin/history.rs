@@ -167,7 +167,7 @@ mod tests {
         let refuse = |address: u32| shard.count_refusal("maxCnxns", address.to_be_bytes().into());
         (0..900).for_each(refuse);
         (0..=MAX_QUIET_STEPS + 1).for_each(|_| history.add(&registry.totals(), None));
-        (900..3_400).chain([u32::MAX; 50]).for_each(refuse);
+        (900..2_000).chain([u32::MAX; 50]).chain(2_000..3_400).for_each(refuse);
         history.add(&registry.totals(), None);
         let totals = registry.totals().refused_clients;
         assert_eq!(sums_by_limit(&totals)["maxCnxns"], 3_450);

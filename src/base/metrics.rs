@@ -475,13 +475,17 @@ macro_rules! metrics {
 }
 
 impl ServerMetrics {
-    /// A full table forgets its addresses, and keeps the sum of each limit under [`OTHER`].
+    /// A full table forgets the half of its addresses with the fewest refusals, and keeps their sum
+    /// for each limit under [`OTHER`].
     pub(crate) fn count_refusal(&self, limit: &str, address: IpAddr) {
         let mut refusals = self.refused_clients.lock();
         if refusals.all.len() >= MAX_KEYS {
-            let full = std::mem::take(&mut *refusals).all;
-            for (limit, sum) in sums_by_limit(full.iter().map(|(key, count)| (key, count))) {
-                *refusals.find(&format!("{limit} {OTHER}")) = sum;
+            let mut kept = std::mem::take(&mut *refusals).all;
+            kept.sort_by_key(|(_, count)| -count);
+            let forgotten = BTreeMap::from_iter(kept.split_off(MAX_KEYS / 2));
+            kept.iter().for_each(|(key, count)| *refusals.find(key) = *count);
+            for (limit, sum) in sums_by_limit(&forgotten) {
+                *refusals.find(&format!("{limit} {OTHER}")) += sum;
             }
         }
         *refusals.find(&format!("{limit} {address}")) += 1;
@@ -489,9 +493,7 @@ impl ServerMetrics {
 }
 
 /// Adds up the entries of `refused_clients` over all addresses.
-pub(crate) fn sums_by_limit<'a>(
-    refusals: impl IntoIterator<Item = (&'a Box<str>, &'a i64)>,
-) -> BTreeMap<&'a str, i64> {
+pub(crate) fn sums_by_limit(refusals: &BTreeMap<Box<str>, i64>) -> BTreeMap<&str, i64> {
     let mut sums = BTreeMap::new();
     for (key, count) in refusals {
         *sums.entry(key.split(' ').next().unwrap_or_default()).or_default() += count;
