@@ -11,6 +11,7 @@ mod destination;
 mod limiter;
 mod lines;
 mod logback;
+mod moved_modules;
 mod plan;
 mod variables;
 mod xml;
