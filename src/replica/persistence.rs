@@ -1,4 +1,4 @@
-//! The replica's view of its transaction log: how far it reaches, and which commands are pending.
+//! What the replica has on disk: its epochs, its snapshots, and here its transaction log.
 //!
 //! The log thread executes commands in order and reports a token once everything up to it is
 //! durable. [`LogTracker`] issues the tokens and remembers what each one stands for.

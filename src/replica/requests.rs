@@ -1,4 +1,5 @@
-//! The unanswered requests of each session, in order. Java: `CommitProcessor.pendingRequests`.
+//! A request's way from its client to its commit, which begins in `clients.rs`. Here are the
+//! unanswered requests of each session, in order. Java: `CommitProcessor.pendingRequests`.
 
 pub(super) mod clients;
 pub(super) mod commit_queue;
@@ -166,11 +167,10 @@ impl PendingRequests {
         let queue = self.by_session.get_mut(&session)?;
         let oldest = queue.pop_front();
         if queue.is_empty()
-            && let Some(mut queue) = self.by_session.remove(&session)
+            && let Some(queue) = self.by_session.remove(&session)
             && queue.capacity() <= SPARE_CAPACITY
             && self.spare.len() < SPARE_QUEUES
         {
-            queue.clear();
             self.spare.push(queue);
         }
         oldest

@@ -1,4 +1,5 @@
-//! Which session is attached to which client connection of this server.
+//! How sessions resume and expire across servers; `session/` has their tables. Here is which
+//! session is attached to which client connection of this server.
 
 mod activity_reports;
 pub(super) mod expiry;
