@@ -127,7 +127,7 @@ impl Clients {
     pub(crate) fn wake_only(&self, io_threads: &mut Vec<usize>) {
         io_threads.retain(|i| self.shared.mailboxes[*i].needs_waking());
         if io_threads.len() > MAX_DIRECT_WAKEUPS {
-            // A thread that sleeps has no backlog, so it wakes the others promptly.
+            // A thread that sleeps has no backlog, so it wakes the others after one short batch.
             let others = io_threads.split_off(1);
             self.shared.mailboxes[io_threads[0]].leave(Mail::Wake(others));
         }

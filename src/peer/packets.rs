@@ -28,9 +28,6 @@ pub const CATCHING_UP: Duration = Duration::from_millis(10);
 /// Bytes asked of the socket at once.
 pub(crate) const READ_BYTES: usize = 64 << 10;
 
-/// The average of small writes and their ACKs or COMMITs.
-const TYPICAL_PACKET_BYTES: usize = 64;
-
 /// Bytes of a learner's packet beside its data: a client's identities, of which our own servers
 /// take 64 KiB.
 pub const MAX_AUTHINFO: usize = 1 << 20;
@@ -84,7 +81,7 @@ impl PacketReader {
         self.make_room();
         let taken = self.input.read_now(&mut self.buf[self.end..])?;
         self.end += taken.0;
-        let mut packets = Vec::with_capacity(taken.0 / TYPICAL_PACKET_BYTES);
+        let mut packets = Vec::new();
         let parsed = loop {
             match self.buffered() {
                 Ok(Some(packet)) => packets.push(packet),

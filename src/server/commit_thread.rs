@@ -172,6 +172,7 @@ impl Host for CommitThread {
                 self.to_wake.push(conn.io_thread());
             }
             Output::WakeClients => {
+                self.to_wake.sort_unstable();
                 self.to_wake.dedup();
                 self.clients.wake_only(&mut self.to_wake);
             }
