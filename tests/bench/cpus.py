@@ -3,8 +3,8 @@ is simulated, so the servers start their threads for it, but run on the real cor
 
 import contextlib
 import subprocess
+import time
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
@@ -13,6 +13,7 @@ from servers import REPO, Server
 
 COUNTS = [2, 8, 32, 128]
 LOADS = ["200 waiting clients write", "16 pipelining clients write"]
+KEYS = 1_000
 ROLES = {"leader": -1, "follower": 0}
 
 
@@ -41,12 +42,11 @@ def last_zxid(server: Server) -> int:
     return next(int(line[6:], 16) for line in server.word("srvr", 10) if line.startswith("Zxid: "))
 
 
-@contextlib.contextmanager
-def measure(figures: dict[str, float], servers: list[Server], load: str) -> Iterator[None]:
-    """Divides the CPU time during the block by its transactions. The leader comes last."""
+def measure(figures: dict[str, float], servers: list[Server], load: str, seconds: float) -> None:
+    """Divides the CPU time of the next seconds by their transactions. The leader comes last."""
     first = last_zxid(servers[-1])
     before = [nanoseconds_by_thread(server) for server in servers]
-    yield
+    time.sleep(seconds)
     after = [nanoseconds_by_thread(server) for server in servers]
     writes = last_zxid(servers[-1]) - first
     if writes >> 31:
