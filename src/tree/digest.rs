@@ -85,13 +85,9 @@ pub(crate) fn digest_after_stat_change(
 fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
     let mut bytes = [0; 60];
     let longs = [stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.mtime];
-    for (field, v) in bytes.chunks_exact_mut(8).zip(longs) {
-        field.copy_from_slice(&v.to_be_bytes());
-    }
+    bytes[..40].copy_from_slice(longs.map(i64::to_be_bytes).as_flattened());
     let ints = [stat.version, stat.cversion, stat.aversion];
-    for (field, v) in bytes[40..52].chunks_exact_mut(4).zip(ints) {
-        field.copy_from_slice(&v.to_be_bytes());
-    }
+    bytes[40..52].copy_from_slice(ints.map(i32::to_be_bytes).as_flattened());
     bytes[52..].copy_from_slice(&stat.ephemeral_owner.to_be_bytes());
     bytes
 }

@@ -38,7 +38,7 @@ impl Packed {
             if field == 0 {
                 continue;
             }
-            bytes[end..end + 8].copy_from_slice(&field.to_le_bytes());
+            *bytes[end..].first_chunk_mut().expect("space for each field") = field.to_le_bytes();
             let width = 8 - field.leading_zeros() / 8;
             widths |= u64::from(width) << (4 * i);
             end += width as usize;
