@@ -1,4 +1,5 @@
 # Prometheus alerting rules. The manual's page on monitoring explains the metrics.
+# ironkeeper_alert has the verdicts of the server's own health checks, as on its status page.
 groups:
   - name: ironkeeper
     rules:
@@ -11,13 +12,30 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus cannot scrape the server
+      - alert: IronKeeperFrequentRestarts
+        expr: changes(ironkeeper_start_time_seconds[15m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: The server has restarted more than 3 times in 15 minutes. See the log
+      - alert: IronKeeperDiskStalled
+        expr: ironkeeper_alert{check="disk_stalled"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The server is waiting for its disk
+      - alert: IronKeeperRecovering
+        expr: ironkeeper_alert{check="recovering"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A recovery has not finished. The status page gives the reason
       - alert: IronKeeperNoLeader
-        expr: without_leader_seconds > 30
+        expr: ironkeeper_alert{check="no_leader"} == 1
+        for: 25s
         labels: {severity: critical}
         annotations:
           summary: There is no leader, so clients are waiting
       - alert: IronKeeperVoterUnreachable
-        expr: unreachable_voters > 0
+        expr: ironkeeper_alert{check="voter_unreachable"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -28,27 +46,27 @@ groups:
         annotations:
           summary: The server has lost its leader more than 5 times in 15 minutes
       - alert: IronKeeperDataDiskLow
-        expr: data_dir_free_bytes < 1e9
+        expr: ironkeeper_alert{check="data_disk_low"} == 1
         labels: {severity: warning}
         annotations:
-          summary: Less than 1 GB is free in dataDir
+          summary: Disk space is low in dataDir
       - alert: IronKeeperLogDiskLow
-        expr: log_dir_free_bytes < 1e9
+        expr: ironkeeper_alert{check="log_disk_low"} == 1
         labels: {severity: warning}
         annotations:
-          summary: Less than 1 GB is free in dataLogDir
+          summary: Disk space is low in dataLogDir
       - alert: IronKeeperMemoryLow
-        expr: memory_used_bytes > 0.8 * memory_limit_bytes
+        expr: ironkeeper_alert{check="memory_low"} == 1
         labels: {severity: warning}
         annotations:
-          summary: The znodes use 80% of their memory limit. Run ironkeeper du /
+          summary: Memory is nearly full. Run ironkeeper du /
       - alert: IronKeeperSnapshotFailed
-        expr: failed_snapshots > 0
+        expr: ironkeeper_alert{check="snapshot_failed"} == 1
         labels: {severity: warning}
         annotations:
           summary: The latest snapshot failed. See the log
       - alert: IronKeeperSlowFsync
-        expr: increase(slow_fsyncs_total[10m]) > 0
+        expr: ironkeeper_alert{check="slow_fsync"} == 1
         labels: {severity: warning}
         annotations:
           summary: An fsync took longer than fsync.warningthresholdms
@@ -58,33 +76,33 @@ groups:
         annotations:
           summary: Set-aside files use more than 1 GB
       - alert: IronKeeperFollowerLag
-        expr: max_follower_lag > 100000
+        expr: ironkeeper_alert{check="follower_lag"} == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: A follower is more than 100,000 transactions behind this leader
+          summary: A follower is far behind this leader
       - alert: IronKeeperClientsRefused
         expr: increase(refused_clients_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Client connections were rejected. The key label names the limit
       - alert: IronKeeperCertificateExpires
-        expr: certificate_end_timestamp_seconds < time() + 30 * 86400
+        expr: ironkeeper_alert{check="certificate_expires"} == 1
         labels: {severity: warning}
         annotations:
-          summary: A certificate expires within 30 days
+          summary: A certificate expires soon. The status page names it
       - alert: IronKeeperSequenceNumbersLow
-        expr: max_sequence_number > 1.7e9
+        expr: ironkeeper_alert{check="sequence_numbers_low"} == 1
         labels: {severity: warning}
         annotations:
-          summary: A znode has used 80% of its sequence numbers. Delete and recreate it
+          summary: A znode is running out of sequence numbers. Delete and recreate it
       - alert: IronKeeperChildListLarge
-        expr: max_child_list_bytes > 0.8 * 1048575
+        expr: ironkeeper_alert{check="child_list_large"} == 1
         labels: {severity: warning}
         annotations:
-          summary: A child list is near the default jute.maxbuffer. Run ironkeeper du /
+          summary: A child list is near jute.maxbuffer. Run ironkeeper du /
       - alert: IronKeeperSnapshotsNotPurged
-        expr: snapshot_files > 20
+        expr: ironkeeper_alert{check="snapshots_not_purged"} == 1
         labels: {severity: info}
         annotations:
           summary: Old snapshots accumulate. Set autopurge.purgeInterval

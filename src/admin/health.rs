@@ -1,5 +1,5 @@
 //! Health checks. They run every ten seconds, and each alert is logged periodically while it lasts.
-//! The web page shows the same alerts, and Prometheus gets the underlying values as gauges.
+//! The web page shows the same alerts, and Prometheus gets each verdict as a gauge.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -193,8 +193,13 @@ impl HealthSnapshot {
         is_active.then(|| format!("Unreachable voters: {}", self.list_unreachable()))
     }
 
+    /// Whether space is low in each of `dirs`.
+    fn lacks_space(&self) -> [bool; 2] {
+        self.free.map(|free| free < MIN_FREE_BYTES)
+    }
+
     fn low_disk_space(&self) -> Option<String> {
-        let i = (0..2).find(|i| self.free[*i] < MIN_FREE_BYTES)?;
+        let i = self.lacks_space().iter().position(|is_low| *is_low)?;
         let dir = &self.dirs[i];
         let megabytes = self.free[i] >> 20;
         Some(format!(
@@ -256,6 +261,35 @@ impl HealthSnapshot {
         let action = "Set autopurge.purgeInterval=24 to delete old ones";
         (!self.autopurge_enabled && count > MAX_SNAPSHOTS)
             .then(|| format!("Autopurge is disabled: {count} snapshots in {dir}. {action}"))
+    }
+
+    /// The name of each check in `conf/monitoring/alerts.yml`, and whether its alert is active.
+    pub(super) fn verdicts(
+        &self,
+        context: &AdminContext,
+        node: Option<&ReplicaReport>,
+    ) -> [(&'static str, bool); 15] {
+        let mut alerts = self.alerts(&mut |_| false);
+        alerts.extend(process_alerts(context, node));
+        let has = |alert| alerts.contains_key(&alert);
+        let [data_disk_low, log_disk_low] = self.lacks_space();
+        [
+            ("disk_stalled", has(Alert::DiskStall)),
+            ("recovering", has(Alert::Recovery)),
+            ("no_leader", has(Alert::NoLeader)),
+            ("voter_unreachable", has(Alert::UnreachableVoters)),
+            ("data_disk_low", data_disk_low),
+            ("log_disk_low", log_disk_low),
+            ("memory_low", has(Alert::LowMemory)),
+            ("snapshot_failed", has(Alert::SnapshotFailures)),
+            ("slow_fsync", has(Alert::SlowFsync)),
+            ("follower_lag", has(Alert::FollowerLag)),
+            ("clients_refused", has(Alert::RejectedClients)),
+            ("sequence_numbers_low", has(Alert::SequenceOverflow)),
+            ("child_list_large", has(Alert::LargeChildList)),
+            ("certificate_expires", has(Alert::CertificateExpiry)),
+            ("snapshots_not_purged", has(Alert::AutopurgeDisabled)),
+        ]
     }
 
     /// The names and values of the Prometheus gauges.
@@ -340,13 +374,19 @@ fn alerts(
     node: Option<&ReplicaReport>,
     may_see: &mut dyn FnMut(&str) -> bool,
 ) -> BTreeMap<Alert, String> {
-    let stall = disk_calls::stall();
-    let health = match stall {
+    let health = match disk_calls::stall() {
         Some(_) => HealthSnapshot::without_disk_io(context, node),
         None => HealthSnapshot::of(context, node),
     };
     let mut alerts = health.alerts(may_see);
-    alerts.extend(stall.map(|stall| (Alert::DiskStall, stall.to_string())));
+    alerts.extend(process_alerts(context, node));
+    alerts
+}
+
+/// The active alerts whose inputs are not in a [`HealthSnapshot`].
+fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(Alert, String)> {
+    let mut alerts = Vec::new();
+    alerts.extend(disk_calls::stall().map(|stall| (Alert::DiskStall, stall.to_string())));
     let recovery = node.and_then(|_| context.status.inspect(|node| node.member_state().alert())?);
     alerts.extend(recovery.map(|text| (Alert::Recovery, text)));
     let memory = MemoryUse::of(context, node.is_some()).alert();

@@ -23,6 +23,7 @@ use crate::net::Serving;
 use crate::replica::UnreachableCause;
 use crate::storage::{Layout, RealDisk, set_aside};
 
+const ALERT: &str = "ironkeeper_alert";
 const BUILD_INFO: &str = "ironkeeper_build_info";
 const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -90,6 +91,12 @@ impl Metrics {
         for (name, value) in health.gauges() {
             text.single(name, "gauge", &Value::Real(value));
         }
+        text.header(ALERT, "gauge");
+        for (check, is_active) in health.verdicts(&self.context, state.node.as_ref()) {
+            text.sample(ALERT, &[("check", check)], is_active.into());
+        }
+        // The process metrics are optional, and other programs use the same names.
+        text.single("ironkeeper_start_time_seconds", "gauge", &Value::Real(self.started));
         text.single("set_aside_bytes", "gauge", &Value::Real(self.set_aside_bytes() as f64));
         text.memory(&MemoryUse::of(&self.context, state.node.is_some()));
         let expiries = health.certificates.iter().map(|c| (c.setting.as_str(), c.ends));

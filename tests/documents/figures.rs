@@ -75,8 +75,9 @@ replica/election/history.rs MAX_ELECTIONS: last {} elections
 net/sampler.rs WINDOW_SECONDS: last {} seconds
 net/sampler.rs TARGET_SAMPLES: about {} samples
 admin/commands/usage.rs MAX_WALKS: at most {} such commands
-admin/health.rs MAX_FOLLOWER_LAG: `max_follower_lag > {}`
-admin/health.rs MAX_SNAPSHOTS: `snapshot_files > {}`
+admin/health.rs MAX_FOLLOWER_LAG: more than {} transactions behind
+admin/health.rs MAX_SNAPSHOTS: more than {} snapshots
+admin/health.rs MIN_FREE_BYTES MB: Less than {} MB is free
 admin/health.rs EXPIRY_WARNING_DAYS: within {} days
 admin/tree_scan/limits.rs WARNING_PERCENT: used {}% of its sequence
 admin/tree_scan/limits.rs ZNODES_PER_STEP: further {} znodes

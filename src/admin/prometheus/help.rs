@@ -4,6 +4,8 @@
 pub fn text(metric: &str) -> Option<&'static str> {
     Some(match metric {
         "ironkeeper_build_info" => "Always 1. The labels name the version and the commit.",
+        "ironkeeper_alert" => "1 while the server's own health check fails, otherwise 0.",
+        "ironkeeper_start_time_seconds" => "Start time of the server as Unix time.",
         "without_leader_seconds" => "Time that this ensemble member has been without a leader.",
         "unreachable_voters" => "Voters to which this server has no election connection.",
         "unreachable_voters_by_reason" => "Unreachable voters, by reason.",

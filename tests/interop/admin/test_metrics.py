@@ -177,7 +177,13 @@ def test_a_certificate_that_expires_soon(lab, kind, authority):
     wait_for_http(server)
     zk.wait_for("the alert", lambda: warning.search(alerts(server)))
     assert "CN=ending" in alerts(server)
+    assert "certificate_expires" in failed_checks(server)
     zk.wait_for("the warning in the log", lambda: warning.search(server.log.read_text()))
+
+
+def failed_checks(server):
+    _, samples = parse_metrics(zk.wait_for("metrics", lambda: scrape(server))[2])
+    return {labels["check"] for _, labels, value in samples["ironkeeper_alert"] if value}
 
 
 def alerts(server):
@@ -211,6 +217,8 @@ def test_slow_and_full_disks(lab, kind):
         zk.wait_for(f"{name} to increase", lambda name=name: counted(name))
     zk.wait_for("the snapshot alert", lambda: "Snapshots are failing" in alerts(server))
     zk.wait_for("slow syncs on the page", lambda: "Slow fsync" in alerts(server))
+    expected = {"data_disk_low", "log_disk_low", "snapshot_failed", "slow_fsync"}
+    assert failed_checks(server) == expected
     for text in (
         "Exception occurred when taking the snapshot",
         "fsync-ing the write ahead log",

@@ -13,31 +13,26 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, wait_leader_among
-from harness.metrics import java_metrics, scrape, with_metrics
+from harness.metrics import java_metrics, parse_metrics, scrape, with_metrics
 from harness.prerequisites import unavailable
 from wire import flag, string
 
 PROGRAMS = zk.cache() / "prometheus/usr/bin"
 DASHBOARD = zk.REPO / "conf/monitoring/dashboard.json"
 RULES = zk.REPO / "conf/monitoring/alerts.yml"
-# For each rule: a series, and its first value and step on a healthy and on an unhealthy server.
+# The rules that report a health check of the server.
+VERDICTS = """
+    disk_stalled recovering no_leader voter_unreachable data_disk_low log_disk_low memory_low
+    snapshot_failed slow_fsync follower_lag certificate_expires sequence_numbers_low
+    child_list_large snapshots_not_purged
+"""
+# For each other rule: a series, and its first value and step on a healthy and an unhealthy server.
 RULE_INPUTS = {
     "Down": ("up", "1+0", "0+0"),
-    "NoLeader": ("without_leader_seconds", "5+0", "0+60"),
-    "VoterUnreachable": ("unreachable_voters", "0+0", "1+0"),
+    "FrequentRestarts": ("ironkeeper_start_time_seconds", "9+0", "0+60"),
     "FrequentElections": ("election_time_count", "9+0", "0+1"),
-    "DataDiskLow": ("data_dir_free_bytes", "2e9+0", "5e8+0"),
-    "LogDiskLow": ("log_dir_free_bytes", "2e9+0", "5e8+0"),
-    "MemoryLow": ("memory_used_bytes", "70+0", "90+0"),
-    "SnapshotFailed": ("failed_snapshots", "0+0", "1+0"),
-    "SlowFsync": ("slow_fsyncs_total", "9+0", "0+1"),
     "SetAsideFiles": ("set_aside_bytes", "1e6+0", "2e9+0"),
-    "FollowerLag": ("max_follower_lag", "500+0", "2e5+0"),
     "ClientsRefused": ("refused_clients_total", "9+0", "0+1"),
-    "CertificateExpires": ("certificate_end_timestamp_seconds", "3e6+0", "2e6+0"),
-    "SequenceNumbersLow": ("max_sequence_number", "1e9+0", "2e9+0"),
-    "ChildListLarge": ("max_child_list_bytes", "5e5+0", "9e5+0"),
-    "SnapshotsNotPurged": ("snapshot_files", "3+0", "30+0"),
     "ZxidRollover": ("zxids_left", "4e9+0", "1e7+0"),
 }
 
@@ -192,17 +187,22 @@ def test_every_panel_has_data(prometheus):
 def test_alerts_of_the_manual_have_data(prometheus):
     prometheus, _ = prometheus
     page = (zk.REPO / "conf/docs/monitoring.md").read_text()
-    manual = page.split("| Alert expression |")[1].split("\n\n")[0]
-    alerts = [
-        alert for row in manual.splitlines() for alert in row.split(" | ")[0].split("`")[1::2]
-    ]
-    assert len(alerts) > 10
-    rules = re.findall("expr: (.*)", RULES.read_text())
-    assert set(alerts) <= set(rules)
-    sides = [re.split(" [<>] | == ", rule) for rule in rules]
-    empty = [left for left, _ in sides if not prometheus.query(left)]
-    # These servers have no certificates.
-    assert empty == ["certificate_end_timestamp_seconds"]
+    names = re.findall("alert: (.*)", RULES.read_text())
+    assert re.findall(r"^\| `(IronKeeper\w+)`", page, re.MULTILINE) == names
+    sides = [re.split(" [<>] | == ", rule) for rule in re.findall("expr: (.*)", RULES.read_text())]
+    assert [left for left, _ in sides if not prometheus.query(left)] == []
+
+
+@pytest.mark.usefixtures("only_ours")
+@pytest.mark.parametrize(("hours", "expected"), [(24, []), (0, ["snapshots_not_purged"])])
+def test_snapshots_raise_an_alert_only_without_autopurge(lab, hours, expected):
+    config = {"autopurge.purgeInterval": hours, "autopurge.snapRetainCount": 50}
+    server = with_metrics(lab.server(zk.OURS, config)).start()
+    for zxid in range(1, 37):
+        (server.data / f"version-2/snapshot.{zxid:x}").touch()
+    _, samples = parse_metrics(zk.wait_for("metrics", lambda: scrape(server))[2])
+    active = [labels["check"] for _, labels, value in samples["ironkeeper_alert"] if value]
+    assert [check for check in active if "snapshot" in check] == expected
 
 
 def test_every_query_of_our_dashboard_has_data(prometheus):
@@ -216,18 +216,22 @@ def test_every_query_of_our_dashboard_has_data(prometheus):
 
 @pytest.mark.usefixtures("prometheus")
 def test_each_rule_fires_for_the_unhealthy_server_only(tmp_path):
-    assert re.findall("alert: IronKeeper(.*)", RULES.read_text()) == list(RULE_INPUTS)
-    series = [
-        {"series": f'{name}{{job="zookeeper",instance="{instance}"}}', "values": f"{values}x15"}
-        for name, *both in [*RULE_INPUTS.values(), ("memory_limit_bytes", "100+0", "100+0")]
-        for instance, values in zip(("healthy", "unhealthy"), both)
-    ]
+    checks = {check.title().replace("_", ""): check for check in VERDICTS.split()}
+    names = re.findall("alert: IronKeeper(.*)", RULES.read_text())
+    assert sorted(names) == sorted([*RULE_INPUTS, *checks])
+    inputs = RULE_INPUTS | dict.fromkeys(checks, ("ironkeeper_alert", "0+0", "1+0"))
+    series = []
+    # Each rule has its own unhealthy server, which is named after it.
+    for name, (metric, *both) in inputs.items():
+        for instance, values in zip(("healthy", name), both):
+            labels = f'job="zookeeper",instance="{instance}",check="{checks.get(name, "none")}"'
+            series.append({"series": f"{metric}{{{labels}}}", "values": f"{values}x15"})
     firing = {
         "expr": 'count by (alertname, instance) (ALERTS{alertstate="firing"})',
         "eval_time": "15m",
         "exp_samples": [
-            {"labels": f'{{alertname="IronKeeper{name}",instance="unhealthy"}}', "value": 1}
-            for name in RULE_INPUTS
+            {"labels": f'{{alertname="IronKeeper{name}",instance="{name}"}}', "value": 1}
+            for name in names
         ],
     }
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [firing]}
