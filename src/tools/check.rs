@@ -19,7 +19,7 @@ use crate::admin::Json;
 use crate::auth::kerberos::login;
 use crate::base::sys;
 use crate::cli::out;
-use crate::cli::program::{Grammar, JSON, Subcommand};
+use crate::cli::program::{CONFIG, Grammar, JSON, Subcommand};
 use crate::config::load::Loaded;
 use crate::config::{self, Config, Severity};
 use crate::server::boot::{self, StorageSettings};
@@ -59,7 +59,7 @@ can use each port. Changes nothing, and is safe while an IronKeeper or Java serv
 is running. Root checks as the user that runs the server. The exit code is 0 if the
 server would start and serve, and 1 otherwise. CONFIG defaults to the installed
 configuration.",
-    options: &[JSON],
+    options: &[CONFIG, JSON],
     grammar: Grammar::Jvm,
     run: |arguments| {
         let report = check(&environment::server_arguments(arguments)?);

@@ -8,7 +8,9 @@ use super::{
     status, txn_log, usage, znodes,
 };
 use crate::admin::Json;
-use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, JSON, Subcommand, UsageError};
+use crate::cli::program::{
+    self, Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, Subcommand, UsageError,
+};
 use crate::cli::{self, err, out, out_part};
 use crate::config::{self, COMMIT, VERSION_NUMBER, ZOOKEEPER_RELEASE};
 use crate::{bench, server};
@@ -70,22 +72,28 @@ without a configuration file. System properties are also read from
 SERVER_JVMFLAGS and JVMFLAGS. JVM options such as -Xmx1g are accepted and
 ignored. 'ironkeeper config-reference' lists the settings.",
     grammar: Grammar::Jvm,
-    run: |arguments| server::run(&arguments.jvm_options_and(&arguments.operands)),
+    options: &[CONFIG],
+    run: |arguments| server::run(&arguments.for_server()?),
     ..Subcommand::DEFAULT
 };
 
 const STATUS: Subcommand = Subcommand {
     name: "status",
     summary: "show whether a server is serving",
-    forms: &["[-Dname=value...] [CONFIG]"],
+    forms: &["[-Dname=value...] [CONFIG]", "--server HOST:PORT"],
     description: "\
 Queries the server that CONFIG describes and prints its mode, like Apache's
 'zkServer.sh status'. If the server is not serving, the reason goes to standard
 error and the exit code is 1. ZOOPIDFILE overrides the location of the PID file.
-CONFIG defaults to the installed configuration.",
+CONFIG defaults to the installed configuration. --server queries that plaintext
+client port instead.",
     grammar: Grammar::Jvm,
-    options: &[JSON],
+    options: &[CONFIG, program::SERVER, JSON],
     run: |arguments| {
+        if let Some(address) = four_letter_word::named_server(arguments)? {
+            arguments.with_config_at(0)?.exactly([])?;
+            return Ok(status::report_remote(&address, arguments.has(JSON.long)));
+        }
         Ok(status::report(&environment::server_arguments(arguments)?, arguments.has(JSON.long)))
     },
     ..Subcommand::DEFAULT

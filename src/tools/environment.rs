@@ -171,7 +171,8 @@ fn default_config(directory: &Path) -> PathBuf {
 
 /// The arguments for [`load()`], with the installed configuration if they name none.
 pub(super) fn server_arguments(arguments: &Arguments) -> Result<Vec<String>, UsageError> {
-    let mut all = arguments.jvm_options_and(&arguments.operands);
+    arguments.refuse_ignored_address()?;
+    let mut all = arguments.for_server()?;
     if load::words(&all).rest.is_empty() {
         let installed = Environment::installed().map_err(|it| UsageError::Other(it.to_string()))?;
         all.push(installed.ok_or(UsageError::Missing("CONFIG"))?.config.display().to_string());

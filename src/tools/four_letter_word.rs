@@ -7,9 +7,11 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use crate::cli::program::{Arguments, Subcommand, UsageError};
+use super::remote;
+use crate::cli::program::{Arguments, SERVER, Subcommand, UsageError};
 use crate::cli::{err, out_part};
 use crate::client::security::Security;
+use crate::config::Address;
 
 /// How long connecting may take, and each wait for a part of the answer; Java's time-out.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,11 +22,12 @@ const TLS_ALERT: u8 = 0x15;
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "4lw",
     summary: "send a four-letter word to a server",
-    forms: &["HOST PORT WORD [true]"],
+    forms: &["HOST PORT WORD [true]", "--server HOST:PORT WORD [true]"],
     description: "\
 Sends a four-letter word, such as srvr or mntr, and prints the response. The
 server must allow it in 4lw.commands.whitelist. With 'true', connects over TLS,
 using the zookeeper.ssl.* system properties in CLIENT_JVMFLAGS and JVMFLAGS.",
+    options: &[SERVER],
     run: execute,
     ..Subcommand::DEFAULT
 };
@@ -34,7 +37,20 @@ pub fn run(arguments: &[String]) -> ExitCode {
     SUBCOMMAND.main(arguments)
 }
 
+/// The address in `--server`.
+pub(super) fn named_server(arguments: &Arguments) -> Result<Option<Address>, UsageError> {
+    let Some(text) = arguments.value(SERVER.long) else { return Ok(None) };
+    let address = remote::parse_server(&text).filter(|_| !text.contains(','));
+    address
+        .map(Some)
+        .ok_or_else(|| UsageError::invalid("--server", &text, "expected one HOST:PORT"))
+}
+
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let mut arguments = arguments.clone();
+    if let Some(Address { host, port }) = named_server(&arguments)? {
+        arguments.operands.splice(..0, [host, port.to_string()]);
+    }
     let ([host, port, word], by_tls) = match arguments.operands.as_slice() {
         [_, _, _, _, ..] => {
             let [host, port, word, tls] = arguments.exactly(["HOST", "PORT", "WORD", "true"])?;

@@ -10,7 +10,9 @@ use super::data_dirs::{DataDirError, DataDirs};
 use super::dry_run_disk::DryRunDisk;
 use super::memory_guard::{self, Shortage};
 use super::{environment, processes, status};
-use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError};
+use crate::cli::program::{
+    Arguments, CONFIG, Grammar, INVALID_INVOCATION, Opt, Subcommand, UsageError,
+};
 use crate::cli::{err, out};
 use crate::config::{self, Config, QuorumConfig};
 use crate::quorum::JointVerifier;
@@ -29,7 +31,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
 Accepts the loss of every write that this server lacks, so that it serves again.
 Stop the server first. In an ensemble, run this on one server only, and only if
 the data of the other members is permanently lost. Corrupt files are set aside.",
-    options: &[Opt::flag("", "dry-run", "show what this server holds, and change nothing")],
+    options: &[CONFIG, Opt::flag("", "dry-run", "show what this server holds, and change nothing")],
     grammar: Grammar::Properties,
     run: execute,
     ..Subcommand::DEFAULT
@@ -83,6 +85,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let arguments = arguments.with_config_at(0)?;
     let config = environment::load(&arguments.jvm_options_and(arguments.exactly(["CONFIG"])?));
     let config = config.valid().and_then(config::refuse_unsupported);
     Ok(match config.map(|config| recover(&config, arguments.has("dry-run"))) {

@@ -25,7 +25,7 @@ pub(super) use admin::{Admin, Response};
 pub(super) use ensemble::{Member, Remote, Session, USE_VIA};
 pub(super) use error::{Error, Kind, Result};
 pub(super) use local::LocalServer;
-pub(super) use options::{DRY_RUN, full_path, path_operand};
+pub(super) use options::{DRY_RUN, full_path, path_operand, server as parse_server};
 pub(super) use output::{Progress, Report, Table, printable, progress, without_controls};
 
 /// The exit code of a report that shows an unhealthy ensemble.

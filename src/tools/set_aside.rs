@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use super::data_dirs::{self, DataDirError, DataDirs};
 use super::environment;
 use super::owner::Writer;
-use crate::cli::program::{Arguments, Grammar, INVALID_INVOCATION, Subcommand, UsageError};
+use crate::cli::program::{Arguments, CONFIG, Grammar, INVALID_INVOCATION, Subcommand, UsageError};
 use crate::cli::{err, out};
 use crate::config::Config;
 use crate::server::boot;
@@ -22,6 +22,7 @@ Lists or deletes the set-aside folders, truncated files and quarantined files in
 dataDir and dataLogDir. 'list' prints the size in bytes and the path of each.
 'remove' deletes them permanently. The server never reads them, so it may be
 running.",
+    options: &[CONFIG],
     grammar: Grammar::Properties,
     run: execute,
     ..Subcommand::DEFAULT
@@ -33,6 +34,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    let arguments = arguments.with_config_at(1)?;
     let [action, _] = arguments.exactly(["'list' or 'remove'", "CONFIG"])?;
     let action = match action.as_str() {
         "list" => list,

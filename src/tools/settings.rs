@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use super::{environment, print};
 use crate::admin::Json;
-use crate::cli::program::{Arguments, Grammar, JSON, Subcommand, UsageError};
+use crate::cli::program::{Arguments, CONFIG, Grammar, JSON, Subcommand, UsageError};
 use crate::config::table;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -17,7 +17,7 @@ Prints the effective value of each KEY on its own line. The line is empty if the
 setting has no value. Errors in the configuration are not reported: use
 'ironkeeper check' for that.",
     grammar: Grammar::Jvm,
-    options: &[JSON],
+    options: &[CONFIG, JSON],
     run: execute,
     ..Subcommand::DEFAULT
 };
@@ -29,6 +29,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
 
 /// Ignores configuration errors: the scripts must still be able to stop a running server.
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
+    arguments.refuse_ignored_address()?;
+    let arguments = arguments.with_config_at(0)?;
     let (file, keys) = match arguments.operands.len() {
         0 => return Err(UsageError::Missing("CONFIG")),
         1 => return Err(UsageError::Missing("KEY")),

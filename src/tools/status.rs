@@ -15,7 +15,7 @@ use crate::cli::program::report_as_json;
 use crate::cli::{err, out};
 use crate::client::security::Security;
 use crate::config::load::Loaded;
-use crate::config::{Config, WILDCARD, properties};
+use crate::config::{Address, Config, WILDCARD, properties};
 use crate::server::boot;
 use crate::server::logging::one_line;
 use crate::storage::{MemberState, set_aside};
@@ -83,6 +83,23 @@ pub(super) fn report(arguments: &[String], as_json: bool) -> ExitCode {
             failure(&reason)
         }
     }
+}
+
+/// For a server that only an address names, so this host's files say nothing about it.
+pub(super) fn report_remote(address: &Address, as_json: bool) -> ExitCode {
+    let response = ask(&address.host, address.port, "srvr", &Security::default());
+    let text = response.unwrap_or_else(|error| error.to_string());
+    let Some(mode) = text.lines().find_map(|line| line.strip_prefix("Mode: ")) else {
+        let cause = text.lines().next().unwrap_or("no response");
+        let reason = one_line(format!("Error contacting service at {address}: {cause}"));
+        err!("{reason}");
+        return if as_json { report_as_json(&reason, 1) } else { ExitCode::FAILURE };
+    };
+    match as_json {
+        true => out!("{}", Json::object([("mode", mode.into())])),
+        false => out!("Mode: {}", one_line(mode.to_owned())),
+    }
+    ExitCode::SUCCESS
 }
 
 /// Uses the server's own keystore and truststore unless the environment names others. Skips the

@@ -52,6 +52,9 @@ impl Translated {
                 if grammar == Grammar::Shell {
                     self.operands.extend(rest.by_ref().cloned());
                 }
+            } else if argument == "-server" && grammar == Grammar::Jvm {
+                // The JVM's own flag, which has no value.
+                self.unknown.push(argument.clone());
             } else if let Some(option) = find(known, name) {
                 self.push(option, value, &mut rest);
             } else {

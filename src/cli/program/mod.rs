@@ -26,6 +26,10 @@ const HELP: Opt = Opt::flag("h", "help", "print this help");
 
 pub(crate) const JSON: Opt = Opt::flag("", "json", "print the result, or the error, as JSON");
 
+/// Alternatives to the operands of the commands that lack the operator options.
+pub(crate) const CONFIG: Opt = Opt::value("", "config", "FILE", "the same as the operand CONFIG");
+pub(crate) const SERVER: Opt = Opt::value("", "server", "HOST:PORT", "the client port to query");
+
 /// For the commands that operate on a running ensemble. `tools::remote` interprets them.
 const OPERATOR_OPTIONS: &[Opt] = &[
     Opt::value(
@@ -119,7 +123,7 @@ impl Opt {
 }
 
 /// A parsed command line.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Arguments {
     matches: Matches,
     /// The options that environment variables supply.
@@ -161,6 +165,33 @@ impl Arguments {
             Some(name) => UsageError::Missing(name),
             None => UsageError::UnexpectedOperand(self.operands[N].clone()),
         })
+    }
+
+    /// These arguments, with the value of `--config` as the operand at `index`.
+    pub fn with_config_at(&self, index: usize) -> Result<Self, UsageError> {
+        let mut arguments = self.clone();
+        if let Some(file) = self.value(CONFIG.long) {
+            if file.is_empty() || file.starts_with('-') {
+                return Err(UsageError::invalid("--config", &file, "expected a file"));
+            }
+            arguments.operands.insert(index.min(self.operands.len()), file);
+        }
+        Ok(arguments)
+    }
+
+    /// The JVM options, followed by either `--config` or the operands.
+    pub fn for_server(&self) -> Result<Vec<String>, UsageError> {
+        if self.has(CONFIG.long) {
+            self.exactly([])?;
+        }
+        Ok(self.jvm_options_and(&self.with_config_at(0)?.operands))
+    }
+
+    /// A command that ignored an address as a JVM option would answer for another server.
+    pub fn refuse_ignored_address(&self) -> Result<(), UsageError> {
+        let mut names = self.unknown.iter().filter_map(|option| option.split('=').next());
+        let address = names.find(|name| ["--server", "--admin", "--via"].contains(name));
+        address.map_or(Ok(()), |name| Err(UsageError::UnknownOption(name.to_owned())))
     }
 
     /// For a command whose earlier releases accepted operands that have no meaning.

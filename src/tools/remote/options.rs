@@ -77,7 +77,7 @@ pub fn full_path(arguments: &Arguments, name: &str, path: &str) -> Result<String
 }
 
 /// Logs and four-letter words print an address as Java does: `/IP:PORT` or `HOST/IP:PORT`.
-pub(super) fn server(text: &str) -> Option<Address> {
+pub fn server(text: &str) -> Option<Address> {
     let Some((host, resolved)) = text.split_once('/') else { return address(text, CLIENT_PORT) };
     let port = resolved.parse::<SocketAddr>().ok()?.port();
     match host {

@@ -98,6 +98,34 @@ def test_files_mean_the_same_to_every_reader(lab, encoding):
     assert pipe("read-file", "settings", "/dev/stdin", data="a=b\r\n".encode(encoding)) == b"a=b\n"
 
 
+def test_commands_answer_for_what_was_named(lab, tmp_path):
+    server = lab.server(zk.OURS).start()
+    config, broken = server.config_file(), tmp_path / "broken.cfg"
+    broken.write_text("tickTime=abc\n")
+    installed = {"ZOOCFGDIR": str(config.parent), "ZOOCFG": config.name}
+    dead = f"--server=127.0.0.1:{zk.free_port()}"
+    for code, text, *words in [
+        (0, "Mode: standalone", "status"),
+        (1, "tickTime", "check", f"--config={broken}"),
+        (2, "tickTime", "server", f"--config={broken}"),
+        (2, "tickTime", "recover", "--dry-run", f"--config={broken}"),
+        (1, "Error contacting service", "status", dead),
+        (2, "unknown option", "check", dead),
+        (2, "unexpected argument", "status", dead, config),
+        (2, "unexpected argument", "check", f"--config={broken}", config),
+        (2, "--config", "check", "--config="),
+        (2, "--config", "check", "--config", "--json"),
+        (2, "--server", "status", "--server="),
+        (0, "Mode: standalone", "status", "--server", server.address),
+        (0, "Mode: standalone", "status", "-server", config),
+        (0, "Mode: standalone", "4lw", "--server", server.address, "srvr"),
+        (0, str(server.port), "setting", "clientPort", f"--config={config}"),
+        (0, "", "set-aside", f"--config={config}", "list"),
+    ]:
+        done = run(*words, code=code, env=installed)
+        assert text in done.stdout + done.stderr, words
+
+
 def test_a_sasl_superuser_is_told_the_remedy(lab):
     cluster = Cluster(lab, [zk.OURS], config={SUPER_DIGEST: None, "superUser": "super"}).start()
     error = cluster.run("backup", lab.directory / "backup", code=NOT_AUTHORIZED).stderr
