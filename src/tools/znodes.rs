@@ -1,4 +1,6 @@
-//! `ironkeeper get`, `put` and `ls`: znodes for scripts, without the shell's other output.
+//! `ironkeeper get`, `put`, `ls` and `delete`: znodes for scripts, without the shell's output.
+
+mod delete;
 
 use std::io::{self, Read, Write};
 
@@ -40,6 +42,7 @@ created with the open ACL, as by the shell. Its parent must exist.",
         run: |arguments| remote::run(arguments, list),
         ..remote::COMMAND
     },
+    delete::SUBCOMMAND,
 ];
 
 /// Near the default `jute.maxbuffer`. A server closes the connection of a longer request.

@@ -71,6 +71,35 @@ def test_put_warns_when_empty_input_replaces_data(lab):
     assert not cluster.run("put", "/a").stderr
 
 
+@pytest.mark.parametrize("implementation", [zk.OURS, zk.JAVA])
+def test_delete_removes_the_named_subtree_or_nothing(lab, implementation):
+    server = lab.server(implementation).start()
+    client = KazooClient(server.address)
+    client.start()
+    leaves = ["/a/b/c", "/a/d", "/ab", "/locked/a", "/locked/m/kept", "/locked/z"]
+    for path in leaves:
+        client.ensure_path(path)
+    client.set_acls("/locked/m", [make_acl("world", "anyone", read=True)])
+
+    def delete(*words, chroot="", code=0):
+        done = run("delete", *words, "--json", "--server", server.address + chroot, code=code)
+        return json.loads(done.stdout).get("deleted")
+
+    for mode in (["--dry-run"], []):
+        for path in ("", "/a/", "//a", "/a/.."):
+            delete(path, "--recursive", *mode, code=2)
+        for chroot, path in [("", "/"), ("/a", "/"), ("", "/zookeeper"), ("/zookeeper", "/quota")]:
+            delete(path, "--recursive", *mode, chroot=chroot, code=REFUSED)
+        delete("/a", *mode, code=REFUSED)
+        delete("/locked", "--recursive", *mode, code=NOT_AUTHORIZED)
+        assert all(client.exists(path) for path in leaves)
+        assert delete("/a", "--recursive", *mode) == 4
+        assert delete("/ab", *mode) == 1
+    assert sorted(client.get_children("/")) == ["locked", "zookeeper"]
+    assert delete("/a") == delete("/a", "--recursive") == 0
+    client.stop()
+
+
 def test_paths_are_relative_to_a_chroot(lab):
     cluster = Cluster(lab, [zk.OURS]).start()
     options = [*cluster.options(), "--timeout", "1m"]
