@@ -135,6 +135,8 @@ fn write(session: &Session, path: &str, data: &[u8]) -> client::Result<bool> {
 
 /// As [`write()`], without an effect.
 fn check_write(session: &Session, path: &str, data: &[u8]) -> client::Result<bool> {
+    // A failed multi is logged with its data, and the checks need only the length.
+    let data: &[u8] = &vec![0; data.len()];
     let set = SetDataRequest { path: path.into(), data: Some(data.into()), version: -1 };
     match check(session, path, Op::SetData(set)) {
         Err(error) if error.is(ErrorCode::NoNode) => {}

@@ -62,6 +62,15 @@ def test_a_dry_run_of_put_ends_as_put_does(lab, implementation):
     client.stop()
 
 
+def test_a_dry_run_of_put_keeps_its_data_out_of_the_log(lab):
+    server = lab.server(zk.OURS, flags=["-Dzookeeper.preAllocSize=64"]).start()
+    for _ in ("create", "set"):
+        pipe("put", "/a", "--server", server.address, "--dry-run", data=b"secret")
+        pipe("put", "/a", "--server", server.address, data=b"public")
+    logged = b"".join(file.read_bytes() for file in server.data.glob("version-2/log.*"))
+    assert b"public" in logged and b"secret" not in logged
+
+
 def test_put_warns_when_empty_input_replaces_data(lab):
     cluster = Cluster(lab, [zk.OURS]).start()
     assert not cluster.run("put", "/a").stderr
