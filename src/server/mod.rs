@@ -130,7 +130,8 @@ pub fn run(arguments: &[String]) -> ! {
     sys::ignore_hangup();
     // This may fork, which is cheap only before the data is loaded.
     sys::survives_setpriority();
-    login::apply_system_properties(&load::words(arguments).defines);
+    let defines = load::words(arguments).defines;
+    login::apply_system_properties(&defines);
     // Before there is any other thread: the signals would be for that one, too.
     let told_to_end = heed_signals();
     let config = boot::read_config(arguments);
@@ -138,6 +139,8 @@ pub fn run(arguments: &[String]) -> ! {
     let partial = config.is_err().then(|| load::server(arguments, &load::variable).config);
     let readable = config.as_ref().ok().or(partial.as_ref());
     logging::start(readable, config.is_ok());
+    // If the first call had no effect, its warning was lost. This one repeats it.
+    login::apply_system_properties(&defines);
     let audit = readable.and_then(boot::audit);
     let tell = |operation, result| {
         audit.iter().for_each(|audit| audit.server(operation, result));

@@ -196,3 +196,13 @@ def test_an_ipv6_zone_may_be_a_name(tmp_path, zone):
         "$0" du / --admin "http://[fe80::1%$2]:8080" """
     isolated = ["unshare", "--net", "--pid", "--kill-child", "sh", "-c", script]
     subprocess.run([*isolated, zk.binary(), tmp_path, zone], check=True, timeout=60)
+
+
+def test_an_ignored_krb5_conf_is_logged(tmp_path):
+    """Without /proc, the server cannot tell whether it may change its environment."""
+    if subprocess.call(["unshare", "-m", "mount", "-t", "tmpfs", "none", "/proc"]):
+        pytest.skip("needs a mount namespace")
+    sandbox = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "sh"]
+    server = [zk.binary(), "server", "-Djava.security.krb5.conf=realm", tmp_path / "missing.cfg"]
+    done = subprocess.run([*sandbox, *server], capture_output=True, timeout=60, check=False)
+    assert b"Ignoring java.security.krb5.conf" in done.stdout + done.stderr
