@@ -7,6 +7,7 @@ mod host;
 mod ids;
 pub(super) mod join;
 mod list;
+mod promote;
 mod provision;
 mod reconfig;
 pub(super) mod refusal;
@@ -19,5 +20,10 @@ mod transfer;
 
 use crate::cli::program::Subcommand;
 
-pub(super) const SUBCOMMANDS: &[Subcommand] =
-    &[list::SUBCOMMAND, join::SUBCOMMAND, remove::SUBCOMMAND, transfer::SUBCOMMAND];
+pub(super) const SUBCOMMANDS: &[Subcommand] = &[
+    list::SUBCOMMAND,
+    join::SUBCOMMAND,
+    promote::SUBCOMMAND,
+    remove::SUBCOMMAND,
+    transfer::SUBCOMMAND,
+];

@@ -258,6 +258,12 @@ impl Join<'_> {
         if self.request.id.is_some_and(|id| id != server.id) {
             return Err(in_use().into());
         }
+        if server.role == PeerRole::Observer && self.request.role != server.role {
+            let id = server.id;
+            progress(format_args!(
+                "Warning: server {id} stays an observer. Run 'ironkeeper member promote {id}'"
+            ));
+        }
         let is_configured = config.distributed && config.server_id == Some(server.id);
         if is_configured && (host.is_running(&host.config) || self.installed.has_data()?) {
             if self.request.is_dry_run {

@@ -61,6 +61,27 @@ def assert_is_secured(cluster, number):
         assert has_secret == (path == options), path
 
 
+def test_promoting_an_observer(start):
+    cluster = start()
+    cluster.must(*join(4, "--observer"), on=4)
+    assert "member promote 4" in cluster.run(*join(4), on=4).stderr
+    promote = ("member", "promote", 4, "--timeout", 60)
+    assert_fails(cluster, REFUSED, "Unknown server id", "member", "promote", 5)
+    assert_fails(cluster, NOT_AUTHORIZED, "Not authorized", *promote, user=None)
+    follower = cluster.servers[3 if cluster.leader() == 2 else 2]
+    follower.kill()
+    assert_fails(cluster, REFUSED, "its own promotion", *promote)
+    follower.start(wait=False)
+    cluster.wait_healthy()
+    assert not cluster.must(*promote, "--dry-run")["changed"]
+    assert cluster.must(*promote)["changed"]
+    assert not cluster.must(*promote)["changed"]
+    assert "4 of 4 voters" in cluster.run("member", "list").stdout
+    with cluster.client(4) as client:
+        # Curator would take a single line with a client port for the whole ensemble.
+        assert b";" not in client.get("/zookeeper/config")[0]
+
+
 def test_a_new_member_needs_the_session_secret(start, lab):
     file, secret = lab.directory / "secrets", "3f9c1e7a5b20d846c7e1a9035fb2486d"
     file.write_text(secret)

@@ -1,0 +1,94 @@
+//! `ironkeeper member promote`.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Instant;
+
+use super::refusal::Refusal;
+use super::survey::{Needs, POLL_INTERVAL, State, Survey, parse_id};
+use super::{change, reconfig};
+use crate::admin::Json;
+use crate::cli::program::{Arguments, Opt, Subcommand};
+use crate::config::{PeerRole, QuorumConfig, ServerSpec};
+use crate::tools::remote::{self, DRY_RUN, Error, Remote, Report, Result};
+
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "member promote",
+    summary: "make an observer a voter",
+    forms: &["[OPTIONS] ID"],
+    description: "\
+Makes the observer ID a voter, and waits until it serves as one. Refuses unless it
+is serving, and the other serving voters are a quorum of the new membership. Needs
+write permission on /zookeeper/config.",
+    options: &[Opt::value("", "group", "GROUP", "its group, if the ensemble has groups"), DRY_RUN],
+    run: |arguments| remote::run(arguments, promote),
+    ..remote::COMMAND
+};
+
+fn promote(arguments: &Arguments) -> Result<Report> {
+    let [id] = arguments.exactly(["ID"])?;
+    let id = parse_id("ID", id)?;
+    let group = arguments.value("group").map(|text| parse_id("--group", &text)).transpose()?;
+    let report = |verb: &str, changed: bool| {
+        let json = Json::object([("id", id.into()), ("changed", changed.into())]);
+        Report::new(format!("Server {id} {verb} a voter"), json)
+    };
+    let remote = &Remote::new(arguments)?;
+    let survey = &Survey::with_leader(remote, Needs::Network)?;
+    let up = survey.serving_ids();
+    let promoted = |current: &QuorumConfig| with_voter(current, id, group, &up);
+    if promoted(&survey.membership)?.is_none() {
+        return Ok(report("is already", false));
+    }
+    let leaving = &BTreeSet::new();
+    reconfig::check_members(remote, survey, leaving)?;
+    let session = survey.session(remote, leaving)?;
+    reconfig::check_permission(&session)?;
+    drop(session);
+    if arguments.has(DRY_RUN.long) {
+        return Ok(report("would be", false));
+    }
+    reconfig::commit(remote, survey, leaving, promoted)?;
+    wait_until_voting(remote, survey, id)?;
+    Ok(report("is", true))
+}
+
+/// The membership in which `id` votes, or `None` if it does already.
+fn with_voter(
+    current: &QuorumConfig,
+    id: i64,
+    group: Option<i64>,
+    up: &BTreeSet<i64>,
+) -> Result<Option<QuorumConfig>> {
+    let mut others = current.clone();
+    let server = others.servers.remove(&id).ok_or(Refusal::UnknownId(id))?;
+    if server.role == PeerRole::Participant {
+        return Ok(None);
+    }
+    if !up.contains(&id) {
+        return Err(Error::refused(format!("Server {id} is not serving. Start it first")));
+    }
+    let next = change::with(&others, &ServerSpec { role: PeerRole::Participant, ..server }, group)?;
+    // An observer acknowledges no proposal, including this one.
+    if change::check_quorum(&next, &(up - &BTreeSet::from([id]))).is_err() {
+        return Err(Error::refused(format!(
+            "Too few voters are serving: server {id} cannot vote for its own promotion. Start or \
+             remove the voters that are down, or add one with 'ironkeeper member join'"
+        )));
+    }
+    Ok(Some(next))
+}
+
+fn wait_until_voting(remote: &Remote, survey: &Survey, id: i64) -> Result<()> {
+    let address = survey.member(id).and_then(|member| member.address.as_ref());
+    let votes = |state: State| matches!(state.mode.as_deref(), Some("follower" | "leader"));
+    let started = Instant::now();
+    while address.is_some_and(|address| !State::ask(remote, address).is_ok_and(votes)) {
+        if started.elapsed() >= remote.timeout() {
+            let message = format!("Server {id} is a voter, but is not serving yet. See its log");
+            return Err(Error::failed(message));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
