@@ -177,6 +177,10 @@ impl Step<'_> {
 
     fn check_mode(&mut self, op: &CreateOp<'_>, mode: CreateMode) -> Result<(), ErrorCode> {
         if mode.is_ttl() && !self.tree.options().owner_rules.extended_types {
+            log::warn!(
+                "TTL znodes are disabled: a create failed with Unimplemented. Set \
+                 extendedTypesEnabled=true on every server"
+            );
             return Err(ErrorCode::Unimplemented);
         }
         // A createTTL whose mode has no ttl is legal in Java when its ttl is negative, and then

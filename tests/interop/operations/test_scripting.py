@@ -175,6 +175,13 @@ def test_a_sasl_superuser_is_told_the_remedy(lab):
         assert f"Warning: {warning}" in report
 
 
+def test_the_log_names_the_setting_for_ttl_znodes(lab):
+    server = lab.server(zk.OURS).start()
+    done = run("cli", "-server", server.address, "create", "-t", 1000, "/a", code=1)
+    assert "Unimplemented" in done.stderr
+    server.wait_logged("Set extendedTypesEnabled=true")
+
+
 def test_a_free_admin_port_is_logged_and_answers_options(lab):
     server = lab.server(zk.OURS, {"admin.enableServer": "true", "admin.serverPort": 0}).start()
     server.wait_logged("Started AdminServer")
