@@ -8,7 +8,7 @@ mod tickets;
 mod tls;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -71,15 +71,30 @@ impl PeerSecurity {
 
     /// Warns if an unauthenticated port has a public address. Resolves names in the background.
     pub fn warn_of_open_ports(&self, own: Vec<Address>) {
+        self.warn_of_public_address(move || {
+            own.into_iter().find(|address| {
+                let found = dns::resolve(address).unwrap_or_default();
+                found.iter().any(|addr| is_public(addr.ip()))
+            })
+        });
+    }
+
+    /// The same for a `port` that listens on all addresses. The server's own name need not resolve
+    /// then, so this checks the addresses from which it reaches the `others`.
+    pub(crate) fn warn_of_open_wildcard(&self, port: u16, others: Vec<Address>) {
+        self.warn_of_public_address(move || {
+            let peers = others.iter().flat_map(|other| dns::resolve(other).unwrap_or_default());
+            let public = peers.flat_map(source_ip).find(|ip| is_public(*ip))?;
+            Some(Address::new(&public.to_string(), port))
+        });
+    }
+
+    fn warn_of_public_address(&self, find: impl FnOnce() -> Option<Address> + Send + 'static) {
         if self.is_required {
             return;
         }
         let check = move || {
-            let is_open = |address: &&Address| {
-                let found = dns::resolve(address).unwrap_or_default();
-                found.iter().any(|addr| is_public(addr.ip()))
-            };
-            if let Some(address) = own.iter().find(is_open) {
+            if let Some(address) = find() {
                 log::warn!(
                     "Quorum authentication is disabled on public address {address}: any host that \
                      can reach it can join the ensemble. Require certificates (sslQuorum=true, \
@@ -120,6 +135,13 @@ impl PeerSecurity {
     pub fn check_login(&self, stream: &Stream, deadline: Instant) -> io::Result<()> {
         self.login.as_ref().map_or(Ok(()), |login| login.check(stream, &self.hosts, deadline))
     }
+}
+
+/// Connecting a datagram socket sends nothing, but selects the source address.
+fn source_ip(peer: SocketAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind((if peer.is_ipv4() { "0.0.0.0" } else { "::" }, 0))?;
+    socket.connect(peer)?;
+    Ok(socket.local_addr()?.ip())
 }
 
 /// Whether the address is public: not private, local, carrier-grade NAT or for documentation.

@@ -104,6 +104,10 @@ impl Peers {
         if !config.quorum_listen_on_all_ips {
             let ports = own.iter().flatten().map(PeerAddress::election).collect();
             security.warn_of_open_ports(ports);
+        } else if let Some(own) = own.iter().flatten().next() {
+            let others = config.quorum.servers.values().filter(|server| server.id != my_id);
+            let others = others.flat_map(|server| &server.addresses).map(PeerAddress::election);
+            security.warn_of_open_wildcard(own.election_port, others.collect());
         }
         let limit = u64::from(config.connect_to_learner_master_limit.max(1));
         let init_limit = Duration::from_millis(tick * u64::from(config.init_limit));

@@ -13,8 +13,10 @@ WARNING = "Quorum authentication is disabled"
 # Reserved for benchmarks, but not private. It exists only in the server's own network namespace.
 ADDRESS = "198.18.0.1"
 ISOLATE = f'ip link set lo up && ip address add {ADDRESS} dev lo && exec "$@"'
+EVERYWHERE = {"quorumListenOnAllIPs": "true", "server.2": f"{ADDRESS}:2889:3889:observer"}
 CASES = {
     "default": (False, {}, True),
+    "all-addresses": (False, EVERYWHERE, True),
     "sasl-offered": (False, STEPS[0], True),
     "sasl-outgoing": (False, STEPS[0] | STEPS[1], True),
     "sasl-required": (False, ALL, False),
