@@ -62,6 +62,16 @@ def ignored(objects):
     return objects["ConfigMap/zk-chart"]["data"]["ignored-values"].split()
 
 
+def test_the_session_secret_is_mounted_and_used(render):
+    assert "sessionSecretFile" not in json.dumps(render("auth.session=null"))
+    objects = render("auth.session.existingSecret=mine")
+    assert ignored(objects) == []
+    assert "sessionSecretFile=/secrets/session/session-secrets" in json.dumps(objects)
+    mounts = {it["mountPath"]: it["name"] for it in container(objects)["volumeMounts"]}
+    volumes = {it["name"]: it for it in pod(objects)["volumes"]}
+    assert volumes[mounts["/secrets/session"]]["secret"]["secretName"] == "mine"
+
+
 def test_bitnamis_values_are_honoured(render):
     objects = render(
         "global.imageRegistry=mirror.test,image.registry=other.test,image.tag=1,"
