@@ -63,6 +63,16 @@ systemctl start zookeeper
 until zkServer.sh status; do sleep 1; done
 """
 LOSE_DATA = "systemctl stop zookeeper\nrm -r /var/lib/zookeeper/*"
+GROW = "## Grow a standalone server"
+# Replaces the quick start's ensemble with a standalone server.
+STANDALONE = """
+systemctl stop zookeeper
+rm -r /var/lib/zookeeper/{myid,version-2,zoo.cfg.*}
+sed -i -E '/^(dynamicConfigFile|reconfigEnabled|standaloneEnabled)/d' /var/lib/zookeeper/zoo.cfg
+systemctl start zookeeper
+until zkServer.sh status | grep standalone; do sleep 0.2; done
+zkCli.sh create /hello world
+"""
 # A minimal stand-in for Apache's release: its server, and a script to start it.
 JAVA_SERVER = """
 mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf,logs} /var/lib/zookeeper
@@ -164,7 +174,12 @@ def test_operating_an_ensemble(machines, long):
     """With --long, every section of the page."""
     sections = ("## List the members", "## Add a server", "## Remove a server")
     run_page("conf/docs/README.md", machines)
-    run_page("conf/docs/operations.md", machines, BEFORE, lambda it: long or it in sections)
+    run_page(
+        "conf/docs/operations.md",
+        machines,
+        BEFORE,
+        lambda it: it != GROW if long else it in sections,
+    )
     # The package has already started an empty standalone server.
     packaged = machines["zoo5"]
     packaged.run("""cd; dpkg --install ironkeeper_*.deb
@@ -233,6 +248,16 @@ def test_enabling_a_session_secret(machines, network):
     report = machines["zoo2"].run("zkServer.sh check")
     assert re.search(r"^Session secrets in \S+: [0-9a-f]{8}$", report, re.MULTILINE)
     assert "Warning: Session" not in report
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("size", [4], indirect=True)
+def test_growing_a_standalone_server(machines):
+    run_page("conf/docs/README.md", machines)
+    run_on(LOSE_DATA, [machines["zoo2"], machines["zoo3"]])
+    run_on(STANDALONE, [machines["zoo1"]])
+    run_page("conf/docs/operations.md", machines, wanted=lambda it: it == GROW)
+    assert "3 of 3 voters" in machines["zoo1"].run("ironkeeper member list")
 
 
 def assert_a_new_member_is_secured(machines, network, lab):
