@@ -172,7 +172,7 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
 @pytest.mark.parametrize("size", [5], indirect=True)
 def test_operating_an_ensemble(machines, long):
     """With --long, every section of the page."""
-    sections = ("## List the members", "## Add a server", "## Remove a server")
+    sections = ("## List the members", "## Add a server", "## Remove a server", "## Set a quota")
     run_page("conf/docs/README.md", machines)
     run_page(
         "conf/docs/operations.md",
