@@ -310,7 +310,10 @@ mod tls_and_https {
                 let key = PrivateKeyDer::from_pem_file(files.0.join(name)).unwrap();
                 let key = any_supported_type(&key).unwrap();
                 let identity = CertifiedKey::new(vec![certificate("right.pem")], key);
-                let config = ClientConfig::builder_with_protocol_versions(&[version])
+                let provider = rustls::crypto::aws_lc_rs::default_provider();
+                let config = ClientConfig::builder_with_provider(provider.into())
+                    .with_protocol_versions(&[version])
+                    .unwrap()
                     .with_root_certificates(roots.clone())
                     .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
                 let tls = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap());
