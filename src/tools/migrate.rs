@@ -238,8 +238,11 @@ fn restore_commands(switch: &mut Switch<'_>, options: &Options<'_>) -> Result<Op
     }
     let original = systemd::remove_drop_in(&unit).and_then(|()| systemd::show(&unit));
     systemd::add_drop_in(&unit, &drop_in, switch.directory)?;
-    let (original, Record { scripts, java, .. }) = (original?, &switch.record);
-    let is_forwarded = forwarder::has_launched(scripts, java);
+    let (original, Record { scripts, java, pid_file, .. }) = (original?, &switch.record);
+    // The unit would time out waiting for a file that only an edited launch script knows.
+    let awaited = original.get("PIDFile");
+    let is_forwarded = forwarder::has_launched(scripts, java)
+        && (awaited.is_empty() || Path::new(awaited) == pid_file);
     let start = original.start(is_forwarded, debian::has_stock_init_script());
     let Some(start) = start.filter(|_| !systemd::stops_all_servers(&original)) else {
         return Ok(Some(format!(
@@ -247,7 +250,9 @@ fn restore_commands(switch: &mut Switch<'_>, options: &Options<'_>) -> Result<Op
              whatever else they did to ExecStartPre and ExecStopPost"
         )));
     };
-    let drop_in = original.drop_in(start, switch.directory, java);
+    let is_limit = |line: &&str| line.starts_with("UMask=") || line.starts_with("LimitNOFILE=");
+    let limits = String::from_iter(drop_in.split_inclusive('\n').filter(is_limit));
+    let drop_in = original.drop_in(start, switch.directory, java) + &limits;
     out!("Restarting {unit} to complete the migration by release 0.4.0.");
     switch.record.zxid = status.last_transaction();
     switch.change_drop_in(unit, drop_in).map(|()| None)

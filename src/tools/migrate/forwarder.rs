@@ -3,6 +3,7 @@
 //! script has its own line, and the rest of the script stays as it is.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::error::{Context, Result};
@@ -114,9 +115,21 @@ pub fn pid_file(
     installation: &Path,
 ) -> Option<PathBuf> {
     Kind::of(script).filter(|kind| kind.name == "apache")?;
+    // Java need not have run this script, so it must belong to those who control the server anyway.
+    let users = [0, java.account.uid, config.metadata().ok()?.uid()];
+    if !script.ancestors().all(|it| has_no_other_writer(it, &users, java.account.gid)) {
+        return None;
+    }
     let mut probe = java.command(installation.join("libexec/forward")).ok()?;
     let output = probe.arg("probe").arg(script).arg("start").arg(config).output().ok()?;
     Some(java.working_dir.join(str::from_utf8(&output.stdout).ok()?.lines().nth(1)?))
+}
+
+fn has_no_other_writer(path: &Path, users: &[u32], gid: u32) -> bool {
+    path.symlink_metadata().is_ok_and(|file| {
+        let forbidden = if [0, gid].contains(&file.gid()) { 0o002 } else { 0o022 };
+        users.contains(&file.uid()) && file.mode() & forbidden == 0
+    })
 }
 
 /// An installation that the script forwards to.

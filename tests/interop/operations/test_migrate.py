@@ -743,7 +743,7 @@ def test_kafkas_scripts_start_and_stop_the_server(new_host):
     host.start(start)
     host.wait("ironkeeper")
     host.machine.run("""cd /opt; cp -a java-1.0 java-2.0; ln -sfn java-2.0 java
-        sed -i /ironkeeper/d java/bin/*.sh""")
+        sed -i '/ironkeeper migrate/d' java/bin/*.sh""")
     assert "Added the forwarder to /opt/java-2.0" in host.migrate()
     host.machine.run("/opt/ironkeeper/bin/zkServer.sh stop")
     host.start(start)
@@ -771,7 +771,8 @@ def test_edits_of_the_launch_script_are_kept(new_host):
     host = new_host(LAYOUTS["script"])
     host.install("dataDir=/opt/java/data")
     run, script = host.machine.run, "/opt/java/bin/zkServer.sh"
-    run(f"""sed -i {script} -e 's,^pid=.*,ZOOPIDFILE=/tmp/own.pid pid=$ZOOPIDFILE; umask 077,' \\
+    run(f"""sed -i {script} \\
+            -e 's,^pid=.*,ZOOPIDFILE=/tmp/own.pid pid=$ZOOPIDFILE; umask 077; trap : EXIT,' \\
             -e '1a [ $UID != 0 ] || exec runuser -u zookeeper -- $0 "$@"'
         chgrp zookeeper {script}; chmod 750 {script}
         python3 -c 'import os; os.setxattr("{script}", "user.label", b"kept")'
@@ -784,3 +785,13 @@ def test_edits_of_the_launch_script_are_kept(new_host):
     assert "Umask:\t0077" in run(f"cat /proc/{pid}/status")
     assert run(f"stat -c %U:%G:%a {script}") == "root:zookeeper:750\n"
     run(f"""python3 -c 'import os; os.getxattr("{script}", "user.label")'""")
+
+
+@pytest.mark.long
+@alone
+def test_another_users_launch_script_is_not_executed(new_host):
+    host = serving(new_host(LAYOUTS["simple"]), flags="-Djava.io.tmpdir=/tmp")
+    script = 'echo "Using config: none" > /tmp/ran'
+    host.machine.run("install -D -o nobody /dev/stdin /tmp/bin/zkServer.sh", stdin_text=script)
+    host.migrate("--dry-run --allow-downtime")
+    host.machine.run("test ! -e /tmp/ran")
