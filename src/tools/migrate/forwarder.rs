@@ -116,7 +116,7 @@ pub fn pid_file(
 ) -> Option<PathBuf> {
     Kind::of(script).filter(|kind| kind.name == "apache")?;
     // Java need not have run this script, so it must belong to those who control the server anyway.
-    let users = [0, java.account.uid, config.metadata().ok()?.uid()];
+    let users = [0, java.account.uid];
     if !script.ancestors().all(|it| has_no_other_writer(it, &users, java.account.gid)) {
         return None;
     }
