@@ -40,7 +40,7 @@ def test_the_unit(machines):
     for tool in "setsid", "findmnt":
         machine.run(f"install /dev/stdin /usr/local/bin/{tool}", stdin_text=OLD_TOOL)
     # systemd 219 misreads these.
-    machine.run("! systemctl cat zookeeper | grep -E '=infinity|SystemCallFilter=@|IntervalSec'")
+    machine.run("! systemctl cat zookeeper | grep -E '=infinity|^SystemCallFilter=@|IntervalSec'")
     assert_the_sandbox_allows_usual_directories(machine)
     assert_a_start_waits_for_disks(machine)
     assert_a_filter_may_forbid_thread_priorities(machine)
