@@ -27,6 +27,13 @@ use crate::wire::{
 
 const SPARE_RECORDS: usize = 1024;
 
+/// Such a leader gives new transactions zxids that its snapshot claims to contain, so no learner
+/// could replay them after a restart.
+const RESTORED_LEADER: &str = "Leader reuses zxids: its data has a later zxid than its new \
+    transactions, as after the AdminServer's restore on a Java member. Restarting a Java server \
+    now loses data. Stop the clients, download a snapshot from the leader, then stop all servers \
+    and run `ironkeeper restore` with it on each";
+
 /// What a learner is told once and for all.
 #[derive(Debug, Clone)]
 pub struct LearnerSettings {
@@ -209,6 +216,8 @@ pub struct LearnerCore {
     heard: i64,
     /// What it adds to `initLimit` is added to each timeout before UPTODATE.
     deadlines: Deadlines,
+    /// The epoch whose leader is known to reuse zxids. Syncing with it again would not help.
+    pub(crate) rejected_epoch: Option<i64>,
 }
 
 impl LearnerCore {
@@ -248,6 +257,7 @@ impl LearnerCore {
             has_snapshot_begun: false,
             heard: now,
             deadlines: Deadlines::default(),
+            rejected_epoch: None,
         }
     }
 
@@ -373,6 +383,11 @@ impl LearnerCore {
         }
     }
 
+    fn reject_epoch(&mut self, packet: &str, zxid: i64) -> String {
+        self.rejected_epoch = Some(self.epoch);
+        violation!("zxid out of range: {packet} {zxid:#x} in epoch {:#x}", self.epoch)
+    }
+
     // ---- discovery -------------------------------------------------------------------------
 
     fn on_leader_info(
@@ -387,6 +402,9 @@ impl LearnerCore {
             return Err(violation!("epoch out of range: LEADERINFO {:#x}", packet.zxid));
         }
         self.epoch = epoch_of(packet.zxid);
+        if self.rejected_epoch == Some(self.epoch) {
+            return Err(RESTORED_LEADER.to_owned());
+        }
         let info: Option<LeaderInfo> = packet.decode().ok();
         let (before, proposed) = info.map_or((None, None), |i| (i.epoch_before, i.last_proposed));
         let last = epoch_of(self.log.last_zxid);
@@ -471,11 +489,7 @@ impl LearnerCore {
                 out.push(LearnerOutput::Truncate { zxid: packet.zxid });
             }
             packet::SNAP if !(0..=self.epoch).contains(&epoch_of(packet.zxid)) => {
-                let epoch = self.epoch;
-                return Err(violation!(
-                    "zxid out of range: SNAP {:#x} in epoch {epoch:#x}",
-                    packet.zxid
-                ));
+                return Err(self.reject_epoch("SNAP", packet.zxid));
             }
             packet::SNAP => {
                 self.start_over_at(packet.zxid);
@@ -566,6 +580,10 @@ impl LearnerCore {
         let record = TxnRecord::read(&mut Reader::new(&bytes))
             .map_err(|e| violation!("malformed proposal: {e}"))?;
         let zxid = record.header.zxid;
+        // Only a sync repeats transactions. Java also reuses a zxid for an undecodable request.
+        if self.is_serving() && zxid <= self.committed && !matches!(record.txn, Txn::Error(_)) {
+            return Err(self.reject_epoch("PROPOSAL", zxid));
+        }
         if let Some(kept) = self.kept.front().filter(|kept| kept.zxid() <= zxid) {
             // Servers that are restored from a copy can lead an epoch of the same number again.
             if kept.bytes != bytes {

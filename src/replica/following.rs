@@ -97,6 +97,7 @@ impl Replica {
                 f.voted_epoch = settings.voted_epoch;
                 let core = f.core.insert(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
                 core.set_deadlines(self.election.deadlines);
+                core.rejected_epoch = self.sync.rejected_epoch;
                 let master = f.master;
                 self.introduce_to(master);
             }
@@ -279,7 +280,21 @@ impl Replica {
             }
             LearnerOutput::WantSnapshot => self.sync.require_snapshot(),
             LearnerOutput::SyncDone => self.on_sync_done(out),
-            LearnerOutput::StepDown { reason } => self.step_down(&reason, out),
+            LearnerOutput::StepDown { reason } => {
+                self.record_rejected_epoch();
+                self.step_down(&reason, out);
+            }
+        }
+    }
+
+    /// A server that has synced with a leader that reuses zxids lacks transactions below its last
+    /// zxid, so it must not vote with that zxid.
+    fn record_rejected_epoch(&mut self) {
+        let Role::Following(following) = &self.role else { return };
+        let Some(core) = &following.core else { return };
+        self.sync.rejected_epoch = core.rejected_epoch;
+        if following.serves() && core.rejected_epoch == Some(core.epoch()) {
+            self.mark_damaged();
         }
     }
 

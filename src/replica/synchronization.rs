@@ -20,11 +20,19 @@ pub(super) struct SyncState {
     failures: u32,
     /// The epochs in which a snapshot was interrupted, until this server has synced.
     interrupted_in: BTreeSet<i64>,
+    /// See [`LearnerCore::rejected_epoch`].
+    pub rejected_epoch: Option<i64>,
 }
 
 impl SyncState {
     pub fn new() -> Self {
-        Self { last_link: 1, needs_snapshot: false, failures: 0, interrupted_in: BTreeSet::new() }
+        Self {
+            last_link: 1,
+            needs_snapshot: false,
+            failures: 0,
+            interrupted_in: BTreeSet::new(),
+            rejected_epoch: None,
+        }
     }
 
     /// Returns the id of the link for a new attempt.

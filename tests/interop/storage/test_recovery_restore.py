@@ -9,6 +9,7 @@ import wire
 from harness import backups, corruption, tree, zk
 from harness.admin_server import SUPER, admin_command, try_restore, wait_for_http
 from harness.corruption import assert_all_serve, last_zxid, paths_on, recover
+from harness.ensembles import CONFIG, begin, is_logged
 from harness.histories import errors, eventually, run_epochs, start, write
 from harness.reconfig import membership, reconfigure
 from wire import i64, string
@@ -175,3 +176,53 @@ def test_reconfig_takes_effect_in_a_restored_ensemble(lab):
     ensemble.stop()
     assert_all_serve(ensemble.start(), paths)
     assert_voters(3)
+
+
+def with_admin_servers(lab, kinds):
+    ensemble = lab.ensemble(kinds, CONFIG, tree.FLAGS)
+    for server in ensemble:
+        server.config |= zk.with_http()
+    return ensemble
+
+
+@pytest.mark.parametrize("earlier", ([], ["a", "b", "c"]), ids=["same-epoch", "later-epoch"])
+def test_a_java_leader_that_has_restored_a_later_zxid(lab, earlier):
+    """No member serves without the writes that follow, and the manual's remedy keeps them."""
+    source = with_admin_servers(lab, [zk.OURS] * 3)
+    paths = run_epochs(source, *earlier)
+    paths += write(source.start(), "restored", 200)
+    _, snapshot = download(source[1])
+    source.stop()
+
+    ensemble = with_admin_servers(lab, [zk.OURS, zk.JAVA, zk.JAVA])
+    ours, *java = ensemble
+    start(*java)
+    assert [upload(server, snapshot) for server in java] == [200, 200]
+    ours.start(wait=not earlier)
+    paths += write(java, "later")
+    corruption.wait_logged(ours, "Leader reuses zxids")
+    assert ours.mode() is None
+    if not earlier:
+        assert admin_command(ours, "member_status")[1]["recovering"]
+
+    name, snapshot = download(ensemble.leader())
+    (lab.directory / name).write_bytes(snapshot)
+    ensemble.stop()
+    for server in ensemble:
+        backups.restore(server, lab.directory / name)
+    paths += write(ensemble.start(), "repaired")
+    assert_all_serve(ensemble, paths)
+
+
+def test_a_zxid_that_java_repeats_for_a_malformed_request_stops_no_follower(lab):
+    ensemble = begin(lab, [zk.OURS, zk.OURS, zk.JAVA])
+    paths = write(ensemble, "before")
+    client = tree.client(ensemble[3])
+    client.send(wire.CREATE, b"\0")
+    corruption.wait_logged(ensemble[3], "Failed to process")
+    # That leader still proposes, but commits nothing more.
+    client.send(wire.CREATE, wire.create("/next"))
+    followers = [ensemble[1], ensemble[2]]
+    zk.wait_for("the next proposal", lambda: all(is_logged(it, b"/next") for it in followers))
+    ensemble[3].kill()
+    assert_all_serve(followers, paths)
