@@ -16,6 +16,7 @@ use crate::base::log_limiter::LogLimiter;
 use crate::base::metrics::{OTHER, sums_by_limit};
 use crate::base::{disk_calls, sys};
 use crate::config::{QuorumConfig, ServerSpec};
+use crate::replica::driver::Input;
 use crate::replica::{Replica, ReplicaReport, UnreachableCause};
 use crate::storage::layout;
 
@@ -369,6 +370,14 @@ pub fn own_alerts(context: &AdminContext) -> Vec<String> {
     messages
 }
 
+/// The first of [`own_alerts`] that still holds if this server joins a leader before the next check.
+fn alert_for_master(context: &AdminContext, node: Option<&ReplicaReport>) -> Option<String> {
+    let mut alerts = alerts(context, node, &mut |_| false);
+    alerts
+        .retain(|it, _| !it.is_about_others() && !matches!(it, Alert::NoLeader | Alert::Recovery));
+    alerts.into_values().next()
+}
+
 fn alerts(
     context: &AdminContext,
     node: Option<&ReplicaReport>,
@@ -418,6 +427,7 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
                 context.history().limits = limits.into();
             }
             let node = context.status.inspect(Replica::report);
+            context.status.notify(Input::Alert(alert_for_master(&context, node.as_ref())));
             for (alert, text) in alerts(&context, node.as_ref(), &mut |_| true) {
                 let Some(interval) = alert.log_interval() else { continue };
                 let rate = LogLimiter::every(interval.as_millis() as i64);

@@ -19,7 +19,7 @@ use crate::config::{Address, Config, PeerRole, QuorumConfig, ServerSpec};
 use crate::net::{ConnInfo, Serving};
 use crate::quorum::QuorumVerifier;
 use crate::quorum::leader::Contact;
-use crate::replica::ReplicaReport;
+use crate::replica::{Replica, ReplicaReport};
 
 /// The path, content type and content of each static file.
 const FILES: [(&str, &str, &str); 7] = [
@@ -76,7 +76,9 @@ fn overview(context: &AdminContext, request: &Request) -> Json {
     let (level, headline) = view.headline();
     let ids = access::reader_ids(context, request);
     let mut viewer = ids.as_ref().map_or(Viewer::nobody(), |ids| Viewer::of(context, ids));
-    let alerts = health::alert_messages(context, state.node.as_ref(), &mut viewer);
+    let mut alerts = health::alert_messages(context, state.node.as_ref(), &mut viewer);
+    let learners = view.node.and_then(|_| context.status.inspect(Replica::learner_alerts));
+    alerts.extend(learners.iter().flatten().map(|(id, text)| format!("Server {id}: {text}")));
     let load = RecentLoad::of(context);
     let paths = load.by_path(&context.db, &mut viewer);
     let leader = state.node.as_ref().and_then(|node| node.leader);

@@ -117,6 +117,11 @@ impl Status {
         self.post(REQUEST_TIMEOUT, input).recv().ok()
     }
 
+    /// Sends an input that has no reply.
+    pub(crate) fn notify(&self, input: Input) {
+        self.post::<()>(INSPECT_TIMEOUT, |_| input);
+    }
+
     /// An input that finds no room within `timeout` is dropped, which disconnects the receiver.
     fn post<T: Send + 'static>(
         &self,

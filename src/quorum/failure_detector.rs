@@ -229,6 +229,8 @@ struct MonitoredLink {
     lagged_at: Option<i64>,
     /// `None` until the learner has accepted the offer.
     latest: Option<(HeartbeatReply, RoundTrip)>,
+    /// The health alert in the last reply on the link.
+    alert: Option<String>,
 }
 
 impl MonitoredLink {
@@ -261,6 +263,7 @@ impl LearnerMonitor {
             offered_at: clock.now,
             lagged_at: None,
             latest: None,
+            alert: None,
         };
         self.links.entry(link).or_insert(monitored).heartbeat(clock.now, lease)
     }
@@ -275,6 +278,14 @@ impl LearnerMonitor {
 
     pub fn heard(&mut self, link: LinkId, clock: Clock) {
         self.links.entry(link).and_modify(|monitored| monitored.heard = clock.running);
+    }
+
+    pub fn set_alert(&mut self, link: LinkId, alert: Option<String>) {
+        self.links.entry(link).and_modify(|monitored| monitored.alert = alert);
+    }
+
+    pub fn alert(&self, link: LinkId) -> Option<&str> {
+        self.links.get(&link)?.alert.as_deref()
     }
 
     /// The first reply is answered at once, so that the learner gets a measured allowance. So is

@@ -40,6 +40,8 @@ pub enum Input {
     FilesRepaired,
     /// The bytes that are left on the log's disk.
     FreeLogSpace(u64),
+    /// This server's most severe health alert, for the status page of its master.
+    Alert(Option<String>),
     /// The limit has changed, or memory is or was short.
     Memory {
         limit: MemoryLimit,
@@ -299,6 +301,7 @@ impl Replica {
             Input::RepairFiles => self.repair_files(cx, out),
             Input::FilesRepaired => self.snapshots.repair_succeeded(),
             Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),
+            Input::Alert(alert) => self.alert = alert,
         }
         self.run_role(cx, out);
         if self.may_resume() {

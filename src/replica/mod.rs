@@ -138,6 +138,8 @@ pub struct Replica {
     identity: Option<IdentityTracker>,
     /// Present while client connections are held for the next leader.
     hold: Option<Box<Hold>>,
+    /// The health alert that this server reports to its master. It affects no decision.
+    alert: Option<String>,
 }
 
 /// The server's current role. Each owns the state that only it needs, which ends with it.
@@ -206,6 +208,7 @@ impl Replica {
             failover: None,
             identity: None,
             hold: None,
+            alert: None,
             settings,
             metrics,
             memory_limit: MemoryLimit::NONE,

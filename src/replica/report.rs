@@ -1,6 +1,7 @@
 //! What a node tells about itself when somebody asks (`mntr`, `conf`, `dump`), and what it counts
 //! for that.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Now, Replica, Role, UnreachableCause};
@@ -73,6 +74,15 @@ impl Replica {
             contacts: self.contacts(),
             learners: self.learner_report(),
         }
+    }
+
+    /// The most severe health alert of each learner that has one, by server ID.
+    pub(crate) fn learner_alerts(&self) -> BTreeMap<i64, String> {
+        let alert_of = |link| {
+            let alert = self.role.learner_monitor()?.alert(link)?;
+            Some((self.learner_id(link)?, alert.to_owned()))
+        };
+        self.monitored_links().filter_map(alert_of).collect()
     }
 
     fn contacts(&self) -> Vec<Contact> {

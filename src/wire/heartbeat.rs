@@ -12,6 +12,8 @@ const IN_VOTE: &str = "\n#heartbeat ";
 const REPLY_IN_VOTE: &str = "\n#reply ";
 /// Earlier versions offer 32 bytes, and ignore anything shorter.
 const OFFER_LEN: usize = 24;
+/// A reply stays below 1,024 bytes, which every `jute.maxbuffer` allows between servers.
+const MAX_ALERT_LEN: usize = 500;
 
 /// From a master to a learner. Times are in ms, and each server reads only its own timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,8 +69,18 @@ impl Heartbeat {
 }
 
 impl HeartbeatReply {
-    pub fn to_packet(self) -> QuorumPacket {
-        QuorumPacket::new(packet::HEARTBEAT, 0, self.to_bytes())
+    /// The learner's health alert follows the times. Releases up to 0.4.0 ignore it.
+    pub fn to_packet(self, alert: Option<&str>) -> QuorumPacket {
+        let mut bytes = self.to_bytes();
+        bytes.extend(alert.unwrap_or_default().bytes().take(MAX_ALERT_LEN));
+        QuorumPacket::new(packet::HEARTBEAT, 0, bytes)
+    }
+
+    pub fn from_packet(packet: &QuorumPacket) -> Option<(Self, Option<String>)> {
+        let mut reader = Reader::new(packet.payload());
+        let reply = Self::read(&mut reader).ok()?;
+        let alert = Some(reader.rest()).filter(|text| (1..=MAX_ALERT_LEN).contains(&text.len()));
+        Some((reply, alert.map(|text| String::from_utf8_lossy(text).into_owned())))
     }
 }
 
@@ -182,8 +194,18 @@ mod tests {
     }
 
     #[test]
+    fn a_reply_carries_a_bounded_alert() {
+        let reply = HeartbeatReply { sent_at: 2, echo: 3 };
+        let received = |alert| HeartbeatReply::from_packet(&reply.to_packet(alert));
+        assert_eq!(received(None), Some((reply, None)));
+        assert_eq!(received(Some("Low disk")), Some((reply, Some("Low disk".to_owned()))));
+        let long = "€".repeat(1_000);
+        assert_eq!(received(Some(&long)), Some((reply, Some("€".repeat(166) + "\u{fffd}"))));
+    }
+
+    #[test]
     fn extreme_times_are_bounded() {
-        let packet = HeartbeatReply { sent_at: i64::MAX, echo: i64::MIN }.to_packet();
+        let packet = HeartbeatReply { sent_at: i64::MAX, echo: i64::MIN }.to_packet(None);
         assert_eq!(packet.decode().ok(), Some(HeartbeatReply { sent_at: 1 << 48, echo: 0 }));
     }
 }

@@ -10,7 +10,7 @@ use crate::replica::{Cx, Outputs, Replica, Role};
 use crate::session::lease::{CHECK_MS, LEASE_MS, OVERDUE_MS};
 use crate::wire::QuorumPacket;
 use crate::wire::election::Notification;
-use crate::wire::heartbeat::{self, Heartbeat};
+use crate::wire::heartbeat::{self, Heartbeat, HeartbeatReply};
 use crate::wire::peer_status::Phase;
 use crate::wire::quorum::packet::{self, HEARTBEAT};
 
@@ -134,7 +134,8 @@ impl Replica {
             }
             return false;
         }
-        let Ok(reply) = packet.decode() else { return true };
+        let Some((reply, alert)) = HeartbeatReply::from_packet(packet) else { return true };
+        monitor.set_alert(link, alert);
         if let Some(first) = monitor.on_reply(link, reply, lease, clock) {
             out.send(link, &first.to_packet());
         }

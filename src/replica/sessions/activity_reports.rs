@@ -69,7 +69,8 @@ impl Replica {
             out.send(following.link, &packet);
         }
         let zxid = now - following.observer_horizon.at(now);
-        out.send(following.link, &QuorumPacket { zxid, ..reply.to_packet() });
+        let packet = reply.to_packet(self.alert.as_deref());
+        out.send(following.link, &QuorumPacket { zxid, ..packet });
     }
 
     /// A reply that queues behind forwarded writes is repeated on the election connection, so that
@@ -122,7 +123,9 @@ impl Replica {
             for packet in SessionReport::Activity(activity).to_packets() {
                 self.take_learner_report(link, &packet, cx, out);
             }
-            self.monitor_learner(link, &QuorumPacket { zxid: lag, ..reply.to_packet() }, out);
+            // A vote has no alert, so the last one stays.
+            let packet = reply.to_packet(self.role.learner_monitor().and_then(|it| it.alert(link)));
+            self.monitor_learner(link, &QuorumPacket { zxid: lag, ..packet }, out);
         }
     }
 

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import socket
+import subprocess
 import time
 
 import pytest
@@ -13,7 +14,7 @@ import wire
 from harness import tree, zk
 from harness.admin_server import SUPER, wait_for_http
 from harness.client_tls import settings
-from harness.ensembles import CONFIG
+from harness.ensembles import CONFIG, SLOW_DETECTION
 from harness.metrics import GOLDEN, java_metrics, parse_metrics, scrape, with_metrics
 from harness.operator_commands import run
 from harness.prerequisites import unavailable
@@ -225,6 +226,26 @@ def test_slow_and_full_disks(lab, kind):
         "Low disk space",
     ):
         server.wait_logged(text)
+
+
+def test_the_leader_shows_a_follower_with_a_full_disk(lab, only_ours):
+    if os.geteuid() != 0:
+        unavailable("mounting a tmpfs requires root")
+    ensemble = lab.ensemble([zk.OURS] * 3, CONFIG, [*tree.FLAGS, SLOW_DETECTION])
+    follower, leader = ensemble[1], ensemble[3]
+    leader.config |= zk.with_http()
+    data = follower.data
+    mount = f'mount -t tmpfs -o size=200m none {data} && echo 1 >{data}/myid && exec "$0" "$@"'
+    follower.launcher = ["unshare", "--mount", "sh", "-c", mount]
+    ensemble.start_led_by_last()
+    wait_for_http(leader)
+    zk.wait_for("the alert", lambda: "Server 1: Low disk space" in alerts(leader))
+    assert json.loads(leader.http("/overview")[2])["level"] == "poor"
+    assert alerts(leader).count("Low disk space") == 1
+
+    enter = ["nsenter", "--mount", f"--target={follower.process.pid}"]
+    subprocess.run([*enter, "mount", "-o", "remount,size=2g", data], check=True)
+    zk.wait_for("the alert to end", lambda: "Low disk space" not in alerts(leader))
 
 
 def test_plaintext_admin_connections_are_counted(lab, kind, authority):
