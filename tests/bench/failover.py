@@ -226,9 +226,6 @@ def idle_cpu(kind: str, seconds: float) -> list[float]:
 
 def measure(kind: str, rounds: int, idle_seconds: float) -> dict[str, list[float]]:
     """The values of each row of the table."""
-    if kind == "java":
-        # Its rounds are long, since it waits for syncLimit.
-        rounds = max(1, rounds // 3)
     rows: dict[str, list[float]] = {}
     dropped = []
     for name, failure in FAILURES.items():
