@@ -3,6 +3,7 @@
 import contextlib
 import re
 import shutil
+import socket
 import tarfile
 
 import pytest
@@ -14,16 +15,20 @@ from harness.ensembles import Loads
 from harness.machines import run_on, run_page
 
 ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
-PLAIN = (
-    """
+PLAIN = """
 cd /var/lib/zookeeper
 sed -i -E '/^(ssl|secure|clientPort|admin.(force|need)|metricsProvider.(http|ssl))/d' zoo.cfg
 echo clientPort=2181 >> zoo.cfg
 cd
 systemctl restart zookeeper
-""",
-    ENSEMBLE,
-)
+"""
+# Returns to the quick start's server lines.
+LIST_CLIENT_PORTS = """
+zkCli.sh <<END
+addauth digest super:open-sesame
+reconfig -members $(zkCli.sh config | sed -n '/^server/s/$/;2181/p' | paste -sd,)
+END
+"""
 # Opens the optional ports, which the security page must protect too.
 ALL_PORTS = """
 cat >> /opt/zookeeper/conf/zoo.cfg <<END
@@ -36,6 +41,7 @@ systemctl restart zookeeper
 PROTOCOLS = {2181: "client", 2281: "client", 2888: "learner", 2191: "learner", 3888: "election"}
 PROTOCOLS |= {7000: "http", 8080: "http"}
 AUTHENTICATION_REQUIRED = -124
+PREPARE_TLS = "## Prepare the server lines for TLS"
 ROLLING_TLS = "## Enable TLS without downtime"
 LOCKDOWN = "## Lock down a live ensemble"
 SESSION_SECRET = "## Protect sessions"
@@ -69,6 +75,7 @@ STANDALONE = """
 systemctl stop zookeeper
 rm -r /var/lib/zookeeper/{myid,version-2,zoo.cfg.*}
 sed -i -E '/^(dynamicConfigFile|reconfigEnabled|standaloneEnabled)/d' /var/lib/zookeeper/zoo.cfg
+echo clientPort=2181 >> /var/lib/zookeeper/zoo.cfg
 systemctl start zookeeper
 until zkServer.sh status | grep standalone; do sleep 0.2; done
 zkCli.sh create /hello world
@@ -126,7 +133,6 @@ BEFORE = {
     # Undoes the README's addition to PATH.
     "## Compatibility": ("PATH=${PATH#*/target/release:}", ["zoo4"]),
     "## Dynamic reconfiguration": (STATIC, ENSEMBLE),
-    ROLLING_TLS: PLAIN,
     "## Recover from quorum loss": (LOSE_DATA, ["zoo2", "zoo3"]),
 }
 
@@ -165,8 +171,34 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     assert_ports_are_closed(members, lab)
     assert_a_new_member_is_secured(machines, network, lab)
     if long:
-        run_page("conf/docs/security.md", machines, BEFORE, lambda heading: heading == ROLLING_TLS)
+        enable_tls_without_downtime(machines, members)
         assert_ports_are_closed(members, lab)
+
+
+def enable_tls_without_downtime(machines, members):
+    """Every member serves plaintext clients until the last step."""
+
+    def execute(text, names, check):
+        assert [port for _, port in listening_ports(members)].count(2181) == len(members)
+        return run_on(text, [machines[name] for name in names], check)
+
+    hosts = [machine for machine, _ in members]
+    run_on(PLAIN, hosts)
+    run_on("until zkServer.sh status; do sleep 0.2; done", hosts)
+    hosts[0].run(LIST_CLIENT_PORTS)
+    assert_lines_have_client_ports(hosts[0])
+    clients = [wire.Connection(f"{host.ip}:2181", "plain", []).connect() for _, host in members]
+    run_page("conf/docs/security.md", machines, wanted=lambda it: it == PREPARE_TLS)
+    for client in clients:
+        with client.socket:
+            assert sessions.exists(client, "/hello") == 0
+    manual.run_page("conf/docs/security.md", execute, wanted=lambda it: it == ROLLING_TLS)
+
+
+def assert_lines_have_client_ports(machine):
+    """Curator uses only the members whose line has one."""
+    lines = machine.run("zkCli.sh config | grep ^server").splitlines()
+    assert {line.partition(";")[2] for line in lines} == {"0.0.0.0:2181"}
 
 
 @pytest.mark.parametrize("size", [5], indirect=True)
@@ -188,6 +220,7 @@ def test_operating_an_ensemble(machines, long):
         systemctl restart zookeeper
         until zkServer.sh status | grep follower; do sleep 0.2; done""")
     assert "world" in packaged.run("zkCli.sh get /hello")
+    assert_lines_have_client_ports(packaged)
     files = "/var/lib/zookeeper/{zoo.cfg,myid} /etc/zookeeper/conf/{jvm.options,java.env}"
     assert packaged.run(f"stat -c %U {files}").split() == ["zookeeper"] * 3 + ["root"]
 
@@ -258,6 +291,11 @@ def test_growing_a_standalone_server(machines):
     run_on(STANDALONE, [machines["zoo1"]])
     run_page("conf/docs/operations.md", machines, wanted=lambda it: it == GROW)
     assert "3 of 3 voters" in machines["zoo1"].run("ironkeeper member list")
+    options = "--server zoo1:2181 --user super --password-file <(echo open-sesame)"
+    machines["zoo4"].run(f"ironkeeper member join --observer {options}")
+    machines["zoo4"].run(f"ironkeeper member promote 4 {options}")
+    assert "of 4 voters" in machines["zoo1"].run("ironkeeper member list")
+    assert_lines_have_client_ports(machines["zoo1"])
 
 
 def assert_a_new_member_is_secured(machines, network, lab):
@@ -317,6 +355,9 @@ def assert_ports_are_closed(members, lab):
     assert "world" in before
     assert probes.CREATED not in before
     assert {port for _, port in endpoints} == {2191, 2281, 2888, 3888, 7000, 8080}
+    for _, host in members:
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((host.ip, 2181), 30)
     certificate = lab.directory / "client.pem"
     certificate.write_text(first.run("cat client.pem"))
     for endpoint in endpoints:
