@@ -347,10 +347,10 @@ def test_a_removed_pod_joins_again_only_if_it_is_created_again(release):
 
 
 @pytest.fixture
-def released_chart(tmp_path):
-    """The chart of 0.3.0. The image's tag `released` has that release's program and scripts."""
-    releases.extract(releases.COMMITS["0.3.0"], tmp_path, "bin", "conf")
-    shutil.copy(releases.binary(releases.COMMITS["0.3.0"]), tmp_path / "bin/ironkeeper")
+def released_chart(tmp_path, version):
+    """A release's chart. The image's tag `released` has that release's program and scripts."""
+    releases.extract(releases.COMMITS[version], tmp_path, "bin", "conf")
+    shutil.copy(releases.binary(releases.COMMITS[version]), tmp_path / "bin/ironkeeper")
     (tmp_path / "Dockerfile").write_text(
         f"FROM {IMAGE}\nCOPY bin /opt/ironkeeper/bin\nCOPY conf/docker/*.sh /\n"
     )
@@ -359,12 +359,13 @@ def released_chart(tmp_path):
     docker("image", "rm", "--force", f"{IMAGE}:released")
 
 
-def test_upgrade_from_the_release_and_back_under_load(released_chart, release):
+@pytest.mark.parametrize("version", ["0.3.0", releases.RELEASES[-1].version])
+def test_upgrade_from_the_release_and_back_under_load(released_chart, release, version):
     def runs_the_release():
         release.wait_voters(3)
         writer.progress()
         commands = (f"kubectl exec {name} -- ironkeeper --version" for name in release.names)
-        return ["0.3.0" in release.shell(command) for command in commands]
+        return [version in release.shell(command) for command in commands]
 
     install = INSTALL.replace("conf/kubernetes", str(released_chart))
     release.shell(f"{install} --set image.tag=released")

@@ -715,6 +715,34 @@ def test_a_migration_by_0_4_0(new_host, lab, is_completed):
 
 @pytest.mark.long
 @alone
+@pytest.mark.parametrize("migrated_by", ["old", "both", "new"])
+def test_a_migrated_host_changes_to_the_last_release_and_back(new_host, lab, migrated_by):
+    def assert_serves_after_install(program, writes):
+        run(f"{program} install /opt/ironkeeper")
+        host.start()
+        run(f"cmp {program} /proc/{host.wait('ironkeeper')}/exe")
+        assert answers_ruok(host)
+        assert write_and_count(host) == writes
+
+    shutil.copy(releases.binary(releases.LAST), lab.directory / "shared/old")
+    old, new = "/mnt/old", "/root/unpacked/ironkeeper"
+    host = serving_through_a_wrapper(new_host)
+    run = host.machine.run
+    original = run(f"cat {START}")
+    run(f"{new if migrated_by == 'new' else old} migrate --allow-downtime")
+    assert_serves_after_install(new, 2)
+    if migrated_by == "both":
+        host.migrate()
+    assert_serves_after_install(old, 3)
+    assert_serves_after_install(new, 4)
+    host.roll_back()
+    host.wait("java")
+    assert write_and_count(host) == 5
+    assert run(f"cat {START}") == original
+
+
+@pytest.mark.long
+@alone
 def test_the_operator_restarts_under_another_supervisor(new_host):
     service = f"User=zookeeper\nExecStart=timeout 1h {START} start-foreground"
     host = serving(new_host(Layout(APACHE, service)))

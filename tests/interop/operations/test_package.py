@@ -258,6 +258,25 @@ def test_upgrade_from_the_release(released_package, lab, machine, state):
     assert_removed(machine)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("size", [1], indirect=True)
+@pytest.mark.parametrize("commit", [releases.LAST])
+def test_upgrade_from_the_last_release_and_back(released_package, lab, machine):
+    shutil.copy(released_package, lab.directory / "shared/released.deb")
+    old = ("dpkg --install /mnt/released.deb\n", releases.binary(releases.LAST))
+    new = (INSTALL, zk.binary())
+    running = "/proc/$(systemctl show --value --property MainPID zookeeper)/exe --version"
+    configs = set()
+    for number, (install, binary) in enumerate([old, new, old, new]):
+        machine.run(f"{install}{WAIT}zkCli.sh create /{number}")
+        assert machine.run(running) == subprocess.check_output([binary, "--version"], text=True)
+        assert service(machine) == "enabled active"
+        assert is_hardened(machine)
+        configs.add(machine.run(f"cat {CONFIG}"))
+    assert len(configs) == 1
+    assert "[0, 1, 2, 3, zookeeper]" in machine.run("zkCli.sh ls /")
+
+
 # Java is installed, but not under the package name that these depend on.
 DEBIAN_FILES = "dpkg --force-depends --force-unsafe-io --install /mnt/zookeeper_*.deb\n"
 DEBIAN_SERVICE = "dpkg --force-depends --force-unsafe-io --install /mnt/zookeeperd_*.deb\n"
