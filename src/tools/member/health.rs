@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::survey::{Survey, Surveyed};
 use crate::admin::Json;
 use crate::config::Address;
-use crate::tools::remote::{Admin, Member, Remote};
+use crate::tools::remote::{Admin, Member, Remote, progress};
 
 pub(in crate::tools) const DIGEST_MISMATCHES: &str = "digest_mismatches_count";
 
@@ -52,6 +52,12 @@ pub(in crate::tools) fn of_members(remote: &Remote, survey: &Survey) -> BTreeMap
         Some((member.id, alerts(remote, remote.admin(member).ok().as_ref(), address)?))
     });
     responses.into_iter().flatten().collect()
+}
+
+pub(super) fn warn_if_degraded(alerts: &BTreeMap<i64, Vec<String>>, id: i64) {
+    for alert in alerts.get(&id).into_iter().flatten() {
+        progress(format_args!("Warning: server {id} is degraded. {alert}"));
+    }
 }
 
 /// The serving voter with the fewest alerts, and then the highest zxid, that is not `excluded`.

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use super::refusal::Refusal;
 use super::survey::{Needs, POLL_INTERVAL, State, Survey, parse_id};
-use super::{change, reconfig};
+use super::{change, health, reconfig};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Opt, Subcommand};
 use crate::config::{PeerRole, QuorumConfig, ServerSpec};
@@ -38,13 +38,18 @@ fn promote(arguments: &Arguments) -> Result<Report> {
     let up = survey.serving_ids();
     let promoted = |current: &QuorumConfig| with_voter(current, id, group, &up);
     if promoted(&survey.membership)?.is_none() {
-        return Ok(report("is already", false));
+        return if up.contains(&id) {
+            Ok(report("is already", false))
+        } else {
+            Err(not_serving(id))
+        };
     }
     let leaving = &BTreeSet::new();
     reconfig::check_members(remote, survey, leaving)?;
     let session = survey.session(remote, leaving)?;
     reconfig::check_permission(&session)?;
     drop(session);
+    health::warn_if_degraded(&health::of_members(remote, survey), id);
     if arguments.has(DRY_RUN.long) {
         return Ok(report("would be", false));
     }
@@ -85,10 +90,13 @@ fn wait_until_voting(remote: &Remote, survey: &Survey, id: i64) -> Result<()> {
     let started = Instant::now();
     while address.is_some_and(|address| !State::ask(remote, address).is_ok_and(votes)) {
         if started.elapsed() >= remote.timeout() {
-            let message = format!("Server {id} is a voter, but is not serving yet. See its log");
-            return Err(Error::failed(message));
+            return Err(not_serving(id));
         }
         thread::sleep(POLL_INTERVAL);
     }
     Ok(())
+}
+
+fn not_serving(id: i64) -> Error {
+    Error::failed(format!("Server {id} is a voter, but is not serving yet. See its log"))
 }

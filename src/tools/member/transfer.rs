@@ -82,9 +82,7 @@ fn choose_successor(
     if full.contains(&id) {
         return Err(Error::refused(LacksMemory(id)));
     }
-    for alert in alerts.get(&id).into_iter().flatten() {
-        progress(format_args!("Warning: server {id} is degraded. {alert}"));
-    }
+    health::warn_if_degraded(&alerts, id);
     Ok(Some(id))
 }
 

@@ -13,7 +13,7 @@ from harness.members import Hosts, finish, ip, join
 pytestmark = pytest.mark.usefixtures("only_ours")
 
 THREE = [zk.OURS] * 3
-REFUSED, NOT_AUTHORIZED, NO_QUORUM, UNHEALTHY = 3, 4, 5, 6
+FAILED, REFUSED, NOT_AUTHORIZED, NO_QUORUM, UNHEALTHY = 1, 3, 4, 5, 6
 
 
 @pytest.fixture
@@ -68,9 +68,11 @@ def test_promoting_an_observer(start):
     promote = ("member", "promote", 4, "--timeout", 60)
     assert_fails(cluster, REFUSED, "Unknown server id", "member", "promote", 5)
     assert_fails(cluster, NOT_AUTHORIZED, "Not authorized", *promote, user=None)
-    follower = cluster.servers[3 if cluster.leader() == 2 else 2]
+    number = 3 if cluster.leader() == 2 else 2
+    follower = cluster.servers[number]
     follower.kill()
     assert_fails(cluster, REFUSED, "its own promotion", *promote)
+    assert_fails(cluster, FAILED, "is not serving", "member", "promote", number)
     follower.start(wait=False)
     cluster.wait_healthy()
     assert not cluster.must(*promote, "--dry-run")["changed"]
@@ -80,6 +82,17 @@ def test_promoting_an_observer(start):
     with cluster.client(4) as client:
         # Curator would take a single line with a client port for the whole ensemble.
         assert b";" not in client.get("/zookeeper/config")[0]
+
+
+def test_promoting_a_degraded_observer_warns(start):
+    cluster = start()
+    cluster.must(*join(4, "--observer"), on=4)
+    promote = ("member", "promote", 4, "--dry-run")
+    assert "Autopurge" not in cluster.run(*promote).stderr
+    directory = cluster.directory(4) / "data/version-2"
+    for zxid in range(1, 22):
+        (directory / f"snapshot.{zxid:x}").touch()
+    assert "server 4 is degraded. Autopurge is disabled" in cluster.run(*promote).stderr
 
 
 def test_a_new_member_needs_the_session_secret(start, lab):
