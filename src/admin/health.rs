@@ -370,7 +370,7 @@ pub fn own_alerts(context: &AdminContext) -> Vec<String> {
     messages
 }
 
-/// The first of [`own_alerts`] that still holds if this server joins a leader before the next check.
+/// The first of [`own_alerts`] that would still hold if this server joined a leader now.
 fn alert_for_master(context: &AdminContext, node: Option<&ReplicaReport>) -> Option<String> {
     let mut alerts = alerts(context, node, &mut |_| false);
     alerts

@@ -32,7 +32,7 @@ const SPARE_RECORDS: usize = 1024;
 const RESTORED_LEADER: &str = "Leader reuses zxids: its data has a later zxid than its new \
     transactions, as after the AdminServer's restore on a Java member. Restarting a Java server \
     now loses data. Stop the clients, download a snapshot from the leader, then stop all servers \
-    and run `ironkeeper restore` with it on each";
+    and run `ironkeeper restore` with it on each. Without a leader, use `ironkeeper recover`";
 
 /// What a learner is told once and for all.
 #[derive(Debug, Clone)]
@@ -216,8 +216,9 @@ pub struct LearnerCore {
     heard: i64,
     /// What it adds to `initLimit` is added to each timeout before UPTODATE.
     deadlines: Deadlines,
-    /// The epoch whose leader is known to reuse zxids. Syncing with it again would not help.
-    pub(crate) rejected_epoch: Option<i64>,
+    /// The epoch whose leader has reused zxids on a recent link.
+    rejected_epoch: Option<i64>,
+    leader_reuses_zxids: bool,
 }
 
 impl LearnerCore {
@@ -258,11 +259,21 @@ impl LearnerCore {
             heard: now,
             deadlines: Deadlines::default(),
             rejected_epoch: None,
+            leader_reuses_zxids: false,
         }
     }
 
     pub(crate) fn set_deadlines(&mut self, deadlines: Deadlines) {
         self.deadlines = deadlines;
+    }
+
+    pub(crate) fn set_rejected_epoch(&mut self, epoch: Option<i64>) {
+        self.rejected_epoch = epoch;
+    }
+
+    /// Whether a packet on this link has shown that.
+    pub(crate) fn leader_reuses_zxids(&self) -> bool {
+        self.leader_reuses_zxids
     }
 
     pub fn is_serving(&self) -> bool {
@@ -384,8 +395,9 @@ impl LearnerCore {
     }
 
     fn reject_epoch(&mut self, packet: &str, zxid: i64) -> String {
-        self.rejected_epoch = Some(self.epoch);
-        violation!("zxid out of range: {packet} {zxid:#x} in epoch {:#x}", self.epoch)
+        self.leader_reuses_zxids = true;
+        let epoch = self.epoch;
+        violation!("zxid out of range: {packet} {zxid:#x} in epoch {epoch:#x}. {RESTORED_LEADER}")
     }
 
     // ---- discovery -------------------------------------------------------------------------

@@ -97,7 +97,7 @@ impl Replica {
                 f.voted_epoch = settings.voted_epoch;
                 let core = f.core.insert(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
                 core.set_deadlines(self.election.deadlines);
-                core.rejected_epoch = self.sync.rejected_epoch;
+                core.set_rejected_epoch(self.sync.rejected_epoch(cx.now.mono));
                 let master = f.master;
                 self.introduce_to(master);
             }
@@ -280,22 +280,20 @@ impl Replica {
             }
             LearnerOutput::WantSnapshot => self.sync.require_snapshot(),
             LearnerOutput::SyncDone => self.on_sync_done(out),
-            LearnerOutput::StepDown { reason } => {
-                self.record_rejected_epoch();
-                self.step_down(&reason, out);
-            }
+            LearnerOutput::StepDown { reason } => self.on_learner_ended(&reason, out),
         }
     }
 
-    /// A server that has synced with a leader that reuses zxids lacks transactions below its last
-    /// zxid, so it must not vote with that zxid.
-    fn record_rejected_epoch(&mut self) {
-        let Role::Following(following) = &self.role else { return };
-        let Some(core) = &following.core else { return };
-        self.sync.rejected_epoch = core.rejected_epoch;
-        if following.serves() && core.rejected_epoch == Some(core.epoch()) {
-            self.mark_damaged();
+    fn on_learner_ended(&mut self, reason: &str, out: &mut Outputs) {
+        let following = self.role.following();
+        if let Some(core) = following.core.as_ref().filter(|core| core.leader_reuses_zxids()) {
+            self.sync.reject_epoch(core.epoch(), self.now);
+            // This server lacks transactions below its last zxid, so it must not vote with that.
+            if following.serves() {
+                self.mark_damaged();
+            }
         }
+        self.step_down(reason, out);
     }
 
     /// The configuration is saved first, so that a restart honours every proposal that this server

@@ -11,6 +11,7 @@ use crate::quorum::learner::LearnerCore;
 /// The first backoff after repeated failures, ms. It doubles up to [`MAX_DOUBLINGS`] times.
 pub(super) const BACKOFF_MS: i64 = 200;
 const MAX_DOUBLINGS: u32 = 3;
+const FIRST_REJECTION_MS: i64 = 10_000;
 
 /// Invariant: link ids are never reused, so an event from an earlier attempt matches no role.
 pub(super) struct SyncState {
@@ -20,8 +21,15 @@ pub(super) struct SyncState {
     failures: u32,
     /// The epochs in which a snapshot was interrupted, until this server has synced.
     interrupted_in: BTreeSet<i64>,
-    /// See [`LearnerCore::rejected_epoch`].
-    pub rejected_epoch: Option<i64>,
+    rejection: Option<Rejection>,
+}
+
+/// An epoch whose leader reuses zxids. Times are monotonic ms.
+#[derive(Clone, Copy)]
+struct Rejection {
+    epoch: i64,
+    since: i64,
+    duration: i64,
 }
 
 impl SyncState {
@@ -31,7 +39,7 @@ impl SyncState {
             needs_snapshot: false,
             failures: 0,
             interrupted_in: BTreeSet::new(),
-            rejected_epoch: None,
+            rejection: None,
         }
     }
 
@@ -63,6 +71,18 @@ impl SyncState {
         if core.is_receiving_snapshot() { earlier.count() as u32 } else { 0 }
     }
 
+    /// The leader may be repaired, so a rejection expires. Each retry costs a snapshot and can set
+    /// files aside, so the interval doubles without a limit.
+    pub fn reject_epoch(&mut self, epoch: i64, now: i64) {
+        let previous = self.rejection.filter(|it| it.epoch == epoch);
+        let duration = previous.map_or(FIRST_REJECTION_MS, |it| 2 * it.duration);
+        self.rejection = Some(Rejection { epoch, since: now, duration });
+    }
+
+    pub fn rejected_epoch(&self, now: i64) -> Option<i64> {
+        self.rejection.filter(|it| now - it.since < it.duration).map(|it| it.epoch)
+    }
+
     /// Whether the next leader must send a SNAP, because a DIFF or TRUNC could not be used.
     pub fn needs_snapshot(&self) -> bool {
         self.needs_snapshot
@@ -76,5 +96,19 @@ impl SyncState {
     pub fn clear_snapshot_need(&mut self) {
         self.needs_snapshot = false;
         self.interrupted_in.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rejection_of_an_epoch_lasts_twice_as_long() {
+        let mut sync = SyncState::new();
+        for (epoch, now, end) in [(1, 0, 10_000), (1, 50_000, 70_000), (2, 60_000, 70_000)] {
+            sync.reject_epoch(epoch, now);
+            assert_eq!([end - 1, end].map(|at| sync.rejected_epoch(at)), [Some(epoch), None]);
+        }
     }
 }

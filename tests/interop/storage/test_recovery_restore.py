@@ -9,7 +9,7 @@ import wire
 from harness import backups, corruption, tree, zk
 from harness.admin_server import SUPER, admin_command, try_restore, wait_for_http
 from harness.corruption import assert_all_serve, last_zxid, paths_on, recover
-from harness.ensembles import CONFIG, begin, is_logged
+from harness.ensembles import CONFIG, begin, is_logged, wait_leader_among
 from harness.histories import errors, eventually, run_epochs, start, write
 from harness.reconfig import membership, reconfigure
 from wire import i64, string
@@ -181,19 +181,23 @@ def test_reconfig_takes_effect_in_a_restored_ensemble(lab):
 def with_admin_servers(lab, kinds):
     ensemble = lab.ensemble(kinds, CONFIG, tree.FLAGS)
     for server in ensemble:
-        server.config |= zk.with_http()
+        server.config |= zk.with_http({"admin.rateLimiterIntervalInMS": 0})
     return ensemble
+
+
+def snapshot_after(lab, earlier_epochs):
+    """The paths and the snapshot of an ensemble with 200 writes in its last epoch."""
+    source = with_admin_servers(lab, [zk.OURS] * 3)
+    paths = run_epochs(source, *earlier_epochs) + write(source.start(), "restored", 200)
+    _, snapshot = download(source[1])
+    source.stop()
+    return paths, snapshot
 
 
 @pytest.mark.parametrize("earlier", ([], ["a", "b", "c"]), ids=["same-epoch", "later-epoch"])
 def test_a_java_leader_that_has_restored_a_later_zxid(lab, earlier):
     """No member serves without the writes that follow, and the manual's remedy keeps them."""
-    source = with_admin_servers(lab, [zk.OURS] * 3)
-    paths = run_epochs(source, *earlier)
-    paths += write(source.start(), "restored", 200)
-    _, snapshot = download(source[1])
-    source.stop()
-
+    paths, snapshot = snapshot_after(lab, earlier)
     ensemble = with_admin_servers(lab, [zk.OURS, zk.JAVA, zk.JAVA])
     ours, *java = ensemble
     start(*java)
@@ -201,7 +205,7 @@ def test_a_java_leader_that_has_restored_a_later_zxid(lab, earlier):
     ours.start(wait=not earlier)
     paths += write(java, "later")
     corruption.wait_logged(ours, "Leader reuses zxids")
-    assert ours.mode() is None
+    zk.wait_for("the member to stop serving", lambda: ours.mode() is None)
     if not earlier:
         assert admin_command(ours, "member_status")[1]["recovering"]
 
@@ -212,6 +216,20 @@ def test_a_java_leader_that_has_restored_a_later_zxid(lab, earlier):
         backups.restore(server, lab.directory / name)
     paths += write(ensemble.start(), "repaired")
     assert_all_serve(ensemble, paths)
+
+
+@pytest.mark.long
+def test_a_member_returns_once_the_restore_of_a_java_leader_is_undone(lab):
+    _, wrong = snapshot_after(lab, ["a", "b", "c"])
+    ours, *java = with_admin_servers(lab, [zk.OURS, zk.JAVA, zk.JAVA])
+    start(*java)
+    paths = write(java, "kept")
+    _, right = download(wait_leader_among(java))
+    assert [upload(server, wrong) for server in java] == [200, 200]
+    ours.start(wait=False)
+    corruption.wait_logged(ours, "Leader reuses zxids")
+    assert [upload(server, right) for server in java] == [200, 200]
+    assert_all_serve([ours, *java], paths)
 
 
 def test_a_zxid_that_java_repeats_for_a_malformed_request_stops_no_follower(lab):
