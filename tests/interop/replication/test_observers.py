@@ -54,12 +54,13 @@ def master_of(servers, observer=OBSERVER):
 
 def wait_master(servers, other_than=None):
     def found():
+        # The observer may change its master while this waits.
         master = master_of(servers)
-        return master if master is not other_than else None
+        if master in (None, other_than) or master.mntr().get("synced_observers") != "1":
+            return None
+        return master
 
-    master = zk.wait_for("an observer master", found, 60)
-    zk.wait_for("it to count", lambda: master.mntr().get("synced_observers") == "1")
-    return master
+    return zk.wait_for("an observer master that counts its observer", found, 60)
 
 
 def reconnect(server, like):
