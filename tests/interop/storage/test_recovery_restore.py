@@ -12,6 +12,7 @@ from harness.corruption import assert_all_serve, last_zxid, paths_on, recover
 from harness.ensembles import CONFIG, begin, is_logged, wait_leader_among
 from harness.histories import errors, eventually, run_epochs, start, write
 from harness.reconfig import membership, reconfigure
+from harness.sessions import connect
 from wire import i64, string
 
 pytestmark = corruption.ours_only
@@ -230,6 +231,30 @@ def test_a_member_returns_once_the_restore_of_a_java_leader_is_undone(lab):
     corruption.wait_logged(ours, "Leader reuses zxids")
     assert [upload(server, right) for server in java] == [200, 200]
     assert_all_serve([ours, *java], paths)
+
+
+@pytest.mark.long
+def test_recover_restores_a_quorum_that_a_restored_java_leader_has_stopped(lab):
+    paths, snapshot = snapshot_after(lab, [])
+    ensemble = with_admin_servers(lab, [zk.OURS, zk.OURS, zk.JAVA]).start_led_by_last()
+    *ours, java = ensemble
+    assert upload(java, snapshot) == 200
+    for server in ours:
+        server.stop()
+        server.start()
+    # A new session is a write.
+    assert connect(java) is None
+    for server in ours:
+        corruption.wait_logged(server, "Leader reuses zxids")
+        corruption.wait_logged(server, "No intact quorum")
+
+    ours[0].stop()
+    recover(ours[0])
+    ours[0].start()
+    assert_all_serve(ensemble, paths)
+    paths += write(ensemble, "repaired")
+    ensemble.stop()
+    assert_all_serve(ensemble.start(), paths)
 
 
 def test_a_zxid_that_java_repeats_for_a_malformed_request_stops_no_follower(lab):
