@@ -242,17 +242,19 @@ def released_package(lab, commit):
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize("state", ["enabled active", "disabled inactive"])
 @pytest.mark.parametrize(
-    "commit", [releases.COMMITS["0.1.0"], releases.COMMITS["0.3.0"], releases.LAST]
+    ("commit", "hardened"),
+    [(releases.COMMITS["0.1.0"], False), (releases.COMMITS["0.3.0"], False), (releases.LAST, True)],
 )
-def test_upgrade_from_the_release(released_package, lab, machine, state):
+def test_upgrade_from_the_release(released_package, lab, machine, state, hardened):
     shutil.copy(released_package, lab.directory / "shared/released.deb")
     machine.run(f"dpkg --install /mnt/released.deb\n{WAIT}zkCli.sh create /kept here")
     config = machine.run(f"cat {CONFIG}")
+    assert is_hardened(machine) == hardened
     if state == "disabled inactive":
         machine.run("systemctl disable --now zookeeper")
     machine.run(INSTALL)
     assert (service(machine), machine.run(f"cat {CONFIG}")) == (state, config)
-    assert not is_hardened(machine)
+    assert is_hardened(machine) == hardened
     assert "here" in machine.run(f"systemctl start zookeeper\n{WAIT}zkCli.sh get /kept")
     machine.run("test ! -L /usr/bin/ironkeeper; dpkg --remove ironkeeper")
     assert_removed(machine)
