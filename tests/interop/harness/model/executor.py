@@ -110,9 +110,6 @@ class Executor:
             zk.wait_for("the member to join", self.running[host].mode, JOIN_TIMEOUT, every=0.1)
 
     def _signal(self, hosts: Hosts, number: int) -> None:
-        # The leader is last, as in the manual. An election between two signals would give either
-        # implementation a later epoch by chance, and the runs would not be comparable.
-        hosts = sorted(hosts, key=lambda host: self.running[host].mode() == "leader")
         processes = [self.running.pop(host).process for host in hosts]
         for process in processes:
             process.send_signal(number)
