@@ -19,6 +19,9 @@ pub const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 pub const SNAPPY_MAGIC: [u8; 8] = *b"\x82SNAPPY\x00";
 /// Version and lowest compatible version after the magic.
 const SNAPPY_VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
+/// Replaces the version in a trailer, whose next field is the CRC-32 of the compressed blocks. To
+/// other readers, a trailer is the header of an empty stream.
+const SNAPPY_TRAILER: [u8; 4] = *b"CRC1";
 const SNAPPY_BLOCK: usize = 32 << 10;
 /// Three bytes copy at most 64: no block grows more. A damaged one would take memory at its word.
 const SNAPPY_RATIO: usize = 22;
@@ -199,6 +202,7 @@ impl<R: Read> Read for GzipReader<R> {
 pub struct SnappyWriter<W> {
     inner: W,
     encoder: snap::raw::Encoder,
+    crc: crc32fast::Hasher,
     block: Vec<u8>,
     out: Vec<u8>,
 }
@@ -209,12 +213,13 @@ impl<W: Write> SnappyWriter<W> {
         inner.write_all(&SNAPPY_VERSIONS)?;
         let out = vec![0; 4 + snap::raw::max_compress_len(SNAPPY_BLOCK)];
         let (encoder, block) = (snap::raw::Encoder::new(), Vec::with_capacity(SNAPPY_BLOCK));
-        Ok(Self { inner, encoder, block, out })
+        Ok(Self { inner, encoder, crc: crc32fast::Hasher::new(), block, out })
     }
 
     fn write_block(&mut self) -> io::Result<()> {
         let n = self.encoder.compress(&self.block, &mut self.out[4..]).map_err(io::Error::other)?;
         BigEndian::write_u32(&mut self.out, n as u32);
+        self.crc.update(&self.out[4..4 + n]);
         self.block.clear();
         self.inner.write_all(&self.out[..4 + n])
     }
@@ -237,13 +242,19 @@ impl<W: Write> Write for SnappyWriter<W> {
 
 impl<W: Write> Finish for SnappyWriter<W> {
     fn finish(&mut self) -> io::Result<()> {
-        if self.block.is_empty() { Ok(()) } else { self.write_block() }
+        if !self.block.is_empty() {
+            self.write_block()?;
+        }
+        self.inner.write_all(&SNAPPY_MAGIC)?;
+        self.inner.write_all(&SNAPPY_TRAILER)?;
+        self.inner.write_all(&std::mem::take(&mut self.crc).finalize().to_be_bytes())
     }
 }
 
 pub struct SnappyReader<R> {
     inner: R,
     decoder: snap::raw::Decoder,
+    crc: crc32fast::Hasher,
     block: Vec<u8>,
     from: usize,
 }
@@ -255,7 +266,19 @@ impl<R: Read> SnappyReader<R> {
         if header[..8] != SNAPPY_MAGIC {
             return Err(invalid("not in snappy-java format"));
         }
-        Ok(Self { inner, decoder: snap::raw::Decoder::new(), block: Vec::new(), from: 0 })
+        let crc = crc32fast::Hasher::new();
+        Ok(Self { inner, decoder: snap::raw::Decoder::new(), crc, block: Vec::new(), from: 0 })
+    }
+
+    /// Reads what follows the first four bytes of a trailer, or of a concatenated stream's header.
+    fn end_stream(&mut self) -> io::Result<()> {
+        let mut rest = [0; 12];
+        self.inner.read_exact(&mut rest)?;
+        let crc = std::mem::take(&mut self.crc).finalize();
+        if rest[4..8] == SNAPPY_TRAILER && rest[8..] != crc.to_be_bytes() {
+            return Err(invalid("snappy checksum mismatch"));
+        }
+        Ok(())
     }
 
     /// Reads the next block; `false` at the end.
@@ -269,8 +292,7 @@ impl<R: Read> SnappyReader<R> {
             if head != SNAPPY_MAGIC[..4] {
                 break head;
             }
-            // Streams may be concatenated: another header.
-            self.inner.read_exact(&mut [0; 12])?;
+            self.end_stream()?;
         };
         let len = BigEndian::read_u32(&head) as usize;
         if len > SNAPPY_BLOCK_LIMIT {
@@ -281,6 +303,7 @@ impl<R: Read> SnappyReader<R> {
         if packed.len() < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        self.crc.update(&packed);
         let unpacked = snap::raw::decompress_len(&packed).map_err(|e| invalid(&e.to_string()))?;
         if unpacked > SNAPPY_BLOCK_LIMIT.min(SNAPPY_RATIO * len) {
             return Err(invalid("snappy block too large"));
@@ -370,7 +393,7 @@ mod tests {
         for at in 0..sn.len() {
             let mut bad = sn.clone();
             bad[at] ^= 0x55;
-            let _ = unsnappy(&bad);
+            assert!(!unsnappy(&bad).is_ok_and(|read| read != bytes), "snappy byte {at}");
             let _ = unsnappy(&sn[..at]);
         }
         let liar = [&sn[..16], &[0, 0, 0, 5, 0x80, 0x80, 0x80, 0x40, 0]].concat();

@@ -93,6 +93,18 @@ fn names_the_file(error: &StorageError, path: &Path) -> bool {
     }
 }
 
+/// This byte changes several bytes of the content, but not its Adler-32.
+#[test]
+fn an_adler_collision_in_a_snappy_snapshot_is_detected() {
+    let (disk, _) = build_disk(Compression::Snappy, 9);
+    let dirs = layout("/data", "/log");
+    let path = dirs.snap_dir().join("snapshot.6.snappy");
+    disk.poke(&path, 235, &[0x5c]);
+    let error = recover_from(&disk, &dirs).map(drop).unwrap_err();
+    assert!(names_the_file(&error, &path), "{error}");
+    assert!(error.to_string().contains("snappy checksum mismatch"), "{error}");
+}
+
 #[test]
 fn a_corrupt_byte_is_detected_or_harmless() {
     use Compression::{Gzip, None, Snappy};

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from harness import backups, releases, tree, zk
-from harness.ensembles import CONFIG, Loads, assert_one_tree, wait_leader_among
+from harness.ensembles import CONFIG, Loads, assert_one_tree, put_many, wait_leader_among
 from harness.operator_commands import Cluster
 
 
@@ -68,3 +68,19 @@ def test_two_releases_continue_and_restore_one_backup(lab, release):
         command(target[1].program, "restore", backup, "--config", target[1].config_file())
         with backups.superuser(target.start()) as client:
             assert backups.contents(client) == expected
+
+
+@pytest.mark.long(keep=[releases.LAST])
+def test_two_releases_read_each_others_snappy_snapshots(lab, release):
+    """Only the current release writes a trailer."""
+    flags = [*tree.FLAGS, "-Dzookeeper.snapshot.compression.method=snappy"]
+    for writer, reader in [(release, None), (None, release)]:
+        server = lab.server(zk.OURS, tree.CONFIG | {"snapCount": 100}, flags)
+        server.program = writer
+        put_many(tree.client(server.start()), [f"/n{n}" for n in range(200)])
+        expected = tree.dump(server)
+        zk.wait_for("a snapshot", lambda s=server: len(list(s.version_2.glob("*.snappy"))) > 1)
+        server.stop()
+        server.program = reader
+        # Every snapshot is the writer's, and the server does not start without one.
+        assert tree.dump(server.start()) == expected
