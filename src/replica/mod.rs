@@ -227,6 +227,11 @@ impl Replica {
                 out.commands.push(Command::Serve { read_only: false });
             }
             Some(_) => {
+                // A Java leader serves the membership in its snapshot. New or restored data must
+                // not have one before it has served, since that records where it belongs.
+                if cx.db.tree.config().is_none_or(str::is_empty) {
+                    self.snapshots.mark_outdated();
+                }
                 self.adopt_stored_membership(cx, out);
                 self.start_identity(&cx.db.tree);
                 self.start_looking(cx, out);

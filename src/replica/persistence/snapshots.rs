@@ -27,6 +27,8 @@ pub(in crate::replica) struct SnapshotScheduler {
     /// and many backup scripts copy only the newest files.
     is_forced: bool,
     forced_at: Option<i64>,
+    /// The newest snapshot lacks a change that is in no transaction.
+    is_outdated: bool,
     /// Files are lost or corrupt, and the repair has not started yet.
     needs_repair: bool,
     /// Set until the file monitor, which alone knows, says that a repair has succeeded.
@@ -44,6 +46,7 @@ impl SnapshotScheduler {
             is_running: false,
             is_forced: true,
             forced_at: None,
+            is_outdated: false,
             needs_repair: false,
             has_damage: false,
             request: None,
@@ -97,9 +100,14 @@ impl SnapshotScheduler {
         self.is_forced |= self.forced_at.take_if(|time| *time <= now).is_some();
     }
 
-    /// Consumes [`Self::force`]. Returns `false` if the newest snapshot already has `last_zxid`.
+    /// Lets a forced snapshot replace one with the same zxid.
+    pub fn mark_outdated(&mut self) {
+        self.is_outdated = true;
+    }
+
+    /// Consumes [`Self::force`]. Returns `false` if the newest snapshot already has everything.
     pub fn take_forced(&mut self, last_zxid: i64) -> bool {
-        std::mem::take(&mut self.is_forced) && last_zxid > self.newest
+        std::mem::take(&mut self.is_forced) && (last_zxid > self.newest || self.is_outdated)
     }
 
     pub fn request_repair(&mut self) {
@@ -157,6 +165,7 @@ impl SnapshotScheduler {
         self.is_running = true;
         self.policy.snapshot_taken(out.random);
         self.newest = self.newest.max(tree.last_zxid());
+        self.is_outdated = false;
         out.commands.push(Command::TakeSnapshot(tree.freeze()));
         true
     }
@@ -178,6 +187,7 @@ impl SnapshotScheduler {
     /// Records that a snapshot from elsewhere, a leader's or a backup, replaces the history.
     pub fn installed(&mut self, zxid: i64, random: u64) {
         self.newest = zxid;
+        self.is_outdated = false;
         self.policy.snapshot_taken(random);
     }
 }

@@ -3,7 +3,7 @@ same directories and configuration files, clients writing all the while."""
 
 import pytest
 
-from harness import tree, zk
+from harness import backups, operator_commands, tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, begin
 from harness.reconfig import membership, reconfigure
 
@@ -51,3 +51,28 @@ def test_migration_of_a_dynamic_ensemble(lab, quorum_kind):
     memberships = {membership(server) for server in ensemble}
     assert len(memberships) == 1 and all(line in min(memberships) for line in lines.values())
     assert_one_tree(ensemble, loads.acknowledged())
+
+
+@pytest.mark.long("restored")
+@pytest.mark.parametrize("data", ["new", "restored"])
+def test_all_servers_switch_to_java_after_their_first_start(lab, only_ours, data):
+    """A Java leader serves the membership in its snapshot."""
+    cluster = operator_commands.Cluster(lab).start()
+    expected = membership(cluster[3])
+    if data == "restored":
+        backup = lab.directory / "backup"
+        operator_commands.run("backup", backup, *cluster.options())
+        cluster.ensemble.kill()
+        for server in cluster.servers:
+            backups.restore(server, backup)
+        cluster.start()
+
+    def is_stored(server):
+        files = (file for file in server.version_2.glob("snapshot.*") if file.suffix != ".tmp")
+        return any(expected.encode() in file.read_bytes() for file in files)
+
+    zk.wait_for("snapshots with the membership", lambda: all(map(is_stored, cluster.servers)))
+    cluster.ensemble.kill()
+    for server in cluster.servers:
+        server.become(zk.JAVA)
+    assert [membership(server) for server in cluster.ensemble.start()] == [expected] * 3
