@@ -27,6 +27,7 @@ mod readiness;
 pub(crate) mod secret_file;
 mod snapshot_pipe;
 mod snapshots;
+mod stop_delay;
 mod watchdog;
 
 use std::io;
@@ -153,6 +154,7 @@ pub fn run(arguments: &[String]) -> ! {
         // The other end is gone only with the process.
         let _ = told_to_end.recv();
         tell("serverStop", "invoked");
+        stop_delay::wait(&server.events, &told_to_end);
         server.stop();
         Ok(())
     };

@@ -93,6 +93,13 @@ impl Replica {
         Ok(successor)
     }
 
+    /// Whether this server leads, and its followers could begin an epoch without it.
+    pub(crate) fn is_replaceable_leader(&self) -> bool {
+        let Role::Leading(leading) = &self.role else { return false };
+        let voters = leading.core.synced_voters();
+        self.membership.verifier().is_quorum(|sid| voters.iter().any(|(s, _)| *s == sid))
+    }
+
     /// Transfers leadership before a shutdown, if the other voters are a quorum by themselves.
     pub(in crate::replica) fn transfer_before_shutdown(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let voters = self.responsive_voters();
@@ -109,7 +116,7 @@ impl Replica {
     }
 
     /// The id and link of each synced voter that answers heartbeats, the best successor first.
-    fn responsive_voters(&self) -> Vec<(i64, LinkId)> {
+    pub(super) fn responsive_voters(&self) -> Vec<(i64, LinkId)> {
         let (Role::Leading(leading), Some(failover)) = (&self.role, &self.failover) else {
             return Vec::new();
         };

@@ -1,4 +1,6 @@
-"""Planned changes of leader: the `transfer_leadership` command, and removing the leader."""
+"""Planned changes of leader: the `transfer_leadership` command, and stopping or removing it."""
+
+import time
 
 import pytest
 from kazoo.client import KazooClient
@@ -6,14 +8,17 @@ from kazoo.client import KazooClient
 from harness import failover, tree, zk
 from harness.admin_server import SUPER, admin_command, wait_for_http
 from harness.counters import counting
-from harness.ensembles import assert_one_tree, wait_leader_among
+from harness.ensembles import assert_one_tree, put, wait_leader_among
 from harness.failover import LONG_SYNC_LIMIT, epoch, tolerating_stalls, transfer
 from harness.quorum_tls import TLS_ONLY, stores
+from harness.reconfig import make_standalone
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
 # These tests count epochs, so a stalled machine must not cause an election.
 CONFIG = LONG_SYNC_LIMIT | {"failoverTimeoutMs": 30_000}
+# Java begins no epoch for this many seconds after the leader's SIGTERM.
+JAVA_ELECTION = 0.6
 
 
 def success(leader_id):
@@ -127,3 +132,30 @@ def test_removing_the_leader_under_load(asked):
         assert_one_tree(survivors)
 
     tolerating_stalls(scenario)
+
+
+@pytest.mark.parametrize("timeout", [30_000, 0], ids=["fast-failover", "no-fast-failover"])
+def test_the_leader_continues_alone_after_all_servers_were_stopped(lab, timeout):
+    """Its signal arrives first. The others later return with their old data."""
+
+    def stop_all():
+        ensemble = failover.start(lab, [zk.OURS] * 3, CONFIG | {"failoverTimeoutMs": timeout})
+        put(tree.client(ensemble[3]), "/before")
+        began = time.monotonic()
+        ensemble[3].process.terminate()
+        time.sleep(JAVA_ELECTION / 2)
+        ensemble[1].stop()
+        is_in_time = time.monotonic() - began < JAVA_ELECTION
+        ensemble[2].stop()
+        assert ensemble[3].process.wait(20) == 0
+        return is_in_time and ensemble
+
+    ensemble = zk.wait_for("a stop that the machine does not delay", stop_all, 120)
+    make_member = make_standalone(ensemble[3])
+    put(tree.client(ensemble[3].start()), "/alone")
+    ensemble[3].stop()
+    make_member()
+    ensemble[3].start(wait=False)
+    ensemble[2].start()
+    ensemble[1].start()
+    assert_one_tree(ensemble, ["/before", "/alone"])
