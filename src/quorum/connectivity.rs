@@ -243,13 +243,16 @@ impl Connectivity {
         self.report(sid, timeouts).is_some_and(|status| status.disk_wait >= FULL_TIMEOUT)
     }
 
-    /// Whether a sync that was queued `age` ago has stopped arriving, and another server can lead.
-    /// It may stall for the timeout, or for as long as it has made progress.
+    /// Whether a sync that was queued `age` ago has stopped arriving. It may stall for the timeout,
+    /// or for as long as it has made progress.
     pub fn reports_stalled_sync(&self, sid: i64, age: i64, timeouts: &Timeouts) -> bool {
         let limit = timeouts.election_timeout().max(age / 2);
         let sync = self.report(sid, timeouts).and_then(|status| status.sync);
         sync.is_some_and(|sync| sync.wait.min(age) >= limit)
-            && self.reports(timeouts).any(|status| status.can_lead)
+    }
+
+    pub fn reports_other_candidate(&self, timeouts: &Timeouts) -> bool {
+        self.reports(timeouts).any(|status| status.can_lead)
     }
 
     /// The most restarts of any snapshot that is being received.
@@ -413,19 +416,14 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_may_stall_for_as_long_as_it_has_progressed_or_no_other_server_can_lead() {
+    fn a_sync_may_stall_for_as_long_as_it_has_progressed() {
         let timeouts = Timeouts::new(400, 10_000);
-        for (wait, age, can_lead, is_stalled) in [
-            (400, 400, true, true),
-            (399, 400, true, false),
-            (900, 100, true, false),
-            (900, 2_000, true, false),
-            (900, 900, false, false),
-        ] {
+        for (wait, age, is_stalled) in
+            [(400, 400, true), (399, 400, false), (900, 100, false), (900, 2_000, false)]
+        {
             let mut leader = Connectivity::new(0);
             let sync = Some(SyncStatus { wait, restarts: 0 });
             leader.receive(1, PeerStatus { sync, ..PeerStatus::default() }, &timeouts);
-            leader.receive(2, PeerStatus { can_lead, ..PeerStatus::default() }, &timeouts);
             assert_eq!(leader.reports_stalled_sync(1, age, &timeouts), is_stalled, "{wait} {age}");
         }
     }

@@ -1,6 +1,6 @@
 //! Scripted histories with links that lose large packets or are narrow, and with periodic pauses.
 
-use ironkeeper::storage::mem_disk::MemDisk;
+use ironkeeper::storage::mem_disk::{MemDisk, Unsynced};
 
 use super::failover::{SEEDS, healthy};
 use super::knobs::{FixedRequest, Knobs};
@@ -24,6 +24,21 @@ impl World {
             self.move_to(serial, s);
         }
         self.wait(SECOND);
+    }
+
+    /// The syncs of this many voters after the leader stall on a large write. Returns the leader.
+    fn stall_syncs(&mut self, count: usize) -> usize {
+        let leader = self.leader().expect("a leader");
+        let behind = Vec::from_iter((1..=count).map(|n| (leader + n) % self.knobs.voters));
+        behind.iter().for_each(|s| self.crash(*s, Unsynced::Kept));
+        self.wait(2 * SECOND);
+        self.busy = false;
+        self.wait(SECOND);
+        self.knobs.environment.loses_large_packets = Some(leader);
+        behind.iter().for_each(|s| self.start(*s));
+        self.wait(SECOND);
+        assert_eq!(self.leader(), Some(leader));
+        leader
     }
 }
 
@@ -61,6 +76,41 @@ fn a_candidate_whose_syncs_stall_yields() {
         world.knobs.environment.loses_large_packets = Some(best);
         let is_replaced = |w: &World| w.leader().is_some_and(|it| it != leader && it != best);
         assert!(world.run(world.now + 2 * SECOND, is_replaced), "seed {seed}");
+    }
+}
+
+/// The follower that still serves is the alternative, but only the leader can tell it so.
+#[test]
+fn an_established_leader_whose_quorum_needs_stalled_syncs_is_replaced() {
+    for seed in 0..SEEDS {
+        let mut world = ensemble(seed, |knobs| knobs.voters = 5);
+        let leader = world.stall_syncs(2);
+        world.crash((leader + 3) % 5, Unsynced::Kept);
+        let is_replaced = |world: &World| world.leader().is_some_and(|it| it != leader);
+        assert!(world.run(world.now + 3 * SECOND, is_replaced), "seed {seed}");
+        world.knobs.environment.loses_large_packets = None;
+        world.busy = true;
+        world.finish();
+    }
+}
+
+#[test]
+fn an_established_leader_without_an_alternative_waits_for_a_stalled_sync() {
+    for seed in 0..SEEDS {
+        let mut world = ensemble(seed, |knobs| knobs.voters = 3);
+        let leader = world.stall_syncs(1);
+        let leaders = world.coverage.leaders;
+        world.crash((leader + 2) % 3, Unsynced::Kept);
+        world.wait(5 * SECOND);
+        world.knobs.environment.loses_large_packets = None;
+        world.busy = true;
+        world.wait(SECOND);
+        assert_eq!(
+            (world.leader(), world.coverage.leaders),
+            (Some(leader), leaders),
+            "seed {seed}"
+        );
+        world.finish();
     }
 }
 

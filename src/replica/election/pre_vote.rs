@@ -90,14 +90,18 @@ impl Replica {
             && self.election.unreachable().iter().any(|(sid, _)| *sid == f.leader)
     }
 
-    /// A follower's status shows that it runs, but not that its link carries the sync.
+    /// A follower's status shows that it runs, but not that its link carries the sync. Without
+    /// another candidate, an election would only restart that sync.
     fn has_stalled_sync(&self, sid: i64) -> bool {
         let (Role::Leading(leading), Some(failover)) = (&self.role, &self.failover) else {
             return false;
         };
-        leading.core.awaited_since(sid).is_some_and(|at| {
-            failover.connectivity.reports_stalled_sync(sid, self.now - at, &failover.timeouts)
-        })
+        let Failover { connectivity, timeouts, .. } = failover;
+        let has_stalled = |at| connectivity.reports_stalled_sync(sid, self.now - at, timeouts);
+        // A follower that serves is a candidate too, but says so only once it suspects this leader.
+        leading.core.awaited_since(sid).is_some_and(has_stalled)
+            && (connectivity.reports_other_candidate(timeouts)
+                || self.responsive_voters().iter().any(|(voter, _)| *voter != sid))
     }
 
     fn sync_status(&mut self) -> SyncStatus {
