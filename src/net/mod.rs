@@ -370,9 +370,8 @@ impl NetHandle {
     /// Stops accepting, closes every connection and waits for the threads. The commit thread must
     /// still take what is submitted until this returns.
     pub fn shutdown(self) {
-        self.listener.stop();
+        self.stop_listening();
         if let Some(tls) = self.tls {
-            tls.listener.stop();
             // One that has ended needs no telling.
             tls.threads.iter().for_each(|thread| drop(thread.send(Message::Shutdown)));
         }
@@ -381,6 +380,14 @@ impl NetHandle {
             if thread.join().is_err() {
                 log::error!("A client I/O or TLS handshake thread panicked");
             }
+        }
+    }
+
+    /// Established connections stay open.
+    pub(crate) fn stop_listening(&self) {
+        self.listener.stop();
+        if let Some(tls) = &self.tls {
+            tls.listener.stop();
         }
     }
 }

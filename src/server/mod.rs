@@ -154,8 +154,7 @@ pub fn run(arguments: &[String]) -> ! {
         // The other end is gone only with the process.
         let _ = told_to_end.recv();
         tell("serverStop", "invoked");
-        stop_delay::wait(&server.events, &told_to_end);
-        server.stop();
+        server.stop(&told_to_end);
         Ok(())
     };
     match start_and_wait() {
@@ -331,10 +330,13 @@ impl Server {
 
     /// The replica stops before its clients leave. A leader would otherwise revalidate their
     /// sessions on followers that close them again at once, which kazoo takes for a failed login.
-    fn stop(self) {
+    fn stop(self, signals: &Receiver<()>) {
         let started = Instant::now();
         let stop_replica = || drop(self.events.send(Event::Stop.into()));
         drop((self.watchdog, self.http));
+        // A process that starts now waits for the data directory only if the client port is free.
+        self.net.stop_listening();
+        stop_delay::wait(&self.events, signals);
         if self.files.needs_repair() {
             // The repair needs the replica, and clients must not delay it.
             self.net.shutdown();

@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_millis(750);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns once this server's followers could not replace it, or after [`LIMIT`] or another signal.
-/// The server keeps serving meanwhile.
+/// The server keeps its role and its connections meanwhile.
 pub(super) fn wait(replica: &Sender<Input>, signals: &Receiver<()>) {
     let deadline = Instant::now() + LIMIT;
     while let Some(left) = deadline.checked_duration_since(Instant::now()) {

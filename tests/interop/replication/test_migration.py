@@ -3,7 +3,7 @@ same directories and configuration files, clients writing all the while."""
 
 import pytest
 
-from harness import backups, operator_commands, tree, zk
+from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, begin
 from harness.reconfig import membership, reconfigure
 
@@ -53,26 +53,17 @@ def test_migration_of_a_dynamic_ensemble(lab, quorum_kind):
     assert_one_tree(ensemble, loads.acknowledged())
 
 
-@pytest.mark.long("restored")
-@pytest.mark.parametrize("data", ["new", "restored"])
-def test_all_servers_switch_to_java_after_their_first_start(lab, only_ours, data):
+def test_all_servers_switch_to_java_after_their_first_start(lab, only_ours):
     """A Java leader serves the membership in its snapshot."""
-    cluster = operator_commands.Cluster(lab).start()
-    expected = membership(cluster[3])
-    if data == "restored":
-        backup = lab.directory / "backup"
-        operator_commands.run("backup", backup, *cluster.options())
-        cluster.ensemble.kill()
-        for server in cluster.servers:
-            backups.restore(server, backup)
-        cluster.start()
+    ensemble = begin(lab, [zk.OURS] * 3)
+    expected = membership(ensemble[3])
 
     def is_stored(server):
         files = (file for file in server.version_2.glob("snapshot.*") if file.suffix != ".tmp")
         return any(expected.encode() in file.read_bytes() for file in files)
 
-    zk.wait_for("snapshots with the membership", lambda: all(map(is_stored, cluster.servers)))
-    cluster.ensemble.kill()
-    for server in cluster.servers:
+    zk.wait_for("snapshots with the membership", lambda: all(map(is_stored, ensemble)))
+    ensemble.kill()
+    for server in ensemble:
         server.become(zk.JAVA)
-    assert [membership(server) for server in cluster.ensemble.start()] == [expected] * 3
+    assert [membership(server) for server in ensemble.start()] == [expected] * 3

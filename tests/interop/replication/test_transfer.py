@@ -159,3 +159,13 @@ def test_the_leader_continues_alone_after_all_servers_were_stopped(lab, timeout)
     ensemble[2].start()
     ensemble[1].start()
     assert_one_tree(ensemble, ["/before", "/alone"])
+
+
+def test_a_leader_is_started_again_before_it_has_exited(lab):
+    ensemble = failover.start(lab, [zk.OURS] * 3, CONFIG)
+    previous, ensemble[3].process = ensemble[3].process, None
+    previous.terminate()
+    ensemble[3].start(wait=False)
+    assert previous.wait(20) == 0
+    ensemble.wait_serving()
+    assert_one_tree(ensemble)
