@@ -773,6 +773,9 @@ fn a_snapshot_ends_where_the_log_goes_on_in_a_new_file() {
     let roles: [fn(&mut ReplicaSettings); 2] = [|_| {}, |settings| settings.quorum = None];
     for role in roles {
         let mut bench = leader(role);
+        // A new member has begun its first snapshot.
+        bench.step(Event::SnapshotDone { zxid: 0 });
+        bench.host.out.commands.clear();
         bench.host.out.log.clear();
         bench.greet(0);
         bench.driver.replica_mut().snapshots.force();
