@@ -53,8 +53,8 @@ def session_moves(server, other):
     tree.wait_gone(other, path)
 
 
-def write_through(server, path):
-    connection = connect(server)
+def write_through(server, path, timeout=10000):
+    connection = connect(server, timeout)
     tree.must(connection, wire.CREATE, create(path, flags=EPHEMERAL))
     return connection
 

@@ -37,6 +37,7 @@ def masters(lab, kinds):
 
 def start(lab, kinds, config=None):
     port = {"observerMasterPort": zk.free_port(), "tickTime": 500, "initLimit": 20}
+    port["maxSessionTimeout"] = tree.WHOLE_TEST
     observers = range(VOTERS + 1, len(kinds) + 1)
     flags = [*tree.FLAGS, FEW_KEPT]
     servers = lab.ensemble(kinds, port | (config or {}), flags, observers, apart=True)
@@ -66,15 +67,15 @@ def wait_master(servers, other_than=None):
 def reconnect(server, like):
     """The session of an earlier connection, as soon as the server takes it."""
     server.wait_serving()
-    return zk.wait_for("the session", lambda: connect(server, 20000, like=like))
+    return zk.wait_for("the session", lambda: connect(server, tree.WHOLE_TEST, like=like))
 
 
 def test_observer_master(masters):
     servers, watching = masters, masters[OBSERVER]
     wait_master(servers)
     assert servers.leader().mntr()["synced_observers"] == "0"
-    mine = write_through(watching, "/by-observer")
-    theirs = write_through(servers[1], "/by-voter")
+    mine = write_through(watching, "/by-observer", tree.WHOLE_TEST)
+    theirs = write_through(servers[1], "/by-voter", tree.WHOLE_TEST)
     for server in servers:
         assert sees(server, "/by-observer") and sees(server, "/by-voter")
     # A watch at the observer; who is told sees the change.
@@ -106,7 +107,7 @@ def test_observer_master(masters):
 @pytest.mark.long("ours-java")
 def test_masters_come_and_go(masters):
     servers, watching = masters, masters[OBSERVER]
-    mine = write_through(watching, "/by-observer")
+    mine = write_through(watching, "/by-observer", tree.WHOLE_TEST)
     for n in range(2):
         master = wait_master(servers)
         master.kill()
