@@ -3,6 +3,9 @@
 //! server may raise an alarm. With a foreign disk, or after a majority has lost its disks, a server
 //! may refuse to join but must log why, the serving servers must agree, and every acknowledged
 //! transaction that is still on a disk must stay on one.
+//!
+//! Disks are replaced only while all servers are in sync. A server cannot detect the rollback of
+//! its whole disk, so a write that a bare quorum has acknowledged could otherwise be lost.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;
@@ -163,12 +166,18 @@ impl World {
         }
     }
 
-    /// Stops the load, and waits until all servers agree and their logs are flushed.
+    /// Stops the load, and waits until all servers agree and their logs are flushed. No proposal
+    /// may be pending: the acknowledgement from a disk that is then replaced could still commit it.
     fn quiesce(&mut self) {
         self.busy = false;
-        let is_idle = |server: &Server| server.process.as_ref().is_some_and(Process::log_is_idle);
-        let idle = |w: &World| w.agrees() && w.servers.iter().all(is_idle);
+        let idle = |w: &World| w.agrees() && (0..w.servers.len()).all(|s| w.has_applied_log(s));
         assert!(self.run(self.now + TIMEOUT, idle), "the ensemble did not quiesce");
+    }
+
+    fn has_applied_log(&self, s: usize) -> bool {
+        let Some(process) = &self.servers[s].process else { return false };
+        let (_, logged) = self.checks.log_rank(s);
+        process.log_is_idle() && logged <= process.db.read().tree.last_zxid()
     }
 
     fn draw_voters(&mut self, count: u64) -> Vec<usize> {
