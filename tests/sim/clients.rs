@@ -415,10 +415,15 @@ impl World {
         let Some(conn) = self.conns.get_mut(&serial) else { return };
         let c = conn.client;
         let Some(message) = conn.down.pop_front() else { return };
-        self.clients[c].heard = self.now;
+        let waited = self.now - std::mem::replace(&mut self.clients[c].heard, self.now);
+        let is_new = self.clients[c].session == 0;
         match message {
             Down::Frame(frame) => self.client_frame(c, serial, &frame),
             Down::Closed => self.client_hangs_up(serial),
+            // Like Java's client, it waits no longer for a session than the session's timeout.
+            Down::Session { timeout, .. } if is_new && waited > timeout as Time * MS => {
+                self.client_hangs_up(serial);
+            }
             Down::Session { session, timeout, passwd } => {
                 self.client_session(c, serial, session, timeout, passwd);
             }
