@@ -127,9 +127,11 @@ impl World {
         let dependents = self.who_counts_on(s);
         // A joiner that crashed before it saved its own addition has no removal to forget.
         let is_ahead = |t: &usize| self.load_config(*t).quorum.version > self.version_kept(s);
+        // A server learns of a removal from votes, but rewrites its files only under a leader.
+        let has_heard = |t: &usize| self.version_heard(*t) >= self.members.version;
         self.members.servers.contains_key(&self.servers[s].id)
             || dependents.is_empty()
-            || !self.chaos && dependents.iter().all(is_ahead)
+            || !self.chaos && dependents.iter().all(|t| is_ahead(t) || has_heard(t))
     }
 
     /// Who would start with a configuration of old in which this server votes.
@@ -286,6 +288,7 @@ impl World {
             let (with, without): (Vec<usize>, Vec<usize>) = voters.partition(|s| {
                 self.version_kept(*s) >= version
                     || proposals_count && self.version_proposed(*s) >= version
+                    || self.recovers_proposal(*s, version)
             });
             assert!(
                 with.len() > without.len(),
@@ -299,6 +302,24 @@ impl World {
         let config = self.load_config(s);
         let last_seen = config.last_seen_quorum.map_or(0, |config| config.version);
         config.quorum.version.max(last_seen).max(self.servers[s].version_before_recreation)
+    }
+
+    /// The static files of a recreated container refer to no proposal, but its data can have one.
+    fn recovers_proposal(&self, s: usize, version: i64) -> bool {
+        let server = &self.servers[s];
+        server.version_before_recreation > 0
+            && self.version_proposed(s) >= version
+            && server.version_after_power_loss(&self.load_config(s)) >= version
+    }
+
+    /// The version of the committed configuration in a server's `memberState` file, or 0.
+    fn version_heard(&self, s: usize) -> i64 {
+        let server = &self.servers[s];
+        let bytes = server.disk.peek(&server.layout().snap_dir().join("memberState"));
+        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
+        let value = text.lines().find_map(|line| line.strip_prefix("committed="));
+        let lines = value.unwrap_or_default().replace('\t', "\n");
+        QuorumConfig::parse(&lines, false).map_or(0, |config| config.version)
     }
 
     /// The version that a server has on disk as a proposal, whether or not it would look there.

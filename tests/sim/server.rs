@@ -14,7 +14,7 @@ use ironkeeper::quorum::leader::LinkId;
 use ironkeeper::replica::internals::{Driver, Host, Input, Output, StoredEnsemble, set_identity};
 use ironkeeper::replica::{
     Command, Cx, Event, LearnerPort, LinkCommand, LogOrder, NodeSettings, Now, ObserverSettings,
-    QuorumSettings, Replica,
+    Outputs, QuorumSettings, Replica,
 };
 use ironkeeper::server::boot::{self, StorageSettings};
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, MemDisk, Unsynced};
@@ -309,6 +309,28 @@ impl Server {
         boot::recover(&self.storage, true)
             .unwrap_or_else(|e| panic!("server {} could not start again: {e}", self.id))
             .0
+    }
+
+    /// Starts a replica on a copy of the disk, and returns the latest configuration version that it
+    /// adopts from the data, or 0.
+    pub fn version_after_power_loss(&self, config: &Config) -> i64 {
+        let disk = self.disk.copy();
+        disk.crash(Unsynced::Lost);
+        let storage = StorageSettings { disk: disk.shared(), ..self.storage.clone() };
+        let (tree, boot, _, state) = boot::open(&storage, true).expect("intact data");
+        let quorum = Some(boot::quorum_settings(config));
+        let settings = NodeSettings { quorum, ..self.settings.clone() };
+        let policy = SnapshotPolicy::new(self.snap_count, 0, 0);
+        let mut replica =
+            Replica::new(settings, Arc::default(), policy, boot).with_member_state(state);
+        let db = Db::new(tree, Watches::new(Seed(1, 2)));
+        let mut out = Outputs::new(1);
+        replica.start(Cx { db: &db.read(), now: Now { mono: 0, wall: WALL_START } }, &mut out);
+        let version = |command: &Command| match command {
+            Command::SetMembers { last_seen, .. } => Some(last_seen.version),
+            _ => None,
+        };
+        out.commands.iter().rev().find_map(version).unwrap_or_default()
     }
 
     /// The operator runs `ironkeeper recover` on this stopped server.
