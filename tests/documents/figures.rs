@@ -30,13 +30,15 @@ session/lease.rs GRACE_MS s: Up to {} s later
 session/lease.rs LEASE_MS s: Stay below {} s
 session/lease.rs GRACE_MS s: can last {} s plus
 
+../../src/COMPATIBILITY
+session/lease.rs GRACE_MS s: can last {} s plus
+
 ../../src/replica/PROTOCOL
 peer/mesh/peer.rs PROBE_INTERVAL: probe each other every {} ms
 net/connection/buffers.rs LARGE KB: Those of {} KB or more
 net/buffer_budget.rs STALL_MS s: KB in {} s
 net/buffer_budget.rs SHORT_STALL_MS s: in {} s if memory is short
 session/lease.rs GRACE_MS s: no sooner than {} s plus
-session/lease.rs GRACE_MS s: can last {} s plus
 session/lease.rs LEASE_MS s: allowance is longer by {} s
 replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s
 quorum/failure_detector.rs MAX_INTERVAL: at least one every {} ms
