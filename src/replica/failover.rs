@@ -1,9 +1,12 @@
 //! The state of fast failover that outlives roles.
 
+mod activity_reports;
 mod heartbeats;
+mod state;
 
 use std::collections::BTreeMap;
 
+pub(super) use self::state::HeartbeatState;
 use super::sessions::expiry::Handover;
 use crate::config::{PeerRole, QuorumConfig};
 use crate::quorum::connectivity::Connectivity;

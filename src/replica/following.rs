@@ -164,7 +164,7 @@ impl Replica {
             }
             match (packet.kind, &self.role) {
                 (packet::TRANSFER, Role::Following(following))
-                    if following.master_monitor.is_some() =>
+                    if following.heartbeats.master_monitor().is_some() =>
                 {
                     self.on_transfer(packet.zxid, out);
                     continue;
@@ -467,7 +467,8 @@ impl Replica {
         let sessions = self.learner_sessions(self.settings.local_sessions, cx);
         let following = self.role.following();
         assert!(!following.serves(), "epoch {epoch:#x} is joined twice");
-        (following.sessions, following.synced_at) = (Some(sessions), cx.now.mono);
+        following.sessions = Some(sessions);
+        following.heartbeats.on_synced(cx.now.mono);
         let epoch_before = following.epoch_before;
         self.divergence.known();
         // What the leader has sent may end with an older one: a configuration need not be in force

@@ -42,7 +42,7 @@ impl Role {
     pub fn learner_monitor(&self) -> Option<&LearnerMonitor> {
         match self {
             Self::Leading(leading) if leading.authority.is_some() => Some(&leading.monitor),
-            Self::Following(f) if f.relays_heartbeats() => Some(&f.observer_monitor),
+            Self::Following(f) if f.observers.is_some() => f.heartbeats.observer_monitor(),
             _ => None,
         }
     }
@@ -50,7 +50,7 @@ impl Role {
     pub fn learner_monitor_mut(&mut self) -> Option<&mut LearnerMonitor> {
         match self {
             Self::Leading(leading) if leading.authority.is_some() => Some(&mut leading.monitor),
-            Self::Following(f) if f.relays_heartbeats() => Some(&mut f.observer_monitor),
+            Self::Following(f) if f.observers.is_some() => f.heartbeats.observer_monitor_mut(),
             _ => None,
         }
     }
@@ -116,7 +116,7 @@ impl Role {
     pub fn horizon(&mut self) -> Option<&mut Horizon> {
         match self {
             Self::Leading(leading) => Some(leading.expiry.horizon()),
-            Self::Following(following) => Some(&mut following.observer_horizon),
+            Self::Following(following) => Some(following.heartbeats.observer_horizon()),
             _ => None,
         }
     }

@@ -1,7 +1,6 @@
 //! How sessions resume and expire across servers; `session/` has their tables. Here is which
 //! session is attached to which client connection of this server.
 
-mod activity_reports;
 pub(super) mod expiry;
 mod local;
 mod reconnecting;

@@ -70,7 +70,7 @@ impl Replica {
                 (!core.has_quorum_without(now, is_lost, !self.is_disk_hung()))
                     .then(|| reason.into())
             }
-            Role::Following(f) => match f.master_monitor.as_ref()?.timed_out(timeouts) {
+            Role::Following(f) => match f.heartbeats.master_monitor()?.timed_out(timeouts) {
                 Some(silence) => Some(format!("heartbeat timeout: no packet for {silence} ms")),
                 None => (connectivity.reports_no_quorum(f.leader, timeouts)
                     || self.infers_no_quorum())
@@ -86,7 +86,7 @@ impl Replica {
         let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
             return false;
         };
-        f.master_monitor.as_ref().is_some_and(|m| m.reports_old_lease(&failover.timeouts))
+        f.heartbeats.master_monitor().is_some_and(|m| m.reports_old_lease(&failover.timeouts))
             && self.election.unreachable().iter().any(|(sid, _)| *sid == f.leader)
     }
 
@@ -112,11 +112,11 @@ impl Replica {
         // The link is not read while the log is behind.
         match following.core.as_ref().filter(|it| it.needs_bytes() && !self.log.is_behind()) {
             Some(core) => SyncStatus {
-                wait: now - *following.waiting_since.get_or_insert(now),
+                wait: following.heartbeats.measure_wait(now),
                 restarts: self.sync.snapshot_restarts(core),
             },
             None => {
-                following.waiting_since = None;
+                following.heartbeats.end_wait();
                 SyncStatus::default()
             }
         }

@@ -47,7 +47,9 @@ impl Replica {
     /// The links whose peers expect heartbeats from this server.
     pub(crate) fn monitored_links(&self) -> impl Iterator<Item = LinkId> {
         let master = match &self.role {
-            Role::Following(following) => following.master_monitor.as_ref().map(|_| following.link),
+            Role::Following(following) => {
+                following.heartbeats.master_monitor().map(|_| following.link)
+            }
             _ => None,
         };
         self.role.learner_monitor().into_iter().flat_map(LearnerMonitor::accepted).chain(master)
@@ -59,7 +61,7 @@ impl Replica {
             Role::Leading(leading) if leading.authority.is_some() => {
                 self.has_fast_failover().then_some(leading.expiry.lease())
             }
-            Role::Following(following) => following.master_monitor.as_ref()?.lease(),
+            Role::Following(following) => following.heartbeats.master_monitor()?.lease(),
             _ => None,
         }
     }
@@ -75,8 +77,8 @@ impl Replica {
         let Some(clock) = self.failover.as_ref().map(|f| f.timeouts.clock()) else { return };
         match &mut self.role {
             Role::Following(following) if following.link == link => {
-                following.waiting_since = None;
-                if let Some(monitor) = &mut following.master_monitor {
+                following.heartbeats.end_wait();
+                if let Some(monitor) = &mut following.heartbeats.master_monitor {
                     monitor.heard(clock);
                 }
             }
@@ -171,7 +173,7 @@ impl Replica {
         }
     }
 
-    pub(in crate::replica) fn monitored_link_of(&self, learner: i64) -> Option<LinkId> {
+    pub(super) fn monitored_link_of(&self, learner: i64) -> Option<LinkId> {
         self.monitored_links().find(|link| self.learner_id(*link) == Some(learner))
     }
 
@@ -237,7 +239,7 @@ impl Replica {
         if let Some((heartbeat, offered_at)) = Heartbeat::take_from(vote)
             && let (Role::Following(following), Some(failover)) = (&self.role, &self.failover)
             && following.master == from
-            && let Some(monitor) = &following.master_monitor
+            && let Some(monitor) = &following.heartbeats.master_monitor
             && monitor.accepts_overtaking(offered_at, &failover.timeouts)
         {
             self.on_heartbeat(heartbeat, cx, out);
@@ -251,9 +253,10 @@ impl Replica {
             // Changing to another observer master costs the connections, so it is not hurried.
             heartbeat.allowance += LEASE_MS;
         }
-        let is_offer = following.master_monitor.is_none();
-        let new = || MasterMonitor::new(following.synced_at, clock);
-        let reply = following.master_monitor.get_or_insert_with(new).on_heartbeat(heartbeat, clock);
+        let state = &mut following.heartbeats;
+        let is_offer = state.master_monitor.is_none();
+        let new = || MasterMonitor::new(state.synced_at, clock);
+        let reply = state.master_monitor.get_or_insert_with(new).on_heartbeat(heartbeat, clock);
         self.answer_heartbeat(reply, is_offer, cx, out);
         self.record_delivery(heartbeat.echo, clock.now);
         if let Some(echo) = heartbeat.echo {
@@ -265,7 +268,7 @@ impl Replica {
         let (Role::Following(following), Some(failover)) = (&mut self.role, &self.failover) else {
             return;
         };
-        let Some(monitor) = &mut following.master_monitor else { return };
+        let Some(monitor) = &mut following.heartbeats.master_monitor else { return };
         if self.log.is_behind() {
             // The link is not read until the log has caught up.
             monitor.heard(failover.timeouts.clock());
@@ -333,7 +336,7 @@ impl Replica {
     pub(in crate::replica) fn failover_deadline(&self) -> Option<i64> {
         let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
         let master = match &self.role {
-            Role::Following(following) => following.master_monitor.as_ref(),
+            Role::Following(following) => following.heartbeats.master_monitor(),
             _ => None,
         };
         // A timeout that has been noticed is reviewed with each broadcast of the status.

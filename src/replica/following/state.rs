@@ -1,23 +1,18 @@
 //! The state of a follower or observer, which ends with that role.
 
-use std::collections::VecDeque;
-
 use crate::config::PeerAddress;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, ReplyTo, Work};
-use crate::quorum::failure_detector::{LearnerMonitor, MasterMonitor};
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::{LearnerCore, LearnerOutput};
 use crate::quorum::observer_master::ObserverMasterCore;
+use crate::replica::failover::HeartbeatState;
 use crate::replica::observing::Master;
 use crate::replica::requests::Unfinished;
 use crate::replica::requests::forwarded::{ForwardedRequests, Revalidator, SyncSender};
 use crate::replica::{LogOrder, Outputs};
 use crate::session::LearnerSessionTracker;
-use crate::session::lease::Horizon;
-use crate::session::unconfirmed::UnconfirmedReports;
 use crate::tree::DataTree;
-use crate::wire::heartbeat::OvertakingReply;
 use crate::wire::quorum::{
     BARE_PACKET_BYTES, ForwardedRequest, QuorumPacket, SessionTouch, TreeState,
 };
@@ -42,9 +37,6 @@ pub struct Following {
     pub out: Vec<LearnerOutput>,
     /// Present once this server serves.
     pub(in crate::replica) sessions: Option<LearnerSessionTracker>,
-    /// Behind an observer master: its echoes that no lease covers yet, and their arrival; ms.
-    pub(in crate::replica) unrelayed: VecDeque<(i64, i64)>,
-    pub(in crate::replica) observer_horizon: Horizon,
     pub(in crate::replica) forwarded: ForwardedRequests,
     /// A received snapshot, until the core installs it.
     pub(in crate::replica) snapshot: Option<Box<DataTree>>,
@@ -72,16 +64,7 @@ pub struct Following {
     pub(in crate::replica) next_tick: i64,
     /// The last epoch that the leader had joined when it was elected, if it has said so.
     pub(in crate::replica) epoch_before: Option<i64>,
-    /// Since when the sync has been waiting for the next byte, in running time.
-    pub(in crate::replica) waiting_since: Option<i64>,
-    pub(in crate::replica) reports: UnconfirmedReports,
-    /// Goes with the next vote to the master.
-    pub(in crate::replica) overtaking_reply: Option<OvertakingReply>,
-    /// When UPTODATE arrived, ms.
-    pub(in crate::replica) synced_at: i64,
-    /// Present once the master has offered heartbeats.
-    pub(in crate::replica) master_monitor: Option<MasterMonitor>,
-    pub(in crate::replica) observer_monitor: LearnerMonitor,
+    pub(in crate::replica) heartbeats: HeartbeatState,
 }
 
 impl Following {
@@ -102,8 +85,6 @@ impl Following {
             core: None,
             out: Vec::new(),
             sessions: None,
-            unrelayed: VecDeque::new(),
-            observer_horizon: Horizon::default(),
             forwarded: ForwardedRequests::default(),
             snapshot: None,
             expected: None,
@@ -118,21 +99,12 @@ impl Following {
             started: now,
             next_tick: now,
             epoch_before: None,
-            waiting_since: None,
-            reports: UnconfirmedReports::default(),
-            overtaking_reply: None,
-            synced_at: now,
-            master_monitor: None,
-            observer_monitor: LearnerMonitor::default(),
+            heartbeats: HeartbeatState::default(),
         }
     }
 
     pub fn serves(&self) -> bool {
         self.sessions.is_some()
-    }
-
-    pub(in crate::replica) fn relays_heartbeats(&self) -> bool {
-        self.observers.is_some() && self.master_monitor.is_some()
     }
 
     pub fn with_core(&mut self, f: impl FnOnce(&mut LearnerCore, &mut Vec<LearnerOutput>)) {
@@ -229,9 +201,7 @@ impl Following {
     /// The activity since the last report, which the caller must send.
     pub(in crate::replica) fn take_activity(&mut self, now: i64) -> Vec<(i64, i32)> {
         let activity = Vec::from_iter(self.sessions.iter_mut().flat_map(|it| it.take_touched()));
-        if self.master_monitor.is_some() {
-            self.reports.add(&activity, now);
-        }
+        self.heartbeats.on_report(&activity, now);
         activity
     }
 

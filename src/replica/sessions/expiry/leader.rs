@@ -15,11 +15,7 @@ impl Replica {
         }
     }
 
-    pub(in crate::replica::sessions) fn on_session_report(
-        &mut self,
-        report: SessionReport,
-        now: i64,
-    ) {
+    pub(in crate::replica) fn on_session_report(&mut self, report: SessionReport, now: i64) {
         if (self.lease().is_some() || matches!(report, SessionReport::Activity(_)))
             && let Some((expiry, sessions)) = self.role.expiry()
         {

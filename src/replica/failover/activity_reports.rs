@@ -29,7 +29,7 @@ impl Replica {
         match (report, &mut self.role) {
             (Ok(report), Role::Following(following)) => {
                 if let SessionReport::Activity(activity) = report {
-                    following.reports.add(&activity, cx.now.mono);
+                    following.heartbeats.reports.add(&activity, cx.now.mono);
                 }
                 following.send(packet.clone());
             }
@@ -43,7 +43,7 @@ impl Replica {
     }
 
     /// What this server has for a leader that it joins.
-    pub(super) fn first_reports(&mut self, cx: Cx<'_>) -> Vec<SessionReport> {
+    pub(in crate::replica) fn first_reports(&mut self, cx: Cx<'_>) -> Vec<SessionReport> {
         let activity = self.connections.activity.recent(cx.now.mono).collect();
         let mut reports = vec![SessionReport::Activity(activity)];
         if let Some(failover) = &mut self.failover {
@@ -54,7 +54,7 @@ impl Replica {
     }
 
     /// Answers a heartbeat, or the offer of them, after the activity since the last answer.
-    pub(in crate::replica) fn answer_heartbeat(
+    pub(super) fn answer_heartbeat(
         &mut self,
         reply: HeartbeatReply,
         is_offer: bool,
@@ -68,14 +68,14 @@ impl Replica {
         for packet in reports.iter().flat_map(SessionReport::to_packets) {
             out.send(following.link, &packet);
         }
-        let zxid = now - following.observer_horizon.at(now);
+        let zxid = now - following.heartbeats.observer_horizon.at(now);
         let packet = reply.to_packet(self.alert.as_deref());
         out.send(following.link, &QuorumPacket { zxid, ..packet });
     }
 
     /// A reply that queues behind forwarded writes is repeated on the election connection, so that
     /// this server keeps its lease. Any echo proves that the first reports have arrived.
-    pub(in crate::replica) fn repeat_reply(
+    pub(super) fn repeat_reply(
         &mut self,
         reply: HeartbeatReply,
         echo: i64,
@@ -84,14 +84,16 @@ impl Replica {
     ) {
         let now = reply.sent_at;
         let following = self.role.following();
-        following.reports.confirm(echo);
-        if let (Some(monitor), Some(failover)) = (&mut following.master_monitor, &self.failover)
+        following.heartbeats.reports.confirm(echo);
+        if let (Some(monitor), Some(failover)) =
+            (&mut following.heartbeats.master_monitor, &self.failover)
             && failover.connectivity.reads_replies_in_votes(following.master)
             && let Some(offered_at) = monitor.take_overtaking(echo, now)
-            && let Some(activity) = following.reports.merged(now)
+            && let Some(activity) = following.heartbeats.reports.merged(now)
         {
-            let lag = now - following.observer_horizon.at(now);
-            following.overtaking_reply = Some(OvertakingReply { offered_at, reply, lag, activity });
+            let lag = now - following.heartbeats.observer_horizon.at(now);
+            following.heartbeats.overtaking_reply =
+                Some(OvertakingReply { offered_at, reply, lag, activity });
             let master = following.master;
             self.with_election(cx, out, |election, _, out| election.repeat_to(master, out));
         }
@@ -100,7 +102,7 @@ impl Replica {
     pub(in crate::replica) fn attach_overtaking_reply(&mut self, to: i64, vote: &mut Notification) {
         if let Role::Following(following) = &mut self.role
             && following.master == to
-            && let Some(reply) = following.overtaking_reply.take()
+            && let Some(reply) = following.heartbeats.overtaking_reply.take()
         {
             reply.attach_to(vote);
         }
@@ -130,23 +132,23 @@ impl Replica {
     }
 
     /// Records which activity the leader has received, after a heartbeat with this echo.
-    pub(in crate::replica) fn record_delivery(&mut self, echo: Option<i64>, now: i64) {
+    pub(super) fn record_delivery(&mut self, echo: Option<i64>, now: i64) {
         let Some(lease) = self.lease() else { return };
         let following = self.role.following();
         // The initial lease proves no delivery.
-        if lease <= following.synced_at {
+        if lease <= following.heartbeats.synced_at {
             return;
         }
         if following.master == following.leader {
             return self.connections.activity.set_delivered_before(lease);
         }
         // An echo proves delivery to an observer master, and a lease after its arrival the relay.
-        following.unrelayed.extend(echo.map(|echo| (echo, now)));
-        while let Some(&(echo, arrived_at)) = following.unrelayed.front()
+        following.heartbeats.unrelayed.extend(echo.map(|echo| (echo, now)));
+        while let Some(&(echo, arrived_at)) = following.heartbeats.unrelayed.front()
             && arrived_at < lease
         {
             self.connections.activity.set_delivered_before(echo);
-            following.unrelayed.pop_front();
+            following.heartbeats.unrelayed.pop_front();
         }
     }
 }
