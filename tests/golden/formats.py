@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 import wire
@@ -12,6 +13,7 @@ from harness.reconfig import reconfigure
 
 FLAGS = ["-Dzookeeper.extendedTypesEnabled=true", "-Dzookeeper.preAllocSize=1"]
 FIRST_WITH_BACKUPS = 2
+FIRST_WITH_FINAL_SNAPSHOT = 6
 
 
 def record(directory: Path) -> None:
@@ -25,6 +27,8 @@ def record(directory: Path) -> None:
             recorded.mkdir()
             standalone(lab, release, recorded)
             member(lab, release, recorded)
+            if release.format >= FIRST_WITH_FINAL_SNAPSHOT:
+                stopped(lab, release, recorded)
             shutil.copytree(recorded, target)
 
 
@@ -43,10 +47,10 @@ def restart(server: zk.Server) -> None:
     server.start()
 
 
-def kill_and_keep(server: zk.Server, target: Path) -> None:
+def stop_and_keep(server: zk.Server, stop: Callable[[], object], target: Path) -> None:
     synced(server).end()
     lines = tree.dump(server)
-    server.kill()
+    stop()
     shutil.copytree(server.version_2, target / "version-2")
     (target / "tree.txt").write_text("\n".join(lines) + "\n")
 
@@ -59,7 +63,16 @@ def standalone(lab: zk.Lab, release: releases.Release, target: Path) -> None:
     del server.config["snapCount"]
     restart(server)
     write(server, "/second")
-    kill_and_keep(server, target / "standalone")
+    stop_and_keep(server, server.kill, target / "standalone")
+
+
+def stopped(lab: zk.Lab, release: releases.Release, target: Path) -> None:
+    """Only the dataDir of a server with a separate dataLogDir, after a clean stop."""
+    flags = [*FLAGS, tree.SUPER, "-Dzookeeper.snapshot.compression.method=snappy"]
+    server = lab.server(zk.OURS, {"dataLogDir": lab.directory / "log-disk"}, flags)
+    server.program = releases.binary(release.commit)
+    write(server.start(), "/first")
+    stop_and_keep(server, server.stop, target / "stopped")
 
 
 def member(lab: zk.Lab, release: releases.Release, target: Path) -> None:
@@ -84,4 +97,4 @@ def member(lab: zk.Lab, release: releases.Release, target: Path) -> None:
     restart(cluster[3])
     cluster.ensemble.wait_serving()
     write_and_back_up("/second")
-    kill_and_keep(cluster[3], target / "member")
+    stop_and_keep(cluster[3], cluster[3].kill, target / "member")

@@ -21,6 +21,7 @@ const STATE_FILES: u32 = 2;
 const BACKUPS: u32 = 2;
 const ENSEMBLE_ID: u32 = 5;
 const LAST_LOG: u32 = 5;
+const FINAL_SNAPSHOT: u32 = 6;
 
 /// Ends with the format of the last release, so that one without a recording fails.
 fn formats_since(first: u32) -> RangeInclusive<u32> {
@@ -141,6 +142,17 @@ fn last_log_reveals_a_missing_log_directory() {
         fs::remove_file(dir.layout().log_dir().join("lastLog.copy")).unwrap();
         let error = boot::open(&settings(&dir), false).map(drop).unwrap_err();
         assert!(error.to_string().contains("lastLog"), "format {format}: {error}");
+    }
+}
+
+#[test]
+fn the_snapshot_of_a_clean_stop_needs_no_log() {
+    for format in formats_since(FINAL_SNAPSHOT) {
+        let (dir, empty) = (copy(format, "stopped"), Dir::new("logs"));
+        let mut settings = settings(&dir);
+        settings.layout.data_log_dir.clone_from(&empty.0);
+        let (tree, ..) = boot::open(&settings, false).unwrap();
+        assert_recorded_tree(&tree, format, "stopped");
     }
 }
 

@@ -28,6 +28,7 @@ RELEASES = (
     Release("8ee3517", "0.2.0", format=3),
     Release("406def3", "0.3.0", format=4),
     Release("1cdfd7c", "0.4.0", format=5),
+    Release("a9a53a0", "0.5.0", format=6),
 )
 LAST = RELEASES[-1].commit
 # The commit of the last release with each version.

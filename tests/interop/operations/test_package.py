@@ -243,7 +243,12 @@ def released_package(lab, commit):
 @pytest.mark.parametrize("state", ["enabled active", "disabled inactive"])
 @pytest.mark.parametrize(
     ("commit", "hardened"),
-    [(releases.COMMITS["0.1.0"], False), (releases.COMMITS["0.3.0"], False), (releases.LAST, True)],
+    [
+        (releases.COMMITS["0.1.0"], False),
+        (releases.COMMITS["0.3.0"], False),
+        (releases.COMMITS["0.4.0"], True),
+        (releases.LAST, True),
+    ],
 )
 def test_upgrade_from_the_release(released_package, lab, machine, state, hardened):
     shutil.copy(released_package, lab.directory / "shared/released.deb")
@@ -262,10 +267,10 @@ def test_upgrade_from_the_release(released_package, lab, machine, state, hardene
 
 @pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
-@pytest.mark.parametrize("commit", [releases.LAST])
-def test_upgrade_from_the_last_release_and_back(released_package, lab, machine):
+@pytest.mark.parametrize("commit", [releases.COMMITS["0.4.0"], releases.LAST])
+def test_upgrade_from_the_release_and_back(released_package, lab, machine, commit):
     shutil.copy(released_package, lab.directory / "shared/released.deb")
-    old = ("dpkg --install /mnt/released.deb\n", releases.binary(releases.LAST))
+    old = ("dpkg --install /mnt/released.deb\n", releases.binary(commit))
     new = (INSTALL, zk.binary())
     running = "/proc/$(systemctl show --value --property MainPID zookeeper)/exe --version"
     configs = set()

@@ -41,7 +41,9 @@ def test_upgrade_and_rollback_under_load(lab, release, leader_first):
 
 
 @pytest.mark.long(keep=[releases.LAST])
-@pytest.mark.parametrize("release", [releases.COMMITS["0.3.0"], releases.LAST], indirect=True)
+@pytest.mark.parametrize(
+    "release", [releases.COMMITS["0.3.0"], releases.COMMITS["0.4.0"], releases.LAST], indirect=True
+)
 def test_two_releases_continue_and_restore_one_backup(lab, release):
     def command(program, *arguments):
         return json.loads(subprocess.check_output([program, *map(str, arguments), "--json"]))
@@ -72,7 +74,7 @@ def test_two_releases_continue_and_restore_one_backup(lab, release):
 
 @pytest.mark.long(keep=[releases.LAST])
 def test_two_releases_read_each_others_snappy_snapshots(lab, release):
-    """Only the current release writes a trailer."""
+    """Releases before 0.5.0 write no trailer."""
     flags = [*tree.FLAGS, "-Dzookeeper.snapshot.compression.method=snappy"]
     for writer, reader in [(release, None), (None, release)]:
         server = lab.server(zk.OURS, tree.CONFIG | {"snapCount": 100}, flags)

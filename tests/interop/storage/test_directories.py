@@ -169,6 +169,7 @@ def test_the_last_run_is_undone_by_deleting_its_log_and_its_snapshot(lab):
     assert corruption.paths_on(server.start()) == {"/kept"}
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)  # It may have to build the release.
 def test_release_0_4_0_starts_after_a_clean_stop_and_its_log_is_needed(lab):
     server = with_log_dir(lab.server(zk.OURS))

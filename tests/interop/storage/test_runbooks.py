@@ -98,6 +98,7 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("seed", metafunc.config.getoption("--seeds") or default)
 
 
+@pytest.mark.long("failback_after_an_upgrade")
 @pytest.mark.timeout(1800)  # It may have to build a release.
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_scripted(kind, script):
