@@ -12,6 +12,7 @@ from harness import certificates, ensembles, tiers, zk
 from harness.cpu_times import CpuTimes
 from harness.network import NameServer, Network
 from harness.prerequisites import unavailable
+from harness.shards import Shard, shares_fixtures
 
 # Each of these can keep two cores busy, so they do not run at the same time.
 HEAVY = {"test_failover", "test_handshakes", "test_kazoo", "test_manual", "test_stability"}
@@ -33,6 +34,7 @@ def pytest_addoption(parser):
         help="the server under test; a Java one proves the tests themselves",
     )
     parser.addoption("--long", action="store_true", help="the long forms of the tests")
+    parser.addoption("--shard", metavar="I/N", help="only the Ith of N shares of the tests")
     parser.addoption(
         "--seeds", type=seeds, help="the histories of storage/test_model.py, such as 7,100-120"
     )
@@ -43,6 +45,8 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.pluginmanager.register(tiers)
+    if (shard := config.getoption("--shard")) is not None:
+        config.pluginmanager.register(Shard(shard))
     if (count := config.getoption("--cpu-times")) is not None:
         config.pluginmanager.register(CpuTimes(count))
     zk.JVM_OPTIONS.extend(SIMPLE_LOGGER)
@@ -59,10 +63,9 @@ def seeds(text):
 def pytest_collection_modifyitems(items):
     """Tests that share servers of their module stay with one worker; all others go to any."""
     for item in items:
-        fixtures = item._fixtureinfo.name2fixturedefs.values()
         if item.path.stem in HEAVY:
             item.add_marker(pytest.mark.xdist_group("heavy"))
-        elif any(each[-1].scope == "module" for each in fixtures):
+        elif shares_fixtures(item):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
 
 
