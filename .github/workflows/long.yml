@@ -6,7 +6,27 @@ on:
 permissions:
   contents: read
 jobs:
+  parts:
+    timeout-minutes: 5
+    runs-on: ubuntu-24.04
+    outputs:
+      list: ${{ steps.parts.outputs.list }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: parts
+        shell: bash
+        run: |
+          list=$(tests/run --long --list-parts | jq --raw-input . | jq --slurp --compact-output .)
+          echo "list=$list" >> "$GITHUB_OUTPUT"
   long:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.list) }}
+    timeout-minutes: 150
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
@@ -15,8 +35,14 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: .github/run-in-debian tests/run --long
+      - env:
+          PART: ${{ matrix.part }}
+        # All shards divide the same seeds, and a rerun repeats them.
+        run: |
+          .github/run-in-debian env "SIM_OFFSET=$((GITHUB_RUN_ID % 900000000))" \
+            .ci/run --long --part "$PART"
   advisories:
+    timeout-minutes: 30
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
