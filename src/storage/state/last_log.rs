@@ -184,6 +184,13 @@ pub(in crate::storage) fn refresh(
         // The disk with the recorded log may be mounted later.
         return Ok(());
     }
+    if newest.is_none()
+        && layout.snap_dir() == layout.log_dir()
+        && LogId::recorded_in(disk, &layout.snap_dir()).is_some_and(|it| it.zxid <= last_zxid)
+    {
+        // The record stays, and without its copy the next start would miss a `dataLogDir`.
+        return Ok(());
+    }
     for path in [copy_path(layout), record_path(layout)] {
         match (Record::read(disk, &path)?, newest) {
             (recorded, Some(log))
