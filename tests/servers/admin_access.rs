@@ -1,13 +1,11 @@
 //! Each privileged AdminServer command has its effect with the right credentials, and only then.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
 
 use ironkeeper::wire::{Acl, perms};
 
 use crate::harness::{
-    Members, Request, SUPER, SUPER_SETTING, USER, USER_DIGEST, contains, dial, grant, leader_first,
-    wait_until,
+    Admin, Members, Request, SUPER, USER, USER_DIGEST, contains, grant, leader_first, wait_until,
 };
 use crate::process::{Server, free_port};
 
@@ -24,41 +22,11 @@ const REFUSED: [(&str, u16); 7] = [
     ("digest user:secret", 403),
 ];
 
-/// The port of an AdminServer.
-struct Admin(u16);
-
 impl Admin {
-    fn settings(&self) -> String {
-        format!(
-            "{SUPER_SETTING}admin.enableServer=true\nadmin.serverAddress=127.0.0.1\n\
-             admin.serverPort={}\nadmin.rateLimiterIntervalInMS=0\nadmin.tree.enabled=true\n",
-            self.0
-        )
-    }
-
     fn standalone(name: &str) -> (Self, Server) {
         let admin = Self(free_port());
         let server = Server::start(name, &admin.settings()).serving();
         (admin, server)
-    }
-
-    /// The status and the body. `target` is a method and a path. An open tunnel is sent `srvr`.
-    fn request(&self, target: &str, credentials: &str, body: &[u8]) -> (u16, Vec<u8>) {
-        let mut head = format!("{target} HTTP/1.0\r\nContent-Length: {}\r\n", body.len());
-        if !credentials.is_empty() {
-            head += &format!("Authorization: {credentials}\r\n");
-        }
-        let mut socket = &dial(self.0);
-        socket.write_all(&[head.as_bytes(), b"\r\n", body].concat()).unwrap();
-        let (mut reader, mut head, mut body) = (BufReader::new(socket), String::new(), Vec::new());
-        while reader.read_line(&mut head).unwrap() > 2 {}
-        let status = head[9..12].parse().unwrap();
-        if status == 200 && target.contains("tunnel?") {
-            socket.write_all(b"srvr").unwrap();
-        }
-        // A server that has not read the whole request may reset the connection.
-        let _ = reader.read_to_end(&mut body);
-        (status, body)
     }
 
     /// `has_effect` gets the response. Returns that to the superuser.

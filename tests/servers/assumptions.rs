@@ -17,12 +17,12 @@ use crate::harness::{Members, QUIET, Request, Session, contains, leader_first, w
 use crate::process::Server;
 
 const LOG_WRITE: &str = "pwrite64.log";
-const LOG_SYNC: &str = "fdatasync.log";
+pub const LOG_SYNC: &str = "fdatasync.log";
 const DIR_SYNC: &str = "fsync.version-2";
 const TRUNCATION: &str = "fdatasync.truncated";
 const DISK_ERROR: i32 = 10;
 
-fn preload(dir: &Path, command: &mut Command) {
+pub fn preload(dir: &Path, command: &mut Command) {
     static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
         let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("faults.so");
         let new = library.with_extension(process::id().to_string());
@@ -39,12 +39,12 @@ fn preload(dir: &Path, command: &mut Command) {
 }
 
 impl Server {
-    fn hold(&self, call: &str) {
+    pub fn hold(&self, call: &str) {
         fs::write(self.dir.join("calls"), "").unwrap();
         fs::write(self.dir.join(format!("hold.{call}")), "").unwrap();
     }
 
-    fn release(&self, call: &str) {
+    pub fn release(&self, call: &str) {
         fs::remove_file(self.dir.join(format!("hold.{call}"))).unwrap();
     }
 
@@ -59,11 +59,6 @@ impl Server {
     #[track_caller]
     fn wait_held(&self, call: &str) {
         wait_until(call, || self.calls().contains(&format!("held {call}\n")));
-    }
-
-    fn exit_code(&mut self) -> Option<i32> {
-        wait_until("the exit", || self.process.try_wait().unwrap().is_some());
-        self.process.wait().unwrap().code()
     }
 }
 

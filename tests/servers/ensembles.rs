@@ -17,7 +17,7 @@ impl Server {
     }
 
     /// Waits until it is committed.
-    fn ensemble_id(&self) -> String {
+    pub fn ensemble_id(&self) -> String {
         let read = || fs::read_to_string(self.version_2().join("ensembleId")).unwrap_or_default();
         wait_until("a committed ID", || read().contains(",true,"));
         read().split(',').next().unwrap().into()

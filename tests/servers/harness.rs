@@ -1,6 +1,6 @@
 //! Ensembles of real processes, and a client that never retries or reconnects.
 
-use std::io::{ErrorKind, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
@@ -52,6 +52,22 @@ impl Server {
     pub fn session(&self) -> Session {
         Session::open(self.port, &Hello::new(40_000)).expect("a session")
     }
+
+    pub fn exit_code(&mut self) -> Option<i32> {
+        wait_until("the exit", || self.process.try_wait().unwrap().is_some());
+        self.process.wait().unwrap().code()
+    }
+
+    /// A clean stop.
+    pub fn stop(&mut self) {
+        let pid = self.process.id().to_string();
+        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+        self.exit_code();
+    }
+
+    pub fn has_logged(&self, text: &str) -> bool {
+        String::from_utf8_lossy(&fs::read(self.dir.join("log")).unwrap()).contains(text)
+    }
 }
 
 /// The configuration of an ensemble, with time limits that a busy machine does not reach.
@@ -92,6 +108,38 @@ pub fn leader_first<const N: usize>(servers: [Server; N]) -> [Server; N] {
     let mut servers = servers.map(Server::serving);
     servers.sort_by_cached_key(|server| !server.has_mode("leader"));
     servers
+}
+
+/// The port of an AdminServer.
+pub struct Admin(pub u16);
+
+impl Admin {
+    pub fn settings(&self) -> String {
+        format!(
+            "{SUPER_SETTING}admin.enableServer=true\nadmin.serverAddress=127.0.0.1\n\
+             admin.serverPort={}\nadmin.rateLimiterIntervalInMS=0\nadmin.tree.enabled=true\n",
+            self.0
+        )
+    }
+
+    /// The status and the body. `target` is a method and a path. An open tunnel is sent `srvr`.
+    pub fn request(&self, target: &str, credentials: &str, body: &[u8]) -> (u16, Vec<u8>) {
+        let mut head = format!("{target} HTTP/1.0\r\nContent-Length: {}\r\n", body.len());
+        if !credentials.is_empty() {
+            head += &format!("Authorization: {credentials}\r\n");
+        }
+        let mut socket = &dial(self.0);
+        socket.write_all(&[head.as_bytes(), b"\r\n", body].concat()).unwrap();
+        let (mut reader, mut head, mut body) = (BufReader::new(socket), String::new(), Vec::new());
+        while reader.read_line(&mut head).unwrap() > 2 {}
+        let status = head[9..12].parse().unwrap();
+        if status == 200 && target.contains("tunnel?") {
+            socket.write_all(b"srvr").unwrap();
+        }
+        // A server that has not read the whole request may reset the connection.
+        let _ = reader.read_to_end(&mut body);
+        (status, body)
+    }
 }
 
 /// An operation code and its body.
@@ -147,6 +195,11 @@ impl Request {
     }
 }
 
+pub fn multi(op: i32, parts: &[Request]) -> Request {
+    let append = |all: Request, part: &Request| all.int(part.0).bytes(&[0]).int(-1).bytes(&part.1);
+    parts.iter().fold(Request::new(op), append).int(-1).bytes(&[1]).int(-1)
+}
+
 pub fn grant(perms: i32, scheme: &str, id: &str) -> Acl {
     Acl { perms, id: Id::new(scheme, id) }
 }
@@ -157,7 +210,8 @@ pub struct Session {
     pub hello: Hello,
     /// The number of watch events so far.
     pub events: usize,
-    xid: i32,
+    /// Of the last request.
+    pub xid: i32,
 }
 
 pub fn dial(port: u16) -> TcpStream {
@@ -204,9 +258,16 @@ impl Session {
     }
 
     pub fn send(&mut self, request: &Request) {
+        self.send_all([request]);
+    }
+
+    /// In one write, so that the requests are outstanding together.
+    pub fn send_all<'a>(&mut self, requests: impl IntoIterator<Item = &'a Request>) {
         let mut bytes = Vec::new();
-        self.xid += 1;
-        put_request(&mut bytes, self.xid, request.0, |body| body.extend(&request.1));
+        for request in requests {
+            self.xid += 1;
+            put_request(&mut bytes, self.xid, request.0, |body| body.extend(&request.1));
+        }
         let _ = self.socket.write_all(&bytes);
     }
 

@@ -3,6 +3,8 @@
 //! `cargo test --test servers`                              all that needs neither Java nor root
 //! `cargo test --test servers config:: -- --ignored`        needs root or user namespaces
 //! `cargo test --test servers election_live -- --ignored`   elections with Java servers
+//! `SIM_LONG=1 cargo test --test servers`                   more generated cases
+//! `SIM_OFFSET=123456 cargo test --test servers`            other seeds
 //!
 //! All tests share one process, so the name passed to `Server::start` must be unique across these
 //! modules: it names the server's temporary directory.
@@ -21,9 +23,11 @@ mod credentials;
 mod election_live;
 mod ensembles;
 mod four_letter_words;
+mod generated;
 mod harness;
 mod hostile;
 mod io_threads;
 mod permissions;
 mod scripts;
+mod sharing;
 mod shell;

@@ -9,7 +9,7 @@ use ironkeeper::wire::{Acl, Reader, code, perms};
 
 use crate::harness::{
     Members, NO_AUTH, Request, SUPER, SUPER_SETTING, Session, USER, USER_DIGEST, contains, grant,
-    leader_first,
+    leader_first, multi,
 };
 use crate::process::Server;
 
@@ -26,11 +26,6 @@ const PERMISSIONS: [i32; 5] =
 /// In the znode's data, and in the password hash of its owner.
 const SECRET: &str = "classified";
 const CONFIG: &str = "/zookeeper/config";
-
-fn multi(op: i32, parts: &[Request]) -> Request {
-    let append = |all: Request, part: &Request| all.int(part.0).bytes(&[0]).int(-1).bytes(&part.1);
-    parts.iter().fold(Request::new(op), append).int(-1).bytes(&[1]).int(-1)
-}
 
 /// The requests for the znode `parent/node`. Those that create one name `parent/new`.
 fn operations(parent: &str) -> Vec<(String, Request)> {
