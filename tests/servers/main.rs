@@ -16,6 +16,7 @@ mod process;
 
 mod admin_access;
 mod assumptions;
+mod backups;
 mod cleanup;
 mod command_line;
 mod config;
