@@ -32,3 +32,4 @@ mod permissions;
 mod scripts;
 mod sharing;
 mod shell;
+mod startup;
