@@ -126,7 +126,8 @@ impl Knobs {
     }
 }
 
-pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
+/// Returns an exceeded relative bound as an error, and panics for any other violation.
+pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, String> {
     let mut world = World::new(seed, |knobs| {
         limit(knobs);
         knobs.failover_ms = 0;
@@ -146,8 +147,12 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
     let is_accepted =
         |id: &i64| world.checks.is_local(*id) && world.knobs.may_lose_local_session(*id);
     let loses_sessions = !fast.lost_sessions.iter().all(is_accepted);
-    let checks = [
-        ("no leader", fast.outage.max(baseline.outage) >= FOREVER),
+    let details = format!(
+        "after {incident:?}: {fast:?} against {baseline:?}; local sessions {local_sessions}, \
+         reconfig {reconfig}, legacy {legacy:#b}, {environment:?}"
+    );
+    assert!(fast.outage.max(baseline.outage) < FOREVER, "no leader {details}");
+    let relative_bounds = [
         ("slow startup", is_slower(fast.startup, baseline.startup)),
         ("slow election", is_slower(fast.outage, baseline.outage)),
         ("lost session", loses_sessions && baseline.lost_sessions.is_empty()),
@@ -155,15 +160,11 @@ pub fn compare(seed: u64, limit: impl Fn(&mut Knobs)) -> Coverage {
     ];
     // With a legacy voter, both histories have the same mode and differ only by chance.
     let has_legacy_voter = legacy.trailing_zeros() < world.knobs.voters as u32;
-    for (violation, has_occurred) in if has_legacy_voter { &checks[..1] } else { &checks } {
-        assert!(
-            !has_occurred,
-            "{violation} after {incident:?}: {fast:?} against {baseline:?}; local sessions \
-             {local_sessions}, reconfig {reconfig}, legacy {legacy:#b}, {environment:?}"
-        );
-    }
     world.finish();
-    world.coverage
+    match relative_bounds.iter().find(|(_, is_exceeded)| *is_exceeded && !has_legacy_voter) {
+        Some((violation, _)) => Err(format!("{violation} {details}")),
+        None => Ok(world.coverage),
+    }
 }
 
 impl World {

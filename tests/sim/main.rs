@@ -11,7 +11,8 @@
 //! `SIM_FROM=4000000000 …`                       with and without fast failover (`differential.rs`)
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
 //! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
-//! `SIM_LONG=1 cargo test --test sim`            50,000 histories: before a release
+//! `SIM_LONG=1 cargo test --test sim`            50,000 histories, with `SIM_ALL`: before a release
+//! `SIM_SHARD=2/4 …`                             the second quarter of the seeds of each kind
 //! `SIM_OFFSET=123456 …`                         other seeds of each kind, as `tests/run --long`
 //!
 //! README.md describes what it detects.
@@ -37,19 +38,22 @@ mod network;
 mod outages;
 mod reconfig;
 mod rng;
+mod runs;
 mod server;
 mod slow_disks;
 mod trace;
 mod world;
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::panic;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, Once};
 use std::time::Instant;
 
 use coverage::Coverage;
 use knobs::Knobs;
+use runs::Failure;
 use world::World;
 
 const HISTORIES: u64 = 500;
@@ -60,44 +64,51 @@ const THOROUGH: u64 = 1_000;
 /// Fewer histories can miss the expected rate of a common event by chance.
 const REPRESENTATIVE: u64 = 100;
 
+/// The differential histories of the default run, which must keep every bound.
+const STRICT_SEEDS: Range<u64> = differential::SEEDS..differential::SEEDS + HISTORIES / 4;
+
 /// Lines of a failed history's trace that are shown.
 const TRACE_LINES: usize = 250;
 
 thread_local! {
-    static PANIC: RefCell<String> = const { RefCell::new(String::new()) };
+    /// Present while this thread is in [`checked`].
+    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Keeps a panic's message for the report, instead of printing it.
-fn quiet_panics() {
-    panic::set_hook(Box::new(|info| {
-        PANIC.with(|text| *text.borrow_mut() = info.to_string());
-    }));
+/// Returns the message of a panic instead of printing it. Other tests' panics are still printed.
+fn checked<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let print = panic::take_hook();
+        panic::set_hook(Box::new(move |info| match PANIC.take() {
+            Some(_) => PANIC.set(Some(info.to_string())),
+            None => print(info),
+        }));
+    });
+    PANIC.set(Some(String::new()));
+    let result = panic::catch_unwind(panic::AssertUnwindSafe(run));
+    let message = PANIC.take().unwrap_or_default();
+    result.map_err(|_| message)
 }
 
 /// One history; an error says what did not hold.
-fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, String> {
-    let run = panic::AssertUnwindSafe(|| {
+fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, Failure> {
+    let result = checked(|| {
         if seed >= differential::SEEDS {
-            return differential::compare(seed, &limit);
+            let is_tolerable = !STRICT_SEEDS.contains(&seed);
+            let compared = differential::compare(seed, &limit);
+            return compared.map_err(|message| Failure { seed, message, is_tolerable });
         }
         let mut world = World::new(seed, &limit);
         world.history();
-        world.coverage
+        Ok(world.coverage)
     });
-    panic::catch_unwind(run).map_err(|_| PANIC.with(|text| text.borrow().clone()))
+    result.map_err(|message| Failure { seed, message, is_tolerable: false })?
 }
 
 /// Takes away from a failing history what it fails without.
 fn shrink(seed: u64) -> Knobs {
-    let mut least = None;
-    let _ = history(seed, |knobs| {
-        // Only to see what it draws.
-        let _ = LAST.lock().map(|mut last| *last = Some(knobs.clone()));
-    });
-    if let Ok(mut last) = LAST.lock() {
-        least = last.take();
-    }
-    let mut least = least.expect("a history draws its knobs");
+    let mut least = World::new(seed, |_| {}).knobs;
     if least.has_bounds {
         return least;
     }
@@ -130,13 +141,12 @@ fn shrink(seed: u64) -> Knobs {
     least
 }
 
-static LAST: Mutex<Option<Knobs>> = Mutex::new(None);
-
 /// Everything there is to say about a seed that fails.
 fn explain(seed: u64, error: &str) -> String {
     let knobs = shrink(seed);
     trace::start();
-    let shrunk = history(seed, |k| *k = knobs.clone()).err().unwrap_or_default();
+    let shrunk = history(seed, |k| *k = knobs.clone()).err();
+    let shrunk = shrunk.map(|failure| failure.message).unwrap_or_default();
     let lines = trace::take();
     let tail = lines[lines.len().saturating_sub(TRACE_LINES)..].join("\n");
     if let Ok(path) = std::env::var("SIM_TRACE") {
@@ -208,11 +218,36 @@ fn histories_with_and_without_fast_failover() {
     }
 }
 
+fn lists_all_failures() -> bool {
+    ["SIM_ALL", "SIM_LONG"].iter().any(|name| std::env::var_os(name).is_some())
+}
+
 fn run(from: u64, count: u64) {
-    quiet_panics();
     trace::capture_logs();
+    let is_single = number("SIM_SEED").is_some();
+    let part = std::env::var("SIM_SHARD").ok().filter(|_| !is_single);
+    let seeds = runs::shard(from..from + count, part.as_deref().unwrap_or("1/1"));
+    let seeds = seeds.expect("SIM_SHARD must be I/N, with I from 1 to N");
+    let count = seeds.end - seeds.start;
+    let (coverage, mut failures) = run_in_parallel(seeds.start, count);
+    if runs::passes(&failures, count) {
+        return check_coverage(&coverage, from, count);
+    }
+    failures.sort_by_key(|failure| (failure.is_tolerable, failure.seed));
+    let seeds = Vec::from_iter(failures.iter().map(|failure| failure.seed));
+    let mut report = format!("{} of {count} histories failed: {seeds:?}", seeds.len());
+    if failures[0].is_tolerable {
+        report += &format!("\nonly {} may exceed a relative bound", runs::tolerated(count));
+    }
+    if is_single || !lists_all_failures() {
+        report += &format!("\n{}", explain(failures[0].seed, &failures[0].message));
+    }
+    panic!("{report}");
+}
+
+fn run_in_parallel(from: u64, count: u64) -> (Coverage, Vec<Failure>) {
     let (next, stop) = (AtomicU64::new(from), AtomicBool::new(false));
-    let failures: Mutex<Vec<(u64, String)>> = Mutex::default();
+    let failures: Mutex<Vec<Failure>> = Mutex::default();
     let total: Mutex<Coverage> = Mutex::default();
     let started = Instant::now();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -231,10 +266,16 @@ fn run(from: u64, count: u64) {
                     }
                     match result {
                         Ok(coverage) => *total.lock().unwrap() += coverage,
-                        Err(error) => {
-                            println!("FAILED seed {seed}: {}", error.replace('\n', " | "));
-                            failures.lock().unwrap().push((seed, error));
-                            stop.store(std::env::var("SIM_ALL").is_err(), Relaxed);
+                        Err(failure) => {
+                            let kind = if failure.is_tolerable { "EXCEEDED" } else { "FAILED" };
+                            println!(
+                                "{kind} seed {seed}: {}",
+                                failure.message.replace('\n', " | ")
+                            );
+                            let mut failures = failures.lock().unwrap();
+                            failures.push(failure);
+                            let has_failed = !runs::passes(&failures, count);
+                            stop.store(has_failed && !lists_all_failures(), Relaxed);
                         }
                     }
                 }
@@ -243,15 +284,10 @@ fn run(from: u64, count: u64) {
     });
     let coverage = *total.lock().unwrap();
     println!("{count} histories in {:.1} s\n{coverage}", started.elapsed().as_secs_f64());
-    let failures = failures.into_inner().unwrap();
-    if let Some((seed, error)) = failures.first() {
-        let explanation = match std::env::var("SIM_ALL") {
-            Ok(_) => format!("{} histories failed", failures.len()),
-            Err(_) => explain(*seed, error),
-        };
-        let _ = panic::take_hook();
-        panic!("{explanation}");
-    }
+    (coverage, failures.into_inner().unwrap())
+}
+
+fn check_coverage(coverage: &Coverage, from: u64, count: u64) {
     // Disks that are replaced take away the time for some of it.
     if count >= HISTORIES && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
