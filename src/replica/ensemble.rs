@@ -117,7 +117,14 @@ impl IdentityTracker {
 
     /// Decides whether this server has moved, and whether its data is a copy.
     /// `is_in_doubt`: a restore or another program may have replaced the data that had the ID.
-    pub fn start(&mut self, membership: &Membership, recorded: &Recorded, is_in_doubt: bool) {
+    /// `was_standalone`: that program was this one, as a standalone server.
+    pub fn start(
+        &mut self,
+        membership: &Membership,
+        recorded: &Recorded,
+        is_in_doubt: bool,
+        was_standalone: bool,
+    ) {
         self.set_members(membership);
         let now = self.location;
         let location_of = |config: &QuorumConfig| location(config, self.own().sid);
@@ -144,7 +151,9 @@ impl IdentityTracker {
             if is_moved {
                 stored.location.reconfig = i64::MAX;
             }
-            if is_in_doubt {
+            // Without its committed ID, data that records other hosts could win an election here.
+            let is_known_copy = was_standalone && self.own().is_copy && !served.is_empty();
+            if is_in_doubt && !is_known_copy {
                 stored.ensemble = Ensemble { epoch: 0, is_committed: false, ..stored.ensemble };
             }
             self.store(stored);

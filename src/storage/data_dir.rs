@@ -130,7 +130,8 @@ impl DataDir<'_> {
     }
 
     /// A standalone server has no peer to resync from, so damage is an error. Its history now
-    /// continues outside any ensemble, so it forgets its former peers.
+    /// continues outside any ensemble, so it forgets its former peers. It keeps the ensemble ID,
+    /// without which it would be foreign to them once it has served with temporary ones.
     pub fn open_standalone(&self) -> Result<Recovered> {
         let plan = self.begin(Mode::Standalone)?;
         if let Some(obstacle) = plan.obstacle {
@@ -148,7 +149,7 @@ impl DataDir<'_> {
                 self.layout.log_dir().display()
             );
         }
-        self.forget_membership()?;
+        self.forget_peers()?;
         Ok(recovered)
     }
 
@@ -216,11 +217,16 @@ impl DataDir<'_> {
         MemberState { committed: config.to_string(), ..state }.save(self.disk, self.layout)
     }
 
-    /// Removes the files of a member, ordered so that a crash cannot look like damage.
+    /// Removes the files of a member.
     fn forget_membership(&self) -> Result<()> {
+        layout::remove_if_present(self.disk, &self.layout.snap_dir().join(ensemble_id::FILE_NAME))?;
+        self.forget_peers()
+    }
+
+    /// Removes the member state and the watermark, ordered so that a crash cannot look like damage.
+    fn forget_peers(&self) -> Result<()> {
         let remove =
             |name| layout::remove_if_present(self.disk, &self.layout.snap_dir().join(name));
-        remove(ensemble_id::FILE_NAME)?;
         if self.has(watermark::FILE_NAME) {
             MemberState::default().save(self.disk, self.layout)?;
             remove(watermark::FILE_NAME)?;

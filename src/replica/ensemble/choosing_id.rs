@@ -56,8 +56,10 @@ impl Replica {
         let state = self.recovery.state();
         let recorded = Recorded::of(state, tree);
         let is_in_doubt = self.recovery.is(Condition::New) || state.foreign_epoch > 0;
+        // Only a standalone run removes the membership of intact data, but keeps its ID.
+        let was_standalone = self.recovery.is(Condition::Intact) && state.committed.is_empty();
         if let Some(tracker) = &mut self.identity {
-            tracker.start(&self.membership, &recorded, is_in_doubt);
+            tracker.start(&self.membership, &recorded, is_in_doubt, was_standalone);
         }
     }
 

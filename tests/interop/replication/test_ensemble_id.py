@@ -523,7 +523,7 @@ def test_a_recovered_server_with_a_wrong_line_does_not_take_an_empty_member(lab)
     assert_all_serve(production, paths)
 
 
-def test_a_member_runs_standalone_and_grows_into_another_ensemble(lab):
+def test_a_member_keeps_its_id_while_it_runs_standalone(lab):
     ensemble, paths, old = serving(lab)
     kill(*ensemble)
     rejoin = make_standalone(ensemble[1])
@@ -534,7 +534,7 @@ def test_a_member_runs_standalone_and_grows_into_another_ensemble(lab):
     start(ensemble[1], ensemble[2])
     start(ensemble[3])
     assert_no_alarm(ensemble, paths)
-    assert common_id(ensemble) != old
+    assert common_id(ensemble) == old
 
 
 def test_removed_servers_observe_and_join_again_with_their_old_volumes(lab):
