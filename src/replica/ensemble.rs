@@ -128,14 +128,11 @@ impl IdentityTracker {
         self.set_members(membership);
         let now = self.location;
         let location_of = |config: &QuorumConfig| location(config, self.own().sid);
-        let mut served: Vec<_> = recorded.latest().iter().collect();
+        let served = self.served(recorded);
         let is_moved = match self.stored {
             Some(StoredEnsemble { location, .. }) => {
                 let is_reconfigured = now.reconfig > location.reconfig
-                    && served.iter().any(|it| location_of(it) == now);
-                // An earlier start may have recorded lines with which the data has not served.
-                served.extend(&recorded.in_tree);
-                served.retain(|it| location_of(it).checksum == location.checksum);
+                    && recorded.latest().iter().any(|it| location_of(it) == now);
                 now.checksum != location.checksum && !is_reconfigured
             }
             None => {
@@ -159,6 +156,16 @@ impl IdentityTracker {
             self.store(stored);
         }
         self.publish();
+    }
+
+    /// The memberships with which the data last served. An earlier start may have recorded others.
+    fn served<'a>(&self, recorded: &'a Recorded) -> Vec<&'a QuorumConfig> {
+        let mut served: Vec<_> = recorded.latest().iter().collect();
+        if let Some(stored) = self.stored {
+            served.extend(&recorded.in_tree);
+            served.retain(|it| location(it, self.own().sid).checksum == stored.location.checksum);
+        }
+        served
     }
 
     /// Data without an ID belongs to the quorum that it serves in.

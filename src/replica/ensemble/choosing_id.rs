@@ -44,7 +44,8 @@ impl Replica {
         let recorded = Recorded::of(self.recovery.state(), tree);
         let (lines, my_id) = (&self.membership.committed, self.settings.my_id);
         if let Some(tracker) = &mut self.identity
-            && let Some(served) = recorded.latest().first()
+            && let Some(served) =
+                tracker.served(&recorded).into_iter().chain(recorded.latest()).next()
             && !is_same_host(served, lines, my_id)
         {
             tracker.is_renamed = has_alias(address_changes(served, lines, my_id));
