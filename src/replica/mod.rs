@@ -71,6 +71,9 @@ pub use report::{LearnerReport, ReplicaReport};
 pub use requests::sequencer::Sequencer;
 pub use settings::{ObserverSettings, QuorumSettings, ReplicaSettings};
 
+#[cfg(feature = "internals")]
+mod test_access;
+
 /// Private items for this repository's tests. They can change in any release.
 #[cfg(feature = "internals")]
 pub mod internals {
@@ -80,6 +83,9 @@ pub mod internals {
     pub use crate::session::lease::lease_limit;
     pub use crate::storage::state::ensemble_id::StoredEnsemble;
     pub use crate::wire::heartbeat::keepalive;
+
+    pub use crate::quorum::admission::Identities;
+    pub use crate::replica::test_access::*;
 }
 
 /// The time, given with every event. Both in ms.

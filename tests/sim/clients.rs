@@ -774,6 +774,32 @@ impl World {
         session
     }
 
+    /// A new client creates a znode through server `s`, and closes its session. Returns whether the
+    /// write was acknowledged. No other client may be writing.
+    pub fn create_in_new_session(&mut self, s: usize, path: &str) -> bool {
+        let (c, writes) = (self.clients.len(), self.coverage.acked_writes);
+        let deadline = self.now + 5 * SECOND;
+        let wait_for_reply = |world: &mut Self| {
+            let is_ready = |it: &Client| it.conn.is_none() || it.session != 0 && it.is_idle();
+            is_ready(&world.clients[c]) || world.run(deadline, |w| is_ready(&w.clients[c]))
+        };
+        self.clients.push(Client::new());
+        self.client_connect(c, s);
+        if wait_for_reply(self) {
+            let acl = Some(Acl::open_unsafe());
+            let request = CreateRequest { path: path.into(), data: None, acl, flags: 0 };
+            self.ask(c, 1, code::CREATE, path.into(), false, request.to_bytes());
+        }
+        let is_created = wait_for_reply(self) && self.coverage.acked_writes > writes;
+        if is_created {
+            self.ask(c, 2, code::CLOSE_SESSION, String::new(), false, Vec::new());
+            wait_for_reply(self);
+        }
+        self.clients[c].conn.into_iter().for_each(|serial| self.client_hangs_up(serial));
+        self.clients.pop();
+        is_created
+    }
+
     /// A client's connection breaks.
     pub fn cut_conn(&mut self, serial: u64) {
         self.client_hangs_up(serial);

@@ -86,4 +86,9 @@ coverage! {
     started_recovering: 0,
     no_intact_quorum: 0,
     losses_accepted: 0,
+    failbacks: 0,
+    edits: 0,
+    moves: 0,
+    clones: 0,
+    wrong_disks: 0,
 }

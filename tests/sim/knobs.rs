@@ -170,6 +170,8 @@ pub struct Knobs {
     pub fixed_request: Option<FixedRequest>,
     /// The history is one of `outages.rs`.
     pub has_bounds: bool,
+    /// The history is one of `operators.rs`.
+    pub has_operator: bool,
     /// Present in the histories of `differential.rs`.
     pub incident: Option<Incident>,
     pub environment: Environment,
@@ -230,6 +232,7 @@ impl Knobs {
             closes_sessions: true,
             fixed_request: None,
             has_bounds: false,
+            has_operator: false,
             incident: None,
             environment: Environment::default(),
             weights: Vec::new(),

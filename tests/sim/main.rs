@@ -9,6 +9,7 @@
 //! `SIM_FROM=2000000000 …`                       histories with file damage (`damage.rs`)
 //! `SIM_FROM=3000000000 …`                       short histories with time bounds (`outages.rs`)
 //! `SIM_FROM=4000000000 …`                       with and without fast failover (`differential.rs`)
+//! `SIM_FROM=5000000000 …`                       operators' procedures (`operators.rs`)
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
 //! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories, with `SIM_ALL`: before a release
@@ -29,12 +30,14 @@ mod ensemble_id;
 mod environment;
 mod failover;
 mod faults;
+mod hosts;
 mod knobs;
 mod links;
 mod local_sessions;
 mod long_batches;
 mod moving_clients;
 mod network;
+mod operators;
 mod outages;
 mod reconfig;
 mod rng;
@@ -94,6 +97,9 @@ fn checked<T>(run: impl FnOnce() -> T) -> Result<T, String> {
 /// One history; an error says what did not hold.
 fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, Failure> {
     let result = checked(|| {
+        if seed >= operators::SEEDS {
+            return Ok(operators::history(World::new(seed, &limit)));
+        }
         if seed >= differential::SEEDS {
             let is_tolerable = !STRICT_SEEDS.contains(&seed);
             let compared = differential::compare(seed, &limit);
@@ -109,7 +115,7 @@ fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, Failure> {
 /// Takes away from a failing history what it fails without.
 fn shrink(seed: u64) -> Knobs {
     let mut least = World::new(seed, |_| {}).knobs;
-    if least.has_bounds {
+    if least.has_bounds || least.has_operator {
         return least;
     }
     let fails = |knobs: &Knobs| history(seed, |k| *k = knobs.clone()).is_err();
@@ -218,6 +224,13 @@ fn histories_with_and_without_fast_failover() {
     }
 }
 
+#[test]
+fn histories_with_operators() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        run(operators::SEEDS + offset(), share(5));
+    }
+}
+
 fn lists_all_failures() -> bool {
     ["SIM_ALL", "SIM_LONG"].iter().any(|name| std::env::var_os(name).is_some())
 }
@@ -292,7 +305,13 @@ fn check_coverage(coverage: &Coverage, from: u64, count: u64) {
     if count >= HISTORIES && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
     }
-    if count >= REPRESENTATIVE && from >= differential::SEEDS {
+    if count >= REPRESENTATIVE && from >= operators::SEEDS {
+        let Coverage { failbacks, edits, moves, wrong_disks, .. } = *coverage;
+        assert!(
+            failbacks.min(edits).min(moves).min(wrong_disks) > count / 20,
+            "too few procedures"
+        );
+    } else if count >= REPRESENTATIVE && from >= differential::SEEDS {
         assert!(coverage.leaders > count * 3 / 2, "too few incidents caused an election");
     } else if count >= REPRESENTATIVE && from >= outages::SEEDS {
         assert!(coverage.outages > count / 2, "too few faults interrupted the leader");

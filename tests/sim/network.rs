@@ -433,7 +433,14 @@ impl World {
 
     // ---- the election mesh -----------------------------------------------------------------
 
-    pub fn send_vote(&mut self, from: usize, to: usize, vote: Notification) {
+    /// The server that has the election connection of `sid` on server `s`.
+    pub fn election_peer(&self, s: usize, sid: i64) -> Option<usize> {
+        let is_up = |t| self.pairs.get(&ordered(s, t)).is_some_and(|pair| pair.up);
+        (0..self.servers.len()).find(|t| self.servers[*t].id == sid && is_up(*t))
+    }
+
+    pub fn send_vote(&mut self, from: usize, sid: i64, vote: Notification) {
+        let to = self.election_peer(from, sid).unwrap_or(sid as usize - 1);
         let (pair, dir) = (ordered(from, to), usize::from(from > to));
         let transit = self.knobs.environment.transit(from, to, &mut self.rng);
         let replaces = self.rng.chance(500) && transit == 0;
@@ -471,8 +478,12 @@ impl World {
             return;
         }
         let Some((_, notification)) = p.votes[dir].pop_front() else { return };
-        let (inc, from) = (self.servers[to].inc, from as i64 + 1);
+        let (inc, from) = (self.servers[to].inc, self.servers[from].id);
+        let is_foreign = self.is_foreign_vote(to, from, &notification);
         self.post(to, inc, Event::Vote { from, notification });
+        if is_foreign {
+            self.pair_down(pair);
+        }
     }
 
     /// Every now and then: links that are down come up if they can, and those who cannot be
@@ -491,9 +502,7 @@ impl World {
         if p.up && gives_up {
             self.pair_down(pair);
         } else if !p.up && can {
-            p.up = true;
-            p.told_gone = [false; 2];
-            self.tell_up(pair);
+            self.pair_up(pair);
         } else if p.up {
             self.tell_up(pair);
         } else {
@@ -503,27 +512,36 @@ impl World {
 
     /// Whether a server has another in a configuration.
     fn knows(&self, s: usize, other: usize) -> bool {
-        self.servers[s].process.as_ref().is_some_and(|p| p.peers.contains(&(other as i64 + 1)))
+        let sid = self.servers[other].id;
+        self.servers[s].process.as_ref().is_some_and(|p| p.members.peers.contains_key(&sid))
     }
 
     /// A server whose configurations do not have another any more closes their link.
-    pub fn hang_up(&mut self, s: usize, other: usize) {
+    pub fn hang_up(&mut self, s: usize, sid: i64) {
+        let Some(other) = self.election_peer(s, sid) else { return };
         let pair = ordered(s, other);
-        let Some(p) = self.pairs.get_mut(&pair).filter(|p| p.up) else { return };
+        let Some(p) = self.pairs.get_mut(&pair) else { return };
         p.told_gone[usize::from(s == pair.1)] = true;
         self.pair_down(pair);
     }
 
     /// Only members are told of.
-    fn tell_up(&mut self, pair: (usize, usize)) {
+    pub fn tell_up(&mut self, pair: (usize, usize)) {
         for (end, (s, other)) in [pair, (pair.1, pair.0)].into_iter().enumerate() {
             let knows = self.knows(s, other);
             let Some(p) = self.pairs.get_mut(&pair) else { return };
             if knows && !std::mem::replace(&mut p.told_up[end], true) {
                 let inc = self.servers[s].inc;
-                self.post(s, inc, Event::PeerConnected { sid: other as i64 + 1 });
+                self.post(s, inc, Event::PeerConnected { sid: self.servers[other].id });
             }
         }
+    }
+
+    pub fn pair_up(&mut self, pair: (usize, usize)) {
+        let p = self.pairs.entry(pair).or_default();
+        p.up = true;
+        p.told_gone = [false; 2];
+        self.tell_up(pair);
     }
 
     pub fn pair_down(&mut self, pair: (usize, usize)) {
@@ -536,11 +554,12 @@ impl World {
 
     fn tell_gone(&mut self, pair: (usize, usize)) {
         for (end, (s, other)) in [pair, (pair.1, pair.0)].into_iter().enumerate() {
-            let knows = self.knows(s, other);
+            let sid = self.servers[other].id;
+            let is_missed = self.knows(s, other) && self.election_peer(s, sid).is_none();
             let Some(p) = self.pairs.get_mut(&pair) else { return };
-            if !std::mem::replace(&mut p.told_gone[end], true) && knows {
+            if !std::mem::replace(&mut p.told_gone[end], true) && is_missed {
                 let inc = self.servers[s].inc;
-                self.post(s, inc, Event::PeerDisconnected { sid: other as i64 + 1 });
+                self.post(s, inc, Event::PeerDisconnected { sid });
             }
         }
     }

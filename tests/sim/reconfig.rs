@@ -20,7 +20,7 @@ use super::knobs::{Fault, Knobs};
 use super::trace::trace;
 use super::world::{Action, MS, SECOND, TICK_MS, World};
 
-const CONFIG_FILE: &str = "/conf/zoo.cfg";
+pub const CONFIG_FILE: &str = "/conf/zoo.cfg";
 
 /// What a server of the simulated ensemble has for its line.
 struct Line {
@@ -70,7 +70,8 @@ pub fn first_members(knobs: &Knobs) -> QuorumConfig {
 
 /// With what a server starts.
 pub struct Start {
-    pub quorum: QuorumSettings,
+    /// `None`: it is standalone.
+    pub quorum: Option<QuorumSettings>,
     /// `None`: the membership never changes.
     pub files: Option<MemberFiles>,
 }
@@ -81,9 +82,12 @@ impl World {
     /// What a server's configuration says. One whose files do not have it in the ensemble any more
     /// cannot start: an operator sets it up anew, or waits until that is safe.
     pub fn read_config(&mut self, s: usize) -> Option<Start> {
+        if self.knobs.has_operator {
+            return Some(self.read_edited_config(s));
+        }
         let settings = self.servers[s].quorum_settings();
         if !self.knobs.reconfig {
-            return Some(Start { quorum: settings, files: None });
+            return Some(Start { quorum: Some(settings), files: None });
         }
         if boot::check_own_id(&self.load_config(s)).is_err() {
             if !self.chaos {
@@ -103,7 +107,7 @@ impl World {
         let files = files.unwrap_or_else(|e| panic!("server {}: {e}", s + 1));
         let quorum = boot::quorum_settings(&config);
         let quorum = QuorumSettings { election: settings.election, ..quorum };
-        Some(Start { quorum, files: Some(files) })
+        Some(Start { quorum: Some(quorum), files: Some(files) })
     }
 
     /// Resets the configuration files of one of the first members. Its data stays.
@@ -177,7 +181,7 @@ impl World {
         configs
     }
 
-    fn load_config(&self, s: usize) -> Config {
+    pub fn load_config(&self, s: usize) -> Config {
         let disk = self.servers[s].disk.shared();
         let words = CommandLine::sort(&[CONFIG_FILE.into()], &[]);
         load::config_read_by(&words, &|path| disk::read_all(&*disk, path))
@@ -238,6 +242,8 @@ impl World {
                 }
             }
             MemberOrder::Withdraw => p.proposed = None,
+            // Edited lines are no sequence of reconfigurations.
+            MemberOrder::Activate { .. } if self.knobs.has_operator => {}
             MemberOrder::Activate { config, .. } => self.activated(s, config),
         }
     }
@@ -339,10 +345,10 @@ impl World {
         if let Some(own) = committed.member(last_seen, id) {
             p.quorum_port = own.addresses[0].quorum_port;
         }
-        let peers: Vec<i64> = Members::new(committed, last_seen, id).peers.into_keys().collect();
-        let old = std::mem::replace(&mut p.peers, peers.iter().copied().collect());
-        for gone in old.into_iter().filter(|sid| !peers.contains(sid)) {
-            self.hang_up(s, gone as usize - 1);
+        let old = std::mem::replace(&mut p.members, Members::new(committed, last_seen, id));
+        let gone = old.peers.into_keys().filter(|sid| !p.members.peers.contains_key(sid));
+        for sid in Vec::from_iter(gone) {
+            self.hang_up(s, sid);
         }
     }
 

@@ -1,17 +1,18 @@
 //! One simulated server: the production `Driver`, `LogWorker` and recovery, in a shell that
 //! does what the threads of `src/server` do.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, mpsc};
 
 use ironkeeper::auth::{AuthConfig, AuthSchemes};
-use ironkeeper::base::metrics::ServerMetrics;
 use ironkeeper::config::{Config, PeerRole};
 use ironkeeper::peer::mesh::Members;
 use ironkeeper::pipeline::ToIo;
 use ironkeeper::quorum::election;
 use ironkeeper::quorum::leader::LinkId;
-use ironkeeper::replica::internals::{Driver, Host, Input, Output, StoredEnsemble, set_identity};
+use ironkeeper::replica::internals::{
+    self, Driver, Host, Identities, Input, Output, StoredEnsemble,
+};
 use ironkeeper::replica::{
     Command, Cx, Event, LearnerPort, LinkCommand, LogOrder, NodeSettings, Now, ObserverSettings,
     Outputs, QuorumSettings, Replica,
@@ -25,6 +26,7 @@ use ironkeeper::storage::{
 use ironkeeper::tree::{DataTree, Db, FrozenTree, OwnerRules, Seed, TreeOptions, Watches};
 
 use super::damage::RepairStep;
+use super::hosts;
 use super::knobs::{Fault, Knobs};
 use super::long_batches::Published;
 use super::network::Dial;
@@ -92,7 +94,10 @@ pub struct Process {
     pub listening: Option<u16>,
     pub quorum_port: u16,
     /// With whom it keeps election links.
-    pub peers: BTreeSet<i64>,
+    pub members: Members,
+    /// What it says about itself on those links.
+    pub identities: Option<Identities>,
+    pub instance: u64,
     /// Version of a configuration that is proposed and not known to be decided.
     pub proposed: Option<i64>,
     pub links: BTreeMap<LinkId, (u64, usize)>,
@@ -114,6 +119,10 @@ impl Process {
                 None
             }
         }
+    }
+
+    pub fn is_replaceable_leader(&self) -> bool {
+        internals::is_replaceable_leader(self.driver.as_ref().expect("no batch").replica())
     }
 
     /// What was ordered of the log is done.
@@ -177,9 +186,12 @@ impl Host for Batch<'_> {
         match output {
             Output::SaveMemberState(state) => self.each([state], World::save_member_state),
             Output::SaveEnsembleId(stored) => self.each([stored], World::save_ensemble_id),
-            // Each election connection has the server that its ID names.
-            Output::Identities(_) => {}
-            Output::QueryInstance(_) => unreachable!("servers have one election address"),
+            Output::Identities(identities) => {
+                if let Some(p) = &mut self.world.servers[self.s].process {
+                    p.identities = Some(identities);
+                }
+            }
+            Output::QueryInstance(sid) => self.each([sid], World::query_instance),
             Output::Link(link, commands) => {
                 self.each(commands, |w, s, c| w.link_command(s, link, c))
             }
@@ -241,7 +253,7 @@ impl Host for Batch<'_> {
 
 impl Server {
     pub fn new(s: usize, knobs: &Knobs, rng: &mut Rng) -> Self {
-        let id = s as i64 + 1;
+        let id = (s as i64 + 1) % 10;
         let disk = MemDisk::new();
         let tree = TreeOptions {
             digest_enabled: true,
@@ -338,13 +350,10 @@ impl Server {
         boot::accept_loss(&self.storage, true).expect("a working disk");
     }
 
-    fn configure(&self, replica: Replica, knobs: &Knobs, instance: u64) -> Replica {
-        let s = self.id as usize - 1;
-        let replica = replica.with_failover_timeout(knobs.failover_of(s));
-        let mut replica = knobs.limit_memory(s, replica);
+    fn identify(&self, replica: &mut Replica, tree: &DataTree, instance: u64) {
         let stored = StoredEnsemble::load(&self.disk, &self.storage.layout);
-        set_identity(&mut replica, stored, instance);
-        replica
+        internals::set_identity(replica, stored, instance);
+        internals::detect_renaming(replica, tree, hosts::is_alias);
     }
 
     fn write_state_files(&mut self, inc: u64) -> Result<(), StorageError> {
@@ -432,13 +441,10 @@ impl World {
         };
         let server = &mut self.servers[s];
         server.silent = false;
-        let (tree, boot, stats, state) = boot::open(&server.storage, true)
+        let (tree, boot, stats, state) = boot::open(&server.storage, quorum.is_some())
             .unwrap_or_else(|e| panic!("server {} cannot start again: {e}", server.id));
         let last = boot.last_logged;
         self.checks.recovered(s, last, boot.current_epoch, &tree);
-        if quorum.config.role_of(server.id) == PeerRole::Observer {
-            self.checks.observer_starts(s);
-        }
         self.coverage.restarts += u64::from(server.inc > 0);
         self.coverage.started_recovering += u64::from(state.is_recovering());
         server.inc += 1;
@@ -446,15 +452,13 @@ impl World {
         let mut policy = SnapshotPolicy::new(server.snap_count, 0, random);
         policy.logged(stats.txns, stats.txn_bytes);
         let StorageSettings { disk, layout, log, snapshot, .. } = server.storage.clone();
-        let metrics = Arc::new(ServerMetrics::default());
-        let last_seen = quorum.last_seen.as_ref().unwrap_or(&quorum.config);
-        let own = quorum.config.member(last_seen, server.id).expect("a server that may start");
-        let quorum_port = own.addresses[0].quorum_port;
-        let peers = Members::new(&quorum.config, last_seen, server.id).peers;
-        let proposed = Some(last_seen.version).filter(|version| *version > quorum.config.version);
-        let settings = NodeSettings { quorum: Some(quorum), ..server.settings.clone() };
-        let node = Replica::new(settings, metrics, policy, boot).with_member_state(state);
-        let node = server.configure(node, &self.knobs, random);
+        let settings = NodeSettings { quorum: quorum.clone(), ..server.settings.clone() };
+        let node = Replica::new(settings, Arc::default(), policy, boot).with_member_state(state);
+        let node = node.with_failover_timeout(self.knobs.failover_of(s));
+        let mut node = self.knobs.limit_memory(s, node);
+        if quorum.is_some() {
+            server.identify(&mut node, &tree, random);
+        }
         let mut worker = LogWorker::new(disk, layout, log, snapshot, last);
         worker.simulate_overlap(server.disk.clone());
         files.into_iter().for_each(|files| worker.keep_members(files));
@@ -476,18 +480,35 @@ impl World {
             snapshot: None,
             serving: false,
             listening: None,
-            quorum_port,
-            peers: peers.into_keys().collect(),
-            proposed,
+            quorum_port: 0,
+            members: Members { own: Vec::new(), peers: BTreeMap::new() },
+            identities: None,
+            instance: random,
+            proposed: None,
             links: BTreeMap::new(),
             next_learner_link: 1 << 32,
             in_step: false,
             leads_since: None,
         });
+        quorum.iter().for_each(|quorum| self.start_as_member(s, quorum));
         self.reset_stale_wires(s);
         self.reset_stale_pairs(s);
         let driver = Driver::start(node, db, &mut self.batch(s));
         self.sleep(s, driver);
+    }
+
+    fn start_as_member(&mut self, s: usize, quorum: &QuorumSettings) {
+        let Server { id, inc, .. } = self.servers[s];
+        if quorum.config.role_of(id) == PeerRole::Observer {
+            self.checks.observer_starts(s);
+        }
+        let last_seen = quorum.last_seen.as_ref().unwrap_or(&quorum.config);
+        self.set_members(s, &quorum.config, last_seen);
+        let p = self.servers[s].process(inc).expect("a new process");
+        p.proposed = Some(last_seen.version).filter(|version| *version > quorum.config.version);
+        if self.knobs.has_operator {
+            self.after(MS, Action::DialPeers { s, inc });
+        }
     }
 
     /// Reports a lost file to the node, as the file monitor does.
@@ -674,15 +695,12 @@ impl World {
                 });
             }
             Command::ConnectLeader { link, addresses } => {
-                let host = addresses[0].host.rsplit('.').next();
-                let to: usize = host.and_then(|n| n.parse().ok()).expect("a server's host");
+                let to = hosts::resolve(&addresses[0].host).unwrap_or(s);
                 let port = addresses[0].quorum_port;
                 let until = now + if self.knobs.incident.is_some() { 2 * SECOND } else { 500 * MS };
-                self.after(100, Action::Connect(Dial { s, inc, link, to: to - 1, port, until }));
+                self.after(100, Action::Connect(Dial { s, inc, link, to, port, until }));
             }
-            Command::SendVote { to, notification } => {
-                self.send_vote(s, to as usize - 1, notification);
-            }
+            Command::SendVote { to, notification } => self.send_vote(s, to, notification),
             Command::TakeSnapshot(tree) => {
                 assert!(p.snapshot.is_none(), "two snapshots at once");
                 p.snapshot = Some(tree);

@@ -18,7 +18,7 @@ use super::network::{Dial, Pair, Wire};
 use super::rng::Rng;
 use super::server::Server;
 use super::trace::{self, trace};
-use super::{differential, disks, outages, reconfig};
+use super::{differential, disks, operators, outages, reconfig};
 
 /// µs since the history began.
 pub type Time = u64;
@@ -75,6 +75,21 @@ pub enum Action {
     },
     MeshDial {
         pair: (usize, usize),
+    },
+    /// Replaces `MeshDial` in the histories of `operators.rs`.
+    DialPeers {
+        s: usize,
+        inc: u64,
+    },
+    QueryInstance {
+        s: usize,
+        inc: u64,
+        sid: i64,
+    },
+    Terminate {
+        s: usize,
+        inc: u64,
+        since: Time,
     },
     Client {
         c: usize,
@@ -143,7 +158,9 @@ impl World {
     pub fn new(seed: u64, limit: impl FnOnce(&mut Knobs)) -> Self {
         let mut rng = Rng::new(seed);
         let mut knobs = Knobs::draw(&mut rng);
-        if seed >= differential::SEEDS {
+        if seed >= operators::SEEDS {
+            knobs.draw_operator(&mut rng);
+        } else if seed >= differential::SEEDS {
             knobs.draw_differential(&mut rng);
         } else if seed >= outages::SEEDS {
             knobs.draw_outages(&mut rng);
@@ -158,7 +175,6 @@ impl World {
         trace::forget_alarms();
         let servers = (0..knobs.servers()).map(|s| Server::new(s, &knobs, &mut rng)).collect();
         let clients = (0..knobs.clients).map(|_| Client::new()).collect();
-        let n = knobs.servers();
         let mut world = Self {
             now: 0,
             queue: BinaryHeap::new(),
@@ -185,23 +201,30 @@ impl World {
             coverage: Coverage::default(),
             knobs,
         };
-        if world.knobs.reconfig {
-            (0..n).for_each(|s| world.set_up(s));
-            world.at(SECOND, Action::Reconfig);
+        if !world.knobs.has_operator {
+            world.schedule_start();
+        }
+        world
+    }
+
+    fn schedule_start(&mut self) {
+        let n = self.servers.len();
+        if self.knobs.reconfig {
+            (0..n).for_each(|s| self.set_up(s));
+            self.at(SECOND, Action::Reconfig);
         }
         for s in 0..n {
-            let at = world.rng.below(50 * MS);
-            world.at(at, Action::Restart { s });
+            let at = self.rng.below(50 * MS);
+            self.at(at, Action::Restart { s });
             for t in s + 1..n {
-                world.pairs.insert((s, t), Pair::default());
-                world.at(MS, Action::MeshDial { pair: (s, t) });
+                self.pairs.insert((s, t), Pair::default());
+                self.at(MS, Action::MeshDial { pair: (s, t) });
             }
         }
-        for c in 0..world.clients.len() {
-            world.at(300 * MS, Action::Client { c });
+        for c in 0..self.clients.len() {
+            self.at(300 * MS, Action::Client { c });
         }
-        world.at(SECOND, Action::Fault);
-        world
+        self.at(SECOND, Action::Fault);
     }
 
     pub fn at(&mut self, at: Time, action: Action) {
@@ -257,6 +280,9 @@ impl World {
             Action::Connected(dial) => self.finish_connect(dial),
             Action::Vote { pair, dir } => self.deliver_vote(pair, dir),
             Action::MeshDial { pair } => self.mesh_dial(pair),
+            Action::DialPeers { s, inc } => self.dial_peers(s, inc),
+            Action::QueryInstance { s, inc, sid } => self.answer_instance_query(s, inc, sid),
+            Action::Terminate { s, inc, since } => self.terminate(s, inc, since),
             Action::Client { c } => self.client_timer(c),
             Action::ToServer { conn } => self.server_receives(conn),
             Action::ToClient { conn } => self.client_receives(conn),

@@ -1,0 +1,42 @@
+//! The private decisions that the server's other threads ask for. The simulator replaces those
+//! threads, and reaches the decisions through `internals`.
+
+use super::Replica;
+use crate::config::Address;
+use crate::quorum::admission::{Identities, Verdict};
+use crate::tree::DataTree;
+use crate::wire::election::{Notification, ServerState};
+use crate::wire::identity::Identity;
+
+/// For `server/stop_delay.rs`.
+pub fn is_replaceable_leader(replica: &Replica) -> bool {
+    replica.is_replaceable_leader()
+}
+
+/// For startup, with the caller's name resolution.
+pub fn detect_renaming(
+    replica: &mut Replica,
+    tree: &DataTree,
+    is_alias: fn(&[Address; 2]) -> bool,
+) {
+    replica.detect_renaming(tree, |pairs| pairs.iter().any(is_alias));
+}
+
+/// What `peer/mesh/identify.rs` sends to server `sid` to request or reject a connection.
+pub fn notice(own: &Identities, sid: i64, state: ServerState) -> Notification {
+    own.for_peer(sid).notice(state)
+}
+
+/// Whether the sender of this vote may not replace the open connection of server `sid`.
+pub fn distrusts(own: &Identities, sid: i64, vote: &Notification) -> bool {
+    matches!(verdict(own, sid, vote), Some(Verdict::Distrust(_) | Verdict::Disconnect(_)))
+}
+
+/// Whether this vote closes its connection.
+pub fn disconnects(own: &Identities, sid: i64, vote: &Notification) -> bool {
+    matches!(verdict(own, sid, vote), Some(Verdict::Disconnect(_)))
+}
+
+fn verdict(own: &Identities, sid: i64, vote: &Notification) -> Option<Verdict> {
+    Identity::take_from(&mut vote.clone()).map(|peer| own.for_peer(sid).verdict_on(&peer))
+}

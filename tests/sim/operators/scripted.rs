@@ -1,0 +1,160 @@
+//! Fixed procedures: failbacks that must keep their writes, and an example of each limit.
+
+use super::limits::Limit;
+use super::lines::{Lines, Style, without};
+use super::procedures::Production;
+use super::{Files, Operator, SEEDS, SIGNAL_SPREAD};
+use crate::world::{MS, World};
+use crate::{checked, trace};
+
+const PLAIN: Style = Style { wildcard: false, reconfig_enabled: false };
+const WILDCARD: Style = Style { wildcard: true, ..PLAIN };
+
+/// Runs a procedure on three voters, with frequent and with rare snapshots.
+fn run(style: Style, overlooked: Option<Limit>, procedure: impl Fn(&mut Operator)) {
+    trace::capture_logs();
+    for (seed, snap_count) in (SEEDS..).zip([4, 1_000]) {
+        let world = World::new(seed, |knobs| {
+            (knobs.failover_ms, knobs.snap_count, knobs.snap_delay) = (400, snap_count, MS);
+        });
+        let mut operator = Operator { style, overlooked, ..Operator::new(world) };
+        operator.note(format!("set snapCount={snap_count}"));
+        operator.install(&Lines::of(&[1, 2, 3]));
+        procedure(&mut operator);
+        operator.fail_over_and_restart();
+    }
+}
+
+/// Server 3 survives an outage, and serves with each of these lines.
+fn fail_back_from(operator: &mut Operator, stages: &[Lines], seed: Option<Files>) {
+    let original = operator.lines();
+    operator.kill(&without(&original.voters, &stages[0].voters));
+    stages.iter().for_each(|lines| operator.continue_as(lines, seed));
+    operator.fail_back(3, &original, false);
+}
+
+#[test]
+fn a_sole_voter_keeps_its_writes_in_a_failback() {
+    run(PLAIN, None, |it| fail_back_from(it, &[Lines::of(&[3])], None));
+}
+
+#[test]
+fn a_standalone_run_before_temporary_peers_loses_no_write() {
+    run(PLAIN, None, |it| fail_back_from(it, &[Lines::standalone(3), Lines::of(&[3, 4, 5])], None));
+}
+
+#[test]
+fn a_standalone_run_after_temporary_peers_loses_no_write() {
+    run(PLAIN, None, |it| fail_back_from(it, &[Lines::of(&[3, 4, 5]), Lines::standalone(3)], None));
+}
+
+#[test]
+fn a_survivor_may_have_another_name_for_its_host() {
+    run(PLAIN, None, |it| {
+        fail_back_from(it, &[Lines { uses_names: true, ..Lines::of(&[3]) }], None)
+    });
+}
+
+#[test]
+fn a_leader_that_is_stopped_just_before_its_followers_keeps_its_standalone_writes() {
+    run(PLAIN, None, |it| {
+        let (original, leader) = (it.lines(), it.leader().expect("a leader"));
+        it.world.terminate(leader - 1, it.world.servers[leader - 1].inc, it.world.now);
+        it.world.wait(SIGNAL_SPREAD);
+        it.kill(&without(&original.voters, &[leader]));
+        it.continue_as(&Lines::standalone(leader), None);
+        it.fail_back(leader, &original, false);
+    });
+}
+
+#[test]
+fn a_clone_that_grew_from_a_standalone_server_does_not_replace_its_original() {
+    let stages = [Lines::standalone(23), Lines::of(&[21, 22, 23])];
+    for production in [Production::Stopped, Production::Misnamed(1)] {
+        run(PLAIN, None, |it| it.clone_and_swap_disk(3, &stages, Files::All, production));
+    }
+}
+
+#[test]
+fn the_disk_of_a_cloned_ensemble_has_no_vote_after_a_standalone_run() {
+    let stages = [Lines::of(&[21, 22, 23]), Lines::standalone(23)];
+    run(PLAIN, Some(Limit::CloneCountsAsSurvivor), |it| {
+        it.clone_and_swap_disk(3, &stages, Files::All, Production::Stopped);
+    });
+}
+
+#[test]
+fn a_renamed_survivor_may_restart_during_its_failback() {
+    run(Style { reconfig_enabled: true, ..PLAIN }, None, |it| {
+        let original = it.lines();
+        it.continue_as(&Lines { uses_names: true, ..Lines::of(&[3]) }, None);
+        it.stop(&[3]);
+        it.configure(&[3], &original);
+        // It records its peer's membership, but cannot serve with it.
+        it.world.knobs.environment.closed_quorum_port = Some(2);
+        it.start(&[1, 3]);
+        it.world.wait(500 * MS);
+        it.kill(&[1, 3]);
+        it.world.knobs.environment.closed_quorum_port = None;
+        it.serve_from(&[3]);
+    });
+}
+
+/// The procedure passes with the manual's step, and only with it.
+#[track_caller]
+fn assert_limit(limit: Limit, style: Style, violation: &str, procedure: impl Fn(&mut Operator)) {
+    run(style, None, &procedure);
+    let message = checked(|| run(style, Some(limit), &procedure)).expect_err("an obsolete limit");
+    assert!(message.contains(violation), "{message}");
+}
+
+#[test]
+fn a_seeded_quorum_needs_recover() {
+    assert_limit(Limit::SeededQuorum, PLAIN, "no service", |it| {
+        it.continue_as(&Lines::of(&[11, 12, 3]), None);
+    });
+}
+
+#[test]
+fn a_survivor_that_counts_as_a_clone_needs_peers_without_an_id() {
+    assert_limit(Limit::SurvivorCountsAsClone, WILDCARD, "lost writes", |it| {
+        fail_back_from(it, &[Lines::of(&[11, 12, 3])], Some(Files::All));
+    });
+    assert_limit(Limit::SurvivorCountsAsClone, PLAIN, "lost writes", |it| {
+        let original = it.lines();
+        it.relocate(Files::All);
+        it.fail_back(13, &original, false);
+    });
+}
+
+#[test]
+fn a_leader_that_was_cut_off_needs_its_data_copied() {
+    assert_limit(Limit::SurvivorWasCutOff, PLAIN, "lost writes", |it| {
+        let (original, leader) = (it.lines(), it.leader().expect("a leader"));
+        it.cut_off(leader);
+        it.continue_as(&Lines::standalone(leader), None);
+        it.fail_back(leader, &original, true);
+    });
+}
+
+#[test]
+fn an_edit_with_reconfig_enabled_needs_all_servers_stopped() {
+    let style = Style { reconfig_enabled: true, ..PLAIN };
+    assert_limit(Limit::RunningServerUndoesEdit, style, "no service", |it| {
+        it.stop(&[3]);
+        it.apply(&Lines::of(&[1, 2, 4]), &[1, 2], &[4], true);
+        it.kill(&[1]);
+        it.check(&[2, 4]);
+        it.serve(&[1]);
+    });
+}
+
+#[test]
+fn a_clone_that_counts_as_a_survivor_can_replace_its_original() {
+    for (style, lines) in [(WILDCARD, Lines::of(&[23])), (PLAIN, Lines::standalone(23))] {
+        let stages = [lines];
+        assert_limit(Limit::CloneCountsAsSurvivor, style, "foreign writes", |it| {
+            it.clone_and_swap_disk(3, &stages, Files::All, Production::Stopped);
+        });
+    }
+}
