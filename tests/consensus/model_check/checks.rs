@@ -1,6 +1,7 @@
 //! The safety invariants, checked in every state: a committed transaction stays durable on a
 //! quorum, all servers share one history, and each epoch has at most one leader. A log has each
-//! write at most once, in its session's order, and a reply shows only what is committed.
+//! write at most once, in its session's order, and a reply shows only what is committed. Only one
+//! ensemble ID is ever committed, and a quorum has it on disk from then on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ struct Durable {
     txns: BTreeSet<i64>,
 }
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct Checks {
     /// Each transaction, with the zxid that precedes it in the log of the leader that proposed it.
     txns: BTreeMap<i64, (Arc<[u8]>, i64)>,
@@ -30,6 +31,9 @@ pub struct Checks {
     leaders: BTreeMap<i64, (usize, u64)>,
     committed: BTreeSet<i64>,
     digests: BTreeMap<i64, i64>,
+    /// The ensemble ID on each disk, and whether it is marked as committed.
+    ids: [Option<(String, bool)>; SERVERS],
+    committed_id: Option<String>,
 }
 
 impl Checks {
@@ -105,6 +109,27 @@ impl Checks {
             LogCommand::SetCurrentEpoch { epoch, .. } => self.epochs[s] = *epoch,
             _ => {}
         }
+    }
+
+    /// Called with a server's `ensembleId` file after it was written, and after a power failure.
+    pub fn on_id_file(&mut self, s: usize, file: Option<Vec<u8>>) {
+        self.ids[s] = file.map(|bytes| {
+            let fields = Vec::from_iter(str::from_utf8(&bytes).expect("text").split(','));
+            (fields[0].into(), fields[2] == "true")
+        });
+        if let Some((id, true)) = &self.ids[s] {
+            let committed = self.committed_id.get_or_insert_with(|| id.clone());
+            assert_eq!(id, committed, "server {} commits a second ensemble ID", s + 1);
+        }
+        if let Some(committed) = &self.committed_id {
+            let disks = self.ids.iter().flatten().filter(|(id, _)| id == committed).count();
+            assert!(2 * disks > SERVERS, "the committed ensemble ID is on only {disks} disks");
+        }
+    }
+
+    /// Whether every server has stored the committed ID.
+    pub fn has_one_id(&self) -> bool {
+        self.ids.iter().all(|id| matches!(id, Some((_, true))))
     }
 
     pub fn on_lead(&mut self, s: usize, incarnation: u64, tree: &DataTree) {

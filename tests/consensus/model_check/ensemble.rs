@@ -11,7 +11,7 @@ use ironkeeper::config::{Config, QuorumConfig};
 use ironkeeper::pipeline::ConnId;
 use ironkeeper::quorum::election;
 use ironkeeper::quorum::leader::LinkId;
-use ironkeeper::replica::internals::{self, Driver, Input, Output};
+use ironkeeper::replica::internals::{self, Driver, Input, Output, StoredEnsemble};
 use ironkeeper::replica::{
     Command, Cx, Event, LinkCommand, LinkEvent, LogOrder, NodeSettings, Now, ObserverSettings,
     QuorumSettings, Replica,
@@ -61,6 +61,9 @@ pub enum Scenario {
     /// The leader was paused while a new leader committed a write. It runs again, unaware of that,
     /// and its client is about to send a `sync`.
     DeposedLeader,
+    /// The first leader of a new ensemble has proposed its ID. A server can crash, and a link can
+    /// fail.
+    ChoosingId,
 }
 
 impl Scenario {
@@ -153,6 +156,8 @@ struct Process {
     driver: Option<Driver>,
     worker: LogWorker,
     log_queue: VecDeque<LogOrder>,
+    /// The log writes this before its next commands.
+    unsaved_id: Option<StoredEnsemble>,
     is_listening: bool,
     /// A pending connection attempt: link ID, leader and deadline.
     connecting: Option<(LinkId, usize, i64)>,
@@ -199,19 +204,23 @@ pub struct Ensemble {
 /// Immutable state that is expensive to build, shared by all runs.
 struct Shared {
     config: Arc<QuorumConfig>,
-    auth: Arc<AuthSchemes>,
+    defaults: NodeSettings,
     metrics: Arc<ServerMetrics>,
 }
 
 static SHARED: LazyLock<Shared> = LazyLock::new(|| Shared {
     config: Arc::new(QuorumConfig::parse(MEMBERS, false).expect("members")),
-    auth: Arc::new(AuthSchemes::new(&AuthConfig::default()).expect("auth")),
+    defaults: boot::node_settings(
+        &Config::defaults(),
+        Arc::new(AuthSchemes::new(&AuthConfig::default()).expect("auth")),
+        1,
+    ),
     metrics: Arc::default(),
 });
 
 fn settings(s: usize) -> NodeSettings {
     let id = s as i64 + 1;
-    let base = boot::node_settings(&Config::defaults(), Arc::clone(&SHARED.auth), 1);
+    let base = SHARED.defaults.clone();
     NodeSettings {
         my_id: id,
         tick_ms: TICK_MS,
@@ -243,6 +252,10 @@ impl Server {
         };
         Self { storage, disk, process: None, incarnation: 0, history: 0 }
     }
+
+    fn id_file(&self) -> Option<Vec<u8>> {
+        self.disk.peek(&self.storage.layout.snap_dir().join("ensembleId"))
+    }
 }
 
 fn extend_hash(history: u64, value: impl Hash) -> u64 {
@@ -271,8 +284,14 @@ impl Ensemble {
             coverage: Coverage::new(),
         };
         (0..SERVERS).for_each(|s| ensemble.take(Step::Restart(s)));
-        ensemble.settle();
+        if scenario != Scenario::ChoosingId {
+            ensemble.settle();
+        }
         match scenario {
+            Scenario::ChoosingId => {
+                ensemble.run_until(|it| it.running().any(|p| p.unsaved_id.is_some()));
+                (ensemble.crashes, ensemble.link_failures) = (1, 1);
+            }
             Scenario::Broadcast | Scenario::AcknowledgesTooEarly => {}
             Scenario::Synchronization => ensemble.crash_leader_and_elect(),
             Scenario::Partition | Scenario::Transfer => {
@@ -373,6 +392,10 @@ impl Ensemble {
         self.running().filter_map(|p| p.client.as_ref()).any(Client::is_waiting)
     }
 
+    pub fn has_one_id(&self) -> bool {
+        self.checks.has_one_id()
+    }
+
     fn crash_leader_and_elect(&mut self) {
         let leader = self.leader();
         self.take(Step::Write(leader));
@@ -410,7 +433,7 @@ impl Ensemble {
         }
         for (s, server) in self.servers.iter().enumerate() {
             let Some(p) = &server.process else { continue };
-            if !p.log_queue.is_empty() {
+            if !p.log_queue.is_empty() || p.unsaved_id.is_some() {
                 steps.push(Step::Disk(s));
             }
             let accepts = |to| self.is_listening(to) && self.reaches(s, to) && self.reaches(to, s);
@@ -490,7 +513,7 @@ impl Ensemble {
     }
 
     /// The servers that a step affects.
-    fn affected(&self, step: Step) -> Vec<usize> {
+    pub fn affected(&self, step: Step) -> Vec<usize> {
         match step {
             Step::Vote { to, .. } => vec![to],
             Step::Packets { key, at_leader: true } => vec![self.quorum_links[&key].leader.0],
@@ -527,6 +550,14 @@ impl Ensemble {
             Step::Partition(..) | Step::Heal => extend_hash(self.network_history, step),
             _ => self.network_history,
         }
+    }
+
+    /// Takes the last step of an execution. Afterwards, a step that affects only other servers can
+    /// still be checked as if this one had not been taken.
+    pub fn take_last(&mut self, step: Step) {
+        let shared = (self.checks.clone(), self.writes, self.crashes, self.link_failures);
+        self.take(step);
+        (self.checks, self.writes, self.crashes, self.link_failures) = shared;
     }
 
     pub fn take(&mut self, step: Step) {
@@ -588,10 +619,14 @@ impl Ensemble {
         let metrics = Arc::clone(&SHARED.metrics);
         let timeout = if self.scenario.has_fast_failover() { FAILOVER_TIMEOUT_MS } else { 0 };
         let replica = Replica::new(settings(s), metrics, policy, boot).with_member_state(state);
+        let mut replica = replica.with_failover_timeout(timeout);
+        let stored = StoredEnsemble::load(&*disk, &layout);
+        internals::set_identity(&mut replica, stored, extend_hash(server.incarnation, s));
         server.process = Some(Process {
             driver: None,
             worker: LogWorker::new(disk, layout, log, snapshot, last),
             log_queue: VecDeque::new(),
+            unsaved_id: None,
             is_listening: false,
             connecting: None,
             inbox: VecDeque::new(),
@@ -602,7 +637,7 @@ impl Ensemble {
             is_paused: false,
         });
         let db = Arc::new(Db::new(tree, Watches::new(Seed::default())));
-        let driver = Driver::start(replica.with_failover_timeout(timeout), db, &mut Batch(self, s));
+        let driver = Driver::start(replica, db, &mut Batch(self, s));
         self.end_batch(s, driver);
         for other in (0..SERVERS).filter(|other| *other != s) {
             if self.servers[other].process.is_some() {
@@ -618,6 +653,7 @@ impl Ensemble {
     fn crash(&mut self, s: usize) {
         self.servers[s].process = None;
         self.servers[s].disk.crash(Unsynced::Lost);
+        self.checks.on_id_file(s, self.servers[s].id_file());
         for other in (0..SERVERS).filter(|other| *other != s) {
             self.election_links.insert((other, s), VecDeque::new());
             self.election_links
@@ -720,6 +756,11 @@ impl Ensemble {
     /// Executes log commands up to the first that reports completion, and sends the packets that
     /// were waiting for it.
     fn run_log(&mut self, s: usize) {
+        if let Some(stored) = self.process(s).unsaved_id.take() {
+            let server = &self.servers[s];
+            stored.save(&server.disk, &server.storage.layout).expect("a working disk");
+            self.checks.on_id_file(s, server.id_file());
+        }
         let p = self.servers[s].process.as_mut().expect("a process");
         let mut done = None;
         let mut packets = Vec::new();
@@ -874,8 +915,9 @@ impl internals::Host for Batch<'_> {
         Now { mono: self.0.now, wall: WALL_START + self.0.now }
     }
 
+    /// Each leader proposes another ID, yet a server's state stays a function of its steps.
     fn random(&mut self) -> u64 {
-        0
+        extend_hash(self.0.servers[self.1].history, self.1)
     }
 
     fn execute(&mut self, output: Output<'_>, _: &Replica) {
@@ -894,9 +936,10 @@ impl internals::Host for Batch<'_> {
             Output::RefuseClients | Output::Barrier(..) | Output::WakeClients => {}
             // A batch takes no time here, and any packet can be delayed.
             Output::Keepalive(_) | Output::Lease(_) | Output::Backpressure(_) => {}
-            Output::SaveEnsembleId(_) | Output::Identities(_) | Output::QueryInstance(_) => {
-                unreachable!("these replicas have no identity")
-            }
+            Output::SaveEnsembleId(stored) => model.process(s).unsaved_id = Some(stored),
+            // Each election link has the server that its ID names.
+            Output::Identities(_) => {}
+            Output::QueryInstance(_) => unreachable!("each server is at its configured address"),
             Output::Command(command) => model.command(s, command),
         }
     }

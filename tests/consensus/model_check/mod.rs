@@ -61,6 +61,9 @@ impl Search {
             self.finish(&mut ensemble);
         }
         self.coverage.append(&mut ensemble.coverage);
+        if depth + 1 == max_depth && !scenario.has_fast_failover() {
+            return self.visit_leaves(ensemble, scenario, &next);
+        }
         let mut unused = Some(ensemble);
         for step in next {
             self.steps.truncate(depth);
@@ -68,6 +71,27 @@ impl Search {
             self.steps.push(step);
             ensemble.take(step);
             self.visit(ensemble, scenario, max_depth);
+        }
+    }
+
+    /// Last steps that affect different servers share one replay.
+    fn visit_leaves(&mut self, ensemble: Ensemble, scenario: Scenario, steps: &[Step]) {
+        let mut left = Vec::from_iter(steps.iter().map(|step| (*step, ensemble.affected(*step))));
+        let mut unused = Some(ensemble);
+        while !left.is_empty() {
+            let mut ensemble = unused.take().unwrap_or_else(|| self.replay(scenario));
+            let mut changed = Vec::new();
+            for (step, affected) in std::mem::take(&mut left) {
+                if affected.iter().any(|s| changed.contains(s)) {
+                    left.push((step, affected));
+                    continue;
+                }
+                changed.extend(affected);
+                self.steps.push(step);
+                self.depth = self.depth.max(self.steps.len());
+                ensemble.take_last(step);
+                self.steps.pop();
+            }
         }
     }
 
@@ -86,6 +110,7 @@ impl Search {
             ensemble.take(step);
         }
         assert!(!ensemble.has_waiting_client(), "a request is unanswered");
+        assert!(ensemble.has_one_id(), "a server lacks the ensemble ID");
     }
 }
 
@@ -121,6 +146,11 @@ fn broadcast_is_safe_to_depth_6() {
 #[test]
 fn synchronization_is_safe_to_depth_7() {
     assert_safe(Scenario::Synchronization, 7);
+}
+
+#[test]
+fn choosing_the_ensemble_id_is_safe_to_depth_4() {
+    assert_safe(Scenario::ChoosingId, 4);
 }
 
 const EVERY_WAY: [Resumed; 3] = [Resumed::Answered, Resumed::Resubmitted, Resumed::Synced];
