@@ -43,6 +43,7 @@ PROTOCOLS |= {7000: "http", 8080: "http"}
 AUTHENTICATION_REQUIRED = -124
 PREPARE_TLS = "## Prepare the server lines for TLS"
 ROLLING_TLS = "## Enable TLS without downtime"
+UNINSTALL = "## Uninstall the tarball"
 LOCKDOWN = "## Lock down a live ensemble"
 SESSION_SECRET = "## Protect sessions"
 CERTIFICATE = """
@@ -162,7 +163,7 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
         "conf/docs/monitoring.md",
         "conf/docs/commands.md",
     ):
-        run_page(page, machines, BEFORE)
+        run_page(page, machines, BEFORE, lambda heading: heading != UNINSTALL)
     members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
     run_on(ALL_PORTS, [machine for machine, _ in members])
     assert_ports_are_open(members)
@@ -173,6 +174,16 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     if long:
         enable_tls_without_downtime(machines, members)
         assert_ports_are_closed(members, lab)
+    assert_uninstalling_leaves_only_the_data(machines)
+
+
+def assert_uninstalling_leaves_only_the_data(machines):
+    run_page("conf/docs/installation.md", machines, wanted=lambda heading: heading == UNINSTALL)
+    run = machines["zoo1"].run
+    places = "/usr/local/{bin,share} /etc/systemd/system"
+    assert run(f"find {places} -name 'zookeeper*' -o -lname '*zookeeper*'") == ""
+    assert run("ls /opt/zookeeper; pgrep ironkeeper || true").split() == ["conf", "logs"]
+    assert "snapshot." in run("ls /var/lib/zookeeper/version-2")
 
 
 def enable_tls_without_downtime(machines, members):
