@@ -1,7 +1,10 @@
 """Java servers in containers, laid out and launched as their distributions do it."""
 
 import shlex
+import shutil
+from collections.abc import Iterable
 from dataclasses import dataclass
+from pathlib import Path
 
 from harness import zk
 from harness.machines import Machine
@@ -20,7 +23,8 @@ run() {
 case $1 in
   start-foreground) run ;;
   start) run &> "$home/logs/java.out" < /dev/null & echo -n $! > "$pid" ;;
-  stop) kill "$(cat "$pid")" && rm "$pid" ;;
+  stop) kill "$(cat "$pid")" && rm "$pid"; exit 0 ;;
+  restart) "$0" stop "${@:2}"; sleep 3; "$0" start "${@:2}" ;;
 esac
 """
 KAFKA = """
@@ -31,12 +35,16 @@ run "$2" &> "$home/logs/zookeeper.out" < /dev/null &
 PULSAR = """
 . "$home/conf/pulsar_env.sh"
 cd "$home"
+config=${PULSAR_ZK_CONF:-$home/conf/zookeeper.conf}
+[ "$1" = zookeeper ] || config=$home/conf/global_zookeeper.conf
 exec @JAVA@ -Dzookeeper.4lw.commands.whitelist='*' -Dpulsar.log.dir="$home/logs" \\
-  $PULSAR_EXTRA_OPTS @MAIN@ "${PULSAR_ZK_CONF:-$home/conf/zookeeper.conf}"
+  $PULSAR_EXTRA_OPTS @MAIN@ "$config"
 """
 NAMES = {APACHE: "zkServer.sh", KAFKA: "zookeeper-server-start.sh", PULSAR: "pulsar"}
 # A link to the launcher.
 START = "/opt/java/bin/launch"
+DROP_IN = "/etc/systemd/system/zookeeper.service.d/zz-ironkeeper.conf"
+SAVED = "/opt/ironkeeper/etc/adopted/saved.options"
 FORKING = f"Type=forking\nExecStart={START} start\nExecStop={START} stop"
 
 
@@ -79,6 +87,7 @@ LAYOUTS = {
         "PULSAR_EXTRA_OPTS",
     ),
 }
+DEBIAN = Layout("", "Debian's", "", "/etc/default/zookeeper", "JAVA_OPTS")
 # The server's user can reach the jars, but not the program.
 PREPARE = """
 id zookeeper || useradd --system zookeeper
@@ -113,6 +122,19 @@ class JavaHost:
                 "/etc/systemd/system/zookeeper.service", f"{unit}[Install]\nWantedBy=basic.target"
             )
             self.machine.run("systemctl enable zookeeper")
+
+    def install_debians_packages(self, files: Iterable[Path], shared: Path) -> None:
+        """`shared` is the directory that the machine has at /mnt."""
+        for file in files:
+            shutil.copy(file, shared)
+        self.machine.run("""rm -f /var/lib/man-db/auto-update; userdel zookeeper
+            chmod 755 /opt/java/conf
+            dpkg --force-depends,unsafe-io --install /mnt/zookeeper*.deb
+            cd /etc/zookeeper
+            cp -a conf_example active
+            echo 1 > active/myid
+            printf '%s\\n' dataDir=/var/lib/zookeeper clientPort=2181 > active/zoo.cfg
+            update-alternatives --install $PWD/conf zookeeper-conf $PWD/active 50""")
 
     def set_options(self, options: str) -> None:
         line = f'{self.layout.variable}="{options}"\n'
