@@ -101,6 +101,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A child list is near jute.maxbuffer. Run ironkeeper du /
+      - alert: IronKeeperForwarderMissing
+        expr: ironkeeper_alert{check="forwarder_missing"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The next restart would run Java. Run ironkeeper migrate again
       - alert: IronKeeperSnapshotsNotPurged
         expr: ironkeeper_alert{check="snapshots_not_purged"} == 1
         labels: {severity: info}

@@ -11,7 +11,7 @@ use super::facts::AdminContext;
 use super::memory::MemoryUse;
 use super::tree_scan::limits::{Scanner, TreeLimits};
 use super::usage::viewer::Viewer;
-use super::{conf, history};
+use super::{conf, forwarders, history};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::metrics::{OTHER, sums_by_limit};
 use crate::base::{disk_calls, sys};
@@ -79,6 +79,7 @@ enum Alert {
     SequenceOverflow,
     LargeChildList,
     CertificateExpiry,
+    MissingForwarder,
     AutopurgeDisabled,
 }
 
@@ -269,7 +270,7 @@ impl HealthSnapshot {
         &self,
         context: &AdminContext,
         node: Option<&ReplicaReport>,
-    ) -> [(&'static str, bool); 15] {
+    ) -> [(&'static str, bool); 16] {
         let mut alerts = self.alerts(&mut |_| false);
         alerts.extend(process_alerts(context, node));
         let has = |alert| alerts.contains_key(&alert);
@@ -289,6 +290,7 @@ impl HealthSnapshot {
             ("sequence_numbers_low", has(Alert::SequenceOverflow)),
             ("child_list_large", has(Alert::LargeChildList)),
             ("certificate_expires", has(Alert::CertificateExpiry)),
+            ("forwarder_missing", has(Alert::MissingForwarder)),
             ("snapshots_not_purged", has(Alert::AutopurgeDisabled)),
         ]
     }
@@ -400,6 +402,8 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
     alerts.extend(recovery.map(|text| (Alert::Recovery, text)));
     let memory = MemoryUse::of(context, node.is_some()).alert();
     alerts.extend(memory.map(|text| (Alert::LowMemory, text)));
+    let forwarder = context.history().missing_forwarder.clone();
+    alerts.extend(forwarder.map(|text| (Alert::MissingForwarder, text)));
     alerts
 }
 
@@ -426,6 +430,8 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
             {
                 context.history().limits = limits.into();
             }
+            let missing_forwarder = forwarders::alert();
+            context.history().missing_forwarder = missing_forwarder;
             let node = context.status.inspect(Replica::report);
             context.status.notify(Input::Alert(alert_for_master(&context, node.as_ref())));
             for (alert, text) in alerts(&context, node.as_ref(), &mut |_| true) {

@@ -44,6 +44,8 @@ pub struct History {
     pub certificates: Vec<Certificate>,
     /// The result of the last scan of the tree.
     pub limits: Arc<TreeLimits>,
+    /// The result of the last check of Java's launch scripts.
+    pub(super) missing_forwarder: Option<String>,
 }
 
 /// Counter increases, by key, since the last long quiet period.

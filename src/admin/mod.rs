@@ -9,6 +9,7 @@ mod commands;
 mod conf;
 mod environment;
 pub mod facts;
+pub(crate) mod forwarders;
 mod health;
 mod history;
 pub mod host;

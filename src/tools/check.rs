@@ -15,7 +15,7 @@ use super::dry_run_disk::DryRunDisk;
 use super::member::secrets;
 use super::processes::{self, Process};
 use super::{data_dirs, environment, memory_guard, owner, running, status};
-use crate::admin::Json;
+use crate::admin::{Json, forwarders};
 use crate::auth::kerberos::login;
 use crate::base::sys;
 use crate::cli::out;
@@ -108,6 +108,7 @@ fn examine(Loaded { config, errors }: Loaded, running: Option<&running::Server>)
     report.check_logging(&config);
     report.check_environment_files(&config);
     report.warnings.extend(changes::warnings(&config));
+    report.warnings.extend(forwarders::alert());
     if !config.data_dir.as_os_str().is_empty() {
         let storage = boot::storage_settings(&config);
         let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];

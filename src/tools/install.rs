@@ -64,11 +64,13 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docs/audit.md"
     "conf/docs/backup-and-restore.md"
     "conf/docs/commands.md"
+    "conf/docs/configuration-management.md"
     "conf/docs/configuration.md"
     "conf/docs/contributing.md"
     "conf/docs/differences.md"
     "conf/docs/installation.md"
     "conf/docs/kubernetes.md"
+    "conf/docs/migrate.yml"
     "conf/docs/migration.md"
     "conf/docs/monitoring.md"
     "conf/docs/operations.md"
@@ -122,7 +124,7 @@ pub(super) fn install(directory: &Path) -> io::Result<()> {
     // If this is interrupted, old scripts and an old unit work with the new program.
     replace_file(&directory.join("bin/ironkeeper"), 0o755, File::open(std::env::current_exe()?)?)?;
     replace_file(&directory.join("libexec/wait-for-disks"), 0o755, WAIT_FOR_DISKS.as_bytes())?;
-    replace_file(&directory.join("libexec/forward"), 0o755, FORWARD.as_bytes())?;
+    install_forward(directory)?;
     for (name, text) in SCRIPTS {
         replace_file(&directory.join(name), 0o755, text.as_bytes())?;
     }
@@ -146,6 +148,11 @@ pub(super) fn install(directory: &Path) -> io::Result<()> {
         write_text(&config, CONFIG.1)?;
     }
     Ok(())
+}
+
+/// The script that forwarders and drop-ins call. It works with the other files of 0.4.0 and later.
+pub(super) fn install_forward(directory: &Path) -> io::Result<()> {
+    replace_file(&directory.join("libexec/forward"), 0o755, FORWARD.as_bytes())
 }
 
 fn in_docs(page: &str) -> String {

@@ -5,6 +5,7 @@
 //! direction can be repeated after an interruption.
 
 mod debian;
+mod drop_in;
 mod error;
 mod facts;
 mod forwarder;
@@ -18,16 +19,18 @@ mod summary;
 mod switch;
 mod systemd;
 mod unit;
+mod unit_file;
 
 use std::fs::{self, File};
+use std::mem;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{self, Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use super::install::{self, adopt, launcher};
-use super::owner;
 use super::running::Server;
+use super::{owner, processes};
 use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
@@ -36,8 +39,10 @@ use plan::Plan;
 use record::{Record, Supervisor};
 use release::Release;
 use switch::{Program, Switch};
+use systemd::Membership;
 
 const LOCK: &str = "/run/ironkeeper-migrate.lock";
+const HBASE_MAIN_CLASS: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer";
 const DEFAULT_DIRECTORY: &str = "/opt/ironkeeper";
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -47,9 +52,9 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     description: "\
 Finds the running Java server, installs IronKeeper beside it, and restarts the
 service with the same user, configuration, system properties and data. Java's
-launch script then runs IronKeeper. If the new server differs or does not serve,
-Java is started again. Needs root, and can be repeated. The exit code is 3 if it
-refuses, in which case it has stopped nothing.",
+unit and launch script then run IronKeeper. If the new server differs or does not
+serve, Java is started again. Needs root, and can be repeated. The exit code is 3
+if it refuses, in which case it has stopped nothing.",
     options: &[
         Opt::flag("", "dry-run", "print the plan and run the checks, but change nothing"),
         Opt::flag("", "rollback", "return to the Java server"),
@@ -161,42 +166,42 @@ fn migrate(options: &Options<'_>) -> Result<()> {
         if switch::started_from(directory).next().is_some() {
             return Err(in_use());
         }
-        return replace(java, options);
+        return replace(java, None, options);
     };
-    let mut switch = Switch { directory, timeout, record };
+    let switch = Switch { directory, timeout, record };
     let java = switch.find(Program::Java);
     if let Some(named) = options.pid.and_then(|pid| choose(Some(pid)).ok())
         && java.as_ref().is_none_or(|it| it.process.id != named.process.id)
     {
         return Err(in_use());
     }
-    let is_java = switch.running() == Some(Program::Java);
+    if switch.running() == Some(Program::Java) {
+        return replace_again(switch, options);
+    }
     if options.is_dry_run {
-        if !switch.record.is_complete || is_java {
+        if !switch.record.is_complete {
             out!("Dry run: an earlier migration would be resumed.");
             return Ok(());
         }
-        if switch.record.is_legacy {
-            out!("Dry run: the installation by 0.4.0 would be upgraded, and its unit restarted.");
-        }
-        for script in forwarder::find(&switch.record.java)? {
+        for script in forwarder::editable(&forwarder::find(&switch.record.java)?) {
             if forwarder::target(&script).is_none() {
                 out!("Dry run: the forwarder would be added to {}.", script.display());
             }
         }
         return print_already_migrated(&switch);
     }
+    resume(switch)
+}
+
+/// Continues with the recorded migration and the installation's files.
+fn resume(mut switch: Switch<'_>) -> Result<()> {
+    let directory = switch.directory;
     switch.record.survey()?;
-    if is_java {
-        // Java's set-up may have changed since, and must be read without the drop-in.
-        out!("Java is running. Discarding the record of an earlier migration.");
-        switch.roll_back()?;
-        return replace(switch.wait_for(Program::Java)?.0, options);
-    }
     // Release 0.4.0 did not install what the forwarder runs.
-    if switch.record.is_legacy {
+    if !directory.join("libexec/forward").exists() {
         install::install(directory).at(directory)?;
     }
+    install::install_forward(directory).at(directory)?;
     switch.record.save(directory)?;
     if switch.record.is_complete {
         switch.add_forwarders()?;
@@ -205,7 +210,57 @@ fn migrate(options: &Options<'_>) -> Result<()> {
         out!("Resuming the migration.");
         switch.migrate()?;
     }
-    finish(switch, options)
+    finish(switch)
+}
+
+/// Java is running despite the record, for example because a launch script lost its forwarder.
+fn replace_again(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
+    let directory = switch.directory;
+    let earlier = switch.record.clone();
+    // Java is expected to lack the edits, so it is not checked for them.
+    let edited = mem::take(&mut switch.record.edited);
+    let (java, status) = switch.wait_for(Program::Java)?;
+    switch.record.edited = edited;
+    let result = if earlier.is_complete
+        && switch.record.read_edits(directory).is_ok()
+        && still_applies(&switch.record, &java)?
+    {
+        out!("Java has been started again.");
+        facts::confirm(&java, options.assumes_unchanged)?;
+        check_downtime(&java, options)?;
+        if options.is_dry_run {
+            out!("Dry run: an earlier migration would be resumed.");
+            return Ok(());
+        }
+        saved::protect_older_members(directory, &java)?;
+        switch.record.is_complete = false;
+        switch.record.zxid = status.last_transaction();
+        resume(switch)
+    } else {
+        replace(java, Some(&earlier), options)
+    };
+    // The next attempt needs it to recognize the operator's edits.
+    if let Err(Error::Undone(_)) = result {
+        earlier.save(directory)?;
+    }
+    result
+}
+
+/// Whether the installation can replace this Java process without a new plan.
+fn still_applies(record: &Record, java: &Server) -> Result<bool> {
+    let unit = record.supervisor.unit();
+    let differences = record.differences(&facts::of(&java.setup, &java.account)?);
+    let is_same_server = differences.iter().all(|name| name.starts_with("-D"));
+    let is_unchanged = is_same_server && java.process.arguments == record.java.arguments;
+    match systemd::membership(&java.process, unit)? {
+        Membership::Dedicated(found) => {
+            Ok(is_unchanged && unit == Some(&found.name) && !found.overrides_our_start)
+        }
+        // A start by hand does not replace the unit.
+        Membership::None if unit.is_some() && is_same_server => Ok(true),
+        Membership::None if unit.is_some() => Err(Refusal::OutsideUnit(java.process.id).into()),
+        Membership::None | Membership::Shared(_) => Ok(is_unchanged && unit.is_none()),
+    }
 }
 
 fn print_already_migrated(switch: &Switch<'_>) -> Result<()> {
@@ -215,47 +270,13 @@ fn print_already_migrated(switch: &Switch<'_>) -> Result<()> {
 }
 
 /// The steps that need a serving IronKeeper.
-fn finish(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
-    let task = if switch.record.is_legacy { restore_commands(&mut switch, options)? } else { None };
+fn finish(mut switch: Switch<'_>) -> Result<()> {
     let (server, _) = switch.wait_for(Program::IronKeeper)?;
+    switch.update_drop_in(&server)?;
+    switch.list_required_forwarders()?;
     switch.drop_redundant_options(&server)?;
-    summary::print(switch.directory, &switch.record, &server, Vec::from_iter(task));
+    summary::print(switch.directory, &switch.record, &server);
     Ok(())
-}
-
-/// Gives a unit back the commands that release 0.4.0 replaced. Returns what is left to do.
-fn restore_commands(switch: &mut Switch<'_>, options: &Options<'_>) -> Result<Option<String>> {
-    let Supervisor::Systemd { unit, drop_in } = switch.record.supervisor.clone() else {
-        switch.record.is_legacy = false;
-        return switch.record.save(switch.directory).map(|()| None);
-    };
-    let (server, status) = switch.wait_for(Program::IronKeeper)?;
-    if let Err(Error::Refused(Refusal::Downtime(why))) = check_downtime(&server, options) {
-        return Ok(Some(format!(
-            "Repeat this command with --allow-downtime: {unit} needs a restart to get its own \
-             commands back, and {why}"
-        )));
-    }
-    let original = systemd::remove_drop_in(&unit).and_then(|()| systemd::show(&unit));
-    systemd::add_drop_in(&unit, &drop_in, switch.directory)?;
-    let (original, Record { scripts, java, pid_file, .. }) = (original?, &switch.record);
-    // The unit would time out waiting for a file that only an edited launch script knows.
-    let awaited = original.get("PIDFile");
-    let is_forwarded = forwarder::has_launched(scripts, java)
-        && (awaited.is_empty() || Path::new(awaited) == pid_file);
-    let start = original.start(is_forwarded, debian::has_stock_init_script());
-    let Some(start) = start.filter(|_| !systemd::stops_all_servers(&original)) else {
-        return Ok(Some(format!(
-            "Review 'systemctl cat {unit}': its own ExecStart and ExecStop no longer run. Move \
-             whatever else they did to ExecStartPre and ExecStopPost"
-        )));
-    };
-    let is_limit = |line: &&str| line.starts_with("UMask=") || line.starts_with("LimitNOFILE=");
-    let limits = String::from_iter(drop_in.split_inclusive('\n').filter(is_limit));
-    let drop_in = original.drop_in(start, switch.directory, java) + &limits;
-    out!("Restarting {unit} to complete the migration by release 0.4.0.");
-    switch.record.zxid = status.last_transaction();
-    switch.change_drop_in(unit, drop_in).map(|()| None)
 }
 
 fn choose(pid: Option<u32>) -> Result<Server> {
@@ -265,13 +286,18 @@ fn choose(pid: Option<u32>) -> Result<Server> {
         let rows = servers.iter().map(|it| (it.process.id, it.account.uid, it.setup.config_file()));
         return Err(Refusal::SeveralServers(rows.collect()).into());
     }
-    Ok(servers.pop().ok_or(Refusal::NoServer)?)
+    let refusal = || {
+        let mut named = processes::all().filter(|it| pid.is_none_or(|pid| it.id == pid));
+        let managed = named.find(|it| it.arguments.iter().any(|it| it == HBASE_MAIN_CLASS));
+        managed.map_or(Refusal::NoServer, |it| Refusal::ManagedByHBase(it.id))
+    };
+    Ok(servers.pop().ok_or_else(refusal)?)
 }
 
-fn replace(java: Server, options: &Options<'_>) -> Result<()> {
+fn replace(java: Server, earlier: Option<&Record>, options: &Options<'_>) -> Result<()> {
     let Options { directory, timeout, .. } = *options;
     adopt::check_unconfigured(directory).at(directory)?;
-    let mut plan = Plan::new(java, options.assumes_unchanged)?;
+    let mut plan = Plan::new(java, options.assumes_unchanged, earlier)?;
     // The server's user may have no access to the unpacked tarball.
     let base = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
     let trial = base.join(".ironkeeper-trial");
@@ -281,27 +307,31 @@ fn replace(java: Server, options: &Options<'_>) -> Result<()> {
     fs::remove_dir_all(&trial).at(&trial)?;
     tried?;
     check_downtime(&plan.java, options)?;
-    let refusal = plan.obstacle.take().map(|obstacle| Refusal::OtherSupervisor {
-        obstacle,
-        command: unit::start_command(directory),
-        uid: plan.java.account.uid,
-        is_forwarded: plan.is_forwarded(),
-        is_installed: !options.is_dry_run,
-    });
+    let manual_restart = plan.manual_restart(directory).map(Box::new);
     if options.is_dry_run {
-        refusal.map_or(Ok(()), Err)?;
+        manual_restart.map(Refusal::OtherSupervisor).map_or(Ok(()), Err)?;
         out!("Dry run: the server can be migrated.");
         return Ok(());
     }
+    if let Some(earlier) = earlier {
+        plan.keep_edits(earlier, directory)?;
+    }
     plan.install(directory)?;
     let mut switch = Switch { directory, timeout, record: plan.record()? };
+    if manual_restart.is_some() {
+        switch.record.inherit_unpredicted(directory)?;
+    }
+    if let Some(earlier) = earlier {
+        switch.supersede(earlier)?;
+    }
     switch.record.save(directory)?;
-    if let Some(refusal) = refusal {
+    if let Some(mut restart) = manual_restart {
         switch.add_forwarders()?;
-        return Err(refusal.into());
+        restart.changes = summary::changes(directory, &switch.record);
+        return Err(Refusal::OtherSupervisor(restart).into());
     }
     switch.migrate()?;
-    finish(switch, options)
+    finish(switch)
 }
 
 fn check_downtime(server: &Server, options: &Options<'_>) -> Result<()> {

@@ -52,7 +52,11 @@ impl Setup {
     }
 
     /// `None` if the JVM runs another program.
-    fn of_java(arguments: &[String], variables: Variables, working_dir: PathBuf) -> Option<Self> {
+    pub fn of_java(
+        arguments: &[String],
+        variables: Variables,
+        working_dir: PathBuf,
+    ) -> Option<Self> {
         let variable = |name: &str| variables.get(name).cloned().unwrap_or_default();
         let read = |path: &Path| read_file(&working_dir.join(path));
         let (mut options, option_errors) = jvm_options::of_jvm(arguments, &variable, &read);

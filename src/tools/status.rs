@@ -9,8 +9,7 @@ use std::{env, fs, io};
 use super::four_letter_word::ask;
 use super::processes::{self, Process};
 use super::{data_dirs, environment};
-use crate::admin::Json;
-use crate::admin::NOT_SERVING;
+use crate::admin::{Json, NOT_SERVING, forwarders};
 use crate::cli::program::report_as_json;
 use crate::cli::{err, out};
 use crate::client::security::Security;
@@ -52,6 +51,9 @@ pub(super) fn report(arguments: &[String], as_json: bool) -> ExitCode {
     let storage = boot::storage_settings(&config);
     for reminder in set_aside::reminders(&*storage.disk, &storage.layout) {
         err!("{reminder}");
+    }
+    if let Some(alert) = forwarders::alert() {
+        err!("{}", one_line(alert));
     }
     let dynamic = config.dynamic_config_file.as_ref();
     let dynamic = dynamic.and_then(|path| fs::read(path).ok()).unwrap_or_default();

@@ -1,11 +1,18 @@
 //! Debian's packages of the Java server. They depend on the JRE, and purging them deletes the data.
 
+use std::path::Path;
 use std::process::Command;
 
 use super::error::Result;
-use super::invocation;
+use super::invocation::{self, Invocation};
+use crate::tools::running::Setup;
 
 pub const INIT_SCRIPT: &str = "/etc/init.d/zookeeper";
+pub const PID_FILE: &str = "/run/zookeeper/zookeeper.pid";
+pub const JAR: &str = "/usr/share/java/zookeeper.jar";
+pub const HOME: &str = "/usr/share/zookeeper";
+const CONFIG_DIR: &str = "/etc/zookeeper";
+const DATA_DIR: &str = "/var/lib/zookeeper";
 const PACKAGES: [&str; 2] = ["zookeeper", "zookeeperd"];
 
 fn run(program: &str, arguments: &[&str]) -> Result<String> {
@@ -19,8 +26,21 @@ fn query(package: &str, format: &str) -> String {
     run("dpkg-query", &["--show", "--showformat", format, package]).unwrap_or_default()
 }
 
-pub fn is_installed() -> bool {
-    query(PACKAGES[0], "${Status}").ends_with(" installed")
+/// Whether this is the packages' server, whose launchers name their jar and configuration.
+fn is_their_server(java: &Invocation) -> bool {
+    let paths = || java.arguments.iter().flat_map(|it| it.split(':')).map(Path::new);
+    [JAR, CONFIG_DIR].iter().all(|theirs| paths().any(|it| it.starts_with(theirs)))
+}
+
+/// Whether purging the packages would delete files of this server.
+pub fn purge_affects(java: &Invocation, setup: &Setup) -> bool {
+    let has_data = setup.data_dirs().iter().any(|it| it.starts_with(DATA_DIR));
+    (has_data || is_their_server(java)) && query(PACKAGES[0], "${Status}").ends_with(" installed")
+}
+
+/// The packages that the migration of this server puts on hold.
+pub fn to_hold(java: &Invocation) -> Vec<String> {
+    if is_their_server(java) { unheld() } else { Vec::new() }
 }
 
 pub fn has_stock_init_script() -> bool {

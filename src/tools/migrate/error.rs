@@ -44,6 +44,7 @@ pub enum Refusal {
     UnsafeDirectory(UnsafeDirectory),
     DirectoryInUse(PathBuf),
     NoServer,
+    ManagedByHBase(u32),
     /// The process ID, user and configuration file of each.
     SeveralServers(Vec<(u32, u32, PathBuf)>),
     NotServing,
@@ -53,6 +54,7 @@ pub enum Refusal {
     Options(OptionsError),
     Changed(PathBuf),
     UnitChanged(String),
+    OutsideUnit(u32),
     NoWayBack(PathBuf),
     OtherData(OtherData),
     NoData(PathBuf),
@@ -60,13 +62,7 @@ pub enum Refusal {
     WouldDiffer(Vec<String>),
     CheckFailed,
     Downtime(Downtime),
-    OtherSupervisor {
-        obstacle: Obstacle,
-        command: String,
-        uid: u32,
-        is_forwarded: bool,
-        is_installed: bool,
-    },
+    OtherSupervisor(Box<ManualRestart>),
     /// The operator must start the named program.
     RestartNeeded(&'static str),
     NoRecord(PathBuf),
@@ -74,6 +70,19 @@ pub enum Refusal {
     UnreadableLog,
     SecretBeforeMigration,
     SecretBeforeRollback,
+}
+
+/// How the operator completes a migration.
+#[derive(Debug)]
+pub struct ManualRestart {
+    pub obstacle: Obstacle,
+    pub command: String,
+    pub uid: u32,
+    pub is_forwarded: bool,
+    /// The server's own unit, and a drop-in for it.
+    pub drop_in: Option<(String, String)>,
+    /// What has been done to the host. Empty in a dry run.
+    pub changes: Vec<String>,
 }
 
 /// Why the command cannot restart a server by itself. The strings name units.
@@ -166,6 +175,11 @@ impl std::error::Error for Error {}
 
 const NO_SERVER: &str = "No Java server found. Start it first, or correct --pid. Servers in \
     containers are not migrated";
+const HBASE: &str = "has its settings in hbase-site.xml, and HBase would start it again. Set \
+    HBASE_MANAGES_ZK=false in hbase-env.sh, and run ZooKeeper as a service of its own, with the \
+    same settings and data. Then migrate that service";
+const STRAY: &str = "has another user, configuration or data than the migrated server. Stop it, \
+    give any files that it has written to the server's user, and start the unit";
 const NOT_SERVING: &str = "Java is not serving: its configured client port reports no mode to \
     'srvr'. Wait until it has joined its ensemble";
 const SECRET_BEFORE_MIGRATION: &str = "Clients may lose their sessions: sessionSecretFile is set, \
@@ -191,6 +205,7 @@ impl Refusal {
                 format!("Another server uses {dir:?}. Give this one its own --directory")
             }
             Self::NoServer => NO_SERVER.into(),
+            Self::ManagedByHBase(pid) => format!("Managed by HBase: process {pid} {HBASE}"),
             Self::SeveralServers(servers) => {
                 let rows = servers
                     .iter()
@@ -215,6 +230,7 @@ impl Refusal {
                 "Changed since Java started: {unit}. Review 'systemctl cat', run 'systemctl \
                  daemon-reload', and restart Java"
             ),
+            Self::OutsideUnit(pid) => format!("Java runs outside its unit: process {pid} {STRAY}"),
             Self::NoWayBack(file) => format!("Java could not return: {file:?} is gone. Restart it"),
             Self::OtherData(error) => error.to_string(),
             Self::NoData(dir) => format!(
@@ -231,16 +247,10 @@ impl Refusal {
             ),
             Self::CheckFailed => "The check has failed. Correct the errors above".into(),
             Self::Downtime(why) => format!("Downtime: {why}. To proceed, pass --allow-downtime"),
-            Self::OtherSupervisor { obstacle, command, uid, is_forwarded, is_installed } => {
-                format!(
-                    "Unknown supervisor: {obstacle}. {} {} for UID {uid}:\n  {command}",
-                    if *is_installed { "Now" } else { "Repeat without --dry-run. Then" },
-                    if *is_forwarded { RESTART_AS_USUAL } else { REPLACE_COMMAND }
-                )
-            }
+            Self::OtherSupervisor(restart) => restart.to_string(),
             Self::RestartNeeded(name) => format!(
-                "Restart needed: the launch script now runs {name}. Restart the server with it or \
-                 with your supervisor, and repeat the command"
+                "Restart needed: the launch script now runs {name}. Make sure that any command \
+                 line or drop-in of yours does too, restart the server, and repeat the command"
             ),
             Self::NoRecord(dir) => {
                 format!("No migration is recorded in {dir:?}. Check --directory")
@@ -250,6 +260,34 @@ impl Refusal {
             Self::SecretBeforeMigration => SECRET_BEFORE_MIGRATION.into(),
             Self::SecretBeforeRollback => SECRET_BEFORE_ROLLBACK.into(),
         }
+    }
+}
+
+impl fmt::Display for ManualRestart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { obstacle, command, uid, is_forwarded, drop_in, changes } = self;
+        writeln!(f, "Unknown supervisor: {obstacle}.")?;
+        if !changes.is_empty() {
+            writeln!(f, "Changed so far: {}. To cancel, pass --rollback.", changes.join("; "))?;
+        }
+        let when = if changes.is_empty() { "Repeat without --dry-run. Then" } else { "Now" };
+        let Some((unit, text)) = drop_in else {
+            let steps = if *is_forwarded { RESTART_AS_USUAL } else { REPLACE_COMMAND };
+            return write!(f, "{when} {steps} for UID {uid}:\n  {command}");
+        };
+        let dir = format!("/etc/systemd/system/{unit}.d");
+        write!(
+            f,
+            "{when} replace the unit's commands as follows, and repeat the command to verify the \
+             server. If they do more than start and stop Java, first move that to ExecStartPre and \
+             ExecStopPost.\n\n\
+             systemctl stop --job-mode=ignore-dependencies '{unit}'\n\
+             mkdir -p '{dir}'\n\
+             cat > '{dir}/use-ironkeeper.conf' << 'END'\n{text}END\n\
+             systemctl daemon-reload\n\
+             systemctl start '{unit}'\n\n\
+             To edit your own script instead, use this command line for UID {uid}:\n  {command}"
+        )
     }
 }
 

@@ -1,22 +1,20 @@
 //! The line with which Java's launch script runs IronKeeper, for the migrated configuration only.
-//! Units, init scripts, cron jobs and operators then need no change. Each server that shares a
+//! Init scripts, wrappers, cron jobs and operators then need no change. Each server that shares a
 //! script has its own line, and the rest of the script stays as it is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::slice;
 
+use super::debian;
 use super::error::{Context, Result};
 use super::invocation::Invocation;
+use crate::admin::forwarders::{MARK, REQUIRED, target_of};
 use crate::base::sys;
 use crate::storage::disk;
 use crate::tools::install::launcher::quoted;
 use crate::tools::{durable, running};
-
-/// Precedes the installation at the end of the line.
-const MARK: &str = " # Added by 'ironkeeper migrate' for ";
-const DEBIAN_JAR: &str = "/usr/share/java/zookeeper.jar";
-const DEBIAN_HOME: &str = "/usr/share/zookeeper";
 
 /// A launch script whose arguments `libexec/forward` understands.
 struct Kind {
@@ -27,6 +25,8 @@ struct Kind {
     signature: &'static str,
     /// An option that it always gives Java.
     option: &'static str,
+    /// Whether it starts or stops a server if this is its first argument.
+    controls_server: fn(&str) -> bool,
 }
 
 static KINDS: [Kind; 3] = [
@@ -35,18 +35,25 @@ static KINDS: [Kind; 3] = [
         prefix: "zkServer",
         signature: "Using config: ",
         option: "-Dzookeeper.log.file=",
+        controls_server: |it| {
+            ["--config", "start", "start-foreground", "stop", "restart"].contains(&it)
+        },
     },
     Kind {
         name: "kafka",
         prefix: "zookeeper-server-start",
         signature: "QuorumPeerMain",
         option: "-Dkafka.logs.dir=",
+        controls_server: |it| it == "-daemon" || !it.starts_with(['-', '&', '|', ']']),
     },
     Kind {
         name: "pulsar",
         prefix: "pulsar",
         signature: "PULSAR_ZK_CONF",
         option: "-Dpulsar.log.dir=",
+        controls_server: |it| {
+            ["zookeeper", "configuration-store", "global-zookeeper"].contains(&it)
+        },
     },
 ];
 
@@ -71,22 +78,62 @@ impl Kind {
 /// The launch scripts of the installations that Java's command line refers to, without links. One
 /// that did not start Java does no harm, since its forwarder applies to no other configuration.
 pub fn find(java: &Invocation) -> Result<Vec<PathBuf>> {
+    let scripts = BTreeSet::from_iter(find_named(java)?.into_values());
+    Ok(scripts.into_iter().collect())
+}
+
+/// The scripts by their paths with links, which an upgrade may point at another installation.
+fn find_named(java: &Invocation) -> Result<BTreeMap<PathBuf, PathBuf>> {
     let named = java.arguments.iter().skip(1).flat_map(|it| it.split([':', '=']));
     let named = named.filter(|it| it.contains('/'));
-    let named = named.map(|it| if it == DEBIAN_JAR { DEBIAN_HOME } else { it });
+    let named = named.map(|it| if it == debian::JAR { debian::HOME } else { it });
     let named = Vec::from_iter(named.map(|it| java.working_dir.join(it)));
     let homes = BTreeSet::from_iter(named.iter().flat_map(|it| it.ancestors()));
     let entries = homes.iter().flat_map(|home| home.join("bin").read_dir()).flatten().flatten();
     let scripts = entries.map(|it| it.path()).filter(|it| Kind::of(it).is_some());
-    let scripts = scripts.flat_map(|it| it.canonicalize()).filter(|it| is_javas(it));
-    let found = java.account.act(|| BTreeSet::from_iter(scripts)).at(&java.working_dir)?;
-    // It may be immutable, or on a read-only file system.
-    let is_editable = |it: &PathBuf| {
+    let scripts = scripts.flat_map(|it| it.canonicalize().map(|resolved| (it, resolved)));
+    java.account.act(|| scripts.filter(|(_, it)| is_javas(it)).collect()).at(&java.working_dir)
+}
+
+/// A script may be immutable, or on a read-only file system.
+pub fn editable(scripts: &[PathBuf]) -> Vec<PathBuf> {
+    let is_editable = |it: &&PathBuf| {
         let is_denied =
             |e: std::io::Error| matches!(e.raw_os_error(), Some(libc::EPERM | libc::EROFS));
         sys::check_access(disk::parent(it)).is_ok() && !sys::check_access(it).is_err_and(is_denied)
     };
-    Ok(found.into_iter().filter(is_editable).collect())
+    scripts.iter().filter(is_editable).cloned().collect()
+}
+
+/// Has the server raise an alert if a script that may have started Java loses its forwarder.
+pub fn require(java: &Invocation, directory: &Path) -> Result<()> {
+    let mut scripts = find_named(java)?;
+    scripts.retain(|_, it| has_launched(slice::from_ref(it), java) && target(it).is_some());
+    let mut lines = Vec::from_iter(scripts.keys().map(|it| format!("{}\n", it.display())));
+    // The alert names the first, and the longer ones have `..`.
+    lines.sort_by_key(String::len);
+    let file = directory.join(REQUIRED);
+    durable::replace(&file, 0o644, None, lines.concat().as_bytes()).at(&file)
+}
+
+pub fn require_none(directory: &Path) -> Result<()> {
+    let file = directory.join(REQUIRED);
+    durable::remove(&file).at(&file)
+}
+
+/// The command that does what `script` does with a forwarder, if `argument` is its first.
+pub fn replacement(script: &Path, argument: &str, directory: &Path) -> Option<String> {
+    let kind = Kind::of(script).filter(|kind| (kind.controls_server)(argument))?;
+    let text = running::read_file(script).ok()?;
+    (!has_commands_above_forwarder(&text))
+        .then(|| format!("{}/libexec/forward run {}", directory.display(), kind.name))
+}
+
+/// The operator has put them there so that they keep running.
+fn has_commands_above_forwarder(script: &[u8]) -> bool {
+    let lines = script.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    let mut commands = lines.filter(|line| !line.is_empty() && !line.starts_with(b"#"));
+    commands.position(|line| target_of(line).is_some()).is_some_and(|index| index > 0)
 }
 
 fn is_javas(script: &Path) -> bool {
@@ -138,10 +185,6 @@ pub fn target(script: &Path) -> Option<PathBuf> {
     text.split(|byte| *byte == b'\n').find_map(target_of)
 }
 
-fn target_of(line: &[u8]) -> Option<PathBuf> {
-    Some(str::from_utf8(line).ok()?.trim_end().rsplit_once(MARK)?.1.into())
-}
-
 /// Returns whether the forwarder was missing.
 pub fn add(script: &Path, directory: &Path, config: &Path) -> Result<bool> {
     let Some(kind) = Kind::of(script) else { return Ok(false) };
@@ -156,7 +199,8 @@ pub fn remove(script: &Path, directory: &Path) -> Result<()> {
 /// Replaces the line of this installation, or inserts it before the first command.
 fn with_line(script: &[u8], directory: &Path, line: &str) -> Vec<u8> {
     let mut lines = Vec::from_iter(script.split_inclusive(|byte| *byte == b'\n'));
-    match lines.iter().position(|it| target_of(it).is_some_and(|it| it == directory)) {
+    let is_own = |it: PathBuf| it == directory || running::is_same_file(&it, directory);
+    match lines.iter().position(|it| target_of(it).is_some_and(is_own)) {
         Some(index) => lines[index] = line.as_bytes(),
         None => lines.insert(script.starts_with(b"#!").into(), line.as_bytes()),
     }
@@ -177,5 +221,14 @@ mod tests {
         assert_eq!(add(&both, one), both);
         assert_eq!(with_line(&both, one, ""), add(original, two));
         assert_eq!(with_line(&with_line(&both, one, ""), two, ""), original);
+    }
+
+    #[test]
+    fn commands_above_the_forwarder_are_recognized() {
+        let line = KINDS[1].line("/opt/a".as_ref(), "/zoo.cfg".as_ref());
+        let has = |text: &str| has_commands_above_forwarder(text.as_bytes());
+        assert!(has(&format!("#!/bin/sh\nmount /data\n{line}java")));
+        assert!(!has(&format!("#!/bin/sh\n\n{line}{line}java")));
+        assert!(!has("#!/bin/sh\nmount /data\njava"));
     }
 }

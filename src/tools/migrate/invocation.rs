@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::error::{Context, Error, Result};
+use crate::config::jvm::Properties;
 use crate::tools::install::launcher;
 use crate::tools::owner::Account;
 use crate::tools::running::{self, Server, Setup, Variables};
@@ -48,6 +49,14 @@ impl Invocation {
             variables: setup.variables.clone(),
             output: fs::read_link(process.file("fd/1")).unwrap_or_default(),
         })
+    }
+
+    /// The system properties that this command line yields.
+    pub fn properties(&self) -> Result<Properties> {
+        let arguments = self.arguments.get(1..).unwrap_or_default();
+        let read = || Setup::of_java(arguments, self.variables.clone(), self.working_dir.clone());
+        let setup = self.account.act(read).at(&self.working_dir)?;
+        Ok(setup.map(|it| it.properties()).unwrap_or_default())
     }
 
     /// A command that runs as the server's user, with the environment of a fresh login.

@@ -4,14 +4,14 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
-use super::error::{Context, Obstacle, Refusal, Result};
+use super::drop_in::{self, DropIn};
+use super::error::{Context, ManualRestart, Obstacle, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
 use super::record::{Record, Supervisor};
 use super::release::{CREATE2, Release};
 use super::status::{self, Status};
 use super::systemd::{self, Membership};
-use super::unit::{Start, Unit};
 use super::{debian, forwarder, saved, summary};
 use crate::base::sys;
 use crate::cli::out;
@@ -29,7 +29,7 @@ pub struct Plan {
     pub java: Server,
     supervisor: Supervisor,
     /// Why the operator must restart the server. Known after the trial.
-    pub obstacle: Option<Obstacle>,
+    obstacle: Option<Obstacle>,
     scripts: Vec<PathBuf>,
     status: Status,
     invocation: Invocation,
@@ -39,13 +39,19 @@ pub struct Plan {
     launcher: Launcher,
     /// Java's system properties that none of the launcher's sources yields.
     fixed: Properties,
+    /// Those since an earlier migration. The trial runs without them, since Java lacks them.
+    edits: saved::Edits,
     /// The properties that must be false for IronKeeper to behave as Java does, and why.
     disabled: Vec<(&'static str, &'static str)>,
     pid_file: PathBuf,
 }
 
 impl Plan {
-    pub fn new(mut java: Server, assumes_unchanged: bool) -> Result<Self> {
+    pub fn new(
+        mut java: Server,
+        assumes_unchanged: bool,
+        earlier: Option<&Record>,
+    ) -> Result<Self> {
         if let Some(error) = java.setup.option_errors.pop() {
             return Err(Refusal::Options(error).into());
         }
@@ -77,7 +83,8 @@ impl Plan {
         let mut launcher =
             java.account.act(|| launcher_of(&java.setup)).at(java.setup.config_file())?;
         launcher.working_dir.clone_from(&invocation.working_dir);
-        let membership = systemd::membership(&java.process)?;
+        let membership =
+            systemd::membership(&java.process, earlier.and_then(|it| it.supervisor.unit()))?;
         let mut environment = Variables::new();
         if let Membership::Dedicated(unit) = &membership {
             let files = unit.environment_files();
@@ -103,6 +110,7 @@ impl Plan {
             environment,
             launcher,
             fixed,
+            edits: saved::Edits::default(),
             pid_file,
         })
     }
@@ -224,10 +232,11 @@ impl Plan {
             && self.invocation.output.ends_with("zookeeper.out");
         let found = match &self.membership {
             Membership::Dedicated(unit) => {
-                self.start(unit).ok_or(Obstacle::UnknownLauncher).map(|start| Supervisor::Systemd {
-                    unit: unit.name.clone(),
-                    drop_in: unit.drop_in(start, directory, &self.invocation),
-                })
+                let pid_file = has_pid_file.then_some(self.pid_file.as_path());
+                let text = DropIn { unit, java: &self.invocation, directory, pid_file }
+                    .text(&self.scripts);
+                let supervisor = |drop_in| Supervisor::Systemd { unit: unit.name.clone(), drop_in };
+                text.map(supervisor).ok_or(Obstacle::UnknownLauncher)
             }
             Membership::Shared(obstacle) => Err(obstacle.clone()),
             Membership::None if !self.is_forwarded() => Err(Obstacle::UnknownLauncher),
@@ -240,12 +249,39 @@ impl Plan {
         }
     }
 
-    pub fn is_forwarded(&self) -> bool {
-        forwarder::has_launched(&self.scripts, &self.invocation)
+    fn is_forwarded(&self) -> bool {
+        forwarder::has_launched(&forwarder::editable(&self.scripts), &self.invocation)
     }
 
-    fn start(&self, unit: &Unit) -> Option<Start> {
-        unit.start(self.is_forwarded(), debian::has_stock_init_script())
+    /// What the operator must do if the command cannot restart the server.
+    pub fn manual_restart(&self, directory: &Path) -> Option<ManualRestart> {
+        let drop_in = match &self.membership {
+            Membership::Dedicated(unit) => {
+                let text =
+                    DropIn { unit, java: &self.invocation, directory, pid_file: None }.proposal();
+                Some((unit.name.clone(), text))
+            }
+            Membership::Shared(_) | Membership::None => None,
+        };
+        Some(ManualRestart {
+            obstacle: self.obstacle.clone()?,
+            command: drop_in::start_command(directory),
+            uid: self.java.account.uid,
+            is_forwarded: self.is_forwarded(),
+            drop_in,
+            changes: Vec::new(),
+        })
+    }
+
+    /// Call this after the trial.
+    pub fn keep_edits(&mut self, earlier: &Record, directory: &Path) -> Result<()> {
+        saved::protect_older_members(directory, &self.java)?;
+        self.edits = saved::Edits::since(earlier, directory)?;
+        let file = saved::path(directory);
+        for (name, _) in self.fixed.iter().filter(|it| self.edits.deletes(*it)) {
+            out!("Warning: {name} differs from Java, since {} lacks that line", file.display());
+        }
+        Ok(())
     }
 
     /// Installs durably, since the next boot may depend on it.
@@ -265,15 +301,16 @@ impl Plan {
     fn write_launcher(&self, directory: &Path) -> Result<PathBuf> {
         let file = saved::path(directory);
         let mut launcher = self.launcher.clone();
-        if !self.fixed.is_empty() {
+        if !self.fixed.is_empty() || self.edits.adds_lines() {
             launcher.flags.insert(0, format!("@{}", file.display()));
         }
         let config_dir = launcher.write(directory).at(directory)?;
-        saved::write(directory, self.java.account.uid, &self.fixed)?;
+        saved::write(directory, &self.java.account, &self.fixed, &self.edits)?;
         Ok(config_dir)
     }
 
     pub fn record(self) -> Result<Record> {
+        let names = self.java.setup.properties().into_keys();
         Ok(Record {
             is_complete: false,
             is_legacy: false,
@@ -281,10 +318,11 @@ impl Plan {
             added: self.added_facts().into_keys().collect(),
             edited: Vec::new(),
             inherited: Vec::new(),
+            unsaved: names.filter(|name| !self.fixed.contains_key(name)).collect(),
             supervisor: self.supervisor,
             config: self.java.setup.config_file(),
-            scripts: self.scripts,
-            held: debian::unheld(),
+            scripts: forwarder::editable(&self.scripts),
+            held: debian::to_hold(&self.invocation),
             java: self.invocation,
             java_drops_create2: self.status.release.drops_create2_in_multi(),
             pid_file: self.pid_file,
@@ -309,13 +347,10 @@ impl Plan {
                 Some(_) => out!("Warning: {reason}, but your value of {name} will apply"),
             }
         }
-        if let Membership::Dedicated(unit) = &self.membership {
-            let replaced: &[&str] = match self.start(unit) {
-                Some(Start::Jvm) => &["ExecStart"],
-                Some(Start::DebiansInitScript) => &["ExecStart", "ExecStop"],
-                Some(Start::Forwarded) | None => &[],
-            };
-            for name in replaced {
+        if let Membership::Dedicated(unit) = &self.membership
+            && let Supervisor::Systemd { drop_in, .. } = &self.supervisor
+        {
+            for name in drop_in::COMMANDS.into_iter().filter(|it| drop_in::replaces(drop_in, it)) {
                 // System properties can be secrets.
                 let words = unit.command(name).split(' ').take_while(|it| !it.starts_with("-D"));
                 out!("Replacing in {}: {name}={}", unit.name, Vec::from_iter(words).join(" "));
@@ -329,8 +364,12 @@ impl Plan {
 
     fn print_details(&self, directory: &Path) {
         out!("Installation: {}", directory.display());
-        self.scripts.iter().for_each(|it| out!("Add the forwarder to {}", it.display()));
-        debian::unheld().iter().for_each(|name| out!("Put the package {name} on hold"));
+        forwarder::editable(&self.scripts)
+            .iter()
+            .for_each(|it| out!("Add the forwarder to {}", it.display()));
+        debian::to_hold(&self.invocation)
+            .iter()
+            .for_each(|name| out!("Put the package {name} on hold"));
         let variables = self.launcher.variables.iter().map(String::as_str).chain(FLAG_VARIABLES);
         out!("System properties from: {}", Vec::from_iter(variables).join(", "));
         if !self.fixed.is_empty() {

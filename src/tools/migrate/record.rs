@@ -7,7 +7,7 @@ use std::{fs, io};
 use super::error::{Context, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
-use super::{debian, forwarder, systemd};
+use super::{debian, drop_in, forwarder, systemd};
 use crate::admin::Json;
 use crate::tools::durable;
 use crate::tools::owner::Account;
@@ -26,7 +26,16 @@ pub enum Supervisor {
     Other,
 }
 
-#[derive(Debug)]
+impl Supervisor {
+    pub fn unit(&self) -> Option<&str> {
+        match self {
+            Self::Systemd { unit, .. } => Some(unit),
+            Self::Script | Self::Other => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
 pub struct Record {
     /// IronKeeper has passed the verification, and no rollback has begun.
     pub is_complete: bool,
@@ -49,6 +58,8 @@ pub struct Record {
     pub edited: Vec<String>,
     /// The names of the facts that the supervisor supplies, which no file predicts.
     pub inherited: Vec<String>,
+    /// Java's system properties that had a source other than `saved.options`.
+    pub unsaved: Vec<String>,
     /// A transaction that the server must have.
     pub zxid: i64,
 }
@@ -76,13 +87,23 @@ impl Record {
 
     /// Adds the launch scripts and packages that the host has now.
     pub fn survey(&mut self) -> Result<()> {
-        self.scripts.extend(forwarder::find(&self.java)?);
+        self.scripts.extend(forwarder::editable(&forwarder::find(&self.java)?));
         self.scripts.sort();
         self.scripts.dedup();
-        let unheld = debian::unheld();
+        let unheld = debian::to_hold(&self.java);
         self.held.retain(|name| !unheld.contains(name));
         self.held.extend(unheld);
         Ok(())
+    }
+
+    /// Whether the next start runs IronKeeper only if Java's launch script has the forwarder.
+    pub fn needs_forwarder(&self) -> bool {
+        match &self.supervisor {
+            Supervisor::Systemd { drop_in, .. } => !drop_in::replaces(drop_in, "ExecStart"),
+            Supervisor::Script | Supervisor::Other => {
+                forwarder::has_launched(&self.scripts, &self.java)
+            }
+        }
     }
 
     /// The names of the recorded facts that `other` contradicts.
@@ -90,6 +111,14 @@ impl Record {
         let mut names = facts::differences(&self.facts, other);
         names.retain(|name| !self.inherited.contains(name));
         names
+    }
+
+    /// For an unknown supervisor, whose environment cannot be read later.
+    pub fn inherit_unpredicted(&mut self, directory: &Path) -> Result<()> {
+        let predicted = self.java.predict(directory, &Variables::new())?.properties();
+        let names = self.unsaved.iter().filter(|name| !predicted.contains_key(*name));
+        self.inherited.extend(names.map(|name| format!("-D{name}")));
+        Ok(())
     }
 
     /// Updates the facts from today's files. What Java gets of them shows only at its start.
@@ -121,6 +150,7 @@ impl Record {
             ("scripts", Json::list(self.scripts.iter().map(|it| path(it)))),
             ("held", Json::list(self.held.clone())),
             ("inherited", Json::list(self.inherited.clone())),
+            ("unsaved", Json::list(self.unsaved.clone())),
             ("uid", number(java.account.uid)),
             ("gid", number(java.account.gid)),
             ("groups", Json::list(java.account.groups.iter().copied().map(number))),
@@ -180,6 +210,7 @@ impl Record {
             scripts: texts(json.at("scripts"))?.into_iter().map(PathBuf::from).collect(),
             held: texts(json.at("held"))?,
             inherited: texts(json.at("inherited"))?,
+            unsaved: texts(json.at("unsaved"))?,
             java,
             java_drops_create2: json.at("drops_create2").is_true(),
             pid_file: text(json.at("pid_file"))?.into(),

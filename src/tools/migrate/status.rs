@@ -64,6 +64,17 @@ pub fn of_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
     Ok(others.chain([own.clone()]).collect())
 }
 
+/// Whether another member may lose the transactions that need `multi.create2Enabled=false`.
+pub fn has_peer_without_create2(server: &Server) -> Result<bool> {
+    let mut peers = of_members(server)?;
+    let config = &server.setup.config;
+    // This server's release stands for that of a member that is down.
+    if peers.len() >= config.quorum.servers.len() {
+        peers.remove(&config.server_id.unwrap_or_default());
+    }
+    Ok(peers.values().any(|it| it.release.drops_create2_in_multi()))
+}
+
 fn of_member(server: &Server, member: &ServerSpec) -> Option<Status> {
     let config = &server.setup.config;
     let host = member.peer_host();

@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use super::record::{Record, Supervisor};
-use super::{debian, forwarder, release, saved, unit};
+use super::{debian, drop_in, forwarder, release, saved};
 use crate::cli::out;
 use crate::tools::running::{self, Server, Setup};
 
 /// Cleaned up at boot, or after some days.
 const TEMPORARY_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
 
-pub fn print(directory: &Path, record: &Record, server: &Server, mut tasks: Vec<String>) {
+pub fn print(directory: &Path, record: &Record, server: &Server) {
     let home = directory.display();
-    tasks.extend(temporary_data(&server.setup));
-    if debian::is_installed() {
+    let mut tasks = Vec::from_iter(temporary_data(&server.setup));
+    if debian::purge_affects(&record.java, &server.setup) {
         let first = match debian::unheld().join(" ").as_str() {
             "" => String::new(),
             names => format!("Run 'apt-mark hold {names}'. "),
@@ -23,12 +23,17 @@ pub fn print(directory: &Path, record: &Record, server: &Server, mut tasks: Vec<
              {home}/docs/migration.md: purging them deletes the data"
         ));
     }
-    let is_forwarded = forwarder::has_launched(&record.scripts, &record.java);
+    if let Some(unit) = record.supervisor.unit().filter(|_| record.is_legacy) {
+        tasks.push(format!(
+            "Review 'systemctl cat {unit}': its own Exec commands no longer run. If they did more \
+             than control Java, roll back and migrate again, which keeps them"
+        ));
+    }
     match &record.supervisor {
-        Supervisor::Script if !is_forwarded => {
+        Supervisor::Script if !record.needs_forwarder() => {
             tasks.push(format!("Make whatever started Java run {home}/bin/zkServer.sh instead"));
         }
-        Supervisor::Systemd { drop_in, .. } if drop_in.contains(unit::RESTART) => {}
+        Supervisor::Systemd { drop_in, .. } if drop_in.contains(drop_in::RESTART) => {}
         _ => tasks.push(
             "Make sure that something restarts the server if it exits, as it does when a thread \
              hangs"
@@ -42,7 +47,7 @@ pub fn print(directory: &Path, record: &Record, server: &Server, mut tasks: Vec<
         let (file, names) = (saved::path(directory), saved.join(", "));
         tasks.push(format!("From now on, change or remove these in {}: {names}", file.display()));
     }
-    if is_forwarded {
+    if record.needs_forwarder() {
         let scripts =
             Vec::from_iter(record.scripts.iter().map(|it| it.to_string_lossy())).join(", ");
         tasks.push(format!(
@@ -53,6 +58,17 @@ pub fn print(directory: &Path, record: &Record, server: &Server, mut tasks: Vec<
     out!("\n{}", if tasks.is_empty() { "Nothing is left to do." } else { "To do:" });
     tasks.iter().for_each(|task| out!("  - {task}."));
     out!("Operator commands: {home}/bin/ironkeeper --help");
+}
+
+/// What a migration has done before the restart.
+pub fn changes(directory: &Path, record: &Record) -> Vec<String> {
+    let mut changes = vec![format!("installed IronKeeper in {}", directory.display())];
+    let scripts = record.scripts.iter().filter(|it| forwarder::target(it).is_some());
+    changes.extend(scripts.map(|it| format!("added the forwarder to {}", it.display())));
+    let unheld = debian::unheld();
+    let held = record.held.iter().filter(|it| !unheld.contains(it));
+    changes.extend(held.map(|name| format!("put the package {name} on hold")));
+    changes
 }
 
 pub fn temporary_data(setup: &Setup) -> Option<String> {

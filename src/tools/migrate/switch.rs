@@ -6,13 +6,15 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::drop_in::{self, DropIn};
 use super::error::{Context, Error, Refusal, Result};
 use super::record::{Record, Supervisor};
 use super::status::{self, Status};
+use super::unit_file::UnitFile;
 use super::{debian, facts, forwarder, invocation, saved, systemd};
 use crate::cli::{err, out};
-use crate::tools::durable;
 use crate::tools::running::{self, Server};
+use crate::tools::{durable, processes};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a launcher may take to execute the server.
@@ -66,6 +68,8 @@ impl Switch<'_> {
         if let Err(error) = self.keep_logs() {
             err!("{error}");
         }
+        // Java was running without them.
+        self.record.edited.clear();
         self.run(Program::Java).map_err(|error| Error::NotUndone(error.into()))?;
         self.forget()?;
         Err(Error::Undone(Program::Java.name()))
@@ -98,39 +102,88 @@ impl Switch<'_> {
         Err(Error::Undone(Program::IronKeeper.name()))
     }
 
-    /// Restarts IronKeeper with another drop-in, or else with the recorded one again.
-    pub fn change_drop_in(&mut self, unit: String, drop_in: String) -> Result<()> {
-        self.record.read_edits(self.directory)?;
-        self.set_complete(false)?;
-        systemd::stop(&unit)?;
-        let new = Supervisor::Systemd { unit: unit.clone(), drop_in };
-        let old = std::mem::replace(&mut self.record.supervisor, new);
-        let Err(error) = self.run(Program::IronKeeper) else {
-            self.record.is_legacy = false;
-            return self.set_complete(true);
-        };
-        err!("Failed to restore the commands of {unit}: {error}");
-        self.record.supervisor = old;
-        let undone = systemd::stop(&unit).and_then(|()| self.run(Program::IronKeeper));
-        undone.map_err(|error| Error::NotUndone(error.into()))?;
-        self.set_complete(true)?;
-        Err(Error::Undone(Program::IronKeeper.name()))
+    /// Takes over what a rollback must undo of an earlier migration, and the edits made since.
+    pub fn supersede(&mut self, earlier: &Record) -> Result<()> {
+        let record = &mut self.record;
+        if let Some(unit) = earlier.supervisor.unit()
+            && record.supervisor.unit() != Some(unit)
+        {
+            systemd::remove_drop_in(unit)?;
+        }
+        record.scripts.extend_from_slice(&earlier.scripts);
+        record.held.extend_from_slice(&earlier.held);
+        record.survey()?;
+        record.read_edits(self.directory)
+    }
+
+    /// Brings the drop-in of a serving unit up to date, which needs no restart. One that the operator
+    /// has edited stays, and a unit never comes to depend on the forwarder.
+    pub fn update_drop_in(&mut self, server: &Server) -> Result<()> {
+        let Record { supervisor, java, scripts, is_legacy, pid_file, .. } = &mut self.record;
+        let Supervisor::Systemd { unit, drop_in: recorded } = supervisor else { return Ok(()) };
+        let (unit, directory) = (&systemd::show(unit)?, self.directory);
+        let mut text = recorded.clone();
+        if *is_legacy && !text.contains(drop_in::RESTART) {
+            text += &drop_in::forced_restarts(&unit.file);
+        } else if !*is_legacy && systemd::is_in(&server.process, &unit.name) {
+            let scripts = [scripts.clone(), forwarder::find(java)?].concat();
+            let is_independent = |it: &String| drop_in::replaces(it, "ExecStart");
+            let listed = java.account.act(|| processes::listed(pid_file)).at(&*pid_file)?;
+            let pid_file = (listed == Some(server.process.id)).then_some(pid_file.as_path());
+            let may_depend = !is_independent(recorded) || unit.overrides_our_start;
+            let new = DropIn { unit, java, directory, pid_file }.text(&scripts);
+            let start = |text: &str| UnitFile::parse(text).last("ExecStart").map(str::to_owned);
+            let has_own_start = unit.file.last("ExecStart").is_some();
+            if !may_depend && has_own_start && new.as_deref().and_then(start) != start(recorded) {
+                out!(
+                    "Warning: The ExecStart of {} has changed, but the server keeps reading {}. \
+                     To use another file or script, roll back and migrate again",
+                    unit.name,
+                    server.setup.config_file().display()
+                );
+            }
+            text = new.filter(|it| may_depend || is_independent(it)).unwrap_or(text);
+        }
+        let path = systemd::drop_in_path(&unit.name);
+        match fs::read_to_string(&path) {
+            Ok(found) if found != *recorded && found != text => {
+                out!("Keeping your changes of {}", path.display());
+                return Ok(());
+            }
+            Ok(_) if text == *recorded => return Ok(()),
+            _ => systemd::add_drop_in(&unit.name, &text, directory)?,
+        }
+        out!("Updated {}", path.display());
+        *recorded = text;
+        self.record.save(directory)
     }
 
     /// Makes Java's launch scripts run IronKeeper, and keeps apt from removing them.
     pub fn add_forwarders(&self) -> Result<()> {
         for script in &self.record.scripts {
-            if forwarder::add(script, self.directory, &self.record.config)? {
-                out!("Added the forwarder to {}", script.display());
+            match forwarder::add(script, self.directory, &self.record.config) {
+                Ok(true) => out!("Added the forwarder to {}", script.display()),
+                Ok(false) => {}
+                Err(error) if self.record.needs_forwarder() => return Err(error),
+                Err(error) => err!("Warning: This script still starts Java. {error}"),
             }
         }
         // Another program may have dpkg's lock. The summary then asks the operator.
-        _ = debian::mark("hold", &debian::unheld());
-        Ok(())
+        _ = debian::mark("hold", &debian::to_hold(&self.record.java));
+        self.list_required_forwarders()
+    }
+
+    pub fn list_required_forwarders(&self) -> Result<()> {
+        match self.record.needs_forwarder() {
+            true => forwarder::require(&self.record.java, self.directory),
+            false => forwarder::require_none(self.directory),
+        }
     }
 
     fn remove_forwarders(&self) -> Result<()> {
-        self.record.scripts.iter().try_for_each(|it| forwarder::remove(it, self.directory))
+        forwarder::require_none(self.directory)?;
+        let mut edited = self.record.scripts.iter().filter(|it| forwarder::target(it).is_some());
+        edited.try_for_each(|it| forwarder::remove(it, self.directory))
     }
 
     /// Leaves to the supervisor the properties that it was seen to supply.
@@ -208,6 +261,10 @@ impl Switch<'_> {
         }
         // Apache's script refuses to start if any process has the ID in a stale file.
         _ = self.record.java.account.act(|| fs::remove_file(&self.record.pid_file));
+        // Debian's ignores a file that root does not own, which the drop-in of 0.5.0 leaves behind.
+        if drop_in.contains(debian::PID_FILE) {
+            _ = self.record.java.account.act(|| fs::remove_file(debian::PID_FILE));
+        }
         systemd::start(unit)
     }
 

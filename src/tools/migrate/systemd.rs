@@ -5,14 +5,17 @@ use std::process::Command;
 use std::{fs, iter};
 
 use super::error::{Context, Error, Obstacle, Refusal, Result};
-use super::invocation;
 use super::unit::{self, Unit};
+use super::unit_file::UnitFile;
+use super::{drop_in, invocation};
 use crate::storage::disk::{self, Disk, RealDisk};
 use crate::tools::durable;
 use crate::tools::processes::{self, Process};
 use crate::tools::running::{Server, Variables};
 
 const PATH: &str = "/usr/bin:/bin";
+/// Drop-ins apply in the order of their names.
+const DROP_IN: &str = "zz-ironkeeper.conf";
 /// Otherwise systemd would also stop the units that require this one, such as a Kafka broker's.
 const ONLY_THIS_UNIT: &str = "--job-mode=ignore-dependencies";
 
@@ -31,7 +34,18 @@ fn systemctl(arguments: &[&str]) -> Result<String> {
 }
 
 pub fn show(name: &str) -> Result<Unit> {
-    Ok(Unit { name: name.into(), properties: systemctl(&["show", "--", name])? })
+    let properties = systemctl(&["show", "--", name])?;
+    let unit = Unit { name: name.into(), properties, ..Unit::default() };
+    let drop_ins = || unit.get("DropInPaths").split(' ').map(Path::new);
+    let all = iter::once(Path::new(unit.get("FragmentPath"))).chain(drop_ins());
+    let file = read(all.filter(|it| !it.ends_with(DROP_IN)));
+    let later = read(drop_ins().filter(|it| it.file_name().is_some_and(|name| name > DROP_IN)));
+    Ok(Unit { file, overrides_our_start: !later.list("ExecStart").is_empty(), ..unit })
+}
+
+fn read<'a>(files: impl Iterator<Item = &'a Path>) -> UnitFile {
+    let bytes = Vec::from_iter(files.flat_map(fs::read)).join(&b"\n\n"[..]);
+    UnitFile::parse(&String::from_utf8_lossy(&bytes))
 }
 
 /// The variables that the unit would set now.
@@ -60,7 +74,7 @@ pub fn is_in(process: &Process, unit: &str) -> bool {
 }
 
 /// A user can name a control group of its own after any unit, so systemd must confirm the path.
-pub fn membership(server: &Process) -> Result<Membership> {
+pub fn membership(server: &Process, migrated_unit: Option<&str>) -> Result<Membership> {
     if !Path::new("/run/systemd/system").exists() {
         return Ok(Membership::None);
     }
@@ -72,7 +86,8 @@ pub fn membership(server: &Process) -> Result<Membership> {
     if unit.get("ControlGroup") != group {
         return Ok(Membership::Shared(Obstacle::UserUnit(name.into())));
     }
-    if unit.get("NeedDaemonReload") == "yes" || drop_in_path(name).exists() {
+    let is_recorded = migrated_unit == Some(name);
+    if !is_recorded && (unit.get("NeedDaemonReload") == "yes" || drop_in_path(name).exists()) {
         return Err(Refusal::UnitChanged(name.into()).into());
     }
     let is_inside = |it: &Process| control_group(it).is_some_and(|it| it == group);
@@ -96,9 +111,8 @@ pub fn stops_all_servers(unit: &Unit) -> bool {
     unit.command("ExecStop").contains("zookeeper-server-stop") && Server::all().count() > 1
 }
 
-/// Drop-ins apply in the order of their names.
 pub fn drop_in_path(unit: &str) -> PathBuf {
-    format!("/etc/systemd/system/{unit}.d/zz-ironkeeper.conf").into()
+    format!("/etc/systemd/system/{unit}.d/{DROP_IN}").into()
 }
 
 pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
@@ -107,8 +121,10 @@ pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
     RealDisk.create_dir_all(dir).at(dir)?;
     durable::replace(&path, 0o644, None, text.as_bytes()).at(&path)?;
     systemctl(&["daemon-reload"])?;
-    let command = unit::start_command(directory);
-    match !text.contains(&command) || show(unit)?.get("ExecStart").contains(&command) {
+    let installation = directory.to_string_lossy();
+    match !drop_in::replaces(text, "ExecStart")
+        || show(unit)?.get("ExecStart").contains(&*installation)
+    {
         true => Ok(()),
         false => Err(Error::Overridden { unit: unit.into() }),
     }

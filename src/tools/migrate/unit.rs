@@ -1,39 +1,24 @@
-//! Interprets the properties of a systemd unit, and composes the drop-in for it. Pure.
+//! Interprets the properties of a systemd unit. Pure.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::debian;
 use super::error::Obstacle;
-use super::invocation::Invocation;
+use super::unit_file::UnitFile;
 use crate::config::jvm_options::split_argfile;
-use crate::tools::install::launcher;
 use crate::tools::running::Variables;
 
-/// What may stand between a unit and its server without being a supervisor.
-const WRAPPERS: [&str; 6] = ["sh", "bash", "dash", "su", "runuser", "sudo"];
-/// What `ExecStart` may run that does nothing but start the JVM.
-const JVM_COMMANDS: [&str; 3] = ["java", "kafka-run-class.sh", "kafka-run-class"];
-/// The server exits with this code if a thread hangs, whereas Java keeps running.
-pub const RESTART: &str = "RestartForceExitStatus=1\n";
+const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
+pub const USER_SWITCHES: [&str; 3] = ["su", "runuser", "sudo"];
 
-/// How a unit starts the server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Start {
-    /// Through a launch script with a forwarder, so its commands stay.
-    Forwarded,
-    Jvm,
-    DebiansInitScript,
-}
-
+#[derive(Default)]
 pub struct Unit {
     pub name: String,
     /// The output of `systemctl show`.
     pub properties: String,
-}
-
-pub fn start_command(directory: &Path) -> String {
-    let (script, config) = (directory.join("bin/zkServer.sh"), directory.join(launcher::DIR));
-    format!("{} --config {} start-foreground", script.display(), config.display())
+    /// Its files, without our drop-in.
+    pub file: UnitFile,
+    /// A drop-in that applies after ours sets `ExecStart`.
+    pub overrides_our_start: bool,
 }
 
 impl Unit {
@@ -48,7 +33,9 @@ impl Unit {
     /// Why a restart would affect more than the server. `ancestors` are the programs of the
     /// server's ancestors within the unit, and `others` counts the unit's remaining processes.
     pub fn obstacle(&self, ancestors: &[PathBuf], others: usize) -> Option<Obstacle> {
-        let is_wrapper = |program: &PathBuf| WRAPPERS.iter().any(|it| program.ends_with(it));
+        // These may stand between a unit and its server without being a supervisor.
+        let is_wrapper =
+            |program: &PathBuf| SHELLS.iter().chain(&USER_SWITCHES).any(|it| program.ends_with(it));
         // Otherwise the server may be a leftover of a script such as rc.local.
         let is_managed = self.get("MainPID") != "0" || !self.get("ExecStop").is_empty();
         let has_one_command = self.all("ExecStart").count() == 1;
@@ -69,17 +56,9 @@ impl Unit {
         rest.rsplit_once(" ; ignore_errors=").unwrap_or_default().0
     }
 
-    /// `None` for a command of the operator's own that reaches no forwarder.
-    pub fn start(&self, is_forwarded: bool, has_debians_script: bool) -> Option<Start> {
-        let mut words = self.command("ExecStart").split(' ').map(Path::new);
-        let program = words.find(|it| !it.ends_with("env"))?;
-        if JVM_COMMANDS.iter().any(|it| program.ends_with(it)) && self.get("Type") != "forking" {
-            Some(Start::Jvm)
-        } else if has_debians_script && program == Path::new(debian::INIT_SCRIPT) {
-            Some(Start::DebiansInitScript)
-        } else {
-            is_forwarded.then_some(Start::Forwarded)
-        }
+    /// What `%i` stands for in a template.
+    pub fn instance(&self) -> &str {
+        self.name.trim_end_matches(".service").split_once('@').unwrap_or_default().1
     }
 
     pub fn environment_files(&self) -> Vec<PathBuf> {
@@ -117,53 +96,6 @@ impl Unit {
         let names = names.map(|name| name.trim_matches(['{', '}'])).filter(|it| is_name(it));
         names.filter(holds_options).map(str::to_owned).collect()
     }
-
-    pub fn drop_in(&self, start: Start, directory: &Path, java: &Invocation) -> String {
-        let service = match start {
-            Start::Forwarded => self.restart_setting().into(),
-            Start::Jvm => format!(
-                "ExecStart=\nExecStart={}\n{}",
-                start_command(directory),
-                self.restart_setting()
-            ),
-            Start::DebiansInitScript => debian_settings(directory, java),
-        };
-        format!(
-            "# Written by 'ironkeeper migrate'. 'ironkeeper migrate --rollback' removes it.\n\
-             [Unit]\nRequiresMountsFor={}\n\n[Service]\n{service}",
-            directory.display()
-        )
-    }
-
-    /// systemd restarts only a main process that it knows. An init script's unit has none.
-    fn restart_setting(&self) -> &'static str {
-        let is_tracked = match self.get("Type") {
-            "oneshot" => false,
-            "forking" if self.get("PIDFile").is_empty() && self.get("GuessMainPID") == "no" => {
-                false
-            }
-            _ => self.get("MainPID") != "0",
-        };
-        if is_tracked { RESTART } else { "" }
-    }
-}
-
-/// Does what Debian's init script does, which calls no launch script.
-fn debian_settings(directory: &Path, java: &Invocation) -> String {
-    let Invocation { account, open_files, umask, .. } = java;
-    let groups = Vec::from_iter(account.groups.iter().map(u32::to_string)).join(" ");
-    format!(
-        "Type=simple\nPIDFile=\nRemainAfterExit=no\nKillMode=control-group\n\
-         RuntimeDirectory=zookeeper\nRuntimeDirectoryPreserve=yes\n\
-         Environment=ZOOPIDFILE=/run/zookeeper/zookeeper.pid\n\
-         ExecStop=\nExecStart=\n\
-         ExecStart=/bin/sh -c 'rm -f $$ZOOPIDFILE; echo $$$$ > $$ZOOPIDFILE; exec {}'\n\
-         User={}\nGroup={}\nSupplementaryGroups={groups}\nPermissionsStartOnly=yes\n\
-         LimitNOFILE={open_files}\nUMask={umask:04o}\n{RESTART}",
-        start_command(directory),
-        account.uid,
-        account.gid
-    )
 }
 
 /// `entries` are those of `Environment`, and `files` the contents of the environment files.
@@ -249,7 +181,7 @@ mod tests {
     use super::*;
 
     fn unit(properties: &str) -> Unit {
-        Unit { name: "a.service".into(), properties: properties.into() }
+        Unit { name: "a.service".into(), properties: properties.into(), ..Unit::default() }
     }
 
     #[test]
@@ -284,27 +216,5 @@ mod tests {
         assert_eq!(unit("Environment=A=-Xmx1g -Da=b").shown_environment(), None);
         let output = br#"as 2 "A=-Xmx1g -Da=\"b\\" "B=\303\251\t""#;
         assert_eq!(parse_strings(output).unwrap(), ["A=-Xmx1g -Da=\"b\\", "B=\u{e9}\t"]);
-    }
-
-    #[test]
-    fn only_a_known_command_is_replaced() {
-        for (command, is_forwarded, is_stock, expected) in [
-            ("/usr/bin/env java Main", true, false, Some(Start::Jvm)),
-            ("/bin/sh -c mount /data; java Main", false, true, None),
-            ("/usr/local/bin/run-zookeeper", true, true, Some(Start::Forwarded)),
-            ("/etc/init.d/zookeeper start", false, true, Some(Start::DebiansInitScript)),
-            ("/etc/init.d/zookeeper start", false, false, None),
-        ] {
-            let unit = unit(&format!("ExecStart={{ argv[]={command} ; ignore_errors=no }}"));
-            assert_eq!(unit.start(is_forwarded, is_stock), expected, "{command}");
-        }
-    }
-
-    #[test]
-    fn a_restart_is_forced_only_where_systemd_supports_it() {
-        let settings = |it| unit(it).restart_setting();
-        assert_eq!(settings("Type=forking\nMainPID=7"), RESTART);
-        assert_eq!(settings("Type=forking\nGuessMainPID=no"), "");
-        assert_eq!(settings("Type=oneshot"), "");
     }
 }

@@ -3,6 +3,7 @@ and after it, or Java is still serving."""
 
 import contextlib
 import random
+import re
 import shutil
 
 import pytest
@@ -13,8 +14,8 @@ from harness import ensembles, releases, tree, zk
 from harness.admin_server import digest
 from harness.certificates import CertificateAuthority
 from harness.client_tls import NETTY
-from harness.java_hosts import APACHE, KAFKA, LAYOUTS, START, JavaHost, Layout
-from harness.machines import Machine, run_page
+from harness.java_hosts import APACHE, DROP_IN, KAFKA, LAYOUTS, SAVED, START, Layout
+from harness.machines import run_page
 
 pytestmark = [pytest.mark.usefixtures("only_ours"), pytest.mark.timeout(900)]
 alone = pytest.mark.parametrize("size", [1], indirect=True)
@@ -28,21 +29,13 @@ SASL = (
     "-Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider "
     f"-Dzookeeper.sessionRequireClientSASLAuth=true -Dzookeeper.ssl.keyStore.password={SECRET}"
 )
-DROP_IN = "/etc/systemd/system/zookeeper.service.d/zz-ironkeeper.conf"
-SAVED = "/opt/ironkeeper/etc/adopted/saved.options"
 RESTART = f"{START} restart"
 PID_FILE = "/opt/java/data/zookeeper_server.pid"
 
 
 @pytest.fixture
-def release(lab):
-    """The program is all that `migrate` needs of a release."""
-    return [shutil.copy(zk.binary(), lab.directory / "ironkeeper")]
-
-
-@pytest.fixture
-def new_host(machines, network):
-    return lambda layout, n=1: JavaHost(machines[f"zoo{n}"], network.servers[n - 1].ip, layout)
+def release(program_alone):
+    return program_alone
 
 
 @contextlib.contextmanager
@@ -194,18 +187,8 @@ def test_a_session_secret_prevents_both_directions(new_host):
 
 @pytest.mark.long
 @alone
-def test_debians_package(debian_packages, lab, new_host, machines, network):
-    for file in debian_packages:
-        shutil.copy(file, lab.directory / "shared/zoo1/root")
-    host = new_host(Layout("", "Debian's", "", "/etc/default/zookeeper", "JAVA_OPTS"))
-    host.machine.run("""rm -f /var/lib/man-db/auto-update; userdel zookeeper
-        chmod 755 /opt/java/conf
-        dpkg --force-depends,unsafe-io --install zookeeper*.deb
-        cd /etc/zookeeper
-        cp -a conf_example active
-        echo 1 > active/myid
-        printf '%s\\n' dataDir=/var/lib/zookeeper clientPort=2181 > active/zoo.cfg
-        update-alternatives --install $PWD/conf zookeeper-conf $PWD/active 50""")
+def test_debians_package(debian_host, machines, cut_power):
+    host = debian_host
     host.machine.write("/opt/java/conf/jaas.conf", JAAS)
     host.set_options(SASL)
     host.start()
@@ -221,7 +204,7 @@ def test_debians_package(debian_packages, lab, new_host, machines, network):
     host.start()
     assert_refused(host, "Java may lose", "--rollback --allow-downtime", "ironkeeper")
     remove_java(machines, "Debian's packages")
-    cut_power(host, machines, network, lab)
+    cut_power(host)
     host.machine.run("systemctl is-enabled zookeeper; systemctl start zookeeper")
     assert host.machine.run("cat /var/lib/zookeeper/myid") == "1\n"
     assert write_and_count(host) == 5
@@ -235,12 +218,12 @@ def remove_java(machines, section):
 
 @pytest.mark.long
 @alone
-def test_the_removal_of_apaches_tarball(new_host, machines, network, lab):
+def test_the_removal_of_apaches_tarball(new_host, machines, cut_power):
     host = serving(new_host(LAYOUTS["forking"]))
     host.migrate()
     host.machine.run("ln -s java /opt/apache-zookeeper-3.9.5-bin")
     remove_java(machines, "Apache's tarball")
-    cut_power(host, machines, network, lab)
+    cut_power(host)
     assert write_and_count(host) == 2
     assert "not migrated" in host.machine.run(f"! {START} stop other.cfg")
     assert_refused(host, "Java has been removed", "--rollback --allow-downtime", "ironkeeper")
@@ -335,7 +318,7 @@ def test_paired_commands_of_a_unit_remain(new_host, setting):
     simple = LAYOUTS["simple"]
     commands = f"{setting}=+mkdir /run/held\nExecStopPost=+rmdir /run/held\nExecReload=echo a b"
     host = serving(new_host(Layout(simple.script, f"{simple.service}\n{commands}")))
-    assert "Replacing" not in host.migrate()
+    assert re.findall(r"Replacing in .*: (\w+)=", host.migrate()) == ["ExecStart"]
     host.machine.run("systemctl reload zookeeper")
     host.machine.run("systemctl restart zookeeper; test -d /run/held")
     host.wait("ironkeeper")
@@ -444,18 +427,11 @@ def test_one_of_several_servers_is_chosen(new_host):
     assert write_and_count(host) == 2
 
 
-def cut_power(host, machines, network, lab):
-    name, names = host.machine.name, host.machine.run("cat /etc/hosts")
-    machines.pop(name).close()
-    server = network.servers[int(name.removeprefix("zoo")) - 1]
-    host.machine = machines[name] = Machine(name, server, lab.directory, names)
-
-
 @pytest.mark.long
 @alone
 @pytest.mark.parametrize("verb", ["stop", "daemon-reload", "start"])
 @pytest.mark.parametrize("reboots", [False, True])
-def test_an_interrupted_switch_is_repeated(new_host, machines, network, lab, verb, reboots):
+def test_an_interrupted_switch_is_repeated(new_host, cut_power, verb, reboots):
     host = serving(new_host(LAYOUTS["runuser"]))
     host.machine.run("cp /usr/bin/systemctl /root/")
     kill = f'[ "$1" != {verb} ] || ! rm /run/kill 2> /dev/null || kill -KILL $PPID'
@@ -464,7 +440,7 @@ def test_an_interrupted_switch_is_repeated(new_host, machines, network, lab, ver
         host.machine.run("touch /run/kill")
         command(code=137)
         if reboots:
-            cut_power(host, machines, network, lab)
+            cut_power(host)
         command()
         host.wait(program)
         assert write_and_count(host) == count
@@ -472,14 +448,14 @@ def test_an_interrupted_switch_is_repeated(new_host, machines, network, lab, ver
 
 @pytest.mark.long
 @alone
-def test_a_server_started_in_roots_home_returns_after_a_reboot(new_host, machines, network, lab):
+def test_a_server_started_in_roots_home_returns_after_a_reboot(new_host, cut_power):
     host = new_host(LAYOUTS["script"])
     host.install("dataDir=/opt/java/data", "-XX:+UsePerfData")
     host.start(f"{START} start")
     host.wait("java")
     assert write_and_count(host) == 1
     assert "Working directory: /\n" in host.migrate()
-    cut_power(host, machines, network, lab)
+    cut_power(host)
     host.roll_back()
     assert write_and_count(host) == 2
 
@@ -492,7 +468,7 @@ def java_release(request):
 
 
 @pytest.mark.long
-def test_an_ensemble_under_load_loses_no_write(java_release, new_host, machines, network, lab):
+def test_an_ensemble_under_load_loses_no_write(java_release, new_host, network, cut_power):
     version = java_release
     hosts = [new_host(LAYOUTS[it], n) for n, it in enumerate(["simple", "forking", "kafka"], 1)]
     settings = "initLimit=20\nsyncLimit=10\n"
@@ -532,7 +508,7 @@ def test_an_ensemble_under_load_loses_no_write(java_release, new_host, machines,
         ):
             for host in sorted(hosts, key=lambda it: it.mode() == "leader"):
                 if options is None:
-                    cut_power(host, machines, network, lab)
+                    cut_power(host)
                 else:
                     host.migrate(options)
                 host.wait(program)
@@ -703,8 +679,9 @@ def test_a_migration_by_0_4_0(new_host, lab, is_completed):
     assert_an_upgrade_names_the_right_directory(host)
     if is_completed:
         pid = host.wait("ironkeeper")
-        assert "with --allow-downtime" in host.migrate("")
+        assert "roll back and migrate again" in host.migrate("")
         assert host.wait("ironkeeper") == pid
+        host.roll_back()
         host.migrate()
         assert_the_wrapper_applies(host)
     host.roll_back()
@@ -716,7 +693,10 @@ def test_a_migration_by_0_4_0(new_host, lab, is_completed):
 @pytest.mark.long
 @alone
 @pytest.mark.parametrize("migrated_by", ["old", "both", "new"])
-def test_a_migrated_host_changes_to_the_last_release_and_back(new_host, lab, migrated_by):
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+def test_a_migrated_host_changes_to_an_earlier_release_and_back(
+    new_host, lab, version, migrated_by
+):
     def assert_serves_after_install(program, writes):
         run(f"{program} install /opt/ironkeeper")
         host.start()
@@ -724,7 +704,7 @@ def test_a_migrated_host_changes_to_the_last_release_and_back(new_host, lab, mig
         assert answers_ruok(host)
         assert write_and_count(host) == writes
 
-    shutil.copy(releases.binary(releases.LAST), lab.directory / "shared/old")
+    shutil.copy(releases.binary(releases.COMMITS[version]), lab.directory / "shared/old")
     old, new = "/mnt/old", "/root/unpacked/ironkeeper"
     host = serving_through_a_wrapper(new_host)
     run = host.machine.run
@@ -746,7 +726,8 @@ def test_a_migrated_host_changes_to_the_last_release_and_back(new_host, lab, mig
 def test_the_operator_restarts_under_another_supervisor(new_host):
     service = f"User=zookeeper\nExecStart=timeout 1h {START} start-foreground"
     host = serving(new_host(Layout(APACHE, service)))
-    assert_refused(host, "also runs other programs")
+    output = assert_refused(host, "also runs other programs")
+    assert "; added the forwarder to /opt/java-1.0/bin/zkServer.sh" in output
     host.start()
     host.wait("ironkeeper")
     assert "Migrated" in host.migrate()
