@@ -8,6 +8,7 @@ use crate::world::{MS, World};
 use crate::{checked, trace};
 
 const PLAIN: Style = Style { wildcard: false, reconfig_enabled: false };
+const RECONFIG: Style = Style { reconfig_enabled: true, ..PLAIN };
 const WILDCARD: Style = Style { wildcard: true, ..PLAIN };
 
 /// Runs a procedure on three voters, with frequent and with rare snapshots.
@@ -83,21 +84,25 @@ fn the_disk_of_a_cloned_ensemble_has_no_vote_after_a_standalone_run() {
     });
 }
 
+fn restart_during_failback_from(operator: &mut Operator, lines: &Lines) {
+    let original = operator.lines();
+    operator.continue_as(lines, None);
+    operator.let_snapshots_finish();
+    operator.stop(&[3]);
+    operator.configure(&[3], &original);
+    // The survivor records its peer's membership, but cannot serve with it.
+    operator.world.knobs.environment.closed_quorum_port = Some(2);
+    operator.start(&[1, 3]);
+    operator.world.wait(500 * MS);
+    operator.kill(&[1, 3]);
+    operator.world.knobs.environment.closed_quorum_port = None;
+    operator.serve_from(&[3]);
+}
+
 #[test]
 fn a_renamed_survivor_may_restart_during_its_failback() {
-    run(Style { reconfig_enabled: true, ..PLAIN }, None, |it| {
-        let original = it.lines();
-        it.continue_as(&Lines { uses_names: true, ..Lines::of(&[3]) }, None);
-        it.stop(&[3]);
-        it.configure(&[3], &original);
-        // It records its peer's membership, but cannot serve with it.
-        it.world.knobs.environment.closed_quorum_port = Some(2);
-        it.start(&[1, 3]);
-        it.world.wait(500 * MS);
-        it.kill(&[1, 3]);
-        it.world.knobs.environment.closed_quorum_port = None;
-        it.serve_from(&[3]);
-    });
+    let lines = Lines { uses_names: true, ..Lines::of(&[3]) };
+    run(RECONFIG, None, |it| restart_during_failback_from(it, &lines));
 }
 
 /// The procedure passes with the manual's step, and only with it.
@@ -139,13 +144,20 @@ fn a_leader_that_was_cut_off_needs_its_data_copied() {
 
 #[test]
 fn an_edit_with_reconfig_enabled_needs_all_servers_stopped() {
-    let style = Style { reconfig_enabled: true, ..PLAIN };
-    assert_limit(Limit::RunningServerUndoesEdit, style, "no service", |it| {
+    assert_limit(Limit::RunningServerUndoesEdit, RECONFIG, "no service", |it| {
         it.stop(&[3]);
         it.apply(&Lines::of(&[1, 2, 4]), &[1, 2], &[4], true);
         it.kill(&[1]);
         it.check(&[2, 4]);
         it.serve(&[1]);
+    });
+}
+
+#[test]
+fn a_survivor_that_restarts_during_its_failback_needs_a_snapshot() {
+    assert_limit(Limit::SurvivorHasNoSnapshot, RECONFIG, "lost writes", |it| {
+        it.world.knobs.snap_delay = 10_000 * MS;
+        restart_during_failback_from(it, &Lines::of(&[3]));
     });
 }
 
