@@ -359,14 +359,17 @@ def released_chart(tmp_path, version):
     docker("image", "rm", "--force", f"{IMAGE}:released")
 
 
-@pytest.mark.parametrize("version", ["0.3.0", releases.RELEASES[-1].version])
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", releases.RELEASES[-1].version])
 def test_upgrade_from_the_release_and_back_under_load(released_chart, release, version):
     def runs_the_release():
         release.wait_voters(3)
         writer.progress()
         commands = (f"kubectl exec {name} -- ironkeeper --version" for name in release.names)
-        return [version in release.shell(command) for command in commands]
+        return [released in release.shell(command) for command in commands]
 
+    # The whole line, since the version number stays the same until the next release is prepared.
+    # The lines then differ in that the release is built without TLS.
+    released = run(releases.binary(releases.COMMITS[version]), "--version").strip()
     install = INSTALL.replace("conf/kubernetes", str(released_chart))
     release.shell(f"{install} --set image.tag=released")
     writer = release.writer()
