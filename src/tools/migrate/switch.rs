@@ -116,8 +116,8 @@ impl Switch<'_> {
         record.read_edits(self.directory)
     }
 
-    /// Brings the drop-in of a serving unit up to date, which needs no restart. One that the operator
-    /// has edited stays, and a unit never comes to depend on the forwarder.
+    /// Brings the drop-in of a serving unit up to date, which needs no restart. One that the
+    /// operator has edited stays, and a unit never comes to depend on the forwarder.
     pub fn update_drop_in(&mut self, server: &Server) -> Result<()> {
         let Record { supervisor, java, scripts, is_legacy, pid_file, .. } = &mut self.record;
         let Supervisor::Systemd { unit, drop_in: recorded } = supervisor else { return Ok(()) };
