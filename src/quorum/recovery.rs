@@ -160,6 +160,7 @@ impl Recovery {
             voters: config.participants().map(|server| server.id).collect(),
             committed: config.to_string(),
             proposed: std::mem::take(&mut self.state.proposed),
+            served: config.to_string(),
             history: std::mem::take(&mut self.state.history),
             config_version: config.version,
             config_epoch: self.state.config_epoch,

@@ -60,6 +60,7 @@ pub(super) struct RoleIdentities {
 
 /// The memberships in a server's data.
 pub(super) struct Recorded {
+    last_served: Option<QuorumConfig>,
     in_member_state: Vec<QuorumConfig>,
     in_tree: Option<QuorumConfig>,
 }
@@ -72,6 +73,7 @@ impl Recorded {
         let committed = parse(&state.committed);
         let proposed = parse(&state.proposed).filter(|_| committed.is_some());
         Self {
+            last_served: parse(&state.served),
             in_member_state: committed.into_iter().chain(proposed).collect(),
             in_tree: published.and_then(|data| parse(str::from_utf8(data).ok()?)),
         }
@@ -164,6 +166,7 @@ impl IdentityTracker {
         if let Some(stored) = self.stored {
             served.extend(&recorded.in_tree);
             served.retain(|it| location(it, self.own().sid).checksum == stored.location.checksum);
+            served.extend(&recorded.last_served);
         }
         served
     }

@@ -121,10 +121,6 @@ impl Process {
         }
     }
 
-    pub fn is_writing_snapshot(&self) -> bool {
-        self.snapshot.is_some()
-    }
-
     pub fn is_replaceable_leader(&self) -> bool {
         internals::is_replaceable_leader(self.driver.as_ref().expect("no batch").replica())
     }

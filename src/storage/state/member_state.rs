@@ -56,6 +56,9 @@ pub struct MemberState {
     /// Copies of the dynamic configuration and of a pending one; empty if there is none.
     pub(crate) committed: String,
     pub(crate) proposed: String,
+    /// The configuration under which it last served; empty if that is unknown. `committed` can be
+    /// one that it has only heard of.
+    pub(crate) served: String,
     pub(crate) history: MembershipHistory,
     /// The next epoch must be greater than this; 0 unless history was rolled back on purpose.
     pub(crate) epoch_floor: i64,
@@ -149,14 +152,15 @@ impl MemberState {
         let body = format!(
             "condition={}\nvoters={}\nconfigVersion={config_version}\nepochFloor={epoch_floor}\n\
              damagedAt={damaged_at}\nalert={alert}\nscope={scope}\nconfigEpoch={}\n\
-             foreignEpoch={}\ncommitted={}\nproposed={}\nhistory={}\n",
+             foreignEpoch={}\ncommitted={}\nproposed={}\nhistory={}\nserved={}\n",
             condition.name(),
             voters.join(","),
             self.config_epoch,
             self.foreign_epoch,
             self.committed.replace('\n', "\t"),
             self.proposed.replace('\n', "\t"),
-            self.history
+            self.history,
+            self.served.replace('\n', "\t"),
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
         let path = layout.snap_dir().join(FILE_NAME);
@@ -182,6 +186,7 @@ impl MemberState {
             alert: field("alert")?.into(),
             committed: field("committed").unwrap_or_default().replace('\t', "\n"),
             proposed: field("proposed").unwrap_or_default().replace('\t', "\n"),
+            served: field("served").unwrap_or_default().replace('\t', "\n"),
             ..Self::default()
         };
         if let Some(history) = field("history") {

@@ -19,9 +19,6 @@ pub enum Limit {
     /// With `reconfigEnabled`, a running server passes its membership on, which undoes an edit.
     /// The operator stops all servers before starting one with other lines.
     RunningServerUndoesEdit,
-    /// With `reconfigEnabled`, a survivor that restarts during its failback counts as a clone,
-    /// unless a snapshot has its last lines. The operator lets that snapshot finish.
-    SurvivorHasNoSnapshot,
     /// A clone ran standalone, or `0.0.0.0` hides its address. The operator makes sure that no
     /// member starts on its disk.
     CloneCountsAsSurvivor,
@@ -36,14 +33,6 @@ impl Operator {
 
     pub(super) fn may_mix_lines(&mut self) -> bool {
         !(self.style.reconfig_enabled && self.heeds(Limit::RunningServerUndoesEdit))
-    }
-
-    pub(super) fn let_snapshots_finish(&mut self) {
-        if self.style.reconfig_enabled && self.heeds(Limit::SurvivorHasNoSnapshot) {
-            self.wait_until(|w| {
-                w.servers.iter().flat_map(|it| &it.process).all(|p| !p.is_writing_snapshot())
-            });
-        }
     }
 
     /// The manual's rule for data that last served on `host`, and now starts with `lines`.

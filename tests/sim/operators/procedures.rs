@@ -160,7 +160,6 @@ impl Operator {
     /// The failed hosts return with the data that they had.
     pub(super) fn fail_back(&mut self, survivor: Host, original: &Lines, was_cut_off: bool) {
         self.world.coverage.failbacks += 1;
-        self.let_snapshots_finish();
         let served = self.lines();
         let home = original.host_with_id_of(survivor).expect("an original member");
         let returning = without(&without(&original.hosts(), &served.hosts()), &[home]);

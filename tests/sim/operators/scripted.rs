@@ -87,7 +87,6 @@ fn the_disk_of_a_cloned_ensemble_has_no_vote_after_a_standalone_run() {
 fn restart_during_failback_from(operator: &mut Operator, lines: &Lines) {
     let original = operator.lines();
     operator.continue_as(lines, None);
-    operator.let_snapshots_finish();
     operator.stop(&[3]);
     operator.configure(&[3], &original);
     // The survivor records its peer's membership, but cannot serve with it.
@@ -103,6 +102,27 @@ fn restart_during_failback_from(operator: &mut Operator, lines: &Lines) {
 fn a_renamed_survivor_may_restart_during_its_failback() {
     let lines = Lines { uses_names: true, ..Lines::of(&[3]) };
     run(RECONFIG, None, |it| restart_during_failback_from(it, &lines));
+}
+
+#[test]
+fn a_survivor_without_a_recent_snapshot_may_restart_during_its_failback() {
+    run(RECONFIG, None, |it| {
+        it.world.knobs.snap_delay = 10_000 * MS;
+        restart_during_failback_from(it, &Lines::of(&[3]));
+    });
+}
+
+#[test]
+fn a_survivor_without_a_recent_snapshot_may_be_recovered_for_its_failback() {
+    run(PLAIN, None, |it| {
+        it.world.knobs.snap_delay = 10_000 * MS;
+        let original = it.lines();
+        it.continue_as(&Lines::of(&[3]), None);
+        it.stop(&[3]);
+        it.configure(&[3], &original);
+        it.world.servers[2].accept_loss();
+        it.serve_from(&[3]);
+    });
 }
 
 /// The procedure passes with the manual's step, and only with it.
@@ -150,14 +170,6 @@ fn an_edit_with_reconfig_enabled_needs_all_servers_stopped() {
         it.kill(&[1]);
         it.check(&[2, 4]);
         it.serve(&[1]);
-    });
-}
-
-#[test]
-fn a_survivor_that_restarts_during_its_failback_needs_a_snapshot() {
-    assert_limit(Limit::SurvivorHasNoSnapshot, RECONFIG, "lost writes", |it| {
-        it.world.knobs.snap_delay = 10_000 * MS;
-        restart_during_failback_from(it, &Lines::of(&[3]));
     });
 }
 
