@@ -29,7 +29,9 @@ groups:
         annotations:
           summary: A recovery has not finished. The status page gives the reason
       - alert: IronKeeperNoLeader
+        # A server that waits for its disk gives no verdict. The second part is for when all do.
         expr: ironkeeper_alert{check="no_leader"} == 1
+          or on (job, namespace) min by (job, namespace) (without_leader_seconds) > 5
         for: 25s
         labels: {severity: critical}
         annotations:

@@ -31,6 +31,8 @@ const MIN_FREE_BYTES: u64 = 512 << 20;
 /// How many days before a certificate expires an alert is raised.
 const EXPIRY_WARNING_DAYS: i64 = 30;
 const DAY: Duration = Duration::from_secs(86_400);
+/// The limits at which a server rejects every new client, however well it behaves.
+const CAPACITY_LIMITS: [&str; 2] = ["maxCnxns", "ulimit"];
 /// Keystores can be expensive to decrypt, so they are read less often.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -39,6 +41,8 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 pub struct HealthSnapshot {
     /// How long this ensemble member has had no leader.
     pub leaderless_ms: i64,
+    /// A stalled disk keeps this server from joining a leader, whether or not there is one.
+    pub waits_for_disk: bool,
     pub voters: usize,
     /// The voters without an election connection to this server: a description of each, and the
     /// reason if known.
@@ -75,18 +79,24 @@ enum Alert {
     SnapshotFailures,
     SlowFsync,
     FollowerLag,
-    RejectedClients,
-    SequenceOverflow,
-    LargeChildList,
+    TooManyClients,
     CertificateExpiry,
     MissingForwarder,
     AutopurgeDisabled,
+    SequenceOverflow,
+    LargeChildList,
+    RejectedClients,
 }
 
 impl Alert {
-    /// Whether the cause is another member, whose own health shows it.
+    /// Whether the cause is what clients do, which says nothing about a server's health.
+    fn is_about_clients(self) -> bool {
+        matches!(self, Self::SequenceOverflow | Self::LargeChildList | Self::RejectedClients)
+    }
+
+    /// Whether the cause is a client, or another member, whose own health shows it.
     fn is_about_others(self) -> bool {
-        matches!(self, Self::UnreachableVoters | Self::FollowerLag)
+        self.is_about_clients() || matches!(self, Self::UnreachableVoters | Self::FollowerLag)
     }
 
     /// How often the alert is logged; `None` if the event is already logged where it occurs.
@@ -133,6 +143,7 @@ impl HealthSnapshot {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             leaderless_ms: if is_leaderless { context.status.uptime_ms() } else { 0 },
+            waits_for_disk: disk_calls::blocks_requests(),
             voters: membership.iter().flat_map(|members| members.participants()).count(),
             unreachable: unreachable.map(describe).collect(),
             rejected,
@@ -153,6 +164,9 @@ impl HealthSnapshot {
 
     /// The active alerts and their messages, which name only the paths that `may_see` accepts.
     fn alerts(&self, may_see: &mut dyn FnMut(&str) -> bool) -> BTreeMap<Alert, String> {
+        let by_limit = sums_by_limit(&self.rejected);
+        let was_full = CAPACITY_LIMITS.iter().any(|limit| by_limit.contains_key(limit));
+        let rejections = if was_full { Alert::TooManyClients } else { Alert::RejectedClients };
         let found = [
             (Alert::NoLeader, self.no_leader()),
             (Alert::UnreachableVoters, self.unreachable_voters()),
@@ -160,7 +174,7 @@ impl HealthSnapshot {
             (Alert::SnapshotFailures, self.snapshot_failures()),
             (Alert::SlowFsync, self.slow_disk()),
             (Alert::FollowerLag, self.follower_lag()),
-            (Alert::RejectedClients, rejected_clients(&self.rejected)),
+            (rejections, rejected_clients(&self.rejected)),
             (Alert::SequenceOverflow, self.limits.sequence_alert(may_see)),
             (Alert::LargeChildList, self.limits.child_list_alert(may_see)),
             (Alert::CertificateExpiry, self.expiring_certificates()),
@@ -170,7 +184,7 @@ impl HealthSnapshot {
     }
 
     fn lacks_leader(&self) -> bool {
-        self.leaderless_ms > MAX_ELECTION_MS
+        self.leaderless_ms > MAX_ELECTION_MS && !self.waits_for_disk
     }
 
     /// Lists the unreachable voters with the reasons; empty if there are none.
@@ -286,7 +300,7 @@ impl HealthSnapshot {
             ("snapshot_failed", has(Alert::SnapshotFailures)),
             ("slow_fsync", has(Alert::SlowFsync)),
             ("follower_lag", has(Alert::FollowerLag)),
-            ("clients_refused", has(Alert::RejectedClients)),
+            ("clients_refused", has(Alert::RejectedClients) || has(Alert::TooManyClients)),
             ("sequence_numbers_low", has(Alert::SequenceOverflow)),
             ("child_list_large", has(Alert::LargeChildList)),
             ("certificate_expires", has(Alert::CertificateExpiry)),
@@ -347,17 +361,21 @@ fn is_snapshot(file: &fs::DirEntry) -> bool {
     file.file_name().to_str().and_then(layout::snapshot_zxid).is_some()
 }
 
-/// The messages of the active alerts, most severe first.
+/// The messages of the active alerts, most severe first: those about servers, and about clients.
 pub fn alert_messages(
     context: &AdminContext,
     node: Option<&ReplicaReport>,
     viewer: &mut Viewer<'_>,
-) -> Vec<String> {
+) -> [Vec<String>; 2] {
     let may_see = &mut |path: &str| {
         let prefix = viewer.visible_prefix(&context.db.read().tree, path);
         prefix.is_some_and(|prefix| prefix == path || path == "/")
     };
-    alerts(context, node, may_see).into_values().collect()
+    let mut messages = [Vec::new(), Vec::new()];
+    for (alert, text) in alerts(context, node, may_see) {
+        messages[usize::from(alert.is_about_clients())].push(text);
+    }
+    messages
 }
 
 /// The alerts that make this server degraded, most severe first. They name no znode.
@@ -433,6 +451,9 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
             let missing_forwarder = forwarders::alert();
             context.history().missing_forwarder = missing_forwarder;
             let node = context.status.inspect(Replica::report);
+            if let Some(node) = &node {
+                context.history().last_seen.record(node, context.status.now());
+            }
             context.status.notify(Input::Alert(alert_for_master(&context, node.as_ref())));
             for (alert, text) in alerts(&context, node.as_ref(), &mut |_| true) {
                 let Some(interval) = alert.log_interval() else { continue };
@@ -489,6 +510,27 @@ mod tests {
             messages(HealthSnapshot { snapshots: 900, autopurge_enabled: true, ..healthy() }),
             ""
         );
+    }
+
+    #[test]
+    fn a_server_that_waits_for_its_disk_does_not_report_a_missing_leader() {
+        let stalled = HealthSnapshot { leaderless_ms: 65_000, waits_for_disk: true, ..healthy() };
+        assert_eq!(messages(stalled), "");
+    }
+
+    #[test]
+    fn rejections_count_against_the_server_only_if_it_was_full() {
+        for (limit, is_own) in [
+            ("jute.maxbuffer", false),
+            ("maxClientCnxns", false),
+            ("maxCnxns", true),
+            ("ulimit", true),
+        ] {
+            let rejected = [(format!("{limit} a").into(), 2)].into();
+            let alerts = HealthSnapshot { rejected, ..healthy() }.alerts(&mut |_| true);
+            let own: Vec<_> = alerts.keys().map(|alert| !alert.is_about_others()).collect();
+            assert_eq!(own, [is_own], "{limit}");
+        }
     }
 
     #[test]

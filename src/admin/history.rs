@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::certificates::Certificate;
 use super::json::Json;
+use super::last_seen::LastSeen;
 use super::tree_scan::limits::TreeLimits;
 use crate::base::metrics::{OTHER, SummaryTotal, Totals, sums_by_limit};
 use crate::wire::{epoch_of, epoch_start};
@@ -46,6 +47,7 @@ pub struct History {
     pub limits: Arc<TreeLimits>,
     /// The result of the last check of Java's launch scripts.
     pub(super) missing_forwarder: Option<String>,
+    pub(super) last_seen: LastSeen,
 }
 
 /// Counter increases, by key, since the last long quiet period.

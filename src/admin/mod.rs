@@ -16,6 +16,7 @@ pub mod host;
 mod http;
 mod java_text;
 mod json;
+mod last_seen;
 pub(crate) mod masking;
 mod memory;
 pub mod monitor;

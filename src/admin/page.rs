@@ -4,6 +4,7 @@
 mod elections;
 mod node;
 mod readiness;
+mod resources;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,9 +13,11 @@ use std::net::IpAddr;
 use super::facts::{AdminContext, State};
 use super::http::{Request, Response};
 use super::json::Json;
+use super::last_seen::LastSeen;
 use super::usage::load::{Load, RecentLoad};
 use super::usage::viewer::Viewer;
 use super::{access, full_version, health, monitor};
+use crate::base::disk_calls;
 use crate::config::{Address, Config, PeerRole, QuorumConfig, ServerSpec};
 use crate::net::{ConnInfo, Serving};
 use crate::quorum::QuorumVerifier;
@@ -72,11 +75,15 @@ pub fn handle(context: &AdminContext, request: &Request) -> Option<Response> {
 fn overview(context: &AdminContext, request: &Request) -> Json {
     let state = context.state();
     let config = &context.config;
-    let view = EnsembleView::new(config, &state);
+    if let Some(node) = &state.node {
+        context.history().last_seen.record(node, state.now);
+    }
+    let last_seen = context.history().last_seen.clone();
+    let view = EnsembleView::new(config, &state, last_seen);
     let (level, headline) = view.headline();
     let ids = access::reader_ids(context, request);
     let mut viewer = ids.as_ref().map_or(Viewer::nobody(), |ids| Viewer::of(context, ids));
-    let mut alerts = health::alert_messages(context, state.node.as_ref(), &mut viewer);
+    let [mut alerts, notices] = health::alert_messages(context, state.node.as_ref(), &mut viewer);
     let learners = view.node.and_then(|_| context.status.inspect(Replica::learner_alerts));
     alerts.extend(learners.iter().flatten().map(|(id, text)| format!("Server {id}: {text}")));
     let load = RecentLoad::of(context);
@@ -92,7 +99,8 @@ fn overview(context: &AdminContext, request: &Request) -> Json {
         ("id", config.server_id.map_or(Json::Null, Json::from)),
         ("version", full_version().split(',').next().unwrap_or_default().into()),
         ("uptime_ms", state.uptime_ms.into()),
-        ("troubles", Json::list(alerts)),
+        ("troubles", Json::list(alerts.into_iter().chain(notices.clone()))),
+        ("notices", Json::list(notices)),
         ("members", Json::List(view.members())),
         ("leader_page", Json::optional(leader_page)),
         ("sessions", count(state.tree.sessions)),
@@ -101,6 +109,7 @@ fn overview(context: &AdminContext, request: &Request) -> Json {
         ("nodes", count(state.tree.nodes)),
         ("ephemerals", count(state.tree.ephemerals)),
         ("data_bytes", state.tree.data_size.into()),
+        ("resources", resources::current(context)),
         ("waiting", state.net.outstanding.into()),
         ("clients", clients(&context.connections(), &load)),
         ("paths", load.paths_json(paths.rows.into_iter().take(TOP_ROWS))),
@@ -116,6 +125,7 @@ struct EnsembleView<'a> {
     me: i64,
     mode: &'static str,
     serving: Serving,
+    waits_for_disk: bool,
     /// `None` if the commit thread does not respond.
     node: Option<&'a ReplicaReport>,
     /// `None` for a standalone server.
@@ -126,22 +136,25 @@ struct EnsembleView<'a> {
     /// The page listens on a loopback address, and so presumably do those of the other members.
     is_page_local: bool,
     zxid: i64,
+    last_seen: LastSeen,
     now: i64,
 }
 
 impl<'a> EnsembleView<'a> {
-    fn new(config: &Config, state: &'a State) -> Self {
+    fn new(config: &Config, state: &'a State, last_seen: LastSeen) -> Self {
         let scheme = if config.admin_force_https { "https" } else { "http" };
         Self {
             me: config.server_id.unwrap_or(-1),
             mode: monitor::mode(state),
             serving: state.serving,
+            waits_for_disk: disk_calls::blocks_requests(),
             node: state.node.as_ref(),
             membership: state.node.as_ref().and_then(|node| node.membership.as_deref()),
             has_observer_masters: config.observer_master_port > 0,
             page: (scheme, config.admin_server_port),
             is_page_local: is_loopback(&config.admin_server_address),
             zxid: state.tree.last_zxid,
+            last_seen,
             now: state.now,
         }
     }
@@ -178,6 +191,7 @@ impl<'a> EnsembleView<'a> {
                 (level, format!("{count} reachable; server {leader} is the leader"))
             }
             ("read-only", _) => ("bad", format!("No leader, read-only mode: {count} reachable")),
+            _ if self.waits_for_disk => ("bad", format!("Waiting for its disk: {count} reachable")),
             _ => ("bad", format!("No leader: {count} reachable")),
         }
     }
@@ -194,7 +208,9 @@ impl<'a> EnsembleView<'a> {
         let (is_healthy, state) = self.member_state(server, contact);
         let (zxid, lag) = contact.and_then(|contact| contact.log).unzip();
         let zxid = if is_me { Some(self.zxid) } else { zxid };
-        let heard = contact.map(|contact| (self.now - contact.heard).max(0));
+        let is_lost = !is_me && is_healthy == Some(false);
+        let last_seen = self.last_seen.get(server.id).filter(|_| is_lost);
+        let heard = contact.map(|it| it.heard).or(last_seen).map(|at| (self.now - at).max(0));
         let or_null = |value: Option<i64>| value.map_or(Json::Null, Json::from);
         let host = server.addresses.first().map_or("", |address| &address.host);
         Json::object([

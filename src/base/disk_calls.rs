@@ -99,3 +99,8 @@ pub(crate) fn tick() -> Option<Waiter> {
 pub(crate) fn stall() -> Option<Wait> {
     calls().values().copied().filter(|wait| wait.seconds >= STALL_SECONDS).max()
 }
+
+/// Whether requests wait for a stalled call.
+pub(crate) fn blocks_requests() -> bool {
+    stall().is_some_and(|stall| stall.waiter != Waiter::Background)
+}

@@ -42,7 +42,7 @@ function showMembers(overview) {
       member.does,
       member.zxid ?? UNKNOWN,
       member.behind === null ? UNKNOWN : formatInteger(member.behind),
-      member.heard_ms === null ? UNKNOWN : formatDuration(member.heard_ms),
+      member.heard_ms === null ? UNKNOWN : `${formatDuration(member.heard_ms)} ago`,
     ]);
   });
   const leader = overview.members.find((member) => member.does === "leader");
@@ -73,8 +73,16 @@ function showHistory({ step_seconds: stepSeconds, transactions, reads, writes, f
   });
 }
 
+function showValues(list, values) {
+  renderList(list, values, elementFactory("div"), (group, [name, value]) => {
+    if (!group.firstChild) group.append(elementFactory("dt")(), elementFactory("dd")());
+    setText(group.firstChild, name);
+    setText(group.lastChild, value);
+  });
+}
+
 function showCounts(overview) {
-  const counts = [
+  showValues($("counts"), [
     ["Sessions", formatInteger(overview.sessions)],
     ["Connections", formatInteger(overview.connections)],
     ["Outstanding requests", formatInteger(overview.waiting)],
@@ -82,12 +90,17 @@ function showCounts(overview) {
     ["Znodes", formatInteger(overview.nodes)],
     ["Ephemeral znodes", formatInteger(overview.ephemerals)],
     ["Data size", formatBytes(overview.data_bytes)],
-  ];
-  renderList($("counts"), counts, elementFactory("div"), (group, [name, value]) => {
-    if (!group.firstChild) group.append(elementFactory("dt")(), elementFactory("dd")());
-    setText(group.firstChild, name);
-    setText(group.lastChild, value);
-  });
+  ]);
+}
+
+function showResources(resources) {
+  const size = (bytes) => (bytes === null ? UNKNOWN : formatBytes(bytes));
+  const limit = resources.memory_limit_bytes;
+  showValues($("resources"), [
+    [limit ? `Memory used, of ${size(limit)}` : "Memory used", size(resources.memory_bytes)],
+    ["Free in dataDir", size(resources.data_dir_free_bytes)],
+    ["Free in dataLogDir", size(resources.log_dir_free_bytes)],
+  ]);
 }
 
 const requestRate = (load) => load.reads_per_second + load.writes_per_second;
@@ -162,10 +175,14 @@ function show(overview) {
   showHeadline(overview.level, overview.headline, name);
   const age = `in this role for ${formatDuration(overview.uptime_ms)}`;
   setText($("identity"), [name, overview.version, age].filter(Boolean).join(" · "));
-  renderList($("troubles"), overview.troubles, elementFactory("li"), setText);
+  renderList($("troubles"), overview.troubles, elementFactory("li"), (item, text) => {
+    item.classList.toggle("notice", overview.notices.includes(text));
+    setText(item, text);
+  });
   showMembers(overview);
   showHistory(overview.history);
   showCounts(overview);
+  showResources(overview.resources);
   showClients(overview.clients);
   showPaths(overview);
   if (overview.elections) showElections(overview.elections);

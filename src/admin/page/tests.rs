@@ -16,12 +16,14 @@ fn view_of(membership: &QuorumConfig) -> EnsembleView<'_> {
         me: 3,
         mode: "",
         serving: Serving::Yes,
+        waits_for_disk: false,
         node: None,
         membership: Some(membership),
         has_observer_masters: false,
         page: ("https", 8080),
         is_page_local: false,
         zxid: 9,
+        last_seen: LastSeen::default(),
         now: 1_000,
     }
 }

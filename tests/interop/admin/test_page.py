@@ -17,6 +17,7 @@ from wire import ALL, WORLD, buffer, create, flag, i32, multi, string
 
 HEADLINE = "document.querySelector('h1')?.textContent"
 STATES = "Array.from(document.querySelectorAll('#members tr'), row => row.cells[2].textContent)"
+RESOURCES = "Array.from(document.querySelectorAll('#resources dd'), value => value.textContent)"
 NAME = "document.getElementById('name')"
 DATA = "document.getElementById('data').textContent"
 TOO_WIDE = "document.documentElement.scrollWidth > window.innerWidth"
@@ -68,6 +69,8 @@ def test_the_status_page_tracks_failures_and_restarts(lab, page):
     for width in (1100, 360):
         page.resize(width)
         assert not page.evaluate(TOO_WIDE), width
+    values = page.evaluate(RESOURCES)
+    assert [bool(re.fullmatch(r"[1-9][\d.,]* [MGT]B", it)) for it in values] == [True] * 3, values
     ensemble[1].kill()
     wait_for_status(
         page,
@@ -78,6 +81,7 @@ def test_the_status_page_tracks_failures_and_restarts(lab, page):
     )
     alert = page.evaluate("document.querySelector('#troubles').textContent")
     assert re.match(r"Unreachable voters: server 1 \(.*: connection refused", alert)
+    zk.wait_for("its last contact", lambda: re.match(r"[1-9].* ago$", rows(page, "members")[0][5]))
     ensemble[2].kill()
     unreachable = ["unreachable"] * 2
     wait_for_status(page, "^No leader: 1 of 3 servers reachable$", *unreachable, "looking")

@@ -208,6 +208,7 @@ def test_snapshots_raise_an_alert_only_without_autopurge(lab, hours, expected):
 def test_every_query_of_our_dashboard_has_data(prometheus):
     prometheus, _ = prometheus
     text = DASHBOARD.read_text().replace("$job", "zookeeper").replace("$__rate_interval", "5m")
+    text = text.replace("$namespace", "")
     queries = [each["expr"] for panel in json.loads(text)["panels"] for each in panel["targets"]]
     # A default value would hide a missing metric.
     queries = [query.removesuffix(" or vector(0)") for query in queries]
@@ -235,8 +236,46 @@ def test_each_rule_fires_for_the_unhealthy_server_only(tmp_path):
         ],
     }
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [firing]}
-    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
-    subprocess.run([PROGRAMS / "promtool", "test", "rules", tmp_path / "test.yml"], check=True)
+    run_rule_test(tmp_path, test)
+
+
+def run_rule_test(directory, test):
+    (directory / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
+    subprocess.run([PROGRAMS / "promtool", "test", "rules", directory / "test.yml"], check=True)
+
+
+@pytest.mark.usefixtures("prometheus")
+def test_equal_jobs_of_different_namespaces_are_kept_apart(tmp_path):
+    """One disk has stalled in namespace a, and all in b. The targets of c have disappeared."""
+    series = [
+        {
+            "series": f'{metric}{{job="zookeeper",namespace="{namespace}",instance="{number}"}}',
+            "values": f"{value}+0x{1 if namespace == 'c' else 15}",
+        }
+        for namespace, seconds in {"a": [0, 0, 60], "b": [60, 60], "c": [0]}.items()
+        for number, leaderless in enumerate(seconds)
+        for metric, value in {"up": 1, "without_leader_seconds": leaderless}.items()
+    ]
+    text = DASHBOARD.read_text().replace("$job", "zookeeper").replace("$namespace", "a")
+    assert text.count('namespace=\\"a') == text.count('job=\\"') - 1, "all but the variable's query"
+    panels = {panel["title"]: panel["targets"][0]["expr"] for panel in json.loads(text)["panels"]}
+    expected = {
+        panels["Servers up"]: {"{}": 3},
+        panels["Time without a leader"]: {"{}": 0},
+        'count by (alertname, namespace) (ALERTS{alertstate="firing"})': {
+            '{alertname="IronKeeperNoLeader",namespace="b"}': 1,
+            '{alertname="IronKeeperDown",namespace="c"}': 1,
+        },
+    }
+    checks = [
+        {
+            "expr": query,
+            "eval_time": "15m",
+            "exp_samples": [{"labels": key, "value": value} for key, value in samples.items()],
+        }
+        for query, samples in expected.items()
+    ]
+    run_rule_test(tmp_path, {"interval": "1m", "input_series": series, "promql_expr_test": checks})
 
 
 def test_known_values_are_correct(prometheus):
