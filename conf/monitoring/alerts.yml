@@ -36,6 +36,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: There is no leader, so clients are waiting
+      - alert: IronKeeperLaterDataIgnored
+        expr: ironkeeper_alert{check="later_data_ignored"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The ensemble may serve old data after a failback. Run ironkeeper member list
+      - alert: IronKeeperWritesDiscarded
+        expr: ironkeeper_alert{check="writes_discarded"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: A failback has discarded the writes of an outage. Run ironkeeper member list
       - alert: IronKeeperVoterUnreachable
         expr: ironkeeper_alert{check="voter_unreachable"} == 1
         for: 5m

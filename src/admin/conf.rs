@@ -6,10 +6,14 @@ use super::{Value, host};
 use crate::config::{Config, PeerRole, QuorumConfig};
 use crate::storage::Layout;
 
+pub fn layout(config: &Config) -> Layout {
+    let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
+    Layout::new(config.data_dir.clone(), log_dir)
+}
+
 /// The directories of snapshots and of logs.
 pub fn directories(config: &Config) -> [PathBuf; 2] {
-    let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
-    let layout = Layout::new(config.data_dir.clone(), log_dir);
+    let layout = layout(config);
     [layout.snap_dir(), layout.log_dir()]
 }
 

@@ -18,7 +18,7 @@ use crate::base::{disk_calls, sys};
 use crate::config::{QuorumConfig, ServerSpec};
 use crate::replica::driver::Input;
 use crate::replica::{Replica, ReplicaReport, UnreachableCause};
-use crate::storage::layout;
+use crate::storage::{RealDisk, layout, set_aside};
 
 /// A normal election finishes within this time.
 const MAX_ELECTION_MS: i64 = 5_000;
@@ -73,6 +73,8 @@ enum Alert {
     DiskStall,
     Recovery,
     NoLeader,
+    IgnoredData,
+    DiscardedWrites,
     UnreachableVoters,
     LowDiskSpace,
     LowMemory,
@@ -284,7 +286,7 @@ impl HealthSnapshot {
         &self,
         context: &AdminContext,
         node: Option<&ReplicaReport>,
-    ) -> [(&'static str, bool); 16] {
+    ) -> [(&'static str, bool); 18] {
         let mut alerts = self.alerts(&mut |_| false);
         alerts.extend(process_alerts(context, node));
         let has = |alert| alerts.contains_key(&alert);
@@ -293,6 +295,8 @@ impl HealthSnapshot {
             ("disk_stalled", has(Alert::DiskStall)),
             ("recovering", has(Alert::Recovery)),
             ("no_leader", has(Alert::NoLeader)),
+            ("later_data_ignored", has(Alert::IgnoredData)),
+            ("writes_discarded", has(Alert::DiscardedWrites)),
             ("voter_unreachable", has(Alert::UnreachableVoters)),
             ("data_disk_low", data_disk_low),
             ("log_disk_low", log_disk_low),
@@ -418,11 +422,26 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
     alerts.extend(disk_calls::stall().map(|stall| (Alert::DiskStall, stall.to_string())));
     let recovery = node.and_then(|_| context.status.inspect(|node| node.member_state().alert())?);
     alerts.extend(recovery.map(|text| (Alert::Recovery, text)));
+    let ignored = node.and_then(|_| context.status.inspect(Replica::ignored_data_alert)?);
+    alerts.extend(ignored.map(|text| (Alert::IgnoredData, text)));
+    let discarded = node.and_then(|_| discarded_writes(context));
+    alerts.extend(discarded.map(|text| (Alert::DiscardedWrites, text)));
     let memory = MemoryUse::of(context, node.is_some()).alert();
     alerts.extend(memory.map(|text| (Alert::LowMemory, text)));
     let forwarder = context.history().missing_forwarder.clone();
     alerts.extend(forwarder.map(|text| (Alert::MissingForwarder, text)));
     alerts
+}
+
+/// This alert lasts until the operator removes the files that have those writes.
+fn discarded_writes(context: &AdminContext) -> Option<String> {
+    let alert = context.status.inspect(Replica::discarded_writes_alert)??;
+    let files = || set_aside::inventory(&RealDisk, &conf::layout(&context.config));
+    if disk_calls::stall().is_none() && files().is_empty() {
+        context.status.notify(Input::SetAsideRemoved);
+        return None;
+    }
+    Some(alert)
 }
 
 /// Starts the thread that samples the history and logs alerts. It runs until the process exits.

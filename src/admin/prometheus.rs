@@ -15,13 +15,13 @@ use super::http::{Body, Handler, Request, Response};
 use super::java_text::double;
 use super::memory::MemoryUse;
 use super::monitor::{gauges, mode, operation_counters};
-use super::{Value, host};
+use super::{Value, conf, host};
 use crate::base::metrics::{SummaryTotal, Totals, sums_by_limit};
 use crate::base::sys;
 use crate::config::{COMMIT, VERSION_NUMBER};
 use crate::net::Serving;
 use crate::replica::UnreachableCause;
-use crate::storage::{Layout, RealDisk, set_aside};
+use crate::storage::{RealDisk, set_aside};
 
 const ALERT: &str = "ironkeeper_alert";
 const BUILD_INFO: &str = "ironkeeper_build_info";
@@ -66,9 +66,7 @@ impl Metrics {
     }
 
     fn set_aside_bytes(&self) -> u64 {
-        let config = &self.context.config;
-        let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
-        set_aside::inventory(&RealDisk, &Layout::new(&config.data_dir, log_dir)).values().sum()
+        set_aside::inventory(&RealDisk, &conf::layout(&self.context.config)).values().sum()
     }
 
     fn text(&self) -> String {

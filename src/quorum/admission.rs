@@ -158,16 +158,26 @@ impl Identity {
         let committed = |it: &Self| it.ensemble.filter(|it| it.is_committed);
         match committed(self).zip(committed(peer)) {
             Some((own, theirs)) if own.id == theirs.id => false,
-            Some((own, theirs)) => {
-                !self.continues(own, peer, theirs) && !peer.continues(theirs, self, own)
-            }
+            Some((own, theirs)) => !self.continues(own, peer) && !peer.continues(theirs, self),
             None => self.endangers(peer) || peer.endangers(self),
         }
     }
 
-    /// Whether edits of the server lines explain that its ID is `own`, and the peer's `theirs`.
-    fn continues(&self, own: Ensemble, peer: &Self, theirs: Ensemble) -> bool {
-        let is_related = [theirs.id, theirs.first_id()].contains(&own.first_id());
+    /// Whether their IDs descend from the same first ID.
+    pub fn is_related_to(&self, peer: &Self) -> bool {
+        let ids = self.ensemble.zip(peer.ensemble);
+        ids.is_some_and(|(own, theirs)| [theirs.id, theirs.first_id()].contains(&own.first_id()))
+    }
+
+    /// Whether it has left the peer's ensemble, and has served under another ID since.
+    pub fn has_later_id_than(&self, peer: &Self) -> bool {
+        let epoch = |it: &Self| it.ensemble.map(|it| it.epoch);
+        self.has_other_id(peer) && self.is_related_to(peer) && epoch(self) > epoch(peer)
+    }
+
+    /// Whether edits of the server lines explain that its ID is `own`, and the peer's another.
+    fn continues(&self, own: Ensemble, peer: &Self) -> bool {
+        let is_related = self.is_related_to(peer);
         let peer_was_down = own.previous.is_some() && peer.current_epoch < own.epoch;
         match (self.is_copy, peer.is_copy) {
             // Release 0.4.0 forgets the first ID at the second change.

@@ -161,6 +161,8 @@ impl Recovery {
             committed: config.to_string(),
             proposed: std::mem::take(&mut self.state.proposed),
             served: config.to_string(),
+            served_alone: config.participants().all(|server| server.id == self.my_id),
+            discarded: self.state.discarded,
             history: std::mem::take(&mut self.state.history),
             config_version: config.version,
             config_epoch: self.state.config_epoch,
@@ -341,7 +343,12 @@ impl Recovery {
         is_new.then_some(&self.state.alert)
     }
 
+    pub fn set_discarded(&mut self, zxid: i64) {
+        self.state.discarded = zxid;
+    }
+
     pub fn alert_leading_alone(&mut self) -> &str {
+        self.state.served_alone = true;
         self.state.alert = "Leading without a quorum, as 'ironkeeper recover' ordered: writes are \
             not replicated. Start the other members; they resync automatically"
             .into();

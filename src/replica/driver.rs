@@ -42,6 +42,8 @@ pub enum Input {
     FreeLogSpace(u64),
     /// This server's most severe health alert, for the status page of its master.
     Alert(Option<String>),
+    /// The operator has deleted all set-aside files, which accepts the loss of their writes.
+    SetAsideRemoved,
     /// The limit has changed, or memory is or was short.
     Memory {
         limit: MemoryLimit,
@@ -302,6 +304,7 @@ impl Replica {
             Input::FilesRepaired => self.snapshots.repair_succeeded(),
             Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),
             Input::Alert(alert) => self.alert = alert,
+            Input::SetAsideRemoved => self.recovery.set_discarded(0),
         }
         self.run_role(cx, out);
         if self.may_resume() {

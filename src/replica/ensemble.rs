@@ -2,6 +2,7 @@
 
 pub(super) mod admission;
 pub(super) mod choosing_id;
+mod failback;
 
 use std::collections::BTreeMap;
 
@@ -56,6 +57,8 @@ pub(super) struct RoleIdentities {
     pub epoch: Option<i64>,
     pub learners: BTreeMap<LinkId, Learner>,
     pub master: Option<Identity>,
+    /// When each member that is ignored despite its later data has last voted, monotonic ms.
+    later_data: BTreeMap<i64, i64>,
 }
 
 /// The memberships in a server's data.

@@ -325,6 +325,12 @@ impl Replica {
     }
 
     fn truncate(&mut self, zxid: i64, logs: bool, cx: Cx<'_>, out: &mut Outputs) {
+        if self.has_served_apart() {
+            // Only a SNAP sets the whole history aside, from which the operator can restore it.
+            self.sync.require_snapshot();
+            let reason = format!("the writes after {zxid:#x} were served: requesting a snapshot");
+            return self.step_down(&reason, out);
+        }
         let is_shared = self.role.following().may_truncate;
         let is_in_log = (self.snapshots.newest()..=self.log.last_zxid()).contains(&zxid);
         if is_in_log && logs && is_shared {
@@ -413,7 +419,8 @@ impl Replica {
         following.synced_config = tree.config().map(String::from);
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
-        if !self.may_install(&tree, cx, out) {
+        let discards_writes = self.discards_writes(&cx.db.tree, &tree);
+        if !self.may_install(&tree, discards_writes, cx, out) {
             return;
         }
         log::info!(
@@ -422,7 +429,10 @@ impl Replica {
         );
         self.record_stored_reconfigs(&tree);
         self.abandon_hold_with_tree("the leader has sent a snapshot", out);
-        let set_aside = self.sets_history_aside();
+        if discards_writes {
+            self.record_discarded_writes();
+        }
+        let set_aside = discards_writes || self.sets_history_aside();
         if set_aside {
             self.log_resync(&tree, cx);
         }

@@ -13,6 +13,11 @@ pub fn is_replaceable_leader(replica: &Replica) -> bool {
     replica.is_replaceable_leader()
 }
 
+/// For `admin/health.rs`.
+pub fn failback_alerts(replica: &Replica) -> Vec<String> {
+    replica.ignored_data_alert().into_iter().chain(replica.discarded_writes_alert()).collect()
+}
+
 /// For startup, with the caller's name resolution.
 pub fn detect_renaming(
     replica: &mut Replica,

@@ -289,6 +289,7 @@ impl DataDir<'_> {
         let current = self.epoch(epoch::CURRENT)?;
         let accepted = self.epoch(epoch::ACCEPTED)?;
         let recovered = self.load_with(mark)?;
+        let was_standalone = last_log::is_standalone(disk, &dir, &self.layout.log_dir());
         last_log::refresh(disk, self.layout, recovered.last_zxid, true)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
         // A standalone server's backup is of epoch 0, and unlike its directory has no logs.
@@ -308,7 +309,9 @@ impl DataDir<'_> {
         }
         if self.is_foreign_epoch(epochs.current, mark)? {
             state.foreign_epoch = epochs.current;
+            state.served_alone = false;
         }
+        state.served_alone |= was_standalone;
         if let Some(Flaw::Digest { zxid }) = recovered.stats.flaw
             && epoch_of(zxid) > epoch_of(mark.zxid)
         {

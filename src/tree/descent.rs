@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::CONFIG_NODE;
 use super::data_tree::DataTree;
 use crate::base::hash::{IdMap, Seed};
 use crate::wire::{StatPersisted, Txn, counter_of, epoch_of, epoch_start};
@@ -63,6 +64,26 @@ impl DataTree {
             0 if !ours.is_empty() => Descent::NothingLeft,
             _ => Descent::Possible,
         }
+    }
+
+    /// Whether this tree still shows the last creation, deletion or update of a znode in `earlier`.
+    /// It then has that whole history. False proves nothing: the znode may have changed again.
+    pub(crate) fn has_last_change_of(&self, earlier: &DataTree) -> bool {
+        let frozen = earlier.freeze();
+        let mut walk = frozen.walk();
+        let (mut latest, mut is_shown) = ((0, 0), true);
+        while let Some(node) = walk.next_node() {
+            // A new znode ranks above its parent, which lacks the time of that change.
+            let rank = (node.stat.mzxid.max(node.stat.pzxid), node.stat.mzxid);
+            let path = std::str::from_utf8(node.path).unwrap_or_default();
+            // The servers rewrite their configuration outside transactions too.
+            if rank > latest && path != CONFIG_NODE {
+                let own = self.lookup(if path.is_empty() { "/" } else { path });
+                is_shown = own.is_some_and(|id| self.node(id).persisted() == node.stat);
+                latest = rank;
+            }
+        }
+        is_shown && earlier.has_data()
     }
 
     /// Whether `txn`, as the next transaction, was prepared on another version of a znode than this
@@ -200,6 +221,18 @@ mod tests {
             Descent::Possible,
             "any tree can follow an empty one"
         );
+    }
+
+    #[test]
+    fn the_last_change_shows_that_no_write_is_missing() {
+        let old = tree(1..=20, 0);
+        assert!(tree(1..=30, 0).has_last_change_of(&old));
+        assert!(old.has_last_change_of(&tree([], 0)));
+        assert!(!tree((1..=19).chain(21..=30), 0).has_last_change_of(&old));
+        assert!(!tree(1..=20, 7).has_last_change_of(&old), "another transaction had that zxid");
+        let mut deleted = tree(1..=20, 0);
+        apply(&mut deleted, 21, 0, &Txn::Delete("/n1".into()));
+        assert!(!old.has_last_change_of(&deleted));
     }
 
     #[test]

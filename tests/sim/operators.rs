@@ -79,6 +79,8 @@ struct Operator {
     interruptions: u64,
     /// A limit that this operator does not know.
     overlooked: Option<Limit>,
+    /// A member has started on a clone's disk, which may raise the alerts of a failback.
+    has_swapped_disks: bool,
     /// The steps so far, for the report of a failure.
     steps: Vec<String>,
 }
@@ -89,7 +91,17 @@ impl Operator {
         // Clones and standalone servers reuse zxids, so there is no single history to check.
         world.checks.memory_lost = true;
         let (style, deployment, configured, steps) = Default::default();
-        Self { world, style, deployment, configured, interruptions: 0, overlooked: None, steps }
+        let (interruptions, overlooked, has_swapped_disks) = (0, None, false);
+        Self {
+            world,
+            style,
+            deployment,
+            configured,
+            interruptions,
+            overlooked,
+            has_swapped_disks,
+            steps,
+        }
     }
 
     fn note(&mut self, step: String) {
@@ -294,26 +306,41 @@ impl Operator {
         let have_agreed = self.wait_until(agree);
         self.check_data(hosts);
         self.require(have_agreed, || format!("different data on {hosts:?}"));
+        let alerts = self.alerts(hosts);
+        self.require(alerts.is_empty() || self.has_swapped_disks, || format!("false {alerts:?}"));
         if self.deployment.lines.quorum != Quorum::Standalone {
             self.deployment.last_ensemble = self.lines();
         }
         self.deployment.served.extend(hosts.iter().copied().map(id_of));
     }
 
+    fn alerts(&self, hosts: &[Host]) -> Vec<String> {
+        let running = hosts.iter().flat_map(|host| &self.world.servers[host - 1].process);
+        running.flat_map(|p| p.failback_alerts()).collect()
+    }
+
     /// What clients can read from those of the hosts that serve.
-    fn check_data(&self, hosts: &[Host]) {
-        let Deployment { requested, acknowledged, .. } = &self.deployment;
+    fn check_data(&mut self, hosts: &[Host]) {
         for host in hosts {
-            let process = self.world.servers[host - 1].process.as_ref();
-            let Some(p) = process.filter(|p| p.serving) else { continue };
-            let tree = &p.db.read().tree;
-            let names = tree.children(tree.root()).filter(|name| *name != "zookeeper");
-            let found: BTreeSet<String> = names.map(String::from).collect();
-            let foreign = found.difference(requested).count();
+            let Some(found) = self.znodes_on(*host) else { continue };
+            let foreign = found.difference(&self.deployment.requested).count();
             self.require(foreign == 0, || format!("foreign writes: host {host} serves {foreign}"));
-            let lost = acknowledged.difference(&found).count();
-            self.require(lost == 0, || format!("lost writes: host {host} serves without {lost}"));
+            let lost = self.deployment.acknowledged.difference(&found).count();
+            if lost > 0 {
+                // The report has the alerts that the operator would see next.
+                self.world.wait(15 * SECOND);
+            }
+            self.require(lost == 0, || {
+                format!("lost writes, alerts {:?}: host {host} lacks {lost}", self.alerts(hosts))
+            });
         }
+    }
+
+    fn znodes_on(&self, host: Host) -> Option<BTreeSet<String>> {
+        let p = self.world.servers[host - 1].process.as_ref().filter(|p| p.serving)?;
+        let tree = &p.db.read().tree;
+        let names = tree.children(tree.root()).filter(|name| *name != "zookeeper");
+        Some(names.map(String::from).collect())
     }
 
     fn write_through(&mut self, host: Host) -> bool {

@@ -121,6 +121,10 @@ impl Process {
         }
     }
 
+    pub fn failback_alerts(&self) -> Vec<String> {
+        internals::failback_alerts(self.driver.as_ref().expect("no batch").replica())
+    }
+
     pub fn is_replaceable_leader(&self) -> bool {
         internals::is_replaceable_leader(self.driver.as_ref().expect("no batch").replica())
     }

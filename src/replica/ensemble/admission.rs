@@ -53,6 +53,7 @@ impl Replica {
         };
         let reason = judge(&own, from, peer.as_ref(), evidence).reason();
         self.record_verdict(from, &own, peer, reason);
+        self.review_ignored_data(from, &peer.unwrap_or_default(), reason);
         if peer.is_none() && reason.is_some() {
             return Admission::Rejected;
         }

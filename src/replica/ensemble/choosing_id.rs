@@ -119,7 +119,10 @@ impl Replica {
     pub(in crate::replica) fn on_history_sent(&mut self, link: LinkId, out: &mut Outputs) {
         self.advance_id(out);
         let Some(tracker) = &mut self.identity else { return };
-        tracker.role.learners.entry(link).and_modify(|learner| learner.has_history = true);
+        if let Some(learner) = tracker.role.learners.get_mut(&link) {
+            learner.has_history = true;
+            tracker.role.later_data.remove(&learner.identity.sid);
+        }
         self.announce_id(link, out);
     }
 

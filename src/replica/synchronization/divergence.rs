@@ -195,11 +195,13 @@ impl Replica {
     pub(in crate::replica) fn may_install(
         &mut self,
         theirs: &DataTree,
+        discards_writes: bool,
         cx: Cx<'_>,
         out: &mut Outputs,
     ) -> bool {
-        let is_rolled_back =
-            self.sets_history_aside() || theirs.last_zxid() < self.snapshots.newest();
+        let is_rolled_back = discards_writes
+            || self.sets_history_aside()
+            || theirs.last_zxid() < self.snapshots.newest();
         let refusal = if !self.gives_up_history()
             && let Some(reason) = self.rejection_reason(theirs, cx)
         {
@@ -257,9 +259,12 @@ impl Replica {
     }
 
     pub(in crate::replica) fn gives_up_history(&self) -> bool {
-        let is_overruled =
-            self.log.last_zxid() > 0 && self.leadership().is_some_and(|l| self.is_chosen(l));
-        is_overruled || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)
+        self.is_overruled() || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)
+    }
+
+    /// Whether this server has data, and the operator has chosen the leader's instead.
+    pub(in crate::replica) fn is_overruled(&self) -> bool {
+        self.log.last_zxid() > 0 && self.leadership().is_some_and(|l| self.is_chosen(l))
     }
 
     /// Logs that the leader's snapshot replaces the local history.

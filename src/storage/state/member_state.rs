@@ -59,6 +59,11 @@ pub struct MemberState {
     /// The configuration under which it last served; empty if that is unknown. `committed` can be
     /// one that it has only heard of.
     pub(crate) served: String,
+    /// It has last served without peers, so that no other member need have its writes.
+    pub(crate) served_alone: bool,
+    /// The last zxid of such writes that a leader's data has replaced; 0 once their set-aside files
+    /// are gone. Only for the alert.
+    pub(crate) discarded: i64,
     pub(crate) history: MembershipHistory,
     /// The next epoch must be greater than this; 0 unless history was rolled back on purpose.
     pub(crate) epoch_floor: i64,
@@ -152,7 +157,8 @@ impl MemberState {
         let body = format!(
             "condition={}\nvoters={}\nconfigVersion={config_version}\nepochFloor={epoch_floor}\n\
              damagedAt={damaged_at}\nalert={alert}\nscope={scope}\nconfigEpoch={}\n\
-             foreignEpoch={}\ncommitted={}\nproposed={}\nhistory={}\nserved={}\n",
+             foreignEpoch={}\ncommitted={}\nproposed={}\nhistory={}\nserved={}\n\
+             servedAlone={}\ndiscarded={}\n",
             condition.name(),
             voters.join(","),
             self.config_epoch,
@@ -161,6 +167,8 @@ impl MemberState {
             self.proposed.replace('\n', "\t"),
             self.history,
             self.served.replace('\n', "\t"),
+            self.served_alone,
+            self.discarded,
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
         let path = layout.snap_dir().join(FILE_NAME);
@@ -187,6 +195,8 @@ impl MemberState {
             committed: field("committed").unwrap_or_default().replace('\t', "\n"),
             proposed: field("proposed").unwrap_or_default().replace('\t', "\n"),
             served: field("served").unwrap_or_default().replace('\t', "\n"),
+            served_alone: field("servedAlone") == Some("true"),
+            discarded: field("discarded").map_or(Ok(0), str::parse).ok()?,
             ..Self::default()
         };
         if let Some(history) = field("history") {

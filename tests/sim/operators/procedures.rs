@@ -392,6 +392,7 @@ impl Operator {
     /// The member may refuse to join, but must serve no data of the clone.
     fn start_on_wrong_disk(&mut self, member: Host) {
         self.world.coverage.wrong_disks += 1;
+        self.has_swapped_disks = true;
         let hosts = self.hosts();
         self.stop(&hosts);
         self.copy(in_staging(member), member, Files::All);

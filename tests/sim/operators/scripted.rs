@@ -3,8 +3,8 @@
 use super::limits::Limit;
 use super::lines::{Lines, Style, without};
 use super::procedures::Production;
-use super::{Files, Operator, SEEDS, SIGNAL_SPREAD};
-use crate::world::{MS, World};
+use super::{Files, Operator, SEEDS, SIGNAL_SPREAD, serve};
+use crate::world::{MS, SECOND, World};
 use crate::{checked, trace};
 
 const PLAIN: Style = Style { wildcard: false, reconfig_enabled: false };
@@ -133,6 +133,10 @@ fn assert_limit(limit: Limit, style: Style, violation: &str, procedure: impl Fn(
     assert!(message.contains(violation), "{message}");
 }
 
+/// Which of the two alerts it is depends on the epochs that each side reaches.
+const REPORTED: &str = "lost writes, alerts [\"";
+const DISCARDED: &str = "lost writes, alerts [\"Writes discarded";
+
 #[test]
 fn a_seeded_quorum_needs_recover() {
     assert_limit(Limit::SeededQuorum, PLAIN, "no service", |it| {
@@ -142,10 +146,10 @@ fn a_seeded_quorum_needs_recover() {
 
 #[test]
 fn a_survivor_that_counts_as_a_clone_needs_peers_without_an_id() {
-    assert_limit(Limit::SurvivorCountsAsClone, WILDCARD, "lost writes", |it| {
+    assert_limit(Limit::SurvivorCountsAsClone, WILDCARD, REPORTED, |it| {
         fail_back_from(it, &[Lines::of(&[11, 12, 3])], Some(Files::All));
     });
-    assert_limit(Limit::SurvivorCountsAsClone, PLAIN, "lost writes", |it| {
+    assert_limit(Limit::SurvivorCountsAsClone, PLAIN, REPORTED, |it| {
         let original = it.lines();
         it.relocate(Files::All);
         it.fail_back(13, &original, false);
@@ -153,8 +157,29 @@ fn a_survivor_that_counts_as_a_clone_needs_peers_without_an_id() {
 }
 
 #[test]
+fn a_survivor_that_cannot_resync_is_reported_by_the_leader() {
+    run(PLAIN, None, |it| {
+        let original = it.lines();
+        it.relocate(Files::All);
+        it.stop(&it.hosts());
+        it.copy(13, 3, Files::All);
+        it.configure(&[3], &original);
+        it.start(&[1, 2]);
+        assert!(it.wait_until(|w| serve(w, &[1, 2])));
+        it.start(&[3]);
+        it.world.wait(120 * SECOND);
+        let alerts = it.alerts(&[1, 2, 3]);
+        assert!(matches!(&alerts[..], [it] if it.starts_with("Later data ignored")), "{alerts:?}");
+
+        it.stop(&[1, 2, 3]);
+        [1, 2].into_iter().for_each(|host| it.copy(3, host, Files::All));
+        it.serve(&[1, 2, 3]);
+    });
+}
+
+#[test]
 fn a_leader_that_was_cut_off_needs_its_data_copied() {
-    assert_limit(Limit::SurvivorWasCutOff, PLAIN, "lost writes", |it| {
+    assert_limit(Limit::SurvivorWasCutOff, PLAIN, DISCARDED, |it| {
         let (original, leader) = (it.lines(), it.leader().expect("a leader"));
         it.cut_off(leader);
         it.continue_as(&Lines::standalone(leader), None);

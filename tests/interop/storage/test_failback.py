@@ -1,0 +1,202 @@
+"""The manual's failback keeps every write. One by hand that loses some raises an alert."""
+
+import json
+import shutil
+
+import pytest
+
+from harness import backups, operator_commands, zk
+from harness.corruption import assert_all_serve
+from harness.histories import kill, launch, start, write
+from harness.operator_commands import Cluster
+from harness.reconfig import make_standalone
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+
+DISCARDED, IGNORED = "Writes discarded", "Later data ignored"
+
+
+class Outage:
+    """Servers 1 and 2 have failed. The public methods are the ways in which server 3 continues."""
+
+    def __init__(self, lab, **config):
+        self.lab = lab
+        self.cluster = Cluster(lab, config={"standaloneEnabled": "false"} | config).start()
+        self.failed, self.survivor = self.cluster.servers[:2], self.cluster[3]
+        self.paths = write(self.cluster.servers, "before")
+        self.original = dict(self.survivor.config)
+        self.serving = [self.survivor]
+
+    def _fail(self, has_elected=False):
+        """`has_elected`: the others first elect a leader without the survivor."""
+        if has_elected:
+            self.survivor.kill()
+            zk.wait_for("a leader", lambda: any(it.mode() == "leader" for it in self.failed))
+        kill(*(server for server in self.cluster.servers if server.alive))
+
+    def _serve(self):
+        start(*self.serving)
+        self.paths += write(self.serving, f"outage{len(self.paths)}")
+
+    def _without_peers(self):
+        self.survivor.config |= {"server.1": None, "server.2": None}
+
+    def standalone_after_a_partition(self):
+        self._fail(has_elected=True)
+        make_standalone(self.survivor)
+        self.survivor.config["standaloneEnabled"] = None
+        self._serve()
+
+    def sole_voter_after_a_partition(self):
+        self._fail(has_elected=True)
+        self._without_peers()
+        self._serve()
+
+    def recovered(self):
+        self._fail()
+        operator_commands.run("recover", self.survivor.config_file())
+        self._serve()
+
+    def at_another_address(self):
+        self._fail()
+        self._without_peers()
+        self.survivor.config["server.3"] = line("127.0.0.3", self.survivor)
+        self._serve()
+
+    def wildcard_with_temporary_peers(self):
+        self._fail()
+        peers = self.lab.ensemble((zk.OURS,) * 2, self.cluster.shared_config())
+        lines = {f"server.{n}": peers[n].config[f"server.{n}"] for n in (1, 2)}
+        own = self.original["server.3"]
+        self.survivor.config |= lines | {"server.3": own.replace("127.0.0.1", "0.0.0.0", 1)}
+        self.original["server.3"] = self.survivor.config["server.3"]
+        for peer in peers:
+            peer.config |= {"server.3": own, "admin.enableServer": "false"}
+            shutil.copytree(self.survivor.version_2, peer.version_2)
+        self.serving += peers
+        self._serve()
+
+    def end(self):
+        """Stops the second site, and puts the original configuration back."""
+        for server in self.serving:
+            server.stop()
+        self.survivor.config = self.original
+        (self.survivor.data / "myid").write_text("3\n")
+
+    def restore_everywhere(self, source):
+        self.cluster.ensemble.stop()
+        for server in self.cluster.servers:
+            backups.restore(server, source)
+        # The order that loses the survivor's writes without a restore.
+        start(*self.failed)
+        start(self.survivor)
+        assert_all_serve(self.cluster.servers, self.paths)
+
+    def wait_for_alert(self, name):
+        def is_listed():
+            return name in self.cluster.run("member", "list", code=None).stdout
+
+        zk.wait_for(f"member list to show '{name}'", is_listed, 60, every=0.2)
+
+    def assert_healthy(self):
+        def is_healthy():
+            done = self.cluster.run("member", "list", code=None)
+            return done.returncode == 0 and not (DISCARDED in done.stdout or IGNORED in done.stdout)
+
+        zk.wait_for("a healthy ensemble", is_healthy, every=0.2)
+
+
+def line(host, server):
+    return f"{host}:{zk.free_port()}:{zk.free_port()}:participant;{server.address}"
+
+
+def alerts(server):
+    status, _, body = server.http("/commands/health")
+    assert status == 200
+    return " ".join(json.loads(body)["alerts"])
+
+
+WAYS = [
+    Outage.standalone_after_a_partition,
+    Outage.sole_voter_after_a_partition,
+    Outage.recovered,
+    Outage.at_another_address,
+    Outage.wildcard_with_temporary_peers,
+]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("reconfig", ["false", "true"])
+@pytest.mark.parametrize("way", WAYS)
+def test_the_manuals_failback_keeps_every_write(lab, way, reconfig):
+    outage = Outage(lab, reconfigEnabled=reconfig)
+    way(outage)
+    backup = lab.directory / "backup"
+    outage.cluster.run("backup", backup, via=outage.survivor)
+    outage.end()
+    # The failed hosts boot with their old data, and elect a leader.
+    start(*outage.failed)
+    outage.restore_everywhere(backup)
+    outage.assert_healthy()
+
+
+def with_discarded_writes(lab, way):
+    outage = Outage(lab)
+    way(outage)
+    outage.end()
+    if way != Outage.standalone_after_a_partition:
+        # Only a leader with a later epoch replaces the survivor's data.
+        for _ in range(2):
+            start(*outage.failed)
+            kill(*outage.failed)
+    launch(outage.survivor, outage.failed[0])
+    start(outage.failed[1])
+    outage.wait_for_alert(DISCARDED)
+    outage.survivor.wait_serving()
+    assert IGNORED not in outage.cluster.run("member", "list", code=None).stdout
+    return outage
+
+
+@pytest.mark.long(keep=["standalone_after_a_partition"])
+@pytest.mark.parametrize("way", [way for way in WAYS if way != Outage.recovered])
+def test_discarded_writes_are_reported_and_can_be_restored(lab, way):
+    outage = with_discarded_writes(lab, way)
+    outage.survivor.stop()
+    start(outage.survivor)
+    assert DISCARDED in alerts(outage.survivor)
+
+    [folder] = outage.survivor.data.glob("set-aside.*")
+    outage.restore_everywhere(shutil.copytree(folder, lab.directory / "copy"))
+    outage.assert_healthy()
+
+
+@pytest.mark.long
+def test_removing_the_set_aside_files_accepts_the_loss(lab):
+    outage = with_discarded_writes(lab, Outage.standalone_after_a_partition)
+    operator_commands.run("set-aside", "remove", outage.survivor.config_file())
+    outage.assert_healthy()
+
+    # Later files have nothing to do with those writes.
+    (outage.survivor.version_2 / "truncated.20270101-000000.log.1").write_text("other")
+    assert operator_commands.run("set-aside", "list", outage.survivor.config_file()).stdout
+    assert DISCARDED not in alerts(outage.survivor)
+
+
+@pytest.mark.long(keep=["at_another_address-restore"])
+@pytest.mark.parametrize("remedy", ["restore", "discard"])
+@pytest.mark.parametrize("way", [Outage.at_another_address, Outage.wildcard_with_temporary_peers])
+def test_ignored_later_data_is_reported(lab, way, remedy):
+    outage = Outage(lab, failoverTimeoutMs=10_000)
+    way(outage)
+    outage.end()
+    # Their leader takes the survivor's epoch, so the survivor cannot resync from it.
+    start(*outage.failed)
+    launch(outage.survivor)
+    outage.wait_for_alert(IGNORED)
+    outage.survivor.stop()
+    if remedy == "restore":
+        outage.restore_everywhere(shutil.copytree(outage.survivor.data, lab.directory / "copy"))
+    else:
+        outage.survivor.version_2.rename(lab.directory / "moved")
+        start(outage.survivor)
+    outage.assert_healthy()
