@@ -103,7 +103,7 @@ pub fn invalid(what: impl ToString) -> io::Error {
 }
 
 /// Whether a read ended without data but may be retried.
-pub(super) fn is_timeout(e: &io::Error) -> bool {
+pub(crate) fn is_timeout(e: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
     matches!(e.kind(), WouldBlock | TimedOut | Interrupted)
 }

@@ -52,11 +52,39 @@ impl fmt::Display for Cause {
 }
 
 /// The probable cause of `error`.
-pub(super) fn explain(server: &str, error: &io::Error, security: &Security) -> Cause {
+pub(crate) fn explain(server: &str, error: &io::Error, security: &Security) -> Cause {
+    evident_cause(server, error).unwrap_or_else(|| match security.is_by_tls() {
+        true => examine_tls(server, error, security),
+        false => examine(server),
+    })
+}
+
+/// Why a single request has failed, and what to do. It sends no probe.
+pub(crate) fn explain_request(server: &str, error: &io::Error) -> String {
+    if is_timeout(error) {
+        return format!("{}. The server may be paused, overloaded or cut off", in_words(error));
+    }
+    evident_cause(server, error).map_or_else(
+        || format!("{}. Check that the server is running, and see its log", in_words(error)),
+        |cause| cause.to_string(),
+    )
+}
+
+/// The error without the system's number. To the system, a read timeout is a resource that is
+/// "temporarily unavailable".
+pub(crate) fn in_words(error: &io::Error) -> String {
+    if is_timeout(error) && error.get_ref().is_none() {
+        return "no response".to_owned();
+    }
+    let text = error.to_string();
+    text.split(" (os error ").next().unwrap_or_default().to_owned()
+}
+
+fn evident_cause(server: &str, error: &io::Error) -> Option<Cause> {
     let unresolved = if route::is_set() { None } else { resolve(server).err().map(|e| e.kind()) };
-    Cause::Other(match unresolved.unwrap_or(error.kind()) {
+    Some(Cause::Other(match unresolved.unwrap_or(error.kind()) {
         route::TARGET_FAILED | route::TUNNEL_FAILED if route::is_set() => {
-            return Cause::Tunnel(error.to_string());
+            return Some(Cause::Tunnel(in_words(error)));
         }
         ErrorKind::InvalidInput => "Invalid port. Use a number up to 65535",
         _ if unresolved.is_some() => "Unknown host. Check the spelling, DNS and /etc/hosts",
@@ -70,15 +98,14 @@ pub(super) fn explain(server: &str, error: &io::Error, security: &Security) -> C
             "Address not available. Use an IPv4 address if this host lacks IPv6, or check that it \
              has free local ports"
         }
-        ErrorKind::InvalidData if error.to_string() == HTTP_PORT => return Cause::HttpPort,
+        ErrorKind::InvalidData if error.to_string() == HTTP_PORT => return Some(Cause::HttpPort),
         ErrorKind::PermissionDenied if error.raw_os_error().is_some() => {
             "Permission denied. Check this host's firewall and security policy"
         }
         // SASL errors already include the remedy.
-        ErrorKind::PermissionDenied => return Cause::Sasl(error.to_string()),
-        _ if security.is_by_tls() => return examine_tls(server, error, security),
-        _ => return examine(server),
-    })
+        ErrorKind::PermissionDenied => return Some(Cause::Sasl(error.to_string())),
+        _ => return None,
+    }))
 }
 
 fn probe(server: &str, request: &[u8]) -> Vec<u8> {
@@ -95,7 +122,7 @@ fn examine_tls(server: &str, error: &io::Error, security: &Security) -> Cause {
     }
     match probe(server, b"srvr").first() {
         Some(first) if !TLS_RECORD_TYPES.contains(first) => Cause::PlaintextPort,
-        _ => Cause::Tls(error.to_string()),
+        _ => Cause::Tls(in_words(error)),
     }
 }
 

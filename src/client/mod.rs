@@ -44,7 +44,7 @@ pub use ops::{AddWatchMode, Create};
 pub use session::{Reply, State, Ticket};
 
 use crate::wire::code;
-use conn::Hello;
+use conn::{Connection, Hello};
 use paths::ConnectString;
 use security::Security;
 use session::Session;
@@ -84,8 +84,24 @@ impl Client {
     ) -> Result<Self> {
         let servers = ConnectString::parse(servers)?;
         let hello = Hello { read_only, ..Hello::new(timeout_ms) };
-        let session = Arc::new(Session::new(servers, hello, security));
-        let on_event: Arc<dyn Fn(WatchedEvent) + Send + Sync> = Arc::new(on_event);
+        Self::start(Session::new(servers, hello, security), Arc::new(on_event))
+    }
+
+    /// Continues the new session of `connection`, and fails over to `servers`.
+    pub(crate) fn adopt(
+        connection: Connection,
+        security: Security,
+        servers: &str,
+        timeout_ms: i32,
+    ) -> Result<Self> {
+        let session =
+            Session::new(ConnectString::parse(servers)?, Hello::new(timeout_ms), security);
+        session.adopt(connection);
+        Self::start(session, Arc::new(|_| {}))
+    }
+
+    fn start(session: Session, on_event: Arc<dyn Fn(WatchedEvent) + Send + Sync>) -> Result<Self> {
+        let session = Arc::new(session);
         let (runner, callback) = (session.clone(), on_event.clone());
         let thread = thread::Builder::new()
             .name("zk-client".into())

@@ -131,6 +131,8 @@ struct Shared {
     refusals: BTreeMap<String, Arc<io::Error>>,
     /// The server to try next: it takes writes.
     found: Option<String>,
+    /// The first connection, if the caller has made it.
+    adopted: Option<Connection>,
 }
 
 /// What the caller's threads and the session's thread share. Locks: `outgoing` before `shared`.
@@ -165,8 +167,13 @@ impl Session {
             hello,
             refusals: BTreeMap::new(),
             found: None,
+            adopted: None,
         };
         Self { outgoing: Mutex::new(outgoing), shared: Mutex::new(shared), servers, security }
+    }
+
+    pub(super) fn adopt(&self, connection: Connection) {
+        lock(&self.shared).adopted = Some(connection);
     }
 
     pub fn servers(&self) -> &ConnectString {
@@ -314,6 +321,9 @@ impl Session {
     }
 
     fn connect(&self, server: &str) -> io::Result<Connection> {
+        if let Some(connection) = lock(&self.shared).adopted.take() {
+            return Ok(connection);
+        }
         let hello = lock(&self.shared).hello.clone();
         let share = hello.timeout_ms as u64 / self.servers.servers.len() as u64;
         let patience = Duration::from_millis(share.max(1));

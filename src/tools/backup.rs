@@ -19,7 +19,7 @@ mod whole;
 use std::path::PathBuf;
 
 use super::memory_guard;
-use super::remote::{self, DRY_RUN, Remote, Report};
+use super::remote::{self, DRY_RUN, LocalServer, Remote, Report};
 use crate::base::duration::{DAY, parse_duration};
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
 use plan::Policy;
@@ -61,7 +61,7 @@ ensemble. Nothing is deleted.
 
 Without --path, replaces the data of the stopped server on this host, and sets its
 files aside. Stop all servers of an ensemble, run the same command on each, and
-start them.",
+start them. On a host without a server, --dry-run only verifies DIR.",
     options: &[
         Opt::value(
             "",
@@ -109,15 +109,7 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
     let source = Source { path: directory(arguments)?, log_dir, point: point(arguments)? };
     let dry_run = arguments.has(DRY_RUN.long);
     let Some(path) = arguments.value("path") else {
-        // Whoever names a remote server does not mean to replace the data of the local one.
-        let options = ["server", "admin", "via", "keep-existing", "ignore-counters"];
-        if let Some(option) = options.iter().find(|option| arguments.has(option)) {
-            return Err(remote::Error::usage(format_args!(
-                "{} requires --path. A whole restore runs on each server's host",
-                arguments.origin(option)
-            )));
-        }
-        return Ok(whole::run(&remote::LocalServer::require(arguments)?, source, dry_run)?);
+        return restore_whole(arguments, source, dry_run);
     };
     let path = remote::full_path(arguments, "--path", &path)?;
     if path == "/zookeeper" || path.starts_with("/zookeeper/") {
@@ -130,6 +122,27 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
         is_dry_run: dry_run,
     };
     Ok(subtree::run(&Remote::new(arguments)?, &source, &path, policy)?)
+}
+
+fn restore_whole(arguments: &Arguments, source: Source, dry_run: bool) -> remote::Result<Report> {
+    // Whoever names a remote server does not mean to replace the data of the local one.
+    let options = ["server", "admin", "via", "keep-existing", "ignore-counters"];
+    let is_given = |it: &&&str| arguments.is_on_command_line(it) || (arguments.has(it) && !dry_run);
+    if let Some(option) = options.iter().find(is_given) {
+        return Err(remote::Error::usage(format_args!(
+            "{} requires --path. A whole restore runs on each server's host",
+            arguments.origin(option)
+        )));
+    }
+    if !dry_run || arguments.has("config") {
+        return Ok(whole::run(&LocalServer::require(arguments)?, source, dry_run)?);
+    }
+    // A backup can be verified wherever it could be taken.
+    let local = if Remote::names_address(arguments) { None } else { LocalServer::find(arguments)? };
+    Ok(match local.filter(|it| it.path.exists() || it.doubt().is_some()) {
+        Some(server) => whole::run(&server, source, dry_run)?,
+        None => whole::verify(&source)?,
+    })
 }
 
 fn directory(arguments: &Arguments) -> Result<PathBuf, UsageError> {

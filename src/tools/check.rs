@@ -21,7 +21,7 @@ use crate::base::sys;
 use crate::cli::out;
 use crate::cli::program::{CONFIG, Grammar, JSON, Subcommand};
 use crate::config::load::Loaded;
-use crate::config::{self, Config, Severity};
+use crate::config::{self, Address, Config, ServerSpec, Severity};
 use crate::server::boot::{self, StorageSettings};
 use crate::server::logging::{self, one_line};
 use crate::server::memory::detection;
@@ -351,11 +351,32 @@ impl Report {
                     "Address already in use: {address} ({setting}). Stop the process that listens \
                      there ('ss -ltnp' shows it), or configure another port"
                 ),
+                io::ErrorKind::AddrNotAvailable if setting.starts_with("server.") => {
+                    let cause = wrong_id(config).unwrap_or_else(|| error.to_string());
+                    format!("Cannot listen on {address} ({setting}): {cause}")
+                }
                 _ => format!("Cannot listen on {address} ({setting}): {error}"),
             };
             if is_required { &mut self.errors } else { &mut self.warnings }.push(text);
         }
     }
+}
+
+/// Explains an own address that this host lacks, if it has that of another member.
+fn wrong_id(config: &Config) -> Option<String> {
+    let is_local = |server: &&ServerSpec| {
+        let address = Address::new(server.peer_host(), 0);
+        !address.is_wildcard() && listener::bind(&address, -1).is_ok()
+    };
+    let (own, local) = (config.server_id?, config.quorum.servers.values().find(is_local)?);
+    (local.id != own).then(|| {
+        format!(
+            "Wrong myid: it is {own}, but this host has the address of server.{} ({}). Correct \
+             the myid file, or the server lines",
+            local.id,
+            local.peer_host()
+        )
+    })
 }
 
 /// Messages logged by the server's startup code. They are reported as warnings.

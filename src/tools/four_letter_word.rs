@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::remote;
 use crate::cli::program::{Arguments, SERVER, Subcommand, UsageError};
 use crate::cli::{err, out_part};
+use crate::client::diagnosis::explain_request;
 use crate::client::security::Security;
 use crate::config::Address;
 
@@ -85,7 +86,9 @@ pub fn ask(host: &str, port: u16, word: &str, security: &Security) -> io::Result
         host if host.contains(':') => format!("[{host}]:{port}"),
         host => format!("{host}:{port}"),
     };
-    let answer = security.ask(&server, word.as_bytes(), TIMEOUT)?;
+    let ask = || security.ask(&server, word.as_bytes(), TIMEOUT);
+    let answer = remote::waiting_for(|| server.clone(), ask)
+        .map_err(|error| io::Error::new(error.kind(), explain_request(&server, &error)))?;
     if answer.first() == Some(&TLS_ALERT) {
         return Err(io::Error::other("the port requires TLS"));
     }

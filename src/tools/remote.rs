@@ -10,10 +10,15 @@ mod credentials;
 mod ensemble;
 mod error;
 mod key_pair;
+mod ledger;
 mod local;
 mod options;
 mod output;
+mod race;
+mod session;
 mod settings;
+mod testimony;
+mod waits;
 
 use std::process::ExitCode;
 
@@ -22,11 +27,14 @@ use crate::cli::program::{self, Arguments, Grammar, Subcommand, UsageError};
 use crate::cli::{err, out, out_part};
 
 pub(super) use admin::{Admin, Response};
-pub(super) use ensemble::{Member, Remote, Session, USE_VIA};
+pub(super) use ensemble::{Member, Remote, USE_VIA};
 pub(super) use error::{Error, Kind, Result};
 pub(super) use local::LocalServer;
 pub(super) use options::{DRY_RUN, full_path, path_operand, server as parse_server};
-pub(super) use output::{Progress, Report, Table, printable, progress, without_controls};
+pub(super) use output::{
+    Progress, Report, Table, printable, progress, waiting_for, without_controls,
+};
+pub(super) use session::Session;
 
 /// The exit code of a report that shows an unhealthy ensemble.
 const UNHEALTHY: u8 = 6;

@@ -9,10 +9,11 @@ use crate::admin::Json;
 use crate::auth::base64;
 use crate::cli::print;
 use crate::cli::program::{Arguments, JSON, Subcommand};
+use crate::client::error::CONNECTION_LOSS;
 use crate::client::multi::{Op, OpResult};
 use crate::client::{self, Create};
 use crate::wire::proto::{CreateRequest, SetDataRequest};
-use crate::wire::{Acl, CreateMode, ErrorCode};
+use crate::wire::{Acl, CreateMode, ErrorCode, Put, code};
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
@@ -45,15 +46,17 @@ created with the open ACL, as by the shell. Its parent must exist.",
     delete::SUBCOMMAND,
 ];
 
-/// Near the default `jute.maxbuffer`. A server closes the connection of a longer request.
-const LARGE_DATA_BYTES: usize = 1_000_000;
+/// No server limits requests to less, in practice.
+const SMALL_DATA_BYTES: usize = 1_024;
+/// What a write adds to the path and the data, at most.
+const WRITE_OVERHEAD_BYTES: usize = 72;
 const MAX_DATA_BYTES: u64 = 1 << 30;
 
 /// A session that sees what earlier commands wrote through other members, and the path.
 fn open(arguments: &Arguments) -> Result<(Session, String)> {
     let path = remote::path_operand(arguments)?;
     let session = Remote::new(arguments)?.session()?;
-    session.sync(&path)?.wait();
+    session.catch_up(&path)?;
     Ok((session, path))
 }
 
@@ -98,12 +101,15 @@ fn put(arguments: &Arguments) -> Result<Report> {
     let emptied = if data.is_empty() { session.exists(path, false).ok().flatten() } else { None };
     let outcome =
         if is_dry_run { check_write(session, path, &data) } else { write(session, path, &data) };
-    let is_new = outcome.map_err(explain).map_err(|error| match data.len() {
-        bytes @ LARGE_DATA_BYTES.. => {
-            error.context(format!("{bytes} bytes may exceed jute.maxbuffer"))
-        }
-        _ => error,
-    })?;
+    let is_new =
+        outcome.map_err(|error| match is_too_large(session, path, data.len(), &error) {
+            true => Error::refused(format!(
+                "Data too large: the server rejects a request with {} bytes. Store less, or raise \
+             jute.maxbuffer on all servers and clients",
+                data.len()
+            )),
+            false => explain(error),
+        })?;
     let warning = emptied.filter(|stat| stat.data_length > 0).map(|stat| {
         let verb = if is_dry_run { "would replace" } else { "has replaced" };
         format!("empty input {verb} the {} bytes of {path}", stat.data_length)
@@ -117,6 +123,24 @@ fn put(arguments: &Arguments) -> Result<Report> {
         ("warnings", Json::list(warning)),
     ]);
     Ok(Report::new("", json))
+}
+
+/// A server closes the connection of a request above its `jute.maxbuffer`, without a reason. That
+/// was the cause if it answers a short read, but not one that is padded to the same length.
+fn is_too_large(session: &Session, path: &str, bytes: usize, error: &client::Error) -> bool {
+    let is_answered = |padding: usize| {
+        let read = session.submit(code::EXISTS, |body| {
+            body.put_str(path);
+            body.resize(body.len() + padding, 0);
+        });
+        read.wait().err != CONNECTION_LOSS
+    };
+    matches!(error, client::Error::Code { code: CONNECTION_LOSS, .. })
+        && bytes > SMALL_DATA_BYTES
+        && is_answered(1)
+        && !is_answered(bytes + WRITE_OVERHEAD_BYTES)
+        // This also reconnects, so that the session can be closed.
+        && is_answered(1)
 }
 
 /// Returns whether the znode is new.

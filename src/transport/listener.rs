@@ -29,9 +29,9 @@ const BIND_RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(10), Duration::f
 /// The listen backlog if none is configured. The kernel may cap it.
 const DEFAULT_BACKLOG: i32 = 4096;
 
-const NOT_LOCAL_ADVICE: &str = "the address is not assigned to this host. Correct it or, behind \
-    NAT or in a container, listen on all interfaces (clientPortAddress=0.0.0.0, \
-    quorumListenOnAllIPs=true)";
+const NOT_LOCAL_ADVICE: &str = "the address is not assigned to this host. If it is from a server.N \
+    line, check that myid has this host's N. Otherwise correct it or, behind NAT or in a \
+    container, listen on all interfaces (clientPortAddress=0.0.0.0, quorumListenOnAllIPs=true)";
 
 /// Picks the host's first address, the only one that Java servers connect to. A `NotFound` error
 /// may be temporary: the name does not resolve yet.

@@ -8,6 +8,7 @@ use std::{fs, mem};
 
 use super::error::{Error, Result};
 use super::source::{Loaded, Point, Source, absolute};
+use super::store::load_options;
 use super::warnings::warn;
 use crate::admin::Json;
 use crate::config::Config;
@@ -59,7 +60,7 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
         if recover::is_java_running(&storage, &config) {
             warn("the server is running. Stop it before the restore");
         }
-        return Ok(report(&config, &loaded, dry_run));
+        return Ok(report(Some(&config), &loaded, dry_run));
     }
     if !locks_first {
         lock(&dirs, &config)?;
@@ -73,10 +74,15 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
     let path = source.path.display().to_string();
     let point = loaded.describe();
     server.audit("restore", &[("source", &path), ("point", &point)], outcome.is_ok());
-    let report = outcome.map(|()| report(&config, &loaded, dry_run));
+    let report = outcome.map(|()| report(Some(&config), &loaded, dry_run));
     // Freeing a large tree takes a while, and the process is about to exit.
     mem::forget(loaded);
     report
+}
+
+/// A dry run without a server to restore.
+pub(super) fn verify(source: &Source) -> Result<Report> {
+    Ok(report(None, &source.load(load_options(&Values::None))?, true))
 }
 
 fn as_owner<T>(
@@ -165,22 +171,24 @@ fn warn_of_running_peers(config: &Config) {
     }
 }
 
-fn report(config: &Config, loaded: &Loaded, dry_run: bool) -> Report {
+fn report(config: Option<&Config>, loaded: &Loaded, dry_run: bool) -> Report {
     let znodes = loaded.tree.node_count();
     let point = loaded.describe();
-    let (verb, next_step) = match (dry_run, config.distributed) {
+    let (verb, next_step) = match (dry_run, config.is_some_and(|it| it.distributed)) {
         (true, _) => ("Dry run: would restore", ""),
         (false, false) => ("Restored", "Start the server."),
         (false, true) => {
             ("Restored", "Restore the same zxid on every other server, then start all of them.")
         }
     };
-    let dir = absolute(&config.data_dir).display().to_string();
-    let text = format!(
-        "{verb} {znodes} znodes as of {point}\n{}Data directory: {}\n{next_step}",
-        loaded.describe_source(),
-        printable(&dir)
+    let dir = config.map(|it| absolute(&it.data_dir).display().to_string());
+    let target = dir.as_deref().map_or_else(
+        || "Only the source was verified. To check a server too, pass --config".to_owned(),
+        |dir| format!("Data directory: {}", printable(dir)),
     );
-    let fields = [("dry_run", dry_run.into()), ("znodes", znodes.into()), ("data_dir", dir.into())];
+    let source = loaded.describe_source();
+    let text = format!("{verb} {znodes} znodes as of {point}\n{source}{target}\n{next_step}");
+    let dir = Json::optional(dir);
+    let fields = [("dry_run", dry_run.into()), ("znodes", znodes.into()), ("data_dir", dir)];
     Report::new(text, Json::object(fields.into_iter().chain(loaded.json_fields())))
 }

@@ -95,14 +95,23 @@ fn survey(remote: &Remote, period: Period) -> Result<Vec<Holdings>> {
     };
     others.retain(|other| !other.as_ref().is_ok_and(|it| Some(&it.url) == url.as_ref()));
     // The named member may lag.
-    let latest_zxid = others.iter().flatten().filter_map(last_zxid).max().unwrap_or(0);
-    let first = named.and_then(|admin| Holdings::of(&admin));
+    let zxids = Remote::for_each(&others, |admin| last_zxid(admin.as_ref().ok()?));
+    let latest_zxid = zxids.into_iter().flatten().max().unwrap_or(0);
+    let is_alone = others.iter().all(Result::is_err);
+    let holdings = |admin: Result<Admin>| {
+        let admin = admin?;
+        if !is_alone {
+            admin.check_disk()?;
+        }
+        Holdings::of(&admin)
+    };
+    let first = holdings(named);
     if let Some(range) = first.as_ref().ok().and_then(|it| it.sufficient_range(period, latest_zxid))
     {
         return Ok(vec![Holdings { ranges: vec![range], ..first? }]);
     }
     let mut answers = vec![first];
-    answers.extend(others.into_iter().map(|admin| Holdings::of(&admin?)));
+    answers.extend(others.into_iter().map(holdings));
     if answers.iter().all(Result::is_err) {
         return answers.into_iter().collect();
     }

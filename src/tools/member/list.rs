@@ -44,20 +44,26 @@ struct Row {
     error: Option<Error>,
 }
 
+struct Listing {
+    report: Report,
+    has_quorum: bool,
+    /// For standard error. They follow the report, which an operator needs first.
+    remarks: Vec<String>,
+}
+
 fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
-    let mut lacks_quorum = false;
+    let (mut lacks_quorum, mut remarks) = (false, Vec::new());
     let code = remote::run(arguments, |arguments| {
         arguments.exactly([])?;
-        let remote = Remote::new(arguments)?;
-        let (report, has_quorum) = list(arguments, &remote)?;
-        lacks_quorum = !has_quorum;
-        Ok(report)
+        let listing = list(arguments, &Remote::new(arguments)?)?;
+        (lacks_quorum, remarks) = (!listing.has_quorum, listing.remarks);
+        Ok(listing.report)
     })?;
+    remarks.iter().flat_map(|it| it.lines()).for_each(progress);
     Ok(if lacks_quorum { Kind::Unreachable.exit_code().into() } else { code })
 }
 
-/// The report, and whether the ensemble serves.
-fn list(arguments: &Arguments, remote: &Remote) -> Result<(Report, bool)> {
+fn list(arguments: &Arguments, remote: &Remote) -> Result<Listing> {
     let error = match remote.membership() {
         Ok(Some(membership)) => return Ok(of_members(remote, membership, true)),
         Ok(None) => return of_standalone(remote),
@@ -65,23 +71,32 @@ fn list(arguments: &Arguments, remote: &Remote) -> Result<(Report, bool)> {
         Err(error) => return Err(error),
     };
     if let Some(membership) = membership_without_session(arguments, remote) {
-        format!("Using one server's record of the membership. {error}").lines().for_each(progress);
-        return Ok(of_members(remote, membership, false));
+        let mut listing = of_members(remote, membership, false);
+        let source = "Using one server's record of the membership";
+        // Without a quorum, the report shows why there is no session.
+        listing.remarks.push(match listing.has_quorum || error.kind == Kind::NotAuthorized {
+            true => format!("{source}. {error}"),
+            false => source.to_owned(),
+        });
+        return Ok(listing);
     }
-    let servers = remote.servers()?;
-    if error.kind == Kind::NotAuthorized || servers.iter().all(|it| State::ask(remote, it).is_err())
-    {
+    if error.kind == Kind::NotAuthorized {
         return Err(error);
     }
-    // A standalone server whose disk has stalled opens no session, but still has alerts.
-    if let [server] = &servers[..]
-        && State::ask(remote, server).is_ok_and(|it| it.mode.as_deref() == Some("standalone"))
-    {
-        return of_standalone(remote);
-    }
-    progress("Membership unknown: listing only --server. Pass --config to see every member");
     let row = |address: &Address| Row::without_id(address.clone(), State::ask(remote, address));
-    Ok(of_rows(&servers.iter().map(row).collect::<Vec<_>>()))
+    let rows = Remote::for_each(&remote.servers()?, row);
+    match &rows[..] {
+        _ if rows.iter().all(|row| row.error.is_some()) => Err(error),
+        // A standalone server whose disk has stalled opens no session, but still has alerts.
+        [row] if row.role.as_deref() == Some("standalone") => of_standalone(remote),
+        _ => {
+            let mut listing = of_rows(&rows);
+            let remark =
+                "Membership unknown: listing only --server. Pass --config to see every member";
+            listing.remarks.push(remark.to_owned());
+            Ok(listing)
+        }
+    }
 }
 
 fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<QuorumConfig> {
@@ -96,7 +111,7 @@ fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<
 }
 
 /// `is_confirmed` if a server with a quorum has supplied the membership.
-fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> (Report, bool) {
+fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> Listing {
     let survey = Survey::of(remote, membership);
     let mut alerts = health::of_members(remote, &survey);
     let secrets = secrets::of_members(remote, &survey);
@@ -113,9 +128,6 @@ fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> 
     let rows: Vec<Row> = survey.members.iter().map(row).collect();
     let up = survey.serving_ids();
     let leader = survey.leader().map(|it| it.member.id).or_else(|| remote.reported_leader());
-    if remote.via.is_none() && survey.members.iter().any(|it| survey.is_hidden(it)) {
-        progress(remote::USE_VIA);
-    }
     let voters = survey.membership.participants().count();
     let serving = up.iter().filter(|id| survey.is_voter(**id)).count();
     let unreachable = survey.members.iter().filter(|it| it.state.is_err()).map(|it| it.member.id);
@@ -145,10 +157,14 @@ fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> 
         ("voters_serving", serving.into()),
         ("failures_tolerated", Json::optional(tolerated)),
     ];
-    (report(&rows, &(id_line + &summary), fields.into()), has_quorum)
+    let mut listing = report(&rows, &id_line, &summary, has_quorum, fields.into());
+    if remote.via.is_none() && survey.members.iter().any(|it| survey.is_hidden(it)) {
+        listing.remarks.push(remote::USE_VIA.to_owned());
+    }
+    listing
 }
 
-fn of_standalone(remote: &Remote) -> Result<(Report, bool)> {
+fn of_standalone(remote: &Remote) -> Result<Listing> {
     let address = remote.presumed_server()?;
     let state = remote.sole_admins().find_map(|admin| State::ask_admin(&admin).ok());
     let state = state.map_or_else(|| State::ask(remote, &address), Ok);
@@ -159,10 +175,10 @@ fn of_standalone(remote: &Remote) -> Result<(Report, bool)> {
 }
 
 /// For a standalone server, and for servers whose membership is unknown.
-fn of_rows(rows: &[Row]) -> (Report, bool) {
+fn of_rows(rows: &[Row]) -> Listing {
     let serves = rows.iter().any(|row| row.health == HEALTHY);
     let summary = if serves { "" } else { "Quorum unknown: no server that responds is serving" };
-    (report(rows, summary, Vec::new()), serves)
+    report(rows, "", summary, serves, Vec::new())
 }
 
 impl Row {
@@ -242,7 +258,13 @@ impl Row {
     }
 }
 
-fn report(rows: &[Row], summary: &str, mut fields: Vec<(&str, Json)>) -> Report {
+fn report(
+    rows: &[Row],
+    id_line: &str,
+    summary: &str,
+    has_quorum: bool,
+    mut fields: Vec<(&str, Json)>,
+) -> Listing {
     fn cell(value: Option<impl Display>) -> String {
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
@@ -268,11 +290,13 @@ fn report(rows: &[Row], summary: &str, mut fields: Vec<(&str, Json)>) -> Report 
             &row.verdict(),
         ]);
     }
-    rows.iter().filter_map(|row| row.error.as_ref()).for_each(progress);
+    let remarks = rows.iter().flat_map(|row| &row.error).map(Error::to_string).collect();
     fields.push(("members", Json::List(rows.iter().map(Row::json).collect())));
     let is_healthy = rows.iter().all(|row| row.health == HEALTHY);
-    Report {
-        is_healthy,
-        ..Report::new(format_args!("{table}{notes}{summary}"), Json::object(fields))
-    }
+    let text = match has_quorum {
+        true => format!("{table}{notes}{id_line}{summary}"),
+        false => format!("{summary}\n{table}{notes}{id_line}"),
+    };
+    let report = Report { is_healthy, ..Report::new(text, Json::object(fields)) };
+    Listing { report, has_quorum, remarks }
 }

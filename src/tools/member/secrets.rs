@@ -124,7 +124,9 @@ pub(in crate::tools) fn restart_warnings(config: &Config, planned: &[String]) ->
             false => conflict(planned, "the running server", &it),
         }));
     }
-    let warnings = Remote::for_each(&Member::all(&config.quorum), |member| {
+    let members = Member::all(&config.quorum);
+    remote.expect(&members);
+    let warnings = Remote::for_each(&members, |member| {
         let server = format!("server {}", member.id);
         let state = remote.client_address(member).and_then(|it| State::ask(&remote, &it)).ok();
         match Secrets::of_member(&remote, member, state.as_ref()) {

@@ -3,16 +3,21 @@
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
+use super::ledger::Service;
 use super::options::{COMMAND_PATH, Url};
-use super::output::printable;
+use super::output::{printable, waiting_for};
+use super::race::{self, Start};
+use super::testimony::Testimony;
+use super::waits::Waits;
 use crate::admin::{Json, NOT_SERVING, SNAPSHOT_DISABLED, TRAILING_SPACES};
 use crate::base::text::abbreviate;
 use crate::base::{http, percent};
 use crate::client::cleartext::{self, Secret};
+use crate::client::diagnosis::in_words;
 use crate::client::security::Security;
 use crate::config::Address;
 use crate::transport::stream::Stream;
@@ -23,6 +28,12 @@ const MAX_JSON_BYTES: u64 = 128 << 20;
 const MAX_ERROR_BYTES: usize = 4_096;
 /// That release sends no `Retry-After` header.
 const BUSY_IN_0_3_0: &str = "Another snapshot or restore is in progress. Retry later";
+/// The start of that alert.
+const DISK_STALLED: &str = "Disk stalled";
+/// That alert takes 10 s. If it appears within this time, a request has not caused the stall.
+const EARLIER_STALL: Duration = Duration::from_secs(9);
+/// How often a server is checked while it prepares a download.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub type Response = http::Response<Stream>;
 
@@ -47,6 +58,10 @@ pub struct Admin {
     pub(super) security: Arc<Security>,
     pub(super) credentials: Credentials,
     pub(super) timeout: Duration,
+    /// `None` if each request gets the whole timeout, whatever is known about the server.
+    pub(super) waits: Option<Waits>,
+    /// Replaces `timeout` for a command that takes long.
+    pub(super) long_timeout: Option<Duration>,
 }
 
 impl Admin {
@@ -54,12 +69,17 @@ impl Admin {
     pub fn on_loopback(port: u16, timeout: Duration) -> Self {
         let address = Address::new("127.0.0.1", port);
         let url = Url { is_tls: false, address, command_path: COMMAND_PATH.to_owned() };
-        Self { url, security: Arc::default(), credentials: Credentials::Address, timeout }
+        Self::anonymous(url, Security::default(), timeout)
+    }
+
+    pub(super) fn anonymous(url: Url, security: Security, timeout: Duration) -> Self {
+        let (security, credentials) = (Arc::new(security), Credentials::Address);
+        Self { url, security, credentials, timeout, waits: None, long_timeout: None }
     }
 
     /// For a command that may take longer than `--timeout` to respond.
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { timeout, ..self.clone() }
+        Self { long_timeout: Some(timeout), ..self.clone() }
     }
 
     /// Runs a command that needs no credentials, and sends none.
@@ -102,10 +122,37 @@ impl Admin {
 
     /// The server's `server_id`, `client_port` and, unless it is Java, `secure_client_port`.
     pub fn identity(&self) -> Result<Json> {
-        match self.query("identity") {
+        let identity = match self.query("identity") {
             Err(error) if error.kind == Kind::Unsupported => self.query("configuration"),
             identity => identity,
+        }?;
+        if let (Some(waits), Some(id)) = (&self.waits, identity.at("server_id").as_i64()) {
+            waits.ledger().identify(&self.url.address, id);
         }
+        Ok(identity)
+    }
+
+    /// Fails if the server reports that its disk has stalled. It might never finish a download.
+    pub fn check_disk(&self) -> Result<()> {
+        let health = self.query("health").unwrap_or(Json::Null);
+        let mut alerts = health.at("alerts").items().iter().filter_map(Json::as_str);
+        let Some(alert) = alerts.find(|it| it.starts_with(DISK_STALLED)) else { return Ok(()) };
+        let alert = printable(&abbreviate(alert, MAX_ERROR_BYTES));
+        Err(Error::unreachable(format!("AdminServer {}: {alert}", self.url)))
+    }
+
+    /// What the server knows about the other members. The requests carry no credentials.
+    pub(super) fn testimony(&self) -> io::Result<Testimony> {
+        let get = |target: &str| {
+            let mut response = self.send("GET", target, None, b"")?;
+            io::Result::Ok(self.json(&mut response))
+        };
+        Ok(match get("/overview")? {
+            Ok(overview) => Testimony::of_overview(&overview),
+            Err(_) => {
+                Testimony::of_monitor(&get(&self.target("monitor", &[]))?.unwrap_or(Json::Null))
+            }
+        })
     }
 
     /// Whether the server has a client connection from this address, or with this session.
@@ -151,6 +198,57 @@ impl Admin {
         authorization: Option<&str>,
         body: &[u8],
     ) -> Result<Response> {
+        let address = &self.url.address;
+        let response = match &self.waits {
+            // Any other request may change something, so it is never left to run unobserved.
+            Some(waits) if method == "GET" => {
+                let (admin, target) = (self.clone(), target.to_owned());
+                let authorization = authorization.map(str::to_owned);
+                let send = move || admin.send("GET", &target, authorization.as_deref(), b"");
+                if self.long_timeout.is_some() {
+                    return self.wait_while_healthy(waits, send);
+                }
+                waits.ask(address, Service::Admin, send)
+            }
+            _ => waiting_for(
+                || address.to_string(),
+                || self.send(method, target, authorization, body),
+            ),
+        };
+        response.map_err(|error| self.unreachable(&error))
+    }
+
+    /// Waits beyond `--timeout`, as long as the server responds to other requests.
+    fn wait_while_healthy(
+        &self,
+        waits: &Waits,
+        send: impl Fn() -> io::Result<Response> + Clone + Send + Sync + 'static,
+    ) -> Result<Response> {
+        let (address, started) = (&self.url.address, Instant::now());
+        let request = || {
+            let wait = || race::wait(&race::spawn(send.clone()), || Ok(()));
+            waiting_for(|| waits.name(address), wait).map_err(|error| self.unreachable(&error))
+        };
+        let watch = || loop {
+            race::pause(WATCH_INTERVAL).map_err(|error| self.unreachable(&error))?;
+            let disk = Self { long_timeout: None, ..self.clone() }.check_disk();
+            waits.ledger().review(address, Instant::now()).map_err(|it| self.unreachable(&it))?;
+            if started.elapsed() < EARLIER_STALL {
+                disk?;
+            }
+        };
+        let both: [&(dyn Fn() -> Result<Response> + Sync); 2] = [&request, &watch];
+        let first = race::first_success(&both, Start::AtOnce, |it| Ok::<_, ()>(it()));
+        first.unwrap_or_else(|_| Err(self.unreachable(&io::ErrorKind::Interrupted.into())))
+    }
+
+    fn send(
+        &self,
+        method: &str,
+        target: &str,
+        authorization: Option<&str>,
+        body: &[u8],
+    ) -> io::Result<Response> {
         let address = self.url.address.to_string();
         // The zone of an IPv6 address has a meaning only on this host.
         let without_zone = self.url.address.host.split('%').next().unwrap_or_default();
@@ -165,8 +263,8 @@ impl Admin {
             head +=
                 &format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
         }
-        let stream =
-            self.security.connect(&address, self.timeout).map_err(|e| self.unreachable(&e))?;
+        let timeout = self.long_timeout.unwrap_or(self.timeout);
+        let stream = self.security.connect(&address, timeout)?;
         if authorization.is_some_and(|it| it.starts_with("digest ")) {
             cleartext::check(&stream, Secret::Password);
         }
@@ -175,13 +273,13 @@ impl Admin {
             Some("snapshot" | "transactions") => cleartext::check(&stream, Secret::Znodes),
             _ => {}
         }
-        http::exchange(stream, &[head.as_bytes(), b"\r\n", body].concat(), self.timeout)
-            .map_err(|error| self.unreachable(&error))
+        http::exchange(stream, &[head.as_bytes(), b"\r\n", body].concat(), timeout)
     }
 
     fn unreachable(&self, error: &io::Error) -> Error {
         use io::ErrorKind::{
-            ConnectionRefused, ConnectionReset, InvalidData, TimedOut, UnexpectedEof,
+            ConnectionRefused, ConnectionReset, HostUnreachable, InvalidData, TimedOut,
+            UnexpectedEof,
         };
         let remedy = match error.kind() {
             ConnectionRefused => {
@@ -190,6 +288,7 @@ impl Admin {
                  another port, pass --admin"
             }
             TimedOut => "Check the server and the firewall, or raise --timeout",
+            HostUnreachable => "Check that the host is up, and that no firewall blocks the port",
             _ if self.url.is_tls => {
                 "Check --truststore and --keystore. If the AdminServer does not use TLS, pass \
                  --admin with an http:// URL"
@@ -200,6 +299,7 @@ impl Admin {
             }
             _ => "Check the address, or pass another with --admin",
         };
+        let error = in_words(error);
         Error::unreachable(format!("Cannot reach AdminServer {}: {error}. {remedy}", self.url))
     }
 

@@ -2,31 +2,32 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::admin::{Admin, Credentials};
 use super::credentials::{self, Digest};
 use super::error::{Error, Kind, Result};
+use super::ledger::{Listed, Service};
 use super::local::LocalServer;
 use super::options::{self, Url};
 use super::output::progress;
-use super::settings::{Settings, listed_client_address};
+use super::race::{self, Start};
+use super::session::{Session, describe};
+use super::settings::{Settings, is_loopback, listed_client_address};
+use super::testimony::Testimony;
+use super::waits::Waits;
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Grammar, Subcommand};
-use crate::client::conn::{Connection, Hello};
-use crate::client::diagnosis::Cause;
-use crate::client::error::CONNECTION_LOSS;
-use crate::client::{self, Client, cleartext, route, security};
-use crate::config::{Address, Config, Hostnames, QuorumConfig, ServerSpec};
+use crate::client::conn::{Connection, Hello, resolve};
+use crate::client::diagnosis::{Cause, explain_request};
+use crate::client::{cleartext, route, security};
+use crate::config::{Address, Config, Hostnames, PeerRole, QuorumConfig, ServerSpec};
 use crate::session::server_of;
+use crate::wire::code;
 use crate::wire::identity::EnsembleId;
-use crate::wire::{ErrorCode, Put, code};
 
-/// How long to retry when every server rejects a session, as they do during an election.
-const ELECTION_ALLOWANCE: Duration = Duration::from_secs(3);
 /// How often an AdminServer is asked whether its server has accepted a connection.
 const ACCEPT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The most servers that are contacted concurrently.
@@ -71,37 +72,13 @@ impl Member {
     }
 }
 
-/// An authenticated session, which is closed when dropped.
-pub struct Session(Option<Client>);
-
-impl Deref for Session {
-    type Target = Client;
-
-    fn deref(&self) -> &Client {
-        self.0.as_ref().expect("only drop takes the client")
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.0.take().into_iter().for_each(Client::close);
-    }
-}
-
-impl Session {
-    /// The committed configuration. It has no servers if the server is standalone.
-    pub fn membership(&self) -> Result<QuorumConfig> {
-        self.sync("/")?.wait();
-        let data = self.get_config(false)?.data.unwrap_or_default();
-        QuorumConfig::parse(&String::from_utf8_lossy(&data), true)
-            .map_err(|error| Error::failed(format!("Invalid /zookeeper/config: {error}")))
-    }
-}
-
 /// How to reach an ensemble, and as whom. Creating it connects only to the server in `--via`.
 pub struct Remote {
-    settings: Settings,
+    settings: Arc<Settings>,
     digest: Option<Digest>,
+    waits: Waits,
+    /// The server that has granted the last session.
+    preferred: Mutex<Option<Address>>,
     /// The AdminServers that have been found, by server id.
     identified: Mutex<BTreeMap<i64, Admin>>,
     /// The members at whose addresses another ensemble's server has answered.
@@ -142,8 +119,10 @@ impl Remote {
 
     fn direct(settings: Settings, digest: Option<Digest>) -> Self {
         Self {
-            settings,
+            waits: Waits::new(settings.timeout),
+            settings: Arc::new(settings),
             digest,
+            preferred: Mutex::default(),
             identified: Mutex::default(),
             foreign: Mutex::default(),
             via: None,
@@ -171,7 +150,8 @@ impl Remote {
         // The user has named this address, so the password is not withheld.
         via.credentials = self.digest.clone().map_or(via.credentials, Credentials::Password);
         let own = via.post("tunnel", &[], b"").map_err(|it| it.context("Cannot use --via"))?;
-        self.settings.start_at(arguments, url, &own)?;
+        let settings = Arc::get_mut(&mut self.settings).expect("no witness shares them yet");
+        settings.start_at(arguments, url, &own)?;
         self.via = own.at("server_id").as_i64();
         route::set(Box::new(move |address| {
             via.tunnel(address).map_err(|error| match error.status {
@@ -218,12 +198,17 @@ impl Remote {
                 admin.url
             ))
         };
-        let security = self.settings.client_security()?;
-        let connect = || security.connect(&address.to_string(), self.timeout());
-        let stream = connect().map_err(|error| failure(&error))?;
+        let security = Arc::new(self.settings.client_security()?);
+        let (name, timeout) = (address.to_string(), self.timeout());
+        let io_failure = |error| failure(&explain_request(&name, &error));
+        let connect = || {
+            let (security, name) = (Arc::clone(&security), name.clone());
+            self.waits.ask(&address, Service::Clients, move || security.connect(&name, timeout))
+        };
+        let stream = connect().map_err(io_failure)?;
         // The start of a session request: a unified port waits for it to rule out TLS.
         let sent = (&stream).write_all(&[0, 0, 0, 45, 0]);
-        let source = sent.and(stream.local_socket_address()).map_err(|error| failure(&error))?;
+        let source = sent.and(stream.local_socket_address()).map_err(io_failure)?;
         let started = Instant::now();
         while !admin.has_client(source, None)? {
             // NAT changes the source address, but not the ID of an unauthenticated session.
@@ -241,7 +226,7 @@ impl Remote {
             if started.elapsed() >= self.timeout() {
                 return Err(failure(&"it grants no session"));
             }
-            thread::sleep(ACCEPT_POLL_INTERVAL);
+            race::pause(ACCEPT_POLL_INTERVAL).map_err(io_failure)?;
         }
         Ok(address)
     }
@@ -257,26 +242,58 @@ impl Remote {
     }
 
     fn connect(&self, servers: &[Address], digest: Option<&Digest>) -> Result<Session> {
-        let list = servers.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
-        let (security, timeout) = (self.settings.client_security()?, self.timeout());
-        let client =
-            Client::connect_by(security, &list, timeout.as_millis() as i32, false, |_| {})?;
-        if let Some(Digest(digest)) = digest {
-            client.add_auth("digest", Some(digest.as_bytes()));
-        }
-        let session = Session(Some(client));
-        let started = Instant::now();
-        loop {
-            let request = session.submit(code::EXISTS, |body| {
-                body.put_str("/");
-                body.push(0);
+        let preferred = || self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut servers, first) = (servers.to_vec(), preferred().clone());
+        servers.sort_by_key(|it| Some(it) != first.as_ref());
+        let session = Session::open(&self.settings, &self.waits, &servers, digest)?;
+        *preferred() = Some(session.server.clone());
+        Ok(session)
+    }
+
+    /// From now on, a member that is slow to respond is skipped, unless it is the leader or has the
+    /// low byte of `id`, which is all that a session id contains.
+    pub fn needs_only_leader_and(&self, id: i64) {
+        self.waits.ledger().needed = Some(id & 0xff);
+    }
+
+    /// Names the members that the command will contact. They are asked about one that is slow.
+    pub fn expect(&self, members: &[Member]) {
+        let listed = |member: &Member| Listed {
+            id: member.id,
+            host: member.host.clone(),
+            is_voter: member.spec.as_ref().is_some_and(|it| it.role == PeerRole::Participant),
+            client: self.known_client_address(member).or_else(|| self.assumed_address(member)),
+        };
+        // A wildcard would stand for this host.
+        let members = members.iter().filter(|it| !Address::new(&it.host, 0).is_wildcard());
+        let members: Vec<_> = members.map(listed).collect();
+        let clients = members.iter().filter_map(|it| it.client.clone());
+        self.add_witnesses(clients, members.iter().map(|it| self.default_url(&it.host)));
+        self.waits.ledger().members = members;
+    }
+
+    fn add_witnesses(
+        &self,
+        clients: impl IntoIterator<Item = Address>,
+        admins: impl IntoIterator<Item = Url>,
+    ) {
+        for address in clients {
+            let (settings, name) = (Arc::clone(&self.settings), address.to_string());
+            self.waits.add_witness(&address, Service::Clients, move || {
+                let security = settings.client_security().map_err(io::Error::other)?;
+                let mut text = security.ask(&name, b"srvr", settings.timeout)?;
+                if Testimony::of_words(&String::from_utf8_lossy(&text)).is_leader {
+                    text.extend(security.ask(&name, b"mntr", settings.timeout)?);
+                }
+                Ok(Testimony::of_words(&String::from_utf8_lossy(&text)))
             });
-            match request.wait_for(timeout).map(|reply| reply.err) {
-                Some(CONNECTION_LOSS) if started.elapsed() < timeout.min(ELECTION_ALLOWANCE) => {}
-                Some(CONNECTION_LOSS) | None => return Err(connection_failure(&session, &list)),
-                Some(code) if code == 0 || code == ErrorCode::NoAuth.code() => return Ok(session),
-                Some(code) => return Err(client::Error::Code { code, path: None }.into()),
-            }
+        }
+        for url in admins {
+            let settings = Arc::clone(&self.settings);
+            self.waits.add_witness(&url.address.clone(), Service::Admin, move || {
+                let security = settings.admin_security(&url).map_err(io::Error::other)?;
+                Admin::anonymous(url.clone(), security, settings.timeout).testimony()
+            });
         }
     }
 
@@ -342,6 +359,7 @@ impl Remote {
             member.located =
                 located.get(&member.id).filter(|it| it.is_ok() || host.is_none()).cloned();
         }
+        self.expect(&members);
         members
     }
 
@@ -350,12 +368,13 @@ impl Remote {
         let identity = |admin: &Admin| {
             admin.identity().ok().filter(|it| it.at("server_id").as_i64() == Some(id))
         };
+        let admins = Vec::from_iter(self.sole_admins());
         if self.via.is_none()
-            && let Some(admin) = self.sole_admins().find(|admin| identity(admin).is_some())
+            && let Some(admin) = first_found(&admins, |it| identity(it).map(|_| it.clone()))
         {
             return self.verified_client_port(&admin);
         }
-        let has_id = |address: &&Address| {
+        let has_id = |address: &Address| {
             let Ok(srvr) = self.four_letter_word(address, "srvr") else { return false };
             if srvr.contains("\nMode: ")
                 && let Ok(byte) = self.id_byte_at(address)
@@ -368,10 +387,10 @@ impl Remote {
             identity.is_some_and(|it| has_client_port(&it, &[address.port], self.is_tls()))
         };
         let named = self.named_servers();
-        let found = named.iter().find(has_id);
+        let found = first_found(named, |it| has_id(it).then(|| it.clone()));
         // In this host's own configuration, the wildcard does stand for this host.
         let local = named.iter().find(|it| it.is_wildcard());
-        found.or(local).cloned().ok_or_else(|| {
+        found.or(local.cloned()).ok_or_else(|| {
             Error::unreachable(format!(
                 "Address unknown: server {id} is listed with a wildcard. Add it to --server"
             ))
@@ -380,30 +399,66 @@ impl Remote {
 
     /// The committed membership; `None` for a standalone server.
     pub fn membership(&self) -> Result<Option<QuorumConfig>> {
+        self.add_witnesses(self.settings.servers.clone(), self.named_urls());
         // The members get the password, so a plaintext response must not name them.
-        let mut admins = self.sole_admins().filter(|admin| admin.url.is_tls || !self.is_tls());
-        if let Some(known) = admins.find_map(|admin| served_membership(&admin)) {
-            return Ok(known);
+        let admins = self.sole_admins().filter(|admin| admin.url.is_tls || !self.is_tls());
+        let served = |admin: &Admin| Some((served_membership(admin)?, admin.clone()));
+        if let Some((known, admin)) = first_found(&Vec::from_iter(admins), served) {
+            let id = || admin.identity().ok()?.at("server_id").as_i64();
+            return Ok(known.map(|it| self.seen_from_here(it, id, &admin.url.address.host)));
         }
         let servers = self.servers()?;
-        let published = self.read(&servers, Session::membership)?;
-        let ask = |word| servers.iter().filter_map(move |it| self.four_letter_word(it, word).ok());
+        let (published, id, server) = self.read(&servers, |session| {
+            Ok((session.membership()?, server_of(session.session_id()), session.server.clone()))
+        })?;
         // A standalone server that was restored from an ensemble's data still lists that ensemble.
-        let mode = ask("srvr").find(|text| text.contains("\nMode: "));
-        if mode.is_some_and(|text| text.contains("\nMode: standalone")) {
+        if self.four_letter_word(&server, "srvr").is_ok_and(|it| it.contains("\nMode: standalone"))
+        {
             return Ok(None);
         }
         if !published.servers.is_empty() {
-            return Ok(Some(published));
+            return Ok(Some(self.seen_from_here(published, || Some(id), &server.host)));
         }
         // A Java follower's /zookeeper/config can be empty until it leads or receives a snapshot.
         let parse =
             |text: String| QuorumConfig::parse(text.split_once("membership:")?.1, true).ok();
-        ask("conf").find_map(parse).map(Some).ok_or_else(|| {
+        let configured = |it: &Address| parse(self.four_letter_word(it, "conf").ok()?);
+        first_found(&servers, configured).map(Some).ok_or_else(|| {
             Error::unreachable(
                 "The server does not publish its membership. Name another in --server",
             )
         })
+    }
+
+    /// Behind NAT, a server with a static membership lists itself by a private address. If it was
+    /// reached at `host`, and another member lists it there too, that member's line is used.
+    fn seen_from_here(
+        &self,
+        mut membership: QuorumConfig,
+        source_id: impl FnOnce() -> Option<i64>,
+        host: &str,
+    ) -> QuorumConfig {
+        let members = Member::all(&membership);
+        let is_listed = members.iter().any(|it| it.host.eq_ignore_ascii_case(host));
+        if membership.version != 0 || is_listed || is_loopback(host) || self.via.is_some() {
+            return membership;
+        }
+        let byte = source_id().map(|id| id & 0xff);
+        let (source, others): (Vec<_>, Vec<_>) =
+            members.iter().cloned().partition(|it| Some(it.id & 0xff) == byte);
+        let [source] = &source[..] else { return membership };
+        if membership.wildcard().is_some() || is_same_host(&source.host, host) {
+            return membership;
+        }
+        self.expect(&members);
+        let line = first_found(&others, |other| {
+            let address = self.client_address(other).ok()?;
+            self.four_letter_word(&address, "srvr").ok().filter(|it| it.contains("\nMode: "))?;
+            self.read(&[address], Session::membership).ok()?.servers.remove(&source.id)
+        });
+        let line = line.filter(|it| is_same_host(it.peer_host(), host));
+        membership.servers.extend(line.map(|it| (source.id, it)));
+        membership
     }
 
     /// The AdminServers in `--admin`, if no client port is named, or the one in `--via`. Behind
@@ -416,8 +471,8 @@ impl Remote {
 
     /// The leader according to [`Self::sole_admins`].
     pub fn reported_leader(&self) -> Option<i64> {
-        let ask = |admin: Admin| admin.query("leader").ok()?.at("leader_id").as_i64();
-        self.sole_admins().filter_map(ask).find(|id| *id >= 0)
+        let ask = |admin: &Admin| admin.query("leader").ok()?.at("leader_id").as_i64();
+        first_found(&Vec::from_iter(self.sole_admins()), |it| ask(it).filter(|id| *id >= 0))
     }
 
     /// The client ports that the options or the configuration name.
@@ -449,22 +504,25 @@ impl Remote {
         if let Some(located) = &member.located {
             return located.clone();
         }
-        let spec = member.spec.as_ref();
-        if let Some(address) = spec.and_then(|spec| listed_client_address(spec, self.is_tls())) {
+        if let Some(address) = self.known_client_address(member) {
             return Ok(address);
         }
-        let servers = &self.settings.servers;
-        let on_host = servers
-            .iter()
-            .find(|it| it.host.eq_ignore_ascii_case(&member.host) && !member.shares_host);
-        if let Some(address) = on_host {
-            return Ok(address.clone());
+        match self.admin(member).and_then(|admin| self.client_port_of(&admin)) {
+            Ok(reported) => Ok(Address::new(&member.host, reported.port)),
+            Err(error) => self.assumed_address(member).ok_or(error),
         }
-        let reported = self.admin(member).and_then(|admin| self.client_port_of(&admin));
-        let port = reported.map(|address| address.port).or_else(|error| {
-            servers.first().filter(|_| !member.shares_host).map(|it| it.port).ok_or(error)
-        })?;
-        Ok(Address::new(&member.host, port))
+    }
+
+    fn known_client_address(&self, member: &Member) -> Option<Address> {
+        let listed = member.spec.as_ref().and_then(|it| listed_client_address(it, self.is_tls()));
+        let is_on_host =
+            |it: &&Address| it.host.eq_ignore_ascii_case(&member.host) && !member.shares_host;
+        listed.or_else(|| self.settings.servers.iter().find(is_on_host).cloned())
+    }
+
+    fn assumed_address(&self, member: &Member) -> Option<Address> {
+        let model = self.settings.servers.first().filter(|_| !member.shares_host)?;
+        Some(Address::new(&member.host, model.port))
     }
 
     fn client_port_of(&self, admin: &Admin) -> Result<Address> {
@@ -480,8 +538,11 @@ impl Remote {
         let failure = |reason: &dyn std::fmt::Display| {
             Error::unreachable(format!("Failed to send {word} to {server}: {reason}"))
         };
-        let response = security.ask(&server.to_string(), word.as_bytes(), self.timeout());
-        let response = response.map_err(|error| failure(&error))?;
+        let (name, request, timeout) = (server.to_string(), word.to_owned(), self.timeout());
+        let ask = move || security.ask(&name, request.as_bytes(), timeout);
+        let response = self.waits.ask(server, Service::Clients, ask);
+        let response =
+            response.map_err(|it| failure(&explain_request(&server.to_string(), &it)))?;
         match String::from_utf8_lossy(&response) {
             text if text.is_empty() => Err(failure(&"closed without a response")),
             text if text.starts_with('\u{15}') => Err(failure(&"the port requires TLS")),
@@ -501,29 +562,46 @@ impl Remote {
         }
     }
 
-    /// The first AdminServer that responds, of those in `--admin` or on the hosts in `--server`.
-    /// One that is serving requests is preferred.
-    pub fn any_admin(&self) -> Result<Admin> {
+    /// The AdminServers in `--admin`, or else on the hosts in `--server`.
+    fn named_urls(&self) -> Vec<Url> {
         let mut urls = self.settings.admins.clone();
         if !self.settings.names_admins {
             urls.extend(self.settings.servers.iter().map(|server| self.default_url(&server.host)));
             urls.dedup();
         }
-        let responding = |command: &'static str| {
-            first_success(&urls, |url| {
-                let admin = self.admin_at(url)?;
-                admin.query(command)?;
-                // Java reports its ports only while it is serving.
-                if let Ok(identity) = admin.identity() {
-                    self.check_guess(&admin, &identity, None)?;
-                }
-                Ok(admin)
-            })
+        urls
+    }
+
+    /// The first AdminServer that responds, of those in `--admin` or on the hosts in `--server`.
+    /// One that is serving requests, and whose disk has not stalled, is preferred.
+    pub fn any_admin(&self) -> Result<Admin> {
+        let urls = self.named_urls();
+        self.add_witnesses(self.settings.servers.clone(), urls.clone());
+        let fallback = Mutex::new(None);
+        let attempt = |url: &Url| {
+            let admin = self.admin_at(url)?;
+            let serves = admin.query("ruok");
+            match &serves {
+                Err(error) if error.status.is_none() => return Err(error.clone()),
+                Err(_) => drop(admin.query("get_trace_mask")?),
+                Ok(_) => {}
+            }
+            // Java reports its ports only while it is serving.
+            if let Ok(identity) = admin.identity() {
+                self.check_guess(&admin, &identity, None)?;
+            }
+            let is_fit =
+                serves.and_then(|_| if urls.len() > 1 { admin.check_disk() } else { Ok(()) });
+            if is_fit.is_err() {
+                fallback
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .get_or_insert(admin.clone());
+            }
+            is_fit.map(|()| admin)
         };
-        responding("ruok").or_else(|error| match error.status {
-            Some(_) => responding("get_trace_mask"),
-            None => Err(error),
-        })
+        let found = first_success(&urls, attempt);
+        found.or_else(|it| fallback.into_inner().unwrap_or_else(PoisonError::into_inner).ok_or(it))
     }
 
     /// A member's AdminServer: the one in `--admin` that reports the member's id, or else the one
@@ -537,37 +615,39 @@ impl Remote {
         let default = self.default_url(&member.host);
         let mut urls = self.settings.admins.clone();
         urls.extend(Some(default.clone()).filter(|url| !urls.contains(url)));
-        // Detached threads, so that an unresponsive server delays only the search for itself.
-        let (sender, responses) = mpsc::channel();
-        for url in &urls {
-            let (admin, sender) = (self.admin_at(url)?, sender.clone());
-            thread::spawn(move || drop(sender.send((admin.identity(), admin))));
-        }
-        drop(sender);
-        let mut failures = Vec::new();
-        for (identity, admin) in responses {
-            match identity {
+        // The errors are ranked: those of this member's own AdminServer come first.
+        let attempt = |url: &Url| {
+            let admin = self.admin_at(url).map_err(|error| Some((0, error)))?;
+            match admin.identity() {
                 Ok(identity) if identity.at("server_id").as_i64() == Some(member.id) => {
-                    self.check_guess(&admin, &identity, member.spec.as_ref())?;
-                    identified().insert(member.id, admin.clone());
-                    return Ok(admin);
+                    let checked = self.check_guess(&admin, &identity, member.spec.as_ref());
+                    checked.map(|()| admin).map_err(|error| Some((0, error)))
                 }
-                Ok(_) => {}
-                Err(error) if error.status.is_none() && self.is_unlisted(&admin.url) => {
-                    failures.push((false, Error::new(error.kind, format!("{error}. {USE_VIA}"))));
+                Ok(_) => Err(None),
+                Err(error) if error.status.is_none() && self.is_unlisted(url) => {
+                    Err(Some((1, Error::new(error.kind, format!("{error}. {USE_VIA}")))))
                 }
-                Err(error) => failures
-                    .push((!admin.url.address.host.eq_ignore_ascii_case(&member.host), error)),
+                Err(error) if !url.address.host.eq_ignore_ascii_case(&member.host) => {
+                    Err(Some((3, error)))
+                }
+                // Of several on that host, a guessed one is the least likely.
+                Err(error) => {
+                    Err(Some((if self.settings.admins.contains(url) { 1 } else { 2 }, error)))
+                }
             }
-        }
-        let failure = failures.into_iter().min_by_key(|(is_elsewhere, _)| *is_elsewhere);
-        Err(failure.map(|(_, error)| error).unwrap_or_else(|| {
-            Error::unreachable(format!(
-                "Cannot find the AdminServer of server {}: {default} belongs to another server. \
-                 List every member's AdminServer in --admin",
-                member.id
-            ))
-        }))
+        };
+        let admin = race::first_success(&urls, Start::AtOnce, attempt).map_err(|failures| {
+            let failure = failures.into_iter().flatten().min_by_key(|(rank, _)| *rank);
+            failure.map(|(_, error)| error).unwrap_or_else(|| {
+                Error::unreachable(format!(
+                    "Cannot find the AdminServer of server {}: {default} belongs to another \
+                     server. List every member's AdminServer in --admin",
+                    member.id
+                ))
+            })
+        })?;
+        identified().insert(member.id, admin.clone());
+        Ok(admin)
     }
 
     fn is_unlisted(&self, url: &Url) -> bool {
@@ -593,8 +673,8 @@ impl Remote {
     }
 
     /// Runs `query` for all members concurrently, and returns the results in their order.
-    pub fn for_each<T: Send>(members: &[Member], query: impl Fn(&Member) -> T + Sync) -> Vec<T> {
-        let run = |batch: &[Member]| {
+    pub fn for_each<I: Sync, T: Send>(members: &[I], query: impl Fn(&I) -> T + Sync) -> Vec<T> {
+        let run = |batch: &[I]| {
             thread::scope(|scope| {
                 let threads: Vec<_> = batch.iter().map(|it| scope.spawn(|| query(it))).collect();
                 let results = threads.into_iter().map(|thread| thread.join());
@@ -626,8 +706,9 @@ impl Remote {
             None if url.is_tls && settings.has_admin_certificate() => Credentials::Certificate,
             None => Credentials::Address,
         };
-        let security = Arc::new(settings.admin_security(url)?);
-        Ok(Admin { url: url.clone(), security, credentials, timeout: settings.timeout })
+        let anonymous =
+            Admin::anonymous(url.clone(), settings.admin_security(url)?, self.timeout());
+        Ok(Admin { credentials, waits: Some(self.waits.clone()), ..anonymous })
     }
 }
 
@@ -652,49 +733,19 @@ fn has_client_port(identity: &Json, ports: &[u16], is_tls: bool) -> bool {
 }
 
 /// If every attempt fails, prefers the first error that a server reported.
-fn first_success<T>(urls: &[Url], attempt: impl Fn(&Url) -> Result<T>) -> Result<T> {
-    let mut errors = Vec::new();
-    for url in urls {
-        match attempt(url) {
-            Ok(found) => return Ok(found),
-            Err(error) => errors.push(error),
-        }
-    }
-    let error = errors.into_iter().min_by_key(|error| error.status.is_none());
-    Err(error.unwrap_or_else(|| Error::usage("no server address is known. Pass --server")))
+fn first_success<T: Send>(urls: &[Url], attempt: impl Fn(&Url) -> Result<T> + Sync) -> Result<T> {
+    race::first_success(urls, Start::IfNeeded, attempt).map_err(|errors| {
+        let error = errors.into_iter().min_by_key(|error| error.status.is_none());
+        error.unwrap_or_else(|| Error::usage("no server address is known. Pass --server"))
+    })
 }
 
-/// The cause, with a remedy that names the command's options.
-fn describe(server: &str, cause: &Cause) -> String {
-    let text: &str = match cause {
-        Cause::HttpPort => &format!("{cause}, or pass this address as --admin instead of --server"),
-        Cause::TlsPort => "Port requires TLS. Pass --truststore, or connect to the plaintext port",
-        Cause::PlaintextPort => {
-            "Port does not use TLS. Connect to the server's secureClientPort, or omit --truststore \
-             and --keystore"
-        }
-        Cause::Tls(error) => {
-            &format!("TLS connection failed: {error}. Check --keystore and --truststore")
-        }
-        Cause::Sasl(text) | Cause::Tunnel(text) => text,
-        Cause::Other(text) => text,
-    };
-    format!("{server}: {text}")
+fn first_found<I: Sync, T: Send>(items: &[I], find: impl Fn(&I) -> Option<T> + Sync) -> Option<T> {
+    race::first_success(items, Start::IfNeeded, |item| find(item).ok_or(())).ok()
 }
 
-fn connection_failure(client: &Client, servers: &str) -> Error {
-    let mut causes = client.diagnose();
-    if causes.is_empty() {
-        let cause = Cause::Other("No response. Check the servers, or raise --timeout");
-        causes.push((servers.to_owned(), cause));
-    }
-    let kind = if causes.iter().any(|(_, cause)| matches!(cause, Cause::Sasl(_))) {
-        Kind::NotAuthorized
-    } else if causes.iter().all(|(_, cause)| matches!(cause, Cause::HttpPort)) {
-        Kind::WrongPort
-    } else {
-        Kind::Unreachable
-    };
-    let lines: Vec<_> = causes.iter().map(|(server, cause)| describe(server, cause)).collect();
-    Error::new(kind, format!("Cannot connect to the ensemble. {}", lines.join("\n")))
+fn is_same_host(one: &str, other: &str) -> bool {
+    let resolved = |host| resolve(&Address::new(host, 1).to_string()).unwrap_or_default();
+    let others = resolved(other);
+    resolved(one).iter().any(|it| others.contains(it))
 }

@@ -90,10 +90,8 @@ impl Error {
             return self;
         }
         let cause = &self.message;
-        let message = format!(
-            "Wrong password for user {user}, or that user lacks the permission. {cause}. \
-             --user cannot log in a SASL user: name its JAAS file in CLIENT_JVMFLAGS"
-        );
+        let message =
+            format!("Wrong password for user {user}, or that user lacks the permission. {cause}");
         Self { message, needs_credentials: false, ..self }
     }
 
@@ -127,7 +125,12 @@ impl From<client::Error> for Error {
         const AUTHENTICATION_REQUIRED: i32 = -124;
         let client::Error::Code { code, .. } = error else { return Self::usage(error) };
         let is_denied = error.is(ErrorCode::NoAuth) || error.is(ErrorCode::AuthFailed);
-        if is_denied || code == AUTHENTICATION_REQUIRED {
+        if code == AUTHENTICATION_REQUIRED {
+            Self::denied(format!(
+                "Not authorized: {error}. If the server requires SASL, name a JAAS file in \
+                 CLIENT_JVMFLAGS"
+            ))
+        } else if is_denied {
             Self::denied(format!("Not authorized: {error}"))
         } else if [CONNECTION_LOSS, OPERATION_TIMEOUT].contains(&code)
             || error.is(ErrorCode::SessionExpired)

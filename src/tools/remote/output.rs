@@ -1,13 +1,20 @@
 //! The output of operator commands: a report on standard output, and progress on standard error.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
+use std::io::{self, IsTerminal};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
 
+use super::race;
 use crate::admin::Json;
 use crate::base::text;
 use crate::cli::err;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// The result of a command, in both formats.
 #[derive(Debug)]
@@ -94,6 +101,26 @@ impl<const N: usize> Display for Table<N> {
 /// Reports a step, or a warning, on standard error.
 pub fn progress(message: impl Display) {
     err!("{}", printable(&message.to_string()));
+}
+
+/// Runs `wait`. If that takes a second, a terminal shows for whom, once for each server.
+pub fn waiting_for<T>(server: impl FnOnce() -> String + Send, wait: impl FnOnce() -> T) -> T {
+    static SHOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if race::is_detached() || !io::stderr().is_terminal() {
+        return wait();
+    }
+    thread::scope(|scope| {
+        let (_waiting, has_ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            if has_ended.recv_timeout(NOTICE_DELAY) == Err(RecvTimeoutError::Timeout) {
+                let server = server();
+                if SHOWN.lock().unwrap_or_else(PoisonError::into_inner).insert(server.clone()) {
+                    progress(format_args!("Waiting for {server}"));
+                }
+            }
+        });
+        wait()
+    })
 }
 
 /// Reports the progress of a long step every two seconds. A short step prints nothing.

@@ -221,7 +221,7 @@ fn own_host(config: &Config) -> &str {
         .map_or("localhost", ServerSpec::peer_host)
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }

@@ -63,12 +63,15 @@ def open_device(network: Network, host: Host) -> int:
 
 
 @contextlib.contextmanager
-def slow_links(network: Network, delay: float, jitter: float, loss: float) -> Iterator[Relay]:
-    """Affects each direction of every link between servers, but not the clients' links."""
-    devices = {socket.inet_aton(host.ip): open_device(network, host) for host in network.servers}
+def slow_links(
+    network: Network, delay: float, jitter: float, loss: float, hosts: list[Host] | None = None
+) -> Iterator[Relay]:
+    """Affects each direction of every link between `hosts`, which are by default the servers."""
+    hosts = hosts or network.servers
+    devices = {socket.inet_aton(host.ip): open_device(network, host) for host in hosts}
     relay = Relay(devices, delay, jitter, loss)
     relay.start()
-    routes = list(itertools.permutations(network.servers, 2))
+    routes = list(itertools.permutations(hosts, 2))
     try:
         for host, peer in routes:
             host.run(f"ip route add {peer.ip} dev {DEVICE} src {host.ip}")

@@ -163,6 +163,7 @@ def test_a_wrong_password_is_named(plain):
     error = run(*PROBE, *options, env={"IRONKEEPER_PASSWORD": "x"}, code=NOT_AUTHORIZED).stderr
     assert "Wrong password for user super" in error
     assert "--password-file" not in error and "requireProvenIdentity" not in error
+    assert "SASL" not in error
 
 
 def test_the_admin_port_is_not_a_client_port(plain):
@@ -272,7 +273,7 @@ def test_the_configuration_file_cannot_redirect_a_local_audit_record(lab, tmp_pa
 
 
 def test_tls_is_verified(tls, tmp_path):
-    options = [*tls.options(), "--timeout", 1]
+    options = tls.options()
     other = CertificateAuthority(tmp_path)
     for name, value, message in [
         ("--truststore", other.pem, "TLS connection failed"),
@@ -284,7 +285,7 @@ def test_tls_is_verified(tls, tmp_path):
 
 
 def test_tls_never_falls_back_to_plaintext(plain, tls, recorder):
-    options = [*tls.options(), "--timeout", 1]
+    options = tls.options()
     error = run(*PROBE, *replaced(options, "--server", plain[1].address), code=UNREACHABLE).stderr
     assert "Port does not use TLS" in error
     run(*PROBE, *replaced(tls.options(), "--admin", recorder.address), code=UNREACHABLE)

@@ -48,7 +48,7 @@ def test_endless_responses_are_errors():
         assert "exceeds 256 MiB" in run("4lw", "127.0.0.1", port, "srvr", code=FAILED).stderr
     with responding(itertools.repeat(b" "), interval=0.01) as port:
         options = ("--admin", f"127.0.0.1:{port}", "--timeout", 0.2)
-        assert "timed out" in run("du", "/", *options, code=UNREACHABLE).stderr
+        assert "no response" in run("du", "/", *options, code=UNREACHABLE).stderr
 
 
 def on_terminal(*arguments):

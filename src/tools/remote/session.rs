@@ -1,0 +1,273 @@
+//! Opens a session with whichever of several servers grants one.
+//!
+//! The servers race for the response to a four-letter word, and then take turns to be asked for a
+//! session. A frozen server therefore has no request that it could grant later. The password goes
+//! only to the winner.
+
+use std::io;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::credentials::Digest;
+use super::error::{Error, Kind, Result};
+use super::ledger::Service;
+use super::output::waiting_for;
+use super::race::{self, Start};
+use super::settings::Settings;
+use super::waits::Waits;
+use crate::base::backoff::Backoff;
+use crate::client::conn::{Connection, Hello, is_timeout};
+use crate::client::diagnosis::{self, Cause};
+use crate::client::error::CONNECTION_LOSS;
+use crate::client::security::Security;
+use crate::client::{self, Client, Ticket};
+use crate::config::{Address, QuorumConfig};
+use crate::wire::{ErrorCode, Put, code};
+
+/// How long to retry when a server rejects a session, as it does during an election.
+const ELECTION_ALLOWANCE: Duration = Duration::from_secs(3);
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
+/// The least time that a server gets to grant a session, before another one is asked too.
+const MIN_TURN: Duration = Duration::from_secs(1);
+const TURN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An authenticated session, which is closed when dropped.
+pub struct Session {
+    client: Option<Client>,
+    /// The server that has granted it.
+    pub(super) server: Address,
+    timeout: Duration,
+}
+
+impl Deref for Session {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        self.client.as_ref().expect("only drop takes the client")
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.client.take().into_iter().for_each(Client::close);
+    }
+}
+
+impl Session {
+    /// Prefers the first of `servers`.
+    pub(super) fn open(
+        settings: &Settings,
+        waits: &Waits,
+        servers: &[Address],
+        digest: Option<&Digest>,
+    ) -> Result<Self> {
+        let (security, timeout) = (Arc::new(settings.client_security()?), settings.timeout);
+        let opener = Opener { security, waits, timeout, next_turn: Mutex::new(Instant::now()) };
+        let attempt = |server: &Address| match opener.open(server) {
+            Ok(granted) => Ok((server.clone(), granted)),
+            Err(failure) => Err((server.to_string(), failure)),
+        };
+        let (server, mut granted) = race::first_success(servers, Start::IfNeeded, attempt)
+            .map_err(|failures| opener.explain(failures))?;
+        let list = servers.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
+        let security = settings.client_security()?;
+        let connection = granted.0.take().expect("only drop takes the connection");
+        let client = Client::adopt(connection, security, &list, timeout.as_millis() as i32)?;
+        if let Some(Digest(digest)) = digest {
+            client.add_auth("digest", Some(digest.as_bytes()));
+        }
+        let session = Self { client: Some(client), server, timeout };
+        session.check_access().map(|()| session)
+    }
+
+    fn check_access(&self) -> Result<()> {
+        let started = Instant::now();
+        loop {
+            let request = self.submit(code::EXISTS, |body| {
+                body.put_str("/");
+                body.push(0);
+            });
+            match self.wait(request)? {
+                CONNECTION_LOSS if started.elapsed() < self.timeout.min(ELECTION_ALLOWANCE) => {}
+                CONNECTION_LOSS => return Err(connection_failure(&self.diagnose())),
+                code if code == 0 || code == ErrorCode::NoAuth.code() => return Ok(()),
+                code => return Err(client::Error::Code { code, path: None }.into()),
+            }
+        }
+    }
+
+    /// The error code of the reply.
+    fn wait(&self, request: Ticket) -> Result<i32> {
+        let reply = waiting_for(|| self.server.to_string(), || request.wait_for(self.timeout));
+        let silent = || connection_failure(&[(self.server.to_string(), Cause::Other(STUCK))]);
+        reply.map(|reply| reply.err).ok_or_else(silent)
+    }
+
+    /// Waits until the server has what the ensemble has committed so far.
+    pub fn catch_up(&self, path: &str) -> Result<()> {
+        self.wait(self.sync(path)?).map(drop)
+    }
+
+    /// The committed configuration. It has no servers if the server is standalone.
+    pub fn membership(&self) -> Result<QuorumConfig> {
+        self.catch_up("/")?;
+        let data = self.get_config(false)?.data.unwrap_or_default();
+        QuorumConfig::parse(&String::from_utf8_lossy(&data), true)
+            .map_err(|error| Error::failed(format!("Invalid /zookeeper/config: {error}")))
+    }
+}
+
+/// A new session, which is closed if it arrives too late to be used.
+struct Granted(Option<Connection>);
+
+impl Granted {
+    fn request(security: &Security, server: &str, timeout: Duration) -> io::Result<Self> {
+        let hello = Hello::new(timeout.as_millis() as i32);
+        let mut granted = Self(None);
+        let connection = Connection::begun(security.connect(server, timeout)?, &hello)?;
+        if connection.hello().timeout <= 0 {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        security.log_in(granted.0.insert(connection), server)?;
+        Ok(granted)
+    }
+}
+
+impl Drop for Granted {
+    fn drop(&mut self) {
+        if let Some(connection) = &mut self.0 {
+            // If this fails, the session expires.
+            let _ = connection.stream().set_read_timeout(CLOSE_TIMEOUT);
+            let _ = connection.call(code::CLOSE_SESSION, |_| {});
+        }
+    }
+}
+
+const SILENT: &str = "Server not responding. Check that it is up and not paused, and that no \
+    firewall blocks the port, or raise --timeout";
+const STUCK: &str = "Server is running, but has not completed a request. Its disk may have \
+    stalled, or it may have no quorum. Name other members in --server, or raise --timeout";
+
+enum Failure {
+    Silent,
+    Stuck,
+    Other(io::Error),
+}
+
+struct Opener<'a> {
+    security: Arc<Security>,
+    waits: &'a Waits,
+    timeout: Duration,
+    /// When the next server may be asked for a session.
+    next_turn: Mutex<Instant>,
+}
+
+impl Opener<'_> {
+    fn open(&self, server: &Address) -> std::result::Result<Granted, Failure> {
+        let deadline = Instant::now() + self.timeout.min(ELECTION_ALLOWANCE);
+        let mut backoff = Backoff::new(RETRY_PAUSES[0], RETRY_PAUSES[1]);
+        loop {
+            match self.attempt(server) {
+                Err(Failure::Other(_)) if Instant::now() < deadline => race::start_others(),
+                result => return result,
+            }
+            race::pause(backoff.pause()).map_err(Failure::Other)?;
+        }
+    }
+
+    fn attempt(&self, server: &Address) -> std::result::Result<Granted, Failure> {
+        let (timeout, started) = (self.timeout, Instant::now());
+        let (security, name) = (Arc::clone(&self.security), server.to_string());
+        // Without the line end, an HTTP port would wait for more.
+        let greet = move || security.ask(&name, b"srvr\n", timeout);
+        match self.waits.ask(server, Service::Clients, greet) {
+            Err(error) if is_timeout(&error) => return Err(Failure::Silent),
+            Err(error) if error.kind() != io::ErrorKind::ConnectionReset => {
+                return Err(Failure::Other(error));
+            }
+            _ => {}
+        }
+        // A distant server needs longer, as its first response has shown.
+        let turn_ends = self.take_turn(MIN_TURN + 2 * started.elapsed()).map_err(Failure::Other)?;
+        let (security, name) = (Arc::clone(&self.security), server.to_string());
+        let response = race::spawn(move || Granted::request(&security, &name, timeout));
+        let review = || {
+            if Instant::now() >= turn_ends {
+                race::start_others();
+            }
+            Ok(())
+        };
+        waiting_for(|| self.waits.name(server), || race::wait(&response, review)).map_err(|error| {
+            let mut next_turn = self.next_turn.lock().unwrap_or_else(PoisonError::into_inner);
+            if *next_turn == turn_ends {
+                *next_turn = Instant::now();
+            }
+            if is_timeout(&error) { Failure::Stuck } else { Failure::Other(error) }
+        })
+    }
+
+    /// Returns when the turn ends.
+    fn take_turn(&self, length: Duration) -> io::Result<Instant> {
+        loop {
+            race::check()?;
+            let mut next_turn = self.next_turn.lock().unwrap_or_else(PoisonError::into_inner);
+            if Instant::now() >= *next_turn {
+                *next_turn = Instant::now() + length;
+                return Ok(*next_turn);
+            }
+            drop(next_turn);
+            race::pause(TURN_POLL_INTERVAL)?;
+        }
+    }
+
+    fn explain(&self, failures: Vec<(String, Failure)>) -> Error {
+        let explain = |(server, failure): (String, Failure)| {
+            let cause = match failure {
+                Failure::Other(error) if race::check().is_ok() => {
+                    diagnosis::explain(&server, &error, &self.security)
+                }
+                Failure::Stuck => Cause::Other(STUCK),
+                _ => Cause::Other(SILENT),
+            };
+            (server, cause)
+        };
+        connection_failure(&Vec::from_iter(failures.into_iter().map(explain)))
+    }
+}
+
+/// The cause, with a remedy that names the command's options.
+pub(super) fn describe(server: &str, cause: &Cause) -> String {
+    let text: &str = match cause {
+        Cause::HttpPort => &format!("{cause}, or pass this address as --admin instead of --server"),
+        Cause::TlsPort => "Port requires TLS. Pass --truststore, or connect to the plaintext port",
+        Cause::PlaintextPort => {
+            "Port does not use TLS. Connect to the server's secureClientPort, or omit --truststore \
+             and --keystore"
+        }
+        Cause::Tls(error) => {
+            &format!("TLS connection failed: {error}. Check --keystore and --truststore")
+        }
+        Cause::Sasl(text) | Cause::Tunnel(text) => text,
+        Cause::Other(text) => text,
+    };
+    format!("{server}: {text}")
+}
+
+fn connection_failure(causes: &[(String, Cause)]) -> Error {
+    if causes.is_empty() {
+        return Error::unreachable(
+            "Cannot connect to the ensemble. The connection was closed. Check the servers' logs",
+        );
+    }
+    let kind = if causes.iter().any(|(_, cause)| matches!(cause, Cause::Sasl(_))) {
+        Kind::NotAuthorized
+    } else if causes.iter().all(|(_, cause)| matches!(cause, Cause::HttpPort)) {
+        Kind::WrongPort
+    } else {
+        Kind::Unreachable
+    };
+    let lines: Vec<_> = causes.iter().map(|(server, cause)| describe(server, cause)).collect();
+    Error::new(kind, format!("Cannot connect to the ensemble. {}", lines.join("\n")))
+}
