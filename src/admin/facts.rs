@@ -59,6 +59,11 @@ impl AdminContext {
         self.serving() == Serving::Yes || (!self.config.leader_serves && leads(self.status.role()))
     }
 
+    /// Whether the server keeps its role, but rejects new clients for lack of a quorum.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.config.distributed && self.status.query(Replica::is_cut_off) == Some(true)
+    }
+
     pub fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }

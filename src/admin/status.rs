@@ -10,7 +10,7 @@ use crate::base::mailbox::Sender;
 use crate::base::sys;
 use crate::peer::link_stats::LearnerStats;
 use crate::replica::driver::{Input, Reply};
-use crate::replica::{Event, Inspection, Replica, Restoration, RoleReport, SnapshotFor};
+use crate::replica::{Cx, Event, Inspection, Replica, Restoration, RoleReport, SnapshotFor};
 use crate::storage::SnapshotFile;
 use crate::tree::DataTree;
 
@@ -95,6 +95,16 @@ impl Status {
         query: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Option<T> {
         self.try_inspect(INSPECT_TIMEOUT, query).ok()
+    }
+
+    /// As [`Self::inspect`], for a query that also needs the time.
+    pub(crate) fn query<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Replica, Cx<'_>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let deadline = Instant::now() + INSPECT_TIMEOUT;
+        let input = |reply: Reply<T>| Input::Query(Box::new(move |it, cx| reply(query(it, cx))));
+        self.post(INSPECT_TIMEOUT, input).recv_deadline(deadline).ok()
     }
 
     fn try_inspect<T: Send + 'static>(

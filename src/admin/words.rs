@@ -103,6 +103,7 @@ impl Words {
             b"isro" => match serving {
                 Serving::No => "null".to_owned(),
                 Serving::ReadOnly => "ro".to_owned(),
+                Serving::Yes if self.context.is_cut_off() => "null".to_owned(),
                 Serving::Yes => "rw".to_owned(),
             },
             b"hash" if serving == Serving::No => NOT_SERVING.to_owned(),

@@ -2,9 +2,10 @@
 //! handshake threads if the port accepts TLS.
 //! Java: `NIOServerCnxnFactory.AcceptThread`.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::{AsFd, AsRawFd};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::client_counts::Rejection;
 use super::handshakes::Message;
@@ -22,6 +23,22 @@ use crate::transport::stream::Stream;
 /// all if there are few.
 const RESERVED_FILES: u64 = 256;
 
+/// A client's socket must have a lower number. The kernel assigns the lowest one that is free.
+static MAX_FILES: LazyLock<u64> = LazyLock::new(|| {
+    let limit = sys::raise_file_limit().unwrap_or_else(|e| {
+        log::warn!("Failed to raise the file descriptor limit: {e}");
+        u64::MAX
+    });
+    limit - RESERVED_FILES.min(limit / 4)
+});
+
+/// Whether a limit rejects every new connection, whatever its address.
+pub fn is_full(shared: &Shared) -> bool {
+    let next_file = io::stderr().as_fd().try_clone_to_owned();
+    next_file.is_ok_and(|file| file.as_raw_fd() as u64 >= *MAX_FILES)
+        || (1..=shared.counts.total()).contains(&shared.options.max_cnxns)
+}
+
 /// How clients speak that come to a port, and who receives them if they may speak TLS.
 #[derive(Clone)]
 pub enum Port {
@@ -36,27 +53,14 @@ pub struct Acceptor {
     shared: Arc<Shared>,
     metrics: Arc<ServerMetrics>,
     port: Port,
-    /// The number of a client's socket is lower: the system gives the lowest that is free, and so
-    /// says with it how many are taken.
-    max_files: u64,
     next_thread: usize,
     log_limiter: LogLimiter,
 }
 
 impl Acceptor {
     pub fn new(shared: Arc<Shared>, metrics: Arc<ServerMetrics>, port: Port) -> Self {
-        let max_files = sys::raise_file_limit().unwrap_or_else(|e| {
-            log::warn!("Failed to raise the file descriptor limit: {e}");
-            u64::MAX
-        });
-        Self {
-            shared,
-            metrics,
-            port,
-            max_files: max_files - RESERVED_FILES.min(max_files / 4),
-            next_thread: 0,
-            log_limiter: rejections::RATE,
-        }
+        LazyLock::force(&MAX_FILES);
+        Self { shared, metrics, port, next_thread: 0, log_limiter: rejections::RATE }
     }
 
     pub fn take(&mut self, arrival: Arrival) {
@@ -99,7 +103,7 @@ impl Acceptor {
 
     /// Counts the connection, or returns the limit that rejects it.
     fn admit(&self, socket: &TcpStream, ip: IpAddr) -> Result<(), Rejection> {
-        if socket.as_raw_fd() as u64 >= self.max_files {
+        if socket.as_raw_fd() as u64 >= *MAX_FILES {
             let why = "Too many open files. Raise the file descriptor limit (ulimit -n)";
             return Err(("ulimit", why.into()));
         }

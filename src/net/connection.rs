@@ -170,6 +170,11 @@ impl Connection {
         matches!(self.phase, Phase::Connecting { .. } | Phase::Open)
     }
 
+    /// Whether the client waits for the answer to its connect request.
+    pub(super) fn is_connecting(&self) -> bool {
+        matches!(self.phase, Phase::Connecting { .. })
+    }
+
     /// 0 when there is none.
     pub fn session(&self) -> i64 {
         self.session

@@ -213,6 +213,11 @@ impl Clients {
         op_counts::totals(self.shared.stats.iter().map(|stats| &stats.ops))
     }
 
+    /// Whether `maxCnxns` or the file descriptor limit would reject a new client.
+    pub(crate) fn is_full(&self) -> bool {
+        acceptor::is_full(&self.shared)
+    }
+
     /// The bytes that all connections buffer or have reserved.
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.shared.memory.buffered_bytes()

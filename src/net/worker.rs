@@ -352,7 +352,9 @@ impl Worker {
         if now >= self.next_lease_check {
             self.next_lease_check = now + CHECK_MS;
             let is_global = |c: &Connection| tree.sessions().contains_key(&c.session());
-            let has_ended = |c: &Connection| is_global(c) && age >= lease_limit(c.timeout_ms());
+            let has_ended = |c: &Connection| {
+                (is_global(c) || c.is_connecting()) && age >= lease_limit(c.timeout_ms())
+            };
             for id in self.clients.ids() {
                 if self.clients.get(id).is_some_and(|client| has_ended(&client.conn))
                     && let Some(client) = self.clients.get_dirty(id)

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Now, Replica, Role, UnreachableCause};
+use super::{Cx, Now, Replica, Role, UnreachableCause};
 use crate::base::metrics::{OpenSet, Summary, SummaryTotal};
 use crate::config::QuorumConfig;
 use crate::quorum::leader::{Contact, LinkId, SyncKind};
@@ -74,6 +74,11 @@ impl Replica {
             contacts: self.contacts(),
             learners: self.learner_report(),
         }
+    }
+
+    /// Whether this server keeps its role, but rejects new clients for lack of a quorum.
+    pub(crate) fn is_cut_off(&self, cx: Cx<'_>) -> bool {
+        self.is_partitioned(cx)
     }
 
     /// The most severe health alert of each learner that has one, by server ID.

@@ -42,7 +42,7 @@ function showMembers(overview) {
       member.does,
       member.zxid ?? UNKNOWN,
       member.behind === null ? UNKNOWN : formatInteger(member.behind),
-      member.heard_ms === null ? UNKNOWN : `${formatDuration(member.heard_ms)} ago`,
+      member.heard_ms === null ? UNKNOWN : formatDuration(member.heard_ms),
     ]);
   });
   const leader = overview.members.find((member) => member.does === "leader");

@@ -3,18 +3,22 @@
 
 use crate::admin::facts::AdminContext;
 use crate::admin::http::Response;
-use crate::base::disk_calls::{self, Waiter};
+use crate::base::disk_calls;
 use crate::net::Serving;
 
-/// 200 if this server can serve reads and writes, otherwise 503 with the reason.
+/// 200 if this server would serve a new client now, otherwise 503 with the reason.
 pub fn probe(context: &AdminContext) -> Response {
     // First, since the role of a commit thread that hangs is stale.
     let responds = context.status.inspect(|_| ()).is_some();
+    let is_cut_off = responds && context.is_cut_off();
     let mode = context.status.role().mode;
-    let is_stalled = disk_calls::stall().is_some_and(|stall| stall.waiter != Waiter::Background);
     let reason = match (context.serving(), mode) {
-        _ if is_stalled => "the disk has stalled",
+        _ if disk_calls::blocks_requests() => "the disk has stalled",
         _ if !responds => "the server is too busy to report its state",
+        (Serving::Yes, _) if is_cut_off => "no contact with a quorum",
+        (Serving::Yes, _) if context.clients.is_full() => {
+            "too many connections for maxCnxns or the file descriptor limit"
+        }
         (Serving::Yes, _) => {
             return Response::text(200, "text/plain;charset=utf-8", format!("Ready: {mode}\n"));
         }

@@ -39,6 +39,18 @@ fn the_lease_ends_while_the_commit_thread_hangs() {
 }
 
 #[test]
+fn a_connect_request_does_not_wait_for_a_commit_thread_that_hangs() {
+    let server = server(Options { io_threads: 1, ..Options::default() });
+    let mut client = server.dial();
+    client.send(&connect_request(0));
+    assert!(matches!(server.event(), IoEvent::Connect { .. }));
+    server.view.lease.publish(Instant::now(), Some((-300_000, -1)));
+    // The thread went to sleep before there was a lease.
+    let _wakes_it = server.dial();
+    assert_eq!(client.frame(), None);
+}
+
+#[test]
 fn the_end_of_the_lease_does_not_wait_for_a_long_reply() {
     let server = server(Options::default());
     let mut client = server.dial();

@@ -302,6 +302,10 @@ impl Replica {
         let reason = format!("no quorum has confirmed the leader for {age} ms");
         let count = self.connections.len();
         self.connections.close_unleased(cx.now.mono - age, cx, out);
+        if self.is_partitioned(cx) {
+            // They arrived before new ones were rejected, and would wait until the role ends.
+            self.connections.close_connecting(out);
+        }
         if self.connections.len() < count {
             log::warn!("Closing {} client connections: {reason}", count - self.connections.len());
         }

@@ -81,7 +81,7 @@ def test_the_status_page_tracks_failures_and_restarts(lab, page):
     )
     alert = page.evaluate("document.querySelector('#troubles').textContent")
     assert re.match(r"Unreachable voters: server 1 \(.*: connection refused", alert)
-    zk.wait_for("its last contact", lambda: re.match(r"[1-9].* ago$", rows(page, "members")[0][5]))
+    zk.wait_for("its last contact", lambda: re.match(r"[1-9]", rows(page, "members")[0][5]))
     ensemble[2].kill()
     unreachable = ["unreachable"] * 2
     wait_for_status(page, "^No leader: 1 of 3 servers reachable$", *unreachable, "looking")
