@@ -33,19 +33,17 @@ refuse_data() { # NAME DIRECTORY
   fi
 }
 
-# Succeeds if a server holds the lock of a directory. On NFS it locks the file .lock instead.
-is_locked() { # DIRECTORY
-  local path
-  for path in "$1/version-2" "$1/version-2/.lock"; do
-    [ -r "$path" ] || continue
-    flock -sn 9 9< "$path" 2> /dev/null
-    case $? in
-      1) return 0 ;;
-      # flock(1) is not installed.
-      127) grep -qs "FLOCK.*:$(stat -Lc %i "$path") " /proc/locks && return 0 ;;
-    esac
-  done
-  return 1
+# Succeeds if a server holds the lock of a directory, or of a file.
+is_locked() { # PATH
+  [ -r "$1" ] || return 1
+  # The lock service of NFS may never answer.
+  timeout 5 flock -sn 9 9< "$1" 2> /dev/null
+  case $? in
+    1) return 0 ;;
+    # One of the two programs is not installed.
+    127) grep -qs "FLOCK.*:$(stat -Lc %i "$1") " /proc/locks ;;
+    *) return 1 ;;
+  esac
 }
 
 # Succeeds if the pid file names a running Java server, which takes no lock.
@@ -57,11 +55,19 @@ java_is_running() { # DATADIR
 
 # Fails if a server uses the directories. One that is shutting down gets two seconds to exit.
 refuse_running() { # DATADIR DATALOGDIR
+  local remedy
   for _ in {1..10}; do
-    is_locked "$1" || is_locked "$2" || java_is_running "$1" || return 0
+    if is_locked "$1/version-2" || is_locked "$2/version-2" || java_is_running "$1"; then
+      remedy=
+    elif is_locked "$1/version-2/.lock" || is_locked "$2/version-2/.lock"; then
+      remedy=". If its host has failed, make sure that it is powered off, and delete"
+      remedy+=" version-2/.lock in dataDir and dataLogDir"
+    else
+      return 0
+    fi
     sleep 0.2
   done
-  echo "ZooKeeper server is running on $1: nothing was changed. Stop the server first" >&2
+  echo "ZooKeeper server is running on $1: nothing was changed. Stop the server first$remedy" >&2
   exit 1
 }
 

@@ -567,17 +567,31 @@ pub(crate) fn identity_and_len_at(path: &std::path::Path) -> Option<((u64, u64),
     statx(libc::AT_FDCWD, &std::ffi::CString::new(path.as_os_str().as_encoded_bytes()).ok()?, 0)
 }
 
+const EXT4: u32 = 0xef53;
+const XFS: u32 = 0x5846_5342;
+const BTRFS: u32 = 0x9123_683e;
+const ZFS: u32 = 0x2fc1_2fc1;
+const F2FS: u32 = 0xf2f5_2010;
+const TMPFS: u32 = 0x0102_1994;
+const OVERLAY: u32 = 0x794c_7630;
+
 /// Whether a file is known to be on a file system that only this kernel changes, so that cached
 /// names and lengths are never stale.
 pub(crate) fn is_local(file: &impl AsRawFd) -> bool {
-    const EXT4: u32 = 0xef53;
-    const XFS: u32 = 0x5846_5342;
-    const BTRFS: u32 = 0x9123_683e;
+    matches!(file_system(file), Some(EXT4 | XFS | BTRFS))
+}
+
+/// Whether other hosts may mount the file system of a file.
+pub(crate) fn may_be_shared(file: &impl AsRawFd) -> bool {
+    !matches!(file_system(file), Some(EXT4 | XFS | BTRFS | ZFS | F2FS | TMPFS | OVERLAY))
+}
+
+fn file_system(file: &impl AsRawFd) -> Option<u32> {
     // SAFETY: all zeros is a valid statfs, which is live for the call.
     unsafe {
         let mut found: libc::statfs = std::mem::zeroed();
-        libc::fstatfs(file.as_raw_fd(), &mut found) == 0
-            && matches!(found.f_type as u32, EXT4 | XFS | BTRFS)
+        call(|| libc::fstatfs(file.as_raw_fd(), &mut found)).ok()?;
+        Some(found.f_type as u32)
     }
 }
 

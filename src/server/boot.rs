@@ -1,18 +1,16 @@
 //! From a configuration to what a server starts with: the database off the disk, and the settings
 //! of its parts. Java: `QuorumPeerMain.runFromConfig`, `QuorumPeer.loadDataBase`.
 
-use std::fs::File;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use log::Level;
 
-use super::secret_file;
+pub(crate) use super::dir_lock::Lock;
+use super::{dir_lock, secret_file};
 use crate::admin::host;
 use crate::auth::kerberos::login;
 use crate::auth::sasl::Method;
@@ -213,15 +211,6 @@ pub fn lock_directories(
     }
 }
 
-/// The outcome of an attempt to lock data directories.
-pub(crate) enum Lock {
-    Acquired,
-    /// Another server had the lock until now, so the caller must try again.
-    Released,
-    /// A running server has the lock of this directory.
-    Held(PathBuf),
-}
-
 pub(crate) fn try_lock_directories(
     settings: &StorageSettings,
     client_address: Option<&Address>,
@@ -231,67 +220,7 @@ pub(crate) fn try_lock_directories(
     let ends = |waited| waited < SERVES_AFTER || (waited < LOCK_PATIENCE && !is_served());
     let StorageSettings { disk, layout, recovery, .. } = settings;
     layout.prepare(&**disk, recovery.create_dirs)?;
-    let (mut locked, mut locks, mut at_once) = (None, Vec::new(), true);
-    for dir in [layout.snap_dir(), layout.log_dir()] {
-        let opened = File::open(&dir).and_then(|file| Ok((sys::retry(|| file.metadata())?, file)));
-        let (meta, file) = opened.map_err(StorageError::io("opening", &dir))?;
-        let identity = Some((meta.dev(), meta.ino()));
-        // Both may be one, whatever they are called.
-        if identity != locked {
-            let file = lockable(file, &dir);
-            match lock(&file, &dir, ends) {
-                Lock::Acquired => {}
-                Lock::Released => at_once = false,
-                held @ Lock::Held(_) => return Ok(held),
-            }
-            locks.push(file);
-            locked = identity;
-        }
-    }
-    if at_once {
-        // Only the end of the process closes them.
-        locks.into_iter().for_each(std::mem::forget);
-    }
-    Ok(if at_once { Lock::Acquired } else { Lock::Released })
-}
-
-/// What is locked for a directory: itself; or a file in it, if that is refused. NFS takes locks on
-/// files that are open for writing, and they hold on all hosts.
-fn lockable(opened: File, dir: &Path) -> File {
-    match sys::lock(&opened) {
-        Err(e) if e.kind() != io::ErrorKind::WouldBlock => {
-            let mut options = File::options();
-            let options = options.write(true).create(true).truncate(false);
-            options.open(dir.join(".lock")).unwrap_or(opened)
-        }
-        _ => opened,
-    }
-}
-
-/// `ends`: whether who has the lock may yet end, after so long.
-fn lock(file: &File, path: &Path, ends: impl Fn(Duration) -> bool) -> Lock {
-    let (dir, started) = (path.display(), Instant::now());
-    let mut at_once = true;
-    loop {
-        match sys::lock(file) {
-            Ok(()) if at_once => return Lock::Acquired,
-            Ok(()) => return Lock::Released,
-            Err(e) if e.kind() != io::ErrorKind::WouldBlock => {
-                log::info!(
-                    "Failed to lock data directory {dir}: {e}. Continuing without protection \
-                     against a second server"
-                );
-                return Lock::Acquired;
-            }
-            Err(_) if !ends(started.elapsed()) => return Lock::Held(path.into()),
-            Err(_) => {
-                if std::mem::take(&mut at_once) {
-                    log::info!("Waiting for another server to release data directory {dir}");
-                }
-                thread::sleep(Duration::from_millis(20));
-            }
-        }
-    }
+    dir_lock::acquire(&**disk, layout, ends)
 }
 
 /// Reads the database, repairing what a crash may have left. Damage is an error.
@@ -537,8 +466,6 @@ pub fn random() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::OpenOptionsExt;
-
     use super::*;
     use crate::config::launch::CommandLine;
     use crate::config::load::config_read_by;
@@ -582,18 +509,6 @@ mod tests {
             let error = recover(&settings, distributed).err();
             assert!(matches!(error, Some(StorageError::Gap { last: 1, next: 3, .. })), "{error:?}");
         }
-    }
-
-    #[test]
-    fn a_directory_that_takes_no_lock_is_locked_by_a_file_in_it() {
-        let dir = std::env::temp_dir().join(format!("ironkeeper-file-{}", std::process::id()));
-        std::fs::create_dir(&dir).unwrap();
-        // Nothing that is opened like this can be locked.
-        let open = || File::options().read(true).custom_flags(libc::O_PATH).open(&dir).unwrap();
-        let first = lockable(open(), &dir);
-        assert!(matches!(lock(&first, &dir, |_| false), Lock::Acquired));
-        assert!(matches!(lock(&lockable(open(), &dir), &dir, |_| false), Lock::Held(_)));
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]

@@ -2,7 +2,6 @@
 //! second, and the `scrub` thread slowly verifies their checksums. Neither changes a data file: the
 //! commit thread starts the repair, and the snapshot thread completes it.
 
-use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -177,15 +176,5 @@ impl FileMonitor {
             ask();
         }
         Some(())
-    }
-}
-
-/// Locks recreated data directories for the rest of the process. Locking a directory that this
-/// process already holds fails, and changes nothing.
-pub(super) fn relock(layout: &Layout) {
-    for dir in [layout.snap_dir(), layout.log_dir()].iter().flat_map(File::open) {
-        if sys::lock(&dir).is_ok() {
-            std::mem::forget(dir);
-        }
     }
 }

@@ -6,6 +6,7 @@ mod arrivals;
 pub mod boot;
 mod bound_address;
 mod commit_thread;
+mod dir_lock;
 pub(crate) mod disk_space;
 mod exit;
 mod file_monitor;

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
 use super::boot::StorageSettings;
-use super::file_monitor::{self, FileMonitor};
+use super::dir_lock;
+use super::file_monitor::FileMonitor;
 use super::snapshot_pipe::SnapshotPipe;
 use super::{disk_space, exit};
 use crate::base::mailbox;
@@ -152,7 +153,7 @@ fn finish_repair(
     }
     let log_dir = layout.log_dir();
     let created = disk.create_dir_all(&log_dir).map_err(StorageError::io("creating", &log_dir));
-    file_monitor::relock(layout);
+    dir_lock::relock(&**disk, layout);
     match created.and_then(|()| quarantine::superseded_by(&**disk, layout, file, &defective)) {
         Ok(()) => {
             log::warn!("Data files repaired: a restart will load {}", file.path.display());
