@@ -12,7 +12,7 @@ use super::error::{Result, StorageError};
 use super::layout::{self, Layout};
 use super::log_reader::log_files;
 use super::recovery::{Flaw, Recovered, RecoveryOptions, recover_verified};
-use super::state::last_log::{self, Mismatch, Problem};
+use super::state::last_log::{self, Mismatch, Problem, Truncation};
 use super::state::member_state::{self, MemberState, Scope};
 use super::state::startup::{self, Files, Found, Mode, Obstacle, Plan, Warning};
 use super::state::watermark::{self, Watermark};
@@ -138,6 +138,11 @@ impl DataDir<'_> {
             return Err(self.error_for(obstacle));
         }
         let recovered = self.load_with(&plan.watermark)?;
+        if let Some(snapshot) = &recovered.snapshot
+            && let Some(truncation) = Truncation::find(self.disk, self.layout, snapshot)
+        {
+            log::warn!("{truncation}");
+        }
         last_log::refresh(self.disk, self.layout, recovered.last_zxid, false)?;
         if counter_of(recovered.last_zxid.max(0)) > 0
             && self.newest_log()? == 0

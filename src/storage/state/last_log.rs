@@ -14,10 +14,10 @@ use crate::storage::disk::{self, Disk};
 use crate::storage::error::{Result, StorageError};
 use crate::storage::layout::{self, Layout};
 use crate::storage::log_reader::{LogCursor, RawTxn, log_files};
-use crate::storage::snap_store;
+use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::state_file::{self, Durability};
 use crate::tree::LoadOptions;
-use crate::wire::{Reader, Record as _, TxnRecord};
+use crate::wire::{Reader, Record as _, TxnRecord, epoch_of};
 
 const FILE_NAME: &str = "lastLog";
 const COPY_NAME: &str = "lastLog.copy";
@@ -370,7 +370,8 @@ pub(in crate::storage) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Opti
 }
 
 /// Whether the snapshot of a clean stop has superseded the missing log. Any logs in `dataLogDir`
-/// must end at an earlier snapshot, with its digest: otherwise they may be another server's.
+/// must end at an earlier snapshot, with its digest: otherwise they may be another server's. Since
+/// a purge deletes that proof, they may also end before all snapshots, where nothing replays them.
 pub(in crate::storage) fn is_superseded(
     disk: &dyn Disk,
     layout: &Layout,
@@ -387,9 +388,56 @@ pub(in crate::storage) fn is_superseded(
         last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
     }
     let Some(last) = last.filter(|it| it.header.zxid < log.zxid) else { return Ok(false) };
+    if snapshots.iter().all(|it| it.zxid > last.header.zxid) {
+        return Ok(true);
+    }
     let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
     let tree = snapshot.and_then(|it| snap_store::load_with(disk, it, tree).ok());
     Ok(tree.is_some_and(|tree| last.digest.is_none_or(|it| it.digest == tree.digest())))
+}
+
+/// Logs that have been shortened since a clean stop. With Java, that undoes writes.
+pub(in crate::storage) struct Truncation {
+    last_logged: i64,
+    /// The snapshot that still has the removed transactions.
+    snapshot: PathBuf,
+}
+
+impl Truncation {
+    /// Call this after a recovery that has loaded `snapshot`, and before [`refresh`].
+    pub fn find(disk: &dyn Disk, layout: &Layout, snapshot: &SnapshotFile) -> Option<Self> {
+        let log = LogId::superseded(disk, layout)?;
+        let is_own_dir = Record::read(disk, &copy_path(layout)).ok()??.log == log;
+        let newest = log_files(disk, &layout.log_dir()).ok()?.pop()?;
+        // A later log is another program's.
+        if !is_own_dir || newest.0 > log.zxid {
+            return None;
+        }
+        let mut cursor = LogCursor::over(&[newest], Some(i64::MAX));
+        cursor.advance(disk).ok()?;
+        let last_logged = cursor.last_zxid()?;
+        // A purge never deletes the newest log and keeps an earlier one.
+        let is_deleted = last_logged < log.zxid;
+        // If the log ends at a snapshot, or in another epoch, `snapshot` came from elsewhere.
+        let snapshots = snap_store::snapshots(disk, &layout.snap_dir()).ok()?;
+        let is_shortened = snapshots.iter().all(|it| it.zxid != last_logged)
+            && epoch_of(last_logged) == epoch_of(snapshot.zxid);
+        (last_logged < snapshot.zxid && (is_deleted || is_shortened))
+            .then(|| Self { last_logged, snapshot: snapshot.path.clone() })
+    }
+}
+
+impl fmt::Display for Truncation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (zxid, snapshot) = (self.last_logged, self.snapshot.display());
+        write!(
+            f,
+            "Log truncated below a snapshot: the logs end at zxid {zxid:#x}, but the later writes \
+             remain in {snapshot}, from the last clean stop. To undo them and all writes since, \
+             stop the server, and move away every snapshot and log whose name has a zxid above \
+             {zxid:x}"
+        )
+    }
 }
 
 fn check_log(

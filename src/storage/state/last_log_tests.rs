@@ -1,6 +1,7 @@
 //! Tests which pairs of directories a standalone server opens, on an in-memory disk.
 
 use std::cell::Cell;
+use std::ops::RangeInclusive;
 
 use super::*;
 use crate::storage::data_dir::DataDir;
@@ -53,8 +54,14 @@ impl Server {
 
     /// Writes a log without recording it, as Java does.
     fn log_unrecorded(&self, zxid: i64) {
-        let mut log = TxnLog::new(self.disk.shared(), self.layout.log_dir(), self.log, zxid - 1);
-        log.append(zxid, &txn(zxid, 1));
+        self.write_log(zxid..=zxid);
+    }
+
+    /// Writes one log with these transactions.
+    fn write_log(&self, zxids: RangeInclusive<i64>) {
+        let last = zxids.start() - 1;
+        let mut log = TxnLog::new(self.disk.shared(), self.layout.log_dir(), self.log, last);
+        zxids.for_each(|zxid| log.append(zxid, &txn(zxid, 1)));
         log.commit().unwrap();
     }
 
@@ -287,6 +294,75 @@ fn a_clean_stop_permits_earlier_logs_but_no_other_history() {
     }
     server.log_unrecorded(3);
     server.assert_refused("Foreign transaction log");
+}
+
+#[test]
+fn earlier_logs_are_permitted_after_a_purge_of_their_snapshot() {
+    let mut server = Server::new();
+    for log_dir in ["/logs", "/unmounted"] {
+        server.layout.data_log_dir = log_dir.into();
+        server.run().unwrap();
+        server.supersede().unwrap();
+    }
+    server.layout.data_log_dir = "/logs".into();
+    server.remove("/data/version-2/snapshot.1");
+    server.assert_refused("Missing transaction log");
+    server.remove("/data/version-2/snapshot.0");
+    assert_eq!(server.run().unwrap(), 3);
+    assert_eq!(server.open().unwrap().last_zxid(), 3);
+}
+
+#[test]
+fn only_logs_that_were_shortened_after_a_clean_stop_count_as_truncated() {
+    fn shorten(server: &Server) {
+        server.remove("/logs/version-2/log.2");
+        server.write_log(2..=2);
+    }
+    fn add_snapshot(server: &Server, zxid: i64) {
+        let mut tree = server.open().unwrap();
+        tree.set_last_zxid(zxid);
+        let dir = server.layout.snap_dir();
+        snap_store::save(&server.disk, &dir, &tree.freeze(), server.options.snapshot).unwrap();
+    }
+    let end_after = |change: fn(&mut Server)| {
+        let mut server = Server::new();
+        server.run().unwrap();
+        server.supersede().unwrap();
+        server.write_log(2..=3);
+        server.supersede().unwrap();
+        change(&mut server);
+        let snapshot = server.dir().load().unwrap().snapshot.unwrap();
+        Truncation::find(&server.disk, &server.layout, &snapshot).map(|it| it.last_logged)
+    };
+    assert_eq!(end_after(|it| shorten(it)), Some(2));
+    assert_eq!(end_after(|it| it.remove("/logs/version-2/log.2")), Some(1));
+
+    assert_eq!(end_after(|_| {}), None);
+    assert_eq!(end_after(|it| it.remove("/logs/version-2/log.1")), None);
+    assert_eq!(end_after(|it| it.layout.data_log_dir = "/unmounted".into()), None);
+    assert_eq!(end_after(|it| add_snapshot(it, 9)), None);
+    let undone = |it: &mut Server| {
+        shorten(it);
+        it.remove("/data/version-2/snapshot.3");
+    };
+    assert_eq!(end_after(undone), None);
+    let continued_by_java = |it: &mut Server| {
+        it.log_unrecorded(4);
+        add_snapshot(it, 9);
+    };
+    assert_eq!(end_after(continued_by_java), None);
+    let synced_from_a_leader = |it: &mut Server| {
+        add_snapshot(it, 1 << 32);
+        it.remove("/data/version-2/snapshot.3");
+    };
+    assert_eq!(end_after(synced_from_a_leader), None);
+    let late_disk = |it: &mut Server| {
+        it.layout.data_log_dir = "/unmounted".into();
+        it.run().unwrap();
+        it.supersede().unwrap();
+        it.layout.data_log_dir = "/logs".into();
+    };
+    assert_eq!(end_after(late_disk), None);
 }
 
 #[test]

@@ -169,6 +169,26 @@ def test_the_last_run_is_undone_by_deleting_its_log_and_its_snapshot(lab):
     assert corruption.paths_on(server.start()) == {"/kept"}
 
 
+def test_a_chopped_log_names_the_snapshot_that_keeps_the_writes(lab):
+    server = with_log_dir(lab.server(zk.OURS))
+    put(server.start(), "/kept")
+    put(server, "/undone")
+    server.stop()
+    log = logs(server) / "version-2/log.1"
+    subprocess.run([zk.binary(), "txnlog", "--chop", "--zxid", "2", log], check=True)
+    log.with_name("log.1.chopped2").rename(log)
+    warning = f"remain in {log_files.files(server, 'snapshot')[-1]}"
+    checked = check(server)
+    assert warning in checked.stdout + checked.stderr
+    put(server.start(), "/since")
+    server.wait_logged(warning)
+    server.stop()
+    limit = int(re.search("has a zxid above (.*)", server.log.read_text())[1], 16)
+    files = [*log_files.files(server, "snapshot"), *log.parent.glob("log.*")]
+    corruption.remove([file for file in files if log_files.zxid_of(file) > limit])
+    assert corruption.paths_on(server.start()) == {"/kept"}
+
+
 @pytest.mark.long
 @pytest.mark.timeout(1800)  # It may have to build the release.
 def test_release_0_4_0_starts_after_a_clean_stop_and_its_log_is_needed(lab):
