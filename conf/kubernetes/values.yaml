@@ -191,6 +191,7 @@ livenessProbe:
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
+# A new pod that does not lead is ready 35 s after its first probe, when DNS caches have expired.
 readinessProbe:
   enabled: true
   periodSeconds: 5

@@ -88,6 +88,17 @@ class Release:
         self.create("v1", "PersistentVolumeClaim", name, spec)
         return self.claim_directory(name)
 
+    def issue_secret(self, name, directory):
+        """Creates or replaces a TLS secret, with a new CA. Returns that CA's certificate."""
+        directory.mkdir()
+        authority = CertificateAuthority(directory)
+        names = f"subjectAltName=DNS:*.zk-headless.{self.namespace}.svc.cluster.local"
+        key, certificate = authority.issue(name, key="ec", extensions=names)
+        files = f"tls.key={key},tls.crt={certificate},ca.crt={authority.pem}"
+        self.shell(f"kubectl delete secret {name} --ignore-not-found")
+        self.shell(f"kubectl create secret generic {name} --from-file={files}")
+        return Path(authority.pem).read_text()
+
     @contextlib.contextmanager
     def without(self, *names):
         self.node.pending = {(self.namespace, name) for name in names}
@@ -177,12 +188,7 @@ def test_backup_and_restore(release):
 
 def test_tls_sasl_and_metrics(release, tmp_path):
     for name in ("client", "quorum"):
-        (tmp_path / name).mkdir()
-        authority = CertificateAuthority(tmp_path / name)
-        names = f"subjectAltName=DNS:*.zk-headless.{release.namespace}.svc.cluster.local"
-        key, certificate = authority.issue(name, key="ec", extensions=names)
-        files = f"tls.key={key},tls.crt={certificate},ca.crt={authority.pem}"
-        release.shell(f"kubectl create secret generic {name} --from-file={files}")
+        release.issue_secret(name, tmp_path / name)
     release.shell(
         r"""kubectl create secret generic sasl --from-literal='client-password=b"\b' \
         --from-literal='server-password=a,b"\b' \
@@ -210,6 +216,21 @@ def test_tls_sasl_and_metrics(release, tmp_path):
     assert "\nznode_count " in inside("wget -qO- http://localhost:9141/metrics")
     assert "refused" in inside("nc -vz 127.0.0.1 2181")
     assert "failed to authenticate" in inside("env JVMFLAGS= ironkeeper member list")
+
+
+@pytest.mark.parametrize("side", ["quorum", "client"])
+def test_a_new_ca_under_load(release, tmp_path, side):
+    release.issue_secret(f"{side}-new", tmp_path / "old")
+    release.shell(f"{INSTALL} --set tls.{side}.enabled=true,tls.{side}.existingSecret={side}-new")
+    writer = release.writer()
+    authority = release.issue_secret(f"{side}-new", tmp_path / "new")
+    release.manual("Replace a CA", edit=lambda it: it.replace("quorum", side))
+    for name in release.names:
+        trusted = release.shell(f"kubectl exec {name} -- cat /run/zookeeper/tls-{side}/ca.crt")
+        assert trusted.strip() == authority.strip()
+    release.wait_voters(3)
+    writer.progress()
+    writer.finish(release)
 
 
 def test_an_upgrade_repairs_a_release_in_which_no_pod_starts(release):

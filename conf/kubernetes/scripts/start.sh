@@ -47,8 +47,14 @@ users_section() { # NAME USERS PASSWORDS-FILE
   fi
 } > /run/zookeeper/jaas.conf
 
+# The server reloads files that change, and must not combine this key with a later CA. The kubelet
+# replaces a secret by switching a link, so the link is resolved only once.
 for secret in /secrets/tls-{client,quorum}; do
-  [[ ! -d $secret ]] || awk 1 "$secret"/tls.{key,crt} > "/run/zookeeper/${secret##*/}.pem"
+  [[ -d $secret ]] || continue
+  copy=/run/zookeeper/${secret##*/}
+  key=$(realpath "$secret/tls.key")
+  install -D -m 600 -t "$copy" "${key%/*}"/{tls.key,tls.crt,ca.crt}
+  awk 1 "$copy"/tls.{key,crt} > "$copy.pem"
 done
 
 port=2181

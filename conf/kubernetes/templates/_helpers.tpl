@@ -68,7 +68,7 @@ clientPort=2181
 {{- if $tls.client.enabled }}
 secureClientPort=3181
 ssl.keyStore.location=/run/zookeeper/tls-client.pem
-ssl.trustStore.location=/secrets/tls-client/ca.crt
+ssl.trustStore.location=/run/zookeeper/tls-client/ca.crt
 ssl.trustStore.type=PEM
 ssl.clientAuth={{ $tls.client.auth }}
 admin.forceHttps=true
@@ -79,7 +79,7 @@ admin.needClientAuth=true
 {{- $secret := ternary "tls-quorum" "tls-client" $tls.quorum.enabled }}
 sslQuorum={{ $tls.quorum.enabled }}
 ssl.quorum.keyStore.location=/run/zookeeper/{{ $secret }}.pem
-ssl.quorum.trustStore.location=/secrets/{{ $secret }}/ca.crt
+ssl.quorum.trustStore.location=/run/zookeeper/{{ $secret }}/ca.crt
 ssl.quorum.trustStore.type=PEM
 ssl.quorum.hostnameVerification=true
 ssl.quorum.clientHostnameVerification=false

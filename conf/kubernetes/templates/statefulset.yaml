@@ -52,7 +52,9 @@ spec:
             exec: {command: [test, -e, /data/data/conf/zoo.cfg, -a, -s, /data/data/myid]}
           {{- else }}
           args: [zkServer.sh, start-foreground]
-          {{- range $name, $check := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" "ready" }}
+          {{- /* 30 s for DNS caches, and 5 s for Kubernetes to publish a new pod's address. */}}
+          {{- $ready := "ready, '35'" }}
+          {{- range $name, $check := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" $ready }}
           {{- $probe := index $.Values $name }}
           {{- /* A custom probe is written for another image, so the chart's own takes its place. */}}
           {{- if or $probe.enabled (index $.Values (print "custom" (title $name))) }}

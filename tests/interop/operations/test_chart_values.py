@@ -149,7 +149,7 @@ def test_other_values_are_reported_and_a_custom_probe_leaves_the_charts(render):
         "networkPolicy.enabled",
         "service.headless.publishNotReadyAddresses",
     ]
-    assert container(objects)["readinessProbe"]["exec"]["command"][-1] == "ready"
+    assert container(objects)["readinessProbe"]["exec"]["command"][1:] == ["ready", "35"]
     assert "livenessProbe" not in container(objects)
 
 

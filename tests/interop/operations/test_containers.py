@@ -6,6 +6,8 @@ import re
 import shutil
 import signal
 import subprocess
+import time
+from pathlib import Path
 
 import pytest
 
@@ -408,6 +410,52 @@ def test_a_pod_rejects_an_empty_sasl_password(tmp_path, own, accepted):
     script = re.sub("/secrets/auth-client|/run/zookeeper|/chart", str(tmp_path), script)
     done = run("bash", "-c", script, env=os.environ | {"CLIENT_USER": "b", "CLIENT_USERS": "a,b"})
     assert done.returncode == 2 and "has an empty password" in done.stderr, done.stderr
+
+
+def test_a_pod_keeps_the_key_and_the_ca_with_which_it_started(tmp_path):
+    def issue(version):
+        for secret in (tmp_path / "secrets/tls-client", tmp_path / "secrets/tls-quorum"):
+            (secret / version).mkdir(parents=True)
+            for name in ("tls.key", "tls.crt", "ca.crt"):
+                (secret / version / name).write_text(version)
+                (secret / name).unlink(missing_ok=True)
+                (secret / name).symlink_to(f"{version}/{name}")
+
+    def here(text):
+        return re.sub("/secrets|/run/zookeeper", lambda it: f"{tmp_path}{it[0]}", text)
+
+    def versions_in_use():
+        stores = re.findall(r"Store\.location=(.*)", here(settings))
+        assert len(stores) == 4
+        return {word for store in stores for word in Path(store).read_text().split()}
+
+    values = ("-f", zk.REPO / "tests/docker/secure.yml")
+    settings = helm("template", "-s", "templates/configmap.yaml", *values).stdout
+    script = here((CHART / "scripts/start.sh").read_text().partition("\nport=")[0])
+    (tmp_path / "run/zookeeper").mkdir(parents=True)
+    issue("old")
+    assert run("bash", "-c", script).returncode == 0
+    issue("new")
+    assert versions_in_use() == {"old"}
+    assert run("bash", "-c", script).returncode == 0
+    assert versions_in_use() == {"new"}
+
+
+def test_only_the_leader_is_ready_before_dns_caches_have_expired(containers):
+    def check(n):
+        env = containers.env(n) | {"ZOO_RUN_DIR": str(containers.directory / str(n))}
+        return run(DOCKER / "docker-healthcheck.sh", "ready", "3600", env=env)
+
+    def leader_alone_is_ready():
+        follower, leader = sorted(map(check, (1, 2)), key=lambda it: "Mode: leader" in it.stdout)
+        return leader.returncode == 0 and follower.returncode == 1 and "DNS" in follower.stdout
+
+    containers.size = 2
+    containers.start(1, 2)
+    wait_for("the leader alone to be ready", leader_alone_is_ready)
+    for n in (1, 2):
+        os.utime(containers.directory / f"{n}/first-check", (0, time.time() - 3600))
+    wait_for("both to be ready", lambda: all(check(n).returncode == 0 for n in (1, 2)))
 
 
 def helm(command, *arguments):
