@@ -72,15 +72,14 @@ fn assert_restores_subtree(site: &mut Site, arguments: &[&str], saved: &Znodes, 
     }
 }
 
-/// A known limit: a repeated restore reports its own copy of a sequential znode as a conflict if
-/// that has children, and a client may create those without being allowed to write its data.
-fn has_unrecognizable_copy(znodes: &Znodes) -> bool {
-    let may_write = |entry: &Acl| entry.perms & perms::WRITE != 0;
-    znodes.iter().any(|(path, znode)| {
-        path.rsplit('-').next().unwrap().parse::<u32>().is_ok()
-            && znode.stat.num_children > 0
-            && znode.acl.iter().any(|it| it.perms & perms::CREATE != 0 && !may_write(it))
-    })
+/// Creates a sequential znode with a child. Anyone may add children, but not write its data.
+fn create_job(site: &mut Site) -> String {
+    let mode = CreateMode::PersistentSequential as i32;
+    let create =
+        Request::create_with("/app/db/job-", "", &Acl::world(perms::ALL ^ perms::WRITE), mode);
+    let job = String::from_bytes(&site.session().must(&create)).unwrap();
+    site.session().must(&Request::create(&format!("{job}/result"), ""));
+    job
 }
 
 #[test]
@@ -91,10 +90,7 @@ fn a_subtree_is_restored_into_an_empty_server() {
         source.back_up(&[]);
         source.change(&mut random);
         // A repeated restore must tell its own copy of this znode from a client's.
-        let mode = CreateMode::PersistentSequential as i32;
-        let create = Request::create_with("/app/db/job-", "", &Acl::open_unsafe(), mode);
-        let job = String::from_bytes(&source.session().must(&create)).unwrap();
-        source.session().must(&Request::create(&format!("{job}/result"), ""));
+        create_job(&mut source);
         let saved = source.znodes();
         let mut sources = [source.back_up(&[]), source.path("data"), source.download("download")];
         sources.rotate_left(random.below(3));
@@ -106,11 +102,31 @@ fn a_subtree_is_restored_into_an_empty_server() {
                 assert_eq!(lifetime, lifetimes[&path], "{path} is of another kind");
             }
             let restored = target.point();
-            let code = if has_unrecognizable_copy(&restored.znodes) { FAILED } else { 0 };
-            target.run_online(code, &["restore", from, "--path", top]);
+            target.run_online(0, &["restore", from, "--path", top]);
             target.assert_has(&restored);
         }
     });
+}
+
+#[test]
+fn a_subtree_restore_creates_a_sequential_znode_without_the_write_permission() {
+    let mut site = Site::start("unmarked", "");
+    let delete = |path: &str| Write::Delete { version: -1 }.request(path);
+    for path in ["/app", "/app/db"] {
+        site.session().must(&Request::create(path, ""));
+    }
+    let job = create_job(&mut site);
+    site.session().must(&Request::create(&format!("{job}/lock"), ""));
+    site.session().must(&delete(&format!("{job}/lock")));
+    let saved = site.point();
+    site.session().must(&delete(&format!("{job}/result")));
+    site.session().must(&delete(&job));
+
+    let server = format!("--server=127.0.0.1:{}", site.server.port);
+    site.run(0, &["restore", "data", &saved.by_zxid(), "--path=/app", &server, "--timeout=60"]);
+    let restored = site.znodes();
+    assert_same(&contents(&restored), &contents(&saved.znodes));
+    assert_eq!(restored[&job].counter(), 2);
 }
 
 #[test]

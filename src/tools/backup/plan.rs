@@ -169,17 +169,16 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Marking must neither exceed the request size, nor need a permission that the caller may
-    /// lack although it can create the subtree.
+    /// Marking must not exceed the request size. It needs the WRITE permission, so it is left out
+    /// where that is uncertain and there are no children to protect.
     fn needs_mark(&self, id: NodeId) -> bool {
         let node = self.tree.node(id);
         let acl = self.tree.acl(node.acl_id());
         let writes = |entry: &Acl| entry.perms & perms::WRITE != 0;
         let is_open = || acl.iter().any(|entry| entry.id.scheme == "world" && writes(entry));
-        let creators_write = || acl.iter().filter(|it| it.perms & perms::CREATE != 0).all(writes);
         self.is_sequential(id)
             && node.data_len() < MAX_REQUEST / 2
-            && (is_open() || self.has_persistent_children(id) && creators_write())
+            && (is_open() || self.has_persistent_children(id))
     }
 
     fn has_persistent_children(&self, id: NodeId) -> bool {

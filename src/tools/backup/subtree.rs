@@ -248,10 +248,7 @@ impl Writer<'_> {
     fn write(&self, plan: &Plan<'_>, counts: &mut Counts, failures: &mut Failures) {
         let writes = || plan.writes().flat_map(|(id, write)| self.split(id, write));
         let (total, mut done, mut writing) = (writes().count(), 0, Progress::start());
-        let submit = |id, write| {
-            let (op, body) = self.request(id, write);
-            (self.client.submit(op, |out| out.extend_from_slice(&body)), body.len())
-        };
+        let submit = |id, write| self.submit_write(id, write);
         let mut writes = writes().peekable();
         let must_plan_again =
             |code: &i32| is_disconnection(*code) || *code == ErrorCode::NodeExists.code();
@@ -259,7 +256,7 @@ impl Writer<'_> {
             let mut created = BTreeSet::new();
             let batch = iter::from_fn(|| writes.next_if(|it| self.joins_batch(&mut created, *it)));
             self.pipeline(batch, submit, |id, write, ticket| {
-                let code = error_of(write, &self.wait(ticket));
+                let code = self.finish_write(id, write, ticket);
                 match code {
                     0 => counts.add(write),
                     _ => failures.entry(code).or_default().add(|| self.tree.path_of(id)),
@@ -269,6 +266,25 @@ impl Writer<'_> {
                 !is_disconnection(code)
             });
         }
+    }
+
+    fn submit_write(&self, id: NodeId, write: Write) -> (Ticket, usize) {
+        let (op, body) = self.request(id, write);
+        (self.client.submit(op, |out| out.extend_from_slice(&body)), body.len())
+    }
+
+    /// Returns the error code. A caller who may not mark a znode creates it without the mark, and
+    /// then repeats the advances that were sent before it existed.
+    fn finish_write(&self, id: NodeId, write: Write, ticket: Ticket) -> i32 {
+        let code = error_of(write, &self.wait(ticket));
+        let again = match write {
+            Write::CreateMarked if code == ErrorCode::NoAuth.code() => {
+                Write::Create { has_data: true }
+            }
+            Write::Advance(_) if code == ErrorCode::NoNode.code() => write,
+            _ => return code,
+        };
+        error_of(again, &self.wait(self.submit_write(id, again).0))
     }
 
     /// Children and data wait until their znode's creation has succeeded: a client may have taken
