@@ -5,6 +5,7 @@ mod divergence;
 
 use std::collections::BTreeSet;
 
+use crate::base::log_limiter::LogLimiter;
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::LearnerCore;
 
@@ -22,6 +23,7 @@ pub(super) struct SyncState {
     /// The epochs in which a snapshot was interrupted, until this server has synced.
     interrupted_in: BTreeSet<i64>,
     rejection: Option<Rejection>,
+    mismatch_log: LogLimiter,
 }
 
 /// An epoch whose leader reuses zxids. Times are monotonic ms.
@@ -40,6 +42,7 @@ impl SyncState {
             failures: 0,
             interrupted_in: BTreeSet::new(),
             rejection: None,
+            mismatch_log: LogLimiter::per_minute(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! A node whose disk, peers and clients are this test.
 
+mod digests;
 mod reconfig;
 
 use super::driver::{Driver, Host, Input, Output};

@@ -93,6 +93,15 @@ impl Replica {
             }
         } else if mismatches > 0 {
             self.metrics.digest_mismatches_count.add(mismatches as i64);
+            // A leader or a standalone server has no one to resync from.
+            let is_own = self.role_serves() && self.leadership().is_none();
+            if is_own && self.sync.mismatch_log.allows(now.mono) {
+                log::warn!(
+                    "Digests are not matching. Value is Zxid. Value:{:#x}. This server's data in \
+                     memory differs from its log: restart it",
+                    tree.last_zxid()
+                );
+            }
             let may_be_charset = tree.has_non_ascii_paths() && !(is_ours && is_current);
             // Java may have led an earlier epoch. For those, our leader sends a digest of its own.
             if !(may_be_charset && is_ours) {
