@@ -4,7 +4,11 @@
 //! In each round, all clients send their requests before any reads a reply. The servers choose the
 //! order, and the zxids in the replies reveal it. So a seed does not always repeat a history, and
 //! a failure prints the last calls.
+//!
+//! Every history has `x509` ACLs. Only a build with TLS also has clients with such an identity.
 
+#[cfg_attr(not(feature = "tls"), expect(dead_code))]
+mod certificates;
 mod messages;
 mod model;
 mod tree;
@@ -25,9 +29,10 @@ use crate::generated::{self, HOUR_MS, SETTINGS, for_each_seed};
 use crate::harness::{Members, Request, SUPER, SUPER_SETTING, Session};
 use crate::mutate::Random;
 use crate::process::Server;
+use certificates::SecurePort;
 use messages::{Call, Field, Op};
 use model::Model;
-use workload::{LOGINS, Workload};
+use workload::{LOGINS, SUBJECTS, Workload};
 
 const CLIENTS: usize = 5;
 /// These close their sessions in each race for the lock. The others accumulate watches.
@@ -36,7 +41,8 @@ const PRINTED_CALLS: usize = 100;
 
 fn settings() -> String {
     let own = "enforceQuota=true\nioThreads=2\nsnapCount=100\n4lw.commands.whitelist=*\n";
-    [SETTINGS, SUPER_SETTING, own].concat()
+    let x509 = "authProvider.1=org.apache.zookeeper.server.auth.X509AuthenticationProvider\n";
+    [SETTINGS, SUPER_SETTING, own, x509].concat()
 }
 
 fn prepare(dir: &Path, command: &mut Command) {
@@ -65,6 +71,7 @@ enum Connection {
 
 struct History {
     servers: Vec<Server>,
+    secure_port: Option<SecurePort>,
     connections: [Connection; CLIENTS],
     model: Model,
     random: Random,
@@ -79,14 +86,22 @@ impl History {
         }
         let model = Model::new(session.znodes(), CLIENTS);
         let connections = [const { Connection::NoSession }; CLIENTS];
-        Self { servers, connections, model, random, calls: Vec::new() }
+        Self { servers, secure_port: None, connections, model, random, calls: Vec::new() }
     }
 
     fn connect(&mut self, client: usize, hello: &Hello) {
         let server = &self.servers[self.random.below(self.servers.len())];
-        let mut session = Session::open(server.port, hello).expect("a session");
+        let caller = &mut self.model.clients[client].caller;
+        let mut port = server.port;
+        if let Some(secure) = self.secure_port.as_ref().filter(|_| !self.random.one_in(4)) {
+            let subject = self.random.pick(&SUBJECTS);
+            caller.logins.push(Id::new("x509", subject));
+            caller.is_super = subject == certificates::SUPERUSER;
+            port = secure.tunnel(subject);
+        }
+        let mut session = Session::open(port, hello).expect("a session");
         session.sync();
-        self.model.clients[client].caller.session = session.hello.session_id;
+        caller.session = session.hello.session_id;
         self.connections[client] = Connection::Open(session);
         if !self.random.one_in(5) {
             self.log_in(client);
@@ -248,6 +263,24 @@ fn replies_and_events_match_the_model() {
             history.run(45);
         }
         history.assert_variety();
+    });
+}
+
+/// A session can present another certificate, or none, each time that it reconnects.
+#[cfg(feature = "tls")]
+#[test]
+fn clients_with_certificates_match_the_model() {
+    for_each_seed(10, |random| {
+        let port = crate::process::free_port();
+        let settings = settings() + &certificates::settings(port);
+        let server = Server::start_with(&[], "sharing-tls", &settings, |dir, command| {
+            certificates::issue(dir);
+            prepare(dir, command);
+        });
+        let dir = server.dir.clone();
+        let mut history = History::new(vec![server.serving()], random);
+        history.secure_port = Some(SecurePort { port, dir });
+        history.run(60);
     });
 }
 

@@ -76,6 +76,7 @@ impl Caller {
                     resolved.extend(ids.map(|id| Acl { perms: entry.perms, id }));
                 }
                 ("digest", id) if id.contains(':') => resolved.push(entry.clone()),
+                ("x509", id) if id.contains('=') => resolved.push(entry.clone()),
                 ("world", "anyone") | ("ip" | "sasl", _) => resolved.push(entry.clone()),
                 _ => return Err(ErrorCode::InvalidAcl),
             }

@@ -15,10 +15,18 @@ const PATHS: [&str; 9] =
     ["/a", "/a/b", "/a/b/c", "/a/b/c/d", "/a/b/e", "/a/bc", "/ab", "/ab/b", "/ab/é"];
 const LENGTHS: [usize; 4] = [1, 2, 5, 20];
 
+const INVALID_IDS: [(&str, &str); 5] =
+    [("world", "user"), ("digest", "user"), ("x509", "user"), ("super", ""), ("other", "a")];
+/// The subjects of the clients' certificates. The last is the superuser's.
+pub const SUBJECTS: [&str; 3] = ["CN=user", "CN=user2", "CN=super"];
+/// A valid ID in two schemes, which must not be mistaken for each other.
+const DIGEST_AND_SUBJECT: &str = "CN=user:6P4r09pLtkd4KxTFvSV9dEpQVHU=";
+
 /// A scheme, credentials, and the ID that they prove. Three users have the same name.
-pub const LOGINS: [(&str, &str, &str); 5] = [
+pub const LOGINS: [(&str, &str, &str); 6] = [
     ("digest", USER, USER_DIGEST),
     ("digest", "user:other", "user:BmmqyJsRIhY5RmZxXW/aDqBMd9Y="),
+    ("digest", "CN=user:3", DIGEST_AND_SUBJECT),
     ("digest", SUPER, "super:D/InIHSb7yEEbrWz8b9l71RjZJU="),
     ("sasl", "user:secret", "user"),
     ("sasl", "user2:other", "user2"),
@@ -38,8 +46,14 @@ impl<'a> Workload<'a> {
         let paths = model.tree.0.keys().map(String::as_str);
         let existing = paths.filter(|it| it.starts_with("/a")).collect();
         let common_path = random.pick(&PATHS);
+        let mut logins = model.clients.iter().flat_map(|client| &client.caller.logins);
+        let has_certificates = logins.any(|id| id.scheme == "x509");
         let common_acl = match random.one_in(3) {
             true => [vec![grant(perms::ALL, "auth", "")], Acl::open_unsafe()].concat(),
+            false if has_certificates && random.one_in(2) => vec![
+                grant(perms::ALL, "x509", random.pick(&SUBJECTS[..2])),
+                grant(perms::ALL ^ perms::READ, "world", "anyone"),
+            ],
             false => random_acl(random),
         };
         Self { random, model, existing, common_path, common_acl }
@@ -235,10 +249,14 @@ fn random_acl(random: &mut Random) -> Vec<Acl> {
 }
 
 fn random_entry(random: &mut Random) -> Acl {
-    let (scheme, id) = match random.below(16) {
-        0 => random.pick(&[("world", "user"), ("digest", "user"), ("super", ""), ("other", "a")]),
+    let (scheme, id) = match random.below(19) {
+        0 => random.pick(&INVALID_IDS),
         1..5 => ("ip", random.pick(&["127.0.0.1", "127.0.0.2", "127.0.0.0/8", "127.0.0.2/31"])),
         5..9 => ("auth", ""),
+        9 | 10 => ("x509", random.pick(&SUBJECTS)),
+        11 => {
+            random.pick(&[("x509", DIGEST_AND_SUBJECT), ("x509", "cn=user"), ("sasl", "CN=user")])
+        }
         _ => {
             let (scheme, _, id) = random.pick(&LOGINS);
             (scheme, id)
