@@ -162,6 +162,7 @@ fn a_quorum_takes_a_new_id_only_if_it_has_none_or_has_moved() {
         ([with(None), with(Some(X))], X),
         ([moved(with(Some(X))), with(Some(X))], X),
         ([moved(with(Some(X))), with(None)], Ensemble { previous: Some(X.id), ..new }),
+        ([moved(with(Some(COPY))), with(None)], Ensemble { previous: Some(X.id), ..new }),
         ([with(Some(X)), with(Some(proposed))], Ensemble { epoch: 7, ..proposed }),
     ] {
         assert_eq!(choose_id(&quorum, 7, new.id), expected);

@@ -127,6 +127,10 @@ impl Checks {
         }
     }
 
+    pub fn is_id_committed(&self) -> bool {
+        self.committed_id.is_some()
+    }
+
     /// Whether every server has stored the committed ID.
     pub fn has_one_id(&self) -> bool {
         self.ids.iter().all(|id| matches!(id, Some((_, true))))

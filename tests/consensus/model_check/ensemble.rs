@@ -64,6 +64,8 @@ pub enum Scenario {
     /// The first leader of a new ensemble has proposed its ID. A server can crash, and a link can
     /// fail.
     ChoosingId,
+    /// Like `ChoosingId`, but the first server has no identity, as a Java server has none.
+    ChoosingIdBesideJava,
 }
 
 impl Scenario {
@@ -197,7 +199,7 @@ pub struct Ensemble {
     has_new_leader: bool,
     /// A hash of the steps that have changed the partition.
     network_history: u64,
-    checks: Checks,
+    pub checks: Checks,
     pub coverage: Coverage,
 }
 
@@ -284,11 +286,11 @@ impl Ensemble {
             coverage: Coverage::new(),
         };
         (0..SERVERS).for_each(|s| ensemble.take(Step::Restart(s)));
-        if scenario != Scenario::ChoosingId {
+        if !matches!(scenario, Scenario::ChoosingId | Scenario::ChoosingIdBesideJava) {
             ensemble.settle();
         }
         match scenario {
-            Scenario::ChoosingId => {
+            Scenario::ChoosingId | Scenario::ChoosingIdBesideJava => {
                 ensemble.run_until(|it| it.running().any(|p| p.unsaved_id.is_some()));
                 (ensemble.crashes, ensemble.link_failures) = (1, 1);
             }
@@ -323,7 +325,7 @@ impl Ensemble {
         }
     }
 
-    fn leader(&self) -> usize {
+    pub fn leader(&self) -> usize {
         let is_leader = |s: &usize| self.servers[*s].process.as_ref().is_some_and(|p| p.is_leader);
         (0..SERVERS).find(is_leader).expect("a leader")
     }
@@ -370,7 +372,7 @@ impl Ensemble {
         self.run_until(|ensemble| ensemble.checks.has_joined(2));
     }
 
-    fn deliver_while(&mut self, is_wanted: impl Fn(&Step) -> bool) {
+    pub fn deliver_while(&mut self, is_wanted: impl Fn(&Step) -> bool) {
         while let Some(step) = self.steps().into_iter().find(&is_wanted) {
             self.take(step);
         }
@@ -390,10 +392,6 @@ impl Ensemble {
     /// Whether a client with an open connection has an unanswered request.
     pub fn has_waiting_client(&self) -> bool {
         self.running().filter_map(|p| p.client.as_ref()).any(Client::is_waiting)
-    }
-
-    pub fn has_one_id(&self) -> bool {
-        self.checks.has_one_id()
     }
 
     fn crash_leader_and_elect(&mut self) {
@@ -621,7 +619,9 @@ impl Ensemble {
         let replica = Replica::new(settings(s), metrics, policy, boot).with_member_state(state);
         let mut replica = replica.with_failover_timeout(timeout);
         let stored = StoredEnsemble::load(&*disk, &layout);
-        internals::set_identity(&mut replica, stored, extend_hash(server.incarnation, s));
+        if (self.scenario, s) != (Scenario::ChoosingIdBesideJava, 0) {
+            internals::set_identity(&mut replica, stored, extend_hash(server.incarnation, s));
+        }
         server.process = Some(Process {
             driver: None,
             worker: LogWorker::new(disk, layout, log, snapshot, last),

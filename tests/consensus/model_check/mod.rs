@@ -16,6 +16,7 @@
 mod checks;
 mod clients;
 mod ensemble;
+mod scripted;
 
 use std::collections::HashSet;
 use std::panic::{self, AssertUnwindSafe};
@@ -110,7 +111,7 @@ impl Search {
             ensemble.take(step);
         }
         assert!(!ensemble.has_waiting_client(), "a request is unanswered");
-        assert!(ensemble.has_one_id(), "a server lacks the ensemble ID");
+        assert!(ensemble.checks.has_one_id(), "a server lacks the ensemble ID");
     }
 }
 
