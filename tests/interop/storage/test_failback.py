@@ -52,6 +52,13 @@ class Outage:
         self._without_peers()
         self._serve()
 
+    def restored_from_its_data(self):
+        self._fail(has_elected=True)
+        self._without_peers()
+        copy = shutil.copytree(self.survivor.data, self.lab.directory / "survivor")
+        backups.restore(self.survivor, copy)
+        self._serve()
+
     def recovered(self):
         self._fail()
         operator_commands.run("recover", self.survivor.config_file())
@@ -119,7 +126,6 @@ def alerts(server):
 WAYS = [
     Outage.standalone_after_a_partition,
     Outage.sole_voter_after_a_partition,
-    Outage.recovered,
     Outage.at_another_address,
     Outage.wildcard_with_temporary_peers,
 ]
@@ -127,7 +133,7 @@ WAYS = [
 
 @pytest.mark.long
 @pytest.mark.parametrize("reconfig", ["false", "true"])
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", [*WAYS, Outage.restored_from_its_data, Outage.recovered])
 def test_the_manuals_failback_keeps_every_write(lab, way, reconfig):
     outage = Outage(lab, reconfigEnabled=reconfig)
     way(outage)
@@ -158,7 +164,7 @@ def with_discarded_writes(lab, way):
 
 
 @pytest.mark.long(keep=["standalone_after_a_partition"])
-@pytest.mark.parametrize("way", [way for way in WAYS if way != Outage.recovered])
+@pytest.mark.parametrize("way", WAYS)
 def test_discarded_writes_are_reported_and_can_be_restored(lab, way):
     outage = with_discarded_writes(lab, way)
     outage.survivor.stop()
