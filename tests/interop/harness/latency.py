@@ -13,6 +13,7 @@ import struct
 import threading
 import time
 from collections.abc import Iterator
+from typing import Any
 
 from harness import zk
 from harness.network import Host, Network
@@ -64,7 +65,7 @@ def open_device(network: Network, host: Host) -> int:
 
 @contextlib.contextmanager
 def slow_links(
-    network: Network, delay: float, jitter: float, loss: float, hosts: list[Host] | None = None
+    network: Network, delay: float, jitter: float, loss: float, hosts: list[Any] | None = None
 ) -> Iterator[Relay]:
     """Affects each direction of every link between `hosts`, which are by default the servers."""
     hosts = hosts or network.servers
