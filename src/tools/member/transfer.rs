@@ -140,6 +140,16 @@ pub(super) fn request(
     let id = target.map(|id| id.to_string());
     let parameter = id.as_deref().map(|id| ("id", id));
     let admin = admin.with_timeout(remote.timeout().max(MIN_TIMEOUT));
-    let response = admin.post("transfer_leadership", parameter.as_slice(), b"")?;
+    let response = match admin.post("transfer_leadership", parameter.as_slice(), b"") {
+        // A leader whose disk has stalled hands over, but cannot follow its successor to confirm it.
+        Err(error) if error.status == Some(500) => {
+            let survey = Survey::with_leader(remote, Needs::Leader).ok();
+            let found = survey.and_then(|it| Some(it.require_leader().ok()?.member.id));
+            return found
+                .filter(|id| *id != leader && target.is_none_or(|it| it == *id))
+                .ok_or(error);
+        }
+        response => response?,
+    };
     response.at("leader_id").as_i64().ok_or_else(|| Error::failed("The response names no leader"))
 }

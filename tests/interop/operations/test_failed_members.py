@@ -134,10 +134,7 @@ def test_every_command_with_a_failed_member(lab, network, fault, role):
     is_java_leader = (fault, role) == ("java", "leader")
     check("session", "close", "0x200000000000001", *options, code=REFUSED * is_java_leader)
     follower = next(it for it in others if cluster[it].mode() == "follower")
-    code = check("leader", "transfer", follower, *options, code=None).returncode
-    # A leader whose disk has stalled may be unable to hand over.
-    may_fail = (fault, role) == ("stalled", "leader")
-    assert code in (REFUSED * (fault == "java"), FAILED if may_fail else None)
+    check("leader", "transfer", follower, *options, code=REFUSED * (fault == "java"))
     if is_down:
         check("member", "remove", follower, *options, code=REFUSED)
         for words in (["status"], ["4lw", "srvr"]):
