@@ -26,7 +26,8 @@ pub fn issue(dir: &Path) {
         $new -x509 -subj /CN=ca -keyout ca.key -out ca.pem
         for subject in CN=server $@; do
             $new -subj /$subject -keyout $subject.pem -out request
-            openssl x509 -req -in request -CA ca.pem -CAkey ca.key -extfile extensions >> $subject.pem
+            openssl x509 -req -in request -CA ca.pem -CAkey ca.key -extfile extensions \
+                >> $subject.pem
         done";
     let output = Command::new("sh")
         .args(["-ec", script, "sh"])
