@@ -85,6 +85,7 @@ def test_a_foreign_volume(lab, epochs, diverged, count):
 
 @kinds_of("java-java-ours", "ours-ours-java")
 @pytest.mark.parametrize("epochs", (2, 4), ids=("same-age", "older"))
+@pytest.mark.long("older-java-java-ours")
 def test_a_foreign_volume_in_a_mixed_ensemble(lab, kinds, epochs):
     if kinds[2] == zk.JAVA and epochs == 2:
         pytest.skip("a Java follower does not detect that its history has diverged")
@@ -118,6 +119,7 @@ def wipe_majority(ensemble, epochs=1):
 
 @kinds_of("ours-ours-ours", "java-java-ours", "ours-ours-java")
 @pytest.mark.parametrize("epochs", (1, 5), ids=("younger", "older"))
+@pytest.mark.long("younger-ours-ours-java", "older-java-java-ours")
 def test_two_lost_their_disks_and_the_third_rejoins(lab, kinds, epochs):
     """By then the two have run fewer epochs than the third, or more."""
     if kinds[2] == zk.JAVA and epochs == 5:
@@ -180,6 +182,7 @@ def restore_majority(ensemble, count):
 
 @kinds_of("ours-ours-ours", "java-java-ours")
 @pytest.mark.parametrize("count", (3, 30), ids=("ahead", "behind"))
+@pytest.mark.long("behind-java-java-ours")
 def test_two_were_restored_and_the_third_rejoins(lab, kinds, count):
     """The third has more transactions in that epoch than the others, or fewer."""
     if kinds[0] == zk.JAVA and count == 3:
@@ -193,6 +196,7 @@ def test_two_were_restored_and_the_third_rejoins(lab, kinds, count):
 
 
 @pytest.mark.parametrize("count", (3, 30), ids=("ahead", "behind"))
+@pytest.mark.long("(1, 2, 3)-behind", "(3, 2, 1)-ahead")
 def test_two_were_restored_and_all_start_at_once(lab, order, count):
     ensemble = new_ensemble(lab, [zk.OURS] * 3)
     old, kept = restore_majority(ensemble, count)

@@ -56,6 +56,7 @@ def stopped_ensemble(lab):
 
 @pytest.mark.parametrize("history", ("later-epoch", "same-epoch"))
 @pytest.mark.parametrize("written_by", ("current", "format-2"))
+@pytest.mark.long("format-2-later-epoch")
 def test_java_ends_a_recovery_order(lab, history, written_by):
     ensemble = corruption.new_ensemble(lab).start_led_by_last()
     (ordered, *others), paths = ensemble, write(ensemble, "café")
