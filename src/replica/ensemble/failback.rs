@@ -6,7 +6,7 @@ use crate::replica::{Replica, Role};
 use crate::tree::DataTree;
 use crate::wire::identity::Identity;
 
-/// How long an ignored vote is reported, ms. A server without a leader votes at least once a minute.
+/// How long an ignored vote is reported, ms. A server without a leader votes once a minute.
 const REPORT_VOTE_MS: i64 = 90_000;
 
 impl Replica {

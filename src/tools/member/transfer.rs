@@ -141,7 +141,7 @@ pub(super) fn request(
     let parameter = id.as_deref().map(|id| ("id", id));
     let admin = admin.with_timeout(remote.timeout().max(MIN_TIMEOUT));
     let response = match admin.post("transfer_leadership", parameter.as_slice(), b"") {
-        // A leader whose disk has stalled hands over, but cannot follow its successor to confirm it.
+        // A leader whose disk has stalled hands over, but cannot follow to confirm that.
         Err(error) if error.status == Some(500) => {
             let survey = Survey::with_leader(remote, Needs::Leader).ok();
             let found = survey.and_then(|it| Some(it.require_leader().ok()?.member.id));
