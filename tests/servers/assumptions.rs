@@ -174,6 +174,8 @@ fn a_commit_needs_the_disks_of_a_quorum() {
     let mut session = servers[0].session();
     for held in [[1, 2], [0, 1]] {
         let held = held.map(|index| &servers[index]);
+        // A log that is held in the sync of the previous write would never see this one.
+        assert!(session.is_quiet());
         held.iter().for_each(|server| server.hold(LOG_SYNC));
         session.send(&Request::set_data("/", ""));
         held.iter().for_each(|server| server.wait_held(LOG_SYNC));
