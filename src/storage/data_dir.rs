@@ -111,11 +111,14 @@ impl DataDir<'_> {
         self.accept_import()?;
         let plan = startup::plan(self.find()?, mode, self.options.trust_empty);
         match &plan.warning {
-            Some(Warning::Superseded(mismatch)) => log::warn!(
-                "{mismatch}. Starting from the snapshot of the last clean stop, which has all \
-                 writes unless Java or an earlier release has run since. Check the mount of \
-                 dataLogDir"
-            ),
+            Some(Warning::Superseded(mismatch)) => {
+                log::warn!(
+                    "{mismatch}. Starting from the snapshot of the last clean stop, which has all \
+                     writes unless Java or an earlier release has run since. Check the mount of \
+                     dataLogDir"
+                );
+                last_log::record_absent(self.disk, self.layout)?;
+            }
             Some(Warning::FilesReplaced(mismatch)) => log::warn!(
                 "{mismatch}. Starting from the files as they are. Unless you have restored or \
                  replaced them, writes are missing"

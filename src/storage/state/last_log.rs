@@ -21,6 +21,7 @@ use crate::wire::{Reader, Record as _, TxnRecord, epoch_of};
 
 const FILE_NAME: &str = "lastLog";
 const COPY_NAME: &str = "lastLog.copy";
+const ABSENT_NAME: &str = "lastLog.absent";
 
 /// Session, cxid, zxid and time: the part of a transaction that every program encodes alike.
 const IDENTIFYING_BYTES: usize = 28;
@@ -370,8 +371,8 @@ pub(in crate::storage) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Opti
 }
 
 /// Whether the snapshot of a clean stop has superseded the missing log. Any logs in `dataLogDir`
-/// must end at an earlier snapshot, with its digest: otherwise they may be another server's. Since
-/// a purge deletes that proof, they may also end before all snapshots, where nothing replays them.
+/// must be those of [`record_absent`], or end at an earlier snapshot, with its digest: otherwise
+/// they may be another server's.
 pub(in crate::storage) fn is_superseded(
     disk: &dyn Disk,
     layout: &Layout,
@@ -388,12 +389,27 @@ pub(in crate::storage) fn is_superseded(
         last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
     }
     let Some(last) = last.filter(|it| it.header.zxid < log.zxid) else { return Ok(false) };
-    if snapshots.iter().all(|it| it.zxid > last.header.zxid) {
+    if has_absent_log_returned(disk, layout)? {
         return Ok(true);
     }
     let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
     let tree = snapshot.and_then(|it| snap_store::load_with(disk, it, tree).ok());
     Ok(tree.is_some_and(|tree| last.digest.is_none_or(|it| it.digest == tree.digest())))
+}
+
+/// Remembers the log that this run lacks, so that its disk is recognized even after a purge.
+pub(in crate::storage) fn record_absent(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    match Record::read(disk, &record_path(layout))? {
+        Some(record) if !has_absent_log_returned(disk, layout)? => {
+            record.write(disk, &layout.snap_dir().join(ABSENT_NAME), true)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn has_absent_log_returned(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    let absent = Record::read(disk, &layout.snap_dir().join(ABSENT_NAME))?;
+    Ok(absent.is_some_and(|it| Some(it.log) == LogId::newest(disk, &layout.log_dir())))
 }
 
 /// Logs that have been shortened since a clean stop. With Java, that undoes writes.

@@ -297,17 +297,27 @@ fn a_clean_stop_permits_earlier_logs_but_no_other_history() {
 }
 
 #[test]
-fn earlier_logs_are_permitted_after_a_purge_of_their_snapshot() {
+fn only_its_own_earlier_logs_are_permitted_after_a_purge_of_their_snapshot() {
     let mut server = Server::new();
     for log_dir in ["/logs", "/unmounted"] {
         server.layout.data_log_dir = log_dir.into();
         server.run().unwrap();
         server.supersede().unwrap();
     }
-    server.layout.data_log_dir = "/logs".into();
     server.remove("/data/version-2/snapshot.1");
-    server.assert_refused("Missing transaction log");
     server.remove("/data/version-2/snapshot.0");
+
+    let other = Path::new("/other/version-2");
+    server.disk.create_dir_all(other).unwrap();
+    let mut log = TxnLog::new(server.disk.shared(), other.into(), server.log, 0);
+    log.append(1, &txn(1, 7));
+    log.commit().unwrap();
+    server.layout.data_log_dir = "/other".into();
+    server.assert_refused("Missing transaction log");
+
+    server.layout.data_log_dir = "/logs".into();
+    // A run without a write leaves the record as it is.
+    server.open().unwrap();
     assert_eq!(server.run().unwrap(), 3);
     assert_eq!(server.open().unwrap().last_zxid(), 3);
 }
