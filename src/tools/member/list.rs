@@ -22,8 +22,9 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     description: "\
 Lists each member's role, version, zxid, lag and health, and how many more
 failures the ensemble tolerates. Works with Java servers too. The exit code is 6
-if a member is not serving or cannot be reached, and 5 if no quorum is found.
-A member that serves, but has an alert, is degraded. That alone exits with 0.",
+if a member is not serving, cannot be reached or is a second leader, and 5 if no
+quorum is found. A member that serves, but has an alert, is degraded. That alone
+exits with 0.",
     run: execute,
     ..remote::COMMAND
 };
@@ -225,6 +226,11 @@ impl Row {
                     row.health = "recovering".to_owned();
                 }
             }
+        }
+        if row.role.as_deref() == Some("leader")
+            && survey.leader().is_some_and(|it| it.member.id != id)
+        {
+            row.health = "second leader".to_owned();
         }
         row.lag = survey.leader_zxid().and_then(|zxid| row.state.lag(zxid));
         row
