@@ -57,8 +57,8 @@ pub(super) struct RoleIdentities {
     pub epoch: Option<i64>,
     pub learners: BTreeMap<LinkId, Learner>,
     pub master: Option<Identity>,
-    /// When each member that is ignored despite its later data has last voted, monotonic ms.
-    later_data: BTreeMap<i64, i64>,
+    /// The first and the last vote of each member with later data, until it syncs; monotonic ms.
+    later_data: BTreeMap<i64, [i64; 2]>,
 }
 
 /// The memberships in a server's data.

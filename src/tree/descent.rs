@@ -66,21 +66,29 @@ impl DataTree {
         }
     }
 
-    /// Whether this tree still shows the last creation, deletion or update of a znode in `earlier`.
-    /// It then has that whole history. False proves nothing: the znode may have changed again.
-    pub(crate) fn has_last_change_of(&self, earlier: &DataTree) -> bool {
+    /// Whether this tree still shows the last change of a znode in `earlier`, or any creation or
+    /// update from the zxid `since` on. False proves nothing: those znodes may have changed again.
+    pub(crate) fn shows_change_of(&self, earlier: &DataTree, since: i64) -> bool {
         let frozen = earlier.freeze();
         let mut walk = frozen.walk();
         let (mut latest, mut is_shown) = ((0, 0), true);
         while let Some(node) = walk.next_node() {
-            // A new znode ranks above its parent, which lacks the time of that change.
-            let rank = (node.stat.mzxid.max(node.stat.pzxid), node.stat.mzxid);
-            let path = std::str::from_utf8(node.path).unwrap_or_default();
+            let (stat, path) = (node.stat, std::str::from_utf8(node.path).unwrap_or_default());
             // The servers rewrite their configuration outside transactions too.
-            if rank > latest && path != CONFIG_NODE {
-                let own = self.lookup(if path.is_empty() { "/" } else { path });
-                is_shown = own.is_some_and(|id| self.node(id).persisted() == node.stat);
-                latest = rank;
+            if path == CONFIG_NODE {
+                continue;
+            }
+            let own = self.lookup(if path.is_empty() { "/" } else { path });
+            let own = own.map(|id| self.node(id).persisted());
+            let changes = |it: &StatPersisted| [(it.czxid, it.ctime), (it.mzxid, it.mtime)];
+            let is_shared = |change: &_| own.is_some_and(|own| changes(&own).contains(change));
+            if changes(&stat).iter().any(|change| change.0 >= since && is_shared(change)) {
+                return true;
+            }
+            // A new znode ranks above its parent, which lacks the time of that change.
+            let rank = (stat.mzxid.max(stat.pzxid), stat.mzxid);
+            if rank > latest {
+                (latest, is_shown) = (rank, own == Some(stat));
             }
         }
         is_shown && earlier.has_data()
@@ -226,13 +234,18 @@ mod tests {
     #[test]
     fn the_last_change_shows_that_no_write_is_missing() {
         let old = tree(1..=20, 0);
-        assert!(tree(1..=30, 0).has_last_change_of(&old));
-        assert!(old.has_last_change_of(&tree([], 0)));
-        assert!(!tree((1..=19).chain(21..=30), 0).has_last_change_of(&old));
-        assert!(!tree(1..=20, 7).has_last_change_of(&old), "another transaction had that zxid");
+        assert!(tree(1..=30, 0).shows_change_of(&old, i64::MAX));
+        assert!(old.shows_change_of(&tree([], 0), i64::MAX));
+        assert!(!tree((1..=19).chain(21..=30), 0).shows_change_of(&old, i64::MAX));
+        assert!(
+            !tree(1..=20, 7).shows_change_of(&old, i64::MAX),
+            "another transaction had that zxid"
+        );
+        let shown = [15, 16].map(|since| tree(1..=15, 0).shows_change_of(&old, since));
+        assert_eq!(shown, [true, false]);
         let mut deleted = tree(1..=20, 0);
         apply(&mut deleted, 21, 0, &Txn::Delete("/n1".into()));
-        assert!(!old.has_last_change_of(&deleted));
+        assert!(!old.shows_change_of(&deleted, i64::MAX));
     }
 
     #[test]

@@ -1,61 +1,80 @@
 //! Reports a failback that leaves a survivor's writes out. A survivor can look like a clone, or
 //! lose the election to older data, so the rules cannot prevent that. Nothing here affects a vote.
 
+use super::WARN_AFTER_MS;
 use crate::quorum::admission::Reason;
 use crate::replica::{Replica, Role};
 use crate::tree::DataTree;
-use crate::wire::identity::Identity;
+use crate::wire::epoch_start;
+use crate::wire::identity::{Ensemble, Identity};
 
 /// How long an ignored vote is reported, ms. A server without a leader votes once a minute.
 const REPORT_VOTE_MS: i64 = 90_000;
 
 impl Replica {
-    /// Records the verdict on a vote of server `sid`.
+    /// Records the verdict on a vote of server `sid`. Only a leader notices when it has resynced.
     pub(super) fn review_ignored_data(
         &mut self,
         sid: i64,
         peer: &Identity,
         reason: Option<Reason>,
     ) {
-        let Some(tracker) = &mut self.identity else { return };
-        // Related data is foreign only if one side is a copy, which has served since they parted.
-        if reason == Some(Reason::ForeignData) && peer.is_copy && tracker.own().is_related_to(peer)
-        {
-            tracker.role.later_data.insert(sid, self.now);
-        } else if reason.is_none() {
-            tracker.role.later_data.remove(&sid);
+        let (Some(tracker), Role::Leading(_)) = (&mut self.identity, &self.role) else { return };
+        match reason {
+            None | Some(Reason::ForeignData) if peer.has_later_id_than(tracker.own()) => {
+                let [_, last] = tracker.role.later_data.entry(sid).or_insert([self.now; 2]);
+                *last = self.now;
+            }
+            None => _ = tracker.role.later_data.remove(&sid),
+            // The sender is not known to be that member.
+            Some(_) => {}
         }
     }
 
-    /// The alert for a member whose data continues this ensemble's, but counts as a clone's.
+    /// The alert for a member whose data continues this ensemble's, and that does not rejoin.
     pub(crate) fn ignored_data_alert(&self) -> Option<String> {
-        // A follower would not notice that the member has resynced.
-        let tracker =
-            self.identity.as_ref().filter(|_| !matches!(self.role, Role::Following(_)))?;
-        let mut votes = tracker.role.later_data.iter();
-        let (sid, _) = votes.find(|(_, at)| self.now < *at + REPORT_VOTE_MS)?;
+        let lasts = |[first, last]: [i64; 2]| {
+            last >= first + WARN_AFTER_MS && self.now < last + REPORT_VOTE_MS
+        };
+        let mut votes = self.identity.as_ref()?.role.later_data.iter();
+        let (sid, _) = votes.find(|(_, times)| lasts(**times))?;
         Some(format!(
-            "Later data ignored: the data of server {sid} has served in another ensemble since it \
-             left this one, so it counts as a clone's. If it has the writes of an outage, this \
-             ensemble serves old data: stop server {sid} and then the others, run 'ironkeeper \
-             restore' on each with a copy of its dataDir, and start them. Otherwise stop server \
-             {sid}, move its version-2 directories away, and start it"
+            "Later data ignored: the data of server {sid} has served apart from this ensemble, and \
+             that server has not rejoined. If it has the writes of an outage, this ensemble serves \
+             old data: stop server {sid} and then the others, run 'ironkeeper restore' on each \
+             with a copy of its data directories, and start them. Otherwise stop server {sid}, \
+             move its version-2 directories away, and start it"
         ))
     }
 
     /// Whether this server's data has served without the ensemble that it is joining.
     pub(in crate::replica) fn has_served_apart(&self) -> bool {
-        let has_later_id = |master: Identity| {
-            self.identity_for(master.sid).is_some_and(|own| own.has_later_id_than(&master))
-        };
-        self.recovery.state().served_alone
-            || self.identity.as_ref().and_then(|it| it.role.master).is_some_and(has_later_id)
+        self.recovery.state().served_alone || self.later_id().is_some()
+    }
+
+    /// This server's ID, if it has served under it since it left its master's ensemble.
+    fn later_id(&self) -> Option<Ensemble> {
+        let tracker = self.identity.as_ref()?;
+        let master = tracker.role.master?;
+        tracker.own().ensemble.filter(|_| tracker.own().has_later_id_than(&master))
     }
 
     /// Whether the leader's tree may lack writes that this server has acknowledged while apart, and
     /// the operator has not chosen that tree with `ironkeeper recover`.
     pub(in crate::replica) fn discards_writes(&self, ours: &DataTree, theirs: &DataTree) -> bool {
-        self.has_served_apart() && !self.is_overruled() && !theirs.has_last_change_of(ours)
+        self.has_served_apart()
+            && !self.is_overruled()
+            && !theirs.shows_change_of(ours, self.first_zxid_apart().unwrap_or(i64::MAX))
+    }
+
+    /// A leader that has any write from this zxid on has continued this server's history, unless
+    /// the sync has shown otherwise.
+    fn first_zxid_apart(&self) -> Option<i64> {
+        if self.sync.needs_snapshot() || self.sets_history_aside() {
+            return None;
+        }
+        let was_never_member = self.epochs.current() == 0;
+        self.later_id().map(|it| epoch_start(it.epoch)).or(was_never_member.then_some(1))
     }
 
     /// Call before the leader's snapshot replaces the log.
@@ -74,10 +93,11 @@ impl Replica {
     fn describe_discarded(&self, zxid: i64) -> String {
         format!(
             "Writes discarded: this server had served without the other members, up to zxid \
-             {zxid:#x}, and their data has replaced its own, which is kept in {}/set-aside.*. To \
-             return to it: stop all servers, run 'ironkeeper restore' on each with a copy of that \
-             directory, and start them. To accept the loss, run 'ironkeeper set-aside remove \
-             CONFIG' here",
+             {zxid:#x}. Their data has replaced its own, and may lack those writes, which are kept \
+             in the newest {}/set-aside.*. If the ensemble has them, or to accept the loss, run \
+             'ironkeeper set-aside remove CONFIG' here. To return to them and undo all writes \
+             since: stop all servers, run 'ironkeeper restore' on each with a copy of that \
+             directory, and start them",
             self.settings.data_dir
         )
     }

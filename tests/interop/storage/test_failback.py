@@ -2,13 +2,14 @@
 
 import json
 import shutil
+from itertools import product
 
 import pytest
 
 from harness import backups, operator_commands, zk
 from harness.corruption import assert_all_serve
 from harness.histories import kill, launch, start, write
-from harness.operator_commands import Cluster
+from harness.operator_commands import UNHEALTHY, Cluster
 from harness.reconfig import make_standalone
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -52,6 +53,11 @@ class Outage:
         self._without_peers()
         self._serve()
 
+    def sole_voter(self):
+        self._fail()
+        self._without_peers()
+        self._serve()
+
     def restored_from_its_data(self):
         self._fail(has_elected=True)
         self._without_peers()
@@ -63,6 +69,13 @@ class Outage:
         self._fail()
         operator_commands.run("recover", self.survivor.config_file())
         self._serve()
+
+    def recovered_and_reconfigured(self):
+        self.recovered()
+        self.cluster.run("member", "remove", 1, 2, via=self.survivor)
+        self.survivor.wait_logged("a quorum of voters is reachable again")
+        self.survivor.wait_serving()
+        self.paths += write(self.serving, "reconfigured")
 
     def at_another_address(self):
         self._fail()
@@ -132,8 +145,13 @@ WAYS = [
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("reconfig", ["false", "true"])
-@pytest.mark.parametrize("way", [*WAYS, Outage.restored_from_its_data, Outage.recovered])
+@pytest.mark.parametrize(
+    ("way", "reconfig"),
+    [
+        *product([*WAYS, Outage.restored_from_its_data, Outage.recovered], ["false", "true"]),
+        (Outage.recovered_and_reconfigured, "true"),
+    ],
+)
 def test_the_manuals_failback_keeps_every_write(lab, way, reconfig):
     outage = Outage(lab, reconfigEnabled=reconfig)
     way(outage)
@@ -188,9 +206,9 @@ def test_removing_the_set_aside_files_accepts_the_loss(lab):
     assert DISCARDED not in alerts(outage.survivor)
 
 
-@pytest.mark.long(keep=["at_another_address-restore"])
+@pytest.mark.long(keep=["sole_voter-restore"])
 @pytest.mark.parametrize("remedy", ["restore", "discard"])
-@pytest.mark.parametrize("way", [Outage.at_another_address, Outage.wildcard_with_temporary_peers])
+@pytest.mark.parametrize("way", [Outage.sole_voter, *WAYS[2:]])
 def test_ignored_later_data_is_reported(lab, way, remedy):
     outage = Outage(lab, failoverTimeoutMs=10_000)
     way(outage)
@@ -198,6 +216,9 @@ def test_ignored_later_data_is_reported(lab, way, remedy):
     # Their leader takes the survivor's epoch, so the survivor cannot resync from it.
     start(*outage.failed)
     launch(outage.survivor)
+    # Each session of `member list` would bring the leader nearer to the survivor's last zxid.
+    leader = outage.cluster.ensemble.leader()
+    zk.wait_for("the alert", lambda: IGNORED in alerts(leader), 60, every=0.2)
     outage.wait_for_alert(IGNORED)
     outage.survivor.stop()
     if remedy == "restore":
@@ -206,3 +227,38 @@ def test_ignored_later_data_is_reported(lab, way, remedy):
         outage.survivor.version_2.rename(lab.directory / "moved")
         start(outage.survivor)
     outage.assert_healthy()
+
+
+@pytest.mark.long
+def test_a_standalone_server_that_is_grown_from_copies_raises_no_alert(lab):
+    cluster = Cluster(lab, flags=["-Dzookeeper.forceSnapshotSync=true"])
+    *copies, original = cluster.servers
+    back = make_standalone(original)
+    write([original.start()], "alone")
+    with backups.superuser(cluster, original) as client:
+        client.set("/", b"1")
+    original.stop()
+    back()
+    for server in copies:
+        shutil.copytree(original.version_2, server.version_2)
+    start(*copies)
+    with backups.superuser(cluster, *copies) as client:
+        client.set("/", b"2")
+    start(original)
+    original.wait_logged("Getting a snapshot")
+    assert DISCARDED not in alerts(original)
+
+
+@pytest.mark.long
+def test_member_list_fails_on_a_second_leader(lab):
+    outage = Outage(lab, reconfigEnabled="true")
+    outage.recovered_and_reconfigured()
+    outage.end()
+    outage.survivor.keeps_config = True
+    copy = shutil.copytree(outage.survivor.data, lab.directory / "copy")
+    for server in outage.cluster.servers:
+        backups.restore(server, copy)
+    start(*outage.failed)
+    start(outage.survivor)
+    report = outage.cluster.json("member", "list", via=outage.failed[0], code=UNHEALTHY)
+    assert [it["health"] for it in report["members"]].count("second leader") == 1
