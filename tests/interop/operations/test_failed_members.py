@@ -6,6 +6,7 @@ import json
 import os
 import pty
 import select
+import shutil
 import socket
 import subprocess
 from functools import partial
@@ -235,9 +236,11 @@ def test_an_oversized_put_is_refused(lab):
     assert done.returncode == REFUSED and b"jute.maxbuffer" in done.stderr
 
 
-def test_a_backup_is_verified_without_a_configuration(lab):
+def test_a_backup_is_verified_without_a_configuration(lab, monkeypatch):
     cluster, backup = Cluster(lab, [zk.OURS]).start(), lab.directory / "backup"
     cluster.run("backup", backup)
+    # In a checkout, the program would find conf/zoo.cfg.
+    monkeypatch.setenv("IRONKEEPER_BIN", str(shutil.copy(zk.binary(), lab.directory)))
     profile = {"IRONKEEPER_SERVER": cluster[1].address, "ZOOCFGDIR": str(cluster[1].directory)}
     for env in ({}, profile):
         assert "Only the source was verified" in run("restore", "--dry-run", backup, env=env).stdout
