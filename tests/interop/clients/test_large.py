@@ -55,11 +55,13 @@ def close_a_session_of_many(ensemble, server):
         assert each.mntr()["ephemerals_count"] == "0"
 
 
+@pytest.mark.long("java")
 def test_a_session_of_very_many_ephemerals_is_closed(ensemble):
     close_a_session_of_many(ensemble, ensemble[1])
     assert_goes_on(ensemble)
 
 
+@pytest.mark.long("java")
 def test_a_multi_whose_acls_become_too_large_fails(ensemble):
     creates = [(wire.CREATE, create(f"/{n:09}", acl=AUTH)) for n in range(20_000)]
     for server in ensemble:

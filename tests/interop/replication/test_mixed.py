@@ -172,7 +172,7 @@ def test_leader_killed_and_back(lab, mix):
     assert_one_tree(ensemble, paths)
 
 
-@pytest.mark.long(keep=["java-java-ours", "ours-java-old", "ours-ours-ours"])
+@pytest.mark.long(keep=["java-java-ours", "ours-ours-ours"])
 def test_whole_ensemble_restarts(lab, mix):
     """Killed at once and started again: sessions live on, with their ephemerals."""
     ensemble = begin(lab, mix)

@@ -83,6 +83,7 @@ def churn(server, paths, recreates, done):
     client.end()
 
 
+@pytest.mark.long("updates")
 @pytest.mark.parametrize("recreates", (False, True), ids=("updates", "creates-and-deletes"))
 def test_a_fuzzy_snapshot_from_a_java_leader(lab, recreates):
     ensemble = begin(lab, JAVA_LEADS, SNAP)

@@ -195,6 +195,7 @@ def snapshot_after(lab, earlier_epochs):
     return paths, snapshot
 
 
+@pytest.mark.long("same-epoch")
 @pytest.mark.parametrize("earlier", ([], ["a", "b", "c"]), ids=["same-epoch", "later-epoch"])
 def test_a_java_leader_that_has_restored_a_later_zxid(lab, earlier):
     """No member serves without the writes that follow, and the manual's remedy keeps them."""
