@@ -132,7 +132,6 @@ impl DataDir<'_> {
         let Salvage { mut tree, damage } = self.salvage()?;
         let known = self.highest_epoch()?.max(epoch_of(tree.last_zxid()));
         let mut state = self.state_during_replacement(known)?;
-        state.served = self.state_before_repair().served;
         state.save(disk, layout)?;
         if !is_member {
             // No election will move the zxids past those that clients have seen. Intact files may

@@ -121,7 +121,10 @@ fn a_survivor_without_a_recent_snapshot_may_be_recovered_for_its_failback() {
         it.stop(&[3]);
         it.configure(&[3], &original);
         it.world.servers[2].accept_loss();
-        it.serve_from(&[3]);
+        it.start(&[1, 3]);
+        // Enough for an election, but not for the survivor to lead alone.
+        it.world.wait(2 * SECOND);
+        it.serve(&[2]);
     });
 }
 
