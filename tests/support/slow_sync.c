@@ -1,0 +1,14 @@
+/* Preloaded, this replaces each fsync and fdatasync with a sleep of SYNC_MICROSECONDS. */
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+int fsync(int fd) {
+  (void)fd;
+  /* By default a sleep may take 50 µs longer. */
+  prctl(PR_SET_TIMERSLACK, 1);
+  usleep(atoi(getenv("SYNC_MICROSECONDS")));
+  return 0;
+}
+
+int fdatasync(int fd) { return fsync(fd); }
