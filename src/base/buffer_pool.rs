@@ -13,10 +13,9 @@ use super::cache;
 
 const PREFETCH_GROUP: usize = 16;
 const MAX_LENGTH: usize = 2048;
-const BUCKETS: usize = 32;
-/// A bucket is full at either limit, so each of the three pools holds about 8 MB at most.
-const BUCKET_BUFFERS: usize = 4096;
-const BUCKET_BYTES: usize = 256 << 10;
+/// The memory of each of the three pools, and what a buffer takes besides its bytes.
+const POOL_BYTES: usize = 1 << 20;
+const BUFFER_OVERHEAD: usize = 64;
 /// The capacities of the buffers for the packets of one link and batch, and how many are kept.
 const PACKET_BYTES: RangeInclusive<usize> = 16 << 10..=64 << 10;
 const PACKET_BUFFERS: usize = 8;
@@ -28,38 +27,40 @@ thread_local! {
     static SHARED: RefCell<Pool<Arc<[u8]>>> = const { RefCell::new(Pool::new()) };
 }
 
-/// Each bucket has a length, and buffers of exactly that length.
-struct Pool<T>([(usize, Vec<T>); BUCKETS]);
+struct Pool<T> {
+    /// The index is the length of the buffers.
+    by_length: Vec<Vec<T>>,
+    bytes: usize,
+}
 
 impl<T: AsRef<[u8]>> Pool<T> {
     const fn new() -> Self {
-        Self([const { (0, Vec::new()) }; BUCKETS])
+        Self { by_length: Vec::new(), bytes: 0 }
     }
 
     fn take(&mut self, len: usize) -> Option<T> {
-        let (bucket_len, buffers) = &mut self.0[len % BUCKETS];
-        if *bucket_len != len {
-            return None;
-        }
+        let buffers = self.by_length.get_mut(len)?;
+        let buffer = buffers.pop()?;
         if buffers.len() % PREFETCH_GROUP == 0 {
             cache::prefetch(buffers.iter().rev().take(PREFETCH_GROUP).map(T::as_ref));
         }
-        buffers.pop()
+        self.bytes -= len + BUFFER_OVERHEAD;
+        Some(buffer)
     }
 
-    /// A buffer of another length evicts one from its bucket, so the most frequent length stays.
+    /// A full pool is emptied, so that lengths which are no longer used do not stay.
     fn put(&mut self, len: usize, buffer: T) {
         if len > MAX_LENGTH {
             return;
         }
-        let (bucket_len, buffers) = &mut self.0[len % BUCKETS];
-        if *bucket_len != len && buffers.pop().is_some() {
-            return;
+        if self.bytes > POOL_BYTES {
+            *self = Self::new();
         }
-        *bucket_len = len;
-        if buffers.len() < BUCKET_BUFFERS && buffers.len() * len < BUCKET_BYTES {
-            buffers.push(buffer);
+        if self.by_length.len() <= len {
+            self.by_length.resize_with(len + 1, Vec::new);
         }
+        self.by_length[len].push(buffer);
+        self.bytes += len + BUFFER_OVERHEAD;
     }
 }
 
@@ -138,8 +139,7 @@ mod tests {
         recycle_string(text);
         recycle_boxed(bytes);
         recycle_shared(arc);
-        let same_bucket = [7; 3 + BUCKETS];
-        assert_eq!(*boxed(&same_bucket), same_bucket);
+        assert_eq!(*boxed(b"longer"), *b"longer");
         let (text, bytes, arc) = (string("/new"), boxed(b"new"), shared(b"new"));
         assert_eq!((&*text, &*bytes, &*arc), ("/new", &b"new"[..], &b"new"[..]));
         assert_eq!([text.as_ptr(), bytes.as_ptr(), arc.as_ptr()], addresses);
@@ -153,13 +153,15 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_is_bounded_and_adapts_to_another_length() {
+    fn a_pool_keeps_many_lengths_and_is_bounded() {
         let mut pool = Pool::new();
-        for (len, kept) in [(BUCKETS, BUCKET_BUFFERS), (MAX_LENGTH, 128), (MAX_LENGTH + 1, 0)] {
-            (0..5_000).for_each(|_| pool.put(len, vec![0_u8; len]));
-            let taken: Vec<_> = std::iter::from_fn(|| pool.take(len)).collect();
-            assert_eq!(taken, vec![vec![0; len]; kept]);
-            taken.into_iter().for_each(|buffer| pool.put(len, buffer));
-        }
+        let lengths = || (20..400).chain([MAX_LENGTH]);
+        lengths().chain([MAX_LENGTH + 1]).for_each(|len| pool.put(len, vec![0_u8; len]));
+        assert!(lengths().all(|len| pool.take(len) == Some(vec![0; len])));
+        assert_eq!((pool.take(MAX_LENGTH + 1), pool.bytes), (None, 0));
+        pool.put(1, vec![0]);
+        (0..5_000).for_each(|_| pool.put(MAX_LENGTH, vec![0; MAX_LENGTH]));
+        let kept = std::iter::from_fn(|| pool.take(MAX_LENGTH)).count();
+        assert!((1..=POOL_BYTES / MAX_LENGTH).contains(&kept) && pool.take(1).is_none());
     }
 }

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 
-use super::jute::{Reader, Result};
+use super::jute::{Reader, Result, text};
 use super::proto::Id;
 
 const SPARE_LISTS: usize = 256;
@@ -28,14 +28,19 @@ fn read_ids(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Id>> {
         if index == ids.len() {
             ids.push(Id::default());
         }
-        overwrite(&mut ids[index].scheme, &reader.str()?);
-        overwrite(&mut ids[index].id, &reader.str()?);
+        overwrite(&mut ids[index].scheme, reader)?;
+        overwrite(&mut ids[index].id, reader)?;
     }
     Ok(ids)
 }
 
-fn overwrite(old: &mut Cow<'_, str>, new: &str) {
-    new.clone_into(old.to_mut());
+/// Most requests have the identities of an earlier one, which need no validation and no copy.
+fn overwrite(old: &mut Cow<'_, str>, reader: &mut Reader<'_>) -> Result<()> {
+    let new = reader.buffer()?.unwrap_or_default();
+    if new != old.as_bytes() {
+        text(new).as_ref().clone_into(old.to_mut());
+    }
+    Ok(())
 }
 
 pub(crate) fn recycle(ids: Vec<Id>) {
