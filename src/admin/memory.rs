@@ -29,6 +29,7 @@ impl MemoryUse {
             ("outdated_znodes", db.tree.outdated_bytes()),
             ("sessions", db.tree.sessions().len() * SESSION_BYTES),
             ("watches", db.watches().memory_bytes()),
+            ("child_listings", db.tree.listings.bytes()),
             ("client_buffers", context.clients.buffered_bytes()),
             ("recent_transactions", replica.recent_transactions),
             ("log_queue", replica.log_queue),

@@ -91,6 +91,11 @@ impl MemoryLimit {
         (self.total / 64).min(128 * MB)
     }
 
+    /// The encoded children of large znodes.
+    pub(crate) fn listings(self) -> usize {
+        (self.total / 128).min(64 * MB)
+    }
+
     pub(crate) fn recent_transactions(self) -> usize {
         (self.total / 32).min(64 * MB)
     }
@@ -105,7 +110,8 @@ mod tests {
         for (total, data) in [(10, 4), (256, 192), (1024, 806)] {
             let limit = MemoryLimit::detected(total * MB);
             assert_eq!(limit.data() / MB, data);
-            assert!(!limit.is_short(total * MB - limit.data() - limit.recent_transactions()));
+            let caches = limit.recent_transactions() + limit.listings();
+            assert!(!limit.is_short(total * MB - limit.data() - caches));
         }
         assert!(!MemoryLimit::NONE.is_short(usize::MAX));
     }

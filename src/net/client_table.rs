@@ -100,9 +100,13 @@ impl Client {
     pub(super) fn write(&mut self, limit: usize) -> (usize, Option<Vec<u8>>) {
         let (mut spare, mut written) = (None, 0);
         loop {
-            let piece = self.conn.unsent();
-            let len = piece.len();
-            let n = match self.stream.write_now(&piece[..len.min(limit - written)]) {
+            let mut len = 0;
+            let pieces = self.conn.unsent_pieces().map(|piece| {
+                let piece = &piece[..piece.len().min(limit - written - len)];
+                len += piece.len();
+                piece
+            });
+            let n = match self.stream.write_pieces_now(pieces) {
                 Ok(n) => n,
                 Err(e) => {
                     self.conn.close(log::Level::Info, format_args!("Write failed: {e}"));

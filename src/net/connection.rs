@@ -507,8 +507,14 @@ impl Connection {
 
     /// What the socket has not taken yet, up to the start or end of a shared value.
     pub fn unsent(&self) -> &[u8] {
+        let [before, value, _] = self.unsent_pieces();
+        if before.is_empty() { value } else { before }
+    }
+
+    /// The same, up to the start of a second shared value.
+    pub(super) fn unsent_pieces(&self) -> [&[u8]; 3] {
         let buffer = &self.output[self.sent..];
-        self.reserved.as_ref().map_or(buffer, |r| r.shared.next(buffer))
+        self.reserved.as_ref().map_or([buffer, &[], &[]], |r| r.shared.next(buffer))
     }
 
     pub(super) fn unsent_len(&self) -> usize {
@@ -521,7 +527,7 @@ impl Connection {
         self.sent += self.reserved.as_mut().map_or(n, |r| r.shared.advance(n));
         self.count_transfer(n);
         self.events = self.events.saturating_sub(n);
-        if self.sent < self.output.len() {
+        if !self.unsent().is_empty() {
             if self.events > EVENTS_MAX {
                 let what = "Client is not reading its watch events";
                 self.close(

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::client_table::ClientTable;
 use super::reader::Jobs;
-use super::round::Round;
+use super::round::{LOCKED_WORK, Round};
 use crate::pipeline::ConnId;
 use crate::tree::{DetachedWatches, WatcherId, Watches};
 
@@ -68,7 +68,10 @@ impl Deferred {
     /// Does a share of each kind of work. The shares grow with the number of `others`, the
     /// connections that this batch serves, so that a busy thread does not starve this work.
     pub fn advance(&mut self, others: usize, clients: &mut ClientTable, round: &mut Round<'_>) {
+        // A listing that is already encoded is answered here, and counts as work.
+        let most_work = round.work + LOCKED_WORK;
         while self.running < MAX_JOBS
+            && round.work < most_work
             && let Some(id) = self.reads.pop_front()
         {
             self.advance_read(id, clients, round);

@@ -8,7 +8,7 @@ use crossbeam_channel::Sender;
 use super::sampler::RecentRequests;
 use super::stats::ConnInfo;
 use crate::base::listing::Listing;
-use crate::pipeline::{ConnId, ToIo};
+use crate::pipeline::{ConnId, Delivery, Splice, ToIo};
 use crate::transport::stream::Stream;
 use crate::wire::Id;
 
@@ -16,13 +16,13 @@ use crate::wire::Id;
 #[derive(Debug)]
 pub enum Mail {
     /// From the commit thread.
-    Commit(ToIo),
+    Commit(Delivery),
     /// From the commit thread: whether the connection has a pending barrier.
     Barrier(ConnId, bool),
     /// From the commit thread: wake these I/O threads.
     Wake(Vec<usize>),
     /// From the reader thread: the reply to a long read of the tree at `zxid`.
-    LongRead { conn: ConnId, reply: Vec<u8>, zxid: i64 },
+    LongRead { conn: ConnId, reply: Vec<u8>, splice: Option<Splice>, zxid: i64 },
     /// From an I/O thread: flush the connection, and report its buffers to the budget.
     Flush(ConnId),
     /// From the acceptor, or from who has shaken hands.
@@ -49,8 +49,8 @@ impl Mail {
     /// Whether it answers a single request, which may be a connect request.
     pub fn is_lone_reply(&self) -> bool {
         match self {
-            Self::Commit(ToIo::Replies { entries, .. }) => entries.len() == 1,
-            Self::Commit(ToIo::Session { .. }) => true,
+            Self::Commit(Delivery::Plain(ToIo::Replies { entries, .. })) => entries.len() == 1,
+            Self::Commit(Delivery::Plain(ToIo::Session { .. })) => true,
             _ => false,
         }
     }

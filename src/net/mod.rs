@@ -50,7 +50,7 @@ use crate::auth::{AuthSchemes, EnforceAuth};
 use crate::base::listing::Listing;
 use crate::base::mailbox::{self, UNBOUNDED, mailbox};
 use crate::base::metrics::{self, ServerMetrics};
-use crate::pipeline::{ConnId, ToIo};
+use crate::pipeline::{ConnId, Delivery, ToIo};
 use crate::tls;
 use crate::transport;
 use crate::tree::Db;
@@ -110,7 +110,11 @@ impl Clients {
     /// Leaves a message for an I/O thread; [`Clients::wake`] is to follow. So that can be done
     /// after letting go of the lock that the thread will want.
     pub fn send(&self, io_thread: usize, message: ToIo) {
-        self.shared.mailboxes[io_thread].leave(Mail::Commit(message));
+        self.deliver(io_thread, message.into());
+    }
+
+    pub(crate) fn deliver(&self, io_thread: usize, delivery: Delivery) {
+        self.shared.mailboxes[io_thread].leave(Mail::Commit(delivery));
     }
 
     /// As [`Clients::send`], for the beginning or the end of a connection's barrier.

@@ -28,11 +28,12 @@ pub fn run(
         let view = ReadView { state: &state, auth: &shared.auth, count: &count };
         let mut reply = Vec::new();
         let viewer = Viewer { conn, session, ids: &ids };
-        if let Err(e) = view.answer(&viewer, xid, op, &body, &mut reply) {
+        let splice = view.answer_sharing(&viewer, xid, op, &body, &mut reply).unwrap_or_else(|e| {
             log_undecodable(peer, session, (op, &body), &e);
-        }
+            None
+        });
         let zxid = state.tree.last_zxid();
         // Fails only during shutdown.
-        let _ = shared.mailboxes[io_thread].send(Mail::LongRead { conn, reply, zxid });
+        let _ = shared.mailboxes[io_thread].send(Mail::LongRead { conn, reply, splice, zxid });
     }
 }

@@ -25,7 +25,7 @@ use super::view::Serving;
 use crate::base::mailbox::Receiver;
 use crate::base::metrics::ServerMetrics;
 use crate::pipeline::read::ReadView;
-use crate::pipeline::{CloseReason, ConnId, IoEvent, ToIo};
+use crate::pipeline::{CloseReason, ConnId, Delivery, IoEvent, SharedReply, ToIo};
 use crate::session::lease::{CHECK_MS, lease_limit};
 use crate::transport::stream::Stream;
 use crate::tree::DataTree;
@@ -304,8 +304,11 @@ impl Worker {
         };
         while let Some(mail) = self.mail.try_recv() {
             match mail {
-                Mail::Commit(message) => {
+                Mail::Commit(Delivery::Plain(message)) => {
                     deliver(message, &mut self.clients, &shared.memory, &mut round);
+                }
+                Mail::Commit(Delivery::Shared(reply)) => {
+                    deliver_shared(reply, &mut self.clients, &mut round);
                 }
                 Mail::Barrier(conn, is_pending) => {
                     if let Some(client) = self.clients.get_dirty(conn) {
@@ -313,10 +316,11 @@ impl Worker {
                     }
                 }
                 Mail::Flush(conn) => _ = self.clients.get_dirty(conn),
-                Mail::LongRead { conn, reply, zxid } => {
+                Mail::LongRead { conn, reply, splice, zxid } => {
                     self.deferred.job_done();
+                    state.tree.listings.trim();
                     if let Some(client) = self.clients.get_dirty(conn) {
-                        client.conn.finish_long_read(reply, zxid, &mut round);
+                        client.conn.finish_long_read(reply, splice, zxid, &mut round);
                     }
                 }
                 Mail::Text(conn, text) => {
@@ -561,6 +565,14 @@ fn feed(
         }
     }
     inputs.len()
+}
+
+fn deliver_shared(reply: SharedReply, clients: &mut ClientTable, round: &mut Round<'_>) {
+    let SharedReply { entry, frame, splice } = reply;
+    match clients.get_dirty(entry.conn) {
+        Some(client) => client.conn.complete_sharing(&entry, &frame, Some(splice), round),
+        None => round.tally.stale_replies += 1,
+    }
 }
 
 /// Delivers a message from the commit thread to its connections, skipping closed ones.

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::audit::{self, Audit};
+use super::events::EventRun;
 use super::history::{CommittedLog, CommittedTxn};
 use super::outbox::IoOutbox;
 use super::read::{ReadView, Viewer};
@@ -14,10 +15,10 @@ use super::{CloseReason, ConnId, ToIo, log_undecodable};
 use crate::auth::AuthSchemes;
 use crate::base::metrics::ServerMetrics;
 use crate::config::QuorumConfig;
-use crate::tree::{Applied, DbState, Trigger, WatcherId, Watches};
-use crate::wire::op::{EventType, xid};
+use crate::tree::{Applied, DbState, WatcherId};
+use crate::wire::op::xid;
 use crate::wire::proto::PathRequest;
-use crate::wire::{Acl, ErrorCode, Record, Txn, TxnRecord, code};
+use crate::wire::{ErrorCode, Record, Txn, TxnRecord, code};
 
 pub use super::origin::{Origin, ReplyTo};
 
@@ -104,12 +105,12 @@ pub struct CommitStage {
     pub(crate) max_ring_bytes: usize,
     auth: Arc<AuthSchemes>,
     audit: Option<Audit>,
-    watchers: Vec<ConnId>,
+    events: EventRun,
 }
 
 impl CommitStage {
     pub fn new(ring: CommittedLog, auth: Arc<AuthSchemes>, audit: Option<Audit>) -> Self {
-        Self { ring, max_ring_bytes: usize::MAX, auth, audit, watchers: Vec::new() }
+        Self { ring, max_ring_bytes: usize::MAX, auth, audit, events: EventRun::default() }
     }
 
     pub fn ring(&self) -> &CommittedLog {
@@ -197,7 +198,7 @@ impl CommitStage {
     ) {
         let (tree, watches) = db.split();
         tree.init_config(&config.to_string(), config.version, time, &mut |trigger| {
-            fire(trigger, watches, &mut self.watchers, io, metrics);
+            self.events.fire(trigger, watches, io, metrics);
         });
     }
 
@@ -208,10 +209,11 @@ impl CommitStage {
         let view = ReadView { state: db, auth: &self.auth, count: &count };
         let viewer = Viewer { conn: to.conn, session: *session, ids: &to.caller.ids };
         let xid = if to.op == code::PING { xid::PING } else { to.xid };
-        io.reply(to.conn, to.slot, db.tree.last_zxid(), false, |out| {
-            if let Err(e) = view.answer(&viewer, xid, to.op, body, out) {
+        io.reply_sharing(to.conn, to.slot, db.tree.last_zxid(), |out| {
+            view.answer_sharing(&viewer, xid, to.op, body, out).unwrap_or_else(|e| {
                 log_undecodable(&to.caller, *session, (to.op, body), &e);
-            }
+                None
+            })
         });
     }
 
@@ -232,7 +234,7 @@ impl CommitStage {
             if let (Some(session), Some(audit)) = (ends, &self.audit) {
                 audit.ephemeral_deleted(session, trigger.path);
             }
-            fire(trigger, watches, &mut self.watchers, io, metrics);
+            self.events.fire(trigger, watches, io, metrics);
         });
         self.ring.push(CommittedTxn { zxid, bytes });
         self.ring.shrink_to(self.max_ring_bytes);
@@ -279,60 +281,5 @@ fn session_change(record: &TxnRecord, err: i32, origin: Origin) -> Option<Sessio
             Some(SessionChange::Closed { session, by_client })
         }
         _ => None,
-    }
-}
-
-/// Tells watchers of what has changed.
-fn fire(
-    trigger: &Trigger<'_>,
-    watches: &mut Watches,
-    conns: &mut Vec<ConnId>,
-    io: &mut IoOutbox,
-    metrics: &ServerMetrics,
-) {
-    let mut run = EventRun { zxid: trigger.zxid, conns, metrics, last: None };
-    watches.fire(trigger, |watcher, kind, path, acl| run.add(watcher, kind, path, acl, io));
-    run.flush(io);
-}
-
-/// Watchers of one and the same event, gathered so that it is encoded once.
-struct EventRun<'a> {
-    zxid: i64,
-    conns: &'a mut Vec<ConnId>,
-    metrics: &'a ServerMetrics,
-    last: Option<(EventType, String, Arc<[Acl]>)>,
-}
-
-impl EventRun<'_> {
-    fn add(
-        &mut self,
-        watcher: WatcherId,
-        kind: EventType,
-        path: &str,
-        acl: &Arc<[Acl]>,
-        io: &mut IoOutbox,
-    ) {
-        let same = self.last.as_ref().is_some_and(|(k, p, _)| *k == kind && p == path);
-        if !same {
-            self.flush(io);
-            self.last = Some((kind, path.to_owned(), Arc::clone(acl)));
-        }
-        self.conns.push(ConnId(watcher.0));
-    }
-
-    fn flush(&mut self, io: &mut IoOutbox) {
-        if let Some((kind, path, acl)) = self.last.take() {
-            let watchers = match kind {
-                EventType::NodeCreated => &self.metrics.node_created_watch_count,
-                EventType::NodeDeleted => &self.metrics.node_deleted_watch_count,
-                EventType::NodeDataChanged => &self.metrics.node_changed_watch_count,
-                _ => &self.metrics.node_children_watch_count,
-            };
-            watchers.add(self.conns.len() as i64);
-            let mut frame = Vec::new();
-            reply::event(&mut frame, kind, &path, self.zxid);
-            io.event(&frame.into(), &acl, self.conns);
-            self.conns.clear();
-        }
     }
 }

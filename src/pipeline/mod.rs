@@ -6,12 +6,15 @@
 
 pub mod audit;
 pub mod commit;
+mod delivery;
+mod events;
 pub mod history;
 mod origin;
 pub mod outbox;
 pub mod prep;
 pub mod read;
 pub mod reply;
+mod splice;
 pub mod throttle;
 
 use std::fmt;
@@ -24,6 +27,8 @@ pub use crate::compat::pipeline::*;
 use crate::auth::ip;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::{Acl, DecodeError, Id};
+pub(crate) use delivery::{Delivery, SharedReply};
+pub(crate) use splice::Splice;
 
 /// Bytes of a request that the log shows.
 const SHOWN: usize = 64;

@@ -1,10 +1,10 @@
 //! What the commit thread has for the I/O threads, gathered over a batch: replies end to end in
 //! one buffer a thread, watch events in their place between them. Pure.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{ConnId, ReplyEntry, ToIo};
+use super::delivery::{Delivery, SharedReply};
+use super::{ConnId, ReplyEntry, Splice, ToIo};
 use crate::wire::Acl;
 
 /// Bytes after which a run of replies is closed: offsets in it have 32 bits, and its memory is to
@@ -12,22 +12,31 @@ use crate::wire::Acl;
 const RUN_BYTES: usize = 1 << 20;
 /// See [`hand_over`].
 const COPIED_MAX: usize = 32 << 10;
+/// More comparisons cost more than closing a run.
+const SEARCHED_MAX: usize = 32;
 
 /// The messages for one I/O thread.
 #[derive(Debug, Default)]
 struct Lane {
-    messages: Vec<ToIo>,
+    messages: Vec<Delivery>,
     bytes: Vec<u8>,
     entries: Vec<ReplyEntry>,
     is_used: bool,
 }
 
 impl Lane {
+    /// Whether an event for these connections must follow the open run of replies. Otherwise it
+    /// may precede them, and the run stays in one buffer. Only a short run is searched.
+    fn may_have_reply_for(&self, conns: &[ConnId]) -> bool {
+        self.entries.len() * conns.len() > SEARCHED_MAX
+            || self.entries.iter().any(|entry| conns.contains(&entry.conn))
+    }
+
     /// Closes the run of replies, so that what follows it stays behind it.
     fn seal(&mut self) {
         if !self.entries.is_empty() {
             let (bytes, entries) = (hand_over(&mut self.bytes), hand_over(&mut self.entries));
-            self.messages.push(ToIo::Replies { bytes, entries });
+            self.messages.push(ToIo::Replies { bytes, entries }.into());
         }
     }
 }
@@ -68,17 +77,19 @@ impl IoOutbox {
     }
 
     pub fn push(&mut self, conn: ConnId, message: ToIo) {
-        let lane = self.lane(conn.io_thread());
+        self.deliver(conn.io_thread(), message.into());
+    }
+
+    pub(crate) fn deliver(&mut self, io_thread: usize, delivery: Delivery) {
+        let lane = self.lane(io_thread);
         lane.seal();
-        lane.messages.push(message);
+        lane.messages.push(delivery);
     }
 
     /// A message for every I/O thread.
     pub fn push_all(&mut self, mut message: impl FnMut() -> ToIo) {
         for io_thread in 0..self.lanes.len() {
-            let lane = self.lane(io_thread);
-            lane.seal();
-            lane.messages.push(message());
+            self.deliver(io_thread, message().into());
         }
     }
 
@@ -104,18 +115,46 @@ impl IoOutbox {
         }
     }
 
-    /// One event for several watchers, which may sit on several threads.
-    pub fn event(&mut self, frame: &Arc<[u8]>, acl: &Arc<[Acl]>, watchers: &[ConnId]) {
-        let mut by_thread = BTreeMap::<usize, Vec<ConnId>>::new();
-        watchers.iter().for_each(|conn| by_thread.entry(conn.io_thread()).or_default().push(*conn));
-        for conns in by_thread.into_values() {
-            let (frame, acl) = (Arc::clone(frame), Arc::clone(acl));
-            self.push(conns[0], ToIo::Event { frame, acl, conns });
+    /// As [`Self::reply`], for a frame that may share a part with the tree.
+    pub(super) fn reply_sharing(
+        &mut self,
+        conn: ConnId,
+        slot: u32,
+        zxid: i64,
+        write: impl FnOnce(&mut Vec<u8>) -> Option<Splice>,
+    ) {
+        let mut shared = None;
+        self.reply(conn, slot, zxid, false, |out| {
+            let start = out.len();
+            shared = write(out).map(|splice| (out.split_off(start), splice));
+        });
+        if let Some((frame, splice)) = shared {
+            let end = Splice::frame_len(&frame, Some(&splice)) as u32;
+            let entry = ReplyEntry { conn, slot, start: 0, end, zxid, then_close: false };
+            self.deliver(conn.io_thread(), Delivery::Shared(SharedReply { entry, frame, splice }));
         }
     }
 
-    /// Hands over what has gathered, each thread's messages in order.
+    /// One event for several watchers, which may sit on several threads. Sorted watchers need the
+    /// fewest messages.
+    pub fn event(&mut self, frame: &Arc<[u8]>, acl: &Arc<[Acl]>, watchers: &[ConnId]) {
+        for conns in watchers.chunk_by(|a, b| a.io_thread() == b.io_thread()) {
+            let (frame, acl) = (Arc::clone(frame), Arc::clone(acl));
+            let lane = self.lane(conns[0].io_thread());
+            if lane.may_have_reply_for(conns) {
+                lane.seal();
+            }
+            lane.messages.push(ToIo::Event { frame, acl, conns: conns.into() }.into());
+        }
+    }
+
+    /// Hands over what has gathered, each connection's messages in order.
     pub fn drain(&mut self, mut deliver: impl FnMut(usize, ToIo)) {
+        self.drain_sharing(|io_thread, delivery| deliver(io_thread, delivery.into()));
+    }
+
+    /// As [`Self::drain`], without copying what replies share with the tree.
+    pub(crate) fn drain_sharing(&mut self, mut deliver: impl FnMut(usize, Delivery)) {
         self.used.sort_unstable();
         for io_thread in self.used.drain(..) {
             let lane = &mut self.lanes[io_thread];
@@ -150,6 +189,23 @@ mod tests {
         };
         assert_eq!((bytes.as_slice(), entries.len()), (&b"onetwo"[..], 2));
         assert!(matches!(second[..], [ToIo::Event { .. }, ToIo::Close { .. }]));
+    }
+
+    #[test]
+    fn an_event_for_other_connections_does_not_split_a_run() {
+        let mut out = IoOutbox::new(1);
+        let [writer, watcher] = [1, 2].map(|serial| ConnId::new(0, serial));
+        for slot in 0..2 {
+            out.event(&Arc::from(&b"ev"[..]), &Arc::from(vec![]), &[watcher]);
+            out.reply(writer, slot, 5, false, |bytes| bytes.extend_from_slice(b"ok"));
+        }
+        let mut messages = Vec::new();
+        out.drain(|_, message| messages.push(message));
+        let [ToIo::Event { .. }, ToIo::Event { .. }, ToIo::Replies { bytes, .. }] = &messages[..]
+        else {
+            panic!("{messages:?}")
+        };
+        assert_eq!(bytes, b"okok");
     }
 
     #[test]

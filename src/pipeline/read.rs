@@ -8,7 +8,7 @@ mod watch_batches;
 
 use std::borrow::Cow;
 
-use super::{ConnId, reply};
+use super::{ConnId, Splice, reply};
 use crate::auth::{AuthSchemes, mask_digests};
 use crate::tree::{
     AclId, DataTree, DbState, NodeId, SharedValue, WatchKind, WatcherId, Znode, restore_watches,
@@ -33,7 +33,7 @@ const NAMES_PER_CHECKPOINT: usize = 2048;
 const LOOKUPS_PER_CHECKPOINT: usize = 256;
 
 /// Bytes of an encoded stat.
-pub(crate) const STAT_BYTES: usize = 68;
+const STAT_BYTES: usize = 68;
 /// Copying a smaller value costs less than sending it with a system call of its own.
 const SHARED_BYTES: usize = 128 << 10;
 
@@ -100,7 +100,7 @@ impl From<DecodeError> for Refusal {
     }
 }
 
-type ReadResult = Result<(), Refusal>;
+type ReadResult<T = ()> = Result<T, Refusal>;
 
 impl<'a> ReadView<'a> {
     fn tree(&self) -> &'a DataTree {
@@ -117,68 +117,104 @@ impl<'a> ReadView<'a> {
         body: &[u8],
         out: &mut Vec<u8>,
     ) -> Decoded<()> {
-        let mut r = Reader::new(body);
-        let caught_up = match op {
-            code::SET_WATCHES | code::SET_WATCHES2 => self.set_watches(viewer, op, &mut r, out),
-            _ => Ok(()),
-        };
-        self.reply(xid, out, |out| caught_up.and_then(|()| self.put_body(viewer, op, &mut r, out)))
+        if let Some(splice) = self.answer_sharing(viewer, xid, op, body, out)? {
+            splice.copy_into(out);
+        }
+        Ok(())
     }
 
-    /// As [`Self::answer`] for getData, but returns a large value instead of copying it. The value
-    /// belongs before the last [`STAT_BYTES`] of `out`.
+    /// As [`Self::answer`], but returns a large value or listing instead of copying it.
     pub(crate) fn answer_sharing(
         &self,
         viewer: &Viewer<'_>,
         xid: i32,
+        op: i32,
         body: &[u8],
         out: &mut Vec<u8>,
-    ) -> Decoded<Option<SharedValue>> {
+    ) -> Decoded<Option<Splice>> {
+        let r = &mut Reader::new(body);
+        let caught_up = match op {
+            code::SET_WATCHES | code::SET_WATCHES2 => self.set_watches(viewer, op, r, out),
+            _ => Ok(()),
+        };
         let start = out.len();
-        let mut shared = None;
-        self.reply(xid, out, |out| {
-            let node = self.get_data(viewer, &mut Reader::new(body))?;
-            shared = node.shared_value(SHARED_BYTES);
-            match &shared {
-                Some(value) => out.put_count(value.bytes().len()),
-                None => out.put_buffer(node.data()),
-            }
-            node.stat().write(out);
-            Ok(())
+        let splice = self.reply(xid, out, |out| match op {
+            code::GET_DATA => self.get_data(viewer, r, out),
+            code::GET_CHILDREN | code::GET_CHILDREN2 => self.get_children(viewer, op, r, out),
+            _ => caught_up.and_then(|()| self.put_body(viewer, op, r, out)).map(|()| None),
         })?;
-        if let Some(value) = &shared {
-            let len = (out.len() - start - 4 + value.bytes().len()) as i32;
+        if splice.is_some() {
+            let len = Splice::frame_len(&out[start + 4..], splice.as_ref()) as i32;
             out[start..start + 4].copy_from_slice(&len.to_be_bytes());
         }
-        Ok(shared)
-    }
-
-    fn get_data(&self, v: &Viewer<'_>, r: &mut Reader<'_>) -> Result<&'a Znode, Refusal> {
-        let (path, watch) = (path(r)?, r.bool()?);
-        let node = self.readable(v, &path)?;
-        self.watch(v, &path, watch, WatchKind::Data);
-        self.count(&path, node.data_len());
-        Ok(node)
+        Ok(splice)
     }
 
     fn reply(
         &self,
         xid: i32,
         out: &mut Vec<u8>,
-        put_body: impl FnOnce(&mut Vec<u8>) -> ReadResult,
-    ) -> Decoded<()> {
+        put_body: impl FnOnce(&mut Vec<u8>) -> ReadResult<Option<Splice>>,
+    ) -> Decoded<Option<Splice>> {
         reply::frame(out, |out| {
             let (start, zxid) = (out.len(), self.tree().last_zxid());
             reply::header(out, xid, zxid, 0);
             let (code, undecodable) = match put_body(out) {
-                Ok(()) => return Ok(()),
-                Err(Refusal::Code(code)) => (code, Ok(())),
+                Ok(splice) => return Ok(splice),
+                Err(Refusal::Code(code)) => (code, Ok(None)),
                 Err(Refusal::Undecodable(e)) => (ErrorCode::MarshallingError, Err(e)),
             };
             out.truncate(start);
             reply::header(out, xid, zxid, code.code());
             undecodable
         })
+    }
+
+    fn get_data(
+        &self,
+        v: &Viewer<'_>,
+        r: &mut Reader<'_>,
+        out: &mut Vec<u8>,
+    ) -> ReadResult<Option<Splice>> {
+        let (path, watch) = (path(r)?, r.bool()?);
+        let node = self.readable(v, &path)?;
+        self.watch(v, &path, watch, WatchKind::Data);
+        self.count(&path, node.data_len());
+        let shared = node.shared_value(SHARED_BYTES);
+        match &shared {
+            Some(value) => out.put_count(value.bytes().len()),
+            None => out.put_buffer(node.data()),
+        }
+        node.stat().write(out);
+        Ok(shared.map(|value| Splice { value, tail: STAT_BYTES }))
+    }
+
+    fn get_children(
+        &self,
+        v: &Viewer<'_>,
+        op: i32,
+        r: &mut Reader<'_>,
+        out: &mut Vec<u8>,
+    ) -> ReadResult<Option<Splice>> {
+        let (path, id) = self.watch_children(v, r)?;
+        let (_, shared) = self.put_children(out, &path, id, SHARED_BYTES);
+        let end = out.len();
+        if op == code::GET_CHILDREN2 {
+            self.tree().node(id).stat().write(out);
+        }
+        Ok(shared.map(|value| Splice { value, tail: out.len() - end }))
+    }
+
+    /// Checks a getChildren request, and sets its watch. Returns the parent.
+    fn watch_children<'r>(
+        &self,
+        v: &Viewer<'_>,
+        r: &mut Reader<'r>,
+    ) -> ReadResult<(Cow<'r, str>, NodeId)> {
+        let (path, watch) = (path(r)?, r.bool()?);
+        let id = self.lookup_readable(v, &path)?;
+        self.watch(v, &path, watch, WatchKind::Child);
+        Ok((path, id))
     }
 
     fn put_body(
@@ -189,18 +225,7 @@ impl<'a> ReadView<'a> {
         out: &mut Vec<u8>,
     ) -> ReadResult {
         match op {
-            code::GET_DATA => self.get_data(v, r).map(|node| put_data(out, node)),
             code::EXISTS => self.exists(v, r, out),
-            code::GET_CHILDREN | code::GET_CHILDREN2 => {
-                let (path, watch) = (path(r)?, r.bool()?);
-                let id = self.lookup_readable(v, &path)?;
-                self.watch(v, &path, watch, WatchKind::Child);
-                self.put_children(out, &path, id);
-                if op == code::GET_CHILDREN2 {
-                    self.tree().node(id).stat().write(out);
-                }
-                Ok(())
-            }
             code::GET_ACL => self.get_acl(v, r, out),
             code::MULTI_READ => self.multi_read(v, r, out),
             code::ADD_WATCH => self.add_watch(v, r, out),
@@ -265,9 +290,28 @@ impl<'a> ReadView<'a> {
         Ok(())
     }
 
-    /// Returns the total length of the names.
-    fn put_children(&self, out: &mut Vec<u8>, path: &str, id: NodeId) -> usize {
-        let mut bytes = 0;
+    /// Returns the total length of the names. A listing of at least `shared_from` bytes is returned
+    /// too, instead of being copied.
+    fn put_children(
+        &self,
+        out: &mut Vec<u8>,
+        path: &str,
+        id: NodeId,
+        shared_from: usize,
+    ) -> (usize, Option<SharedValue>) {
+        let (start, mut shared) = (out.len(), None);
+        match self.tree().listing(id, |out| self.encode_children(out, id)) {
+            Some(listing) if listing.len() >= shared_from => shared = Some(listing),
+            Some(listing) => out.extend_from_slice(&listing),
+            None => self.encode_children(out, id),
+        }
+        let len = shared.as_ref().map_or(out.len() - start, |listing| listing.len());
+        let names = len - size_of::<i32>() * (1 + self.tree().node(id).num_children());
+        self.count(path, names);
+        (names, shared.map(SharedValue::from))
+    }
+
+    fn encode_children(&self, out: &mut Vec<u8>, id: NodeId) {
         out.put_count(self.tree().node(id).num_children());
         let mut step = self.state.checkpoints(NAMES_PER_CHECKPOINT);
         self.tree().for_each_child(id, |child| {
@@ -277,10 +321,7 @@ impl<'a> ReadView<'a> {
                 true => out.put_buffer(Some(name)),
                 false => out.put_str(child.name()),
             }
-            bytes += name.len();
         });
-        self.count(path, bytes);
-        bytes
     }
 
     /// Java counts a stat with every read, sent or not.
@@ -325,11 +366,12 @@ impl<'a> ReadView<'a> {
                     MultiHeader { op: header.op, done: false, err: 0 }.write(out);
                     if header.op == code::GET_DATA {
                         let node = self.tree().node(id);
-                        put_data(out, node);
+                        out.put_buffer(node.data());
+                        node.stat().write(out);
                         self.count(&path, node.data_len());
                         payload += node.data_len();
                     } else {
-                        payload += self.put_children(out, &path, id);
+                        payload += self.put_children(out, &path, id, usize::MAX).0;
                     }
                 }
                 Err(e) => {
@@ -429,11 +471,6 @@ fn multi_read_refused(viewer: &Viewer<'_>, setting: &str, limit: usize) -> Refus
 
 fn bad_value(what: &'static str, value: i32) -> DecodeError {
     DecodeError::BadValue { what, value: i64::from(value) }
-}
-
-fn put_data(out: &mut Vec<u8>, node: &Znode) {
-    out.put_buffer(node.data());
-    node.stat().write(out);
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::{
     Command, Cx, Event, LinkCommand, LogMark, LogOrder, Now, Outputs, Replica, TransferError,
 };
 use crate::base::memory_limit::MemoryLimit;
-use crate::pipeline::{ConnId, ToIo};
+use crate::pipeline::{ConnId, Delivery};
 use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
 use crate::storage::state::ensemble_id::StoredEnsemble;
@@ -74,7 +74,7 @@ pub enum Output<'a> {
     /// Precedes the closing of connections, since their clients reconnect at once.
     RefuseClients,
     /// Queues a message for an I/O thread. The tree may be locked for this and `RefuseClients`.
-    Client(usize, ToIo),
+    Client(usize, Delivery),
     /// Queues whether a connection has a pending barrier. Its I/O thread then answers no read
     /// except a ping. The tree may be locked.
     Barrier(ConnId, bool),
@@ -328,7 +328,7 @@ fn send_to_clients(replica: &mut Replica, out: &mut Outputs, host: &mut impl Hos
     for (conn, is_pending) in std::mem::take(&mut replica.connections.barrier_changes) {
         host.execute(Output::Barrier(conn, is_pending), replica);
     }
-    out.io.drain(|io_thread, message| host.execute(Output::Client(io_thread, message), replica));
+    out.io.drain_sharing(|io_thread, it| host.execute(Output::Client(io_thread, it), replica));
 }
 
 /// How long the process must have been paused between two batches. Some of that time still counts,

@@ -1,4 +1,4 @@
-//! The replica's part of the memory limit: its cache, its use, and replacing a tree that does not
+//! The replica's part of the memory limit: its caches, its use, and replacing a tree that does not
 //! fit twice.
 //!
 //! A large tree loses its data while a SNAP or a reload builds its replacement. A sample of its
@@ -27,6 +27,7 @@ impl Replica {
     pub(super) fn on_memory(&mut self, limit: MemoryLimit, free: usize, tree: &DataTree) {
         let divisor = if limit.is_short(free) { 8 } else { 1 };
         self.commits.limit_recent(limit.recent_transactions() / divisor);
+        tree.listings.set_limit(limit.listings() / divisor);
         let is_new = limit != self.memory_limit;
         self.memory_limit = limit;
         self.max_outgoing_bytes = limit.outgoing_data();

@@ -52,7 +52,7 @@ impl Host for Recorder {
         match output {
             Output::Link(link, commands) => out.links.entry(link).or_default().extend(commands),
             Output::Log(orders) => out.log.append(orders),
-            Output::Client(io_thread, message) => out.io.push(ConnId::new(io_thread, 0), message),
+            Output::Client(io_thread, message) => out.io.deliver(io_thread, message),
             Output::Command(command) => out.commands.push(command),
             _ => {}
         }

@@ -164,7 +164,7 @@ impl Host for CommitThread {
             Output::QueryInstance(sid) => self.peers().query_instance(sid),
             Output::RefuseClients => self.view.set_serving(Serving::No),
             Output::Client(io_thread, message) => {
-                self.clients.send(io_thread, message);
+                self.clients.deliver(io_thread, message);
                 self.to_wake.push(io_thread);
             }
             Output::Barrier(conn, is_pending) => {

@@ -263,6 +263,28 @@ impl Stream {
         }
     }
 
+    /// As [`Self::write_now`], for bytes in several places. In plaintext they share a packet.
+    pub(crate) fn write_pieces_now(&self, pieces: [&[u8]; 3]) -> io::Result<usize> {
+        if let [only, [], []] = pieces {
+            return self.write_now(only);
+        }
+        if matches!(self.encoding, Encoding::Plain) {
+            return match sys::send_all_now(&self.socket, &pieces.map(io::IoSlice::new)) {
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
+                written => written,
+            };
+        }
+        let mut written = 0;
+        for piece in pieces.into_iter().filter(|piece| !piece.is_empty()) {
+            let n = self.write_now(piece)?;
+            written += n;
+            if n < piece.len() {
+                break;
+            }
+        }
+        Ok(written)
+    }
+
     /// Blocks until some bytes are written or the deadline passes. Unlike a blocking write, it does
     /// not wait for a third of the send buffer to drain, which takes long on a slow link.
     pub(crate) fn write_until(&self, bytes: &[u8], deadline: Instant) -> io::Result<usize> {

@@ -15,6 +15,7 @@ use super::chunk::CHUNK;
 use super::digest::{DIGEST_VERSION, DigestHistory, ZxidDigest, node_digest};
 use super::footprint::znode_bytes;
 use super::index::{Index, SEGMENTS, hash_path};
+use super::listings::{self, Listing, Listings};
 use super::node::{EphemeralKind, NodeId, OwnerRules, Znode, ttl_of};
 use super::quota::{self, QuotaBreach, QuotaPaths, StatsTrack};
 use super::sample::Sample;
@@ -24,6 +25,9 @@ use crate::base::hash::Seed;
 
 /// The node of the ensemble's membership.
 pub const CONFIG_NODE: &str = "/zookeeper/config";
+
+/// With its length prefix.
+const TYPICAL_NAME_BYTES: usize = 48;
 
 /// What a tree is told at birth.
 #[derive(Debug, Clone, Copy)]
@@ -70,6 +74,7 @@ pub struct DataTree {
     pub(super) root: NodeId,
     pub(super) index: Index,
     pub(super) acls: AclTable,
+    pub(crate) listings: Listings,
     /// Copy-on-write, so that a long listing can read a set without the lock.
     ephemerals: BTreeMap<i64, Arc<BTreeSet<NodeId>>>,
     ephemeral_count: usize,
@@ -115,6 +120,7 @@ impl DataTree {
             root: NodeId::NONE,
             index: Index::new(),
             acls: AclTable::new(options.seed),
+            listings: Listings::new(),
             ephemerals: BTreeMap::new(),
             ephemeral_count: 0,
             containers: BTreeSet::new(),
@@ -143,13 +149,14 @@ impl DataTree {
     }
 
     /// A copy-on-write clone with what clients read: the znodes, their ACLs, the last zxid and the
-    /// ephemerals of one session. It must not be changed.
-    pub(super) fn clone_for_reads(&self, session: Option<i64>) -> Self {
+    /// ephemerals of one session. It shares the listing of `parent`, and must not be changed.
+    pub(super) fn clone_for_reads(&self, session: Option<i64>, parent: Option<NodeId>) -> Self {
         let ephemerals = session.and_then(|id| Some((id, self.ephemerals.get(&id)?.clone())));
         Self {
             slab: self.slab.view(),
             index: self.index.clone(),
             acls: self.acls.clone_for_reads(),
+            listings: self.listings.freeze(parent.filter(|id| self.has_many_children(*id))),
             ephemerals: ephemerals.into_iter().collect(),
             containers: BTreeSet::new(),
             ttls: BTreeSet::new(),
@@ -245,6 +252,22 @@ impl DataTree {
         self.slab.children(id)
     }
 
+    fn has_many_children(&self, id: NodeId) -> bool {
+        self.node(id).num_children() >= listings::MIN_CHILDREN
+    }
+
+    /// The children of a znode as `encode` writes them, once for all callers. `None` if they are
+    /// too few to be cached.
+    pub(crate) fn listing(&self, id: NodeId, encode: impl FnOnce(&mut Vec<u8>)) -> Option<Listing> {
+        let encode = || {
+            let mut bytes = Vec::with_capacity(TYPICAL_NAME_BYTES * self.node(id).num_children());
+            encode(&mut bytes);
+            bytes.shrink_to_fit();
+            bytes.into()
+        };
+        self.has_many_children(id).then(|| self.listings.get(id, encode))
+    }
+
     /// How many nodes are below a node.
     pub fn descendant_count(&self, id: NodeId) -> usize {
         self.count_descendants(id, || ())
@@ -335,6 +358,7 @@ impl DataTree {
         self.discarded_znodes += self.slab.len() - sample.slab.len();
         self.slab = sample.slab;
         self.index = sample.index;
+        self.listings.clear();
         self.root = sample.root;
         self.sample_step = Some(sample.step);
         self.znode_bytes = sample.bytes;
@@ -547,9 +571,17 @@ impl DataTree {
             self.slab.free(id);
             return None;
         }
+        self.invalidate_listing(parent);
         self.slab.link(parent, id);
         self.count_in(id, path, name, data, stat, digest);
         Some(id)
+    }
+
+    /// Call before the children of `parent` change.
+    fn invalidate_listing(&mut self, parent: NodeId) {
+        if self.has_many_children(parent) {
+            self.listings.invalidate(parent);
+        }
     }
 
     /// A node that is not in the tree yet, with its digest.
@@ -597,7 +629,7 @@ impl DataTree {
     /// Removes a childless node.
     pub(super) fn remove_node(&mut self, id: NodeId, path: &str) {
         let node = self.slab.get(id);
-        let (acl, kind) = (node.acl_id(), node.kind());
+        let (acl, kind, parent) = (node.acl_id(), node.kind(), node.parent);
         let stat = node.persisted();
         let owner = stat.ephemeral_owner;
         self.non_ascii_paths -= usize::from(depends_on_charset(path));
@@ -613,6 +645,7 @@ impl DataTree {
         }
         self.acls.release(acl);
         self.index.remove(hash_path(self.options.seed, path), id);
+        self.invalidate_listing(parent);
         self.slab.unlink(id);
         self.slab.free(id);
     }

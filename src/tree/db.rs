@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 
-use super::{DataTree, Watches};
+use super::{DataTree, NodeId, Watches};
 
 /// What the lock guards.
 #[derive(Debug)]
@@ -25,10 +25,11 @@ impl DbState {
         self.watches.lock().expect("the watch lock is not poisoned")
     }
 
-    /// A frozen copy for one read, without watches. It has the ephemerals of `session` only.
-    pub(crate) fn freeze_for_reads(&self, session: Option<i64>) -> Self {
+    /// A frozen copy for one read, without watches. It has the ephemerals of `session` only, and
+    /// shares the listing of `parent`.
+    pub(crate) fn freeze_for_reads(&self, session: Option<i64>, parent: Option<NodeId>) -> Self {
         let watches = Mutex::new(Watches::new(self.tree.options().seed));
-        Self { tree: self.tree.clone_for_reads(session), watches, checkpoint: || () }
+        Self { tree: self.tree.clone_for_reads(session, parent), watches, checkpoint: || () }
     }
 
     pub(crate) fn set_checkpoint(&mut self, checkpoint: fn()) {

@@ -18,6 +18,7 @@ mod digest;
 mod footprint;
 mod frozen;
 mod index;
+mod listings;
 mod node;
 mod packed;
 mod path_map;

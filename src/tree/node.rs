@@ -95,11 +95,17 @@ struct SharedBlob {
     content: Arc<Vec<u8>>,
 }
 
-/// The value of a large znode, which later changes do not affect.
+/// The value of a large znode, or its encoded children, which later changes do not affect.
 #[derive(Debug)]
 pub(crate) struct SharedValue {
     content: Arc<Vec<u8>>,
     start: usize,
+}
+
+impl From<Arc<Vec<u8>>> for SharedValue {
+    fn from(content: Arc<Vec<u8>>) -> Self {
+        Self { content, start: 0 }
+    }
 }
 
 impl SharedValue {

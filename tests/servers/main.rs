@@ -28,6 +28,7 @@ mod generated;
 mod harness;
 mod hostile;
 mod io_threads;
+mod listings;
 mod permissions;
 mod scripts;
 mod sharing;

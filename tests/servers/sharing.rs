@@ -32,7 +32,7 @@ use crate::process::Server;
 use certificates::SecurePort;
 use messages::{Call, Field, Op};
 use model::Model;
-use workload::{LOGINS, SUBJECTS, Workload};
+use workload::{CACHED_CHILDREN, LOGINS, SUBJECTS, Workload};
 
 const CLIENTS: usize = 5;
 /// These close their sessions in each race for the lock. The others accumulate watches.
@@ -233,6 +233,9 @@ impl History {
             let field = Field::Error(error.code());
             assert!(self.calls.iter().any(|call| call.reply.contains(&field)), "no {error:?}");
         }
+        let is_cached =
+            |it: &Field| matches!(it, Field::Names(all) if all.len() >= CACHED_CHILDREN);
+        assert!(self.calls.iter().flat_map(|call| &call.reply).any(is_cached), "no large listing");
         for kind in 1..=4 {
             let mut events = self.calls.iter().flat_map(|call| &call.events);
             assert!(events.any(|event| event.kind == kind), "no event of type {kind}");

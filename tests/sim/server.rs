@@ -209,7 +209,7 @@ impl Host for Batch<'_> {
                 self.each(orders.drain(..), World::order);
             }
             Output::RefuseClients => self.each([Command::StopServing], World::command),
-            Output::Client(_, message) => self.to_clients.push(message),
+            Output::Client(_, message) => self.to_clients.push(message.into()),
             Output::Barrier(conn, is_pending) => self.world.set_barrier(conn, is_pending),
             Output::WakeClients => {
                 let messages = std::mem::take(&mut self.to_clients);

@@ -1,5 +1,6 @@
 //! Reads that would hold the tree's lock and the I/O thread for too long. They run on a frozen
-//! tree in a reader thread, except setWatches, which runs in batches.
+//! tree in a reader thread, except setWatches, which runs in batches, and a listing that is
+//! already encoded.
 //!
 //! Invariants:
 //! - A long read starts when all earlier replies have been sent, and no later request is taken
@@ -12,8 +13,8 @@ use super::{Connection, Fate, OUTPUT_PAUSE};
 use crate::net::round::{LOCKED_WORK, Round};
 use crate::net::sampler::Sample;
 use crate::net::view::Serving;
-use crate::pipeline::ConnId;
 use crate::pipeline::read::{Viewer, WatchBatches, ZNODE_COST};
+use crate::pipeline::{ConnId, Splice};
 use crate::tree::DbState;
 use crate::wire::{Id, code};
 
@@ -123,7 +124,7 @@ impl Connection {
         self.long_read.as_ref().is_some_and(|read| matches!(read.state, State::Waiting(_)))
     }
 
-    /// Sets one batch of watches, or returns the job for a reader thread.
+    /// Sets one batch of watches, sends a cached listing, or returns the job for a reader thread.
     pub(crate) fn advance_long_read(&mut self, round: &mut Round<'_>) -> Option<ReadJob> {
         if !self.long_read_is_due() {
             return None;
@@ -157,6 +158,11 @@ impl Connection {
                     self.long_read = Some(read);
                 }
             }
+            State::Waiting(body) if round.view.is_cached(op, body) => {
+                let start = self.unsent_len();
+                self.answer(xid, op, body, &ids, received, round);
+                record_reply(read.sample, self.unsent_len() - start, round);
+            }
             State::Waiting(body) => {
                 let state = round.view.freeze_for(&viewer, op, body);
                 let job =
@@ -171,24 +177,29 @@ impl Connection {
     }
 
     /// Sends the reply of a reader thread, and the events that waited for it.
-    pub(crate) fn finish_long_read(&mut self, reply: Vec<u8>, zxid: i64, round: &mut Round<'_>) {
+    pub(crate) fn finish_long_read(
+        &mut self,
+        reply: Vec<u8>,
+        splice: Option<Splice>,
+        zxid: i64,
+        round: &mut Round<'_>,
+    ) {
         let Some(LongRead { xid, op, received, state: State::Running(events), sample }) =
             self.long_read.take().map(|read| *read)
         else {
             panic!("Reply matches no running read of connection {:?}", self.id);
         };
-        if let Some(sample) = sample {
-            let bytes = sample.bytes + reply.len() as u64;
-            round.tally.sampler.record(Sample { bytes, ..sample });
-        }
+        let len = Splice::frame_len(&reply, splice.as_ref());
+        record_reply(sample, len, round);
         if self.fate == Fate::Alive {
-            self.replied(xid, op, zxid, received, reply.len(), round);
+            self.replied(xid, op, zxid, received, len, round);
             if self.unsent().is_empty() {
                 self.output = reply;
                 self.sent = 0;
             } else {
                 self.output.extend_from_slice(&reply);
             }
+            self.share(splice);
             self.output.extend_from_slice(&events);
         }
     }
@@ -199,5 +210,11 @@ impl Connection {
             Some(LongRead { state: State::Running(events), .. }) => events,
             _ => &mut self.output,
         }
+    }
+}
+
+fn record_reply(sample: Option<Sample>, len: usize, round: &mut Round<'_>) {
+    if let Some(sample) = sample {
+        round.tally.sampler.record(Sample { bytes: sample.bytes + len as u64, ..sample });
     }
 }

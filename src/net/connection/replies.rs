@@ -6,8 +6,8 @@ use super::{Connection, Fate, QUEUED_BYTES_PAUSE};
 use crate::net::options::Options;
 use crate::net::round::{Round, Tally};
 use crate::net::sampler::Sample;
-use crate::pipeline::read::{STAT_BYTES, Viewer, is_read, is_walk};
-use crate::pipeline::{ReplyEntry, log_undecodable, reply};
+use crate::pipeline::read::{Viewer, is_read, is_walk};
+use crate::pipeline::{ReplyEntry, Splice, log_undecodable, reply};
 use crate::wire::{ErrorCode, Id, code, op};
 
 /// The minimum weight of a queued read, whose reply has to be buffered too.
@@ -68,17 +68,8 @@ impl Connection {
         let start = self.unsent_len();
         let xid = if op == code::PING { op::xid::PING } else { xid };
         let viewer = Viewer { conn: self.id, session: self.session, ids };
-        let answered = if op == code::GET_DATA && self.defers_long_reads {
-            round.view.answer_sharing(&viewer, xid, body, &mut self.output)
-        } else {
-            round.view.answer(&viewer, xid, op, body, &mut self.output).map(|()| None)
-        };
-        match answered {
-            Ok(None) => {}
-            Ok(Some(value)) => {
-                let at = self.output.len() - self.sent - STAT_BYTES;
-                self.reserved.get_or_insert_default().shared.push(at, value);
-            }
+        match round.view.answer_sharing(&viewer, xid, op, body, &mut self.output) {
+            Ok(splice) => self.share(splice),
             Err(e) => log_undecodable(self.peer, self.session, (op, body), &e),
         }
         let zxid = round.view.state.tree.last_zxid();
@@ -89,6 +80,18 @@ impl Connection {
         round.count_read(op, len);
         round.count_watch(op, body);
         self.replied(xid, op, zxid, received, len, round);
+    }
+
+    /// Completes the frame at the end of the output.
+    pub(super) fn share(&mut self, splice: Option<Splice>) {
+        match splice {
+            Some(Splice { value, tail }) if self.defers_long_reads => {
+                let at = self.output.len() - self.sent - tail;
+                self.reserved.get_or_insert_default().shared.push(at, value);
+            }
+            Some(splice) => splice.copy_into(&mut self.output),
+            None => {}
+        }
     }
 
     /// Sends a reply as soon as all earlier requests are answered.
@@ -112,6 +115,17 @@ impl Connection {
 
     /// Fills a slot with the commit thread's reply.
     pub fn complete(&mut self, entry: &ReplyEntry, frame: &[u8], round: &mut Round<'_>) {
+        self.complete_sharing(entry, frame, None, round);
+    }
+
+    /// As [`Self::complete`], for a frame that may lack a shared part.
+    pub(crate) fn complete_sharing(
+        &mut self,
+        entry: &ReplyEntry,
+        frame: &[u8],
+        splice: Option<Splice>,
+        round: &mut Round<'_>,
+    ) {
         if self.fate != Fate::Alive {
             return;
         }
@@ -122,7 +136,7 @@ impl Connection {
             panic!("Reply matches no outstanding slot: {entry:?}, first slot {}", self.first_slot);
         };
         if let Some(sample) = slot.sample.take() {
-            let bytes = sample.bytes + frame.len() as u64;
+            let bytes = sample.bytes + Splice::frame_len(frame, splice.as_ref()) as u64;
             round.tally.sampler.record(Sample { bytes, ..*sample });
         }
         self.queued_bytes -= weight(slot.op, bytes);
@@ -136,11 +150,13 @@ impl Connection {
         if index > 0 {
             let zxid = entry.zxid;
             let then_close = entry.then_close;
+            let mut frame = frame.to_vec();
+            splice.into_iter().for_each(|splice| splice.copy_into(&mut frame));
             slot.work = SlotState::Answered { frame: frame.into(), zxid, then_close };
             return;
         }
         if let Some(slot) = self.pop_slot(round) {
-            self.send_reply(&slot, frame, entry.zxid, entry.then_close, round);
+            self.send_reply(&slot, frame, splice, entry.zxid, entry.then_close, round);
         }
         self.advance(round);
     }
@@ -162,7 +178,7 @@ impl Connection {
             let Some(slot) = self.pop_slot(round) else { return };
             match &slot.work {
                 SlotState::Answered { frame, zxid, then_close } => {
-                    self.send_reply(&slot, frame, *zxid, *then_close, round);
+                    self.send_reply(&slot, frame, None, *zxid, *then_close, round);
                 }
                 SlotState::Ordered(_) => unreachable!("the loop stops at unanswered slots"),
             }
@@ -173,12 +189,15 @@ impl Connection {
         &mut self,
         slot: &Slot,
         frame: &[u8],
+        splice: Option<Splice>,
         zxid: i64,
         then_close: bool,
         round: &mut Round<'_>,
     ) {
+        let len = Splice::frame_len(frame, splice.as_ref());
         self.output.extend_from_slice(frame);
-        self.replied(slot.xid, slot.op, zxid, slot.received, frame.len(), round);
+        self.share(splice);
+        self.replied(slot.xid, slot.op, zxid, slot.received, len, round);
         if then_close {
             self.flush_and_close();
         }

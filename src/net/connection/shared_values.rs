@@ -1,4 +1,4 @@
-//! Large values in a connection's output. They are sent from the tree's memory, without a copy.
+//! Large values and listings in a connection's output. They are sent from the tree's memory, without a copy.
 
 use crate::tree::SharedValue;
 
@@ -10,7 +10,7 @@ struct Part {
     sent: usize,
 }
 
-/// Invariant: each value is followed by bytes in the output buffer, which so is the last to empty.
+/// Invariant: no value is empty or wholly sent.
 #[derive(Debug, Default)]
 pub(super) struct SharedValues(Vec<Part>);
 
@@ -31,27 +31,25 @@ impl SharedValues {
         distinct.map(|run| run[0].value.bytes().len()).sum()
     }
 
-    /// The next contiguous bytes to send, given the unsent part of the buffer.
-    pub fn next<'a>(&'a self, buffer: &'a [u8]) -> &'a [u8] {
-        match self.0.first() {
-            None => buffer,
-            Some(Part { before: 0, value, sent }) => &value.bytes()[*sent..],
-            Some(part) => &buffer[..part.before],
-        }
+    /// What to send next, given the unsent part of the buffer: at most one value, and the bytes
+    /// around it. Any piece may be empty.
+    pub fn next<'a>(&'a self, buffer: &'a [u8]) -> [&'a [u8]; 3] {
+        let Some(Part { before, value, sent }) = self.0.first() else { return [buffer, &[], &[]] };
+        let (before, rest) = buffer.split_at(*before);
+        [before, &value.bytes()[*sent..], if self.0.len() == 1 { rest } else { &[] }]
     }
 
     /// Consumes `n` bytes of [`Self::next`]. Returns how many of them were the buffer's.
     pub fn advance(&mut self, n: usize) -> usize {
         let Some(part) = self.0.first_mut() else { return n };
-        if part.before > 0 {
-            part.before -= n;
-            return n;
-        }
-        part.sent += n;
+        let before = n.min(part.before);
+        let of_value = (n - before).min(part.value.bytes().len() - part.sent);
+        part.before -= before;
+        part.sent += of_value;
         if part.sent == part.value.bytes().len() {
             self.0.remove(0);
             self.0.shrink_to_fit();
         }
-        0
+        n - of_value
     }
 }

@@ -1,7 +1,7 @@
 //! Estimates the cost of a read before it is executed, so that long reads can run without the lock.
 
 use super::{ReadView, Viewer, path};
-use crate::tree::{DataTree, DbState, WatchKind};
+use crate::tree::{DataTree, DbState};
 use crate::wire::jute::Result as Decoded;
 use crate::wire::proto::MultiHeader;
 use crate::wire::{Reader, code};
@@ -53,15 +53,18 @@ impl ReadView<'_> {
     /// Sets the watch that a read asks for, if the read will succeed, and returns a frozen copy of
     /// the state on which to execute it. The copy discards watches.
     pub(crate) fn freeze_for(&self, viewer: &Viewer<'_>, op: i32, body: &[u8]) -> DbState {
-        let r = &mut Reader::new(body);
-        if matches!(op, code::GET_CHILDREN | code::GET_CHILDREN2)
-            && let (Ok(path), Ok(watch)) = (path(r), r.bool())
-            && self.lookup_readable(viewer, &path).is_ok()
-        {
-            self.watch(viewer, &path, watch, WatchKind::Child);
-        }
+        let lists = matches!(op, code::GET_CHILDREN | code::GET_CHILDREN2);
+        let parent = lists.then(|| self.watch_children(viewer, &mut Reader::new(body)).ok());
         let ephemerals_of = (op == code::GET_EPHEMERALS).then_some(viewer.session);
-        self.state.freeze_for_reads(ephemerals_of)
+        self.state.freeze_for_reads(ephemerals_of, parent.flatten().map(|(_, id)| id))
+    }
+
+    /// Whether the read lists children that are already encoded. That holds only for the tree as
+    /// it is now, so [`Self::cost`] ignores it: the read may have to follow a write.
+    pub(crate) fn is_cached(&self, op: i32, body: &[u8]) -> bool {
+        let parent = || self.tree().lookup(&path(&mut Reader::new(body)).ok()?);
+        matches!(op, code::GET_CHILDREN | code::GET_CHILDREN2)
+            && parent().is_some_and(|id| self.tree().listings.contains(id))
     }
 }
 

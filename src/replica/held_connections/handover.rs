@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use super::{Hold, Tenure};
+use crate::pipeline::CloseReason;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::outbox::IoOutbox;
-use crate::pipeline::{CloseReason, ConnId};
 use crate::replica::failover::SEARCH_HOLD_MS;
 use crate::replica::requests::forwarded::SyncSender;
 use crate::replica::requests::{LoggedTxn, Pending, PendingRequests, Unfinished};
@@ -197,9 +197,7 @@ impl Replica {
         };
         assert!(hold.is_confirmed && self.commits.is_empty(), "resuming ahead of the new history");
         assert!(hold.uncommitted.is_empty(), "resuming with undecided transactions");
-        hold.io.drain(|io_thread, message| {
-            out.io.push(ConnId::new(io_thread, 0), message);
-        });
+        hold.io.drain_sharing(|io_thread, delivery| out.io.deliver(io_thread, delivery));
         // A closed session has no connection, so one that the tree lacks is local. If its upgrade
         // was lost with the old leader, the write that needed it repeats the upgrade.
         self.connections.retain(out, |session, connection| {

@@ -83,6 +83,7 @@ impl CommitQueue {
     /// Installs the pending replacement. Returns whether there was one.
     pub fn install_replacement(&mut self, db: &mut DbState) -> bool {
         let Some((tree, recent)) = self.replacement.take() else { return false };
+        tree.listings.set_limit(db.tree.listings.limit());
         db.tree = *tree;
         self.stage.reset(recent);
         true

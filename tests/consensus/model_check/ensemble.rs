@@ -929,7 +929,8 @@ impl internals::Host for Batch<'_> {
             }
             Output::Link(link, all) => all.into_iter().for_each(|c| model.link_command(s, link, c)),
             Output::Log(orders) => orders.drain(..).for_each(|order| model.order(s, order)),
-            Output::Client(_, message) => {
+            Output::Client(_, delivery) => {
+                let message = delivery.into();
                 let client = &mut process.as_mut().expect("a process").client;
                 client.take_if(|c| !c.receive(&message, &mut model.checks, &mut model.coverage));
             }

@@ -58,7 +58,7 @@ impl Host for MemoryHost {
 
     fn execute(&mut self, output: Output<'_>, _: &Replica) {
         match output {
-            Output::Client(_, message) => self.messages.push(message),
+            Output::Client(_, message) => self.messages.push(message.into()),
             Output::Log(orders) => {
                 for order in orders.drain(..) {
                     match order {

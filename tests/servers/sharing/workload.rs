@@ -13,6 +13,8 @@ use crate::mutate::Random;
 /// Some begin with the text of another without being below it.
 const PATHS: [&str; 9] =
     ["/a", "/a/b", "/a/b/c", "/a/b/c/d", "/a/b/e", "/a/bc", "/ab", "/ab/b", "/ab/é"];
+/// The server caches the listing of a znode with this many children. `/wide` has about as many.
+pub const CACHED_CHILDREN: usize = 128;
 const LENGTHS: [usize; 4] = [1, 2, 5, 20];
 
 const INVALID_IDS: [(&str, &str); 5] =
@@ -60,7 +62,8 @@ impl<'a> Workload<'a> {
     }
 
     pub fn op(&mut self, client: usize) -> Op {
-        match self.random.below(100) {
+        match self.random.below(112) {
+            100.. => self.wide_op(),
             0..32 => {
                 let (path, write) = self.write();
                 Op::Write(path, write)
@@ -110,6 +113,40 @@ impl<'a> Workload<'a> {
             0 => Op::Read(self.random.pick(&[code::EXISTS, code::GET_CHILDREN2]), path, Some(true)),
             1 | 2 => Op::Multi(vec![(path, write), self.lock_write()]),
             _ => Op::Write(path, write),
+        }
+    }
+
+    /// Lists `/wide`, changes its children or its ACL, or replaces it with a znode that has as many.
+    fn wide_op(&mut self) -> Op {
+        let create = |mode| {
+            let acl = Acl::open_unsafe();
+            Write::Create { data: None, acl, mode, has_stat: false }
+        };
+        let delete = Write::Delete { version: -1 };
+        let path = format!("/wide/{}", self.random.below(3));
+        let exists = self.model.tree.0.contains_key("/wide");
+        match if exists { self.random.below(24) } else { 0 } {
+            0 => {
+                let old = self.model.tree.0.keys().rev().filter(|it| it.starts_with("/wide"));
+                let mut parts = Vec::from_iter(old.map(|it| (it.clone(), delete.clone())));
+                let first = self.random.below(3);
+                let new = (first..first + CACHED_CHILDREN).map(|n| format!("/wide/{n}"));
+                let new = ["/wide".into()].into_iter().chain(new);
+                parts.extend(new.map(|path| (path, create(CreateMode::Persistent))));
+                Op::Multi(parts)
+            }
+            1 => {
+                let others = grant(perms::ALL ^ perms::READ, "world", "anyone");
+                let acl = vec![others, random_entry(self.random)];
+                Op::Write("/wide".into(), Write::SetAcl { acl, version: -1 })
+            }
+            2..6 => Op::Write(path, create(self.random.pick(&MODES[..2]))),
+            6..9 => Op::Write(path, delete),
+            9 => Op::MultiRead(vec![(code::GET_CHILDREN, "/wide".into())]),
+            _ => {
+                let op = self.random.pick(&[code::GET_CHILDREN, code::GET_CHILDREN2]);
+                Op::Read(op, "/wide".into(), Some(self.random.one_in(2)))
+            }
         }
     }
 

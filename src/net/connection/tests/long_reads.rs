@@ -1,7 +1,12 @@
 //! The order of replies and events around reads that run outside the lock.
 
 use super::*;
+use crate::base::metrics::ServerMetrics;
+use crate::pipeline::commit::{CommitStage, OrderedRead, ReplyTo, Work};
+use crate::pipeline::history::CommittedLog;
+use crate::pipeline::outbox::IoOutbox;
 use crate::pipeline::read::Viewer;
+use crate::pipeline::{ClientRequest, Delivery};
 use crate::wire::proto::{MultiHeader, SetWatches};
 use crate::wire::txn::CreateTxn;
 use crate::wire::{Acl, ErrorCode, EventType, Txn, TxnHeader, perms};
@@ -40,9 +45,13 @@ fn answer(world: &World, state: &crate::tree::DbState, op: i32, body: &[u8]) -> 
     reply
 }
 
+fn uncached_answer(world: &World, op: i32, body: &[u8]) -> Vec<u8> {
+    answer(world, &world.db.read().freeze_for_reads(Some(9), None), op, body)
+}
+
 fn finish(world: &mut World, job: &ReadJob) {
     let reply = answer(world, &job.state, job.op, &job.body);
-    world.with(|conn, round| conn.finish_long_read(reply, job.state.tree.last_zxid(), round));
+    world.with(|conn, round| conn.finish_long_read(reply, None, job.state.tree.last_zxid(), round));
 }
 
 fn xids(world: &mut World) -> Vec<i32> {
@@ -77,13 +86,63 @@ fn a_frozen_read_answers_as_the_tree_would_have_when_it_started() {
         (code::MULTI_READ, multi_read(code::GET_DATA, children)),
     ];
     for (n, (op, body)) in requests.into_iter().enumerate() {
-        let expected = answer(&world, &world.db.read(), op, &body);
+        let expected = uncached_answer(&world, op, &body);
         world.request(1, op, &body);
         let job = advance(&mut world).expect("a long read");
         create(&world, &format!("/wide/{}é", CHILDREN + n), perms::ALL, true);
         finish(&mut world, &job);
         assert!(world.sent() == [&expected[4..]], "request {n}");
     }
+}
+
+#[test]
+fn an_unchanged_listing_is_shared_without_a_reader_thread() {
+    let mut world = world();
+    create(&world, &format!("/wide/{}", "n".repeat(130_000)), perms::ALL, true);
+    world.request(1, code::GET_CHILDREN, &get("/wide"));
+    let job = advance(&mut world).expect("a long read");
+    finish(&mut world, &job);
+    world.sent();
+    for (op, step) in [(code::GET_CHILDREN, 7), (code::GET_CHILDREN2, 50_000)] {
+        world.request(1, op, &get("/wide"));
+        assert!(advance(&mut world).is_none() && world.conn.output.len() < 100);
+        let mut sent = Vec::<u8>::new();
+        while !world.conn.unsent().is_empty() {
+            let before = sent.len();
+            sent.extend(world.conn.unsent_pieces().into_iter().flatten().take(step));
+            world.conn.took(sent.len() - before);
+        }
+        assert!(sent == uncached_answer(&world, op, &get("/wide")));
+    }
+}
+
+#[test]
+fn a_large_value_that_follows_a_write_is_sent_without_a_copy() {
+    let mut world = World::open();
+    world.conn.defer_long_reads();
+    let data = Some(vec![7; 200_000].into());
+    let txn = crate::wire::txn::SetDataTxn { path: "/".into(), data, version: 1 };
+    world.db.write().tree.apply(&TxnHeader::default(), &Txn::SetData(txn), &mut |_| {});
+    world.request(0, code::SET_DATA, &[]);
+    world.request(1, code::GET_DATA, &get("/"));
+    world.complete(0, false);
+    world.sent();
+
+    let Some(IoEvent::Request(request)) = world.submitted.pop() else { panic!("no request") };
+    let ClientRequest { conn, slot, session, xid, op, body, caller } = request;
+    let to = ReplyTo { conn, slot, xid, op, caller, audited: None };
+    let auth = AuthSchemes::new(&AuthConfig::default()).unwrap().into();
+    let (work, mut io) = (Work::Read(OrderedRead { to, session, body }.into()), IoOutbox::new(1));
+    let mut stage = CommitStage::new(CommittedLog::new(1), auth, None);
+    stage.perform(work, &mut world.db.write(), &mut io, &ServerMetrics::default());
+    io.drain_sharing(|_, delivery| {
+        let Delivery::Shared(it) = delivery else { panic!("the value was copied") };
+        world.with(|conn, round| {
+            conn.complete_sharing(&it.entry, &it.frame, Some(it.splice), round)
+        });
+    });
+    assert!(world.conn.output.len() < 100);
+    assert!(world.conn.unsent_pieces().concat() == uncached_answer(&world, op, &get("/")));
 }
 
 #[test]

@@ -312,7 +312,7 @@ impl Host for World {
             }
             Output::Log(orders) => orders.drain(..).for_each(|order| self.on_log_order(order)),
             Output::Command(command) => self.on_command(command),
-            Output::Client(_, message) => self.on_client_message(message),
+            Output::Client(_, message) => self.on_client_message(message.into()),
             Output::Lease(lease) => self.has_lease = lease.is_some(),
             _ => {}
         }
