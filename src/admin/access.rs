@@ -12,6 +12,7 @@ use super::facts::AdminContext;
 use super::http::Request;
 use super::protection::{self, Protection, REQUIRE_IDENTITY};
 use crate::auth::Counts;
+use crate::base::whitespace::JavaTrim;
 use crate::tree::DataTree;
 use crate::wire::{Acl, Id, perms};
 
@@ -206,5 +207,5 @@ fn certificate_ids(context: &AdminContext, request: &Request) -> Result<Vec<Id>,
 
 /// The address that the proxy has appended to `X-Forwarded-For`. The caller controls the others.
 fn proxied_client(forwarded_for: &str) -> Option<IpAddr> {
-    forwarded_for.rsplit(',').next()?.trim().parse().ok()
+    forwarded_for.rsplit(',').next()?.java_trim().parse().ok()
 }

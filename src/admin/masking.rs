@@ -1,5 +1,6 @@
 //! Hides secrets in the settings that the AdminServer shows.
 
+use crate::base::whitespace::JavaTrim;
 use crate::config::properties::{self, Entry};
 
 const HIDDEN: &str = "********";
@@ -8,7 +9,7 @@ const SEPARATORS: [char; 5] = ['=', ':', ' ', '\t', '\x0c'];
 const LINE_ENDS: [char; 2] = ['\r', '\n'];
 
 fn is_secret(key: &str) -> bool {
-    let key = key.trim().to_lowercase();
+    let key = key.java_trim().to_lowercase();
     let has = |parts: &[&str]| parts.iter().any(|part| key.contains(part));
     (has(&["password", "passwd", "passphrase", "superdigest"]) && !key.ends_with("path"))
         || ["secret", "storepass", "keypass"].iter().any(|end| key.ends_with(end))

@@ -2,6 +2,7 @@
 //! Java: `AuthenticationHelper`.
 
 use super::AuthSchemes;
+use crate::base::whitespace::JavaTrim;
 use crate::wire::Id;
 
 /// The schemes of which a connection must have one. A connection that has none is answered −124
@@ -28,7 +29,7 @@ impl EnforceAuth {
                             zookeeper.enforce.auth.schemes must be  configured."
                     .into());
             }
-            (_, true, Some(csv)) => csv.split(',').map(|s| s.trim().to_owned()).collect(),
+            (_, true, Some(csv)) => csv.split(',').map(|s| s.java_trim().to_owned()).collect(),
         };
         match schemes.iter().find(|s| registry.provider(s).is_none()) {
             Some(scheme) => Err(format!("Authentication scheme {scheme} is not available.")),

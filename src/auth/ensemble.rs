@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use super::{AuthError, Counts, Provider};
+use crate::base::whitespace::JavaTrim;
 use crate::wire::Id;
 
 /// See the module. Without names every client passes.
@@ -15,7 +16,7 @@ pub struct EnsembleProvider {
 impl EnsembleProvider {
     /// `names` as in `ensembleAuthName`: separated by commas.
     pub fn new(names: Option<&str>) -> Self {
-        Self { names: names.map(|csv| csv.split(',').map(|n| n.trim().to_owned()).collect()) }
+        Self { names: names.map(|csv| csv.split(',').map(|n| n.java_trim().to_owned()).collect()) }
     }
 }
 

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use super::{AuthError, Counts, Provider};
+use crate::base::whitespace::JavaTrim;
 use crate::wire::Id;
 
 const SCHEME: &str = "x509";
@@ -94,7 +95,7 @@ fn is_distinguished_name(mut text: &str) -> bool {
 fn after_attribute(text: &str) -> Option<&str> {
     const BLANKS: [char; 2] = [' ', '\n'];
     let (key, value) = text.split_once('=')?;
-    is_attribute_type(key.trim()).then_some(())?;
+    is_attribute_type(key.java_trim()).then_some(())?;
     let value = value.trim_start_matches(BLANKS);
     let rest = match value.strip_prefix('"') {
         Some(quoted) => {
@@ -103,7 +104,10 @@ fn after_attribute(text: &str) -> Option<&str> {
         }
         None => {
             let (value, rest) = value.split_at(end_of_value(value, ",;+<>\"")?);
-            value.strip_prefix('#').is_none_or(|hex| is_der(hex.trim_end())).then_some(rest)?
+            value
+                .strip_prefix('#')
+                .is_none_or(|hex| is_der(hex.trim_ascii_end()))
+                .then_some(rest)?
         }
     };
     (rest.is_empty() || rest.starts_with([',', ';', '+'])).then_some(rest)

@@ -25,3 +25,4 @@ pub(crate) mod random;
 pub(crate) mod request_buffers;
 pub mod sys;
 pub(crate) mod text;
+pub(crate) mod whitespace;

@@ -1,15 +1,17 @@
 //! Splits a typed line into words. Pure. Java: `ZooKeeperMain.MyCommandOptions`.
 
-/// Splits a typed line at white space; quotes hold words together and go away. A quote that is
+use crate::base::whitespace::is_space;
+
+/// Splits a typed line at ASCII whitespace; quotes hold words together and go away. A quote that is
 /// never closed is dropped.
 pub fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let mut rest = line.trim_start();
+    let mut rest = line.trim_start_matches(is_space);
     while !rest.is_empty() {
         match first(rest) {
             Some((word, behind)) => {
                 words.push(word.to_owned());
-                rest = behind.trim_start();
+                rest = behind.trim_start_matches(is_space);
             }
             None => rest = &rest[1..],
         }
@@ -21,15 +23,15 @@ pub fn split(line: &str) -> Vec<String> {
 fn first(line: &str) -> Option<(&str, &str)> {
     match line.chars().next()? {
         quote @ ('"' | '\'') => line[1..].split_once(quote),
-        _ => Some(line.split_at(line.find(char::is_whitespace).unwrap_or(line.len()))),
+        _ => Some(line.split_at(line.find(is_space).unwrap_or(line.len()))),
     }
 }
 
 /// Where the word begins that would grow if more was typed.
 pub fn last(line: &str) -> usize {
-    let mut rest = line.trim_start();
+    let mut rest = line.trim_start_matches(is_space);
     while let Some((_, behind)) = first(rest).filter(|(word, _)| word.len() < rest.len()) {
-        rest = behind.trim_start();
+        rest = behind.trim_start_matches(is_space);
     }
     line.len() - rest.len()
 }
@@ -48,6 +50,8 @@ mod tests {
             ("'a b", &["a", "b"]),
             ("x \"\"", &["x", ""]),
             ("   ", &[]),
+            ("deleteall\x0b/team\u{3000}old", &["deleteall", "/team\u{3000}old"]),
+            ("set /a \u{a0}1\u{a0}", &["set", "/a", "\u{a0}1\u{a0}"]),
         ] {
             assert_eq!(split(line), words, "{line}");
         }

@@ -4,6 +4,7 @@
 use std::net::Ipv6Addr;
 
 use super::error::{Error, Result};
+use crate::base::whitespace::JavaTrim;
 
 const DEFAULT_PORT: &str = "2181";
 
@@ -26,7 +27,7 @@ impl ConnectString {
         if !chroot.is_empty() {
             validate(chroot)?;
         }
-        let words = hosts.split(',').map(str::trim).filter(|h| !h.is_empty());
+        let words = hosts.split(',').map(str::java_trim).filter(|h| !h.is_empty());
         let servers: Vec<_> = words.map(with_port).collect();
         if servers.is_empty() {
             return Err(Error::Argument("A HostProvider may not be empty!".into()));

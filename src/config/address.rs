@@ -6,6 +6,8 @@
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::fmt;
 
+use crate::base::whitespace::JavaTrim;
+
 /// The address that means every interface. A shell that binds it should listen on IPv6 and
 /// IPv4 alike, as Java does.
 pub const WILDCARD: &str = "0.0.0.0";
@@ -78,7 +80,7 @@ fn literal(host: &str) -> Option<IpAddr> {
 
 /// IPv4 in one to four decimal parts, of which the last fills all the bytes that are left.
 fn ipv4_literal(host: &str) -> Option<Ipv4Addr> {
-    let parts: Vec<&str> = host.trim().split('.').collect();
+    let parts: Vec<&str> = host.java_trim().split('.').collect();
     let (last, leading) = parts.split_last()?;
     if leading.len() > 3 || parts.iter().any(|p| p.is_empty() || !p.bytes().all(is_digit)) {
         return None;

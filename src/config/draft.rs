@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::address::{Address, WILDCARD};
+use super::advice::{self, PREFIX, is_ignored};
 use super::error::{ConfigError, Location, Note};
 use super::files::{CompanionFiles, Read, encoding_warnings};
 use super::jaas::{self, SaslUsers, ServerUsers};
@@ -15,8 +16,8 @@ use super::jvm::{Jaas, Jvm, Properties};
 use super::membership::{self, PeerRole, QuorumConfig, is_membership_key};
 use super::properties::{self, Entry, Malformed};
 use super::rule::Place;
-use super::table::{self, Config, IGNORED, Setting};
-use super::tls::{TLS_KEYS, TlsFamily};
+use super::table::{self, Config, Setting};
+use crate::base::whitespace::JavaTrim;
 
 /// A configuration file that was read, and checked line by line.
 #[derive(Debug)]
@@ -35,9 +36,6 @@ pub struct Draft {
     pub(super) errors: Vec<ConfigError>,
 }
 
-/// Prefix that Java puts before a key it does not know to make it a system property.
-const PREFIX: &str = "zookeeper.";
-
 impl Draft {
     /// Reads the bytes of the file `path`, after the properties in `defines` (the later of two
     /// of one name counts), which the file overwrites.
@@ -50,9 +48,9 @@ impl Draft {
         let last = properties::last_of_each(&entries);
         for entry in last.values() {
             let taken = draft.take_line(path, entry, last.contains_key("dynamicConfigFile"));
-            let key = entry.key.trim();
+            let key = entry.key.java_trim();
             match taken {
-                Err(error) if may_be_unused(key, entry.value.trim()) => {
+                Err(error) if may_be_unused(key, entry.value.java_trim()) => {
                     draft.deferred.push((key.to_owned(), error));
                 }
                 taken => draft.errors.extend(taken.err()),
@@ -117,6 +115,11 @@ impl Draft {
         &self.config.data_dir
     }
 
+    /// `dataDir` and `dataLogDir`, as they are written.
+    pub(super) fn data_dirs(&self) -> [&Path; 2] {
+        [&self.config.data_dir, &self.config.data_log_dir]
+    }
+
     fn keep_property(&mut self, name: String, value: &str, origin: Location) {
         let known = name.strip_prefix(PREFIX).unwrap_or(&name);
         if is_ignored(known) {
@@ -128,19 +131,12 @@ impl Draft {
 
     fn take_line(&mut self, path: &str, entry: &Entry, dynamic: bool) -> Result<(), ConfigError> {
         let origin = Location::Line { file: path.to_owned(), line: entry.line };
-        let (key, value) = (entry.key.trim(), entry.value.trim());
+        let (key, value) = (entry.key.java_trim(), entry.value.java_trim());
         let row = table::all().find(|row| row.name == key);
-        if ['"', '\''].iter().any(|quote| value.starts_with(*quote) && value.ends_with(*quote)) {
-            let text = format!("Quotes are part of the value: {origin}: {key}. Remove them");
-            self.config.notes.push(Note::warning(text));
-        }
+        self.config
+            .notes
+            .extend(advice::warnings(key, value, &origin).into_iter().map(Note::warning));
         if row.is_some_and(|row| row.place.is_strict()) {
-            if value.contains(" #") {
-                self.config.notes.push(Note::warning(format!(
-                    "Inline comment is part of the value: {origin}: {key}={value}. Put the comment \
-                     on its own line"
-                )));
-            }
             return self.set(key, value, &origin);
         }
         if is_membership_key(key) {
@@ -151,19 +147,6 @@ impl Draft {
         } else if let Some(option) = key.strip_prefix("metricsProvider.") {
             self.config.metrics_options.insert(option.to_owned(), value.to_owned());
         } else {
-            if row.is_some_and(|row| row.place == Place::Bare) {
-                self.config.notes.push(Note::warning(format!(
-                    "Setting has no effect: {key}; as in ZooKeeper, it is read only as a system \
-                     property ({origin}). Add -D{key}={value} to SERVER_JVMFLAGS"
-                )));
-            }
-            if row.is_none()
-                && !is_ignored(key)
-                && let Some(known) = meant(key)
-            {
-                let note = format!("Unknown setting {key} at {origin}. Did you mean {known}?");
-                self.config.notes.push(Note::warning(note));
-            }
             self.keep_property(format!("{PREFIX}{key}"), value, origin);
         }
         Ok(())
@@ -213,7 +196,7 @@ impl Draft {
             else {
                 continue;
             };
-            let value = self.config.properties[&name].trim().to_owned();
+            let value = self.config.properties[&name].java_trim().to_owned();
             let origin = self.origins[&name].clone();
             // Java starts without what it cannot read.
             if let Err(error) = self.apply(row, &value, &origin) {
@@ -241,12 +224,12 @@ impl Draft {
     }
 
     fn file_has(&self, key: &str) -> bool {
-        self.entries.iter().any(|entry| entry.key.trim() == key)
+        self.entries.iter().any(|entry| entry.key.java_trim() == key)
     }
 
     fn origin_of(&self, key: &str) -> Location {
         let file = self.file();
-        match self.entries.iter().find(|entry| entry.key.trim() == key) {
+        match self.entries.iter().find(|entry| entry.key.java_trim() == key) {
             Some(entry) => Location::Line { file, line: entry.line },
             None => Location::Whole { file },
         }
@@ -405,7 +388,7 @@ impl Draft {
         let mut secure_client_address = self.listener("secureClientPort", secure)?;
         // Templates write 0 for "no TLS". With a keystore, 0 is any free port.
         let key_store = config.property("zookeeper.ssl.keyStore.location");
-        if secure.0 == Some(0) && key_store.is_none_or(|path| path.trim().is_empty()) {
+        if secure.0 == Some(0) && key_store.is_none_or(|path| path.java_trim().is_empty()) {
             (self.config.secure_client_port, secure_client_address) = (None, None);
         }
         self.config.client_address = client_address;
@@ -497,7 +480,7 @@ impl Draft {
         let Some(text) = &companions.my_id else {
             return Ok(());
         };
-        let line = text.trim_start().split(['\r', '\n']).next().unwrap_or_default().trim_end();
+        let line = text.java_trim().split(['\r', '\n']).next().unwrap_or_default().java_trim();
         let id = line.parse().map_err(|_| {
             let file = self.config.data_dir.join("myid").display().to_string();
             ConfigError::at(
@@ -694,44 +677,9 @@ fn contradicts(fixed: &Address, agreed: &Address) -> bool {
     if fixed.is_wildcard() { fixed.port != agreed.port } else { fixed.surely_differs(agreed) }
 }
 
-fn is_ignored(key: &str) -> bool {
-    IGNORED.iter().any(|name| match name.strip_suffix('*') {
-        Some(prefix) => key.starts_with(prefix),
-        None => key == *name,
-    })
-}
-
-/// The setting that somebody may have meant who has written another.
-fn meant(key: &str) -> Option<String> {
-    if let Some((prefix, rest)) = TlsFamily::split(key) {
-        let is_known = TLS_KEYS.iter().any(|(known, _)| *known == rest);
-        let (known, _) = TLS_KEYS.iter().find(|(known, _)| !is_known && is_slip(rest, known))?;
-        return Some(format!("{prefix}{known}"));
-    }
-    table::all().find(|row| is_slip(key, row.name)).map(|row| row.name.to_owned())
-}
-
-/// Whether somebody may have meant `known`: it differs in the case of letters, or in one that
-/// is another, too many, missing, or in the place of its neighbour.
-pub(crate) fn is_slip(written: &str, known: &str) -> bool {
-    let (a, b) = (written.as_bytes(), known.as_bytes());
-    let same = a.iter().zip(b).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count();
-    let (a, b) = (&a[same..], &b[same..]);
-    let alike = |a: Option<&[u8]>, b: Option<&[u8]>| {
-        a.zip(b).is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
-    };
-    let swapped = matches!((a, b), ([a0, a1, ..], [b0, b1, ..])
-        if a0.eq_ignore_ascii_case(b1) && a1.eq_ignore_ascii_case(b0));
-    a.is_empty() && b.is_empty()
-        || alike(a.get(1..), b.get(1..))
-        || alike(a.get(1..), Some(b))
-        || alike(Some(a), b.get(1..))
-        || swapped && alike(a.get(2..), b.get(2..))
-}
-
 fn check_dynamic_keys(file: &str, entries: &[Entry]) -> Result<(), ConfigError> {
     for entry in entries {
-        let key = entry.key.trim();
+        let key = entry.key.java_trim();
         let reason = match key {
             "version" => "dynamic file shouldn't have version inside".to_owned(),
             _ if is_membership_key(key) => continue,
@@ -749,13 +697,17 @@ fn membership_of(
     multi_address: bool,
 ) -> Result<QuorumConfig, ConfigError> {
     let last = properties::last_of_each(entries);
-    let pairs = last.values().map(|entry| (entry.key.as_str(), entry.value.trim()));
+    let pairs = last.values().map(|entry| (entry.key.as_str(), entry.value.java_trim()));
     QuorumConfig::from_pairs(pairs, multi_address).map_err(|error| {
         let file = file.to_owned();
         let origin = match last.get(error.key.as_str()) {
             Some(entry) => Location::Line { file, line: entry.line },
             None => Location::Whole { file },
         };
+        if error.value.contains('#') {
+            let reason = "an inline comment is part of the value. Put the comment on its own line";
+            return ConfigError::value(&origin, &error.key, &error.value, reason);
+        }
         ConfigError::at(&origin, error)
     })
 }

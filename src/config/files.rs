@@ -3,7 +3,9 @@
 use std::io;
 use std::path::Path;
 
+use super::advice::correction;
 use super::properties::{Entry, to_latin1, without_bom};
+use crate::base::whitespace::JavaTrim;
 
 /// Reads a whole file.
 pub(crate) type Read<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
@@ -36,11 +38,9 @@ pub(super) fn encoding_warnings(
     let whole = whole.map(|problem| format!("File encoding: {file} {problem}. {advice}"));
     let is_utf8 = |text: &str| str::from_utf8(&to_latin1(text)).is_ok_and(|it| !it.is_ascii());
     let misread = entries.iter().filter(move |it| is_utf8(&it.key) || is_utf8(&it.value));
-    whole.into_iter().chain(misread.map(move |Entry { line, key, .. }| {
-        let advice = match key.trim() {
-            "dataDir" | "dataLogDir" => "If the server has data, changing the name would hide it",
-            _ => "Remove it, or write it as \\uXXXX",
-        };
+    whole.into_iter().chain(misread.map(move |Entry { line, key, value, .. }| {
+        let advice =
+            correction(key.java_trim(), value.java_trim(), "Remove it, or write it as \\uXXXX");
         format!(
             "File encoding: {file}:{line} has a non-ASCII character, possibly an invisible one, \
              which is read as Latin-1, as in ZooKeeper. {advice}"

@@ -10,6 +10,7 @@ use super::expand::{UndefinedProperty, expand};
 use super::files::Read;
 use super::jaas::{self, Sections};
 use super::properties;
+use crate::base::whitespace::JavaTrim;
 
 pub(crate) const JAAS_FILE: &str = "java.security.auth.login.config";
 const SECURITY_FILE: &str = "java.security.properties";
@@ -79,7 +80,7 @@ impl Jvm {
             Ok((path, bytes)) => {
                 let entries = properties::parse(&properties::decode(&bytes))
                     .map_err(|why| JvmError::Malformed { path, reason: why.to_string() })?;
-                let pairs = entries.into_iter().map(|e| (e.key, e.value.trim().to_owned()));
+                let pairs = entries.into_iter().map(|e| (e.key, e.value.java_trim().to_owned()));
                 self.security.extend(pairs);
             }
             Err(error @ JvmError::RemoteUrl { .. }) => return Err(error),
@@ -92,7 +93,7 @@ impl Jvm {
     /// `~/.java.login.config`. `None` if there is no JAAS configuration.
     pub(crate) fn read_jaas(&mut self, read: Read<'_>) -> Result<Option<Jaas>, JvmError> {
         let is_allowed = |allowed: &String| allowed.eq_ignore_ascii_case("true");
-        let named = self.system.get(JAAS_FILE).map(|location| location.trim());
+        let named = self.system.get(JAAS_FILE).map(|location| location.java_trim());
         let named = named
             .filter(|_| self.security.get("policy.allowSystemProperty").is_none_or(is_allowed));
         let urls = (1..).map_while(|n| self.security.get(&format!("login.config.url.{n}")));

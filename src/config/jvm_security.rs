@@ -7,6 +7,7 @@ use super::jaas::SaslUsers;
 use super::jvm::Jvm;
 use super::table::Config;
 use super::tls::{TlsFamily, TlsSettings};
+use crate::base::whitespace::JavaTrim;
 
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
@@ -94,7 +95,8 @@ impl Jvm {
             SaslUsers::Passwords(_) => "DIGEST-MD5",
             SaslUsers::Kerberos(_) => "GSSAPI",
         });
-        let mechanism = used.find(|used| disabled.split(',').any(|entry| entry.trim() == *used))?;
+        let mechanism =
+            used.find(|used| disabled.split(',').any(|entry| entry.java_trim() == *used))?;
         let action = format!("Remove the JAAS section that uses {mechanism}, or allow it");
         Some(Unenforceable::new(name, disabled, action))
     }
@@ -109,7 +111,7 @@ impl Jvm {
         // Only the class knows its scheme, so its key and its name are the evidence.
         let replacements = self.system.iter().filter(|(name, class)| {
             name.starts_with("zookeeper.authProvider.")
-                && class.trim() != X509_PROVIDER
+                && class.java_trim() != X509_PROVIDER
                 && format!("{name}{class}").to_ascii_lowercase().contains("x509")
         });
         let replacements =
@@ -138,7 +140,7 @@ impl Jvm {
     ) -> Vec<Unenforceable> {
         let prefix = tls.prefix;
         let mut found = Vec::new();
-        for (name, value) in self.system.iter().filter(|(_, value)| !value.trim().is_empty()) {
+        for (name, value) in self.system.iter().filter(|(_, value)| !value.java_trim().is_empty()) {
             let jsse = name.strip_prefix("jdk.tls.").unwrap_or_default();
             let of_side = jsse.split_once('.').filter(|(side, _)| sides.contains(side));
             let action = match of_side.map_or(jsse, |(_, rest)| rest) {
@@ -161,7 +163,7 @@ impl Jvm {
         for name in ["jdk.tls.disabledAlgorithms", "jdk.certpath.disabledAlgorithms"] {
             let entries = self.security.get(name).into_iter().flat_map(|list| list.split(','));
             let unmet: Vec<&str> = entries
-                .map(str::trim)
+                .map(str::java_trim)
                 .filter(|entry| !is_never_used(entry) && (*entry != "TLSv1.2" || tls.tls12))
                 .collect();
             if !unmet.is_empty() {
@@ -221,13 +223,13 @@ impl Jvm {
 }
 
 fn is_true(value: &str) -> bool {
-    value.trim().eq_ignore_ascii_case("true")
+    value.java_trim().eq_ignore_ascii_case("true")
 }
 
 /// Whether an entry of a `disabledAlgorithms` list is already satisfied.
 fn is_never_used(entry: &str) -> bool {
     let entry = entry.to_ascii_lowercase();
-    match entry.split_whitespace().collect::<Vec<_>>()[..] {
+    match entry.split_ascii_whitespace().collect::<Vec<_>>()[..] {
         [] | ["include", "jdk.disabled.namedcurves"] => true,
         [name, ..] if NEVER_USED.split(' ').any(|never| never == name) => true,
         [name, "keysize", "<", bits] => MIN_KEY_SIZES

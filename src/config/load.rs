@@ -148,8 +148,24 @@ fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft,
         companions.next_dynamic = optional(Path::new(&next_dynamic_file(path)));
         companions.my_id = optional(&draft.data_dir().join("myid")).map(text);
     }
+    errors.extend(draft.data_dirs().into_iter().filter_map(misplaced_data));
     draft.errors.extend(errors);
     (draft, companions)
+}
+
+/// Releases up to 0.5.0 trimmed Unicode whitespace from the name of a directory, which Java keeps.
+/// A server that has its data under the trimmed name must not start without it.
+fn misplaced_data(directory: &Path) -> Option<ConfigError> {
+    let name = directory.to_str()?;
+    let has_data = |name: &str| Path::new(name).join("version-2").is_dir();
+    let trimmed = name.trim();
+    (trimmed != name && has_data(trimmed) && !has_data(name)).then(|| {
+        ConfigError::other(format!(
+            "Data is in another directory: the configuration names {name:?}, as ZooKeeper reads \
+             it, but the data is in {trimmed:?}. Stop the server, move the data to a directory \
+             with an ASCII name, and configure that one"
+        ))
+    })
 }
 
 /// What was read; or else the error is one of those.

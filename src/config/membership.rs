@@ -10,6 +10,7 @@ use std::fmt;
 
 use super::address::{Address, WILDCARD, bracketed, canonical_host, host_and_rest, split_java};
 use super::properties;
+use crate::base::whitespace::{JavaTrim, is_space};
 use crate::wire::election::MAX_CONFIG_TEXT;
 
 #[doc(hidden)]
@@ -53,7 +54,7 @@ pub enum PeerRole {
 impl PeerRole {
     /// Reads a role in any case; the error is Java's.
     pub fn parse(text: &str) -> Result<PeerRole, String> {
-        match text.trim().to_lowercase().as_str() {
+        match text.java_trim().to_lowercase().as_str() {
             "participant" => Ok(PeerRole::Participant),
             "observer" => Ok(PeerRole::Observer),
             _ => Err(format!("Unrecognised peertype: {text}")),
@@ -121,7 +122,7 @@ impl ServerSpec {
     pub fn parse(id: i64, text: &str, multi_address: bool) -> Result<ServerSpec, String> {
         let wrong_form = || format!("{text}{WRONG_FORM}");
         // Written into a file and read again it would be another address. Any of them may be first.
-        let begins_blank = |part: &str| part.starts_with(char::is_whitespace);
+        let begins_blank = |part: &str| part.starts_with(is_space);
         let is_odd = |c: char| c == '\\' || c.is_control();
         if text.contains(is_odd) || text.split('|').any(begins_blank) {
             return Err(format!(

@@ -6,7 +6,10 @@
 //! environment. What deserves a line in the log is handed back as [`Note`]s.
 //! Answers to Java's `QuorumPeerConfig`, `ServerConfig` and the system properties.
 
+use crate::base::whitespace::JavaTrim;
+
 mod address;
+mod advice;
 mod draft;
 mod error;
 mod expand;
@@ -29,8 +32,8 @@ pub mod table;
 mod tls;
 
 pub use address::{Address, WILDCARD};
+pub(crate) use advice::is_slip;
 pub use draft::Draft;
-pub(crate) use draft::is_slip;
 pub use error::{ConfigError, Note, Severity};
 pub use files::CompanionFiles;
 pub(crate) use hostname_case::Hostnames;
@@ -85,7 +88,7 @@ impl Config {
     /// Where the configuration file has a key: `zoo.cfg:7`.
     pub fn place_of(&self, key: &str) -> String {
         let entries = properties::parse(&self.config_text).unwrap_or_default();
-        match entries.iter().rfind(|entry| entry.key.trim() == key) {
+        match entries.iter().rfind(|entry| entry.key.java_trim() == key) {
             Some(entry) => format!("{}:{}", self.config_path, entry.line),
             None => self.config_path.clone(),
         }
@@ -110,7 +113,7 @@ impl Config {
     /// Whether a four-letter word is answered: it is on the whitelist; or it is `srvr`, which the
     /// launch scripts need; or it is `isro`, which read-only clients need, in read-only mode.
     pub fn allows_four_letter_word(&self, word: &str) -> bool {
-        let mut list = self.four_letter_whitelist.split(',').map(str::trim);
+        let mut list = self.four_letter_whitelist.split(',').map(str::java_trim);
         list.any(|entry| entry == word || entry == "*")
             || word == "srvr"
             || (word == "isro" && self.read_only_mode_enabled)

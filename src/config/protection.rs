@@ -3,6 +3,7 @@
 
 use super::error::ConfigError;
 use super::table::Config;
+use crate::base::whitespace::JavaTrim;
 
 /// Schemes that need no more than what is built in.
 const BUILT_IN_SCHEMES: &[&str] = &["digest", "ip", "sasl", "x509"];
@@ -32,7 +33,7 @@ pub fn unsupported(config: &Config) -> Vec<String> {
         .collect();
     if config.enforce_auth_enabled {
         let schemes = config.enforce_auth_schemes.as_deref().unwrap_or_default();
-        for scheme in schemes.split(',').map(str::trim).filter(|scheme| !scheme.is_empty()) {
+        for scheme in schemes.split(',').map(str::java_trim).filter(|scheme| !scheme.is_empty()) {
             if !BUILT_IN_SCHEMES.contains(&scheme) {
                 refusals.push(refusal(
                     &format!("enforce.auth.schemes={schemes}"),

@@ -168,7 +168,7 @@ impl<R: Rule> Rule for Megabytes<R> {
             "g" | "gi" | "gb" | "gib" => 1024,
             _ => return self.0.read(text, place),
         };
-        let megabytes = number.trim_end().parse::<u32>().ok()?.checked_mul(factor)?;
+        let megabytes = number.trim_ascii_end().parse::<u32>().ok()?.checked_mul(factor)?;
         self.0.read(&megabytes.to_string(), place)
     }
 
@@ -213,7 +213,7 @@ impl Rule for Hours {
     fn read(&self, text: &str, _: Place) -> Option<u64> {
         let with_unit = |&(unit, ms)| Some((text.strip_suffix(unit)?, ms));
         let (number, ms) = UNITS.iter().find_map(with_unit).unwrap_or((text, HOUR_MS));
-        let number: i32 = number.trim_end().parse().ok()?;
+        let number: i32 = number.trim_ascii_end().parse().ok()?;
         Some(number.max(0) as u64 * ms)
     }
 

@@ -3,11 +3,12 @@
 
 use super::membership::is_membership_key;
 use super::properties::{self, Malformed};
+use crate::base::whitespace::JavaTrim;
 
 /// Whether the file itself holds members, and is therefore to be kept as `<file>.bak` before
 /// [`point_to_dynamic_file`] takes them out.
 pub fn has_membership(text: &str) -> Result<bool, Malformed> {
-    Ok(properties::parse(text)?.iter().any(|entry| is_membership_key(entry.key.trim())))
+    Ok(properties::parse(text)?.iter().any(|entry| is_membership_key(entry.key.java_trim())))
 }
 
 /// The file without its membership, role and old pointer, and – if the client address moved to
@@ -22,7 +23,7 @@ pub fn point_to_dynamic_file(
     let mut kept = String::with_capacity(text.len() + dynamic_file.len() + 20);
     let mut from = 0;
     for entry in properties::parse(text)? {
-        let key = entry.key.trim();
+        let key = entry.key.java_trim();
         let goes = is_membership_key(key)
             || key.starts_with("dynamicConfigFile")
             || key.starts_with("peerType")

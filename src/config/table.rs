@@ -19,6 +19,7 @@ use super::rule::{
     FLAG, FilePath, Hours, Maybe, Megabytes, NOT_FALSE, NOT_NO, OneOf, Optional, Or, PORT, Place,
     Real, RoleName, Rule, Strict, Text, Whole, YES,
 };
+use crate::base::whitespace::JavaTrim;
 
 /// One setting of the table.
 pub struct Setting {
@@ -155,7 +156,7 @@ impl Config {
             Some(option) => self.metrics_options.get(option),
             None => self.properties.get(&place.property(name)),
         };
-        text.map(|text| text.trim())
+        text.map(|text| text.java_trim())
     }
 
     fn store(&mut self, place: Place, name: &str, text: &str) {

@@ -843,3 +843,42 @@ fn no_text_makes_the_reader_panic() {
         let _ = point_to_dynamic_file(&text, "/f", true);
     }
 }
+
+#[test]
+fn advice_about_a_data_directory_says_where_the_data_is() {
+    for value in ["/d # snapshots", "/d\t#x", "/d#数据", "'/d'", "/数据"] {
+        let config = read(&format!("dataDir={value}")).unwrap();
+        let place = format!("is in the directory '{}', and", config.data_dir.display());
+        assert!(has_note(&config, &place) && has_note(&config, "move the data"), "{value}");
+    }
+    for key in ["datalogDir", "zookeeper.dataLogDir"] {
+        let config = read(&format!("dataDir=/d\n{key}=/l")).unwrap();
+        assert!(has_note(&config, "'ironkeeper setting dataLogDir'"), "{:?}", config.notes);
+    }
+    assert!(!has_note(&read("dataDir=/disk#2").unwrap(), "comment"));
+}
+
+#[test]
+fn lines_from_guides_are_named_with_their_mistake() {
+    for (line, expected) in [
+        ("zookeeper.extendedTypesEnabled=true", "(/c/zoo.cfg:2). Write extendedTypesEnabled"),
+        ("zookeeper.jute.maxbuffer=9", "(/c/zoo.cfg:2). Set -Djute.maxbuffer in"),
+        ("Server.1=a:1:2", "Server.1 at /c/zoo.cfg:2. Did you mean server.1?"),
+        ("server12=a:1:2", "Did you mean server.12?"),
+        ("4lw.commands.whitelist=* # all", "Inline comment is part of the value: /c/zoo.cfg:2"),
+    ] {
+        let config = read(&format!("dataDir=/d\n{line}")).unwrap();
+        assert!(has_note(&config, expected), "{line}: {:?}", config.notes);
+    }
+    for comment in [" # first rack", " #主节点"] {
+        let text = error(&format!("dataDir=/d\nserver.1=a:1:2{comment}"));
+        assert!(text.starts_with("/c/zoo.cfg:2: server.1=") && text.contains("inline comment"));
+    }
+}
+
+/// The last byte of 张 in UTF-8 is a no-break space in Latin-1.
+#[test]
+fn only_what_java_trims_is_trimmed() {
+    let config = read("dataDir=/张 \x01").unwrap();
+    assert_eq!(config.data_dir.to_str(), Some("/\u{e5}\u{bc}\u{a0}"));
+}

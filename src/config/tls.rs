@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use super::error::ConfigError;
 use super::properties;
 use super::table::Config;
+use crate::base::whitespace::JavaTrim;
 
 const METRICS: &str = "metricsProvider.";
 
@@ -178,7 +179,7 @@ impl Reader<'_> {
         let name = format!("{}{key}", self.prefix);
         let option = name.strip_prefix(METRICS).and_then(|it| self.config.metrics_options.get(it));
         let property = || self.config.property(&format!("zookeeper.{name}"));
-        let value = option.map(String::as_str).or_else(property)?.trim();
+        let value = option.map(String::as_str).or_else(property)?.java_trim();
         (!value.is_empty()).then_some(value)
     }
 
@@ -230,7 +231,7 @@ impl Reader<'_> {
             return Ok((true, true));
         };
         let has = |version: &str| {
-            let mut names = value.split(',').map(str::trim);
+            let mut names = value.split(',').map(str::java_trim);
             names.any(|name| name.eq_ignore_ascii_case(version) || name == "TLS")
         };
         match (has("TLSv1.2"), has("TLSv1.3")) {
@@ -326,7 +327,8 @@ impl Config {
     /// The plaintext port of the Prometheus endpoint. With HTTPS it has no default.
     pub(crate) fn metrics_plaintext_port(&self) -> Option<u16> {
         let (entries, _) = properties::parse_lines(&self.config_text);
-        let is_set = entries.iter().any(|entry| entry.key.trim() == "metricsProvider.httpPort");
+        let is_set =
+            entries.iter().any(|entry| entry.key.java_trim() == "metricsProvider.httpPort");
         let is_open = self.has_prometheus() && (is_set || self.metrics_https_port() == -1);
         is_open.then_some(self.metrics_http_port)
     }

@@ -410,7 +410,16 @@ impl Connection {
                 ),
             );
         }
-        request.timeout = round.server.negotiate_timeout(request.timeout);
+        let requested_ms = request.timeout;
+        request.timeout = round.server.negotiate_timeout(requested_ms);
+        if request.timeout < requested_ms {
+            log::info!(
+                "Session timeout shortened: client {} requested {requested_ms} ms, but \
+                 maxSessionTimeout is {} ms",
+                self.peer,
+                request.timeout
+            );
+        }
         self.timeout_ms = request.timeout;
         self.phase = Phase::Connecting { knows_read_only: request.read_only.is_some() };
         self.requested_session = request.session_id;

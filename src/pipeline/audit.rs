@@ -8,6 +8,7 @@ use super::origin::ReplyTo;
 use super::prep::asked::{self, AuditedChange};
 use crate::auth::AuthSchemes;
 use crate::base::text;
+use crate::base::whitespace::JavaTrim;
 use crate::tree::Applied;
 use crate::wire::{CreateMode, code};
 
@@ -98,7 +99,7 @@ pub fn answered(auth: &AuthSchemes, to: &ReplyTo, applied: Option<&Applied<'_>>)
     // A malformed request has already been reported in the server log.
     let Ok(changes) = asked::changes(to.op, body) else { return };
     let names = to.caller.ids.iter().map(|id| auth.user_name(id));
-    let users: Vec<&str> = names.filter(|name| !name.trim().is_empty()).collect();
+    let users: Vec<&str> = names.filter(|name| !name.java_trim().is_empty()).collect();
     let users = users.join(",");
     let ip = to.caller.to_string();
     let base =

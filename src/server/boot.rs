@@ -16,6 +16,7 @@ use crate::auth::kerberos::login;
 use crate::auth::sasl::Method;
 use crate::auth::{AuthConfig, AuthSchemes, SaslServer, X509Provider};
 use crate::base::sys;
+use crate::base::whitespace::JavaTrim;
 use crate::config::{self, Address, Config, ConfigError, SaslUsers, Severity, TlsFamily, load};
 use crate::pipeline::audit::Audit;
 use crate::pipeline::history::{CommittedLog, CommittedTxn};
@@ -356,7 +357,7 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
     }
     for (name, class) in &config.properties {
         if name.starts_with("zookeeper.authProvider.")
-            && let Err(why) = registry.register_class(class.trim(), &settings)
+            && let Err(why) = registry.register_class(class.java_trim(), &settings)
         {
             log::warn!("{why} ({name})");
         }

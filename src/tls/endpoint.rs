@@ -30,6 +30,7 @@ use super::verifier::Verifier;
 use super::{identity, key_limit};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
+use crate::base::whitespace::JavaTrim;
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -251,7 +252,7 @@ fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
             suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
         };
         let setting = format!("{}ciphersuites={wanted}", settings.prefix);
-        let wanted: Vec<&str> = wanted.split(',').map(str::trim).collect();
+        let wanted: Vec<&str> = wanted.split(',').map(str::java_trim).collect();
         let known: Vec<String> = provider.cipher_suites.iter().map(java_name).collect();
         let unsupported: Vec<&str> =
             wanted.iter().copied().filter(|name| !known.iter().any(|k| k == name)).collect();

@@ -3,6 +3,7 @@
 use super::der::{Der, OCTET_STRING, SEQUENCE};
 use super::password;
 use crate::auth::base64;
+use crate::base::whitespace::JavaTrim;
 
 /// The DER contents of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +29,7 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
     // Concatenated files may each begin with a byte order mark, or lack their last newline.
     let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace('\r', "\n");
     let text = text.replace("----------", "-----\n-----").replace("-----END ", "\n-----END ");
-    let (mut lines, mut blocks) = (text.lines().map(str::trim), Vec::new());
+    let (mut lines, mut blocks) = (text.lines().map(str::java_trim), Vec::new());
     while let Some(line) = lines.next() {
         let Some((before, marker)) = line.split_once(BEGIN) else { continue };
         let Some(label) = marker.strip_suffix("-----") else { continue };

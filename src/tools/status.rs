@@ -10,6 +10,7 @@ use super::four_letter_word::ask;
 use super::processes::{self, Process};
 use super::{data_dirs, environment};
 use crate::admin::{Json, NOT_SERVING, forwarders};
+use crate::base::whitespace::JavaTrim;
 use crate::cli::program::report_as_json;
 use crate::cli::{err, out};
 use crate::client::security::Security;
@@ -159,8 +160,8 @@ fn own_client_port(id: i64, text: &str) -> Option<ClientPort> {
     let line = entries.iter().rfind(|entry| entry.key == format!("server.{id}"))?;
     line.value.split(';').skip(1).zip([false, true]).find_map(|(address, is_tls)| {
         let (host, port) = address.rsplit_once(':').unwrap_or(("localhost", address));
-        let host = host.trim().trim_matches(['[', ']']).to_owned();
-        Some(ClientPort { host, port: port.trim().parse().ok()?, is_tls })
+        let host = host.java_trim().trim_matches(['[', ']']).to_owned();
+        Some(ClientPort { host, port: port.java_trim().parse().ok()?, is_tls })
     })
 }
 

@@ -10,6 +10,7 @@ use crate::admin::http::{Body, Request, Response};
 use crate::admin::json::Json;
 use crate::admin::protection;
 use crate::admin::words::NOT_SERVING;
+use crate::base::whitespace::JavaTrim;
 use crate::net::Serving;
 use crate::pipeline::audit::OperatorAction;
 use crate::wire::Id;
@@ -78,7 +79,7 @@ impl<S> Call<'_, '_, '_, S> {
             return;
         }
         let names = self.ids.iter().map(|id| self.context.auth.user_name(id));
-        let user = names.filter(|name| !name.trim().is_empty()).collect::<Vec<_>>().join(",");
+        let user = names.filter(|name| !name.java_trim().is_empty()).collect::<Vec<_>>().join(",");
         let ip = self.request.peer.to_string();
         let action = OperatorAction {
             user: &user,

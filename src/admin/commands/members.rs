@@ -14,6 +14,7 @@ use crate::admin::http::Response;
 use crate::admin::json::Json;
 use crate::admin::{Status, full_version, health, masking};
 use crate::base::sys;
+use crate::base::whitespace::JavaTrim;
 use crate::config::membership::is_membership_key;
 use crate::config::{Config, properties};
 use crate::storage::disk;
@@ -105,7 +106,8 @@ fn settings(call: &mut Call<'_, '_, '_>) -> Response {
 /// system properties too.
 fn file_settings(config: &Config) -> BTreeMap<String, String> {
     let (entries, _) = properties::parse_lines(&config.config_text);
-    let pairs = entries.iter().map(|it| (it.key.trim().to_owned(), it.value.trim().to_owned()));
+    let pairs =
+        entries.iter().map(|it| (it.key.java_trim().to_owned(), it.value.java_trim().to_owned()));
     let mut settings: BTreeMap<_, _> = pairs.collect();
     settings.retain(|key, value| {
         let is_membership =

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use crate::auth::pattern::{Pattern, PatternError};
+use crate::base::whitespace::{JavaTrim, is_space};
 
 /// The mapping from principals to user names.
 #[derive(Debug, Default)]
@@ -100,7 +101,7 @@ impl Names {
     /// `kerberos.removeHostFromPrincipal` and `kerberos.removeRealmFromPrincipal`.
     pub fn new(rules: &str, default_realm: String, removed: [bool; 2]) -> Result<Self, String> {
         let [host, realm] = removed;
-        let rules = rules.trim();
+        let rules = rules.java_trim();
         let rules = if rules.is_empty() { Ok(vec![Rule::Default]) } else { read_rules(rules) };
         Ok(Self { rules: rules?, default_realm, keeps_host: !host, keeps_realm: !realm })
     }
@@ -180,7 +181,7 @@ fn read_rules(text: &str) -> Result<Vec<Rule>, String> {
         format!("Invalid rule: {rule:?}; expected DEFAULT or RULE:[n:format](pattern)s/from/to/g")
     };
     let mut rules = Vec::new();
-    let mut rest = text.trim_start();
+    let mut rest = text.trim_start_matches(is_space);
     while !rest.is_empty() {
         let (rule, after) = match rest.strip_prefix("DEFAULT") {
             Some(after) => (Rule::Default, after),
@@ -190,7 +191,7 @@ fn read_rules(text: &str) -> Result<Vec<Rule>, String> {
             }
         };
         rules.push(rule);
-        rest = after.trim_start();
+        rest = after.trim_start_matches(is_space);
     }
     Ok(rules)
 }

@@ -1,5 +1,6 @@
 //! Tab completion of commands, options and znode paths. Pure. Java: `JLineZNodeCompleter`.
 
+use crate::base::whitespace::is_space;
 use crate::cli::{commands, words};
 
 /// A replacement for the end of a line.
@@ -69,7 +70,7 @@ fn with_opening_quote(path: &str, quote: Option<char>) -> String {
 /// The quote for a path that contains whitespace.
 fn quote_for(path: &str) -> Option<char> {
     let quote = if path.contains('"') { '\'' } else { '"' };
-    path.contains(char::is_whitespace).then_some(quote)
+    path.contains(is_space).then_some(quote)
 }
 
 /// Returns the common prefix of the names that start with `word`, and those names if there are

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use crate::base::whitespace::JavaTrim;
 use crate::cli::{commands, words};
 
 const FILE: &str = ".zkCli_history";
@@ -47,7 +48,7 @@ impl History {
         {
             // A single write keeps the lines of concurrent shells apart. A failure is not fatal.
             let _ = open_private(file)
-                .and_then(|mut file| file.write_all(format!("{}\n", line.trim()).as_bytes()));
+                .and_then(|mut file| file.write_all(format!("{}\n", line.java_trim()).as_bytes()));
         }
     }
 }

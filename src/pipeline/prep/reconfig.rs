@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::{AROUND_TXN, Failure, Step};
+use crate::base::whitespace::JavaTrim;
 use crate::config::{Address, Hostnames, QuorumConfig, ServerSpec};
 use crate::tree::CONFIG_NODE;
 use crate::wire::proto::ReconfigRequest;
@@ -140,7 +141,7 @@ fn join(
     line: &str,
     multi_address: bool,
 ) -> Result<i64, ErrorCode> {
-    let parts: Vec<&str> = line.split('=').map(str::trim).filter(|p| !p.is_empty()).collect();
+    let parts: Vec<&str> = line.split('=').map(str::java_trim).filter(|p| !p.is_empty()).collect();
     let [key, spec] = parts[..] else {
         return Err(bad_arguments("Wrong format of server string"));
     };
@@ -180,7 +181,7 @@ fn unmistakable_addresses(server: &ServerSpec) -> Vec<Address> {
 }
 
 fn items(list: Option<&str>) -> impl Iterator<Item = &str> {
-    list.unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty())
+    list.unwrap_or_default().split(',').map(str::java_trim).filter(|item| !item.is_empty())
 }
 
 /// Java fails on the number, not on the argument: −5.

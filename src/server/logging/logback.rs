@@ -8,6 +8,7 @@ use log::LevelFilter;
 use super::destination::{Destination, Limits};
 use super::variables::{self, Lookup, UNDEFINED};
 use super::xml::Element;
+use crate::base::whitespace::JavaTrim;
 
 /// The logger whose configuration applies to all of the server's messages.
 const SERVER_LOGGER: &str = "org.apache.zookeeper.server";
@@ -58,7 +59,7 @@ pub(super) fn interpret(mut root: Element, lookup: Lookup<'_>, has_audit: bool) 
 
 /// Parses a level of logback or log4j.
 pub(super) fn parse_level(word: &str) -> Option<LevelFilter> {
-    match word.trim().to_ascii_uppercase().as_str() {
+    match word.java_trim().to_ascii_uppercase().as_str() {
         "FATAL" => Some(LevelFilter::Error),
         "ALL" => Some(LevelFilter::Trace),
         word => word.parse().ok(),
@@ -318,7 +319,7 @@ fn class(element: &Element) -> &str {
 fn parse_size(text: &str) -> Option<u64> {
     let (number, unit) =
         text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit = unit.trim().to_ascii_lowercase();
+    let unit = unit.java_trim().to_ascii_lowercase();
     let power = ["", "kb", "mb", "gb"].iter().position(|it| *it == unit.trim_end_matches('s'))?;
     number.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
 }

@@ -11,6 +11,7 @@ use super::destination::{Destination, Limits};
 use super::logback::{self, Appender, Logback};
 use super::xml;
 use crate::admin::host::host_facts;
+use crate::base::whitespace::JavaTrim;
 use crate::config::{Config, jvm, load};
 
 const AUDIT_FILE: &str = "zookeeper_audit.log";
@@ -186,7 +187,7 @@ impl Plan {
 
 /// Interprets a level and a destination, such as `INFO,CONSOLE` or `WARN,ROLLINGFILE`.
 fn from_root_logger(text: &str, config: Option<&Config>) -> Logback {
-    let mut words = text.split(',').map(str::trim);
+    let mut words = text.split(',').map(str::java_trim);
     let level = words.next().and_then(logback::parse_level).unwrap_or(LevelFilter::Info);
     let to_file = words.any(|word| word.ends_with("FILE"));
     let file = config.filter(|_| to_file).and_then(|config| {

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::base::whitespace::{JavaTrim, is_space};
 use crate::config::properties::{latin1, without_bom};
 
 /// Bounds the recursion of the parser, and of all code that walks the tree.
@@ -26,7 +27,7 @@ impl Element {
 
     pub fn attribute(&self, name: &str) -> Option<&str> {
         let found = self.attributes.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.trim())
+        found.map(|(_, value)| value.java_trim())
     }
 
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
@@ -115,7 +116,7 @@ impl<'a> Parser<'a> {
     }
 
     fn expect(&mut self, prefix: &'static str) -> Result<(), Malformed> {
-        self.take_while(char::is_whitespace);
+        self.take_while(is_space);
         self.eat(prefix).then_some(()).ok_or(self.error(Problem::Expected(prefix)))
     }
 
@@ -136,7 +137,7 @@ impl<'a> Parser<'a> {
 
     fn skip_outside_root(&mut self) -> Result<(), Malformed> {
         loop {
-            self.take_while(char::is_whitespace);
+            self.take_while(is_space);
             if self.eat("<!DOCTYPE") {
                 self.take_while(|c| !['[', '>'].contains(&c));
                 if self.eat("[") {
@@ -157,7 +158,7 @@ impl<'a> Parser<'a> {
         let (line, name) = (self.line, self.name()?.to_owned());
         let mut element = Element { name, line, ..Element::default() };
         loop {
-            self.take_while(char::is_whitespace);
+            self.take_while(is_space);
             if self.eat("/>") {
                 return Ok(element);
             } else if self.eat(">") {
@@ -170,7 +171,7 @@ impl<'a> Parser<'a> {
     fn attribute(&mut self) -> Result<(String, String), Malformed> {
         let name = self.name()?.to_owned();
         self.expect("=")?;
-        self.take_while(char::is_whitespace);
+        self.take_while(is_space);
         let quote = ["\"", "'"].into_iter().find(|quote| self.eat(quote));
         let value = self.take_until(quote.ok_or(self.error(Problem::Expected("\" or '")))?)?;
         Ok((name, unescape(value).ok_or(self.error(Problem::InvalidEntity))?))
@@ -193,7 +194,7 @@ impl<'a> Parser<'a> {
             return Err(self.error(Problem::Unclosed(element.name)));
         }
         self.expect(">")?;
-        element.text = element.text.trim().to_owned();
+        element.text = element.text.java_trim().to_owned();
         Ok(element)
     }
 }

@@ -1,6 +1,7 @@
 //! The part of `check` that lists each listening port with who can use it.
 
 use crate::admin::protection::{self, Protection, REQUIRE_IDENTITY};
+use crate::base::whitespace::JavaTrim;
 use crate::config::{Address, ClientAuth, Config, PeerRole, TlsFamily, WILDCARD};
 use crate::tree::DataTree;
 use crate::wire::perms;
@@ -90,7 +91,8 @@ fn client_access(config: &Config, is_tls: bool) -> String {
         _ => None,
     };
     let login = schemes.map_or(String::new(), |schemes| {
-        let is_open = schemes.split(',').any(|scheme| ["digest", "ip"].contains(&scheme.trim()));
+        let is_open =
+            schemes.split(',').any(|scheme| ["digest", "ip"].contains(&scheme.java_trim()));
         let caveat = if is_open { " (digest and ip accept everyone)" } else { "" };
         format!(", after authenticating with {schemes}{caveat},")
     });

@@ -213,7 +213,7 @@ fn systemd_service(script: &Path) -> Option<Service> {
         }
     };
     let value = |key| text.lines().rev().find_map(|line| line.strip_prefix(key));
-    let program = value("ExecStart=")?.split_whitespace().next()?;
+    let program = value("ExecStart=")?.split_ascii_whitespace().next()?;
     let user = value("User=").unwrap_or("root").trim().to_owned();
     (fs::canonicalize(program).ok()? == script).then_some(Service::Systemd { unit, file, user })
 }

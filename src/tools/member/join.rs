@@ -15,6 +15,7 @@ use super::survey::{Needs, POLL_INTERVAL, State, Survey, Surveyed, parse_id};
 use super::template::Template;
 use super::{change, ids, reconfig, secrets};
 use crate::admin::{self, Json};
+use crate::base::whitespace::JavaTrim;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::config::{
     Address, Config, Hostnames, PeerAddress, PeerRole, QuorumConfig, ServerSpec, TlsFamily,
@@ -130,7 +131,7 @@ pub(in crate::tools) fn overrides(
     arguments: &Arguments,
 ) -> std::result::Result<Vec<(String, String)>, UsageError> {
     let setting = |operand: &String| match operand.split_once('=') {
-        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.trim().to_owned())),
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.java_trim().to_owned())),
         _ => Err(UsageError::UnexpectedOperand(operand.clone())),
     };
     let file = arguments.value("settings").as_deref().map(read_settings).transpose()?;
@@ -143,7 +144,7 @@ pub(in crate::tools) fn overrides(
 fn read_settings(path: &str) -> std::result::Result<Vec<(String, String)>, UsageError> {
     let (_, entries) =
         settings_file(path).map_err(|error| UsageError::invalid("--settings", path, error))?;
-    Ok(entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned())).collect())
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value.java_trim().to_owned())).collect())
 }
 
 fn parse_running(arguments: &Arguments) -> std::result::Result<Option<ServerSpec>, UsageError> {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::refusal::HostRefusal;
 use crate::admin::{Json, masking};
+use crate::base::whitespace::JavaTrim;
 use crate::config::membership::is_membership_key;
 use crate::config::{Address, PeerAddress, PeerRole, Place, QuorumConfig, ServerSpec};
 use crate::config::{WILDCARD, jvm, table};
@@ -115,7 +116,7 @@ impl Template {
         let entries = self.settings.iter().chain(&self.properties);
         let files = entries.filter(|(key, _)| FILE_KEYS.iter().any(|end| key.ends_with(end)));
         let path = |(key, value): (&String, &String)| {
-            let value = value.trim().trim_start_matches('=');
+            let value = value.java_trim().trim_start_matches('=');
             let path = value.strip_prefix("file:").unwrap_or(value);
             // The configuration parser reports a path that needs expansion.
             (!path.is_empty() && !path.contains("${")).then(|| (key.clone(), path.into()))

@@ -62,7 +62,7 @@ impl DropIn<'_> {
     fn commands(&self, scripts: &[PathBuf]) -> Option<String> {
         let Self { unit, directory, .. } = *self;
         let start = *unit.file.list("ExecStart").first().filter(|_| !unit.overrides_our_start)?;
-        let mut words = start.split_whitespace().map(|it| Path::new(unit_file::bare(it)));
+        let mut words = start.split_ascii_whitespace().map(|it| Path::new(unit_file::bare(it)));
         let program = words.find(|it| !it.ends_with("env"))?;
         let command = start_command(directory);
         // The replaced commands would not fit a type that the unit is given later.
@@ -122,7 +122,7 @@ impl DropIn<'_> {
 
     /// Without such a script, the server would run as root.
     fn script_changes_user(&self, start: &str) -> bool {
-        let mut words = start.split_whitespace().map(|it| Path::new(unit_file::bare(it)));
+        let mut words = start.split_ascii_whitespace().map(|it| Path::new(unit_file::bare(it)));
         self.java.account.uid != 0
             && (["", "0", "root"].contains(&self.unit.get("User")) || start.starts_with(['+', '!']))
             && !words.any(|word| USER_SWITCHES.iter().any(|it| word.ends_with(it)))
@@ -162,7 +162,7 @@ fn is_inline_script(command: &str) -> bool {
     let is_assignment = |word: &str| word.contains('=') && !word.starts_with('-');
     command.contains([';', '|', '`'])
         || command.contains("&&")
-        || command.split_whitespace().any(is_assignment)
+        || command.split_ascii_whitespace().any(is_assignment)
 }
 
 /// systemd restarts only a main process that it knows. An init script's unit has none.
@@ -182,8 +182,9 @@ pub fn forced_restarts(file: &UnitFile) -> String {
 }
 
 fn restarts_java_after_sigterm(file: &UnitFile) -> bool {
-    let has_143 =
-        |name| file.list(name).iter().flat_map(|it| it.split_whitespace()).any(|it| it == "143");
+    let has_143 = |name| {
+        file.list(name).iter().flat_map(|it| it.split_ascii_whitespace()).any(|it| it == "143")
+    };
     let by_policy = match file.last("Restart") {
         Some("on-failure") => !has_143("SuccessExitStatus"),
         policy => policy == Some("always"),

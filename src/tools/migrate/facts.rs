@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use super::error::{Context, Refusal, Result};
 use super::release::CREATE2;
+use crate::base::whitespace::JavaTrim;
 use crate::config::jvm::JAAS_FILE;
 use crate::config::jvm::file_url_path;
 use crate::storage::disk;
@@ -64,7 +65,7 @@ pub fn confirm(java: &Server, assumes_unchanged: bool) -> Result<()> {
     let refusal = || wrong_data(java).or_else(|| changed().map(Refusal::Changed));
     let is_plugin = |(name, class): &(&String, &String)| {
         name.starts_with("zookeeper.authProvider.")
-            && !class.trim().starts_with("org.apache.zookeeper.")
+            && !class.java_trim().starts_with("org.apache.zookeeper.")
     };
     let plugin = java.setup.config.properties.iter().find(is_plugin);
     let refusal = java.account.act(refusal).at(java.setup.config_file())?;

@@ -14,6 +14,7 @@ use super::status::{self, Status};
 use super::systemd::{self, Membership};
 use super::{debian, forwarder, saved, summary};
 use crate::base::sys;
+use crate::base::whitespace::is_space;
 use crate::cli::out;
 use crate::config::jvm::Properties;
 use crate::config::load::FLAG_VARIABLES;
@@ -146,11 +147,10 @@ impl Plan {
     fn add_missing_options(&mut self, trial: &Path) -> Result<()> {
         let variables = self.predict(trial)?.variables;
         let flags = FLAG_VARIABLES.iter().filter_map(|name| variables.get(*name));
-        let flags = Vec::from_iter(flags.flat_map(|it| it.split_whitespace()));
+        let flags = Vec::from_iter(flags.flat_map(|it| it.split_ascii_whitespace()));
         let files =
             self.java.process.arguments.iter().filter(|it| facts::option_file(it).is_some());
-        let files =
-            files.filter(|it| !flags.contains(&it.as_str()) && !it.contains(char::is_whitespace));
+        let files = files.filter(|it| !flags.contains(&it.as_str()) && !it.contains(is_space));
         self.launcher.flags.extend(files.cloned());
         let present = self.predict(trial)?.properties();
         self.fixed = self.java.setup.properties();

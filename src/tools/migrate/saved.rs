@@ -99,7 +99,7 @@ pub fn redundant(directory: &Path, server: &Server) -> Result<Properties> {
     let (file, mut variables) = (path(directory), setup.variables.clone());
     let is_other = |flag: &&str| flag.strip_prefix('@').is_none_or(|it| Path::new(it) != file);
     if let Some(flags) = variables.get_mut("SERVER_JVMFLAGS") {
-        *flags = Vec::from_iter(flags.split_whitespace().filter(is_other)).join(" ");
+        *flags = Vec::from_iter(flags.split_ascii_whitespace().filter(is_other)).join(" ");
     }
     let read =
         || Setup::of_ironkeeper(&process.arguments[2..], variables, setup.working_dir.clone());

@@ -42,7 +42,7 @@ pub fn replace_calls(command: &str, replacement: impl Fn(&str, &str) -> Option<S
     let mut rest = command;
     while let Some((word, following)) = rest.split_once([' ', '\t']) {
         let path = bare(word);
-        let argument = following.split_whitespace().next().unwrap_or_default();
+        let argument = following.split_ascii_whitespace().next().unwrap_or_default();
         match replacement(path, argument.trim_matches(['"', '\'', ';'])) {
             // The replacement has several words, so the quotes around the path alone must go.
             Some(new) => {

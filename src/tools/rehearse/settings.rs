@@ -1,6 +1,7 @@
 //! The configuration of a rehearsal's observer.
 
 use crate::admin::Json;
+use crate::base::whitespace::JavaTrim;
 use crate::cli::program::Arguments;
 use crate::config::properties;
 use crate::tools::member::join;
@@ -93,7 +94,8 @@ pub(super) fn set(template: &mut Template, key: &str, value: impl ToString) {
 
 fn from_text(text: &str) -> Template {
     let (entries, _) = properties::parse_lines(text);
-    let settings = entries.into_iter().map(|it| (it.key, it.value.trim().to_owned())).collect();
+    let settings =
+        entries.into_iter().map(|it| (it.key, it.value.java_trim().to_owned())).collect();
     Template { settings, ..Template::default() }
 }
 

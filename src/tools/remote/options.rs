@@ -5,6 +5,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::base::duration::parse_seconds;
+use crate::base::whitespace::JavaTrim;
 use crate::cli::program::{Arguments, Opt, UsageError};
 use crate::config::Address;
 use crate::wire::path;
@@ -57,7 +58,7 @@ fn split_chroot(text: &str) -> (&str, &str) {
     let is_address =
         |rest: &str| rest.split(['/', ',']).next().is_some_and(|name| name.contains(':'));
     let start = text.match_indices('/').find(|(at, _)| !is_address(&text[at + 1..]));
-    start.map_or((text, "/"), |(at, _)| text.trim_end().split_at(at))
+    start.map_or((text, "/"), |(at, _)| text.trim_ascii_end().split_at(at))
 }
 
 /// The only operand, as by [`full_path`].
@@ -115,7 +116,7 @@ fn list<T>(
         };
         UsageError::invalid(origin, item, reason)
     };
-    text.split(',').map(|item| parse(item.trim()).ok_or_else(|| invalid(item))).collect()
+    text.split(',').map(|item| parse(item.java_trim()).ok_or_else(|| invalid(item))).collect()
 }
 
 fn address(text: &str, default_port: u16) -> Option<Address> {

@@ -10,6 +10,7 @@ use super::error::{Error, Result};
 use super::key_pair::KeyPair;
 use super::options::{self, ADMIN_PORT, CLIENT_PORT, COMMAND_PATH, Url};
 use crate::admin::Json;
+use crate::base::whitespace::JavaTrim;
 use crate::cli::program::Arguments;
 use crate::client::security::Security;
 use crate::config::{Address, Config, ServerSpec, TlsFamily, load};
@@ -179,7 +180,9 @@ fn client_properties(arguments: &Arguments, defaults: &[(String, String)]) -> Re
     if let Some(file) = arguments.value("client-configuration") {
         let (_, entries) = settings_file(&file)
             .map_err(|error| Error::usage(format!("cannot read {file}: {error}")))?;
-        all.extend(entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned())));
+        all.extend(
+            entries.into_iter().map(|entry| (entry.key, entry.value.java_trim().to_owned())),
+        );
     }
     for (option, setting) in STORES {
         if let Some(file) = arguments.value(option) {
