@@ -35,6 +35,10 @@ pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "bench",
     summary: "measure servers or a disk under load",
     forms: &["MODE [OPTIONS]"],
+    examples: &[
+        "ironkeeper bench disk --dir /var/lib/zookeeper --rounds 500",
+        "ironkeeper bench mix --server zk1:2181,zk2:2181 -m read:90,set:10 -w 60 -t 30",
+    ],
     description: DESCRIPTION,
     options: options::OPTIONS,
     run: execute,
@@ -44,7 +48,8 @@ pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
 const DESCRIPTION: &str = "\
 Generates load on IronKeeper or Java servers, and reports throughput and latency
 (p50, p99 and p99.9 in microseconds). The load can saturate a server, so do not
-run it against an ensemble in production.
+run it against an ensemble in production. For that reason, it ignores
+IRONKEEPER_SERVER.
 
 Modes:
   mix        throughput and latency of the operations in --mix, pipelined over
@@ -81,10 +86,6 @@ Znodes created, where ROOT is --root:
 These znodes and any missing ancestors are persistent, open to everyone
 (world:anyone), and not deleted after the run. To delete them:
   ironkeeper cli -server HOST:PORT deleteall /bench
-
-Examples:
-  ironkeeper bench disk --dir /var/lib/zookeeper --rounds 500
-  ironkeeper bench mix -s zk1:2181,zk2:2181 -m read:90,set:10 -w 60 -t 30
 
 Failed operations count towards throughput, so check that 'errors' is 0. A Java
 server can need a minute of --warmup. Many sessions need a high maxClientCnxns on

@@ -55,12 +55,13 @@ pub struct Options {
 
 #[rustfmt::skip]
 pub const OPTIONS: &[Opt] = &[
-    Opt::value("s", "servers", "HOST:PORT,...", "servers to measure (default: 127.0.0.1:2181)"),
+    Opt::value("", "server", "HOST:PORT,...", "servers to measure (default: 127.0.0.1:2181)"),
+    Opt::value("s", "servers", "HOST:PORT,...", "the same as --server"),
     Opt::value("", "tls", "KEY,TRUST",
         "connect over TLS, without hostname verification; PEM files with the client's key and \
          certificate, and with the trusted CAs"),
     Opt::value("", "beside", "HOST:PORT,...",
-        "reconnect: plaintext addresses for the reading clients (default: --servers)"),
+        "reconnect: plaintext addresses for the reading clients (default: --server)"),
     Opt::value("c", "connections", "N", "connections, spread over the servers (default: 16)"),
     Opt::value("o", "outstanding", "N", "requests in flight per connection (default: 16)"),
     Opt::value("m", "mix", "OP:PERCENT,...",
@@ -91,7 +92,12 @@ pub const OPTIONS: &[Opt] = &[
 impl Options {
     pub fn new(arguments: &Arguments) -> Result<Self, UsageError> {
         let get = Values(arguments);
-        let targets = get.or("servers", "127.0.0.1:2181", servers)?;
+        let option = match (arguments.has("server"), arguments.has("servers")) {
+            (true, true) => return Err(UsageError::RepeatedOption("--server".into())),
+            (true, false) => "server",
+            (false, _) => "servers",
+        };
+        let targets = get.or(option, "127.0.0.1:2181", servers)?;
         Ok(Self {
             servers: targets.clone(),
             tls: get.optional("tls", tls_client)?,
@@ -210,6 +216,7 @@ mod tests {
         assert_eq!((o.connections, o.outstanding, o.ops, o.json), (16, 16, None, false));
         let o = parsed("-s 127.0.0.1:1,127.0.0.1:2 -m set -p 4,5 -n 7 -t 0.5 --json").unwrap();
         assert_eq!(o.servers.len(), 2);
+        assert_eq!(parsed("--server 127.0.0.1:1,127.0.0.1:2").unwrap().servers, o.servers);
         assert_eq!((o.pids, o.ops, o.json), (vec![4, 5], Some(7), true));
         assert_eq!(o.duration, Duration::from_millis(500));
     }

@@ -48,6 +48,7 @@ pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "cli",
     summary: "run the client shell",
     forms: &["[-server HOST:PORT] [COMMAND...]"],
+    examples: &["ironkeeper cli -server zoo1:2181 ls /"],
     description: startup::DESCRIPTION,
     options: startup::OPTIONS,
     grammar: Grammar::Shell,

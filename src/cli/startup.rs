@@ -6,7 +6,9 @@ pub const DESCRIPTION: &str = "\
 Runs one shell command, or starts the interactive shell. Enter 'help' there to
 list the commands. Options must precede the command. As in Apache's zkCli.sh,
 they may have one dash (-server), and unknown options are ignored. System
-properties for TLS and SASL are read from CLIENT_JVMFLAGS and JVMFLAGS.";
+properties for TLS and SASL are read from CLIENT_JVMFLAGS and JVMFLAGS.
+--server and --client-configuration default to the environment variables
+IRONKEEPER_SERVER and IRONKEEPER_CLIENT_CONFIGURATION.";
 
 pub const OPTIONS: &[Opt] = &[
     Opt::value("", "server", "HOST:PORT,...[/CHROOT]", "connect string (default: localhost:2181)"),

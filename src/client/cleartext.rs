@@ -1,16 +1,16 @@
 //! Warns when a secret crosses the network unencrypted. Only the program's commands do so: the
 //! library prints nothing.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::transport::stream::Stream;
 
 static OUTPUT: OnceLock<fn(&str)> = OnceLock::new();
-static REPORTED: Mutex<BTreeSet<Secret>> = Mutex::new(BTreeSet::new());
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) enum Secret {
     Password,
     Settings,
@@ -22,17 +22,20 @@ pub(crate) fn warn_with(output: fn(&str)) {
     OUTPUT.get_or_init(|| output);
 }
 
-/// Warns, once for each kind of secret, if the stream leads to another host without TLS.
+/// Warns, once in a process, if the stream leads to another host without TLS.
 pub(crate) fn check(stream: &Stream, secret: Secret) {
     let (Some(output), Ok(peer)) = (OUTPUT.get(), stream.peer_socket_address()) else { return };
     let is_exposed = stream.certificates().is_empty() && !is_this_host(peer);
-    if is_exposed && REPORTED.lock().unwrap_or_else(PoisonError::into_inner).insert(secret) {
+    if is_exposed && !HAS_WARNED.swap(true, Ordering::Relaxed) {
         let action = match secret {
             Secret::Password => "sending a password to",
             Secret::Settings => "requesting settings, which may include passwords, from",
             Secret::Znodes => "requesting znode data and ACLs from",
         };
-        output(&format!("Warning: {action} {peer} in cleartext. Use TLS on untrusted networks"));
+        output(&format!(
+            "Warning: {action} {peer} in cleartext, like all other data on this connection. Use \
+             TLS on untrusted networks"
+        ));
     }
 }
 

@@ -31,6 +31,7 @@ const BACKUP: Subcommand = Subcommand {
     name: "backup",
     summary: "take an incremental backup of a running server",
     forms: &["DIR"],
+    examples: &["ironkeeper backup /backups/zookeeper --user super --keep 7d"],
     description: "\
 Saves a snapshot in DIR, and on later runs the transactions since the previous one.
 Verifies them by replaying them, and prints the restore points that DIR holds.
@@ -52,6 +53,7 @@ const RESTORE: Subcommand = Subcommand {
     name: "restore",
     summary: "restore all data, or a subtree, to a point in time",
     forms: &["DIR", "DIR [--to-time TIME | --to-zxid ZXID] [--path PATH]"],
+    examples: &["ironkeeper restore /backups/zookeeper --path /app --to-time '5m ago' --dry-run"],
     description: "\
 Restores from DIR, which is a backup, a data directory or a snapshot file. The
 default restore point is the latest one.

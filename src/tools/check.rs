@@ -53,6 +53,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "check",
     summary: "check whether a server would start",
     forms: &["[-Dname=value...] [CONFIG]"],
+    examples: &["ironkeeper check conf/zoo.cfg"],
     description: "\
 Checks the configuration, TLS files, permissions, data and ports, and lists who
 can use each port. Changes nothing, and is safe while an IronKeeper or Java server

@@ -9,7 +9,8 @@ use super::{
 };
 use crate::admin::Json;
 use crate::cli::program::{
-    self, Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, Subcommand, UsageError,
+    self, Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, OPERATOR_TOPIC, Subcommand,
+    UsageError,
 };
 use crate::cli::{self, err, out, out_part};
 use crate::config::{self, COMMIT, VERSION_NUMBER, ZOOKEEPER_RELEASE};
@@ -66,6 +67,7 @@ const SERVER: Subcommand = Subcommand {
         "[-Dname=value...] CONFIG",
         "[-Dname=value...] PORT DATADIR [TICKTIME [MAXCLIENTCNXNS]]",
     ],
+    examples: &["ironkeeper server conf/zoo.cfg"],
     description: "\
 Runs a server in the foreground. The second form runs a standalone server
 without a configuration file. System properties are also read from
@@ -81,6 +83,7 @@ const STATUS: Subcommand = Subcommand {
     name: "status",
     summary: "show whether a server is serving",
     forms: &["[-Dname=value...] [CONFIG]", "--server HOST:PORT"],
+    examples: &["ironkeeper status --server zoo1:2181"],
     description: "\
 Queries the server that CONFIG describes and prints its mode, like Apache's
 'zkServer.sh status'. If the server is not serving, the reason goes to standard
@@ -102,6 +105,7 @@ client port instead.",
 const CONFIG_REFERENCE: Subcommand = Subcommand {
     name: "config-reference",
     summary: "print the reference of all settings",
+    examples: &["ironkeeper config-reference | less"],
     description: "Prints the reference of all settings as Markdown.",
     grammar: Grammar::Jvm,
     run: |arguments| {
@@ -115,6 +119,7 @@ const CONFIG_REFERENCE: Subcommand = Subcommand {
 const VERSION: Subcommand = Subcommand {
     name: "version",
     summary: "print the version",
+    examples: &["ironkeeper version --json"],
     description: "\
 Prints the compatible ZooKeeper release, the IronKeeper version and commit, and
 whether this build supports TLS.",
@@ -145,7 +150,10 @@ const HELP: Subcommand = Subcommand {
     name: "help",
     summary: "list the commands, or describe one",
     forms: &["[COMMAND]"],
-    description: "Lists the commands, or prints the help of COMMAND.",
+    examples: &["ironkeeper help member join"],
+    description: "\
+Lists the commands, or prints the help of COMMAND. 'ironkeeper help options' lists
+the options that all operator commands share.",
     run: help,
     ..Subcommand::DEFAULT
 };
@@ -223,6 +231,7 @@ fn find(words: &[String]) -> Result<(&'static Subcommand, &[String]), UsageError
 fn help(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     match arguments.operands.as_slice() {
         [] => out!("{}", overview()),
+        [topic] if topic == OPERATOR_TOPIC => out_part!("{}", Subcommand::operator_help()),
         words => match find(words) {
             Ok((command, _)) => out_part!("{}", command.help()),
             Err(error) => out_part!("{}", family(&words[0]).ok_or(error)?),
@@ -251,4 +260,23 @@ fn overview() -> String {
     }
     text + "\nOptions:\n  --help, -h    print this help; after a command, print that command's help\
             \n  --version     print the version"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_examples_that_parse() {
+        for command in all() {
+            assert!(!command.examples.is_empty(), "{}", command.name);
+            for example in command.examples {
+                let (_, line) =
+                    example.split_once(&format!("ironkeeper {}", command.name)).unwrap();
+                let words = line.split_whitespace().take_while(|it| !["|", "<", ">"].contains(it));
+                let parsed = command.parse(&Vec::from_iter(words.map(String::from)));
+                assert!(parsed.is_ok(), "{example}: {parsed:?}");
+            }
+        }
+    }
 }

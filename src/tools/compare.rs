@@ -15,6 +15,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "snapshot-compare",
     summary: "compare two snapshots",
     forms: &["-l FILE -r FILE OPTIONS"],
+    examples: &["ironkeeper snapshot-compare -l snapshot.1a2b -r snapshot.3c4d -b 1000 -n 10"],
     description: "\
 Compares two snapshots level by level, and lists the subtrees whose data size or
 znode count differs by more than a threshold. -l, -r, -b and -n are required.",

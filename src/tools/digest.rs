@@ -15,6 +15,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "digest",
     summary: "hash a password for a digest ACL",
     forms: &["USER[:PASSWORD]..."],
+    examples: &["ironkeeper digest super"],
     description: "\
 Prints USER:HASH for use in a digest ACL or as the value of
 DigestAuthenticationProvider.superDigest. A password that is omitted is read from

@@ -174,10 +174,27 @@ pub(super) fn server_arguments(arguments: &Arguments) -> Result<Vec<String>, Usa
     arguments.refuse_ignored_address()?;
     let mut all = arguments.for_server()?;
     if load::words(&all).rest.is_empty() {
-        let installed = Environment::installed().map_err(|it| UsageError::Other(it.to_string()))?;
-        all.push(installed.ok_or(UsageError::Missing("CONFIG"))?.config.display().to_string());
+        all.push(installed_config()?);
     }
     Ok(all)
+}
+
+/// The default of the operand CONFIG.
+pub(super) fn installed_config() -> Result<String, UsageError> {
+    let installed = Environment::installed().map_err(|it| UsageError::Other(it.to_string()))?;
+    Ok(installed.ok_or(UsageError::Missing("CONFIG"))?.config.display().to_string())
+}
+
+/// For a command that changes data, and whose last operand, at `index`, is CONFIG. If that is
+/// omitted, adds the installed configuration, and says which it is.
+pub(super) fn with_config_at(arguments: &Arguments, index: usize) -> Result<Arguments, UsageError> {
+    let mut arguments = arguments.with_config_at(index)?;
+    if arguments.operands.len() == index {
+        let file = installed_config()?;
+        err!("Using config: {file}");
+        arguments.operands.push(file);
+    }
+    Ok(arguments)
 }
 
 /// Loads the configuration for a command whose arguments are those of `ironkeeper server`.

@@ -24,6 +24,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "4lw",
     summary: "send a four-letter word to a server",
     forms: &["HOST PORT WORD [true]", "--server HOST:PORT WORD [true]"],
+    examples: &["ironkeeper 4lw zoo1 2181 srvr"],
     description: "\
 Sends a four-letter word, such as srvr or mntr, and prints the response. The
 server must allow it in 4lw.commands.whitelist. With 'true', connects over TLS,

@@ -25,6 +25,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "history",
     summary: "list what happened to a znode or a session",
     forms: &["[PATH] [OPTIONS]"],
+    examples: &["ironkeeper history /app --recursive --since '1h ago' --user super"],
     description: "\
 Lists the logged changes of PATH, or all of them, with their time and session, and
 says what the record covers. Reads the running members, with the permissions of

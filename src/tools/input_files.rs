@@ -12,6 +12,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "read-file",
     summary: "print a password or settings file as it is read",
     forms: &["password|settings FILE"],
+    examples: &["ironkeeper read-file settings conf/zoo.cfg"],
     description: "\
 Validates FILE, and prints its content without what editors add, such as a byte
 order mark. The container image reads its secrets with this command.",

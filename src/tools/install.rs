@@ -18,9 +18,10 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "install",
     summary: "install the program, scripts and manual",
     forms: &["[--adopt JAVA_DIR] DIRECTORY"],
+    examples: &["ironkeeper install /opt/zookeeper"],
     description: "\
 Installs the program, launch scripts, sample configuration, systemd unit, manual,
-man page and bash completion in DIRECTORY, which is created if necessary. An
+man page and shell completions in DIRECTORY, which is created if necessary. An
 existing conf/zoo.cfg is kept. The other files are replaced, which is safe while
 a server is running.",
     options: &[Opt::value(
@@ -142,6 +143,8 @@ pub(super) fn install(directory: &Path) -> io::Result<()> {
     write_text(&directory.join("share/man/man1/ironkeeper.1"), &reference::man_page())?;
     let completion = directory.join("share/bash-completion/completions/ironkeeper");
     write_text(&completion, &reference::bash_completion())?;
+    let completion = directory.join("share/zsh/vendor-completions/_ironkeeper");
+    write_text(&completion, &reference::zsh_completion())?;
     let config = directory.join(CONFIG.0);
     // It may be a link into a data directory that is not mounted.
     if !is_adopted && config.symlink_metadata().is_err() {

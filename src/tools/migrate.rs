@@ -49,6 +49,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "migrate",
     summary: "replace the Java server on this host, or roll back",
     forms: &["[OPTIONS]"],
+    examples: &["ironkeeper migrate --dry-run"],
     description: "\
 Finds the running Java server, installs IronKeeper beside it, and restarts the
 service with the same user, configuration, system properties and data. Java's

@@ -30,6 +30,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "purge",
     summary: "delete old snapshots and transaction logs",
     forms: &["LOGDIR [SNAPDIR] -n COUNT"],
+    examples: &["ironkeeper purge /var/lib/zookeeper -n 3"],
     description: "\
 Keeps the newest COUNT snapshots and the transaction logs that they need, and
 deletes the older ones. LOGDIR is dataLogDir. SNAPDIR is dataDir, and defaults to

@@ -26,11 +26,13 @@ use crate::tree::Values;
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "recover",
     summary: "accept data loss so that a server serves again",
-    forms: &["[--dry-run] CONFIG", "[--dry-run] -Dname=value... CONFIG"],
+    forms: &["[--dry-run] [CONFIG]", "[--dry-run] -Dname=value... [CONFIG]"],
+    examples: &["ironkeeper recover --dry-run"],
     description: "\
 Accepts the loss of every write that this server lacks, so that it serves again.
 Stop the server first. In an ensemble, run this on one server only, and only if
-the data of the other members is permanently lost. Corrupt files are set aside.",
+the data of the other members is permanently lost. Corrupt files are set aside.
+CONFIG defaults to the installed configuration.",
     options: &[CONFIG, Opt::flag("", "dry-run", "show what this server holds, and change nothing")],
     grammar: Grammar::Properties,
     run: execute,
@@ -85,7 +87,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
-    let arguments = arguments.with_config_at(0)?;
+    let arguments = environment::with_config_at(arguments, 0)?;
     let config = environment::load(&arguments.jvm_options_and(arguments.exactly(["CONFIG"])?));
     let config = config.valid().and_then(config::refuse_unsupported);
     Ok(match config.map(|config| recover(&config, arguments.has("dry-run"))) {

@@ -1,7 +1,7 @@
-//! `ironkeeper man` and `ironkeeper completion`: the man page and the bash completion, generated
+//! `ironkeeper man` and `ironkeeper completion`: the man page and the shell completions, generated
 //! from the command table.
 
-mod bash;
+mod completion;
 mod man;
 
 use std::process::ExitCode;
@@ -14,19 +14,21 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
         name: "man",
         summary: "print the man page",
-        description: "\
-Prints the man page in roff format. To read it:
-  ironkeeper man | man -l -",
+        examples: &["ironkeeper man | man -l -"],
+        description: "Prints the man page in roff format.",
         run: print_man_page,
         ..Subcommand::DEFAULT
     },
     Subcommand {
         name: "completion",
-        summary: "print the completion script for bash",
-        forms: &["bash"],
+        summary: "print the completion script for a shell",
+        forms: &["bash|zsh"],
+        examples: &["ironkeeper completion zsh > ~/.zfunc/_ironkeeper"],
         description: "\
-Prints a script that completes commands and options in bash. To load it:
-  source <(ironkeeper completion bash)",
+Prints a script that completes commands and options. To load it into the running
+shell, which for zsh must have run compinit:
+  source <(ironkeeper completion bash)
+  source <(ironkeeper completion zsh)",
         run: print_completion,
         ..Subcommand::DEFAULT
     },
@@ -39,7 +41,12 @@ pub(super) fn man_page() -> String {
 
 /// The completion script for bash.
 pub(super) fn bash_completion() -> String {
-    bash::script(&all_commands())
+    completion::script(completion::BASH, &all_commands())
+}
+
+/// The completion script for zsh.
+pub(super) fn zsh_completion() -> String {
+    completion::script(completion::ZSH, &all_commands())
 }
 
 fn print_man_page(arguments: &Arguments) -> Result<ExitCode, UsageError> {
@@ -50,10 +57,11 @@ fn print_man_page(arguments: &Arguments) -> Result<ExitCode, UsageError> {
 
 fn print_completion(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let [shell] = arguments.exactly(["SHELL"])?;
-    if shell != "bash" {
-        return Err(UsageError::invalid("SHELL", shell, "expected bash"));
+    match shell.as_str() {
+        "bash" => out_part!("{}", bash_completion()),
+        "zsh" => out_part!("{}", zsh_completion()),
+        _ => return Err(UsageError::invalid("SHELL", shell, "expected bash or zsh")),
     }
-    out_part!("{}", bash_completion());
     Ok(ExitCode::SUCCESS)
 }
 

@@ -28,6 +28,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "rehearse",
     summary: "follow an ensemble with a temporary observer",
     forms: &["[OPTIONS] [KEY=VALUE...]"],
+    examples: &["ironkeeper rehearse --server zoo1:2181 --duration 10m"],
     description: "\
 Runs an observer in TMPDIR that syncs with a Java or IronKeeper ensemble and
 follows its traffic. Reports whether its digest equals the leader's, and its peak

@@ -16,6 +16,7 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
         name: "session list",
         summary: "list the sessions of an ensemble",
         forms: &["[OPTIONS]"],
+        examples: &["ironkeeper session list --server zoo1:2181"],
         description: "\
 Lists every session with its timeout, server, client address and number of
 ephemeral znodes. Identities are shown to a caller who may close sessions. If a
@@ -27,6 +28,7 @@ member does not respond, the list may be incomplete and the exit code is 6.",
         name: "session close",
         summary: "close a session and delete its ephemeral znodes",
         forms: &["ID [OPTIONS]"],
+        examples: &["ironkeeper session close 0x100000a2b3c0001 --user super"],
         description: "\
 Ends a session as if it had expired, and deletes its ephemeral znodes. The client
 learns of it only when it reconnects, and may use its locks until then. ID is

@@ -16,12 +16,13 @@ use crate::storage::{Layout, RealDisk, set_aside};
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "set-aside",
     summary: "list or delete set-aside files",
-    forms: &["list|remove CONFIG", "list|remove -Dname=value... CONFIG"],
+    forms: &["list|remove [CONFIG]", "list|remove -Dname=value... [CONFIG]"],
+    examples: &["ironkeeper set-aside list"],
     description: "\
 Lists or deletes the set-aside folders, truncated files and quarantined files in
 dataDir and dataLogDir. 'list' prints the size in bytes and the path of each.
 'remove' deletes them permanently. The server never reads them, so it may be
-running.",
+running. CONFIG defaults to the installed configuration.",
     options: &[CONFIG],
     grammar: Grammar::Properties,
     run: execute,
@@ -34,7 +35,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
-    let arguments = arguments.with_config_at(1)?;
+    let arguments = environment::with_config_at(arguments, 1)?;
     let [action, _] = arguments.exactly(["'list' or 'remove'", "CONFIG"])?;
     let action = match action.as_str() {
         "list" => list,

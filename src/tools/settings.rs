@@ -1,21 +1,23 @@
 //! `ironkeeper setting CONFIG KEY...`: prints settings as the server reads them, so that the launch
 //! scripts need no parser of their own.
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use super::{environment, print};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, CONFIG, Grammar, JSON, Subcommand, UsageError};
-use crate::config::table;
+use crate::config::{is_slip, table};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "setting",
     summary: "print settings as the server reads them",
-    forms: &["[-Dname=value...] CONFIG KEY..."],
+    forms: &["[-Dname=value...] [CONFIG] KEY..."],
+    examples: &["ironkeeper setting dataDir clientPort"],
     description: "\
 Prints the effective value of each KEY on its own line. The line is empty if the
 setting has no value. Errors in the configuration are not reported: use
-'ironkeeper check' for that.",
+'ironkeeper check' for that. CONFIG defaults to the installed configuration.",
     grammar: Grammar::Jvm,
     options: &[CONFIG, JSON],
     run: execute,
@@ -30,10 +32,12 @@ pub fn run(arguments: &[String]) -> ExitCode {
 /// Ignores configuration errors: the scripts must still be able to stop a running server.
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     arguments.refuse_ignored_address()?;
-    let arguments = arguments.with_config_at(0)?;
+    let mut arguments = arguments.with_config_at(0)?;
+    if !arguments.has(CONFIG.long) && arguments.operands.first().is_some_and(|it| is_key(it)) {
+        arguments.operands.insert(0, environment::installed_config()?);
+    }
     let (file, keys) = match arguments.operands.len() {
-        0 => return Err(UsageError::Missing("CONFIG")),
-        1 => return Err(UsageError::Missing("KEY")),
+        0 | 1 => return Err(UsageError::Missing("KEY")),
         _ => arguments.operands.split_at(1),
     };
     let row = |key: &String| {
@@ -47,4 +51,9 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
         return Ok(print(|out| writeln!(out, "{values}")));
     }
     Ok(print(|out| rows.iter().try_for_each(|row| writeln!(out, "{}", (row.show)(&config)))))
+}
+
+/// Whether the first operand is a setting, possibly misspelled, and not the configuration.
+fn is_key(operand: &str) -> bool {
+    table::all().any(|row| is_slip(operand, row.name)) && !Path::new(operand).is_file()
 }

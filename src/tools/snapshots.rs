@@ -22,6 +22,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "snapshot",
     summary: "print the contents of a snapshot",
     forms: &["[-d|-json] FILE"],
+    examples: &["ironkeeper snapshot -d version-2/snapshot.1a2b"],
     description: "\
 Prints the znodes and sessions in a snapshot file, which may be compressed.",
     options: &[
@@ -37,6 +38,7 @@ pub(super) const SUMMARY_SUBCOMMAND: Subcommand = Subcommand {
     name: "snapshot-summary",
     summary: "print subtree sizes from a snapshot",
     forms: &["FILE ZNODE DEPTH"],
+    examples: &["ironkeeper snapshot-summary version-2/snapshot.1a2b / 2"],
     description: "\
 Prints the number of descendants and the total data size of ZNODE, and of each
 znode below it that has children, down to DEPTH levels. Use / for the whole tree,

@@ -19,6 +19,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "txnlog",
     summary: "print, repair or truncate a transaction log",
     forms: &["[OPTIONS] FILE...", "-r [-v] [-y] FILE", "-c -z ZXID FILE"],
+    examples: &["ironkeeper txnlog version-2/log.1a2c"],
     description: "\
 Prints the transactions in each transaction log, or writes a repaired or
 truncated copy next to it. FILE itself is never modified.",

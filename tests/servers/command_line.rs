@@ -13,6 +13,7 @@ use std::{fs, io};
 use ironkeeper::client::Client;
 use ironkeeper::client::conn::{Connection, Hello, greet};
 
+use crate::harness::wait_until;
 use crate::process::free_port;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ironkeeper");
@@ -48,8 +49,13 @@ impl Sandbox {
     }
 
     fn run(&self, line: &str) -> Output {
+        self.run_with(&[], line)
+    }
+
+    fn run_with(&self, variables: &[(&str, &str)], line: &str) -> Output {
         let mut command = Command::new(PROGRAM);
         command.args(line.split_whitespace()).current_dir(&self.0).env_clear();
+        command.envs(variables.iter().copied());
         let output = command.stdin(Stdio::null()).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let code = output.status.code().expect(line);
@@ -160,7 +166,8 @@ fn every_command_prints_its_help_and_does_nothing_else() {
     for name in names {
         let help = sandbox.succeed(&format!("help {name}"));
         assert!(help.starts_with(&format!("usage: ironkeeper {name}")), "{help}");
-        assert!(help.contains("-h, --help"), "{help}");
+        assert!(help.contains("-h, --help") && !help.contains("--truststore FILE"), "{help}");
+        assert!(help.find("\nExample").unwrap() < help.find("\nOptions:").unwrap(), "{help}");
         let arguments = match name.as_str() {
             "cli" => format!("-server {address}"),
             "bench" => format!("fill -s {address}"),
@@ -170,6 +177,7 @@ fn every_command_prints_its_help_and_does_nothing_else() {
             assert_eq!(sandbox.succeed(&format!("{name} {arguments} {option}")), help);
         }
     }
+    assert!(sandbox.succeed("help options").contains("--truststore FILE"));
     let four_letter_word = format!("4lw {} srvr -h", address.replace(':', " "));
     for line in ["install dir --help", "server zoo.cfg -h", "purge . -n 3 -h", &four_letter_word] {
         assert!(sandbox.succeed(line).starts_with("usage: "), "{line}");
@@ -316,6 +324,42 @@ fn the_shell_accepts_both_spellings_and_leaves_the_rest_to_its_command() {
     let output = run("-server ADDRESS create /c -h");
     assert!(output.code == 1 && output.err.contains("Unrecognized option: -h"), "{output:?}");
     assert_eq!(server.children("/"), ["a0000000000", "b", "zookeeper"]);
+
+    let unused = UnusedPort::new();
+    let named = format!("cli -server {} -timeout 99000 ls /", server.address);
+    for (variable, line) in [(&server.address, "cli ls /"), (&unused.address(), &named)] {
+        let output = server.sandbox.run_with(&[("IRONKEEPER_SERVER", variable)], line);
+        assert!(output.out.contains("[a0000000000, b, zookeeper]"), "{output:?}");
+    }
+    unused.assert_unused();
+    let log = || fs::read_to_string(server.sandbox.0.join("log")).unwrap();
+    let expected = "requested 99000 ms, but maxSessionTimeout is 60000 ms";
+    wait_until("the log message", || log().contains(expected));
+    assert_eq!(log().matches("Session timeout shortened").count(), 1);
+}
+
+#[test]
+fn commands_find_the_installed_configuration() {
+    let sandbox = Sandbox::with_data("installed");
+    for (line, code, expected) in [
+        ("setting dataDir tickTime", 0, ".\n3000\n"),
+        ("setting tickTme", 2, "unknown setting 'tickTme'"),
+        ("set-aside list", 0, "Using config: "),
+        ("recover --dry-run", 1, "no usable data"),
+    ] {
+        let output = sandbox.run_with(&[("ZOOCFGDIR", sandbox.0.to_str().unwrap())], line);
+        let text = format!("{}{}", output.out, output.err);
+        assert!(output.code == code && text.contains(expected), "{line}: {output:?}");
+    }
+}
+
+#[test]
+fn data_under_a_name_without_its_trailing_unicode_space_is_not_hidden() {
+    let sandbox = Sandbox::new("trailing-space");
+    fs::write(sandbox.0.join("zoo.cfg"), "dataDir=./data\\u3000\n").unwrap();
+    fs::create_dir_all(sandbox.0.join("data/version-2")).unwrap();
+    let output = sandbox.run("recover --dry-run zoo.cfg");
+    assert!(output.code == 2 && output.err.contains("the data is in \"./data\""), "{output:?}");
 }
 
 #[test]

@@ -30,16 +30,22 @@ pub(super) fn translate(
 }
 
 impl Translated {
-    /// A negative number is no option. Java prints the session IDs of some servers that way.
+    /// A negative number is no option: it is a value, or a session ID as Java prints some. All
+    /// operands are taken here, so that they keep their order.
     fn negative_operands(&mut self, known: &[Opt], arguments: &[String]) {
-        let mut is_value = false;
-        for argument in arguments {
-            match !is_value && argument.parse().is_ok_and(i64::is_negative) {
-                true => self.operands.push(argument.clone()),
-                false => self.options.push(argument.clone()),
+        let mut rest = arguments.iter();
+        while let Some(argument) = rest.next() {
+            let is_name = |name: &&str| name.starts_with(|c: char| !c.is_ascii_digit());
+            match argument.strip_prefix('-').filter(is_name) {
+                None => self.operands.push(argument.clone()),
+                Some("-") => self.operands.extend(rest.by_ref().cloned()),
+                Some(name) => {
+                    self.options.push(argument.clone());
+                    if find(known, name.trim_start_matches('-')).is_some_and(Opt::takes_value) {
+                        self.options.extend(rest.next().cloned());
+                    }
+                }
             }
-            let option = argument.strip_prefix("--").and_then(|name| find(known, name));
-            is_value = !is_value && option.is_some_and(|option| option.takes_value());
         }
     }
 

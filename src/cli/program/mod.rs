@@ -3,6 +3,7 @@
 //! in `cli::args`.
 
 mod error;
+mod help;
 mod java;
 mod variables;
 
@@ -17,6 +18,7 @@ use crate::admin::Json;
 use crate::config::load;
 
 pub(crate) use error::UsageError;
+pub(crate) use help::OPERATOR_TOPIC;
 pub(crate) use variables::PASSWORD_VARIABLE;
 
 /// Java's exit code for an invalid command line or configuration.
@@ -65,6 +67,8 @@ pub(crate) struct Subcommand {
     pub summary: &'static str,
     /// The arguments of each form of the command. The list of commands shows the first.
     pub forms: &'static [&'static str],
+    /// Complete command lines.
+    pub examples: &'static [&'static str],
     pub description: &'static str,
     pub options: &'static [Opt],
     pub grammar: Grammar,
@@ -213,6 +217,7 @@ impl Subcommand {
         name: "",
         summary: "",
         forms: &[""],
+        examples: &[],
         description: "",
         options: &[],
         grammar: Grammar::Getopts,
@@ -247,18 +252,16 @@ impl Subcommand {
         let options: Vec<Opt> = self.all_options().collect();
         let java::Translated { options, mut operands, unknown } =
             java::translate(self.grammar, &options, arguments)?;
-        let mut matches = self.parser().parse(options)?;
+        let mut matches = self.parser(self.all_options()).parse(options)?;
         operands.append(&mut matches.free);
-        let variables = match self.grammar {
-            Grammar::Operator => variables::read(|it| matches.opt_present(it), load::variable),
+        let is_known = |name: &str| self.all_options().any(|option| option.long == name);
+        let is_given = |name: &str| is_known(name) && matches.opt_present(name);
+        let mut variables = match self.grammar {
+            Grammar::Operator | Grammar::Shell => variables::read(is_given, load::variable),
             _ => BTreeMap::new(),
         };
+        variables.retain(|name, _| is_known(name));
         Ok(Arguments { matches, variables, unknown, operands })
-    }
-
-    pub fn help(&self) -> String {
-        let variables = if self.grammar == Grammar::Operator { variables::HELP } else { "" };
-        self.parser().usage(&format!("{}\n\n{}{variables}", self.usage(), self.description))
     }
 
     /// Prints a usage error and the command's forms.
@@ -279,7 +282,7 @@ impl Subcommand {
         self.options.iter().chain(shared).copied().chain([HELP])
     }
 
-    fn parser(&self) -> getopts::Options {
+    fn parser(&self, options: impl Iterator<Item = Opt>) -> getopts::Options {
         // Java's parsers accept a repeated option.
         let occur = if matches!(self.grammar, Grammar::Getopts | Grammar::Operator) {
             Occur::Optional
@@ -287,7 +290,7 @@ impl Subcommand {
             Occur::Multi
         };
         let mut parser = getopts::Options::new();
-        for option in self.all_options() {
+        for option in options {
             let has_arg = if option.takes_value() { HasArg::Yes } else { HasArg::No };
             parser.opt(option.short, option.long, option.help, option.value, has_arg, occur);
         }

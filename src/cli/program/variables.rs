@@ -1,12 +1,12 @@
-//! Environment variables that supply the connection options of operator commands. Pure.
+//! Environment variables that supply the connection options of operator commands and of the
+//! shell. Pure.
 
 use std::collections::BTreeMap;
 
 /// It has no option, because other users can see a command line.
 pub(crate) const PASSWORD_VARIABLE: &str = "IRONKEEPER_PASSWORD";
 
-pub(super) const HELP: &str = "
-
+pub(super) const HELP: &str = "\
 Options default to the environment variables IRONKEEPER_SERVER, IRONKEEPER_ADMIN,
 IRONKEEPER_VIA, IRONKEEPER_USER, IRONKEEPER_PASSWORD_FILE, IRONKEEPER_TRUSTSTORE,
 IRONKEEPER_KEYSTORE, IRONKEEPER_KEY and IRONKEEPER_CLIENT_CONFIGURATION.";

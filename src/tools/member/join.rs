@@ -29,6 +29,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member join",
     summary: "add this host to an ensemble",
     forms: &["--server HOST:PORT [OPTIONS] [KEY=VALUE...]"],
+    examples: &["ironkeeper member join --server zoo1:2181 --user super"],
     description: "\
 Configures a server on this host with a member's settings, starts it, waits until
 it has caught up, and adds it to the membership. KEY=VALUE overrides a setting.

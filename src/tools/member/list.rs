@@ -19,6 +19,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member list",
     summary: "list the members and their health",
     forms: &["[OPTIONS]"],
+    examples: &["ironkeeper member list --server zoo1:2181"],
     description: "\
 Lists each member's role, version, zxid, lag and health, and how many more
 failures the ensemble tolerates. Works with Java servers too. The exit code is 6

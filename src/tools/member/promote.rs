@@ -16,6 +16,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member promote",
     summary: "make an observer a voter",
     forms: &["[OPTIONS] ID"],
+    examples: &["ironkeeper member promote 4 --user super"],
     description: "\
 Makes the observer ID a voter, and waits until it serves as one. Refuses unless it
 is serving, and the other serving voters are a quorum of the new membership. Needs

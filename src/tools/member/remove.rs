@@ -16,6 +16,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member remove",
     summary: "remove a server from the ensemble",
     forms: &["[OPTIONS] ID..."],
+    examples: &["ironkeeper member remove 3 --user super --dry-run"],
     description: "\
 Moves leadership and clients away from each server ID, removes them from the
 membership in one step, and makes them exit. Refuses if the remaining voters that

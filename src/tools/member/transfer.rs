@@ -15,6 +15,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "leader transfer",
     summary: "make another server the leader",
     forms: &["[OPTIONS] [ID]"],
+    examples: &["ironkeeper leader transfer 2 --user super"],
     description: "\
 Makes server ID the leader, or else the most up-to-date of the followers with the
 fewest alerts. Clients stay connected. Every voter must be an IronKeeper server

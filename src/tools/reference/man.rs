@@ -27,6 +27,7 @@ fn section(command: &Subcommand) -> String {
         text += &format!("\\fBironkeeper {name}\\fR {}\n.br\n", escape(form));
     }
     text += &paragraphs(command.description);
+    text += &paragraphs(&format!("For example:\n  {}", command.examples.join("\n  ")));
     if command.grammar == Grammar::Operator {
         text += ".PP\nAccepts the OPERATOR OPTIONS.\n";
     }

@@ -9,6 +9,7 @@ pub const SUBCOMMAND: Subcommand = Subcommand {
     name: "du",
     summary: "show the largest subtrees and child lists",
     forms: &["PATH [OPTIONS]"],
+    examples: &["ironkeeper du / --depth 2"],
     description: "\
 Shows the largest subtrees below PATH, with the size of their data, and the longest
 child lists at any depth, with the share of jute.maxbuffer that listing them needs.

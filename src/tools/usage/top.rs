@@ -16,6 +16,7 @@ pub const SUBCOMMAND: Subcommand = Subcommand {
     name: "top",
     summary: "show the clients and paths that cause load",
     forms: &["[OPTIONS]"],
+    examples: &["ironkeeper top --once"],
     description: "\
 Shows the client addresses, sessions and paths with the most requests in the last
 10 seconds, across the ensemble. High rates are estimated from a sample. /a/* stands

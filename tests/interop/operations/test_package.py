@@ -1,4 +1,4 @@
-"""The Debian package, the man page and the bash completion."""
+"""The Debian package, the man page and the shell completions."""
 
 import json
 import os
@@ -23,6 +23,14 @@ touch example.cfg
 printf 'ironkeeper config-r\t\nironkeeper bench --sess\t\nironkeeper check exam\t\n' |
   bash --rcfile rc -i 2> /dev/null
 """
+# Prints the candidates for the last argument, with stubs for the shell's completion system.
+COMPLETE = {
+    "bash": """SCRIPT
+compopt() { :; }; COMP_WORDS=("$0" "$@") COMP_CWORD=$#; _ironkeeper; echo ${COMPREPLY[*]}""",
+    "zsh": """compdef() { :; }; compset() { false; }; compadd() { shift; echo "$@"; }
+SCRIPT
+words=("$0" "$@"); CURRENT=$#words; _ironkeeper""",
+}
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -35,13 +43,13 @@ def program(*arguments):
 def commands():
     """The options of each command, according to --help."""
     rows = re.findall(r"^  (\w[\w-]*(?: [a-z][a-z-]*(?= ))?) ", program("help"), re.MULTILINE)
-    # Here the second word is an operand.
-    rows[rows.index("completion bash")] = "completion"
     options = r"^ {4,8}(?:-\w, )?(--[\w-]+)"
     found = {}
     for name in rows:
         text = program(*name.split(), "--help")
-        found[name] = re.findall(options, text.rpartition("\nOptions:\n")[2], re.MULTILINE)
+        table = text.partition("\nOptions:\n")[2].partition("\n\n")[0] + "\n"
+        table += program("help", "options") if "commands\nshare, run" in text else ""
+        found[name] = set(re.findall(options, table, re.MULTILINE))
     assert "--dir" in found["bench"]
     return found
 
@@ -65,21 +73,19 @@ def test_the_man_page_is_valid_and_complete(commands):
         assert f"\n       {script.name}" in shown.stdout
 
 
-def test_every_command_and_option_is_completed(commands):
-    script = program("completion", "bash")
-    run = (
-        'compopt() { :; }; COMP_WORDS=("$0" "$@") COMP_CWORD=$#; _ironkeeper; echo ${COMPREPLY[*]}'
-    )
+@pytest.mark.parametrize("shell", ["bash", pytest.param("zsh", marks=pytest.mark.long)])
+def test_every_command_and_option_is_completed(commands, shell):
+    script = COMPLETE[shell].replace("SCRIPT", program("completion", shell))
 
     def complete(*words):
-        bash = ["bash", "-c", script + run, "ironkeeper", *words]
-        return subprocess.check_output(bash, text=True).split()
+        command = [shell, "-c", script, "ironkeeper", *words]
+        return subprocess.check_output(command, text=True).split()
 
     for name, options in commands.items():
         *first, last = name.split()
         assert last in complete(*first, "")
         assert complete(*first, last, "--") == sorted(options)
-    assert subprocess.run([zk.binary(), "completion", "zsh"], check=False).returncode == 2
+    assert subprocess.run([zk.binary(), "completion", "fish"], check=False).returncode == 2
 
 
 def test_the_checksums_cover_each_file_and_the_sbom_each_licensed_crate(release):

@@ -97,7 +97,7 @@ def test_secrets_in_cleartext_cause_a_warning(network, lab, route):
     said = run("backup", lab.directory / "backup", *cluster.options(), env=env).stderr
     expected = int(route == "remote")
     assert said.count(f"sending a password to {host.ip}") == expected
-    assert said.count("requesting znode data") == expected
+    assert said.count("in cleartext") == expected
     if not cluster.tls:
         shell = [zk.binary(), "cli", "-server", server.address]
         for lines in ("addauth digest a:b\nls /\n", "ls /\naddauth digest a:b\nls /\n"):

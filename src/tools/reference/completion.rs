@@ -1,13 +1,15 @@
-//! Formats the command table as a completion script for bash. Pure.
+//! Formats the command table as a completion script for a shell. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::spellings;
 use crate::cli::program::Subcommand;
 
-const TEMPLATE: &str = include_str!("completion.bash");
+/// Templates, in which a `case` for each command replaces the line `COMMANDS_HERE`.
+pub(super) const BASH: &str = include_str!("completion.bash");
+pub(super) const ZSH: &str = include_str!("completion.zsh");
 
-/// What may follow a name. The script describes the fields.
+/// What may follow a name. The template for bash describes the fields.
 #[derive(Default)]
 struct Entry {
     options: BTreeSet<String>,
@@ -17,7 +19,7 @@ struct Entry {
     has_files: bool,
 }
 
-pub(super) fn script(commands: &[&Subcommand]) -> String {
+pub(super) fn script(template: &str, commands: &[&Subcommand]) -> String {
     // The keys are the commands, the first words of two-word commands, and "" for the program.
     let mut entries = BTreeMap::<&str, Entry>::new();
     entries.entry("").or_default().options.extend(["--help", "--version"].map(String::from));
@@ -29,7 +31,7 @@ pub(super) fn script(commands: &[&Subcommand]) -> String {
         entries.entry(command.name).or_default().add(command);
     }
     let cases: String = entries.iter().map(|(name, entry)| entry.case(name)).collect();
-    TEMPLATE.replace("    # COMMANDS_HERE\n", &cases)
+    template.replace("    # COMMANDS_HERE\n", &cases)
 }
 
 impl Entry {
@@ -54,8 +56,8 @@ impl Entry {
                 .map(|set| Vec::from_iter(set.iter().map(String::as_str)).join(" "));
         let files = if self.has_files { "yes" } else { "" };
         format!(
-            "    '{name}')\n      options='{options}'\n      values='{values}'\n      \
-             paths='{paths}' words='{words}' files='{files}'\n      ;;\n"
+            "    '{name}')\n      flags='{options}'\n      values='{values}'\n      \
+             paths='{paths}' choices='{words}' files='{files}'\n      ;;\n"
         )
     }
 }
@@ -91,7 +93,7 @@ mod tests {
         ];
         let run = r#"compopt() { printf 'FILES '; }; COMP_WORDS=("$0" "$@") COMP_CWORD=$#
             _ironkeeper; echo "${COMPREPLY[*]}""#;
-        let text = script(&commands.each_ref()) + run;
+        let text = script(BASH, &commands.each_ref()) + run;
         let mut bash = Command::new("bash");
         let output =
             bash.args(["-uc", &text, "ironkeeper"]).args(line.split(' ')).output().unwrap();
