@@ -40,30 +40,50 @@ pub fn list(items: &[String]) -> String {
 
 /// Two lines: `'scheme,'id` and `: cdrwa`.
 pub fn acl(acl: &Acl) -> String {
-    let given = PERMS.iter().filter(|(_, bit)| acl.perms & bit != 0);
-    let letters: String = given.map(|(letter, _)| letter).collect();
-    format!("'{},'{}\n: {letters}\n", acl.id.scheme, acl.id.id)
+    format!("'{},'{}\n: {}\n", acl.id.scheme, acl.id.id, letters(acl))
+}
+
+/// `scheme:id:perms`.
+pub fn acl_entry(acl: &Acl) -> String {
+    format!("{}:{}:{}", acl.id.scheme, acl.id.id, letters(acl))
+}
+
+fn letters(acl: &Acl) -> String {
+    PERMS.iter().filter(|(_, bit)| acl.perms & bit != 0).map(|(letter, _)| letter).collect()
+}
+
+/// The reverse of [`acl_entry`]. Unlike [`parse_acl`], it tolerates no mistake.
+pub fn parse_acl_entry(text: &str) -> Option<Acl> {
+    let (id, letters) = split_entry(text)?;
+    let perms = letters.chars().try_fold(0, |perms, letter| Some(perms | permission(letter)?))?;
+    Some(Acl { perms, id })
+}
+
+fn split_entry(text: &str) -> Option<(Id, &str)> {
+    let (scheme, rest) = text.split_once(':')?;
+    rest.rsplit_once(':').map(|(id, letters)| (Id::new(scheme, id), letters))
+}
+
+fn permission(letter: char) -> Option<i32> {
+    PERMS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit)
 }
 
 /// Reads `scheme:id:perms,…`. Gives what made sense, and complaints about the rest.
 pub fn parse_acl(text: &str) -> (Vec<Acl>, Vec<String>) {
     let (mut acl, mut complaints) = (Vec::new(), Vec::new());
     for entry in text.split(',') {
-        let parts = entry.split_once(':').and_then(|(scheme, rest)| {
-            rest.rsplit_once(':').map(|(id, letters)| (scheme, id, letters))
-        });
-        let Some((scheme, id, letters)) = parts else {
+        let Some((id, letters)) = split_entry(entry) else {
             complaints.push(format!("{entry} does not have the form scheme:id:perm"));
             continue;
         };
         let mut perms = 0;
         for letter in letters.chars() {
-            match PERMS.iter().find(|(known, _)| *known == letter) {
-                Some((_, bit)) => perms |= bit,
+            match permission(letter) {
+                Some(bit) => perms |= bit,
                 None => complaints.push(format!("Unknown perm type: {letter}")),
             }
         }
-        acl.push(Acl { perms, id: Id::new(scheme, id) });
+        acl.push(Acl { perms, id });
     }
     (acl, complaints)
 }

@@ -8,7 +8,7 @@ mod commands;
 mod edit;
 mod ensemble;
 mod events;
-mod format;
+pub(crate) mod format;
 mod nodes;
 pub(crate) mod print;
 pub(crate) mod program;

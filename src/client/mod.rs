@@ -93,11 +93,12 @@ impl Client {
         security: Security,
         servers: &str,
         timeout_ms: i32,
+        on_event: impl Fn(WatchedEvent) + Send + Sync + 'static,
     ) -> Result<Self> {
         let session =
             Session::new(ConnectString::parse(servers)?, Hello::new(timeout_ms), security);
         session.adopt(connection);
-        Self::start(session, Arc::new(|_| {}))
+        Self::start(session, Arc::new(on_event))
     }
 
     fn start(session: Session, on_event: Arc<dyn Fn(WatchedEvent) + Send + Sync>) -> Result<Self> {

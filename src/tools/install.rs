@@ -76,6 +76,7 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docs/monitoring.md"
     "conf/docs/operations.md"
     "conf/docs/recovery.md"
+    "conf/docs/reference/znode-commands.md"
     "conf/docs/security.md"
     "conf/docs/settings.md"
     "conf/docs/troubleshooting.md"

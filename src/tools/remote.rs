@@ -11,9 +11,11 @@ mod ensemble;
 mod error;
 mod key_pair;
 mod ledger;
+mod listing;
 mod local;
 mod options;
 mod output;
+pub(super) mod pipeline;
 mod race;
 mod session;
 mod settings;
@@ -29,10 +31,11 @@ use crate::cli::{err, out, out_part};
 pub(super) use admin::{Admin, Response};
 pub(super) use ensemble::{Member, Remote, USE_VIA};
 pub(super) use error::{Error, Kind, Result};
+pub(super) use listing::Listing;
 pub(super) use local::LocalServer;
 pub(super) use options::{DRY_RUN, full_path, path_operand, server as parse_server};
 pub(super) use output::{
-    Progress, Report, Table, printable, progress, waiting_for, without_controls,
+    Progress, Report, Table, json_line, printable, progress, waiting_for, without_controls,
 };
 pub(super) use session::Session;
 
@@ -49,11 +52,7 @@ pub(super) fn run(
     command: impl FnOnce(&Arguments) -> Result<Report>,
 ) -> std::result::Result<ExitCode, UsageError> {
     let as_json = arguments.has(program::JSON.long);
-    let for_user = |error: Error| match arguments.value("user") {
-        Some(user) => error.for_user(&user),
-        None => error,
-    };
-    match command(arguments).map_err(for_user) {
+    match command(arguments).map_err(|error| for_user(arguments, error)) {
         Ok(Report { text, json, is_healthy }) => {
             let text = match json {
                 _ if !as_json => without_controls(text),
@@ -74,5 +73,31 @@ pub(super) fn run(
                 Ok(kind.exit_code().into())
             }
         },
+    }
+}
+
+/// As [`run`], for a command that may print a [`Listing`] before its report or error.
+pub(super) fn run_listing(
+    arguments: &Arguments,
+    command: impl FnOnce(&Arguments, &mut Listing) -> Result<Report>,
+) -> std::result::Result<ExitCode, UsageError> {
+    let mut listing = Listing::new(arguments.has(program::JSON.long));
+    let result = command(arguments, &mut listing);
+    if !listing.is_in_object() {
+        listing.end(&Json::Null);
+        return run(arguments, |_| result);
+    }
+    let (rest, exit_code) = match result.map_err(|error| for_user(arguments, error)) {
+        Ok(report) => (report.json, 0),
+        Err(error) => (program::error_json(&error, error.kind.exit_code()), error.kind.exit_code()),
+    };
+    listing.end(&rest);
+    Ok(exit_code.into())
+}
+
+fn for_user(arguments: &Arguments, error: Error) -> Error {
+    match arguments.value("user") {
+        Some(user) => error.for_user(&user),
+        None => error,
     }
 }

@@ -17,10 +17,11 @@ use ironkeeper::config::table::{self, FAMILIES, IGNORED};
 const EXTENSIONS: [&str; 8] = [".rs", ".md", ".py", ".sh", ".yml", ".cfg", ".txt", ".java"];
 const FOLDERS: [&str; 4] = ["bin/", "conf/", "src/", "tests/"];
 /// The tests that run the code blocks of the manual. Each names the pages that it covers.
-const MANUAL_TESTS: [&str; 5] = [
+const MANUAL_TESTS: [&str; 6] = [
     "tests/interop/operations/test_configuration_management.py",
     "tests/interop/operations/test_manual.py",
     "tests/interop/operations/test_manual_backup.py",
+    "tests/interop/operations/test_znode_commands.py",
     "tests/docker/test_docker.py",
     "tests/docker/test_kubernetes.py",
 ];

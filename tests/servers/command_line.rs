@@ -340,14 +340,16 @@ fn the_shell_accepts_both_spellings_and_leaves_the_rest_to_its_command() {
 
 #[test]
 fn commands_find_the_installed_configuration() {
-    let sandbox = Sandbox::with_data("installed");
+    let sandbox = Sandbox::new("installed");
+    let directory = sandbox.0.to_str().unwrap();
+    fs::write(sandbox.0.join("zoo.cfg"), format!("dataDir={directory}\ntickTime=7")).unwrap();
     for (line, code, expected) in [
-        ("setting dataDir tickTime", 0, ".\n3000\n"),
+        ("setting tickTime minSessionTimeout", 0, "7\n14\n"),
         ("setting tickTme", 2, "unknown setting 'tickTme'"),
         ("set-aside list", 0, "Using config: "),
         ("recover --dry-run", 1, "no usable data"),
     ] {
-        let output = sandbox.run_with(&[("ZOOCFGDIR", sandbox.0.to_str().unwrap())], line);
+        let output = sandbox.run_with(&[("ZOOCFGDIR", directory)], line);
         let text = format!("{}{}", output.out, output.err);
         assert!(output.code == code && text.contains(expected), "{line}: {output:?}");
     }

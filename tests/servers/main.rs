@@ -34,3 +34,4 @@ mod scripts;
 mod sharing;
 mod shell;
 mod startup;
+mod znodes;

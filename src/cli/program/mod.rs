@@ -55,9 +55,12 @@ const OPERATOR_OPTIONS: &[Opt] = &[
 
 /// Prints the error of a command that was given `--json`.
 pub(crate) fn report_as_json(error: &dyn Display, exit_code: u8) -> ExitCode {
-    let code = i64::from(exit_code).into();
-    out!("{}", Json::object([("error", error.to_string().into()), ("exit_code", code)]));
+    out!("{}", error_json(error, exit_code));
     ExitCode::from(exit_code)
+}
+
+pub(crate) fn error_json(error: &dyn Display, exit_code: u8) -> Json {
+    Json::object([("error", error.to_string().into()), ("exit_code", i64::from(exit_code).into())])
 }
 
 /// A subcommand.

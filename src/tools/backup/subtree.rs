@@ -11,10 +11,10 @@ use super::plan::{Exception, Live, Plan, Policy, Tally, Write};
 use super::source::{Loaded, Source};
 use super::store::load_options;
 use crate::admin::Json;
-use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
-use crate::client::multi::{self, Op, OpResult};
-use crate::client::{self, Client, Reply, Ticket};
-use crate::tools::remote::{self, Kind, Progress, Remote, Report, printable, progress};
+use crate::client::multi::{self, Op};
+use crate::client::{self, Reply, Ticket};
+use crate::tools::remote::pipeline::{self, decode, is_disconnection, multi_failure};
+use crate::tools::remote::{self, Kind, Progress, Remote, Report, Session, printable, progress};
 use crate::tree::{DataTree, EphemeralKind, NodeId, Values, ttl_of};
 use crate::wire::proto::{
     AclResponse, CreateRequest, CreateTtlRequest, GetDataResponse, MultiHeader, PathRequest,
@@ -22,9 +22,6 @@ use crate::wire::proto::{
 };
 use crate::wire::{Acl, CreateMode, ErrorCode, Record, code};
 
-/// The requests in flight, and their bytes. Other clients share the servers' request limit.
-const WINDOW: usize = 256;
-const WINDOW_BYTES: usize = 4 << 20;
 /// The steps by which all sequence counters together may be advanced.
 const MAX_ADVANCE: u64 = 10_000_000;
 /// The size of a multi that advances a counter, and of one of its steps without the two paths.
@@ -69,7 +66,7 @@ pub(super) fn run(remote: &Remote, source: &Source, path: &str, policy: Policy) 
     let mut session = remote.session()?;
     loop {
         attempt += 1;
-        let writer = Writer { client: &session, tree, timeout: remote.timeout() };
+        let writer = Writer { client: &session, tree };
         let (mut plan, mut failures) = (Plan::new(tree, top, policy), Failures::new());
         let zxid = writer.read_live(&mut plan, &mut failures);
         if failures.is_empty() {
@@ -118,10 +115,6 @@ fn check_limit(plan: &Plan<'_>) -> Result<()> {
     })
 }
 
-fn is_disconnection(code: i32) -> bool {
-    [CONNECTION_LOSS, OPERATION_TIMEOUT, ErrorCode::SessionExpired.code()].contains(&code)
-}
-
 fn is_transient(code: i32) -> bool {
     let races = [ErrorCode::NoNode, ErrorCode::NodeExists, ErrorCode::BadVersion];
     is_disconnection(code) || races.iter().any(|race| race.code() == code)
@@ -153,55 +146,23 @@ fn describe(Tally { count, paths }: &Tally) -> String {
 
 /// Sends the requests for the znodes of a source tree.
 struct Writer<'a> {
-    client: &'a Client,
+    client: &'a Session,
     tree: &'a DataTree,
-    timeout: Duration,
 }
 
 impl Writer<'_> {
-    fn wait(&self, ticket: Ticket) -> Reply {
-        let timed_out = || Reply { err: OPERATION_TIMEOUT, ..Reply::default() };
-        ticket.wait_for(self.timeout).unwrap_or_else(timed_out)
-    }
-
-    /// Runs `submit` for each item and `finish` for each result, in order, with a window of
-    /// requests in flight. Stops when `finish` returns `false`.
-    fn pipeline<T: Copy, P>(
-        &self,
-        items: impl Iterator<Item = (NodeId, T)>,
-        submit: impl Fn(NodeId, T) -> (P, usize),
-        mut finish: impl FnMut(NodeId, T, P) -> bool,
-    ) {
-        let (mut items, mut pending, mut bytes) = (items.fuse(), VecDeque::new(), 0);
-        loop {
-            while pending.len() < WINDOW
-                && bytes < WINDOW_BYTES
-                && let Some((id, item)) = items.next()
-            {
-                let (tickets, size) = submit(id, item);
-                pending.push_back((id, item, tickets, size));
-                bytes += size;
-            }
-            let Some((id, item, tickets, size)) = pending.pop_front() else { return };
-            bytes -= size;
-            if !finish(id, item, tickets) {
-                return;
-            }
-        }
-    }
-
     /// Visits the subtree level by level, and reads the znodes whose parent exists. Returns the
     /// ensemble's zxid.
     fn read_live(&self, plan: &mut Plan<'_>, failures: &mut Failures) -> i64 {
         let root = PathRequest { path: "/".into() };
-        let synced = self.wait(self.client.submit(code::SYNC, |out| root.write(out)));
+        let synced = self.client.reply(self.client.submit(code::SYNC, |out| root.write(out)));
         let (mut level, mut absent) = (vec![self.tree.root()], VecDeque::new());
         let (mut count, mut reading) = (0, Progress::start());
         while !level.is_empty() && failures.is_empty() {
             let items = std::mem::take(&mut level).into_iter().map(|id| (id, plan.is_ancestor(id)));
             let items: Vec<_> = items.collect();
-            let submit = |id, is_ancestor| self.submit_reads(id, is_ancestor);
-            self.pipeline(items.into_iter(), submit, |id, _, tickets| {
+            let submit = |(id, is_ancestor)| self.submit_reads(id, is_ancestor);
+            pipeline::run(items.into_iter(), submit, |(id, _), tickets| {
                 match self.finish_reads(tickets) {
                     Ok(live) => level.extend(plan.visit(id, Some(&live))),
                     Err(code) if code == ErrorCode::NoNode.code() => absent.push_back(id),
@@ -231,31 +192,29 @@ impl Writer<'_> {
     }
 
     fn finish_reads(&self, tickets: (Ticket, Option<Ticket>)) -> std::result::Result<Live, i32> {
-        fn decode<R: Record>(reply: Reply) -> std::result::Result<R, i32> {
-            match reply.err {
-                0 => R::from_bytes(&reply.body).map_err(|_| ErrorCode::MarshallingError.code()),
-                code => Err(code),
-            }
-        }
         let (first, Some(second)) = tickets else {
-            return Ok(Live { data: None, acl: Vec::new(), stat: decode(self.wait(tickets.0))? });
+            return Ok(Live {
+                data: None,
+                acl: Vec::new(),
+                stat: decode(&self.client.reply(tickets.0))?,
+            });
         };
-        let GetDataResponse { data, stat } = decode(self.wait(first))?;
-        let AclResponse { acl, .. } = decode(self.wait(second))?;
+        let GetDataResponse { data, stat } = decode(&self.client.reply(first))?;
+        let AclResponse { acl, .. } = decode(&self.client.reply(second))?;
         Ok(Live { data, acl, stat })
     }
 
     fn write(&self, plan: &Plan<'_>, counts: &mut Counts, failures: &mut Failures) {
         let writes = || plan.writes().flat_map(|(id, write)| self.split(id, write));
         let (total, mut done, mut writing) = (writes().count(), 0, Progress::start());
-        let submit = |id, write| self.submit_write(id, write);
+        let submit = |(id, write)| self.submit_write(id, write);
         let mut writes = writes().peekable();
         let must_plan_again =
             |code: &i32| is_disconnection(*code) || *code == ErrorCode::NodeExists.code();
         while writes.peek().is_some() && !failures.keys().any(must_plan_again) {
             let mut created = BTreeSet::new();
             let batch = iter::from_fn(|| writes.next_if(|it| self.joins_batch(&mut created, *it)));
-            self.pipeline(batch, submit, |id, write, ticket| {
+            pipeline::run(batch, submit, |(id, write), ticket| {
                 let code = self.finish_write(id, write, ticket);
                 match code {
                     0 => counts.add(write),
@@ -276,7 +235,7 @@ impl Writer<'_> {
     /// Returns the error code. A caller who may not mark a znode creates it without the mark, and
     /// then repeats the advances that were sent before it existed.
     fn finish_write(&self, id: NodeId, write: Write, ticket: Ticket) -> i32 {
-        let code = error_of(write, &self.wait(ticket));
+        let code = error_of(write, &self.client.reply(ticket));
         let again = match write {
             Write::CreateMarked if code == ErrorCode::NoAuth.code() => {
                 Write::Create { has_data: true }
@@ -284,7 +243,7 @@ impl Writer<'_> {
             Write::Advance(_) if code == ErrorCode::NoNode.code() => write,
             _ => return code,
         };
-        error_of(again, &self.wait(self.submit_write(id, again).0))
+        error_of(again, &self.client.reply(self.submit_write(id, again).0))
     }
 
     /// Children and data wait until their znode's creation has succeeded: a client may have taken
@@ -375,12 +334,10 @@ impl Writer<'_> {
 
 /// A multi reports its error in the result of the operation that has failed.
 fn error_of(write: Write, reply: &Reply) -> i32 {
-    if reply.err != 0 || !matches!(write, Write::Advance(_) | Write::CreateMarked) {
-        return reply.err;
+    match write {
+        Write::Advance(_) | Write::CreateMarked => multi_failure(reply).map_or(0, |(_, code)| code),
+        _ => reply.err,
     }
-    let Ok(results) = multi::read(&reply.body) else { return ErrorCode::MarshallingError.code() };
-    let code = |result| if let OpResult::Error(code) = result { code } else { 0 };
-    results.into_iter().map(code).find(|code| *code != 0).unwrap_or(0)
 }
 
 /// A restore whose writes have all succeeded, or a dry run.

@@ -55,6 +55,18 @@ pub fn without_controls(output: impl Display) -> String {
     escaped
 }
 
+/// JSON on one line, [`without_controls`].
+pub fn json_line(json: &Json) -> String {
+    let member = |(key, value): &(String, Json)| {
+        format!("{}:{}", without_controls(Json::from(key.as_str())), json_line(value))
+    };
+    match json {
+        Json::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(json_line)).join(",")),
+        Json::Object(all) => format!("{{{}}}", Vec::from_iter(all.iter().map(member)).join(",")),
+        scalar => without_controls(scalar),
+    }
+}
+
 /// Aligned columns under a heading. Cells are made [`printable`].
 #[derive(Debug)]
 pub struct Table<const N: usize> {
@@ -127,15 +139,29 @@ pub fn waiting_for<T>(server: impl FnOnce() -> String + Send, wait: impl FnOnce(
 #[derive(Debug)]
 pub struct Progress {
     last: Instant,
+    is_shown: bool,
 }
 
 impl Progress {
     pub fn start() -> Self {
-        Self { last: Instant::now() }
+        Self { last: Instant::now(), is_shown: true }
+    }
+
+    /// Prints nothing unless standard error is a terminal.
+    pub fn on_terminal() -> Self {
+        Self { is_shown: io::stderr().is_terminal(), ..Self::start() }
+    }
+
+    /// As [`Self::on_terminal`], unless the command's output shows its progress there.
+    pub fn beside_output() -> Self {
+        Self {
+            is_shown: io::stderr().is_terminal() && !io::stdout().is_terminal(),
+            ..Self::start()
+        }
     }
 
     pub fn update(&mut self, message: impl Display) {
-        if self.last.elapsed() >= PROGRESS_INTERVAL {
+        if self.is_shown && self.last.elapsed() >= PROGRESS_INTERVAL {
             self.last = Instant::now();
             progress(message);
         }

@@ -9,6 +9,8 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crossbeam_channel::{Receiver, Sender, unbounded};
+
 use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
 use super::ledger::Service;
@@ -19,9 +21,9 @@ use super::waits::Waits;
 use crate::base::backoff::Backoff;
 use crate::client::conn::{Connection, Hello, is_timeout};
 use crate::client::diagnosis::{self, Cause};
-use crate::client::error::CONNECTION_LOSS;
+use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
 use crate::client::security::Security;
-use crate::client::{self, Client, Ticket};
+use crate::client::{self, Client, KeeperState, Reply, Ticket, WatchedEvent};
 use crate::config::{Address, QuorumConfig};
 use crate::wire::{ErrorCode, Put, code};
 
@@ -32,6 +34,8 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_m
 const MIN_TURN: Duration = Duration::from_secs(1);
 const TURN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The events that are kept for a command whose output is blocked.
+const MAX_EVENTS: usize = 100_000;
 
 /// An authenticated session, which is closed when dropped.
 pub struct Session {
@@ -39,6 +43,7 @@ pub struct Session {
     /// The server that has granted it.
     pub(super) server: Address,
     timeout: Duration,
+    events: Receiver<WatchedEvent>,
 }
 
 impl Deref for Session {
@@ -74,11 +79,14 @@ impl Session {
         let list = servers.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
         let security = settings.client_security()?;
         let connection = granted.0.take().expect("only drop takes the connection");
-        let client = Client::adopt(connection, security, &list, timeout.as_millis() as i32)?;
+        let (sender, events) = unbounded();
+        let on_event = move |event| enqueue(&sender, event);
+        let client =
+            Client::adopt(connection, security, &list, timeout.as_millis() as i32, on_event)?;
         if let Some(Digest(digest)) = digest {
             client.add_auth("digest", Some(digest.as_bytes()));
         }
-        let session = Self { client: Some(client), server, timeout };
+        let session = Self { client: Some(client), server, timeout, events };
         session.check_access().map(|()| session)
     }
 
@@ -105,6 +113,21 @@ impl Session {
         reply.map(|reply| reply.err).ok_or_else(silent)
     }
 
+    /// The reply, or [`OPERATION_TIMEOUT`] after `--timeout`.
+    pub fn reply(&self, request: Ticket) -> Reply {
+        let timed_out = || Reply { err: OPERATION_TIMEOUT, ..Reply::default() };
+        request.wait_for(self.timeout).unwrap_or_else(timed_out)
+    }
+
+    /// Waits for each watch event and change of state.
+    pub fn events(&self) -> impl Iterator<Item = WatchedEvent> {
+        self.events.iter()
+    }
+
+    pub fn discard_events(&self) {
+        self.events.try_iter().for_each(drop);
+    }
+
     /// Waits until the server has what the ensemble has committed so far.
     pub fn catch_up(&self, path: &str) -> Result<()> {
         self.wait(self.sync(path)?).map(drop)
@@ -117,6 +140,16 @@ impl Session {
         QuorumConfig::parse(&String::from_utf8_lossy(&data), true)
             .map_err(|error| Error::failed(format!("Invalid /zookeeper/config: {error}")))
     }
+}
+
+/// Events that do not fit are lost as in a disconnection, and are reported as one.
+fn enqueue(events: &Sender<WatchedEvent>, event: WatchedEvent) {
+    // Sending fails only after the session was dropped.
+    let _ = match events.len() {
+        ..MAX_EVENTS => events.send(event),
+        MAX_EVENTS => events.send(WatchedEvent::of(KeeperState::Disconnected)),
+        _ => Ok(()),
+    };
 }
 
 /// A new session, which is closed if it arrives too late to be used.

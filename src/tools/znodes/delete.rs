@@ -1,66 +1,111 @@
 //! `ironkeeper delete`.
 //!
-//! A subtree is listed and its permissions are checked before the first deletion. Only the listed
-//! paths are deleted, at their listed versions, so the command ends even while clients write.
+//! A subtree is walked twice: to check the permissions before the first deletion, and to delete.
+//! A znode is deleted only as it was when the command connected, so the command ends even while
+//! clients write. Three checks ensure that:
+//!
+//! - The walk does not choose a znode whose data has a later zxid.
+//! - Each batch reads its stats again before every attempt. That finds a znode that was deleted and
+//!   created again, also after an attempt whose reply was lost.
+//! - The server rejects the batch if a znode has another version, or a child.
 
-use std::collections::BTreeSet;
+mod selection;
 
-use super::{check, open};
+use std::collections::{BTreeMap, HashMap};
+use std::mem;
+
+use super::tree_client::{Absent, BATCH_OPERATIONS, Commit, Request, TreeClient, never_applied};
+use super::walk::{Scope, Visit, Walk};
+use super::{acl, paths};
 use crate::admin::Json;
-use crate::cli::program::{Arguments, Opt, Subcommand};
+use crate::base::duration::parse_duration;
+use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::client;
 use crate::client::multi::Op;
-use crate::tools::remote::{self, DRY_RUN, Error, Report, Result, Session};
-use crate::wire::ErrorCode;
+use crate::tools::backup::time;
+use crate::tools::remote::pipeline::multi_failure;
+use crate::tools::remote::{self, DRY_RUN, Error, Listing, Progress, Report, Result};
+use crate::wire::proto::AclResponse;
+use crate::wire::{ErrorCode, Stat, code, perms};
+use selection::{Chosen, Filter, Selection};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "delete",
     summary: "delete a znode or a subtree",
     forms: &["PATH [OPTIONS]"],
+    examples: &[
+        "ironkeeper delete /app/old --recursive",
+        "ironkeeper delete /app/locks --recursive --empty --older-than 7d --dry-run",
+    ],
     description: "\
 Deletes a znode. One that does not exist is not an error. Refuses /, /zookeeper
-and the znodes below /zookeeper. With --recursive, it stops at a znode whose data
-has changed, or that has gained a child, since the subtree was listed.",
-    options: &[Opt::flag("", "recursive", "also delete the znodes below PATH"), DRY_RUN],
-    run: |arguments| remote::run(arguments, delete),
+and the znodes below /zookeeper. With --recursive, it stops at a znode that a
+client writes or creates while the command runs.
+
+With --empty or --older-than, it deletes only the znodes that match, including
+PATH. Ephemeral znodes stay, as do those that a client changes meanwhile, and the
+ancestors of every znode that stays. --dry-run then lists the chosen znodes.",
+    options: &[
+        Opt::flag("R", "recursive", "also delete the znodes below PATH"),
+        Opt::flag("", "empty", "only znodes without data"),
+        Opt::value("", "older-than", "DURATION", "only znodes not written for this long, as in 7d"),
+        DRY_RUN,
+    ],
+    run: |arguments| remote::run_listing(arguments, delete),
     ..remote::COMMAND
 };
 
-struct Listed {
-    path: String,
-    version: i32,
-}
+/// What a delete adds to its path in a multi, at most.
+const OPERATION_BYTES: usize = 32;
 
-fn delete(arguments: &Arguments) -> Result<Report> {
+fn delete(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     // "/$NAME" with an empty variable must not delete a whole chroot either.
     if arguments.operands == ["/"] {
         return Err(Error::refused("Refusing to delete /. Name one of its children"));
     }
-    if remote::path_operand(arguments)?.split('/').nth(1) == Some("zookeeper") {
+    let path = &remote::path_operand(arguments)?;
+    if paths::is_within(path, paths::SYSTEM) {
         return Err(Error::refused("Refusing to delete in /zookeeper, which the servers use"));
     }
-    let (session, path) = &open(arguments)?;
-    let is_dry_run = arguments.has(DRY_RUN.long);
-    let count = if arguments.has("recursive") {
-        let znodes = list(session, path)?;
-        check_permissions(session, &znodes)?;
-        if is_dry_run { znodes.len() } else { delete_listed(session, &znodes)? }
+    let (filter, is_dry_run) = (filter(arguments)?, arguments.has(DRY_RUN.long));
+    let client = &mut TreeClient::open(arguments)?;
+    if is_dry_run && filter.is_set() {
+        listing.begin("znodes", "");
+    }
+    let (found, count) = if arguments.has("recursive") {
+        let (found, total) = survey(client, Chooser::new(path, filter), listing)?;
+        let is_done = is_dry_run || total == 0;
+        (found, if is_done { total } else { delete_chosen(client, path, filter, total)? })
     } else {
-        delete_leaf(session, path, is_dry_run)?
+        let count = delete_leaf(client, path, is_dry_run)?;
+        (count, count)
     };
-    let text = match count {
+    let verb = if is_dry_run { "Would delete" } else { "Deleted" };
+    let text = match found {
         0 => format!("{path} does not exist: nothing to do"),
-        _ if is_dry_run => format!("Would delete {path} (znodes: {count})"),
-        _ => format!("Deleted {path} (znodes: {count})"),
+        _ if filter.is_set() => format!("{verb} {count} of {found} znodes in {path}"),
+        _ => format!("{verb} {path} (znodes: {count})"),
     };
-    let fields = [("deleted", (count as i64).into()), ("dry_run", is_dry_run.into())];
-    Ok(Report::new(text, Json::object(fields)))
+    Ok(Report::new(text, Json::object([("deleted", count.into()), ("dry_run", is_dry_run.into())])))
 }
 
-fn delete_leaf(session: &Session, path: &str, is_dry_run: bool) -> Result<usize> {
+fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
+    let written_before = arguments.value("older-than").map(|text| {
+        let invalid = UsageError::invalid("--older-than", &text, "expected a duration such as 7d");
+        parse_duration(&text).map(|age| time::now() - age).ok_or(invalid)
+    });
+    let filter =
+        Filter { only_empty: arguments.has("empty"), written_before: written_before.transpose()? };
+    if filter.is_set() && !arguments.has("recursive") {
+        return Err(UsageError::Other("--empty and --older-than require --recursive".into()));
+    }
+    Ok(filter)
+}
+
+fn delete_leaf(client: &mut TreeClient, path: &str, is_dry_run: bool) -> Result<usize> {
     let outcome = match is_dry_run {
-        true => check(session, path, Op::Delete { path: path.into(), version: -1 }),
-        false => session.delete(path, -1),
+        true => try_deletions(client, &[path], -1)?.remove(0),
+        false => client.session.delete(path, -1),
     };
     match outcome {
         Ok(()) => Ok(1),
@@ -72,51 +117,220 @@ fn delete_leaf(session: &Session, path: &str, is_dry_run: bool) -> Result<usize>
     }
 }
 
-/// The subtree, with each znode before its children.
-fn list(session: &Session, root: &str) -> client::Result<Vec<Listed>> {
-    let mut znodes = Vec::new();
-    let mut pending = vec![root.to_owned()];
-    while let Some(path) = pending.pop() {
-        let (children, stat) = match session.get_children(&path, false) {
-            Err(error) if error.is(ErrorCode::NoNode) => continue,
-            listed => listed?,
-        };
-        pending.extend(children.iter().map(|child| format!("{path}/{child}")));
-        znodes.push(Listed { path, version: stat.version });
-    }
-    Ok(znodes)
+/// Lets the server check each deletion, in a multi that is never applied.
+fn try_deletions(
+    client: &mut TreeClient,
+    paths: &[&str],
+    version: i32,
+) -> Result<Vec<client::Result<()>>> {
+    let operations = |path: &str| [Op::Delete { path: path.into(), version }, never_applied()];
+    let requests = Vec::from_iter(paths.iter().map(|path| Request::multi(path, &operations(path))));
+    let outcome = |(reply, path): (_, &&str)| match multi_failure(&reply) {
+        Some((0, code)) => Err(client::Error::new(code, path)),
+        _ => Ok(()),
+    };
+    Ok(client.send_all(&requests)?.into_iter().zip(paths).map(outcome).collect())
 }
 
-/// The permission is the parent's, so one child of each is tried, in a multi that is never applied.
-fn check_permissions(session: &Session, znodes: &[Listed]) -> client::Result<()> {
-    let mut parents = BTreeSet::new();
-    for Listed { path, .. } in znodes {
-        if parents.insert(path.rsplit_once('/').map(|(parent, _)| parent)) {
-            // The wrong version ends the multi before its invalid operation, which is logged.
-            match check(session, path, Op::Delete { path: path.clone(), version: i32::MIN }) {
-                Err(error) if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NoNode) => {}
-                checked => checked?,
+/// One walk of the subtree.
+struct Chooser {
+    walk: Walk,
+    filter: Filter,
+    selection: Selection,
+    visited: usize,
+    progress: Progress,
+}
+
+impl Chooser {
+    fn new(top: &str, filter: Filter) -> Self {
+        let (walk, selection) = (Walk::new(top, Scope::Stats), Selection::default());
+        Self { walk, filter, selection, visited: 0, progress: Progress::on_terminal() }
+    }
+
+    /// Empty at the end. `step` names the walk in progress reports.
+    fn next_batch(&mut self, client: &mut TreeClient, step: &str) -> Result<Vec<Chosen>> {
+        while self.selection.chosen.len() < BATCH_OPERATIONS {
+            let znode = match self.walk.next(client)? {
+                Some(Visit::Readable(znode)) => *znode,
+                Some(Visit::Denied(path)) => return Err(Absent::Denied.error(&path)),
+                None => {
+                    self.selection.finish();
+                    break;
+                }
+            };
+            let is_changed = znode.stat.mzxid > client.start_zxid;
+            if is_changed {
+                tolerate_change(self.filter, &znode.path)?;
             }
+            let is_admitted = !is_changed && self.filter.admits(&znode.stat);
+            self.selection.visit(znode.path, znode.stat, is_admitted);
+            self.visited += 1;
+            self.progress.update(format_args!("{step}: {} znodes visited", self.visited));
+        }
+        Ok(mem::take(&mut self.selection.chosen))
+    }
+}
+
+/// A cleanup runs beside the application, and leaves it what it uses. A deletion of everything
+/// cannot succeed if anything stays.
+fn tolerate_change(filter: Filter, path: &str) -> Result<()> {
+    match filter.is_set() {
+        true => Ok(()),
+        false => Err(Error::failed(format!("a client has changed {path}. Stop it, and try again"))),
+    }
+}
+
+/// The first walk. Returns the number of znodes, and of those that are chosen.
+fn survey(
+    client: &mut TreeClient,
+    mut chooser: Chooser,
+    listing: &mut Listing,
+) -> Result<(usize, usize)> {
+    let nothing_deleted = |error: Error| error.context("Deleted nothing");
+    let mut total = 0;
+    loop {
+        let batch = chooser.next_batch(client, "Checking").map_err(nothing_deleted)?;
+        if batch.is_empty() || listing.is_closed() {
+            return Ok((chooser.visited, total));
+        }
+        check_permissions(client, &batch).map_err(nothing_deleted)?;
+        for Chosen { path, .. } in &batch {
+            listing.add(client.shown(path), || client.shown(path).into());
+        }
+        total += batch.len();
+    }
+}
+
+/// The permission is in the parent's ACL. Since every try is a transaction, one is made for each
+/// distinct ACL that does not allow anyone to delete, and for each that cannot be read.
+fn check_permissions(client: &mut TreeClient, batch: &[Chosen]) -> Result<()> {
+    let children = batch.iter().filter_map(|it| Some((paths::parent(&it.path)?, it.path.as_str())));
+    let child_by_parent: BTreeMap<&str, &str> = children.collect();
+    let acls = client.read::<AclResponse>(code::GET_ACL, child_by_parent.keys().copied())?;
+    let (mut child_by_acl, mut samples) = (HashMap::new(), Vec::new());
+    for (child, live) in child_by_parent.into_values().zip(acls) {
+        match live {
+            Ok(live) if acl::of_anyone(&live.acl) & perms::DELETE != 0 => {}
+            Ok(live) if !acl::is_masked(&live.acl) => _ = child_by_acl.insert(live.acl, child),
+            _ => samples.push(child),
+        }
+    }
+    samples.extend(child_by_acl.into_values());
+    // The wrong version ends the multi before its invalid operation, which the server would log.
+    for outcome in try_deletions(client, &samples, i32::MIN)? {
+        match outcome {
+            Err(error) if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NoNode) => {}
+            outcome => outcome?,
         }
     }
     Ok(())
 }
 
-fn delete_listed(session: &Session, znodes: &[Listed]) -> Result<usize> {
-    let mut count = 0;
-    for Listed { path, version } in znodes.iter().rev() {
-        let error = match session.delete(path, *version) {
-            Ok(()) => {
-                count += 1;
-                continue;
+/// The second walk. Returns the number of deleted znodes.
+fn delete_chosen(
+    client: &mut TreeClient,
+    top: &str,
+    filter: Filter,
+    total: usize,
+) -> Result<usize> {
+    let mut deleter = Deleter { filter, queue: Vec::new(), in_doubt: 0, deleted: 0 };
+    let outcome = deleter.run(client, Chooser::new(top, filter));
+    let Deleter { deleted, in_doubt, .. } = deleter;
+    let doubt = if in_doubt > 0 { format!(", and perhaps {in_doubt} more") } else { String::new() };
+    outcome.map_err(|it| it.context(format!("Deleted only {deleted} of {total} znodes{doubt}")))?;
+    Ok(deleted)
+}
+
+struct Deleter {
+    filter: Filter,
+    /// Children before their parents.
+    queue: Vec<Chosen>,
+    /// So many at the front of the queue were in a multi whose reply was lost.
+    in_doubt: usize,
+    deleted: usize,
+}
+
+impl Deleter {
+    fn run(&mut self, client: &mut TreeClient, mut chooser: Chooser) -> Result<()> {
+        loop {
+            self.queue = chooser.next_batch(client, "Deleting")?;
+            if self.queue.is_empty() {
+                return Ok(());
             }
-            Err(error) if error.is(ErrorCode::NoNode) => continue,
-            Err(error) if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NotEmpty) => {
-                Error::failed(format!("a client has changed {path}. Stop it, and try again"))
+            while !self.queue.is_empty() {
+                self.attempt(client)?;
             }
-            Err(error) => error.into(),
-        };
-        return Err(error.context(format!("Deleted only {count} of {} znodes", znodes.len())));
+        }
     }
-    Ok(count)
+
+    /// Sends one multi for the front of the queue.
+    fn attempt(&mut self, client: &mut TreeClient) -> Result<()> {
+        let sizes = self.queue.iter().map(|it| it.path.len() + OPERATION_BYTES);
+        let len = self.revalidate(client, client.batch_len(sizes))?;
+        let operations = self.queue[..len].iter().map(|Chosen { path, stat }| {
+            (path.as_str(), Op::Delete { path: path.clone(), version: stat.version })
+        });
+        let earlier_doubt = self.in_doubt;
+        self.in_doubt = earlier_doubt.max(len);
+        match client.commit(operations.collect())? {
+            Commit::Unknown => {}
+            Commit::Applied => {
+                self.queue.drain(..len);
+                self.deleted += len;
+                self.in_doubt -= len;
+            }
+            Commit::Failed(index, error) => {
+                self.in_doubt = earlier_doubt;
+                if error.is(ErrorCode::NoNode) {
+                    self.remove_gone(index);
+                } else if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NotEmpty) {
+                    self.keep(index)?;
+                } else {
+                    return Err(error.into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes those of the first `len` znodes that are no longer what was chosen. Returns how many
+    /// of them remain.
+    fn revalidate(&mut self, client: &mut TreeClient, len: usize) -> Result<usize> {
+        let paths = self.queue[..len].iter().map(|it| it.path.as_str());
+        let stats = client.read::<Stat>(code::EXISTS, paths)?;
+        let unread = self.queue.split_off(len);
+        // From the end, so that a removal moves only znodes that have been checked.
+        for (index, live) in stats.iter().enumerate().rev() {
+            match live {
+                Ok(stat) if stat.mzxid == self.queue[index].stat.mzxid => {}
+                Err(Absent::Missing) => self.remove_gone(index),
+                _ => self.keep(index)?,
+            }
+        }
+        let remaining = self.queue.len();
+        self.queue.extend(unread);
+        Ok(remaining)
+    }
+
+    fn remove_gone(&mut self, index: usize) {
+        self.deleted += usize::from(index < self.in_doubt);
+        self.remove(index);
+    }
+
+    /// Gives up a znode and its ancestors, which follow it. Those in later batches fail there.
+    fn keep(&mut self, index: usize) -> Result<()> {
+        let path = self.queue[index].path.clone();
+        tolerate_change(self.filter, &path)?;
+        for index in (index..self.queue.len()).rev() {
+            if paths::is_within(&path, &self.queue[index].path) {
+                self.remove(index);
+            }
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, index: usize) {
+        self.queue.remove(index);
+        self.in_doubt -= usize::from(index < self.in_doubt);
+    }
 }

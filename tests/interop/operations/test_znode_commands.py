@@ -1,0 +1,190 @@
+"""The znode commands against Java servers, and across a failover."""
+
+import json
+import os
+import subprocess
+
+import pytest
+from kazoo.client import KazooClient
+from kazoo.security import make_acl, make_digest_acl
+
+from harness import manual, zk
+from harness.operator_commands import FAILED, NOT_AUTHORIZED, REFUSED, run, start
+
+KINDS = [zk.OURS, zk.JAVA]
+LOGIN = {"IRONKEEPER_USER": "user", "IRONKEEPER_PASSWORD": "secret"}
+
+
+@pytest.fixture
+def connect():
+    clients = []
+
+    def connected(server):
+        clients.append(KazooClient(server.address, auth_data=[("digest", "user:secret")]))
+        clients[-1].start()
+        return clients[-1]
+
+    yield connected
+    for client in clients:
+        client.stop()
+        client.close()
+
+
+def start_import(export, path, servers, *options):
+    """`export` is a file."""
+    with export.open() as file:
+        command = [zk.binary(), "import", path, "--server", servers, *options]
+        return subprocess.Popen(command, stdin=file, stdout=subprocess.PIPE, text=True)
+
+
+def imported(export, path, server, *options, code=0):
+    with start_import(export, path, server.address, "--json", *options) as process:
+        report = json.loads(process.communicate(timeout=180)[0])
+    assert process.returncode == code, report
+    return report
+
+
+def write_export(file, parents, children):
+    """Returns the number of znodes. The parents' ACL excludes the importer."""
+    lines = [{"path": "/", "data": None, "acl": ["world:anyone:cdrwa"]}]
+    for parent in range(parents):
+        lines.append({"path": f"/{parent:04}", "data": "", "acl": ["world:anyone:dr"]})
+        lines += [
+            {"path": f"/{parent:04}/{child:04}", "data": "x", "acl": ["world:anyone:r"]}
+            for child in range(children)
+        ]
+    whole = [{"format": "ironkeeper-export", "version": 1}, *lines, {"end": True}]
+    file.write_text("".join(json.dumps(line, separators=(",", ":")) + "\n" for line in whole))
+    return len(lines)
+
+
+@pytest.mark.parametrize("kind", [zk.JAVA, pytest.param(zk.OURS, marks=pytest.mark.long)])
+def test_the_examples_in_the_manual(lab, kind, tmp_path):
+    server = lab.server(kind).start()
+    (tmp_path / "ironkeeper").symlink_to(zk.binary())
+    variables = {"IRONKEEPER_SERVER": server.address, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+
+    def execute(text, _hosts, _check):
+        # timeout ends the whole process group, including a watch.
+        shell = ["timeout", "60", "bash", "-ec", text]
+        return [subprocess.check_output(shell, cwd=tmp_path, env=os.environ | variables, text=True)]
+
+    manual.run_page("conf/docs/reference/znode-commands.md", execute)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kinds", [KINDS, KINDS[::-1]], ids=["to Java", "from Java"])
+def test_a_subtree_is_copied_exactly(lab, connect, kinds, tmp_path):
+    source, target = (lab.server(kind).start() for kind in kinds)
+    old, new = connect(source), connect(target)
+    private = [make_digest_acl("user", "secret", all=True)]
+    shared = [*private, make_acl("world", "anyone", read=True)]
+    znodes = {
+        "": (b"", None),
+        "/binary": (bytes(range(256)) * 3_000, None),
+        "/null": (None, None),
+        "/shared": ("张\u3000三\n".encode(), shared),
+        "/shared/张\u3000三": (b"secret", private),
+        "/shared/张\u3000三/a": (b"", private),
+    }
+    for path, (data, acl) in znodes.items():
+        old.create(f"/from{path}", data, acl)
+    old.create("/from/ephemeral", ephemeral=True)
+    run("cli", "-server", source.address, "create", "-c", "/from/container")
+    denied = run("export", "/from", "--server", source.address, code=NOT_AUTHORIZED)
+    assert "hides the password digests in the ACL of /from/shared" in denied.stderr
+    export = tmp_path / "export"
+    export.write_text(run("export", "/", "--server", f"{source.address}/from", env=LOGIN).stdout)
+
+    assert imported(export, "/to", target)["created"] == len(znodes) + 1
+    for path, (data, _) in znodes.items():
+        assert new.get(f"/to{path}")[0] == data
+        assert new.get_acls(f"/to{path}")[0] == old.get_acls(f"/from{path}")[0]
+    assert new.exists("/to/container") and not new.exists("/to/ephemeral")
+    assert imported(export, "/to", target)["unreadable"] == 2
+    new.set("/to/null", b"")
+    new.set_acls("/to/shared/张\u3000三", [make_acl("world", "anyone", all=True)])
+    assert "differ: 2" in imported(export, "/to", target, code=FAILED)["error"]
+    new.set_acls("/to/shared/张\u3000三/a", [make_acl("world", "anyone", all=True)])
+    assert imported(export, "/to", target, "--overwrite")["overwritten"] == 3
+    assert run("export", "/to", "--server", target.address, env=LOGIN).stdout == export.read_text()
+
+
+@pytest.mark.long
+def test_conditions_and_filters_with_java(lab, connect):
+    server = lab.server(zk.JAVA).start()
+    client = connect(server)
+
+    def command(*words, code=0):
+        return run(*words, "--server", server.address, code=code, env=LOGIN)
+
+    command("put", "/t/data", "x", "--parents", "--acl", "auth::cdrwa")
+    command("put", "/t/data", "y", "--create", code=REFUSED)
+    command("put", "/t/data", "y", "--version", 1, code=REFUSED)
+    command("put", "/t/data", "z", "--version", 0, "--acl", "auth::cdrwa")
+    assert "open to everyone" in command("put", "/t/empty/a", "", "--parents").stderr
+    stat = json.loads(command("stat", "/t/data", "--json").stdout)
+    assert (stat["version"], stat["acl"][0][:12]) == (1, "digest:user:")
+    client.create("/t/held/lock", ephemeral=True, makepath=True)
+    listed = json.loads(command("ls", "/t/held", "--long", "--json").stdout)["children"]
+    assert [(it["name"], int(it["ephemeral_owner"], 16)) for it in listed] == [
+        ("lock", client.client_id[0])
+    ]
+    choice = json.loads(command("delete", "/t", "-R", "--empty", "--dry-run", "--json").stdout)
+    assert choice == {"znodes": ["/t/empty/a", "/t/empty"], "deleted": 2, "dry_run": True}
+    command("delete", "/t", "-R", "--empty")
+    command("delete", "/t", "-R", "--older-than", "1h")
+    assert command("ls", "/t", "-R").stdout == "/t\n/t/data\n/t/held\n/t/held/lock\n"
+    command("delete", "/t", "-R", "--older-than", "0s")
+    assert command("ls", "/t", "-R").stdout == "/t\n/t/held\n/t/held/lock\n"
+
+
+@pytest.mark.long
+def test_batches_shrink_to_the_packet_limit_of_java(lab, tmp_path):
+    server = lab.server(zk.JAVA, flags=["-Djute.maxbuffer=8000"]).start()
+    count = write_export(tmp_path / "export", 2, 1_000)
+    assert imported(tmp_path / "export", "/t", server)["created"] == count
+    assert f"znodes: {count}" in run("delete", "/t", "-R", "--server", server.address).stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", KINDS)
+def test_commands_outlast_the_loss_of_the_leader(lab, kind, tmp_path):
+    ensemble = lab.ensemble([kind] * 3).start()
+    servers = ",".join(server.address for server in ensemble)
+    export = tmp_path / "export"
+    count = write_export(export, 100, 500)
+
+    def fail_over_during(process, has_begun):
+        """Returns the rest of the output."""
+        leader = ensemble.leader()
+        zk.wait_for("the command to begin", has_begun, 120)
+        leader.kill()
+        assert process.poll() is None
+        output = process.stdout.read()
+        assert process.wait() == 0
+        leader.start()
+        return output
+
+    def exists(path):
+        return run("stat", path, "--server", servers, code=None).returncode == 0
+
+    with start("watch", "/marker", "--json", "--server", servers) as watch:
+        try:
+            events = (json.loads(line)["event"] for line in watch.stdout)
+            assert next(events) == "watching"
+            with start_import(export, "/t", servers) as process:
+                assert f"created: {count}," in fail_over_during(process, lambda: exists("/t"))
+            run("put", "/marker", "x", "--server", servers)
+            # A follower of IronKeeper may keep its clients during an election.
+            if (event := next(events)) != "created":
+                assert (event, next(events)) == ("disconnected", "reconnected")
+        finally:
+            watch.kill()
+    with start("export", "/t", "--server", servers) as process:
+        rest = fail_over_during(process, process.stdout.readline)
+        assert rest == export.read_text().partition("\n")[2]
+    with start("delete", "/t", "--recursive", "--server", servers) as process:
+        report = fail_over_during(process, lambda: not exists("/t/0000/0000"))
+        assert report == f"Deleted /t (znodes: {count})\n"
+    assert not exists("/t")

@@ -1,0 +1,358 @@
+//! The znode commands, against a server whose replies can be lost and whose znodes change.
+
+mod proxy;
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+
+use ironkeeper::wire::{Acl, code, perms};
+
+use crate::harness::{Request, Session, USER, USER_DIGEST, grant, multi};
+use crate::process::Server;
+use proxy::{Fault, Proxy};
+
+const EPHEMERAL: i32 = 1;
+const LOGIN: &str = "--user user";
+
+#[derive(Debug)]
+struct Output {
+    code: i32,
+    out: String,
+    err: String,
+}
+
+/// The server, possibly with a chroot, that commands are run against.
+struct Target(String);
+
+impl Target {
+    fn at(port: u16) -> Self {
+        Self(format!("127.0.0.1:{port}"))
+    }
+
+    fn spawn(&self, line: &str) -> Child {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ironkeeper"));
+        command.args(line.split(' ')).env_clear();
+        command.env("IRONKEEPER_SERVER", &self.0).env("IRONKEEPER_PASSWORD", "secret");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    }
+
+    #[track_caller]
+    fn pipe(&self, line: &str, input: &str, expected_code: i32) -> Output {
+        let mut child = self.spawn(line);
+        let mut stdin = child.stdin.take().unwrap();
+        let output = thread::scope(|scope| {
+            scope.spawn(move || stdin.write_all(input.as_bytes()));
+            child.wait_with_output().unwrap()
+        });
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        let code = output.status.code().unwrap();
+        let output = Output { code, out: text(output.stdout), err: text(output.stderr) };
+        assert_eq!(output.code, expected_code, "{line}: {output:?}");
+        output
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        self.pipe(line, "", 0).out
+    }
+
+    /// Returns the message.
+    #[track_caller]
+    fn fail(&self, line: &str, code: i32) -> String {
+        self.pipe(line, "", code).err
+    }
+
+    /// The paths of a subtree, on one line.
+    #[track_caller]
+    fn tree(&self, path: &str) -> String {
+        self.ok(&format!("ls -R {path} {LOGIN}")).trim_end().replace('\n', " ")
+    }
+}
+
+fn start(name: &str) -> (Server, Session, Target) {
+    let server = Server::start(&format!("znodes-{name}"), "").serving();
+    let (session, target) = (server.session().with_digest(USER), Target::at(server.port));
+    (server, session, target)
+}
+
+fn create(session: &mut Session, paths: impl IntoIterator<Item = impl AsRef<str>>) {
+    let creates = paths.into_iter().map(|path| Request::create(path.as_ref(), ""));
+    Vec::from_iter(creates).chunks(20).for_each(|it| _ = session.must(&multi(code::MULTI, it)));
+}
+
+fn ephemeral(path: &str) -> Request {
+    Request::create_with(path, "", &Acl::open_unsafe(), EPHEMERAL)
+}
+
+fn private() -> [Acl; 1] {
+    [grant(perms::ALL, "digest", USER_DIGEST)]
+}
+
+/// Sends the requests in a new session, which stays open.
+fn send(server: &Server, requests: Vec<Request>) -> Box<dyn FnOnce() + Send> {
+    let mut session = server.session();
+    Box::new(move || requests.iter().for_each(|request| _ = session.must(request)))
+}
+
+fn lose_reply() -> Fault {
+    Fault::LoseReply(Box::new(|| {}))
+}
+
+#[test]
+fn put_writes_only_under_its_conditions() {
+    let (_server, mut session, target) = start("put");
+    assert!(target.fail("put /a/b/c -1.5", 3).contains("--parents"));
+    target.ok("put /a/b/c x --parents --dry-run");
+    target.fail("put /a/b/c x --parents --acl world:anyone:r", 4);
+    target.fail("put /a x --version 0", 3);
+    assert!(!session.exists("/a"));
+    target.ok("put /a/b/c -1.5 --parents --create");
+    for refused in ["--create", "--version 1", "--version 1 --dry-run", "--acl world:anyone:rw"] {
+        assert!(target.fail(&format!("put /a/b/c x {refused}"), 3).contains("/a/b/c"));
+    }
+    for invalid in ["x --version -1", "x --version 0 --create", "x --acl a:b:z", "x y", "\u{fffd}"]
+    {
+        target.fail(&format!("put /a/b/c {invalid}"), 2);
+    }
+    assert_eq!(target.ok("get /a/b/c"), "-1.5");
+    assert!(target.ok("put /a/b/c --json --version 0 -- --张").contains("\"version\" : 1"));
+    assert_eq!(target.ok("get /a/b/c"), "--张");
+
+    let warnings = |line: &str| target.pipe(&format!("put {line} {LOGIN}"), "", 0).err;
+    for _ in ["creates", "replaces"] {
+        assert_eq!(warnings("/private x --acl auth::cdrwa"), "");
+    }
+    assert!(
+        target.ok(&format!("stat /private {LOGIN}")).ends_with(&format!("{USER_DIGEST}:cdrwa\n"))
+    );
+    assert!(warnings("/private/a/b x -p").contains("open to everyone, although /private is not"));
+    assert_eq!([warnings("/private/a/b y"), warnings("/a/open x")], ["", ""]);
+}
+
+#[test]
+fn ls_lists_a_subtree_in_order_and_names_what_it_may_not_read() {
+    let (server, mut session, target) = start("ls");
+    create(&mut session, ["/t", "/t/b", "/t/a", "/t/a-", "/t/a/z", "/t/a/z/y"]);
+    session.must(&ephemeral("/t/e"));
+    assert_eq!(target.tree("/t"), "/t /t/a /t/a/z /t/a/z/y /t/a- /t/b /t/e");
+    assert_eq!(Target(format!("127.0.0.1:{}/t/a", server.port)).tree("/"), "/ /z /z/y");
+    let long = target.ok("ls /t --long");
+    let owner = format!("{:#x}", session.hello.session_id);
+    assert!(long.lines().count() == 5 && long.lines().last().unwrap().contains(&owner), "{long}");
+    target.fail("ls -R /missing", 3);
+
+    session.must(&Request::set_acl("/t/a/z", &private()));
+    let Output { out, err, .. } = target.pipe("ls -R /t", "", 4);
+    assert_eq!(out, "/t\n/t/a\n/t/a/z\n/t/a-\n/t/b\n/t/e\n");
+    assert!(err.contains("NoAuth for /t/a/z"), "{err}");
+    let json = target.pipe("ls -Rl /t --json", "", 4).out;
+    assert!(ironkeeper::base::fuzzing::Parsers::json(json.as_bytes()), "{json}");
+    assert!(json.contains(r#"{"path":"/t/a/z"}"#) && json.contains("\"exit_code\" : 4"), "{json}");
+}
+
+#[test]
+fn watch_prints_changes_and_every_gap() {
+    let (mut server, mut session, target) = start("watch");
+    let mut watchers = ["watch /w", "watch /w -R --json"].map(|line| target.spawn(line));
+    let [mut plain, mut recursive] =
+        watchers.each_mut().map(|it| BufReader::new(it.stdout.take().unwrap()).lines());
+    let mut expect = |in_plain: &[&str], in_recursive: &[&str]| {
+        for (lines, all) in [(&mut plain, in_plain), (&mut recursive, in_recursive)] {
+            for expected in all {
+                let line = lines.next().unwrap().unwrap();
+                assert!(line.contains(expected), "{line} instead of {expected}");
+            }
+        }
+    };
+    expect(&["Z watching /w"], &[r#""event":"watching","path":"/w"}"#]);
+    create(&mut session, ["/w", "/w/a", "/wx"]);
+    expect(&["created /w", "children /w"], &[r#""created","path":"/w","zxid":"0x"#, r#""/w/a""#]);
+    server.restart();
+    expect(
+        &["disconnected /w", "reconnected /w (events may have been missed)"],
+        &["disconnected", r#""reconnected","path":"/w","may_have_missed_events":true"#],
+    );
+    server.session().must(&Request::set_data("/w", "x"));
+    expect(&["changed /w"], &["changed"]);
+    drop((plain, recursive));
+    server.session().must(&Request::set_data("/w", "y"));
+    assert!(watchers.iter_mut().all(|it| it.wait().unwrap().success()), "a closed pipe ends it");
+}
+
+#[test]
+fn an_import_reproduces_the_export_and_overwrites_only_if_asked() {
+    let (_server, mut session, target) = start("import");
+    create(&mut session, ["/from", "/from/q0000000007"]);
+    let open = Acl::open_unsafe();
+    let raw = |path| Request::new(code::CREATE).text(path);
+    session.must(&raw("/from/null").int(-1).acl(&open).int(0));
+    session.must(&raw("/from/binary").int(2).bytes(b"\xff\0").acl(&open).int(0));
+    session.must(&Request::create_with("/from/private", "secret", &private(), 0));
+    session.must(&Request::create("/from/private/张\u{3000}三", "a\nb"));
+    session.must(&ephemeral("/from/ephemeral"));
+    assert!(target.fail("export /from", 4).contains("/from/private"));
+    let Output { out: export, err, .. } = target.pipe(&format!("export /from {LOGIN}"), "", 0);
+    assert!(err.contains("znodes: 6, ephemeral and left out: 1"), "{err}");
+    assert!(
+        export.contains(r#""/null","data":null"#) && export.contains(r#""data_base64":"/wA=""#)
+    );
+    assert!(!target.ok(&format!("export / {LOGIN}")).contains("zookeeper"));
+
+    let truncated = export.trim_end().rsplit_once('\n').unwrap().0;
+    assert!(target.pipe("import /to", truncated, 3).err.contains("truncated"));
+    target.pipe("import /zookeeper/to", &export, 3);
+    target.pipe("import /missing/to", &export, 3);
+    assert!(target.pipe("import /to --dry-run", &export, 0).out.starts_with("create /to\n"));
+    assert!(!session.exists("/to"));
+    // Without a login, the ACL of /private excludes the importer.
+    assert!(target.pipe("import /to", &export, 0).err.contains("/to/q0000000007"));
+    let copy = || target.ok(&format!("export /to {LOGIN}"));
+    assert_eq!(copy(), export);
+    assert!(target.pipe("import /to", &export, 0).err.contains("not compared: 1 (/to/private)"));
+    target.pipe("import /to --overwrite", &export, 4);
+
+    session.must(&Request::set_data("/to/null", ""));
+    session.must(&Request::set_data("/to/private", "public"));
+    session.must(&Request::set_acl("/to/private", &open));
+    target.ok("delete /to/binary");
+    assert!(target.pipe("import /to", &export, 1).err.contains("differ: 2 (/to/null, ...)"));
+    assert!(session.exists("/to/binary") && target.ok("get /to/private") == "public");
+    let report = target.pipe("import /to --overwrite", &export, 0).out;
+    assert_eq!(report, "Imported /to (created: 0, overwritten: 2, unchanged: 4)\n");
+    assert_eq!(copy(), export);
+
+    let readable = [private()[0].clone(), grant(perms::READ, "world", "anyone")];
+    session.must(&Request::set_acl("/to/private", &readable));
+    assert!(target.fail("export /to", 4).contains("hides the password digests"));
+    assert!(!target.ok("export /to --no-acl").contains("acl"));
+}
+
+#[test]
+fn an_import_continues_after_lost_replies_and_after_it_was_killed() {
+    let (server, mut session, target) = start("resume");
+    create(&mut session, ["/from", "/from/a", "/from/a/x", "/from/b", "/from/b/x"]);
+    for path in ["/from", "/from/a", "/from/b"] {
+        session.must(&Request::set_acl(path, &[grant(perms::READ, "world", "anyone")]));
+    }
+    let proxy = Proxy::start(server.port, vec![(code::GET_DATA, Fault::LoseRequest)]);
+    let export = Target::at(proxy.port).ok("export /from");
+    let faults = vec![
+        (code::MULTI, Fault::LoseRequest),
+        (code::MULTI, lose_reply()),
+        (code::SET_ACL, lose_reply()),
+    ];
+    let proxy = Proxy::start(server.port, faults);
+    assert!(Target::at(proxy.port).pipe("import /lost", &export, 0).out.contains("created: 5,"));
+    assert_eq!(target.ok("export /lost"), export);
+
+    let (child, receiver) = std::sync::mpsc::channel::<Child>();
+    let (killed, is_killed) = std::sync::mpsc::channel();
+    let kill = move || {
+        let mut child = receiver.recv().unwrap();
+        killed.send(child.kill().and_then(|()| child.wait())).unwrap();
+    };
+    let proxy = Proxy::start(server.port, vec![(code::MULTI, Fault::LoseReply(Box::new(kill)))]);
+    let mut importer = Target::at(proxy.port).spawn("import /killed");
+    importer.stdin.take().unwrap().write_all(export.as_bytes()).unwrap();
+    child.send(importer).unwrap();
+    is_killed.recv().unwrap().unwrap();
+    assert!(target.ok("stat /killed/a").contains("acl = ip:127.0.0.1:cdrwa\nacl = ip:0.0.0.0:"));
+    target.pipe("import /killed", &export, 0);
+    assert_eq!(target.ok("export /killed"), export);
+}
+
+#[test]
+fn large_subtrees_take_few_transactions_within_the_packet_limit() {
+    let server = Server::start_with(&[], "znodes-batches", "", |_, command| {
+        command.arg("-Djute.maxbuffer=20000");
+    });
+    let server = server.serving();
+    let (mut session, target) = (server.session(), Target::at(server.port));
+    let family = |n| [format!("/from/{n:04}"), format!("/from/{n:04}/child")];
+    let paths = Vec::from_iter(["/from".into()].into_iter().chain((0..1_100).flat_map(family)));
+    create(&mut session, &paths);
+    assert_eq!(target.tree("/from"), paths.join(" "));
+    let export = target.ok("export /from");
+    let zxid = || {
+        let status = server.ask(b"srvr").unwrap();
+        let digits = status.lines().find_map(|line| line.strip_prefix("Zxid: 0x")).unwrap();
+        i64::from_str_radix(digits, 16).unwrap()
+    };
+    let before = zxid();
+    target.pipe("import /to", &export, 0);
+    assert_eq!(target.ok("export /to"), export);
+    assert_eq!(target.ok("delete /to -R"), "Deleted /to (znodes: 2201)\n");
+    assert!(zxid() - before < 100 && !session.exists("/to"));
+
+    let large = export.replace(r#"/0001","data":""#, &format!(r#"/0001","data":"{:20000}"#, ""));
+    let message = target.pipe("import /to", &large, 1).err;
+    assert!(message.contains("Data too large") && message.contains("for /to/0001."), "{message}");
+}
+
+#[test]
+fn filters_keep_data_ephemerals_and_their_ancestors() {
+    let (server, mut session, target) = start("filters");
+    create(&mut session, ["/t", "/t/a", "/t/a/b", "/t/data", "/t/data/c", "/t/held", "/t/held/d"]);
+    session
+        .must(&Request::new(code::CREATE_CONTAINER).text("/t/e").text("").acl(&private()).int(4));
+    session.must(&Request::set_data("/t/data", "x"));
+    session.must(&ephemeral("/t/held/d/lock"));
+    let all = target.tree("/t");
+    for invalid in ["--empty", "-R --older-than 7", "-R --older-than -7d"] {
+        target.fail(&format!("delete /t {invalid}"), 2);
+    }
+    assert!(target.fail("delete /t -R --empty", 4).contains("NoAuth for /t/e"));
+    let delete = |options: &str| target.ok(&format!("delete /t -R {options} {LOGIN}"));
+    assert_eq!(delete("--older-than 1h"), "Deleted 0 of 9 znodes in /t\n");
+    let in_chroot = Target(format!("127.0.0.1:{}/t", server.port));
+    assert!(in_chroot.ok("delete /a -R --empty --dry-run").starts_with("/a/b\n/a\nWould delete"));
+    let choice = delete("--empty --dry-run");
+    assert_eq!(choice, "/t/a/b\n/t/a\n/t/data/c\n/t/e\nWould delete 4 of 9 znodes in /t\n");
+    assert_eq!(target.tree("/t"), all);
+    delete("--empty");
+    assert_eq!(target.tree("/t"), "/t /t/data /t/held /t/held/d /t/held/d/lock");
+    delete("--older-than 0s");
+    assert_eq!(target.tree("/t"), "/t /t/held /t/held/d /t/held/d/lock");
+
+    create(&mut session, ["/t/z", "/t/z/undeletable"]);
+    session.must(&Request::set_acl("/t/z", &[grant(perms::READ, "world", "anyone")]));
+    assert!(target.fail("delete /t -R", 4).starts_with("Deleted nothing"));
+    assert!(session.exists("/t/held/d/lock"));
+}
+
+#[test]
+fn a_znode_that_changes_after_it_was_chosen_stays() {
+    let (server, mut session, target) = start("races");
+    let before = |requests| Fault::Before(send(&server, requests));
+    let delete = |path| Request::new(code::DELETE).text(path).int(-1);
+    let write = || vec![Request::set_data("/t/a/b", "x")];
+    let replace = || vec![delete("/t/a/b"), ephemeral("/t/a/b")];
+    let recreate = || ["/t", "/t/a", "/t/a/b"].map(|path| Request::create(path, "")).to_vec();
+    for (options, code) in [("-R --empty", 0), ("-R", 1)] {
+        // The first walk ends with getACL.
+        for (faults, remaining) in [
+            (vec![(code::GET_ACL, before(replace()))], ""),
+            (vec![(code::MULTI, before(write()))], ""),
+            (vec![(code::MULTI, before(vec![ephemeral("/t/a/b/new")]))], " /t/a/b/new"),
+            (vec![(code::MULTI, Fault::LoseReply(send(&server, recreate())))], ""),
+        ] {
+            create(&mut session, ["/t", "/t/a", "/t/a/b", "/t/c"]);
+            let proxy = Proxy::start(server.port, faults);
+            let output = Target::at(proxy.port).pipe(&format!("delete /t {options}"), "", code);
+            assert!(code == 0 || output.err.contains("a client has changed /t"), "{output:?}");
+            let tree = target.tree("/t");
+            let tree = if code == 0 { &tree } else { tree.trim_end_matches(" /t/c") };
+            assert_eq!(tree, format!("/t /t/a /t/a/b{remaining}"));
+            target.ok("delete /t -R");
+        }
+    }
+    create(&mut session, ["/t", "/t/a", "/t/b"]);
+    let faults = vec![
+        (code::MULTI, before(vec![delete("/t/a")])),
+        (code::MULTI, Fault::LoseRequest),
+        (code::MULTI, lose_reply()),
+    ];
+    let proxy = Proxy::start(server.port, faults);
+    assert_eq!(Target::at(proxy.port).ok("delete /t -R"), "Deleted /t (znodes: 2)\n");
+}
