@@ -16,7 +16,7 @@ pub(super) fn warnings(key: &str, value: &str, origin: &Location) -> Vec<String>
     let row = table::all().find(|row| row.name == key);
     let mut warnings = Vec::new();
     if ['"', '\''].iter().any(|quote| value.starts_with(*quote) && value.ends_with(*quote)) {
-        let advice = correction(key, value, "Remove them");
+        let advice = correction(key, value, "Remove the quotes");
         warnings.push(format!("Quotes are part of the value: {origin}: {key}. {advice}"));
     }
     if row.is_some() && !is_secret(key) && has_comment(value) {
@@ -82,9 +82,10 @@ fn unknown_key(key: &str, origin: &Location) -> Option<String> {
         }
     };
     if names_data(&known) {
-        warning += " (if this server has data, correcting only the line would hide it: stop the \
-            server, and move the files from the directory that 'ironkeeper setting ";
-        warning += &format!("{known}' prints)");
+        warning += &format!(
+            " (if this server has data, correcting only the line would hide it: stop the server, \
+             and move the files from the directory that 'ironkeeper setting {known}' prints)"
+        );
     }
     Some(warning)
 }

@@ -39,8 +39,11 @@ pub(super) fn encoding_warnings(
     let is_utf8 = |text: &str| str::from_utf8(&to_latin1(text)).is_ok_and(|it| !it.is_ascii());
     let misread = entries.iter().filter(move |it| is_utf8(&it.key) || is_utf8(&it.value));
     whole.into_iter().chain(misread.map(move |Entry { line, key, value, .. }| {
-        let advice =
-            correction(key.java_trim(), value.java_trim(), "Remove it, or write it as \\uXXXX");
+        let advice = correction(
+            key.java_trim(),
+            value.java_trim(),
+            "Remove the character, or write it as \\uXXXX",
+        );
         format!(
             "File encoding: {file}:{line} has a non-ASCII character, possibly an invisible one, \
              which is read as Latin-1, as in ZooKeeper. {advice}"

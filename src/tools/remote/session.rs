@@ -97,7 +97,7 @@ impl Session {
                 body.put_str("/");
                 body.push(0);
             });
-            match self.wait(request)? {
+            match self.wait(request)?.err {
                 CONNECTION_LOSS if started.elapsed() < self.timeout.min(ELECTION_ALLOWANCE) => {}
                 CONNECTION_LOSS => return Err(connection_failure(&self.diagnose())),
                 code if code == 0 || code == ErrorCode::NoAuth.code() => return Ok(()),
@@ -106,11 +106,11 @@ impl Session {
         }
     }
 
-    /// The error code of the reply.
-    fn wait(&self, request: Ticket) -> Result<i32> {
+    /// The reply, or an error that explains why the server may not have sent one in time.
+    pub fn wait(&self, request: Ticket) -> Result<Reply> {
         let reply = waiting_for(|| self.server.to_string(), || request.wait_for(self.timeout));
         let silent = || connection_failure(&[(self.server.to_string(), Cause::Other(STUCK))]);
-        reply.map(|reply| reply.err).ok_or_else(silent)
+        reply.ok_or_else(silent)
     }
 
     /// The reply, or [`OPERATION_TIMEOUT`] after `--timeout`.

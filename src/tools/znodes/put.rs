@@ -242,7 +242,10 @@ impl Put {
             Error::refused(format!("{path} already exists"))
         } else if error.is(ErrorCode::BadVersion) {
             Error::refused(format!("Version mismatch: {path} is not at version {}", self.version))
-        } else if error.is(ErrorCode::NoNode) && self.version == ANY_VERSION {
+        } else if error.is(ErrorCode::NoNode)
+            && self.version == ANY_VERSION
+            && !self.creates_parents
+        {
             explain(error).with_remedy("Pass --parents to create its parent")
         } else if error.is(ErrorCode::InvalidAcl) {
             Error::from(error)

@@ -91,17 +91,8 @@ impl TreeClient {
 
     pub fn connect(remote: Remote, arguments: &Arguments) -> Result<Self> {
         let chroot = remote::full_path(arguments, "PATH", "/")?;
-        let session = remote.session()?;
-        let mut client = Self {
-            remote,
-            session,
-            chroot,
-            start_zxid: 0,
-            batch_bytes: BATCH_BYTES,
-            lost_commits: 0,
-        };
-        client.start_zxid = client.send_all(&[sync()])?[0].zxid;
-        Ok(client)
+        let (session, start_zxid) = synced_session(&remote)?;
+        Ok(Self { remote, session, chroot, start_zxid, batch_bytes: BATCH_BYTES, lost_commits: 0 })
     }
 
     /// A path as the user would pass it to another command.
@@ -146,7 +137,8 @@ impl TreeClient {
                 (ticket, request.body.len())
             };
             pipeline::run(requests[replies.len()..].iter(), submit, |_, ticket| {
-                let reply = session.reply(ticket);
+                // A long reply may take any time. The session notices a server that is silent.
+                let reply = ticket.wait();
                 let is_answered = !is_lost(&reply);
                 if is_answered {
                     replies.push(reply);
@@ -224,26 +216,21 @@ impl TreeClient {
         loop {
             thread::sleep(RECONNECT_PAUSE);
             let may_retry = deadline.is_none_or(|deadline| Instant::now() < deadline);
-            match self.synced_session() {
+            match synced_session(&self.remote) {
                 Err(error) if error.kind == Kind::Unreachable && may_retry => {}
-                opened => return opened.map(|session| self.session = session),
+                opened => return opened.map(|(session, _)| self.session = session),
             }
-        }
-    }
-
-    fn synced_session(&self) -> Result<Session> {
-        let session = self.remote.session()?;
-        match session.reply(session.sync("/")?).err {
-            0 => Ok(session),
-            code => Err(Error::unreachable(client::Error::Code { code, path: None })),
         }
     }
 }
 
-fn sync() -> Request<'static> {
-    let mut body = Vec::new();
-    body.put_str("/");
-    Request { path: "/", op: code::SYNC, body }
+/// Also returns the zxid that its server has reached.
+fn synced_session(remote: &Remote) -> Result<(Session, i64)> {
+    let session = remote.session()?;
+    match session.wait(session.sync("/")?)? {
+        Reply { err: 0, zxid, .. } => Ok((session, zxid)),
+        Reply { err: code, .. } => Err(client::Error::Code { code, path: None }.into()),
+    }
 }
 
 /// A throttled request has had no effect, and is repeated like a lost one.
