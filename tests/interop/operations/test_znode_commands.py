@@ -11,6 +11,7 @@ from kazoo.security import make_acl, make_digest_acl
 from harness import manual, zk
 from harness.operator_commands import FAILED, NOT_AUTHORIZED, REFUSED, run, start
 
+pytestmark = pytest.mark.usefixtures("only_ours")
 KINDS = [zk.OURS, zk.JAVA]
 LOGIN = {"IRONKEEPER_USER": "user", "IRONKEEPER_PASSWORD": "secret"}
 
@@ -58,9 +59,9 @@ def write_export(file, parents, children):
     return len(lines)
 
 
-@pytest.mark.parametrize("kind", [zk.JAVA, pytest.param(zk.OURS, marks=pytest.mark.long)])
-def test_the_examples_in_the_manual(lab, kind, tmp_path):
-    server = lab.server(kind).start()
+@pytest.mark.parametrize("implementation", [zk.JAVA, pytest.param(zk.OURS, marks=pytest.mark.long)])
+def test_the_examples_in_the_manual(lab, implementation, tmp_path):
+    server = lab.server(implementation).start()
     (tmp_path / "ironkeeper").symlink_to(zk.binary())
     variables = {"IRONKEEPER_SERVER": server.address, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
 
@@ -148,9 +149,9 @@ def test_batches_shrink_to_the_packet_limit_of_java(lab, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", KINDS)
-def test_commands_outlast_the_loss_of_the_leader(lab, kind, tmp_path):
-    ensemble = lab.ensemble([kind] * 3).start()
+@pytest.mark.parametrize("implementation", KINDS)
+def test_commands_outlast_the_loss_of_the_leader(lab, implementation, tmp_path):
+    ensemble = lab.ensemble([implementation] * 3).start()
     servers = ",".join(server.address for server in ensemble)
     export = tmp_path / "export"
     count = write_export(export, 100, 500)
