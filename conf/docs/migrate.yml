@@ -1,5 +1,5 @@
 # Migrates the hosts of the group "zookeeper" from Java to IronKeeper, one at a time, the leader
-# last. configuration-management.md describes the variables and the rollback.
+# last. reference/configuration-management.md describes the variables and the rollback.
 - name: Install and check IronKeeper beside Java
   hosts: zookeeper
   become: true

@@ -1,4 +1,5 @@
-# Prometheus alerting rules. The manual's page on monitoring explains the metrics.
+# Prometheus alerting rules. Each `manual` annotation names a section of the manual, which is in
+# conf/docs of the source tree and in docs of an installation.
 # ironkeeper_alert has the verdicts of the server's own health checks, as on its status page.
 groups:
   - name: ironkeeper
@@ -12,22 +13,26 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus cannot scrape the server
+          manual: guide/runbooks.md#a-server-is-down
       - alert: IronKeeperFrequentRestarts
         expr: changes(ironkeeper_start_time_seconds[15m]) > 3
         labels: {severity: warning}
         annotations:
           summary: The server has restarted more than 3 times in 15 minutes. See the log
+          manual: guide/runbooks.md#a-server-is-down
       - alert: IronKeeperDiskStalled
         expr: ironkeeper_alert{check="disk_stalled"} == 1
         labels: {severity: warning}
         annotations:
           summary: The server is waiting for its disk
+          manual: reference/monitoring.md#stalled-disks
       - alert: IronKeeperRecovering
         expr: ironkeeper_alert{check="recovering"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A recovery has not finished. The status page gives the reason
+          manual: reference/recovery.md#recovering-members
       - alert: IronKeeperNoLeader
         # A server that waits for its disk gives no verdict. The second part is for when all do.
         expr: ironkeeper_alert{check="no_leader"} == 1
@@ -36,95 +41,114 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: There is no leader, so clients are waiting
+          manual: guide/runbooks.md#there-is-no-quorum
       - alert: IronKeeperLaterDataIgnored
         expr: ironkeeper_alert{check="later_data_ignored"} == 1
         labels: {severity: critical}
         annotations:
           summary: The ensemble may serve old data after a failback. Run ironkeeper member list
+          manual: reference/second-site.md#after-later-data-ignored-or-writes-discarded
       - alert: IronKeeperWritesDiscarded
         expr: ironkeeper_alert{check="writes_discarded"} == 1
         labels: {severity: critical}
         annotations:
           summary: A failback has discarded the writes of an outage. Run ironkeeper member list
+          manual: reference/second-site.md#after-later-data-ignored-or-writes-discarded
       - alert: IronKeeperVoterUnreachable
         expr: ironkeeper_alert{check="voter_unreachable"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The server cannot reach another voter. Run ironkeeper member list
+          manual: guide/runbooks.md#a-server-is-down
       - alert: IronKeeperFrequentElections
         expr: increase(election_time_count[15m]) > 5
         labels: {severity: warning}
         annotations:
           summary: The server has lost its leader more than 5 times in 15 minutes
+          manual: reference/failover.md#failure-detection
       - alert: IronKeeperDataDiskLow
         expr: ironkeeper_alert{check="data_disk_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: Disk space is low in dataDir
+          manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperLogDiskLow
         expr: ironkeeper_alert{check="log_disk_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: Disk space is low in dataLogDir
+          manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperMemoryLow
         expr: ironkeeper_alert{check="memory_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: Memory is nearly full. Run ironkeeper du /
+          manual: guide/runbooks.md#memory-is-full
       - alert: IronKeeperSnapshotFailed
         expr: ironkeeper_alert{check="snapshot_failed"} == 1
         labels: {severity: warning}
         annotations:
           summary: The latest snapshot failed. See the log
+          manual: reference/troubleshooting.md#disk-space-and-latency
       - alert: IronKeeperSlowFsync
         expr: ironkeeper_alert{check="slow_fsync"} == 1
         labels: {severity: warning}
         annotations:
           summary: An fsync took longer than fsync.warningthresholdms
+          manual: guide/runbooks.md#requests-are-slow
       - alert: IronKeeperSetAsideFiles
         expr: set_aside_bytes > 1e9
         labels: {severity: info}
         annotations:
           summary: Set-aside files use more than 1 GB
+          manual: reference/recovery.md#set-aside-files
       - alert: IronKeeperFollowerLag
         expr: ironkeeper_alert{check="follower_lag"} == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: A follower is far behind this leader
+          manual: guide/runbooks.md#requests-are-slow
       - alert: IronKeeperClientsRefused
         expr: increase(refused_clients_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Client connections were rejected. The key label names the limit
+          manual: reference/troubleshooting.md#clients
       - alert: IronKeeperCertificateExpires
         expr: ironkeeper_alert{check="certificate_expires"} == 1
         labels: {severity: warning}
         annotations:
           summary: A certificate expires soon. The status page names it
+          manual: guide/secure.md#renew-the-certificates
       - alert: IronKeeperSequenceNumbersLow
         expr: ironkeeper_alert{check="sequence_numbers_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: A znode is running out of sequence numbers. Delete and recreate it
+          manual: reference/monitoring.md#alerts
       - alert: IronKeeperChildListLarge
         expr: ironkeeper_alert{check="child_list_large"} == 1
         labels: {severity: warning}
         annotations:
           summary: A child list is near jute.maxbuffer. Run ironkeeper du /
+          manual: guide/runbooks.md#requests-are-slow
       - alert: IronKeeperForwarderMissing
         expr: ironkeeper_alert{check="forwarder_missing"} == 1
         labels: {severity: warning}
         annotations:
           summary: The next restart would run Java. Run ironkeeper migrate again
+          manual: reference/migration.md#the-forwarder
       - alert: IronKeeperSnapshotsNotPurged
         expr: ironkeeper_alert{check="snapshots_not_purged"} == 1
         labels: {severity: info}
         annotations:
           summary: Old snapshots accumulate. Set autopurge.purgeInterval
+          manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperZxidRollover
         expr: zxids_left < 1e8
         labels: {severity: info}
         annotations:
           summary: A zxid rollover will force a change of leader
+          manual: reference/membership.md#transfer-leadership

@@ -310,7 +310,7 @@ settings! {
         "Path of a file with the secrets from which session passwords are derived, one per line. \
          The first issues passwords, and all are accepted. If not set, anyone can compute a \
          session's password from its ID, as in ZooKeeper. Setting or changing it in one step ends \
-         existing sessions, so follow the procedure on the Security page";
+         existing sessions, so follow reference/session-secrets.md in the manual";
 }
 "Throttling" {
     global_outstanding_limit: i32 = 1_000, Property "globalOutstandingLimit", Whole(0..=INT),

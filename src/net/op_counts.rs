@@ -1,5 +1,5 @@
 //! Counts the requests of this server's clients by operation. Java: the `OP_COUNT_*` metrics of
-//! Apache's development branch.
+//! Apache's 3.10.
 
 use crate::base::metrics::Counter;
 use crate::wire::code::*;

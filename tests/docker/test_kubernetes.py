@@ -21,7 +21,7 @@ INSTALL = (
     f"--set fullnameOverride=zk,image.repository={IMAGE},image.tag=latest"
 )
 UPGRADE = "helm upgrade zk conf/kubernetes --reuse-values --wait"
-PAGE = "conf/docs/kubernetes.md"
+PAGE = "conf/docs/reference/kubernetes.md"
 BITNAMI = HERE / "bitnami"
 NAMESPACES = (f"test-{number}" for number in itertools.count())
 

@@ -21,7 +21,7 @@ migration
 tools/rehearse/backlog.rs MIN_LAG s: observer lags by {} s
 tools/rehearse/backlog.rs MAX_UNMEASURED s: member responds for {} s
 
-operations
+failover
 replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s
 session/lease.rs LEASE_MS s: confirmed its leader for {} s
 session/lease.rs LEASE_MS s: no quorum for over {} s
@@ -30,10 +30,10 @@ session/lease.rs GRACE_MS s: Up to {} s later
 session/lease.rs LEASE_MS s: Stay below {} s
 session/lease.rs GRACE_MS s: can last {} s plus
 
-../../src/COMPATIBILITY
+../../../src/COMPATIBILITY
 session/lease.rs GRACE_MS s: can last {} s plus
 
-../../src/replica/PROTOCOL
+../../../src/replica/PROTOCOL
 peer/mesh/peer.rs PROBE_INTERVAL: probe each other every {} ms
 net/connection/buffers.rs LARGE KB: Those of {} KB or more
 net/buffer_budget.rs STALL_MS s: KB in {} s
@@ -85,12 +85,16 @@ admin/tree_scan/limits.rs WARNING_PERCENT: used {}% of its sequence
 admin/tree_scan/limits.rs ZNODES_PER_STEP: further {} znodes
 server/logging.rs MAX_MESSAGE_BYTES KB: limited to {} KiB
 
-security
+session-secrets
 auth/session_secrets.rs MAX_ENTRIES: up to {} entries
 auth/session_secrets.rs MIN_SECRET_LENGTH: at least {} characters
+
+access-control
 tools/remote/admin.rs MAX_JSON_BYTES MB: JSON response may have {} MiB
 client/security.rs MAX_ANSWER_BYTES MB: word may have {} MiB
 admin/http/tunnel.rs LIMIT: up to {} tunnels
+
+tls
 tls/trust.rs MAX_CHAIN_LENGTH: at most {} certificates
 
 settings
@@ -100,8 +104,14 @@ quorum/deadlines.rs CONNECT_MS s: ends after at most {} seconds
 server/peers.rs RETRY_FOR s: ends after at most {} seconds
 quorum/election.rs QUORUM_IN_SIGHT_INTERVAL s: waits at most {} second
 
-installation
+sizing
 base/memory_limit.rs RESERVED MB: after {} MB for the program
+
+../guide/runbooks
+admin/health.rs MIN_FREE_BYTES MB: less than {} MB is free
+
+../guide/secure
+admin/health.rs EXPIRY_WARNING_DAYS: fires {} days before
 
 troubleshooting
 admin/health.rs MIN_FREE_BYTES MB: Less than {} MB is free
@@ -156,7 +166,8 @@ fn figures_in_the_manual_match_the_source() {
     for paragraph in FIGURES.split("\n\n") {
         let (page, rows) = paragraph.split_once('\n').unwrap();
         // Line breaks and commas, as in 65,536, do not matter.
-        let text = read(&format!("conf/docs/{page}.md")).replace('\n', " ").replace(',', "");
+        let text =
+            read(&format!("conf/docs/reference/{page}.md")).replace('\n', " ").replace(',', "");
         for row in rows.lines() {
             match expected_text(row) {
                 Some(expected) if text.contains(&format!(" {expected}")) => {}
@@ -170,16 +181,16 @@ fn figures_in_the_manual_match_the_source() {
 
 #[test]
 fn advice_on_failover_states_the_default_timeout() {
-    let settings = read("conf/docs/settings.md");
+    let settings = read("conf/docs/reference/settings.md");
     let (_, entry) = settings.split_once("**failoverTimeoutMs**").unwrap();
     let (default, _) = entry.split_once("Default: ").unwrap().1.split_once('.').unwrap();
     for (page, text) in [
-        ("operations", "The default of `failoverTimeoutMs` is"),
+        ("failover", "The default of `failoverTimeoutMs` is"),
         ("configuration", "`failoverTimeoutMs` | The default,"),
         ("differences", "pause for longer than"),
     ] {
         let expected = format!("{text} {default} ms");
-        let text = read(&format!("conf/docs/{page}.md")).replace('\n', " ");
+        let text = read(&format!("conf/docs/reference/{page}.md")).replace('\n', " ");
         assert!(text.contains(&expected), "{page}.md lacks \"{expected}\"");
     }
 }

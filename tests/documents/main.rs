@@ -3,6 +3,7 @@
 //! backticks. Every code block in the manual must be run or parsed by a test.
 
 mod figures;
+mod structure;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,10 +18,13 @@ use ironkeeper::config::table::{self, FAMILIES, IGNORED};
 const EXTENSIONS: [&str; 8] = [".rs", ".md", ".py", ".sh", ".yml", ".cfg", ".txt", ".java"];
 const FOLDERS: [&str; 4] = ["bin/", "conf/", "src/", "tests/"];
 /// The tests that run the code blocks of the manual. Each names the pages that it covers.
-const MANUAL_TESTS: [&str; 6] = [
+const MANUAL_TESTS: [&str; 9] = [
+    "tests/interop/harness/machines.py",
     "tests/interop/operations/test_configuration_management.py",
     "tests/interop/operations/test_manual.py",
     "tests/interop/operations/test_manual_backup.py",
+    "tests/interop/operations/test_manual_runbooks.py",
+    "tests/interop/operations/test_migrate.py",
     "tests/interop/operations/test_znode_commands.py",
     "tests/docker/test_docker.py",
     "tests/docker/test_kubernetes.py",
@@ -264,8 +268,8 @@ fn code_blocks_in_the_manual_are_tested() {
 #[test]
 fn the_settings_reference_is_up_to_date() {
     let settings = output(Command::new(env!("CARGO_BIN_EXE_ironkeeper")).arg("config-reference"));
-    let is_same = read("conf/docs/settings.md") == settings;
-    assert!(is_same, "outdated; run: ironkeeper config-reference > conf/docs/settings.md");
+    let page = "conf/docs/reference/settings.md";
+    assert!(read(page) == settings, "outdated; run: ironkeeper config-reference > {page}");
 }
 
 #[test]
@@ -275,7 +279,7 @@ fn messages_on_the_troubleshooting_page_exist() {
     };
     let files = INDEX.files.iter().filter(is_product).filter(|file| !file.ends_with("tests.rs"));
     let code: String = files.map(|file| read(file)).collect();
-    let page = read("conf/docs/troubleshooting.md");
+    let page = read("conf/docs/reference/troubleshooting.md");
     let cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('|').next());
     let rows = cells.flat_map(|cell| cell.split('`').step_by(2));
     let (found, missing): (Vec<&str>, Vec<&str>) = rows.partition(|phrase| code.contains(phrase));

@@ -1,4 +1,4 @@
-//! Each form of backup and restore in `conf/docs/backup-and-restore.md` returns what was saved.
+//! Each form of backup and restore in the manual returns what was saved.
 //! The commands run against real servers with generated trees, which a client then compares.
 
 mod site;

@@ -1,5 +1,5 @@
 //! Starts from files that are missing or outdated, after a clean stop and after a crash. Each start
-//! has every acknowledged write, or ends as `conf/docs/recovery.md` says.
+//! has every acknowledged write, or ends as `conf/docs/reference/recovery.md` says.
 //!
 //! Real servers write the files, so a new kind of file is covered too. A fault affects one file,
 //! all of one kind, or a directory. Faults are combined in pairs, and in a long run in triples. The

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use crate::config::Address;
 use crate::tools::remote;
 
-const ONE_TIME_STEP: &str = "See 'Dynamic reconfiguration' in the manual's operations page";
+const ONE_TIME_STEP: &str =
+    "See reference/membership.md#enable-dynamic-reconfiguration in the manual";
 
 /// Why the ensemble cannot be changed as requested.
 #[derive(Debug, PartialEq, Eq)]

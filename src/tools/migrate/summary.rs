@@ -19,8 +19,8 @@ pub fn print(directory: &Path, record: &Record, server: &Server) {
             names => format!("Run 'apt-mark hold {names}'. "),
         };
         tasks.push(format!(
-            "{first}Remove Debian's packages and the JRE only as in 'Remove Java' of \
-             {home}/docs/migration.md: purging them deletes the data"
+            "{first}Remove Debian's packages and the JRE only as in \
+             {home}/docs/reference/removing-java.md: purging them deletes the data"
         ));
     }
     if let Some(unit) = record.supervisor.unit().filter(|_| record.is_legacy) {

@@ -307,7 +307,7 @@ def test_backup_and_restore_to_an_exact_zxid(lab, quorum_kind):
     wait_for_http(ensemble[1])
     address = f"127.0.0.1:{ensemble[1].config['admin.serverPort']}"
     real = {"localhost:8080": address, "PASSWORD": "test"}
-    run_block("Back up", lab.directory, real)
+    run_block("Backups", lab.directory, real)
     advance()
     for journal in journals:
         journal.stopping = True

@@ -186,7 +186,7 @@ def test_every_panel_has_data(prometheus):
 
 def test_alerts_of_the_manual_have_data(prometheus):
     prometheus, _ = prometheus
-    page = (zk.REPO / "conf/docs/monitoring.md").read_text()
+    page = (zk.REPO / "conf/docs/reference/monitoring.md").read_text()
     names = re.findall("alert: (.*)", RULES.read_text())
     assert re.findall(r"^\| `(IronKeeper\w+)`", page, re.MULTILINE) == names
     sides = [re.split(" [<>] | == ", rule) for rule in re.findall("expr: (.*)", RULES.read_text())]
@@ -294,7 +294,7 @@ def test_promtool_accepts_the_metrics(prometheus):
     result = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
     assert result.returncode in (0, 3), result.stderr
     warnings = (result.stdout + result.stderr).splitlines()
-    # These names are from Apache's development branch.
+    # These names are from Apache's 3.10.
     warnings = [line for line in warnings if not line.startswith(("op_count_", "ttl_node_"))]
     java = java_metrics("leader")
     assert [line for line in warnings if line.split()[0] not in java] == []

@@ -8,7 +8,7 @@ import record
 import scenarios
 from harness import zk
 
-# Where we differ on purpose: conf/docs/differences.md and src/COMPATIBILITY.md.
+# Where we differ on purpose: conf/docs/reference/differences.md and src/COMPATIBILITY.md.
 DIFFERS = {
     "create_session": "only a handshake makes a session",
     "broken_clients": "null paths, a write in a multiRead: no client sends them",

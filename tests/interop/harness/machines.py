@@ -8,6 +8,7 @@ from pathlib import Path
 
 from harness import manual, zk
 
+SET_UP = "conf/docs/guide/set-up.md"
 # Replaces scp with a shared directory, because the containers run no SSH server.
 SCP = """#!/bin/bash -e
 to=/mnt/${!#/://}
@@ -102,11 +103,11 @@ class Machine:
         return child and "running" in self.run("systemctl is-system-running", check=False)
 
     def run_in_session(self, text, check=True):
-        """Like run(), but keeps the working directory and PATH from one call to the next."""
-        here = 'cd "$(cat /run/here 2> /dev/null || echo ~)"'
-        path = 'PATH=$(cat /run/path 2> /dev/null || echo "$PATH")'
-        save = 'pwd > /run/here; echo "$PATH" > /run/path'
-        return self.run(f"{here}\n{path}\n{text}\n{save}", check)
+        """Like run(), but keeps the working directory, PATH and the variables of the operator
+        commands from one call to the next."""
+        restore = "[ ! -f /run/session ] || . /run/session"
+        save = """{ printf 'cd %q\\n' "$PWD"; declare -p PATH ${!IRONKEEPER_*}; } > /run/session"""
+        return self.run(f"{restore}\n{text}\n{save}", check)
 
     def run(self, text, check=True, stdin_text=None):
         """Runs shell commands as root and returns their output. With `check`, each must succeed."""
@@ -158,6 +159,23 @@ def run_page(
 
     run_on("cd", machines.values())
     manual.run_page(page, run_on_hosts, before, wanted)
+
+
+def set_up(machines: dict[str, Machine]) -> None:
+    """Sets up the guide's ensemble. A fourth machine is prepared to join it."""
+    run_page(SET_UP, machines)
+    if "zoo4" in machines:
+        prepare(machines["zoo4"])
+
+
+def prepare(machine: Machine) -> None:
+    """Runs the steps of the set-up that a host needs before it joins."""
+    run_on("cd", [machine])
+    manual.run_page(
+        SET_UP,
+        lambda text, _, check: run_on(text, [machine], check),
+        wanted=lambda heading: heading.startswith(("## Step 1", "## Step 2")),
+    )
 
 
 def run_on(text: str, machines: Iterable[Machine], check: bool = True) -> list[str]:

@@ -75,10 +75,17 @@ def matches(outputs, text):
     return all(re.search(f"^{line}$", output, re.MULTILINE) for line in lines for output in outputs)
 
 
+def join_with_tls():
+    """The guide's form of `member join` for an ensemble with TLS."""
+    page = (zk.REPO / "conf/docs/guide/servers.md").read_text()
+    (command,) = re.findall(r"^ironkeeper member join .*--keystore.*$", page, re.MULTILINE)
+    return command
+
+
 def run_block(section, directory, replaced):
     """Runs the first code block from `section` on that contains every key of `replaced`, with the
     values substituted and `directory` as the home directory."""
-    text = (zk.REPO / "conf/docs/backup-and-restore.md").read_text().split(f"\n## {section}\n")[1]
+    text = (zk.REPO / "conf/docs/reference/backup-and-restore.md").read_text().split(f"\n## {section}\n")[1]
     blocks = re.findall(r"^```sh.*\n((?:.*\n)*?)```$", text, re.MULTILINE)
     commands = next(block for block in blocks if all(example in block for example in replaced))
     for example, real in replaced.items():

@@ -15,7 +15,7 @@ from harness.java_hosts import LAYOUTS
 from harness.machines import ENVIRONMENT, PATH, run_page
 
 pytestmark = [pytest.mark.usefixtures("only_ours"), pytest.mark.timeout(1800)]
-PAGE = "conf/docs/configuration-management.md"
+PAGE = "conf/docs/reference/configuration-management.md"
 PLAYBOOK = zk.REPO / "conf/docs/migrate.yml"
 JAVAS_FILES = "opt/java-1.0/{bin,conf} etc/systemd/system/zookeeper.service"
 # As public roles do, it unpacks the files whenever they differ, and then restarts the server.

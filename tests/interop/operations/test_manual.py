@@ -12,7 +12,7 @@ from kazoo.client import KazooClient
 import wire
 from harness import manual, probes, sessions, zk
 from harness.ensembles import Loads
-from harness.machines import run_on, run_page
+from harness.machines import run_on, run_page, set_up
 
 ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
 PLAIN = """
@@ -22,38 +22,40 @@ echo clientPort=2181 >> zoo.cfg
 cd
 systemctl restart zookeeper
 """
-# Returns to the quick start's server lines.
+# Gives the server lines a client port, which must be removed before TLS is enabled.
 LIST_CLIENT_PORTS = """
 zkCli.sh <<END
 addauth digest super:open-sesame
 reconfig -members $(zkCli.sh config | sed -n '/^server/s/$/;2181/p' | paste -sd,)
 END
 """
-# Opens the optional ports, which the security page must protect too.
+# Opens the optional ports, which the guide's TLS settings must protect too.
 ALL_PORTS = """
 cat >> /opt/zookeeper/conf/zoo.cfg <<END
 observerMasterPort=2191
 admin.tree.enabled=true
-metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
 END
 systemctl restart zookeeper
 """
 PROTOCOLS = {2181: "client", 2281: "client", 2888: "learner", 2191: "learner", 3888: "election"}
 PROTOCOLS |= {7000: "http", 8080: "http"}
 AUTHENTICATION_REQUIRED = -124
-PREPARE_TLS = "## Prepare the server lines for TLS"
+PREPARE_TLS = "## If the server lines have a client port"
 ROLLING_TLS = "## Enable TLS without downtime"
 UNINSTALL = "## Uninstall the tarball"
 LOCKDOWN = "## Lock down a live ensemble"
-SESSION_SECRET = "## Protect sessions"
-CERTIFICATE = """
-cd
-openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -CA authority.pem \\
-  -CAkey authority.key -extensions usr_cert -subj /CN=zoo4 \\
-  -addext subjectAltName=DNS:zoo4,IP:ADDRESS -keyout zoo4.pem -out zoo4.pem
-scp authority.pem zoo4.pem zoo4:/opt/zookeeper/conf/
-"""
-# Undoes the quick start's preparation for dynamic reconfiguration.
+ADMIN_ACCESS = "## AdminServer access"
+CERTIFICATES = "## Step 2: Give each server a certificate"
+ADD, REMOVE = "## Add a server", "## Remove a server"
+SECURE = "conf/docs/guide/secure.md"
+SERVERS = "conf/docs/guide/servers.md"
+ACCESS_CONTROL = "conf/docs/reference/access-control.md"
+INSTALLATION = "conf/docs/reference/installation.md"
+MEMBERSHIP = "conf/docs/reference/membership.md"
+SIZING = "conf/docs/reference/sizing.md"
+TLS = "conf/docs/reference/tls.md"
+QUOTA = "## Set a quota"
+# Undoes the guide's preparation for dynamic reconfiguration.
 STATIC = """
 systemctl stop zookeeper
 cd /var/lib/zookeeper
@@ -71,12 +73,11 @@ until zkServer.sh status; do sleep 1; done
 """
 LOSE_DATA = "systemctl stop zookeeper\nrm -r /var/lib/zookeeper/*"
 GROW = "## Grow a standalone server"
-# Replaces the quick start's ensemble with a standalone server.
+# Replaces the guide's ensemble with a standalone server.
 STANDALONE = """
 systemctl stop zookeeper
 rm -r /var/lib/zookeeper/{myid,version-2,zoo.cfg.*}
 sed -i -E '/^(dynamicConfigFile|reconfigEnabled|standaloneEnabled)/d' /var/lib/zookeeper/zoo.cfg
-echo clientPort=2181 >> /var/lib/zookeeper/zoo.cfg
 systemctl start zookeeper
 until zkServer.sh status | grep standalone; do sleep 0.2; done
 zkCli.sh create /hello world
@@ -133,8 +134,7 @@ BEFORE = {
     "## Getting started": ("tar -xf ironkeeper-*.tar.gz\ncd ironkeeper-0.5.0", ["zoo4"]),
     # Undoes the README's addition to PATH.
     "## Compatibility": ("PATH=${PATH#*/target/release:}", ["zoo4"]),
-    "## Dynamic reconfiguration": (STATIC, ENSEMBLE),
-    "## Recover from quorum loss": (LOSE_DATA, ["zoo2", "zoo3"]),
+    "## Enable dynamic reconfiguration": (STATIC, ENSEMBLE),
 }
 
 
@@ -155,20 +155,24 @@ def test_the_release_has_the_notice_and_the_license_of_every_crate(release):
 @pytest.mark.parametrize("size", [5], indirect=True)
 def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     """With --long, also the rolling upgrade to TLS."""
+    run_page("README.md", machines, BEFORE)
+    set_up(machines)
     for page in (
-        "README.md",
-        "conf/docs/README.md",
-        "conf/docs/installation.md",
-        "conf/docs/configuration.md",
-        "conf/docs/monitoring.md",
-        "conf/docs/commands.md",
+        INSTALLATION,
+        SIZING,
+        "conf/docs/guide/monitor.md",
+        "conf/docs/reference/configuration.md",
+        "conf/docs/reference/monitoring.md",
+        "conf/docs/reference/commands.md",
     ):
-        run_page(page, machines, BEFORE, lambda heading: heading != UNINSTALL)
+        run_page(page, machines, wanted=lambda heading: heading not in (UNINSTALL, QUOTA))
     members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
     run_on(ALL_PORTS, [machine for machine, _ in members])
     assert_ports_are_open(members)
-    separate = (ROLLING_TLS, LOCKDOWN, SESSION_SECRET)
-    run_page("conf/docs/security.md", machines, BEFORE, lambda heading: heading not in separate)
+    run_page(ACCESS_CONTROL, machines, wanted=lambda heading: heading != ADMIN_ACCESS)
+    run_page(SECURE, machines)
+    run_page(TLS, machines, wanted=lambda heading: heading not in (PREPARE_TLS, ROLLING_TLS))
+    run_page(ACCESS_CONTROL, machines, wanted=lambda heading: heading == ADMIN_ACCESS)
     assert_ports_are_closed(members, lab)
     assert_a_new_member_is_secured(machines, network, lab)
     if long:
@@ -178,7 +182,7 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
 
 
 def assert_uninstalling_leaves_only_the_data(machines):
-    run_page("conf/docs/installation.md", machines, wanted=lambda heading: heading == UNINSTALL)
+    run_page(INSTALLATION, machines, wanted=lambda heading: heading == UNINSTALL)
     run = machines["zoo1"].run
     places = "/usr/local/{bin,share} /etc/systemd/system"
     assert run(f"find {places} -name 'zookeeper*' -o -lname '*zookeeper*'") == ""
@@ -197,32 +201,31 @@ def enable_tls_without_downtime(machines, members):
     run_on(PLAIN, hosts)
     run_on("until zkServer.sh status; do sleep 0.2; done", hosts)
     hosts[0].run(LIST_CLIENT_PORTS)
-    assert_lines_have_client_ports(hosts[0])
+    assert client_ports_in_lines(hosts[0]) == {"0.0.0.0:2181"}
     clients = [wire.Connection(f"{host.ip}:2181", "plain", []).connect() for _, host in members]
-    run_page("conf/docs/security.md", machines, wanted=lambda it: it == PREPARE_TLS)
+    run_page(TLS, machines, wanted=lambda it: it == PREPARE_TLS)
     for client in clients:
         with client.socket:
             assert sessions.exists(client, "/hello") == 0
-    manual.run_page("conf/docs/security.md", execute, wanted=lambda it: it == ROLLING_TLS)
+    manual.run_page(TLS, execute, wanted=lambda it: it == ROLLING_TLS)
 
 
-def assert_lines_have_client_ports(machine):
-    """Curator uses only the members whose line has one."""
+def client_ports_in_lines(machine):
+    """Curator uses only the members whose line has one, so all lines must have the same form."""
     lines = machine.run("zkCli.sh config | grep ^server").splitlines()
-    assert {line.partition(";")[2] for line in lines} == {"0.0.0.0:2181"}
+    return {line.partition(";")[2] for line in lines}
 
 
 @pytest.mark.parametrize("size", [5], indirect=True)
 def test_operating_an_ensemble(machines, long):
-    """With --long, every section of the page."""
-    sections = ("## List the members", "## Add a server", "## Remove a server", "## Set a quota")
-    run_page("conf/docs/README.md", machines)
+    """With --long, also the sections that restart every server."""
+    set_up(machines)
+    run_page("conf/docs/guide/use.md", machines)
+    run_page(SERVERS, machines, wanted=lambda it: long or it in (ADD, REMOVE))
     run_page(
-        "conf/docs/operations.md",
-        machines,
-        BEFORE,
-        lambda it: it != GROW if long else it in sections,
+        MEMBERSHIP, machines, BEFORE, lambda it: it != GROW if long else it == "## List the members"
     )
+    run_page(SIZING, machines, wanted=lambda it: it == QUOTA)
     # The package has already started an empty standalone server.
     packaged = machines["zoo5"]
     packaged.run("""cd; dpkg --install ironkeeper_*.deb
@@ -231,7 +234,7 @@ def test_operating_an_ensemble(machines, long):
         systemctl restart zookeeper
         until zkServer.sh status | grep follower; do sleep 0.2; done""")
     assert "world" in packaged.run("zkCli.sh get /hello")
-    assert_lines_have_client_ports(packaged)
+    assert client_ports_in_lines(packaged) == {""}
     files = "/var/lib/zookeeper/{zoo.cfg,myid} /etc/zookeeper/conf/{jvm.options,java.env}"
     assert packaged.run(f"stat -c %U {files}").split() == ["zookeeper"] * 3 + ["root"]
 
@@ -239,7 +242,7 @@ def test_operating_an_ensemble(machines, long):
 @pytest.mark.parametrize("size", [4], indirect=True)
 def test_locking_down_a_live_ensemble(machines, network):
     """An application gets its login in step 2, and keeps its session from then on."""
-    run_page("conf/docs/README.md", machines)
+    set_up(machines)
     members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
     words = "echo '4lw.commands.whitelist=*' >> /opt/zookeeper/conf/zoo.cfg"
     run_on(words + ALL_PORTS, [machine for machine, _ in members])
@@ -266,7 +269,7 @@ def test_locking_down_a_live_ensemble(machines, network):
             assert f"{applications[0].loads[0].session:#x}" not in listed
             return [listed]
 
-        manual.run_page("conf/docs/security.md", execute, wanted=lambda it: it == LOCKDOWN)
+        manual.run_page("conf/docs/reference/sasl.md", execute, wanted=lambda it: it == LOCKDOWN)
         (application,) = applications
         assert not application.loads[0].lost
     endpoints = listening_ports(members)
@@ -284,9 +287,9 @@ def test_locking_down_a_live_ensemble(machines, network):
 @pytest.mark.long
 @pytest.mark.parametrize("size", [4], indirect=True)
 def test_enabling_a_session_secret(machines, network):
-    run_page("conf/docs/README.md", machines)
+    set_up(machines)
     with Loads(None, 3, ",".join(f"{host.ip}:2181" for host in network.servers[:3])) as loads:
-        run_page("conf/docs/security.md", machines, wanted=lambda it: it == SESSION_SECRET)
+        run_page("conf/docs/reference/session-secrets.md", machines)
         loads.advance()
         assert not any(load.lost for load in loads.loads)
     report = machines["zoo2"].run("zkServer.sh check")
@@ -297,35 +300,36 @@ def test_enabling_a_session_secret(machines, network):
 @pytest.mark.long
 @pytest.mark.parametrize("size", [4], indirect=True)
 def test_growing_a_standalone_server(machines):
-    run_page("conf/docs/README.md", machines)
+    set_up(machines)
     run_on(LOSE_DATA, [machines["zoo2"], machines["zoo3"]])
     run_on(STANDALONE, [machines["zoo1"]])
-    run_page("conf/docs/operations.md", machines, wanted=lambda it: it == GROW)
+    run_page(MEMBERSHIP, machines, wanted=lambda it: it == GROW)
     assert "3 of 3 voters" in machines["zoo1"].run("ironkeeper member list")
     options = "--server zoo1:2181 --user super --password-file <(echo open-sesame)"
     machines["zoo4"].run(f"ironkeeper member join --observer {options}")
     machines["zoo4"].run(f"ironkeeper member promote 4 {options}")
     assert "of 4 voters" in machines["zoo1"].run("ironkeeper member list")
-    assert_lines_have_client_ports(machines["zoo1"])
+    assert client_ports_in_lines(machines["zoo1"]) == {""}
 
 
 def assert_a_new_member_is_secured(machines, network, lab):
-    first, new = machines["zoo1"], machines["zoo4"]
-    first.run(CERTIFICATE.replace("ADDRESS", network.servers[3].ip))
-    new.receive()
-    options = "--user super --password-file <(echo open-sesame)"
-    tls = "--keystore /opt/zookeeper/conf/zoo4.pem --truststore /opt/zookeeper/conf/authority.pem"
-    join = f"ironkeeper member join --server zoo1:2281 {tls} {options}"
-    new.run("chmod 600 /opt/zookeeper/conf/zoo4.pem")
-    assert "not readable by the server's user: /opt/zookeeper/conf/zoo4.pem" in new.run(
+    def issue(text, names, check):
+        hosts = [machines[name] for name in (names if "issue" in text else ["zoo4"])]
+        return run_on(text.replace("zoo1 zoo2 zoo3", "zoo4"), hosts, check)
+
+    new = machines["zoo4"]
+    manual.run_page(SECURE, issue, wanted=lambda it: it == CERTIFICATES)
+    join = f". /root/.ironkeeper/env; {manual.join_with_tls()}"
+    new.run("chown root /opt/zookeeper/conf/server.pem")
+    assert "not readable by the server's user: /opt/zookeeper/conf/server.pem" in new.run(
         f"{join} || [ $? = 3 ]"
     )
-    new.run("chown zookeeper /opt/zookeeper/conf/*.pem")
+    new.run("chown zookeeper /opt/zookeeper/conf/server.pem")
     # The trial server of the README has left it.
     assert "This host has data in /tmp/zookeeper" in new.run(f"{join} || [ $? = 3 ]")
     new.run(f"rm -r /tmp/zookeeper; {join}")
     assert_ports_are_closed(list(zip(machines.values(), network.servers[:4])), lab)
-    assert "It has exited" in new.run(f"ironkeeper member remove 4 {options}")
+    assert "It has exited" in new.run_in_session("ironkeeper member remove 4")
     new.run("systemctl disable --now zookeeper")
 
 
@@ -370,7 +374,7 @@ def assert_ports_are_closed(members, lab):
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((host.ip, 2181), 30)
     certificate = lab.directory / "client.pem"
-    certificate.write_text(first.run("cat client.pem"))
+    certificate.write_text(first.run("cat ca/client.pem"))
     for endpoint in endpoints:
         assert probes.responses(endpoint) == {}, endpoint
         assert probes.responses(endpoint, probes.tls()) == {}, endpoint
@@ -397,8 +401,10 @@ def test_migration_from_java_and_rollback(machines, network):
     client.create("/before", b"written by Java's clients")
     client.stop()
     client.close()
-    # test_migrate.py runs the sections that remove Java.
-    run_page("conf/docs/migration.md", machines, BEFORE, lambda heading: "Remove" not in heading)
+    run_page("conf/docs/guide/migrate.md", machines)
+    assert "written by Java's clients" in machines["zoo1"].run(
+        "/opt/ironkeeper/bin/ironkeeper get /before"
+    )
     outputs = run_on("ps -C java,ironkeeper -o comm=", members)
     assert outputs == ["java\n"] * 3, "every machine must run Java again"
 

@@ -211,7 +211,8 @@ def test_debians_package(debian_host, machines, cut_power):
 
 
 def remove_java(machines, section):
-    run_page("conf/docs/migration.md", machines, wanted=lambda it: it == f"### Remove {section}")
+    page = "conf/docs/reference/removing-java.md"
+    run_page(page, machines, wanted=lambda it: it == f"## Remove {section}")
     # apt would also purge whatever else needs Java on the host that runs the tests.
     machines["zoo1"].run("rm -r /usr/lib/jvm; ! type java")
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness import manual, releases, zk
-from harness.machines import run_on
+from harness.machines import SET_UP, run_on
 
 INSTALL = "dpkg --force-unsafe-io --install ironkeeper_*.deb\n"
 PURGE = "dpkg --purge ironkeeper\n"
@@ -154,7 +154,7 @@ def test_install_upgrade_remove_and_purge(machine):
     assert service(machine) == "enabled active"
     assert is_hardened(machine)
 
-    # The quick start keeps a member's configuration in dataDir, which survives a purge.
+    # The guide keeps a member's configuration in dataDir, which survives a purge.
     machine.run(f"cp {CONFIG} /var/lib/zookeeper/; dpkg --purge ironkeeper")
     assert_removed(machine)
     machine.run("test ! -e /etc/zookeeper/conf_ironkeeper")
@@ -221,15 +221,16 @@ def assert_removed(machine):
 
 @pytest.mark.long
 @pytest.mark.parametrize("size", [3], indirect=True)
-def test_the_quick_start_applies_to_the_package(machines):
+def test_the_guide_applies_to_the_package(machines):
     """Follows the changes that installation.md lists."""
+
+    def execute(text, names, check):
+        text = text.replace("/opt/zookeeper/conf", "/etc/zookeeper/conf")
+        return run_on(text, [machines[name] for name in names], check)
+
     hosts = machines.values()
-    text = (zk.REPO / "conf/docs/README.md").read_text()
-    blocks = re.findall(r"^```sh.*\n((?:.*\n)*?)```$", text, re.MULTILINE)
-    configure = manual.substitute(next(block for block in blocks if "server.1=" in block))
     run_on(f"{INSTALL}{WAIT}systemctl stop zookeeper; rm -r /var/lib/zookeeper/version-2", hosts)
-    run_on(configure.replace("/opt/zookeeper/conf", "/etc/zookeeper/conf"), hosts)
-    run_on("zkServer-initialize.sh --myid=N; systemctl start zookeeper", hosts)
+    manual.run_page(SET_UP, execute, wanted=lambda it: not it.startswith("## Step 1"))
     assert not any("Mode: standalone" in output for output in run_on(WAIT, hosts))
 
 

@@ -1,4 +1,4 @@
-"""The systemd unit of the quick start, and the durability of `install`."""
+"""The systemd unit of the guide, and the durability of `install`."""
 
 import re
 import subprocess

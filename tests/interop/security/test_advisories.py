@@ -1,4 +1,4 @@
-"""Regression tests for Apache's security advisories; conf/docs/security.md lists them all.
+"""Regression tests for the security advisories in conf/docs/reference/advisories.md.
 
 They always run our server, because Java 3.9.5 is affected by several.
 """

@@ -143,7 +143,7 @@ def test_two_lost_their_disks_and_all_start_at_once(lab, order):
 def test_two_lost_their_disks_and_a_mixed_ensemble_starts(lab, java_first):
     """The Java server has the old history and can win an election, which the others cannot prevent.
     They keep their data and agree on one tree. Once their epoch has passed Java's, it follows them
-    with its own data: see "Mixed ensembles" in conf/docs/recovery.md."""
+    with its own data: see conf/docs/reference/recovery.md#while-the-ensemble-has-java-members."""
     ensemble = new_ensemble(lab, [zk.OURS, zk.OURS, zk.JAVA])
     _, new = wipe_majority(ensemble)
     if java_first:

@@ -1,4 +1,4 @@
-//! The cases in which `conf/docs/recovery.md` asks more of an operator than the plain procedure.
+//! The cases in which the manual's reference asks more of an operator than the plain procedure.
 //!
 //! The operator then takes the manual's step, and the oracle applies in full. `scripted.rs` shows
 //! that each step is needed.

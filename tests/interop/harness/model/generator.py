@@ -1,7 +1,7 @@
 """Generates a history of operator actions from a seed. It starts no process.
 
 A history is a series of episodes, each of which starts and ends with all members running. The
-conditions on the choices keep it clear of "Limits" in conf/docs/recovery.md.
+conditions on the choices keep it clear of "Limits" in conf/docs/reference/recovery.md.
 """
 
 import random
