@@ -12,7 +12,7 @@ from kazoo.client import KazooClient
 import wire
 from harness import manual, probes, sessions, zk
 from harness.ensembles import Loads
-from harness.machines import run_on, run_page, set_up
+from harness.machines import SET_UP, prepare, run_on, run_page, set_up
 
 ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
 PLAIN = """
@@ -47,6 +47,8 @@ LOCKDOWN = "## Lock down a live ensemble"
 ADMIN_ACCESS = "## AdminServer access"
 CERTIFICATES = "## Step 2: Give each server a certificate"
 ADD, REMOVE = "## Add a server", "## Remove a server"
+ROLL_BACK = "## Roll back"
+MIGRATE = "conf/docs/guide/migrate.md"
 SECURE = "conf/docs/guide/secure.md"
 SERVERS = "conf/docs/guide/servers.md"
 ACCESS_CONTROL = "conf/docs/reference/access-control.md"
@@ -119,6 +121,17 @@ cp $(echo 'CLASSPATH' | tr : ' ' | xargs -n 1 | grep -E '(jar|[*])$') lib
 id zookeeper || useradd --system zookeeper
 chown -R zookeeper logs /var/lib/zookeeper
 runuser -u zookeeper -- bin/zkServer.sh start
+"""
+RECONFIGURE_MIGRATED = """
+cd /opt/apache-zookeeper-3.9.5-bin
+cat >> conf/zoo.cfg <<END
+DigestAuthenticationProvider.superDigest=$(ironkeeper digest super:open-sesame)
+reconfigEnabled=true
+standaloneEnabled=false
+END
+chown zookeeper conf conf/zoo.cfg
+runuser -u zookeeper -- bin/zkServer.sh restart
+until zkServer.sh status; do sleep 0.2; done
 """
 # For Debian's own package.
 DEBIAN_SETTINGS = """
@@ -225,6 +238,7 @@ def test_operating_an_ensemble(machines, long):
     run_page(
         MEMBERSHIP, machines, BEFORE, lambda it: it != GROW if long else it == "## List the members"
     )
+    run_page("conf/docs/reference/failover.md", machines, wanted=lambda _: long)
     run_page(SIZING, machines, wanted=lambda it: it == QUOTA)
     # The package has already started an empty standalone server.
     packaged = machines["zoo5"]
@@ -387,8 +401,7 @@ def assert_ports_are_closed(members, lab):
     assert first.run(dump) == before
 
 
-@pytest.mark.parametrize("size", [4], indirect=True)
-def test_migration_from_java_and_rollback(machines, network):
+def start_java(machines, network):
     members = [machines[name] for name in ENSEMBLE]
     for machine in members:
         run_on(JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5")), [machine])
@@ -401,12 +414,33 @@ def test_migration_from_java_and_rollback(machines, network):
     client.create("/before", b"written by Java's clients")
     client.stop()
     client.close()
-    run_page("conf/docs/guide/migrate.md", machines)
-    assert "written by Java's clients" in machines["zoo1"].run(
-        "/opt/ironkeeper/bin/ironkeeper get /before"
-    )
+
+
+@pytest.mark.parametrize("size", [4], indirect=True)
+def test_migration_from_java_and_rollback(machines, network):
+    members = [machines[name] for name in ENSEMBLE]
+    start_java(machines, network)
+    get = "/opt/ironkeeper/bin/ironkeeper get /before"
+    run_page(MIGRATE, machines, wanted=lambda it: it != ROLL_BACK)
+    assert run_on(get, members) == ["written by Java's clients"] * 3
+    run_page(MIGRATE, machines, wanted=lambda it: it == ROLL_BACK)
     outputs = run_on("ps -C java,ironkeeper -o comm=", members)
     assert outputs == ["java\n"] * 3, "every machine must run Java again"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("size", [4], indirect=True)
+def test_the_guide_applies_to_a_migrated_ensemble(machines, network):
+    """Makes the changes that "After the migration" lists."""
+    members = [machines[name] for name in ENSEMBLE]
+    start_java(machines, network)
+    run_page(MIGRATE, machines, wanted=lambda it: it != ROLL_BACK)
+    run_on("ln -sf /opt/ironkeeper/bin/* /usr/local/bin/", members)
+    run_page(SET_UP, machines, wanted=lambda it: it.startswith("## Step 2"))
+    run_on(RECONFIGURE_MIGRATED, members)
+    run_page("conf/docs/guide/back-up.md", machines, wanted=lambda it: it == "## Take a backup")
+    prepare(machines["zoo4"])
+    run_page(SERVERS, machines, wanted=lambda it: it in (ADD, REMOVE))
 
 
 @pytest.mark.long

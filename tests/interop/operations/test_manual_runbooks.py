@@ -14,7 +14,7 @@ SITE = ("## A site is lost", "### When the site returns")
 SECOND_SITE = ["zoo4", "zoo5", "zoo6"]
 STOP = "systemctl stop zookeeper"
 LOSE_DISK = f"{STOP}; rm -r /var/lib/zookeeper/*; chown root /var/lib/zookeeper"
-# Moves the data to a small file system, and writes through another server until that is full.
+# Moves the data to a small file system, and writes until that is full and the server exits.
 FILL_DISK = f"""
 {STOP}
 cp -a /var/lib/zookeeper /root/data
@@ -23,7 +23,7 @@ cp -a /root/data/. /var/lib/zookeeper
 systemctl start zookeeper
 head -c 1000000 /dev/urandom > /root/value
 until journalctl -u zookeeper | grep -q 'No space left on device'; do
-  for _ in {{1..10}}; do ironkeeper put /large < /root/value; done
+  for _ in {{1..10}}; do ironkeeper put /large < /root/value || true; done
 done
 """
 # A restore point must lie between the creation and the second in which the deletion happens.
@@ -35,7 +35,7 @@ ironkeeper delete --recursive /shop
 """
 # A shell that creates an ephemeral znode, and keeps its session.
 HOLDER = """
-(echo create -e {path}; sleep 100) | zkCli.sh {options} -timeout 4000 &> /dev/null &
+(echo create -e {path}; sleep 100) 2> /dev/null | zkCli.sh {options} -timeout 4000 &> /dev/null &
 until ironkeeper get {path}; do sleep 0.2; done
 """
 TLS_SHELL = "-server zoo1:2281 -client-configuration client.cfg"
