@@ -85,7 +85,8 @@ def join_with_tls():
 def run_block(section, directory, replaced):
     """Runs the first code block from `section` on that contains every key of `replaced`, with the
     values substituted and `directory` as the home directory."""
-    text = (zk.REPO / "conf/docs/reference/backup-and-restore.md").read_text().split(f"\n## {section}\n")[1]
+    page = zk.REPO / "conf/docs/reference/backup-and-restore.md"
+    text = page.read_text().split(f"\n## {section}\n")[1]
     blocks = re.findall(r"^```sh.*\n((?:.*\n)*?)```$", text, re.MULTILINE)
     commands = next(block for block in blocks if all(example in block for example in replaced))
     for example, real in replaced.items():
