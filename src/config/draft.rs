@@ -5,7 +5,7 @@
 //! Pure: the files come in as text. Answers to Java's `QuorumPeerConfig`.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::address::{Address, WILDCARD};
 use super::advice::{self, PREFIX, is_ignored};
@@ -115,9 +115,17 @@ impl Draft {
         &self.config.data_dir
     }
 
-    /// `dataDir` and `dataLogDir`, as they are written.
-    pub(super) fn data_dirs(&self) -> [&Path; 2] {
-        [&self.config.data_dir, &self.config.data_log_dir]
+    /// Lets `resolve` replace `dataDir` and `dataLogDir`, with a note that says why.
+    pub(super) fn resolve_data_dirs(
+        &mut self,
+        resolve: impl Fn(&mut PathBuf) -> Result<Option<Note>, ConfigError>,
+    ) {
+        for directory in [&mut self.config.data_dir, &mut self.config.data_log_dir] {
+            match resolve(directory) {
+                Ok(note) => self.config.notes.extend(note),
+                Err(error) => self.errors.push(error),
+            }
+        }
     }
 
     fn keep_property(&mut self, name: String, value: &str, origin: Location) {

@@ -2,11 +2,11 @@
 //! environment. It decides nothing; [`Draft`] says what is needed and judges it.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use super::draft::Draft;
-use super::error::ConfigError;
+use super::error::{ConfigError, Note};
 use super::files::{CompanionFiles, Read};
 use super::jvm::{Jvm, JvmError, Properties};
 use super::jvm_options::{self, OptionsError};
@@ -136,6 +136,7 @@ fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft,
     };
     draft.note_jvm_options(&words.jvm_options);
     draft.read_jvm_files(predefined, read);
+    draft.resolve_data_dirs(find_trimmed_directory);
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&without_bom(&bytes)).into_owned();
     let mut companions = CompanionFiles {
         dynamic: draft
@@ -148,24 +149,32 @@ fn draft(words: &CommandLine, predefined: Properties, read: Read<'_>) -> (Draft,
         companions.next_dynamic = optional(Path::new(&next_dynamic_file(path)));
         companions.my_id = optional(&draft.data_dir().join("myid")).map(text);
     }
-    errors.extend(draft.data_dirs().into_iter().filter_map(misplaced_data));
     draft.errors.extend(errors);
     (draft, companions)
 }
 
 /// Releases up to 0.5.0 trimmed Unicode whitespace from the name of a directory, which Java keeps.
-/// A server that has its data under the trimmed name must not start without it.
-fn misplaced_data(directory: &Path) -> Option<ConfigError> {
-    let name = directory.to_str()?;
+/// A server that has its data under the trimmed name keeps using it.
+fn find_trimmed_directory(directory: &mut PathBuf) -> Result<Option<Note>, ConfigError> {
     let has_data = |name: &str| Path::new(name).join("version-2").is_dir();
+    let name = directory.to_string_lossy().into_owned();
     let trimmed = name.trim();
-    (trimmed != name && has_data(trimmed) && !has_data(name)).then(|| {
-        ConfigError::other(format!(
-            "Data is in another directory: the configuration names {name:?}, as ZooKeeper reads \
-             it, but the data is in {trimmed:?}. Stop the server, move the data to a directory \
-             with an ASCII name, and configure that one"
-        ))
-    })
+    if trimmed == name || !has_data(trimmed) {
+        return Ok(None);
+    }
+    if has_data(&name) {
+        return Err(ConfigError::other(format!(
+            "Data is in two directories: ZooKeeper uses {name:?}, and earlier releases of \
+             IronKeeper used {trimmed:?}. Move the one that you want to a directory with an ASCII \
+             name, and configure that one"
+        )));
+    }
+    *directory = trimmed.into();
+    Ok(Some(Note::warning(format!(
+        "Data is in another directory: using {trimmed:?}, although ZooKeeper reads the configured \
+         name as {name:?}. Stop the server, move the data to a directory with an ASCII name, and \
+         configure that one"
+    ))))
 }
 
 /// What was read; or else the error is one of those.
