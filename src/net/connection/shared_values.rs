@@ -1,4 +1,5 @@
-//! Large values and listings in a connection's output. They are sent from the tree's memory, without a copy.
+//! Large values and listings in a connection's output. They are sent from the tree's memory,
+//! without a copy.
 
 use crate::tree::SharedValue;
 

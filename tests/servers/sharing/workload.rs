@@ -116,7 +116,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Lists `/wide`, changes its children or its ACL, or replaces it with a znode that has as many.
+    /// Lists `/wide`, changes its children or its ACL, or deletes it and creates it again.
     fn wide_op(&mut self) -> Op {
         let create = |mode| {
             let acl = Acl::open_unsafe();
