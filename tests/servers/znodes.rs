@@ -115,6 +115,7 @@ fn put_writes_only_under_its_conditions() {
     {
         target.fail(&format!("put /a/b/c {invalid}"), 2);
     }
+    assert!(target.pipe("put /a/b/c -", "x", 2).err.contains("standard input"));
     assert_eq!(target.ok("get /a/b/c"), "-1.5");
     assert!(target.ok("put /a/b/c --json --version 0 -- --张").contains("\"version\" : 1"));
     assert_eq!(target.ok("get /a/b/c"), "--张");

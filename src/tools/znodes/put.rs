@@ -118,6 +118,11 @@ impl Put {
         if value.is_some_and(|value| value.contains(char::REPLACEMENT_CHARACTER)) {
             return Err(UsageError::Other("VALUE is not UTF-8. Pass it on standard input".into()));
         }
+        // Other programs read standard input for a dash, which must not replace the data here.
+        if value == Some("-") {
+            let message = "VALUE is '-'. Omit it to write standard input, which can be a dash too";
+            return Err(UsageError::Other(message.into()));
+        }
         let version = arguments.value("version").map(|text| {
             let version = text.parse().ok().filter(|version| *version != ANY_VERSION);
             version.ok_or(UsageError::invalid("--version", &text, "expected a znode's dataVersion"))
