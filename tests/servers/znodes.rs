@@ -357,3 +357,23 @@ fn a_znode_that_changes_after_it_was_chosen_stays() {
     let proxy = Proxy::start(server.port, faults);
     assert_eq!(Target::at(proxy.port).ok("delete /t -R"), "Deleted /t (znodes: 2)\n");
 }
+
+#[test]
+fn filters_keep_the_parent_of_a_lock_that_is_used_meanwhile() {
+    let (server, mut session, target) = start("locks");
+    let lock = || {
+        let unlock = Request::new(code::DELETE).text("/t/used/lock").int(-1);
+        Fault::Before(send(&server, vec![ephemeral("/t/used/lock"), unlock]))
+    };
+    let nothing = || Fault::Before(Box::new(|| {}));
+    // Between the walks, and after the second one has read the last of its three stats.
+    let mut late = vec![(code::GET_ACL, nothing()), (code::GET_CHILDREN2, nothing())];
+    late.extend([(code::EXISTS, nothing()), (code::EXISTS, nothing()), (code::EXISTS, lock())]);
+    for faults in [vec![(code::GET_ACL, lock())], late] {
+        create(&mut session, ["/t", "/t/unused", "/t/used"]);
+        let proxy = Proxy::start(server.port, faults);
+        Target::at(proxy.port).ok("delete /t -R --empty");
+        assert_eq!(target.tree("/t"), "/t /t/used");
+        target.ok("delete /t -R");
+    }
+}

@@ -162,7 +162,9 @@ impl Chooser {
             if is_changed {
                 tolerate_change(self.filter, &znode.path)?;
             }
-            let is_admitted = !is_changed && self.filter.admits(&znode.stat);
+            // The walk reads a znode before any of its children is deleted.
+            let is_in_use = self.filter.is_set() && znode.stat.pzxid > client.start_zxid;
+            let is_admitted = !is_changed && !is_in_use && self.filter.admits(&znode.stat);
             self.selection.visit(znode.path, znode.stat, is_admitted);
             self.visited += 1;
             self.progress.update(format_args!("{step}: {} znodes visited", self.visited));
@@ -302,7 +304,7 @@ impl Deleter {
         // From the end, so that a removal moves only znodes that have been checked.
         for (index, live) in stats.iter().enumerate().rev() {
             match live {
-                Ok(stat) if stat.mzxid == self.queue[index].stat.mzxid => {}
+                Ok(stat) if self.filter.still_admits(&self.queue[index].stat, stat) => {}
                 Err(Absent::Missing) => self.remove_gone(index),
                 _ => self.keep(index)?,
             }

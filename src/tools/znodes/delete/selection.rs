@@ -22,6 +22,13 @@ impl Filter {
             && self.written_before.is_none_or(|time| stat.mtime < time);
         !self.is_set() || (is_match && stat.ephemeral_owner == 0)
     }
+
+    /// Whether a chosen znode may still be deleted. If it had no children, only another client can
+    /// have changed them.
+    pub fn still_admits(self, chosen: &Stat, live: &Stat) -> bool {
+        let is_in_use = self.is_set() && chosen.num_children == 0 && live.pzxid != chosen.pzxid;
+        live.mzxid == chosen.mzxid && !is_in_use
+    }
 }
 
 #[derive(Debug)]
