@@ -377,3 +377,13 @@ fn filters_keep_the_parent_of_a_lock_that_is_used_meanwhile() {
         target.ok("delete /t -R");
     }
 }
+
+#[test]
+fn a_private_leaf_stays_although_the_server_has_returned_its_stat() {
+    let (server, mut session, _) = start("leaf");
+    create(&mut session, ["/leaf"]);
+    let protect = send(&server, vec![Request::set_acl("/leaf", &private())]);
+    let proxy = Proxy::start(server.port, vec![(code::GET_CHILDREN2, Fault::Before(protect))]);
+    assert!(Target::at(proxy.port).fail("delete /leaf -R", 4).starts_with("Deleted nothing"));
+    assert!(session.exists("/leaf"));
+}

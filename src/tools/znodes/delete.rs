@@ -25,7 +25,7 @@ use crate::client::multi::Op;
 use crate::tools::backup::time;
 use crate::tools::remote::pipeline::multi_failure;
 use crate::tools::remote::{self, DRY_RUN, Error, Listing, Progress, Report, Result};
-use crate::wire::proto::AclResponse;
+use crate::wire::proto::{AclResponse, Children2Response};
 use crate::wire::{ErrorCode, Stat, code, perms};
 use selection::{Chosen, Filter, Selection};
 
@@ -195,12 +195,21 @@ fn survey(
         if batch.is_empty() || listing.is_closed() {
             return Ok((chooser.visited, total));
         }
+        check_leaves_are_readable(client, &batch).map_err(nothing_deleted)?;
         check_permissions(client, &batch).map_err(nothing_deleted)?;
         for Chosen { path, .. } in &batch {
             listing.add(client.shown(path), || client.shown(path).into());
         }
         total += batch.len();
     }
+}
+
+/// A walk reads only the stat of a leaf, which older servers return whatever its ACL is.
+fn check_leaves_are_readable(client: &mut TreeClient, batch: &[Chosen]) -> Result<()> {
+    let leaves = batch.iter().filter(|it| it.stat.num_children == 0).map(|it| it.path.as_str());
+    let lists = client.read::<Children2Response>(code::GET_CHILDREN2, leaves.clone())?;
+    let denied = leaves.zip(lists).find(|(_, list)| matches!(list, Err(Absent::Denied)));
+    denied.map_or(Ok(()), |(path, _)| Err(Absent::Denied.error(path)))
 }
 
 /// The permission is in the parent's ACL. Since every try is a transaction, one is made for each
