@@ -387,3 +387,23 @@ fn a_private_leaf_stays_although_the_server_has_returned_its_stat() {
     assert!(Target::at(proxy.port).fail("delete /leaf -R", 4).starts_with("Deleted nothing"));
     assert!(session.exists("/leaf"));
 }
+
+#[test]
+fn an_export_warns_of_a_znode_that_is_deleted_meanwhile() {
+    let (server, mut session, target) = start("vanished");
+    create(&mut session, ["/t"]);
+    let nothing = || Fault::Before(Box::new(|| {}));
+    let delete =
+        || Fault::Before(send(&server, vec![Request::new(code::DELETE).text("/t/a").int(-1)]));
+    // Before its parent is listed, before its stat is read, and before its data is read.
+    for faults in [
+        vec![(code::GET_CHILDREN2, delete())],
+        vec![(code::GET_ACL, nothing()), (code::EXISTS, delete())],
+        vec![(code::GET_ACL, nothing()), (code::GET_DATA, delete())],
+    ] {
+        create(&mut session, ["/t/a"]);
+        let proxy = Proxy::start(server.port, faults);
+        assert!(Target::at(proxy.port).pipe("export /t", "", 0).err.contains("not atomic"));
+    }
+    assert!(!target.pipe("export /t", "", 0).err.contains("not atomic"));
+}

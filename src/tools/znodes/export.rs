@@ -45,7 +45,7 @@ fn export(arguments: &Arguments) -> Result<Report> {
             ephemerals += 1;
             continue;
         }
-        changed += usize::from(znode.stat.mzxid > client.start_zxid);
+        changed += usize::from(znode.stat.mzxid.max(znode.stat.pzxid) > client.start_zxid);
         let line = record(znode, top, !arguments.has("no-acl"))?.line();
         if count == 0 {
             writeln!(out, "{}", format::header()).map_err(failed)?;
@@ -62,10 +62,11 @@ fn export(arguments: &Arguments) -> Result<Report> {
     progress(format_args!(
         "Exported {top} (znodes: {count}, ephemeral and left out: {ephemerals})"
     ));
+    changed += walk.missing;
     if changed > 0 {
         progress(format_args!(
-            "Warning: the export is not atomic, and clients wrote at least {changed} of its znodes \
-             while it ran"
+            "Warning: the export is not atomic, and clients changed or deleted at least {changed} \
+             of its znodes while it ran"
         ));
     }
     Ok(Report::already_printed())

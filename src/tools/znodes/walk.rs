@@ -52,11 +52,13 @@ pub(super) struct Walk {
     top: String,
     scope: Scope,
     stack: Vec<Entry>,
+    /// The znodes that were deleted before they were read.
+    pub missing: usize,
 }
 
 impl Walk {
     pub fn new(top: &str, scope: Scope) -> Self {
-        Self { top: top.into(), scope, stack: vec![Entry::Listed(top.into())] }
+        Self { top: top.into(), scope, stack: vec![Entry::Listed(top.into())], missing: 0 }
     }
 
     pub fn next(&mut self, client: &mut TreeClient) -> Result<Option<Visit>> {
@@ -67,7 +69,9 @@ impl Walk {
                 Some(entry) => self.stack.push(entry),
             }
             let round = self.stack.split_off(self.stack.len().saturating_sub(ROUND_ZNODES));
+            let listed = round.len();
             let mut round = with_stats(client, round)?;
+            self.missing += listed - round.len();
             let affordable = count_within(round.iter().rev().map(|it| self.bytes(it)), ROUND_BYTES);
             let next = round.split_off(round.len() - affordable);
             self.stack.extend(round);
@@ -117,7 +121,7 @@ impl Walk {
                     self.stack.push(Entry::Ready(Visit::Readable(znode)));
                 }
                 Err(Absent::Denied) => self.stack.push(Entry::Ready(Visit::Denied(znode.path))),
-                Err(Absent::Missing) => {}
+                Err(Absent::Missing) => self.missing += 1,
             }
         }
         Ok(())
