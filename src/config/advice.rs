@@ -100,6 +100,8 @@ pub(super) fn is_ignored(key: &str) -> bool {
 
 /// The setting of which `key` may be a misspelling.
 fn meant(key: &str) -> Option<String> {
+    // Text that is pasted from a web page is often indented with no-break spaces.
+    let key = key.trim_matches(|c: char| !c.is_ascii());
     if let Some((prefix, rest)) = TlsFamily::split(key) {
         let is_known = TLS_KEYS.iter().any(|(known, _)| *known == rest);
         let (known, _) = TLS_KEYS.iter().find(|(known, _)| !is_known && is_slip(rest, known))?;

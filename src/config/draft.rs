@@ -712,10 +712,13 @@ fn membership_of(
             Some(entry) => Location::Line { file, line: entry.line },
             None => Location::Whole { file },
         };
-        if error.value.contains('#') {
-            let reason = "an inline comment is part of the value. Put the comment on its own line";
-            return ConfigError::value(&origin, &error.key, &error.value, reason);
-        }
-        ConfigError::at(&origin, error)
+        let reason = if error.value.contains('#') {
+            "an inline comment is part of the value. Put the comment on its own line"
+        } else if !error.value.is_ascii() {
+            "a character is not ASCII. It may be a full-width colon, or an invisible space"
+        } else {
+            return ConfigError::at(&origin, error);
+        };
+        ConfigError::value(&origin, &error.key, &error.value, reason)
     })
 }

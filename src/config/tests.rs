@@ -851,7 +851,7 @@ fn advice_about_a_data_directory_says_where_the_data_is() {
         let place = format!("is in the directory '{}', and", config.data_dir.display());
         assert!(has_note(&config, &place) && has_note(&config, "move the data"), "{value}");
     }
-    for key in ["datalogDir", "zookeeper.dataLogDir"] {
+    for key in ["datalogDir", "zookeeper.dataLogDir", "\u{3000}dataLogDir", "\\u00a0dataLogDir"] {
         let config = read(&format!("dataDir=/d\n{key}=/l")).unwrap();
         assert!(has_note(&config, "'ironkeeper setting dataLogDir'"), "{:?}", config.notes);
     }
@@ -874,6 +874,7 @@ fn lines_from_guides_are_named_with_their_mistake() {
         let text = error(&format!("dataDir=/d\nserver.1=a:1:2{comment}"));
         assert!(text.starts_with("/c/zoo.cfg:2: server.1=") && text.contains("inline comment"));
     }
+    assert!(error("dataDir=/d\nserver.1=a：1：2").contains("full-width colon"));
 }
 
 /// The last byte of 张 in UTF-8 is a no-break space in Latin-1.
