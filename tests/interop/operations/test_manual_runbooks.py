@@ -60,7 +60,8 @@ class Reader:
 
     SOURCES = (
         ("TIME", r"^(\S+)\.\d+Z .* delete /shop", "Z"),
-        ("SESSION_ID", r"session (0x\w+) (?:closeSession - \(session expired|create /lock)", ""),
+        ("SESSION_ID", r"session (0x\w+) closeSession - \(session expired", ""),
+        ("SESSION_ID", r"^ephemeralOwner = (0x\w+)", ""),
     )
 
     def __init__(self, machines, replaced):
