@@ -360,7 +360,7 @@ fn data_under_a_name_without_its_trailing_unicode_space_is_not_hidden() {
     let sandbox = Sandbox::new("trailing-space");
     fs::write(sandbox.0.join("zoo.cfg"), "dataDir=./data\\u3000\nclientPort=2181\n").unwrap();
     fs::create_dir_all(sandbox.0.join("data/version-2")).unwrap();
-    let output = sandbox.run("setting dataDir zoo.cfg");
+    let output = sandbox.run("setting zoo.cfg dataDir");
     assert!(output.code == 0 && output.out.ends_with("/data\n"), "{output:?}");
 
     fs::create_dir_all(sandbox.0.join("data\u{3000}/version-2")).unwrap();
