@@ -101,6 +101,8 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docs/reference/upgrading.md"
     "conf/docs/reference/znode-commands.md"
     "conf/docker/README.md"
+    "conf/monitoring/alerts.yml"
+    "conf/monitoring/dashboard.json"
     "src/storage/FORMATS.md"
 };
 /// Belongs to the operator, and is never overwritten.
@@ -158,8 +160,7 @@ pub(super) fn install(directory: &Path) -> io::Result<()> {
     }
     write_text(&directory.join("NOTICE"), NOTICE)?;
     for (name, text) in PAGES {
-        let text = text.replace("../../src/storage/", "").replace("../docker/", "docker/");
-        write_text(&directory.join(in_docs(name)), &text.replace("](../docs/", "](../"))?;
+        write_text(&directory.join(in_docs(name)), &with_installed_links(text))?;
     }
     write_text(&directory.join("share/man/man1/ironkeeper.1"), &reference::man_page())?;
     let completion = directory.join("share/bash-completion/completions/ironkeeper");
@@ -183,6 +184,14 @@ fn in_docs(page: &str) -> String {
     let name =
         ["conf/docs/", "conf/", "src/storage/"].iter().find_map(|dir| page.strip_prefix(dir));
     format!("docs/{}", name.unwrap_or(page))
+}
+
+/// Follows the moves of [`in_docs`].
+fn with_installed_links(page: &str) -> String {
+    page.replace("../../src/storage/", "")
+        .replace("../docker/", "docker/")
+        .replace("../monitoring/", "monitoring/")
+        .replace("](../docs/", "](../")
 }
 
 /// Skips a file that is up to date, because systemd warns about a rewritten unit.
