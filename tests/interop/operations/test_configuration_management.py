@@ -92,7 +92,7 @@ def test_the_steps_migrate_and_roll_back(new_host, machines, layout):
     host.install(version="3.8.0")
     host.start()
     host.wait("java")
-    run("install -D unpacked/ironkeeper ironkeeper-0.5.0/bin/ironkeeper")
+    run("install -D unpacked/ironkeeper ironkeeper-0.6.0/bin/ironkeeper")
     run_page(PAGE, machines, wanted=lambda it: it != "### Roll back")
     pid = host.wait("ironkeeper")
     # Without the variable, `check` lists what the running server got from the file.
