@@ -19,8 +19,8 @@ use crate::wire::data_report::Condition;
 pub(crate) const FILE_NAME: &str = "memberState";
 
 pub(in crate::storage) const ORDER_PENDING: &str = "Recovery order pending: after 'ironkeeper \
-    recover', this server's history can replace that of the other members. If they still have \
-    their data, start this server only once they are serving, or empty its version-2 directories";
+    recover', this server's history can replace that of the other members. If their data is \
+    lost, this is expected. Otherwise, start this server only once they are serving";
 
 /// The files that a condition was recorded for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
