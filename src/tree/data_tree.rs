@@ -4,6 +4,7 @@
 //! Invariants: every node but the root is linked to its parent and in the index; sums (digest,
 //! sizes), ephemerals, containers and TTL nodes always agree with the nodes; ACL uses are exact.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use super::chunk::CHUNK;
 use super::digest::{DIGEST_VERSION, DigestHistory, ZxidDigest, node_digest};
 use super::footprint::znode_bytes;
 use super::index::{Index, SEGMENTS, hash_path};
-use super::listings::{self, Listing, Listings};
+use super::listings::{self, Change, Listing, Listings};
 use super::node::{EphemeralKind, NodeId, OwnerRules, Znode, ttl_of};
 use super::quota::{self, QuotaBreach, QuotaPaths, StatsTrack};
 use super::sample::Sample;
@@ -571,16 +572,19 @@ impl DataTree {
             self.slab.free(id);
             return None;
         }
-        self.invalidate_listing(parent);
+        self.update_listing(parent, Change::Created, id);
         self.slab.link(parent, id);
         self.count_in(id, path, name, data, stat, digest);
         Some(id)
     }
 
     /// Call before the children of `parent` change.
-    fn invalidate_listing(&mut self, parent: NodeId) {
-        if self.has_many_children(parent) {
-            self.listings.invalidate(parent);
+    fn update_listing(&mut self, parent: NodeId, change: Change, child: NodeId) {
+        match self.node(parent).num_children().cmp(&listings::MIN_CHILDREN) {
+            Ordering::Greater => self.listings.record(parent, change, self.slab.get(child).name()),
+            // With one child fewer, further changes would not be recorded.
+            Ordering::Equal => self.listings.invalidate(parent),
+            Ordering::Less => {}
         }
     }
 
@@ -645,7 +649,7 @@ impl DataTree {
         }
         self.acls.release(acl);
         self.index.remove(hash_path(self.options.seed, path), id);
-        self.invalidate_listing(parent);
+        self.update_listing(parent, Change::Deleted, id);
         self.slab.unlink(id);
         self.slab.free(id);
     }

@@ -1,32 +1,93 @@
 //! The encoded children of large znodes, so that clients which list the same children share one
 //! reply body. Java: `ResponseCache`.
 //!
-//! Invariant: an entry is that of its znode's current children. The tree removes it when they
-//! change, and a tree that replaces this one has no entries. No version is compared.
+//! Invariant: an entry, with its pending changes, has the current children of its znode. The tree
+//! records each change or removes the entry, and a tree that replaces this one has no entries. No
+//! version is compared.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::node::NodeId;
+use crate::wire::{Put, Reader};
 
 /// Fewer children are encoded in a few microseconds.
 pub(super) const MIN_CHILDREN: usize = 128;
 const MAX_ENTRIES: usize = 64;
+/// Changes are applied under the tree's lock. Within these limits, that is about as fast as the
+/// longest read that may hold it.
+const MAX_CHANGES: usize = 8;
+const MAX_UPDATED_BYTES: usize = 512 << 10;
 
 /// A count, and the names.
 pub(crate) type Listing = Arc<Vec<u8>>;
+
+/// What has happened to a child.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Change {
+    Created,
+    Deleted,
+}
 
 #[derive(Debug, Default)]
 struct Entry {
     /// Empty while frozen views are still encoding it.
     listing: Arc<OnceLock<Listing>>,
+    /// With the encoded names. The next read applies them, which is far cheaper than visiting each
+    /// child, and costs a write nothing that grows with the listing.
+    changes: Vec<(Change, Vec<u8>)>,
     last_use: u64,
 }
 
 impl Entry {
     fn bytes(&self) -> usize {
-        self.listing.get().map_or(0, |listing| listing.capacity())
+        let changes: usize = self.changes.iter().map(|(_, name)| name.len()).sum();
+        changes + self.listing.get().map_or(0, |listing| listing.capacity())
     }
+
+    fn can_update(&self) -> bool {
+        self.listing.get().is_some()
+            && self.changes.len() <= MAX_CHANGES
+            && self.bytes() <= MAX_UPDATED_BYTES
+    }
+
+    /// Frozen views and unsent replies keep the previous listing.
+    fn update(&mut self) {
+        if self.changes.is_empty() {
+            return;
+        }
+        let previous = mem::take(&mut self.listing).get().cloned();
+        let mut changes = self.changes.drain(..);
+        if let Some(previous) = previous
+            && let Some(listing) = changes.try_fold(Arc::unwrap_or_clone(previous), apply)
+        {
+            self.listing = Arc::new(Arc::new(listing).into());
+        }
+    }
+}
+
+/// Keeps the order of the tree, oldest first. `None` if the listing lacks a deleted name.
+fn apply(mut listing: Vec<u8>, (change, name): (Change, Vec<u8>)) -> Option<Vec<u8>> {
+    let mut names = Reader::new(&listing);
+    let mut count = names.i32().ok()?;
+    match change {
+        Change::Created => {
+            listing.reserve_exact(name.len());
+            listing.extend(name);
+            count += 1;
+        }
+        Change::Deleted => {
+            while !names.rest().starts_with(&name) {
+                names.buffer().ok()?;
+            }
+            let start = listing.len() - names.rest().len();
+            listing.drain(start..start + name.len());
+            count -= 1;
+        }
+    }
+    *listing.first_chunk_mut()? = count.to_be_bytes();
+    Some(listing)
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +102,7 @@ impl Cache {
         self.uses += 1;
         let entry = self.entries.entry(parent).or_default();
         entry.last_use = self.uses;
+        entry.update();
         entry
     }
 
@@ -112,6 +174,18 @@ impl Listings {
         })
     }
 
+    pub(super) fn record(&mut self, parent: NodeId, change: Change, name: &str) {
+        let Some(mut cache) = self.cache() else { return };
+        let Some(entry) = cache.entries.get_mut(&parent) else { return };
+        let mut encoded = Vec::new();
+        encoded.put_str(name);
+        entry.changes.push((change, encoded));
+        if !entry.can_update() {
+            cache.entries.remove(&parent);
+        }
+        cache.trim();
+    }
+
     pub(super) fn invalidate(&mut self, parent: NodeId) {
         if let Some(mut cache) = self.cache() {
             cache.entries.remove(&parent);
@@ -169,11 +243,56 @@ mod tests {
         assert_eq!(cached(&listings), Vec::from_iter(100 - MAX_ENTRIES as u32..100));
     }
 
+    fn encoded(names: &[&str]) -> Listing {
+        let mut bytes = Vec::new();
+        bytes.put_count(names.len());
+        names.iter().for_each(|name| bytes.put_str(name));
+        bytes.into()
+    }
+
+    #[test]
+    fn every_short_sequence_of_changes_is_applied_without_encoding() {
+        const NAMES: [&str; 4] = ["ab", "a", "é𝄞", "b"];
+        let read = |it: &Listings| it.get(NodeId(1), || panic!("the listing was encoded again"));
+        for sequence in 0..1 << 10 {
+            let (mut live, mut names) = (Listings::new(), NAMES[..3].to_vec());
+            let reply = live.get(NodeId(1), || encoded(&names));
+            let view = live.freeze(Some(NodeId(1)));
+            for name in (0..5).map(|step| NAMES[(sequence >> (2 * step)) & 3]) {
+                if names.contains(&name) {
+                    names.retain(|other| *other != name);
+                    live.record(NodeId(1), Change::Deleted, name);
+                } else {
+                    names.push(name);
+                    live.record(NodeId(1), Change::Created, name);
+                }
+            }
+            assert_eq!(read(&live.freeze(Some(NodeId(1)))), encoded(&names));
+            assert_eq!(read(&live), encoded(&names));
+            assert_eq!([reply, read(&view)], [(); 2].map(|()| encoded(&NAMES[..3])));
+        }
+    }
+
+    #[test]
+    fn an_update_that_would_exceed_a_limit_removes_the_listing() {
+        let is_kept = |bytes, changes, limit| {
+            let mut live = Listings::new();
+            live.set_limit(limit);
+            fill(&live, 1, bytes);
+            (0..changes).for_each(|_| live.record(NodeId(1), Change::Created, "a"));
+            live.contains(NodeId(1))
+        };
+        assert!(is_kept(100, MAX_CHANGES, usize::MAX));
+        assert!(!is_kept(100, MAX_CHANGES + 1, usize::MAX));
+        assert!(!is_kept(MAX_UPDATED_BYTES, 1, usize::MAX));
+        assert!(!is_kept(100, 1, 100));
+    }
+
     #[test]
     fn a_view_fills_the_cache_only_if_the_children_are_unchanged() {
         let mut live = Listings::new();
         let outdated = live.freeze(Some(NodeId(1)));
-        live.invalidate(NodeId(1));
+        live.record(NodeId(1), Change::Created, "a");
         let [first, second] = [(); 2].map(|()| live.freeze(Some(NodeId(1))));
         assert_eq!(fill(&outdated, 1, 10).len(), 10);
         assert_eq!(cached(&live), []);
