@@ -199,7 +199,10 @@ impl HealthSnapshot {
         let seconds = self.leaderless_ms / 1_000;
         let voters = self.voters;
         let cause = match self.list_unreachable().as_str() {
-            "" => format!("All {voters} voters are reachable; check their logs for the cause"),
+            "" => format!(
+                "All {voters} voters are reachable on their election ports. Check their logs, and \
+                 that their quorum ports (the first in each server line) are open"
+            ),
             list => format!("Cannot reach {} of {voters} voters: {list}", self.unreachable.len()),
         };
         self.lacks_leader().then(|| format!("No leader for {seconds} s. {cause}"))
@@ -337,7 +340,10 @@ fn diagnose(reason: &Option<UnreachableCause>) -> &str {
         Some(UnreachableCause::TimesOut) => {
             "connection timed out (check its host and any firewall)"
         }
-        Some(UnreachableCause::HangsUp) => "it closes the connection (check its log and its myid)",
+        Some(UnreachableCause::HangsUp) => {
+            "it closes the connection (check its log, its myid, and with TLS this server's \
+             certificate)"
+        }
         Some(UnreachableCause::Other(error)) => error,
         None => "still connecting",
     }
@@ -571,7 +577,7 @@ mod tests {
             ),
             (
                 HealthSnapshot { leaderless_ms: 65_000, ..healthy() },
-                &["All 3 voters are reachable"],
+                &["All 3 voters are reachable", "quorum ports"],
             ),
             (HealthSnapshot { unreachable, ..healthy() }, &["Unreachable voters: server 1 (a"]),
             (

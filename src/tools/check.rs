@@ -254,7 +254,7 @@ impl Report {
                 let free = free >> 20;
                 self.warnings.push(format!(
                     "Low disk space: {free} MB free in {dir}. The server will exit if the disk \
-                     fills up. Free some space, or set autopurge.purgeInterval=24"
+                     fills up. Free some space, for example with 'zkCleanup.sh -n 3'"
                 ));
             }
         }

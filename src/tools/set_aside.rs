@@ -21,6 +21,7 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     description: "\
 Lists or deletes the set-aside folders, truncated files and quarantined files in
 dataDir and dataLogDir. 'list' prints the size in bytes and the path of each.
+Logs are sparse files, so they can occupy far less space, which du shows.
 'remove' deletes them permanently. The server never reads them, so it may be
 running. CONFIG defaults to the installed configuration.",
     options: &[CONFIG],

@@ -242,8 +242,9 @@ impl Row {
         if has_alert && self.health == HEALTHY { "degraded" } else { &self.health }
     }
 
+    /// A member without data reports -1, which would look like the most recent zxid.
     fn zxid(&self) -> Option<String> {
-        self.state.zxid.map(|zxid| format!("{zxid:#x}"))
+        self.state.zxid.filter(|zxid| *zxid >= 0).map(|zxid| format!("{zxid:#x}"))
     }
 
     fn json(&self) -> Json {

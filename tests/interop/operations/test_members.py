@@ -204,6 +204,19 @@ def test_recovering_from_a_lost_quorum(cluster):
     cluster.assert_has(4, loads.acknowledged())
 
 
+def test_a_member_without_data_has_no_zxid(start):
+    cluster = start()
+    with cluster.loads(1) as loads:
+        loads.advance()
+    for number in (2, 3):
+        cluster.servers[number].kill()
+    zk.wait_for("the outage", lambda: cluster.run("member", "list").returncode == NO_QUORUM)
+    shutil.rmtree(cluster.servers[2].version_2)
+    cluster.servers[2].start(wait=False)
+    zk.wait_for("its state", lambda: cluster.members()[2]["health"] == "recovering")
+    assert [n for n, member in cluster.members().items() if member["zxid"]] == [1]
+
+
 def test_refusals_change_nothing(start, authority):
     cluster = start(authority=authority)
     assert_fails(cluster, REFUSED, f"{ip(4)}/key.p12", *join(4), on=4)
