@@ -158,6 +158,21 @@ def test_debians_service_stops_after_an_upgrade_and_a_rollback(debian_host, lab,
     assert not host.mode()
 
 
+@pytest.mark.parametrize("layout", ["forking", "kafka", "pulsar", "sh"])
+def test_a_unit_serves_after_a_downgrade_to_the_last_release(new_host, lab, layout):
+    with_sh = Layout(APACHE, f"User=zookeeper\nExecStart=/bin/sh {START} start-foreground")
+    host = serving(new_host(LAYOUTS.get(layout, with_sh)))
+    host.migrate()
+    shutil.copy(releases.binary(releases.LAST), lab.directory / "shared/old")
+    forward = "/opt/ironkeeper/libexec/forward"
+    host.machine.run(f"cp {forward} .; /mnt/old install /opt/ironkeeper; cp forward {forward}")
+    host.start()
+    host.machine.run(f"cmp /mnt/old /proc/{host.wait('ironkeeper')}/exe")
+    host.machine.run("/root/unpacked/ironkeeper install /opt/ironkeeper")
+    host.roll_back()
+    restarted(host, "java")
+
+
 def test_debians_packages_are_not_held_for_another_server(debian_host):
     host = debian_host
     host.machine.run("systemctl stop zookeeper; chown zookeeper /opt/java/{conf,logs,data}")
