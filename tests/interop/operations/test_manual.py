@@ -148,6 +148,7 @@ BEFORE = {
     # Undoes the README's addition to PATH.
     "## Compatibility": ("PATH=${PATH#*/target/release:}", ["zoo4"]),
     "## Enable dynamic reconfiguration": (STATIC, ENSEMBLE),
+    "### An ACL locks an application out": ("zkCli.sh create /orders a digest:lost:x:a", ["zoo1"]),
 }
 
 
@@ -182,7 +183,7 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
     run_on(ALL_PORTS, [machine for machine, _ in members])
     assert_ports_are_open(members)
-    run_page(ACCESS_CONTROL, machines, wanted=lambda heading: heading != ADMIN_ACCESS)
+    run_page(ACCESS_CONTROL, machines, BEFORE, wanted=lambda heading: heading != ADMIN_ACCESS)
     run_page(SECURE, machines)
     run_page(TLS, machines, wanted=lambda heading: heading not in (PREPARE_TLS, ROLLING_TLS))
     run_page(ACCESS_CONTROL, machines, wanted=lambda heading: heading == ADMIN_ACCESS)

@@ -38,11 +38,16 @@ HOLDER = """
 (echo create -e {path}; sleep 100) 2> /dev/null | zkCli.sh {options} -timeout 4000 &> /dev/null &
 until ironkeeper get {path}; do sleep 0.2; done
 """
+# The holder sorts after the client that waits.
+CONTENDERS = ("z-0000000000", "a-0000000001")
 TLS_SHELL = "-server zoo1:2281 -client-configuration client.cfg"
 
 
 def incidents(shell_options):
     frozen = HOLDER.format(path="/frozen", options=shell_options) + "kill -STOP $!"
+    lock = "ironkeeper put /lock < /dev/null" + "".join(
+        HOLDER.format(path=f"/lock/{name}", options=shell_options) for name in CONTENDERS
+    )
     return {
         "## There is no quorum": (STOP, ["zoo2", "zoo3"]),
         "## A server is down": (STOP, ["zoo3"]),
@@ -51,7 +56,7 @@ def incidents(shell_options):
         "## Two of three servers are lost": (LOSE_DISK, ["zoo2", "zoo3"]),
         "## A znode was deleted or overwritten": (DELETE, ["zoo1"]),
         "## Sessions expire": (frozen, ["zoo1"]),
-        "## A lock is not released": (HOLDER.format(path="/lock", options=shell_options), ["zoo1"]),
+        "## A lock is not released": (lock, ["zoo1"]),
     }
 
 
@@ -61,7 +66,7 @@ class Reader:
     SOURCES = (
         ("TIME", r"^(\S+)\.\d+Z .* delete /shop", "Z"),
         ("SESSION_ID", r"session (0x\w+) closeSession - \(session expired", ""),
-        ("SESSION_ID", r"^ephemeralOwner = (0x\w+)", ""),
+        ("SESSION_ID", r"(0x\w+) +/lock/.*0000000000$", ""),
     )
 
     def __init__(self, machines, replaced):
@@ -91,7 +96,8 @@ def test_the_runbooks_for_one_site(machines, tls):
     manual.run_page(RUNBOOKS, Reader(machines, replaced), before, lambda it: it not in SITE)
     run = machines["zoo2"].run
     assert run("ironkeeper get /shop; ironkeeper get /shop/language") == "EUR\nen\n"
-    assert run("ironkeeper ls /").split() == ["hello", "large", "shop", "zookeeper"]
+    assert run("ironkeeper ls /").split() == ["hello", "large", "lock", "shop", "zookeeper"]
+    assert run("ironkeeper ls /lock").split() == [CONTENDERS[1]]
 
 
 @pytest.mark.parametrize("size", [6], indirect=True)
