@@ -27,7 +27,8 @@ printf 'ironkeeper config-r\t\nironkeeper bench --sess\t\nironkeeper check exam\
 COMPLETE = {
     "bash": """SCRIPT
 compopt() { :; }; COMP_WORDS=("$0" "$@") COMP_CWORD=$#; _ironkeeper; echo ${COMPREPLY[*]}""",
-    "zsh": """compdef() { :; }; compset() { false; }; compadd() { shift; echo "$@"; }
+    "zsh": """compdef() { :; }; compset() { false; }
+compadd() { shift; print -- ${(M)@:#$words[CURRENT]*}; }
 SCRIPT
 words=("$0" "$@"); CURRENT=$#words; _ironkeeper""",
 }
