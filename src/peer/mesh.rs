@@ -143,6 +143,8 @@ struct Shared {
     next_anonymous: AtomicI64,
     /// Limits the error about a peer that has our own id.
     same_id: Mutex<LogLimiter>,
+    /// Limits the warning about invalid messages, which each reconnect can repeat.
+    invalid_message: Mutex<LogLimiter>,
 }
 
 /// A panic elsewhere ends the process; until then the state behind a lock is whole, since every
@@ -215,6 +217,7 @@ impl Mesh {
             closed: AtomicBool::new(false),
             next_anonymous: AtomicI64::new(-1),
             same_id: Mutex::new(LogLimiter::per_minute()),
+            invalid_message: Mutex::new(LogLimiter::per_minute()),
         });
         let listener = listener::start(shared.clone())?;
         let mut mesh = Mesh { shared, listener };

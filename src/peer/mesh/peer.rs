@@ -498,7 +498,9 @@ impl Peer {
                     }
                 }
                 Err(error) => {
-                    if error.kind() == io::ErrorKind::InvalidData {
+                    if error.kind() == io::ErrorKind::InvalidData
+                        && lock(&self.shared.invalid_message).allows(sys::monotonic_ms())
+                    {
                         warn!(
                             "Invalid election message from server {}: {error}. Closing the \
                              connection",

@@ -2,6 +2,7 @@
 
 import socket
 import ssl
+import time
 
 import pytest
 
@@ -103,6 +104,21 @@ def test_untrusted_peers_are_rejected(lab, quorum_kind, authority):
         ensemble[3].config = dict(valid)
     ensemble[3].start()
     assert_one_tree(ensemble, ["/plain", "/untrusted"])
+
+
+def test_a_rejected_server_warns_once_a_minute(lab, only_ours, authority):
+    warning, start = "Invalid election message", time.monotonic()
+    ensemble = lab.ensemble([zk.OURS] * 3, CONFIG | TLS_ONLY | stores(authority))
+    *others, rejected = ensemble
+    rejected.config |= stores(CertificateAuthority(lab.directory))
+    rejected.config["ssl.quorum.trustStore.location"] = authority.pem
+    for server in ensemble:
+        server.start(wait=False)
+    said([rejected], warning)
+    for server in others:
+        said([server], "invalid peer certificate")
+        server.wait_serving()
+    assert rejected.log.read_text().count(warning) <= 1 + (time.monotonic() - start) // 60
 
 
 def test_hostname_verification(lab, quorum_kind, authority):
