@@ -184,6 +184,7 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     run_on(ALL_PORTS, [machine for machine, _ in members])
     assert_ports_are_open(members)
     run_page(ACCESS_CONTROL, machines, BEFORE, wanted=lambda heading: heading != ADMIN_ACCESS)
+    machines["zoo1"].run("zkCli.sh delete /orders")
     run_page(SECURE, machines)
     run_page(TLS, machines, wanted=lambda heading: heading not in (PREPARE_TLS, ROLLING_TLS))
     run_page(ACCESS_CONTROL, machines, wanted=lambda heading: heading == ADMIN_ACCESS)

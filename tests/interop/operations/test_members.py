@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
-from harness import members, probes, zk
+from harness import corruption, members, probes, zk
 from harness.members import Hosts, finish, ip, join
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -211,7 +211,7 @@ def test_a_member_without_data_has_no_zxid(start):
     for number in (2, 3):
         cluster.servers[number].kill()
     zk.wait_for("the outage", lambda: cluster.run("member", "list").returncode == NO_QUORUM)
-    shutil.rmtree(cluster.servers[2].version_2)
+    corruption.missing_snapshots(cluster.servers[2])
     cluster.servers[2].start(wait=False)
     zk.wait_for("its state", lambda: cluster.members()[2]["health"] == "recovering")
     assert [n for n, member in cluster.members().items() if member["zxid"]] == [1]
