@@ -37,10 +37,15 @@ def release(program_alone):
     return program_alone
 
 
+@pytest.fixture(scope="session")
+def ansible_program():
+    """The scope installs it before a test enters its own network, which cannot reach PyPI."""
+    return subprocess.check_output([zk.REPO / "tests/interop/peers", "ansible"], text=True).strip()
+
+
 @pytest.fixture
-def ansible(machines, lab):
+def ansible(ansible_program, machines, lab):
     """Runs a playbook. The machines have no SSH server, so a script enters them instead."""
-    program = subprocess.check_output([zk.REPO / "tests/interop/peers", "ansible"], text=True)
     inventory = "[zookeeper]\n"
     for name, machine in machines.items():
         ssh = lab.directory / f"ssh-{name}"
@@ -59,7 +64,7 @@ def ansible(machines, lab):
     }
 
     def run(playbook, code=0, **variables):
-        command = [program.strip(), "-i", "inventory", "-e", json.dumps(variables), playbook]
+        command = [ansible_program, "-i", "inventory", "-e", json.dumps(variables), playbook]
         done = subprocess.run(
             command,
             cwd=lab.directory,
