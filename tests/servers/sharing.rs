@@ -22,11 +22,11 @@ use std::{fs, thread};
 use ironkeeper::auth::digest_md5::{Answer, Service};
 use ironkeeper::client::conn::Hello;
 use ironkeeper::wire::proto::SetWatches2;
-use ironkeeper::wire::{ErrorCode, Id, code};
+use ironkeeper::wire::{ErrorCode, Id, code, perms};
 
 use crate::assumptions::{LOG_SYNC, preload};
 use crate::generated::{self, HOUR_MS, SETTINGS, for_each_seed};
-use crate::harness::{Members, Request, SUPER, SUPER_SETTING, Session};
+use crate::harness::{Members, Request, SUPER, SUPER_SETTING, Session, grant};
 use crate::mutate::Random;
 use crate::process::Server;
 use certificates::SecurePort;
@@ -295,4 +295,17 @@ fn every_role_matches_the_model() {
         let servers = [1, 2, 3].map(|id| members.start(id, "", prepare));
         History::new(servers.map(Server::serving).into(), random).run(40);
     });
+}
+
+/// The generated histories do not reach this case in every run.
+#[test]
+fn an_id_has_no_permissions_in_another_scheme() {
+    let server = Server::start_with(&[], "sharing-schemes", &settings(), prepare).serving();
+    let mut session = server.session().with_digest("CN=user:3");
+    for (scheme, error) in [("digest", 0), ("x509", ErrorCode::NoAuth.code())] {
+        let acl = [grant(perms::ALL, scheme, workload::DIGEST_AND_SUBJECT)];
+        session.must(&Request::create_with(&format!("/{scheme}"), "", &acl, 0));
+        let reply = session.call(&Request::create(&format!("/{scheme}/child"), ""));
+        assert_eq!(reply.unwrap().0, error, "{scheme}");
+    }
 }

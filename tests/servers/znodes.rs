@@ -33,6 +33,8 @@ impl Target {
     fn spawn(&self, line: &str) -> Child {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ironkeeper"));
         command.args(line.split(' ')).env_clear();
+        // tests/mutants/run selects a bug with this variable.
+        command.envs(std::env::var_os("MUTANT").map(|name| ("MUTANT", name)));
         command.env("IRONKEEPER_SERVER", &self.0).env("IRONKEEPER_PASSWORD", "secret");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }

@@ -22,7 +22,7 @@ const INVALID_IDS: [(&str, &str); 5] =
 /// The subjects of the clients' certificates. The last is the superuser's.
 pub const SUBJECTS: [&str; 3] = ["CN=user", "CN=user2", "CN=super"];
 /// A valid ID in two schemes, which must not be mistaken for each other.
-const DIGEST_AND_SUBJECT: &str = "CN=user:6P4r09pLtkd4KxTFvSV9dEpQVHU=";
+pub const DIGEST_AND_SUBJECT: &str = "CN=user:6P4r09pLtkd4KxTFvSV9dEpQVHU=";
 
 /// A scheme, credentials, and the ID that they prove. Three users have the same name.
 pub const LOGINS: [(&str, &str, &str); 6] = [
