@@ -1,15 +1,29 @@
 """The scenario of `tests/bench/run --isolation`: the latency of four light clients while one other
 client repeats an expensive operation."""
 
-from collections.abc import Callable
+import contextlib
+import fnmatch
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 from typing import Any
 
-# The workloads of `ironkeeper bench isolation`, with their sizes at 200,000 children.
+import raw_client
+import wire
+from servers import Server
+
+# A faster server otherwise also gets more load. Java does not reach this rate.
+PACED_LISTS_PER_SECOND = 25
+# The workloads of `ironkeeper bench isolation`, with their sizes at 200,000 children. This file
+# adds `paced-list`.
 WORKLOADS = {
     "idle": "idle",
     "spin": "sends nothing, but keeps all cores busy",
     "list": "lists 200,000 children",
+    "paced-list": f"lists them {PACED_LISTS_PER_SECOND} times per second",
     "pipelined-lists": "pipelines 50 such lists",
     "count": "pipelines 50 `getAllChildrenNumber`",
     "multi-read": "multiRead of 10,000 znodes",
@@ -31,9 +45,38 @@ COLUMNS = ["read p99", "write p99", "max", "heavy ops/s", "% of alone"]
 Figures = dict[str, float]
 
 
+def select(patterns: list[str]) -> list[str]:
+    for pattern in patterns:
+        if not fnmatch.filter(WORKLOADS, pattern):
+            sys.exit(f"--rows: nothing matches {pattern!r}. Choose from: {', '.join(WORKLOADS)}")
+    return [name for name in WORKLOADS if any(fnmatch.fnmatch(name, each) for each in patterns)]
+
+
 def options(workload: str, seconds: float, children: int) -> list[object]:
     duration = EXPIRY_SECONDS if workload == "expiry" else seconds
     return ["--heavy", workload, "--children", children, "-c", 4, "-t", duration, "-w", 0.2]
+
+
+@contextlib.contextmanager
+def paced_lists(figures: Figures, server: Server) -> Iterator[None]:
+    """Lists the znode that the workload `list` creates, and records the rate that it reached."""
+    client, done = raw_client.Client(server).connected(), threading.Event()
+
+    def repeat() -> float:
+        start, count = time.monotonic(), 0
+        while not done.wait(start + count / PACED_LISTS_PER_SECOND - time.monotonic()):
+            client.call((wire.GET_CHILDREN, wire.string("/bench/wide") + wire.flag(False)))
+            count += 1
+        return count / (time.monotonic() - start)
+
+    with ThreadPoolExecutor() as pool:
+        rate = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            done.set()
+    figures["paced-list: heavy ops/s"] = rate.result()
+    raw_client.close_sessions([client])
 
 
 def record(figures: Figures, workload: str, result: dict[str, Any]) -> None:

@@ -13,7 +13,8 @@ Request = tuple[int, bytes]
 SESSION_MS = 40_000
 # The length, the xid, the zxid and the error code.
 REPLY_HEADER = struct.Struct(">iiqi")
-DISCARDED = memoryview(bytearray(1 << 20))
+# Holds the longest reply: a listing of 200,000 children.
+DISCARDED = memoryview(bytearray(4 << 20))
 
 
 def create(path: str, data: bytes = b"", flags: int = 0) -> Request:
