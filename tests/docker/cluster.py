@@ -88,11 +88,10 @@ class ControlPlane:
         name, *arguments = command.split()
         with open(self.directory / f"{name}.log", "w") as log:
             process = subprocess.Popen(
-                [self.bin / name, *arguments],
+                zk.with_death_signal([self.bin / name, *arguments]),
                 cwd=self.directory,
                 stdout=log,
                 stderr=log,
-                preexec_fn=zk.die_with_parent,
             )
         self.cleanup.callback(process.wait)
         self.cleanup.callback(process.kill)

@@ -249,7 +249,7 @@ def keep_logs(ensemble):
 
 def main(hours, seed):
     logging.disable()  # kazoo logs every lost connection
-    zk.cover({})  # a private mount namespace
+    zk.unshare_mounts()
     print(
         f"{hours} hours, seed {seed}"
         + ("" if LIBFAKETIME.exists() else "; no libfaketime: no clock jumps")

@@ -122,7 +122,7 @@ class Prometheus:
             "log.level": "error",
         }
         command = [PROGRAMS / "prometheus", *(f"--{key}={value}" for key, value in options.items())]
-        self.process = subprocess.Popen(command, preexec_fn=zk.die_with_parent)
+        self.process = subprocess.Popen(zk.with_death_signal(command))
 
     def query(self, expression):
         """The current values of an expression, without NaNs."""

@@ -271,13 +271,9 @@ def test_top_refreshes_on_a_terminal_and_escapes_what_clients_send(lab):
     fcntl.ioctl(master, termios.TIOCSWINSZ, struct.pack("HHHH", 20, 100, 0, 0))
     os.set_blocking(master, False)
     command = [zk.binary(), "top", *map(str, cluster.options())]
-
-    def as_in_the_foreground():
-        zk.die_with_parent()
-        # A shell's background jobs, such as a test run, inherit an ignored SIGINT.
-        signal.signal(signal.SIGINT, signal.SIG_DFL)
-
-    process = subprocess.Popen(command, stdout=slave, preexec_fn=as_in_the_foreground)
+    # A shell's background jobs, such as a test run, inherit an ignored SIGINT.
+    in_foreground = ["env", "--default-signal=INT", *command]
+    process = subprocess.Popen(zk.with_death_signal(in_foreground), stdout=slave)
     output = bytearray()
 
     def frames():

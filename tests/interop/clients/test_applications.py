@@ -38,11 +38,10 @@ class Distribution:
     def running(self, arguments, is_ready):
         with open(self.directory / "log", "w") as log:
             process = subprocess.Popen(
-                [*self.java, *arguments],
+                zk.with_death_signal([*self.java, *arguments]),
                 cwd=self.root / "server",
                 stdout=log,
                 stderr=log,
-                preexec_fn=zk.die_with_parent,
             )
         try:
             zk.wait_for("startup", lambda: process.poll() is not None or is_ready(), 240, 0.5)
@@ -170,7 +169,7 @@ def test_kafka(distribution, ensemble, tmp_path):
     def topics(*arguments):
         source = zk.INTEROP / "java/kafka/Topics.java"
         command = [*distribution.java, *classpath, source, address, *arguments]
-        return subprocess.check_output(command, text=True, preexec_fn=zk.die_with_parent)
+        return subprocess.check_output(zk.with_death_signal(command), text=True)
 
     with distribution.running(broker, has_started):
         names = write_through_failures(ensemble, "/brokers/ids/1", lambda it: topics(it, *VALUES))

@@ -64,7 +64,7 @@ def test_curator_recipes_while_leaders_are_killed(lab, quorum_kind, long):
         "LeaderLoss", ensemble.addresses, rounds, classpath=javatools.compiled()
     )
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    with subprocess.Popen(program, **pipes, preexec_fn=zk.die_with_parent) as running:
+    with subprocess.Popen(zk.with_death_signal(program), **pipes) as running:
         said = []
         for line in running.stdout:
             said.append(line.strip())
@@ -205,11 +205,10 @@ def test_c_client(lab, kind):
 def c_session(server):
     """The C client's completions come in order, so when the marker's is there, the line's is."""
     shell = subprocess.Popen(
-        [C_CLIENT, server.address],
+        zk.with_death_signal([C_CLIENT, server.address]),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        preexec_fn=zk.die_with_parent,
         bufsize=0,
     )
     try:

@@ -32,12 +32,13 @@ class Browser:
         # Chromium reads commands from file descriptor 3 and writes replies to 4.
         script = 'exec "$@" 3<&"$IN" 4>&"$OUT"'
         self.process = subprocess.Popen(
-            ["bash", "-c", script, "-", PROGRAM, *OPTIONS, f"--user-data-dir={self.directory}"],
+            zk.with_death_signal(
+                ["bash", "-c", script, "-", PROGRAM, *OPTIONS, f"--user-data-dir={self.directory}"]
+            ),
             env=os.environ | {"IN": str(commands), "OUT": str(replies)},
             pass_fds=(commands, replies),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            preexec_fn=zk.die_with_parent,
         )
         os.close(commands)
         os.close(replies)

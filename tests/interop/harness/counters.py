@@ -229,7 +229,7 @@ def curator(servers: list[zk.Server]) -> Iterator[Callable[[], None]]:
     addresses = [server.address for server in servers]
     command = javatools.command("Failover", *addresses, classpath=javatools.compiled())
     pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
-    with subprocess.Popen(command, **pipes, preexec_fn=zk.die_with_parent) as process:
+    with subprocess.Popen(zk.with_death_signal(command), **pipes) as process:
 
         def request(line: str) -> None:
             assert process.stdin and process.stdout

@@ -36,7 +36,7 @@ class HAProxy:
             config.append(f"server s{number} {server.address} check port {checked} inter 1s fall 2")
         file = directory / "haproxy.cfg"
         file.write_text("\n".join(config) + "\n")
-        self.process = subprocess.Popen([PROGRAM, "-db", "-f", file], preexec_fn=zk.die_with_parent)
+        self.process = subprocess.Popen(zk.with_death_signal([PROGRAM, "-db", "-f", file]))
         zk.wait_for("HAProxy to listen", lambda: zk.is_listening(port))
 
     def __enter__(self) -> Self:

@@ -25,7 +25,7 @@ def java(
     """Runs a main class of Apache's jars; returns what it printed. errors_too adds standard error
     (but for log lines) and the exit code."""
     run = subprocess.run(
-        command(main, *words, classpath=classpath),
+        zk.with_death_signal(command(main, *words, classpath=classpath)),
         input=standard_input,
         stdin=None if standard_input is not None else subprocess.DEVNULL,
         capture_output=True,
@@ -34,7 +34,6 @@ def java(
         timeout=timeout,
         check=False,
         env=os.environ | {"LC_ALL": "C.UTF-8"},
-        preexec_fn=zk.die_with_parent,
     )
     if check and run.returncode != 0:
         raise AssertionError(f"{main} ended with {run.returncode}:\n{run.stdout}\n{run.stderr}")

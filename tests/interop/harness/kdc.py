@@ -29,7 +29,7 @@ class Realm:
         self.environment = os.environ | files
         self._run("kdb5_util", "create", "-s", "-P", "master", "-r", REALM)
         self.kdc = subprocess.Popen(
-            ["/usr/sbin/krb5kdc", "-n"], env=self.environment, preexec_fn=zk.die_with_parent
+            zk.with_death_signal(["/usr/sbin/krb5kdc", "-n"]), env=self.environment
         )
         zk.wait_for("the KDC to listen", lambda: zk.is_listening(port))
 

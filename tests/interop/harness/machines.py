@@ -79,20 +79,15 @@ class Machine:
         self.cgroup = cgroup_root() / f"{Path(directory).name}-{name}"
         self.cgroup.mkdir()
         boot = ["unshare", "--mount", "--pid", "--uts", "--ipc", "--cgroup", "--fork"]
-        self.process = subprocess.Popen(
-            ["nsenter", f"--net={host.namespace}", *boot, "--kill-child"]
-            + ["bash", "-ec", MOUNT_OVERLAY + BOOT, "boot", Path(directory) / name, name],
-            preexec_fn=self._join,
-        )
+        command = ["sh", "-c", 'echo 0 > "$0" && exec "$@"', self.cgroup / "cgroup.procs"]
+        command += ["nsenter", f"--net={host.namespace}", *boot, "--kill-child"]
+        command += ["bash", "-ec", MOUNT_OVERLAY + BOOT, "boot", Path(directory) / name, name]
+        self.process = subprocess.Popen(zk.with_death_signal(command))
         self.enter = []
         zk.wait_for(f"{name} to be up", self._is_up, 60)
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}\n")
         self.write("/usr/local/bin/scp", SCP)
         self.run("chmod +x /usr/local/bin/scp")
-
-    def _join(self):
-        zk.die_with_parent()
-        (self.cgroup / "cgroup.procs").write_text("0")
 
     def _is_up(self):
         assert self.process.poll() is None, f"{self.name} exited"

@@ -106,13 +106,12 @@ class Hosts:
         scripts = {"ZOOCFGDIR": f"{directory}/conf", "ZOO_LOG_DIR": f"{directory}/logs"}
         path = {"PATH": f"{zk.REPO}/bin:{os.environ['PATH']}"}
         return subprocess.Popen(
-            self.command(*words, **options),
+            zk.with_death_signal(self.command(*words, **options)),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
             env=os.environ | scripts | path,
-            preexec_fn=zk.die_with_parent,
         )
 
     def run(self, *words: Any, **options: Any) -> subprocess.CompletedProcess[str]:

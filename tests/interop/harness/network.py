@@ -23,7 +23,7 @@ class Host:
 
     def __init__(self):
         self.holder = subprocess.Popen(
-            ["unshare", "--net", "sleep", "infinity"], preexec_fn=zk.die_with_parent
+            zk.with_death_signal(["unshare", "--net", "sleep", "infinity"])
         )
         self.namespace = f"/proc/{self.holder.pid}/ns/net"
         own = os.readlink("/proc/self/ns/net")

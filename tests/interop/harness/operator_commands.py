@@ -26,13 +26,12 @@ HOSTS = "subjectAltName=DNS:localhost," + ",".join(f"IP:127.0.0.{n}" for n in ra
 def start(*arguments: object, env: dict[str, str] | None = None) -> subprocess.Popen:
     """Starts the program, for a test that interrupts it."""
     return subprocess.Popen(
-        [zk.binary(), *map(str, arguments)],
+        zk.with_death_signal([zk.binary(), *map(str, arguments)]),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
         env=os.environ | (env or {}),
-        preexec_fn=zk.die_with_parent,
     )
 
 

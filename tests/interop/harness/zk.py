@@ -11,6 +11,7 @@ import functools
 import http.client
 import os
 import random
+import shlex
 import shutil
 import signal
 import socket
@@ -30,7 +31,7 @@ JVM_OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"
 
 _PR_SET_PDEATHSIG = 1
 _CLONE_NEWNET, _CLONE_NEWNS = 0x40000000, 0x00020000
-_MS_BIND, _MS_PRIVATE_TREE = 0x1000, 0x44000
+_MS_PRIVATE_TREE = 0x44000
 _TCP_LISTEN = "0A"
 _LIBC = ctypes.CDLL(None)
 _taken_ports = set()
@@ -84,15 +85,10 @@ def enter(namespace):
             raise OSError(f"cannot enter {namespace}")
 
 
-def cover(files):
-    """Puts files in place of others, for this process alone: a dict of paths."""
-    if _LIBC.unshare(_CLONE_NEWNS) != 0:
-        raise OSError("no mount namespace")
-    mounts = [(b"none", b"/", _MS_PRIVATE_TREE)]
-    mounts += [(os.fsencode(file), os.fsencode(path), _MS_BIND) for path, file in files.items()]
-    for source, target, flags in mounts:
-        if _LIBC.mount(source, target, None, flags, None) != 0:
-            raise OSError(f"cannot mount {source} on {target}")
+def unshare_mounts():
+    """Gives this process a private mount namespace."""
+    if _LIBC.unshare(_CLONE_NEWNS) or _LIBC.mount(b"none", b"/", None, _MS_PRIVATE_TREE, None):
+        raise OSError("cannot create a private mount namespace")
 
 
 def free_port(count=1):
@@ -138,6 +134,12 @@ def is_listening(port):
     tables = Path("/proc/thread-self/net").glob("tcp*")
     rows = (line.split() for table in tables for line in table.read_text().splitlines())
     return any(row[1].endswith(f":{port:04X}") and row[3] == _TCP_LISTEN for row in rows)
+
+
+def with_death_signal(command):
+    """The kernel kills this command when the test's process ends. Do not use `preexec_fn`: a forked
+    Python deadlocks if a thread of the C client was entering a callback."""
+    return ["/usr/bin/setpriv", "--pdeathsig=KILL", "--", *command]
 
 
 def die_with_parent():
@@ -219,24 +221,25 @@ class Server:
             log.write(f"--- {self.kind} starts\n".encode())
             log.flush()
             self.process = subprocess.Popen(
-                [*self.launcher, *self.command()],
+                with_death_signal([*self._in_namespaces(), *self.launcher, *self.command()]),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 cwd=self.directory,
                 env=environment,
-                preexec_fn=self._before_exec,
             )
         if wait:
             self.wait_serving()
         return self
 
-    def _before_exec(self):
-        die_with_parent()
-        if self.namespace:
-            enter(self.namespace)
+    def _in_namespaces(self):
+        """A command that executes its arguments on this server's network, with its `covers`."""
+        command = ["nsenter", f"--net={self.namespace}"] if self.namespace else []
         if self.covers:
-            cover(self.covers)
+            mounts = (["mount", "--bind", str(file), path] for path, file in self.covers.items())
+            script = "; ".join([*map(shlex.join, mounts), 'exec "$@"'])
+            command += ["unshare", "--mount", "sh", "-ec", script, "sh"]
+        return command
 
     @property
     def alive(self):

@@ -62,12 +62,13 @@ class Containers:
         for n in numbers:
             with open(self.directory / f"{n}.log", "w") as log:
                 self.processes[n] = subprocess.Popen(
-                    [*AS_USER, "--pid", "--mount-proc", "--kill-child", *START],
+                    zk.with_death_signal(
+                        [*AS_USER, "--pid", "--mount-proc", "--kill-child", *START]
+                    ),
                     env=self.env(n) | variables,
                     stdout=log,
                     stderr=log,
                     start_new_session=True,
-                    preexec_fn=zk.die_with_parent,
                 )
 
     def kill(self, *numbers):

@@ -191,7 +191,7 @@ def test_digest_prompts_without_echo(keys, code):
     before = termios.tcgetattr(terminal)
     command = [zk.binary(), "digest", "super"]
     process = subprocess.Popen(
-        command, stdin=terminal, stdout=terminal, stderr=terminal, preexec_fn=zk.die_with_parent
+        zk.with_death_signal(command), stdin=terminal, stdout=terminal, stderr=terminal
     )
     shown = b""
 

@@ -16,11 +16,10 @@ def rehearse_on_spare_host(network, server, directory, *options):
     enter = ["nsenter", f"--net={network.servers[SPARE - 1].namespace}"]
     command = [zk.binary(), "rehearse", "--server", server.address, "initLimit=60", *options]
     return subprocess.Popen(
-        [*enter, "env", f"TMPDIR={directory}", *command],
+        zk.with_death_signal([*enter, "env", f"TMPDIR={directory}", *command]),
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        preexec_fn=zk.die_with_parent,
     )
 
 

@@ -205,7 +205,7 @@ def test_stop_waits_for_the_last_thread(lab):
     server = lab.server(zk.OURS)
     server.data.mkdir(exist_ok=True)
     command = [sys.executable, "-c", SLOW_EXIT, "QuorumPeerMain"]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, preexec_fn=zk.die_with_parent)
+    process = subprocess.Popen(zk.with_death_signal(command), stdout=subprocess.PIPE)
     with process.stdout:
         process.stdout.readline()
     (server.data / "zookeeper_server.pid").write_text(str(process.pid))

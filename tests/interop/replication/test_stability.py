@@ -90,7 +90,7 @@ class Disturbances:
     def saturate_cpus(self):
         command = ["sh", "-c", "while :; do :; done"]
         count = 2 * len(os.sched_getaffinity(0))
-        loops = [subprocess.Popen(command, preexec_fn=zk.die_with_parent) for _ in range(count)]
+        loops = [subprocess.Popen(zk.with_death_signal(command)) for _ in range(count)]
         time.sleep(2)
         for loop in loops:
             loop.kill()

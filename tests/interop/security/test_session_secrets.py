@@ -95,7 +95,7 @@ def real_clients(cluster):
         kazoo.create("/kazoo", ephemeral=True)
         for path, (command, flag) in programs.items():
             shell = subprocess.Popen(
-                command, stdin=subprocess.PIPE, bufsize=0, preexec_fn=zk.die_with_parent
+                zk.with_death_signal(command), stdin=subprocess.PIPE, bufsize=0
             )
             stack.enter_context(shell)
             stack.callback(shell.kill)

@@ -1,7 +1,6 @@
 """`ironkeeper backup`, and `ironkeeper restore` of all data."""
 
 import os
-import resource
 import shutil
 import signal
 import subprocess
@@ -63,13 +62,9 @@ def restored(lab, source, *options, view=contents):
 
 def kill_while_writing(server, *arguments):
     """Runs a restore that the kernel kills at its first large write."""
-
-    def limit():
-        resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-
+    limits = ["prlimit", "--fsize=4096", "--core=0"]
     command = [zk.binary(), "restore", *arguments, "--config", server.config_file()]
-    assert subprocess.run(command, preexec_fn=limit, check=False).returncode == -signal.SIGXFSZ
+    assert subprocess.run([*limits, *command], check=False).returncode == -signal.SIGXFSZ
 
 
 @pytest.mark.parametrize("tls", (False, True), ids=("plain", "tls"))
