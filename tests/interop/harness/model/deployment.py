@@ -320,6 +320,11 @@ class Deployment:
         wanted = source.timeline[: 1 + writes - writes * percent_back // 100]
         state, by_time = wanted[-1], option == "--to-time"
         point = f"@{state.time_ms / 1000:.3f}" if by_time else hex(state.zxid)
+        if by_time and (later := ledger.at_same_time_again(source.timeline, wanted)):
+            # Only a source that holds both states can tell that the time is ambiguous.
+            probe = ["restore", source.path, "--to-zxid", hex(state.zxid), "--dry-run", *target]
+            if operator_commands.run(*probe, code=None).returncode == REFUSED:
+                wanted = later
         done = operator_commands.run("restore", source.path, option, point, *target, code=None)
         print(f"# {option} {point}, at {state.zxid:#x}: {done.stdout + done.stderr!r}")
         if done.returncode == 0:

@@ -31,6 +31,14 @@ Timeline = tuple[State, ...]
 EMPTY: Timeline = (State(),)
 
 
+def at_same_time_again(timeline: Timeline, start: Timeline) -> Timeline | None:
+    """The timeline when a clock that had gone back last passed the time at which `start` ends."""
+    for end in reversed(range(len(start) + 1, len(timeline))):
+        if timeline[end - 1].time_ms <= start[-1].time_ms < timeline[end].time_ms:
+            return timeline[:end]
+    return None
+
+
 def read(client: KazooClient) -> Znodes:
     def attempt() -> Znodes:
         client.sync("/")
