@@ -161,6 +161,11 @@ impl Checks {
         self.commit(zxid);
     }
 
+    /// A server's current epoch, which is 0 until it has joined one.
+    pub fn epoch_of(&self, s: usize) -> i64 {
+        self.epochs[s]
+    }
+
     /// Whether any server has made `epoch` its current epoch.
     pub fn has_joined(&self, epoch: i64) -> bool {
         self.epochs.contains(&epoch)

@@ -166,6 +166,7 @@ struct Process {
     /// Events that the server's own commands have produced synchronously.
     inbox: VecDeque<Event>,
     is_serving: bool,
+    has_served: bool,
     is_leader: bool,
     next_link: LinkId,
     /// Present while its connection is open.
@@ -392,6 +393,15 @@ impl Ensemble {
     /// Whether a client with an open connection has an unanswered request.
     pub fn has_waiting_client(&self) -> bool {
         self.running().filter_map(|p| p.client.as_ref()).any(Client::is_waiting)
+    }
+
+    /// The server that is down, if the others cannot do without it: as the manual says, a voter
+    /// that has never joined does not vote beside one that has served.
+    pub fn awaited_server(&self) -> Option<usize> {
+        let is_up = |s: &usize| self.servers[*s].process.is_some();
+        let has_new_voter = (0..SERVERS).filter(is_up).any(|s| self.checks.epoch_of(s) == 0);
+        let lacks_quorum = has_new_voter && self.running().any(|p| p.has_served);
+        (0..SERVERS).find(|s| lacks_quorum && !is_up(s))
     }
 
     fn crash_leader_and_elect(&mut self) {
@@ -631,6 +641,7 @@ impl Ensemble {
             connecting: None,
             inbox: VecDeque::new(),
             is_serving: false,
+            has_served: false,
             is_leader: false,
             next_link: server.incarnation << 32,
             client: None,
@@ -957,6 +968,7 @@ impl internals::Host for Batch<'_> {
         for command in commands {
             let (Command::Report(report), p) = (command, model.process(s)) else { continue };
             p.is_serving = !report.mode.is_empty();
+            p.has_served |= p.is_serving;
             let was_leader = std::mem::replace(&mut p.is_leader, report.mode == "leader");
             if p.is_leader && !was_leader {
                 model.checks.on_lead(s, model.servers[s].incarnation, &cx.db.tree);

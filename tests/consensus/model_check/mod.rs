@@ -103,10 +103,15 @@ impl Search {
         ensemble
     }
 
-    /// Runs on without further faults until the ensemble is stable.
+    /// Runs on without further faults until the ensemble is stable. A crashed server returns only
+    /// after the others serve without it, unless they cannot.
     fn finish(&mut self, ensemble: &mut Ensemble) {
         while let Some(step) = ensemble.steps().into_iter().find(|step| !step.is_optional()) {
             assert!(self.steps.len() < MAX_STEPS, "no stable leader after {MAX_STEPS} steps");
+            let step = match (step, ensemble.awaited_server()) {
+                (Step::Timeout, Some(s)) => Step::Restart(s),
+                _ => step,
+            };
             self.steps.push(step);
             ensemble.take(step);
         }

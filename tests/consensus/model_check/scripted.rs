@@ -1,5 +1,6 @@
 //! Single executions of the model that are too long for a search, under the same checks.
 
+use super::Search;
 use super::clients::Host;
 use super::ensemble::{Direction, Ensemble, SERVERS, Scenario, Step};
 
@@ -40,4 +41,18 @@ fn resumes_after(transfers: usize) -> bool {
 #[test]
 fn held_connections_resume_only_in_the_next_epoch() {
     assert_eq!([1, 3].map(resumes_after), [true, false]);
+}
+
+/// The search reaches this state only in its long form.
+#[test]
+fn a_new_ensemble_serves_again_once_its_only_synced_follower_returns() {
+    let mut ensemble = Ensemble::new(Scenario::ChoosingId);
+    let breaks_second_link = |step: &Step| matches!(step, Step::BreakLink((1, ..)));
+    ensemble.take(ensemble.steps().into_iter().find(breaks_second_link).expect("a link"));
+    ensemble.deliver_while(|step| {
+        is_progress(step) && !matches!(step, Step::Vote { .. } | Step::Disk(1))
+    });
+    assert_eq!(ensemble.leader(), 2);
+    ensemble.take(Step::Crash(0));
+    Search::default().finish(&mut ensemble);
 }
