@@ -55,6 +55,17 @@ class Release:
     def uids(self):
         return {self.get(f"pods/{name}")["metadata"]["uid"] for name in self.names}
 
+    def delete_pods(self, names):
+        """kubectl's own wait for several pods can miss a replacement, and then never ends."""
+
+        def existing():
+            pods = filter(None, (self.get(f"pods/{name}") for name in names))
+            return {pod["metadata"]["uid"] for pod in pods}
+
+        old = existing()
+        self.shell(f"kubectl delete pod --wait=false {' '.join(names)}")
+        zk.wait_for(f"the deletion of {names}", lambda: not existing() & old, 180, 0.5)
+
     def claim_directory(self, name):
         return self.node.claim_directory(self.namespace, name)
 
@@ -102,7 +113,7 @@ class Release:
     @contextlib.contextmanager
     def without(self, *names):
         self.node.pending = {(self.namespace, name) for name in names}
-        self.shell(f"kubectl delete pod {' '.join(names)}")
+        self.delete_pods(names)
         yield
         self.node.pending = set()
 
