@@ -68,6 +68,8 @@ pub struct Checks {
     /// The session that an operator closes in the current batch, which is no expiry.
     pub operator_closes: Option<i64>,
     proposals: Proposals,
+    /// The sessions whose client's closeSession a leader has proposed, each with that epoch.
+    closing: BTreeSet<(i64, i64)>,
     commits: Commits,
     /// The server, and its incarnation, that made an epoch's transactions.
     leaders: BTreeMap<i64, (usize, u64)>,
@@ -233,7 +235,12 @@ impl Checks {
                 // Clocks may be fast by 2 %.
                 let due = *timeout as u64 * MS * 97 / 100;
                 assert!(lived >= due, "session {session:#x} expires after {} ms", lived / MS);
-                return Some(session);
+                // Nothing renews a closing session, so as in Java, it also expires if the commit of
+                // its close is slow. That expiry follows the close in the log, and ends nothing.
+                return (!self.closing.contains(&(session, epoch))).then_some(session);
+            }
+            Txn::CloseSession(_) => {
+                self.closing.insert((session, epoch_of(record.header.zxid)));
             }
             _ => {}
         }
