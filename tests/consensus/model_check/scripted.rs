@@ -54,5 +54,7 @@ fn a_new_ensemble_serves_again_once_its_only_synced_follower_returns() {
     });
     assert_eq!(ensemble.leader(), 2);
     ensemble.take(Step::Crash(0));
+    ensemble.deliver_while(|step| is_progress(step) && *step != Step::Restart(0));
+    assert_eq!(ensemble.awaited_server(), Some(0));
     Search::default().finish(&mut ensemble);
 }
