@@ -323,7 +323,8 @@ class Deployment:
         if by_time and (later := ledger.at_same_time_again(source.timeline, wanted)):
             # Only a source that holds both states can tell that the time is ambiguous.
             probe = ["restore", source.path, "--to-zxid", hex(state.zxid), "--dry-run", *target]
-            if operator_commands.run(*probe, code=None).returncode == REFUSED:
+            if "Restore point not available" in operator_commands.run(*probe, code=None).stderr:
+                assert state.zxid not in source.zxids, "the source holds this point"
                 wanted = later
         done = operator_commands.run("restore", source.path, option, point, *target, code=None)
         print(f"# {option} {point}, at {state.zxid:#x}: {done.stdout + done.stderr!r}")
