@@ -170,6 +170,18 @@ impl Recovery {
         };
     }
 
+    /// Called when this leader proposes a reconfiguration.
+    pub fn proposing(&mut self, config: &QuorumConfig) {
+        self.state.own_reconfig = config.version;
+    }
+
+    /// Whether no leader of the membership `last_seen` need have the writes that this member has
+    /// served alone. Zab preserves them across its own reconfiguration, unless an edit undoes that.
+    pub fn has_unshared_writes(&self, last_seen: &QuorumConfig) -> bool {
+        let is_reconfigured = (1..=last_seen.version).contains(&self.state.own_reconfig);
+        self.state.served_alone && !is_reconfigured
+    }
+
     /// Keeps a copy with the data, since the configuration files may not outlive a container.
     pub fn copy_configs(&mut self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
         let is_pending = last_seen.version > committed.version;
@@ -348,7 +360,7 @@ impl Recovery {
     }
 
     pub fn alert_leading_alone(&mut self) -> &str {
-        self.state.served_alone = true;
+        self.state.set_served_alone();
         self.state.alert = "Leading without a quorum, as 'ironkeeper recover' ordered: writes are \
             not replicated. Start the other members; they resync automatically"
             .into();

@@ -319,7 +319,9 @@ impl DataDir<'_> {
             state.foreign_epoch = epochs.current;
             state.served_alone = false;
         }
-        state.served_alone |= was_standalone;
+        if was_standalone {
+            state.set_served_alone();
+        }
         if let Some(Flaw::Digest { zxid }) = recovered.stats.flaw
             && epoch_of(zxid) > epoch_of(mark.zxid)
         {

@@ -44,6 +44,7 @@ mod rng;
 mod runs;
 mod server;
 mod slow_disks;
+mod sole_voter;
 mod trace;
 mod world;
 

@@ -329,7 +329,7 @@ impl World {
     }
 
     /// The version that a server has on disk as a proposal, whether or not it would look there.
-    fn version_proposed(&self, s: usize) -> i64 {
+    pub fn version_proposed(&self, s: usize) -> i64 {
         let disk = self.servers[s].disk.shared();
         let next = disk::read_all(&*disk, Path::new(&format!("{CONFIG_FILE}.dynamic.next")));
         let next = String::from_utf8(next.unwrap_or_default()).expect("a text");

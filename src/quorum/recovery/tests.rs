@@ -148,3 +148,17 @@ fn an_election_saves_the_state_only_if_it_supersedes_a_reconfiguration() {
         assert_eq!(recovery.take_change(2).map(|state| state.config_epoch), saved_epoch);
     }
 }
+
+#[test]
+fn writes_served_alone_are_shared_only_through_the_own_reconfiguration() {
+    let unshared_under = |member: &Recovery| {
+        [0, 4, 5, 6]
+            .map(|version| member.has_unshared_writes(voters(2, version).current().config()))
+    };
+    let mut sole = has_served(1, &voters(1, 4));
+    assert_eq!(unshared_under(&sole), [true; 4]);
+    sole.proposing(voters(2, 5).current().config());
+    assert_eq!(unshared_under(&sole), [true, true, false, false]);
+    sole.alert_leading_alone();
+    assert_eq!(unshared_under(&sole), [true; 4], "it has served again, without a quorum");
+}

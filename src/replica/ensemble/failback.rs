@@ -49,7 +49,7 @@ impl Replica {
 
     /// Whether this server's data has served without the ensemble that it is joining.
     pub(in crate::replica) fn has_served_apart(&self) -> bool {
-        self.recovery.state().served_alone || self.later_id().is_some()
+        self.recovery.has_unshared_writes(&self.membership.last_seen) || self.later_id().is_some()
     }
 
     /// This server's ID, if it has served under it since it left its master's ensemble.

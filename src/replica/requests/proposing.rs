@@ -85,6 +85,7 @@ impl Replica {
         let Prepared { header, txn, digest, bytes, reconfig, .. } = prepared;
         let reconfig: Option<Arc<QuorumConfig>> = reconfig.map(Arc::from);
         if let Some(config) = &reconfig {
+            self.recovery.proposing(config);
             self.see_config(Arc::clone(config), cx, out);
         }
         let (zxid, session) = (header.zxid, header.client_id);

@@ -61,8 +61,10 @@ pub struct MemberState {
     pub(crate) served: String,
     /// It has last served without peers, so that no other member need have its writes.
     pub(crate) served_alone: bool,
-    /// The last zxid of such writes that a leader's data has replaced; 0 once their set-aside files
-    /// are gone. Only for the alert.
+    /// The version of a reconfiguration that it has proposed since; 0 if there is none.
+    pub(crate) own_reconfig: i64,
+    /// The last zxid that it served apart, if a leader's data has replaced those writes; 0 once
+    /// their set-aside files are gone. Only for the alert.
     pub(crate) discarded: i64,
     pub(crate) history: MembershipHistory,
     /// The next epoch must be greater than this; 0 unless history was rolled back on purpose.
@@ -86,6 +88,12 @@ impl MemberState {
             _ if self.has_order() => scope.or(Some(Scope::up_to(epoch))),
             _ => Some(Scope::up_to(scope.map_or(epoch, |scope| scope.epoch))),
         };
+    }
+
+    /// Records writes without a quorum, which no earlier reconfiguration covers.
+    pub(crate) fn set_served_alone(&mut self) {
+        self.served_alone = true;
+        self.own_reconfig = 0;
     }
 
     /// Whether `ironkeeper recover` was run, and no quorum has served since.
@@ -158,7 +166,7 @@ impl MemberState {
             "condition={}\nvoters={}\nconfigVersion={config_version}\nepochFloor={epoch_floor}\n\
              damagedAt={damaged_at}\nalert={alert}\nscope={scope}\nconfigEpoch={}\n\
              foreignEpoch={}\ncommitted={}\nproposed={}\nhistory={}\nserved={}\n\
-             servedAlone={}\ndiscarded={}\n",
+             servedAlone={}\nownReconfig={}\ndiscarded={}\n",
             condition.name(),
             voters.join(","),
             self.config_epoch,
@@ -168,6 +176,7 @@ impl MemberState {
             self.history,
             self.served.replace('\n', "\t"),
             self.served_alone,
+            self.own_reconfig,
             self.discarded,
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
@@ -196,6 +205,7 @@ impl MemberState {
             proposed: field("proposed").unwrap_or_default().replace('\t', "\n"),
             served: field("served").unwrap_or_default().replace('\t', "\n"),
             served_alone: field("servedAlone") == Some("true"),
+            own_reconfig: field("ownReconfig").map_or(Ok(0), str::parse).ok()?,
             discarded: field("discarded").map_or(Ok(0), str::parse).ok()?,
             ..Self::default()
         };

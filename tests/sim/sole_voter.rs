@@ -1,0 +1,42 @@
+//! The only voter fails while it adds another, which then leads. That is no failback.
+
+use ironkeeper::storage::mem_disk::Unsynced;
+use ironkeeper::wire::proto::ReconfigRequest;
+
+use super::failover::{SEEDS, healthy};
+use super::trace;
+use super::world::{MS, SECOND, World};
+
+const JOINER: &str = "server.2=10.0.0.2:2002:3002:participant;10.0.0.2:5002";
+
+/// Server 1 saves the proposed membership, and its disk then hangs. Only server 2 logs what follows.
+fn crash_while_adding_a_voter(seed: u64) -> World {
+    let mut world = healthy(seed, |knobs| {
+        (knobs.voters, knobs.observers, knobs.spares) = (1, 0, 1);
+        (knobs.reconfig, knobs.standalone, knobs.local_sessions) = (true, false, false);
+        // Makes the next leader send a SNAP.
+        (knobs.ring, knobs.size_factor) = (1, -1.0);
+    });
+    let joining = Some(JOINER.into());
+    let request = ReconfigRequest { joining, leaving: None, new_members: None, config_id: -1 };
+    while !world.ask_for_reconfig(&request) {
+        world.wait(MS);
+    }
+    let has_proposed = |w: &World| w.version_proposed(0) > w.members.version;
+    assert!(world.run(world.now + SECOND, has_proposed), "seed {seed}");
+    world.servers[0].disk_hangs_until = world.now + 300 * MS;
+    world.wait(250 * MS);
+    world.crash(0, Unsynced::Lost);
+    trace::forget_alarms();
+    world
+}
+
+#[test]
+fn a_sole_voter_that_resyncs_from_the_voter_it_has_added_reports_no_discarded_writes() {
+    let mut resyncs = 0;
+    for seed in 0..4 * SEEDS {
+        crash_while_adding_a_voter(seed).finish();
+        resyncs += u64::from(trace::was_replaced(1));
+    }
+    assert!(resyncs >= SEEDS, "only {resyncs} histories had a SNAP");
+}
