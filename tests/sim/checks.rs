@@ -65,10 +65,8 @@ pub struct Checks {
     /// Disks were replaced, and with them went what quorums had promised: there may be two
     /// histories now. What is asked of servers then stands in `disks.rs`.
     pub memory_lost: bool,
-    /// The session that an operator closes in the current batch, which is no expiry.
-    pub operator_closes: Option<i64>,
     proposals: Proposals,
-    /// The sessions whose client's closeSession a leader has proposed, each with that epoch.
+    /// The sessions whose close by a client or operator a leader has proposed, with that epoch.
     closing: BTreeSet<(i64, i64)>,
     commits: Commits,
     /// The server, and its incarnation, that made an epoch's transactions.
@@ -225,7 +223,6 @@ impl Checks {
                 };
                 assert!(old.is_none() || is_repeated(), "session {session:#x} is created twice");
             }
-            Txn::CloseSession(_) if self.operator_closes == Some(session) => {}
             Txn::CloseSession(_) if record.header.cxid == 0 => {
                 let (born, timeout) = self.session_born.get(&session)?;
                 // A deposed leader cannot know of later epochs.

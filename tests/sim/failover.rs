@@ -183,6 +183,26 @@ fn a_reconfiguration_that_only_the_leader_has_logged_disconnects_only_its_sender
 }
 
 #[test]
+fn an_operators_close_that_commits_after_the_session_timeout_ends_only_that_session() {
+    for seed in 0..SEEDS {
+        let mut world = healthy(seed, |knobs| {
+            (knobs.idle_clients, knobs.session_timeouts) = (knobs.clients, vec![3_000]);
+            knobs.local_sessions = false;
+        });
+        let leader = world.leader().expect("a leader");
+        let sessions = Vec::from_iter(world.clients.iter().map(|client| client.session()));
+        let until = world.now + 5 * SECOND;
+        world.servers.iter_mut().for_each(|server| server.disk_hangs_until = until);
+        world.close_session(leader, sessions[0]);
+        world.wait(6 * SECOND);
+        let ended = Vec::from_iter(sessions.iter().filter(|it| !world.has_session(leader, **it)));
+        assert_eq!(ended, [&sessions[0]], "seed {seed}");
+        world.knobs.idle_clients = 0;
+        world.finish();
+    }
+}
+
+#[test]
 fn a_transfer_disconnects_no_client() {
     assert_fails_over(150 * MS, true, |w, leader| assert!(w.transfer_leadership(leader, None)));
 }

@@ -548,9 +548,7 @@ impl World {
     pub fn close_session(&mut self, s: usize, session: i64) {
         let (sender, existed) = mpsc::channel();
         let reply = Box::new(move |result| sender.send(result).expect("a receiver"));
-        self.checks.operator_closes = Some(session);
         self.operate(s, Input::CloseSession(session, reply));
-        self.checks.operator_closes = None;
         self.coverage.operator_closes += u64::from(matches!(existed.try_recv(), Ok(Ok(true))));
     }
 
