@@ -148,6 +148,30 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
     files.committed.clone()
 }
 
+/// The membership to adopt when a peer's vote offers a later version than `current`. A joiner's
+/// lines have no version, so a peer that has missed its removal would make it a voter again, and
+/// the two could be a second quorum. It adopts that removal instead, which its votes then spread.
+pub(crate) fn after_vote(
+    my_id: i64,
+    current: &QuorumConfig,
+    offered: QuorumConfig,
+    state: &MemberState,
+) -> QuorumConfig {
+    let is_voter = |config: &QuorumConfig| config.participants().any(|voter| voter.id == my_id);
+    if is_voter(current) || !is_voter(&offered) {
+        return offered;
+    }
+    let is_later_removal = |stored: &QuorumConfig| {
+        let is_related = state.history.contains(&offered) || shares_server(&offered, stored);
+        is_related && stored.version > offered.version && !is_voter(stored)
+    };
+    [&state.committed, &state.served]
+        .into_iter()
+        .filter_map(|text| QuorumConfig::parse(text, true).ok())
+        .find(is_later_removal)
+        .unwrap_or(offered)
+}
+
 /// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an
 /// IP address that the original still dials, and the newer configuration would then merge the two.
 /// Only initial lines prove this: otherwise, members may know each other by different names.

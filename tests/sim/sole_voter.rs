@@ -1,4 +1,4 @@
-//! The only voter fails while it adds another, which then leads. That is no failback.
+//! Scripted histories in which an ensemble grows from one voter, or shrinks to one.
 
 use ironkeeper::storage::mem_disk::Unsynced;
 use ironkeeper::wire::proto::ReconfigRequest;
@@ -39,4 +39,35 @@ fn a_sole_voter_that_resyncs_from_the_voter_it_has_added_reports_no_discarded_wr
         resyncs += u64::from(trace::was_replaced(1));
     }
     assert!(resyncs >= SEEDS, "only {resyncs} histories had a SNAP");
+}
+
+/// Server 2 has missed the removal of both, and server 3 is configured to join again.
+#[test]
+fn removed_voters_form_no_second_quorum() {
+    for seed in 0..SEEDS / 2 {
+        let mut world = healthy(seed, |knobs| {
+            (knobs.voters, knobs.observers) = (3, 0);
+            (knobs.reconfig, knobs.standalone, knobs.local_sessions) = (true, false, false);
+        });
+        world.crash(1, Unsynced::Kept);
+        world.wait(SECOND);
+        let leaving = Some("2,3".into());
+        let request = ReconfigRequest { joining: None, leaving, new_members: None, config_id: -1 };
+        while !world.ask_for_reconfig(&request) {
+            world.wait(MS);
+        }
+        world.wait(SECOND);
+        assert_eq!(world.members.servers.len(), 1, "seed {seed}");
+        world.crash(2, Unsynced::Kept);
+        world.isolate(0);
+        world.wait(SECOND);
+
+        let leaders = world.coverage.leaders;
+        world.set_up(2);
+        world.start(2);
+        world.start(1);
+        world.wait(2 * SECOND);
+        assert_eq!(world.coverage.leaders, leaders, "seed {seed}");
+        world.finish();
+    }
 }
