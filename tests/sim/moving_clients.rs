@@ -54,3 +54,29 @@ fn stalled_disks_lose_no_session() {
         world.finish();
     }
 }
+
+/// Its reads could miss a write that the session has sent to the new leader in the meantime.
+#[test]
+fn a_deposed_leader_resumes_no_session() {
+    for seed in 0..4 {
+        let mut world = healthy(seed, |knobs| {
+            knobs.failover_ms = if seed & 2 == 0 { 8_000 } else { 0 };
+            knobs.local_sessions = false;
+        });
+        let (leader, leaders) = (world.leader().expect("a leader"), world.coverage.leaders);
+        for serial in world.connections_without(Some(leader)) {
+            world.move_to(serial, leader);
+        }
+        world.wait(100 * MS);
+        world.isolate(leader);
+        (0..world.servers.len()).for_each(|s| world.reset_links_of(s));
+        world.wait(SECOND);
+        assert_eq!(world.coverage.leaders, leaders + 1, "seed {seed}");
+        for serial in world.connections_without(None) {
+            world.move_to(serial, leader);
+        }
+        world.wait(100 * MS);
+        assert!(!world.clients.iter().any(|client| world.is_in_session(client)), "seed {seed}");
+        world.finish();
+    }
+}

@@ -54,7 +54,7 @@ impl Replica {
             sequencer.take_over(session, timeout_ms, Owner::ThisServer, now)
         };
         let reconnect = Reconnect { session, conn, timeout_ms };
-        if valid && !is_local && self.failover.is_some() {
+        if valid && !is_local && matches!(self.role, Role::Leading(_)) {
             return self.move_to_leader(reconnect, cx, out);
         }
         if valid {
@@ -63,14 +63,17 @@ impl Replica {
         self.connections.finish_reopen(conn, session, timeout_ms, valid, out);
     }
 
-    /// Logs the move, and accepts the connection once a quorum has confirmed this leader.
+    /// Accepts the connection once a quorum has confirmed this leader: a deposed one does not know
+    /// the session's last writes.
     fn move_to_leader(&mut self, reconnect: Reconnect, cx: Cx<'_>, out: &mut Outputs) {
         let round = match &mut self.role {
             Role::Leading(l) if l.may_propose() => l.core.request_confirmation(&mut l.out),
             // The role is about to end, which closes the connection.
             _ => return,
         };
-        self.record_move(reconnect.session, cx, out);
+        if self.failover.is_some() {
+            self.record_move(reconnect.session, cx, out);
+        }
         self.await_earlier_requests(reconnect);
         if let Some(sequencer) = self.role.sequencer() {
             sequencer.await_confirmation(reconnect, round);
