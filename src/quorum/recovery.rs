@@ -175,6 +175,11 @@ impl Recovery {
         self.state.own_reconfig = config.version;
     }
 
+    /// After an edit, a later version no longer descends from this member's own reconfiguration.
+    pub fn membership_edited(&mut self) {
+        self.state.own_reconfig = 0;
+    }
+
     /// Whether no leader of the membership `last_seen` need have the writes that this member has
     /// served alone. Zab preserves them across its own reconfiguration, unless an edit undoes that.
     pub fn has_unshared_writes(&self, last_seen: &QuorumConfig) -> bool {

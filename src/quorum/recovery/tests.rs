@@ -161,4 +161,7 @@ fn writes_served_alone_are_shared_only_through_the_own_reconfiguration() {
     assert_eq!(unshared_under(&sole), [true, true, false, false]);
     sole.alert_leading_alone();
     assert_eq!(unshared_under(&sole), [true; 4], "it has served again, without a quorum");
+    sole.proposing(voters(2, 5).current().config());
+    sole.membership_edited();
+    assert_eq!(unshared_under(&sole), [true; 4], "an edit has replaced its reconfiguration");
 }

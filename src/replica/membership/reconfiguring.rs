@@ -89,7 +89,8 @@ impl Replica {
             Choice::Configured if configured.version == 0 => {
                 self.recovery.started_with(&configured);
             }
-            Choice::Configured | Choice::Edited(_) => {}
+            Choice::Configured => {}
+            Choice::Edited(_) => self.recovery.membership_edited(),
             Choice::Stored(StoredMembership { committed, pending }) => {
                 if let Some(config) = committed {
                     self.activate(Arc::new(config), None, cx, out);
