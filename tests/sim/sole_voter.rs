@@ -9,7 +9,7 @@ use super::world::{MS, SECOND, World};
 
 const JOINER: &str = "server.2=10.0.0.2:2002:3002:participant;10.0.0.2:5002";
 
-/// Server 1 saves the proposed membership, and its disk then hangs. Only server 2 logs what follows.
+/// Server 1 saves the proposal, and its disk then hangs. Only server 2 logs what follows.
 fn crash_while_adding_a_voter(seed: u64) -> World {
     let mut world = healthy(seed, |knobs| {
         (knobs.voters, knobs.observers, knobs.spares) = (1, 0, 1);
