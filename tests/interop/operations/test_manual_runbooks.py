@@ -2,6 +2,7 @@
 harness/manual.py."""
 
 import re
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -26,11 +27,9 @@ until journalctl -u zookeeper | grep -q 'No space left on device'; do
   for _ in {{1..10}}; do ironkeeper put /large < /root/value || true; done
 done
 """
-# A restore point must lie between the creation and the second in which the deletion happens.
 DELETE = """
 echo EUR | ironkeeper put /shop
 echo en | ironkeeper put /shop/language
-sleep 1
 ironkeeper delete --recursive /shop
 """
 # A shell that creates an ephemeral znode, and keeps its session.
@@ -60,13 +59,18 @@ def incidents(shell_options):
     }
 
 
+def a_millisecond_before(time):
+    earlier = datetime.fromisoformat(time) - timedelta(milliseconds=1)
+    return earlier.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
 class Reader:
     """Runs commands, and fills in their placeholders from earlier output, as the runbooks say."""
 
     SOURCES = (
-        ("TIME", r"^(\S+)\.\d+Z .* delete /shop", "Z"),
-        ("SESSION_ID", r"session (0x\w+) closeSession - \(session expired", ""),
-        ("SESSION_ID", r"(0x\w+) +/lock/.*0000000000$", ""),
+        ("TIME", r"^(\S+Z) .* delete /shop", a_millisecond_before),
+        ("SESSION_ID", r"session (0x\w+) closeSession - \(session expired", str),
+        ("SESSION_ID", r"(0x\w+) +/lock/.*0000000000$", str),
     )
 
     def __init__(self, machines, replaced):
@@ -76,9 +80,9 @@ class Reader:
         for old, new in self.replaced.items():
             text = text.replace(old, new)
         outputs = run_on(text, [self.machines[name] for name in names], check)
-        for placeholder, pattern, suffix in self.SOURCES:
+        for placeholder, pattern, convert in self.SOURCES:
             if found := re.search(pattern, outputs[0], re.MULTILINE):
-                self.replaced[placeholder] = found[1] + suffix
+                self.replaced[placeholder] = convert(found[1])
         return outputs
 
 
