@@ -61,7 +61,7 @@ fn a_deposed_leader_resumes_no_session() {
     for seed in 0..4 {
         let mut world = healthy(seed, |knobs| {
             knobs.failover_ms = if seed & 2 == 0 { 8_000 } else { 0 };
-            knobs.local_sessions = false;
+            (knobs.local_sessions, knobs.idle_clients) = (false, knobs.clients);
         });
         let (leader, leaders) = (world.leader().expect("a leader"), world.coverage.leaders);
         for serial in world.connections_without(Some(leader)) {
@@ -77,6 +77,7 @@ fn a_deposed_leader_resumes_no_session() {
         }
         world.wait(100 * MS);
         assert!(!world.clients.iter().any(|client| world.is_in_session(client)), "seed {seed}");
+        world.knobs.idle_clients = 0;
         world.finish();
     }
 }

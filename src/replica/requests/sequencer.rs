@@ -124,14 +124,14 @@ impl Sequencer {
         self.in_flight.iter().rev().any(|work| work.session == session)
     }
 
-    /// Call after proposing the session's move, whose commit is a confirmation too.
+    /// The commit of the next proposal, such as the session's move, is a confirmation too.
     pub(in crate::replica) fn await_confirmation(&mut self, reconnect: Reconnect, round: i64) {
         self.unconfirmed.push_back((self.prep.last_zxid(), round, reconnect));
     }
 
     pub(in crate::replica) fn pop_confirmed(&mut self, confirmed_round: i64) -> Option<Reconnect> {
         let oldest = self.unconfirmed.front();
-        oldest.filter(|(zxid, round, _)| *zxid <= self.committed || *round <= confirmed_round)?;
+        oldest.filter(|(zxid, round, _)| *zxid < self.committed || *round <= confirmed_round)?;
         self.unconfirmed.pop_front().map(|(.., reconnect)| reconnect)
     }
 

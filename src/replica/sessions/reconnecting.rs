@@ -71,13 +71,13 @@ impl Replica {
             // The role is about to end, which closes the connection.
             _ => return,
         };
+        if let Some(sequencer) = self.role.sequencer() {
+            sequencer.await_confirmation(reconnect, round);
+        }
         if self.failover.is_some() {
             self.record_move(reconnect.session, cx, out);
         }
         self.await_earlier_requests(reconnect);
-        if let Some(sequencer) = self.role.sequencer() {
-            sequencer.await_confirmation(reconnect, round);
-        }
     }
 
     /// Adds a barrier if the session has unfinished requests. This server must know all of them.
