@@ -148,28 +148,22 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
     files.committed.clone()
 }
 
-/// The membership to adopt when a peer's vote offers a later version than `current`. A joiner's
-/// lines have no version, so a peer that has missed its removal would make it a voter again, and
-/// the two could be a second quorum. It adopts that removal instead, which its votes then spread.
-pub(crate) fn after_vote(
+/// Whether adopting `offered` would make this server a voter, although its data has a later
+/// membership in which it is none. A joiner's lines have no version, so any other counts as newer.
+pub(crate) fn undoes_removal(
     my_id: i64,
     current: &QuorumConfig,
-    offered: QuorumConfig,
+    offered: &QuorumConfig,
     state: &MemberState,
-) -> QuorumConfig {
+) -> bool {
     let is_voter = |config: &QuorumConfig| config.participants().any(|voter| voter.id == my_id);
-    if is_voter(current) || !is_voter(&offered) {
-        return offered;
-    }
-    let is_later_removal = |stored: &QuorumConfig| {
-        let is_related = state.history.contains(&offered) || shares_server(&offered, stored);
-        is_related && stored.version > offered.version && !is_voter(stored)
+    let is_later_removal = |stored: QuorumConfig| {
+        let is_related = state.history.contains(offered) || shares_server(offered, &stored);
+        is_related && stored.version > offered.version && !is_voter(&stored)
     };
-    [&state.committed, &state.served]
-        .into_iter()
-        .filter_map(|text| QuorumConfig::parse(text, true).ok())
-        .find(is_later_removal)
-        .unwrap_or(offered)
+    let promotes = offered.version > current.version && is_voter(offered) && !is_voter(current);
+    let copies = [&state.committed, &state.served].into_iter();
+    promotes && copies.filter_map(|text| QuorumConfig::parse(text, true).ok()).any(is_later_removal)
 }
 
 /// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an

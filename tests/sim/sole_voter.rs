@@ -41,7 +41,7 @@ fn a_sole_voter_that_resyncs_from_the_voter_it_has_added_reports_no_discarded_wr
     assert!(resyncs >= SEEDS, "only {resyncs} histories had a SNAP");
 }
 
-/// Server 2 has missed the removal of both, and server 3 is configured to join again.
+/// Server 2 has missed its demotion and the removal of server 3, which is configured to join again.
 #[test]
 fn removed_voters_form_no_second_quorum() {
     for seed in 0..SEEDS / 2 {
@@ -51,13 +51,14 @@ fn removed_voters_form_no_second_quorum() {
         });
         world.crash(1, Unsynced::Kept);
         world.wait(SECOND);
-        let leaving = Some("2,3".into());
-        let request = ReconfigRequest { joining: None, leaving, new_members: None, config_id: -1 };
+        let (joining, leaving) =
+            (Some(JOINER.replace("participant", "observer")), Some("3".into()));
+        let request = ReconfigRequest { joining, leaving, new_members: None, config_id: -1 };
         while !world.ask_for_reconfig(&request) {
             world.wait(MS);
         }
         world.wait(SECOND);
-        assert_eq!(world.members.servers.len(), 1, "seed {seed}");
+        assert_eq!(world.members.participants().count(), 1, "seed {seed}");
         world.crash(2, Unsynced::Kept);
         world.isolate(0);
         world.wait(SECOND);

@@ -249,17 +249,17 @@ fn a_vote_is_foreign_only_if_initial_lines_share_no_server_with_it() {
 }
 
 #[test]
-fn a_vote_does_not_undo_the_removal_of_a_joiner() {
+fn only_an_earlier_membership_of_its_ensemble_undoes_the_removal_of_a_joiner() {
     let removal = config("h", 3, FIVE);
     let joining = parse("server.1=h1:1:2 server.4=h4:1:2:observer");
-    let adopted = |current, offered| after_vote(4, current, offered, &served(&removal, 1)).version;
-    assert_eq!(adopted(&joining, config("h", 4, FOUR)), FIVE);
-    assert_eq!(adopted(&joining, config("h", 4, FIVE + 1)), FIVE + 1, "it was added again");
-    assert_eq!(adopted(&joining, config("other", 4, FOUR)), FOUR, "its data is a copy");
+    let undoes = |current, offered| undoes_removal(4, current, &offered, &served(&removal, 1));
+    assert!(undoes(&joining, config("h", 4, FOUR)));
+    assert!(!undoes(&joining, config("h", 4, FIVE + 1)), "it was added again");
+    assert!(!undoes(&joining, config("other", 4, FOUR)), "its data is a copy");
     let edited = config("h", 4, 0);
-    assert_eq!(adopted(&edited, config("h", 4, FOUR)), FOUR, "the operator has made it a voter");
+    assert!(!undoes(&edited, config("h", 4, FOUR)), "the operator has made it a voter");
 
-    let mut state = served(&config("h", 3, FIRST), 1);
-    state.served = removal.to_string();
-    assert_eq!(after_vote(4, &joining, config("h", 4, FOUR), &state), removal, "in two steps");
+    let heard = config("h", 3, FIRST);
+    let state = MemberState { served: removal.to_string(), ..served(&heard, 1) };
+    assert!(undoes_removal(4, &heard, &config("h", 4, FOUR), &state), "in two steps");
 }

@@ -11,7 +11,6 @@ use crate::quorum::Vote;
 use crate::quorum::deadlines::Deadlines;
 use crate::quorum::election::{self, Election};
 use crate::quorum::leader::{LeaderCore, LeaderOutput};
-use crate::quorum::stored_membership;
 use crate::replica::ensemble::admission::Admission;
 use crate::replica::observing::some_of;
 use crate::replica::outputs::RoleReport;
@@ -195,6 +194,9 @@ impl Replica {
                 if admission == Admission::WithoutMembership {
                     notification.config = None;
                 }
+                if self.has_missed_our_removal(from, &notification) {
+                    return;
+                }
                 election::Event::Received { from, notification }
             }
             Event::PeerConnected { sid } => {
@@ -325,9 +327,7 @@ impl Replica {
 
     /// Another server's vote shows a later configuration. If memory has to be forgotten first, the
     /// next vote brings it again.
-    fn on_newer_config(&mut self, offered: QuorumConfig, cx: Cx<'_>, out: &mut Outputs) {
-        let (my_id, current) = (self.settings.my_id, self.membership.committed());
-        let config = stored_membership::after_vote(my_id, current, offered, self.recovery.state());
+    fn on_newer_config(&mut self, config: QuorumConfig, cx: Cx<'_>, out: &mut Outputs) {
         if !self.must_forget_unlogged(&config) {
             self.activate(Arc::new(config), None, cx, out);
         } else if matches!(self.role, Role::Looking(_)) {

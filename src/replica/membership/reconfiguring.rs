@@ -10,6 +10,7 @@ use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembershi
 use crate::replica::{Command, Cx, LogMark, LogOrder, Membership, Outputs, Replica, Role};
 use crate::storage::{LogCommand, MemberOrder};
 use crate::tree::DataTree;
+use crate::wire::data_report::Condition;
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::{epoch_of, epoch_start};
 
@@ -59,6 +60,27 @@ impl Replica {
         [own, next]
             .into_iter()
             .all(|own| stored_membership::is_foreign(own, has_data, from, &theirs))
+    }
+
+    /// Whether the sender still counts on this server's vote, with which it could form a second
+    /// quorum. If it has a leader or a recovery order, the operator has undone the removal.
+    pub(in crate::replica) fn has_missed_our_removal(
+        &self,
+        from: i64,
+        vote: &Notification,
+    ) -> bool {
+        let (my_id, current) = (self.settings.my_id, self.membership.committed());
+        let condition = self.recovery.condition_of(from);
+        if !self.reconfig_enabled()
+            || vote.state != ServerState::Looking
+            || matches!(condition, Some(Condition::Survivor | Condition::LossAccepted))
+        {
+            return false;
+        }
+        let offered = vote.config.as_ref().and_then(|text| self.read_config(text).ok());
+        offered.is_some_and(|offered| {
+            stored_membership::undoes_removal(my_id, current, &offered, self.recovery.state())
+        })
     }
 
     /// Call for each tree that is loaded or received. Covers all that a restart could adopt.
