@@ -195,7 +195,7 @@ impl Replica {
                     notification.config = None;
                 }
                 if self.has_missed_our_removal(from, &notification) {
-                    return;
+                    return self.warn_of_missed_removal(from);
                 }
                 election::Event::Received { from, notification }
             }

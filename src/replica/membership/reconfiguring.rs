@@ -83,6 +83,16 @@ impl Replica {
         })
     }
 
+    pub(in crate::replica) fn warn_of_missed_removal(&mut self, from: i64) {
+        if !std::mem::replace(&mut self.membership.has_warned_of_removal, true) {
+            log::warn!(
+                "Removed voter does not vote: server {from} has a membership from before this \
+                 server's removal. Start the current voters. Only if their data is lost, stop \
+                 server {from}, run 'ironkeeper recover' there, and start it"
+            );
+        }
+    }
+
     /// Call for each tree that is loaded or received. Covers all that a restart could adopt.
     pub(in crate::replica) fn record_stored_reconfigs(&mut self, tree: &DataTree) {
         let proposed = self.recovery.state().proposed.as_str();
