@@ -27,8 +27,12 @@ until journalctl -u zookeeper | grep -q 'No space left on device'; do
   for _ in {{1..10}}; do ironkeeper put /large < /root/value || true; done
 done
 """
+# A wanted write arrives between two deletions.
 DELETE = """
 echo EUR | ironkeeper put /shop
+echo de | ironkeeper put /shop/language
+echo empty | ironkeeper put /shop/cart
+ironkeeper delete /shop/cart
 echo en | ironkeeper put /shop/language
 ironkeeper delete --recursive /shop
 """
@@ -69,6 +73,7 @@ class Reader:
 
     SOURCES = (
         ("TIME", r"^(\S+Z) .* delete /shop", a_millisecond_before),
+        ("ZXID", r"zxid (0x\w+) .* setData /shop/language", str),
         ("SESSION_ID", r"session (0x\w+) closeSession - \(session expired", str),
         ("SESSION_ID", r"(0x\w+) +/lock/.*0000000000$", str),
     )
@@ -100,6 +105,7 @@ def test_the_runbooks_for_one_site(machines, tls):
     manual.run_page(RUNBOOKS, Reader(machines, replaced), before, lambda it: it not in SITE)
     run = machines["zoo2"].run
     assert run("ironkeeper get /shop; ironkeeper get /shop/language") == "EUR\nen\n"
+    assert run("ironkeeper get /shop/cart") == "empty\n"
     assert run("ironkeeper ls /").split() == ["hello", "large", "lock", "shop", "zookeeper"]
     assert run("ironkeeper ls /lock").split() == [CONTENDERS[1]]
 
