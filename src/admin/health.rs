@@ -197,13 +197,17 @@ impl HealthSnapshot {
 
     fn no_leader(&self) -> Option<String> {
         let seconds = self.leaderless_ms / 1_000;
-        let voters = self.voters;
-        let cause = match self.list_unreachable().as_str() {
-            "" => format!(
-                "All {voters} voters are reachable on their election ports. Check their logs, and \
-                 that their quorum ports (the first in each server line) are open"
-            ),
-            list => format!("Cannot reach {} of {voters} voters: {list}", self.unreachable.len()),
+        let (voters, missing) = (self.voters, self.unreachable.len());
+        let list =
+            format!("Cannot reach {missing} of {voters} voters: {}", self.list_unreachable());
+        let advice = "Check their logs, and that their quorum ports (the first in each server \
+                      line) are open";
+        let cause = if missing == 0 {
+            format!("All {voters} voters are reachable on their election ports. {advice}")
+        } else if missing * 2 < voters {
+            format!("{list}. The others are a majority. {advice}")
+        } else {
+            list
         };
         self.lacks_leader().then(|| format!("No leader for {seconds} s. {cause}"))
     }
@@ -541,6 +545,16 @@ mod tests {
     fn a_server_that_waits_for_its_disk_does_not_report_a_missing_leader() {
         let stalled = HealthSnapshot { leaderless_ms: 65_000, waits_for_disk: true, ..healthy() };
         assert_eq!(messages(stalled), "");
+    }
+
+    #[test]
+    fn quorum_ports_are_suspected_only_if_a_majority_is_reachable() {
+        for (voters, missing, is_suspected) in [(3, 1, true), (3, 2, false), (4, 2, false)] {
+            let unreachable = vec![("server".to_owned(), None); missing];
+            let health = HealthSnapshot { leaderless_ms: 65_000, voters, unreachable, ..healthy() };
+            let text = messages(health);
+            assert_eq!(text.contains("quorum ports"), is_suspected, "{text}");
+        }
     }
 
     #[test]
