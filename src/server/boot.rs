@@ -146,7 +146,8 @@ pub fn check_own_id(config: &Config) -> Result<(), String> {
     }
     Err(format!(
         "My id {id} not in the peer list. Add a server.{id}= line to {}; use the observer role if \
-         this server is joining an existing ensemble",
+         this server is joining an existing ensemble. If 'ironkeeper member remove' has removed \
+         it, follow guide/servers.md#add-a-server in the manual instead",
         config.dynamic_config_file.as_ref().unwrap_or(&config.config_path)
     ))
 }
