@@ -342,6 +342,20 @@ fn check_downtime(server: &Server, options: &Options<'_>) -> Result<()> {
     }
 }
 
+/// Not a refusal: Java's launcher may set the property, and a failed rollback is undone.
+fn warn_of_tls_without_netty(server: &Server) {
+    let config = &server.setup.config;
+    let factory = config.property("zookeeper.serverCnxnFactory");
+    let uses_nio = factory.is_none_or(|class| class.contains(".NIOServerCnxnFactory"));
+    if config.secure_client_address.is_some() && uses_nio {
+        out!(
+            "Warning: Java does not start with secureClientPort unless it uses Netty. Set \
+             serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory in {}",
+            server.setup.config_file().display()
+        );
+    }
+}
+
 fn roll_back(options: &Options<'_>) -> Result<()> {
     let Options { directory, timeout, .. } = *options;
     let Some(record) = Record::load(directory)? else {
@@ -373,6 +387,7 @@ fn roll_back(options: &Options<'_>) -> Result<()> {
         if is_complete && server.setup.config.session_secret_file().is_some() {
             return Err(Refusal::SecretBeforeRollback.into());
         }
+        warn_of_tls_without_netty(&server);
         if let Supervisor::Systemd { unit, .. } = &switch.record.supervisor
             && !options.allows_downtime
             && systemd::stops_all_servers(&systemd::show(unit)?)

@@ -561,6 +561,26 @@ def test_an_ensemble_with_only_tls_migrates_and_rolls_back(new_host, network, la
 
 
 @pytest.mark.long
+@alone
+def test_a_dry_run_warns_if_java_cannot_serve_the_new_tls_port(new_host, lab):
+    host = serving(new_host(LAYOUTS["simple"]))
+    host.migrate()
+    dry_run, netty = "--rollback --allow-downtime --dry-run", f"serverCnxnFactory={NETTY}"
+    assert netty not in host.migrate(dry_run)
+    key, pem = CertificateAuthority(lab.directory).issue("server")
+    host.machine.write("/opt/java/conf/key.pem", key.read_text() + pem.read_text())
+    settings = "secureClientPort=2281\nssl.keyStore.location=conf/key.pem\nssl.clientAuth=none"
+    host.machine.run(f"echo '{settings}' >> {host.layout.config}")
+    host.start()
+    host.wait("ironkeeper")
+    assert netty in host.migrate(dry_run)
+    assert "Switch undone" in host.roll_back(code=1)
+    host.machine.run(f"echo {netty} >> {host.layout.config}")
+    assert netty not in host.roll_back()
+    host.wait("java")
+
+
+@pytest.mark.long
 def test_member_join_uses_the_unit_of_a_migrated_server(new_host):
     settings = ["dataDir=/opt/java/data", "reconfigEnabled=true", "admin.enableServer=true"]
     settings += [f"DigestAuthenticationProvider.superDigest={digest(f'super:{SECRET}')}"]
