@@ -1,5 +1,6 @@
 """`ironkeeper backup`, and `ironkeeper restore` of all data."""
 
+import json
 import os
 import shutil
 import signal
@@ -30,6 +31,7 @@ from harness.operator_commands import (
     UNREACHABLE,
     Cluster,
     audit_records,
+    run,
 )
 from harness.prerequisites import unavailable
 from harness.reconfig import membership, reconfigure
@@ -89,7 +91,10 @@ def test_backup_under_load_and_restore_onto_empty_hosts(lab, tls):
         first_later = len(loads.acknowledged()) + 1
         loads.advance()
         after = loads.acknowledged()[first_later:]
-        report = cluster.json("backup", backup, via=cluster[2])
+        # Of several AdminServers, the command would use the first that responds.
+        options = cluster.options(via=cluster[2])
+        options[options.index("--admin") + 1] = cluster.admin_url(cluster[2])
+        report = json.loads(run("backup", backup, "--json", *options).stdout)
     assert (report["gap"], report["snapshot_znodes"], len(report["restore_points"])) == (
         None,
         None,
