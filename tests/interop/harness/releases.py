@@ -29,6 +29,7 @@ RELEASES = (
     Release("406def3", "0.3.0", format=4),
     Release("1cdfd7c", "0.4.0", format=5),
     Release("a9a53a0", "0.5.0", format=6),
+    Release("d1524a5", "0.6.0", format=7),
 )
 LAST = RELEASES[-1].commit
 # The commit of the last release with each version.
