@@ -100,14 +100,8 @@ impl Client {
     pub(super) fn write(&mut self, limit: usize) -> (usize, Option<Vec<u8>>) {
         let (mut spare, mut written) = (None, 0);
         loop {
-            let mut len = 0;
-            let pieces = self.conn.unsent_pieces().map(|piece| {
-                let piece = &piece[..piece.len().min(limit - written - len)];
-                len += piece.len();
-                piece
-            });
-            let n = match self.stream.write_pieces_now(pieces) {
-                Ok(n) => n,
+            let (n, is_full) = match self.write_once(limit - written) {
+                Ok(result) => result,
                 Err(e) => {
                     self.conn.close(log::Level::Info, format_args!("Write failed: {e}"));
                     break;
@@ -115,7 +109,7 @@ impl Client {
             };
             spare = self.conn.took(n);
             written += n;
-            if n < len || written == limit || spare.is_some() {
+            if is_full || written == limit || spare.is_some() {
                 break;
             }
         }
@@ -123,6 +117,23 @@ impl Client {
             self.conn.compact_output();
         }
         (written, spare)
+    }
+
+    /// Returns the number of bytes written, and whether the socket accepts no more.
+    fn write_once(&mut self, limit: usize) -> io::Result<(usize, bool)> {
+        if self.stream.is_tls() {
+            let n = self.stream.write_parts_now(self.conn.unsent_messages(limit))?;
+            self.conn.advance_messages(n);
+            return Ok((n, n == 0));
+        }
+        let mut len = 0;
+        let pieces = self.conn.unsent_pieces().map(|piece| {
+            let piece = &piece[..piece.len().min(limit - len)];
+            len += piece.len();
+            piece
+        });
+        let n = self.stream.write_pieces_now(pieces)?;
+        Ok((n, n < len))
     }
 }
 

@@ -7,6 +7,7 @@
 mod authentication;
 mod buffers;
 mod long_reads;
+mod message_parts;
 mod oversized;
 mod replies;
 mod requests;
@@ -89,6 +90,8 @@ pub struct Connection {
     output: Vec<u8>,
     /// How much of `output` the socket has taken.
     sent: usize,
+    /// With TLS, the unsent rest of a message that was sent in part.
+    message_rest: usize,
     /// Bytes of events among what is unsent; fewer if replies are before them.
     events: usize,
     slots: VecDeque<Slot>,
@@ -136,6 +139,7 @@ impl Connection {
             taken: 0,
             output: Vec::new(),
             sent: 0,
+            message_rest: 0,
             events: 0,
             slots: VecDeque::new(),
             first_slot: 0,
@@ -370,6 +374,8 @@ impl Connection {
         }
         self.count_received(4, round);
         self.phase = Phase::Word;
+        // The answer has no length prefix: it ends with the connection.
+        self.message_rest = usize::MAX;
         let mask = mask.filter(|_| takes_mask);
         round.words.push(FourLetterWord { conn: self.id, peer: self.peer, word, mask });
         4 + if takes_mask { 8 } else { 0 }

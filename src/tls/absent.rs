@@ -101,6 +101,14 @@ impl Session {
         match *self {}
     }
 
+    pub(crate) fn write_parts_now<'a>(
+        &self,
+        _: &TcpStream,
+        _: impl Iterator<Item = &'a [u8]>,
+    ) -> io::Result<usize> {
+        match *self {}
+    }
+
     pub fn write(&self, _: &TcpStream, _: &[u8]) -> io::Result<usize> {
         match *self {}
     }

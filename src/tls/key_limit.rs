@@ -49,7 +49,7 @@ pub(super) fn cipher_suites() -> Vec<SupportedCipherSuite> {
 /// The use of one connection's sending key, in AES blocks.
 #[derive(Debug)]
 pub(super) struct KeyLimit {
-    used: u64,
+    pub used: u64,
     /// Random, because the links of an ensemble carry the same traffic and must not close together.
     renewal_due: u64,
 }

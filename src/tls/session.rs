@@ -2,9 +2,9 @@
 //! is never held during a blocking socket call.
 
 use std::io::{self, IoSlice, Read, Write};
-use std::mem;
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{iter, mem};
 
 use rustls::{
     CertificateError, Connection, Error, InvalidMessage, PeerIncompatible, ServerConfig,
@@ -19,6 +19,8 @@ use crate::base::sys;
 
 /// The size of one socket read: about one TLS record.
 const READ_SIZE: usize = 16 << 10;
+/// How many records rustls passes to one system call.
+const RECORDS_PER_SEND: usize = 64;
 
 /// One side of a TLS connection. The caller owns the socket. Methods that end in `_now` do not wait
 /// for it.
@@ -82,6 +84,11 @@ impl Session {
     #[cfg(test)]
     pub(super) fn count_as_written(&self, bytes: usize) {
         self.lock().key_limit.get_or_insert_with(KeyLimit::new).add(bytes);
+    }
+
+    #[cfg(test)]
+    pub(super) fn blocks_written(&self) -> u64 {
+        self.lock().key_limit.as_ref().map_or(0, |limit| limit.used)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -187,21 +194,46 @@ impl Session {
 
     /// Returns the number of plaintext bytes whose records have been sent completely.
     pub fn write_now(&self, socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
-        let (mut state, mut written) = (self.lock(), 0);
+        let mut written = 0;
         loop {
-            state.encrypt(&bytes[written..])?;
-            state.send_now(socket)?;
-            if state.tls.wants_write() || state.pending == 0 {
+            let n = self.write_parts_now(socket, iter::once(&bytes[written..]))?;
+            written += n;
+            if n == 0 || written == bytes.len() {
                 return Ok(written);
             }
-            written += mem::take(&mut state.pending);
         }
+    }
+
+    /// Like [`Self::write_now`], but no record has bytes of two parts. It sends one batch of
+    /// records, so only a result of 0 means that the socket is full.
+    pub(crate) fn write_parts_now<'a>(
+        &self,
+        socket: &TcpStream,
+        parts: impl Iterator<Item = &'a [u8]>,
+    ) -> io::Result<usize> {
+        let (mut state, mut offered) = (self.lock(), 0);
+        let is_new_batch = state.pending == 0;
+        for part in parts.take(RECORDS_PER_SEND) {
+            if is_new_batch {
+                state.encrypt(part)?;
+            }
+            offered += part.len();
+            if offered > state.pending {
+                break;
+            }
+        }
+        state.send_now(socket)?;
+        let written = if state.tls.wants_write() { 0 } else { offered.min(state.pending) };
+        state.pending -= written;
+        Ok(written)
     }
 
     /// Like [`Self::write_now`], but blocks until some bytes are sent.
     pub fn write(&self, mut socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         let mut state = self.lock();
-        state.encrypt(bytes)?;
+        if state.pending == 0 {
+            state.encrypt(bytes)?;
+        }
         while state.tls.wants_write() {
             let mut ciphertext = Vec::new();
             state.tls.write_tls(&mut ciphertext)?;
@@ -248,19 +280,17 @@ impl Session {
 }
 
 impl State {
-    /// Encrypts a prefix of `bytes`, unless an earlier prefix is still pending.
+    /// Encrypts a prefix of `bytes` into records of its own, and adds it to the pending bytes.
     fn encrypt(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.pending == 0 && !bytes.is_empty() {
-            if self
-                .tls
-                .negotiated_cipher_suite()
-                .is_some_and(|it| key_limit::applies_to(it.suite()))
-            {
-                self.key_limit.get_or_insert_with(KeyLimit::new).check()?;
-            }
-            self.pending = self.tls.writer().write(bytes)?;
-            self.key_limit.iter_mut().for_each(|limit| limit.add(self.pending));
+        if bytes.is_empty() {
+            return Ok(());
         }
+        if self.tls.negotiated_cipher_suite().is_some_and(|it| key_limit::applies_to(it.suite())) {
+            self.key_limit.get_or_insert_with(KeyLimit::new).check()?;
+        }
+        let encrypted = self.tls.writer().write(bytes)?;
+        self.pending += encrypted;
+        self.key_limit.iter_mut().for_each(|limit| limit.add(encrypted));
         Ok(())
     }
 

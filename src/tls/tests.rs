@@ -164,3 +164,24 @@ fn only_tls_1_2_with_aes_gcm_stops_writing_at_the_key_limit() {
         assert_eq!(server.write_now(b"a").is_err(), suites == gcm, "{suites}");
     }
 }
+
+/// A TLS 1.2 record with AES-GCM adds a header, a nonce and a tag.
+const GCM_OVERHEAD: usize = 5 + 8 + 16;
+
+#[test]
+fn each_part_gets_a_record_that_counts_for_the_key_limit() {
+    let endpoints = endpoints(Some("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"));
+    let [client, server] = fake_tls::connected_pair(Stream::from);
+    let client = client.by_tls(endpoints.1.session("server").unwrap());
+    let (session, socket) = (endpoints.0.session().unwrap(), server.into_socket());
+    while !(client.shake_hands_now().unwrap() & session.shake_hands_now(&socket).unwrap()) {}
+
+    let parts = std::iter::repeat_n(&b"abc"[..], 100);
+    assert_eq!(session.write_parts_now(&socket, parts).unwrap(), 64 * 3);
+    // One block and one record each.
+    assert_eq!(session.blocks_written(), 64 * 2);
+    drop(socket);
+    let mut records = Vec::new();
+    std::io::Read::read_to_end(&mut client.into_socket(), &mut records).unwrap();
+    assert_eq!(records.len(), 64 * (3 + GCM_OVERHEAD));
+}

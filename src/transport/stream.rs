@@ -171,9 +171,13 @@ impl Stream {
         }
     }
 
+    pub(crate) fn is_tls(&self) -> bool {
+        !matches!(self.encoding, Encoding::Plain)
+    }
+
     /// Whether the stream may have buffered input, which causes no readiness event.
     pub fn may_hold_input(&self) -> bool {
-        !matches!(self.encoding, Encoding::Plain)
+        self.is_tls()
     }
 
     /// Sets the timeout of blocking reads.
@@ -263,26 +267,28 @@ impl Stream {
         }
     }
 
-    /// As [`Self::write_now`], for bytes in several places. In plaintext they share a packet.
+    /// As [`Self::write_now`], for plaintext in several places, which shares a packet.
     pub(crate) fn write_pieces_now(&self, pieces: [&[u8]; 3]) -> io::Result<usize> {
+        assert!(!self.is_tls(), "a TLS stream is written in parts");
         if let [only, [], []] = pieces {
             return self.write_now(only);
         }
-        if matches!(self.encoding, Encoding::Plain) {
-            return match sys::send_all_now(&self.socket, &pieces.map(io::IoSlice::new)) {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
-                written => written,
-            };
+        match sys::send_all_now(&self.socket, &pieces.map(io::IoSlice::new)) {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
+            written => written,
         }
-        let mut written = 0;
-        for piece in pieces.into_iter().filter(|piece| !piece.is_empty()) {
-            let n = self.write_now(piece)?;
-            written += n;
-            if n < piece.len() {
-                break;
-            }
+    }
+
+    /// Writes the first few parts without blocking, such that no TLS record has bytes of two.
+    /// Returns the byte count. Only after 0 must the caller wait for a readiness event.
+    pub(crate) fn write_parts_now<'a>(
+        &self,
+        mut parts: impl Iterator<Item = &'a [u8]>,
+    ) -> io::Result<usize> {
+        match &self.encoding {
+            Encoding::Tls(session) => session.write_parts_now(&self.socket, parts),
+            _ => self.write_now(parts.next().unwrap_or_default()),
         }
-        Ok(written)
     }
 
     /// Blocks until some bytes are written or the deadline passes. Unlike a blocking write, it does

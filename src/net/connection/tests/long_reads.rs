@@ -117,6 +117,42 @@ fn an_unchanged_listing_is_shared_without_a_reader_thread() {
 }
 
 #[test]
+fn no_part_of_the_output_has_bytes_of_two_messages() {
+    let mut world = world();
+    create(&world, &format!("/wide/{}", "n".repeat(130_000)), perms::ALL, true);
+    world.request(1, code::GET_CHILDREN, &get("/wide"));
+    let job = advance(&mut world).expect("a long read");
+    finish(&mut world, &job);
+    world.sent();
+    let ops = [code::EXISTS, code::GET_CHILDREN2, code::GET_CHILDREN, code::EXISTS, code::EXISTS];
+    for limit in [1, 3, 89, 50_000, usize::MAX] {
+        let mut expected = Vec::new();
+        for op in ops {
+            world.request(1, op, &get("/wide"));
+            assert!(advance(&mut world).is_none());
+            expected.push(uncached_answer(&world, op, &get("/wide")));
+        }
+        assert!(world.conn.output.len() < 1_000, "the listings are not shared");
+        let mut expected = expected.iter().map(Vec::as_slice);
+        let mut message: &[u8] = &[];
+        while !world.conn.unsent().is_empty() {
+            let mut sent = 0;
+            // The stream takes only some of the parts.
+            for part in world.conn.unsent_messages(limit).take(2) {
+                if message.is_empty() {
+                    message = expected.next().unwrap();
+                }
+                message = message.strip_prefix(part).expect("a part of one message");
+                sent += part.len();
+            }
+            world.conn.advance_messages(sent);
+            world.conn.took(sent);
+        }
+        assert!(message.is_empty() && expected.next().is_none(), "limit {limit}");
+    }
+}
+
+#[test]
 fn a_large_value_that_follows_a_write_is_sent_without_a_copy() {
     let mut world = World::open();
     world.conn.defer_long_reads();
