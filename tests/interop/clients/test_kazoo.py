@@ -6,20 +6,38 @@ import pytest
 
 from harness import zk
 
-SUITES = {
+CLUSTERS = {
     "one server": ("--size", "1"),
     "three": ("--size", "3"),
     "two and an observer": ("--size", "3", "--observers", "3"),
 }
+# Mostly test_client.py again, with other handlers. Without them, TLS costs no more than plaintext.
+SHORT = ("--without", "test_eventlet_handler.py", "test_gevent_handler.py")
 
 
+def over(transport, *clusters):
+    return {
+        f"{name}, {transport}": (*CLUSTERS[name], "--transport", transport) for name in clusters
+    }
+
+
+# Together, the cases run the whole suite on each cluster over each transport.
+CASES = {
+    "default": over("plaintext", "three")
+    | {"one server, tls-sasl, short": (*CLUSTERS["one server"], "--transport", "tls-sasl", *SHORT)},
+    "plaintext": over("plaintext", "one server", "two and an observer"),
+    "tls": over("tls", *CLUSTERS),
+    "tls-sasl": over("tls-sasl", *CLUSTERS),
+}
+
+
+@pytest.mark.long(keep=["default"])
 @pytest.mark.timeout(1800)
-def test_kazoo_suites(kind, tmp_path, long):
-    """Side by side: they wait most of the time. The run with an observer needs --long."""
+@pytest.mark.parametrize("case", CASES)
+def test_kazoo_suites(kind, tmp_path, case):
+    """Side by side: they wait most of the time."""
     runs, failed = {}, []
-    for name, words in SUITES.items():
-        if "--observers" in words and not long:
-            continue
+    for name, words in CASES[case].items():
         with open(tmp_path / name, "wb") as output:
             command = [zk.INTEROP / "kazoo_suite", "--server", kind, *words]
             runs[name] = subprocess.Popen(command, stdout=output, stderr=output)
