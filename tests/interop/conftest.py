@@ -8,7 +8,7 @@ import pytest
 # Failed assertions in the harness then show their operands, as those in tests do.
 pytest.register_assert_rewrite("harness")
 
-from harness import certificates, ensembles, tiers, zk
+from harness import certificates, ensembles, tiers, transports, zk
 from harness.cpu_times import CpuTimes
 from harness.network import NameServer, Network
 from harness.prerequisites import unavailable
@@ -119,6 +119,14 @@ def lab(request):
 @pytest.fixture(scope="session")
 def authority(tmp_path_factory):
     return certificates.CertificateAuthority(tmp_path_factory.mktemp("certificates"))
+
+
+@pytest.fixture(params=["plaintext", *transports.SECURE])
+def transport(request):
+    """How the clients under test reach the servers."""
+    if request.param == "plaintext":
+        return transports.PLAINTEXT
+    return transports.SECURE[request.param](request.getfixturevalue("authority"))
 
 
 @pytest.fixture

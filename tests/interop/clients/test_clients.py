@@ -1,5 +1,5 @@
 """Apache's Java client, its shell, Curator and the C client: on the server under test they print
-what they print on Java 3.9.5, on fresh servers both."""
+what they print on Java 3.9.5, on fresh servers both. Most tests run over each transport."""
 
 import difflib
 import re
@@ -10,10 +10,10 @@ import pytest
 
 from harness import ensembles, javatools, tree, zk
 from harness.prerequisites import unavailable
+from harness.transports import PLAINTEXT
 
 FLAGS = [*tree.FLAGS, "-Dzookeeper.enforceQuota=true"]
 SHELL = "org.apache.zookeeper.ZooKeeperMain"
-C_CLIENT = "/usr/lib/zookeeper/bin/cli_mt"
 
 # Times, ports and session ids, which differ from run to run.
 VARYING = [
@@ -30,39 +30,53 @@ def normalised(text):
     return text.splitlines()
 
 
-def assert_same_transcript(lab, kind, program):
+def assert_same_transcript(lab, kind, program, transport=PLAINTEXT):
     """program(server) -> text; the same on Java and on the server under test."""
-    java, other = (normalised(program(lab.server(k, flags=FLAGS).start())) for k in (zk.JAVA, kind))
+    servers = (transport.start(lab.server(each, flags=FLAGS)) for each in (zk.JAVA, kind))
+    java, other = (normalised(program(server)) for server in servers)
     assert len(java) > 5, java
     difference = list(difflib.unified_diff(java, other, zk.JAVA, kind, n=3, lineterm=""))
     assert not difference, "\n".join(difference[:80])
 
 
+def run_java(program, transport, *servers):
+    return javatools.ours(program, transport.address(*servers), options=transport.jvm_options())
+
+
+def start_three(lab, kind, transport, config=None):
+    ensemble = lab.ensemble([kind] * 3, config, FLAGS)
+    transport.configure(ensemble)
+    return ensemble.start()
+
+
+@pytest.mark.long(keep=["plaintext-*"])
 @pytest.mark.parametrize("program", ["Operations", "Reconnect"])
-def test_java_client(lab, kind, program):
-    assert_same_transcript(lab, kind, lambda s: javatools.ours(program, s.address))
+def test_java_client(lab, kind, transport, program):
+    assert_same_transcript(lab, kind, lambda s: run_java(program, transport, s), transport)
 
 
-def test_curator_recipes(lab, kind):
-    server = lab.server(kind, flags=FLAGS).start()
-    text = javatools.ours("Recipes", server.address)
+@pytest.mark.long
+def test_curator_recipes(lab, kind, transport):
+    text = run_java("Recipes", transport, transport.start(lab.server(kind, flags=FLAGS)))
     assert "FAILED" not in text
     assert text.count("ok ") == 19, text
 
 
-def test_curator_recipes_on_three_servers(lab, quorum_kind):
-    ensemble = lab.ensemble([quorum_kind] * 3, flags=FLAGS).start()
-    text = javatools.ours("Recipes", ensemble.addresses)
+@pytest.mark.long(keep=["plaintext"])
+def test_curator_recipes_on_three_servers(lab, quorum_kind, transport):
+    text = run_java("Recipes", transport, *start_three(lab, quorum_kind, transport))
     assert text.count("ok ") == 19, text
 
 
-def test_curator_recipes_while_leaders_are_killed(lab, quorum_kind, long):
+@pytest.mark.long(keep=["plaintext"])
+def test_curator_recipes_while_leaders_are_killed(lab, quorum_kind, transport, long):
     """Held locks are held, ephemerals stay, counts are exact, nobody's session is lost."""
     rounds = 10 if long else 3
-    ensemble = lab.ensemble([quorum_kind] * 3, ensembles.CONFIG, FLAGS).start()
+    ensemble = start_three(lab, quorum_kind, transport, ensembles.CONFIG)
     program = javatools.command(
-        "LeaderLoss", ensemble.addresses, rounds, classpath=javatools.compiled()
-    )
+        "LeaderLoss", transport.address(*ensemble), rounds, classpath=javatools.compiled(),
+        options=transport.jvm_options(),
+    )  # fmt: skip
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with subprocess.Popen(zk.with_death_signal(program), **pipes) as running:
         said = []
@@ -126,18 +140,27 @@ quit
 """
 
 
-def test_shell_session(lab, kind):
+def sorted_identities(text):
+    """Java lists them in hash order: in `whoami`, and in an ACL that it expands from `auth`."""
+    for entry in (r"(?m)^(?:ip|x509|sasl): .*\n", r"(?m)^'(?:digest|x509|sasl),.*\n: \w+\n"):
+        ordered = iter(sorted(re.findall(entry, text)))
+        text = re.sub(entry, lambda _, ordered=ordered: next(ordered), text)
+    return text
+
+
+@pytest.mark.long(keep=["plaintext"])
+def test_shell_session(lab, kind, transport):
     """Many commands typed into one shell."""
 
     def program(server):
         text = javatools.java(
-            SHELL, "-server", server.address, "-waitforconnection", standard_input=SHELL_LINES,
-            check=False, errors_too=True,
+            SHELL, "-server", transport.address(server), "-waitforconnection", check=False,
+            standard_input=SHELL_LINES, errors_too=True, options=transport.jvm_options(),
         )  # fmt: skip
         # The watcher's thread prints when it likes.
-        return WATCHER.sub("", text)
+        return sorted_identities(WATCHER.sub("", text))
 
-    assert_same_transcript(lab, kind, program)
+    assert_same_transcript(lab, kind, program, transport)
 
 
 def test_shell_one_command(lab, kind):
@@ -198,14 +221,15 @@ C_LINES = [
 ]  # fmt: skip
 
 
-def test_c_client(lab, kind):
-    assert_same_transcript(lab, kind, c_session)
+@pytest.mark.long(keep=["plaintext"])
+def test_c_client(lab, kind, transport):
+    assert_same_transcript(lab, kind, lambda s: c_session(transport.c_shell(s)), transport)
 
 
-def c_session(server):
+def c_session(command):
     """The C client's completions come in order, so when the marker's is there, the line's is."""
     shell = subprocess.Popen(
-        zk.with_death_signal([C_CLIENT, server.address]),
+        zk.with_death_signal(command),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

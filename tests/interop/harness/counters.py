@@ -2,12 +2,10 @@
 and never retries: any error, state change, or lost or duplicated write or event is a fault."""
 
 import contextlib
-import ctypes
-import functools
 import queue
 import subprocess
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from kazoo.client import KazooClient, KazooState
@@ -15,14 +13,14 @@ from kazoo.exceptions import ConnectionLoss
 
 import wire
 from harness import javatools, tree, zk
+from harness.c_client import CClient
 from harness.ensembles import synced
 from harness.failover import DISCONNECTS, next_frame
+from harness.transports import PLAINTEXT, Transport
 from wire import buffer, create, i32, string
 
 BATCH = 16
-SESSION_SECONDS = 40
 WAIT_SECONDS = 60
-DATA_CHANGED = 3
 CURATOR_DISCONNECTED = 4
 
 
@@ -34,7 +32,7 @@ class Counter(threading.Thread):
         self.server, self.path = server, f"/{type(self).__name__}-{server.port}"
         self.count, self.stopped = 0, threading.Event()
         self.faults: list[Exception] = []
-        client = tree.client(server)
+        client = synced(server)
         tree.must(client, wire.CREATE, create(self.path))
         client.end()
 
@@ -76,15 +74,12 @@ class Counter(threading.Thread):
 class RawCounter(Counter):
     """Sees what client libraries hide: each write's event arrives once, and before its reply."""
 
-    def __init__(self, server: zk.Server) -> None:
+    def __init__(self, server: zk.Server, transport: Transport = PLAINTEXT) -> None:
         super().__init__(server)
-        self.connection, self.zxid = self.connect(), 0
+        self.connection, self.zxid = transport.connect(server), 0
         self.connection.socket.settimeout(WAIT_SECONDS)
         persistent = i32(0)
         tree.must(self.connection, wire.ADD_WATCH, string(self.path) + persistent)
-
-    def connect(self) -> wire.Connection:
-        return tree.client(self.server)
 
     def write(self, versions: range) -> None:
         body = string(self.path) + buffer(b"x")
@@ -105,9 +100,10 @@ class RawCounter(Counter):
 
 
 class KazooCounter(Counter):
-    def __init__(self, server: zk.Server) -> None:
+    def __init__(self, server: zk.Server, transport: Transport = PLAINTEXT) -> None:
         super().__init__(server)
-        self.client = KazooClient(server.address, timeout=SESSION_SECONDS)
+        options = transport.kazoo_options()
+        self.client = KazooClient(transport.address(server), transport.session_seconds, **options)
         self.client.start(WAIT_SECONDS)
         self.client.add_listener(self.state_changed)
         self.events: queue.Queue[Any] = queue.Queue()
@@ -132,58 +128,32 @@ class KazooCounter(Counter):
         self.client.close()
 
 
-_POINTER, _INT, _TEXT = ctypes.c_void_p, ctypes.c_int, ctypes.c_char_p
-_WATCHER = ctypes.CFUNCTYPE(None, _POINTER, _INT, _INT, _TEXT, _POINTER)
-_COMPLETION = ctypes.CFUNCTYPE(None, _INT, _POINTER, _POINTER)
-_SESSION_EVENT, _CONNECTING, _CONNECTED, _CONNECTION_LOSS, _LOG_ERRORS = -1, 1, 3, -4, 1
-
-
-@functools.cache
-def c_library() -> ctypes.CDLL:
-    library = ctypes.CDLL("libzookeeper_mt.so.2")
-    library.zookeeper_init.restype = _POINTER
-    library.zoo_set_debug_level(_LOG_ERRORS)
-    return library
-
-
 class CCounter(Counter):
-    """The multi-threaded C client. One thread delivers its events and completions, in order."""
-
-    def __init__(self, server: zk.Server) -> None:
+    def __init__(self, server: zk.Server, transport: Transport = PLAINTEXT) -> None:
         super().__init__(server)
-        self.calls: queue.Queue[tuple[str, int, int]] = queue.Queue()
-        self.watcher = _WATCHER(lambda _, kind, state, *__: self.calls.put(("event", kind, state)))
-        self.completion = _COMPLETION(lambda error, _, tag: self.calls.put(("reply", tag, error)))
-        address, timeout = server.address.encode(), SESSION_SECONDS * 1000
-        handle = c_library().zookeeper_init(address, self.watcher, timeout, None, None, 0)
-        self.handle = _POINTER(handle)
-        self.expect("event", _SESSION_EVENT, _CONNECTED)
-
-    def expect(self, *call: object) -> None:
-        got = self.calls.get(timeout=WAIT_SECONDS)
-        if got == ("event", _SESSION_EVENT, _CONNECTING) or got[2] == _CONNECTION_LOSS:
-            raise ConnectionLoss(got)
-        assert got == call
+        self.client = CClient(server, transport)
 
     def write(self, versions: range) -> None:
-        library, path = c_library(), self.path.encode()
-        assert library.zoo_aexists(self.handle, path, 1, self.completion, None) == 0
+        self.client.watch(self.path)
         for version in versions:
-            tag = _POINTER(version + 1)
-            assert library.zoo_aset(self.handle, path, b"x", 1, version, self.completion, tag) == 0
-        self.expect("reply", None, 0)
-        self.expect("event", DATA_CHANGED, _CONNECTED)
+            self.client.set(self.path, version)
+        self.client.expect_reply()
+        self.client.expect_change()
         for version in versions:
-            self.expect("reply", version + 1, 0)
+            self.client.expect_reply(version + 1)
 
     def close(self) -> None:
-        c_library().zookeeper_close(self.handle)
+        self.client.close()
+
+
+KINDS = (RawCounter, KazooCounter, CCounter)
 
 
 @contextlib.contextmanager
 def counting(
     servers: list[zk.Server],
-    kinds: tuple[type[Counter], ...] = (RawCounter, KazooCounter, CCounter),
+    kinds: Sequence[Callable[[zk.Server, Transport], Counter]] = KINDS,
+    transport: Transport = PLAINTEXT,
 ) -> Iterator[Callable[[], None]]:
     """Runs each kind of counter on each server. Yields a function that waits until all progress."""
     counters: list[Counter] = []
@@ -201,7 +171,7 @@ def counting(
     try:
         for server in servers:
             for kind in kinds:
-                counters.append(kind(server))
+                counters.append(kind(server, transport))
                 counters[-1].start()
         advance()
         yield advance
@@ -224,10 +194,14 @@ def counting(
 
 
 @contextlib.contextmanager
-def curator(servers: list[zk.Server]) -> Iterator[Callable[[], None]]:
+def curator(
+    servers: list[zk.Server], transport: Transport = PLAINTEXT
+) -> Iterator[Callable[[], None]]:
     """As `counting`, with the recipes of java/Failover.java."""
-    addresses = [server.address for server in servers]
-    command = javatools.command("Failover", *addresses, classpath=javatools.compiled())
+    addresses = [transport.address(server) for server in servers]
+    command = javatools.command(
+        "Failover", *addresses, classpath=javatools.compiled(), options=transport.jvm_options()
+    )
     pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
     with subprocess.Popen(zk.with_death_signal(command), **pipes) as process:
 

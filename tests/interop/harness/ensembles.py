@@ -26,6 +26,8 @@ def begin(lab, kinds, flags=(), **options):
 def synced(server):
     """A connection that has caught up with the leader."""
     connection = tree.client(server)
+    if "digest" in server.config.get("enforce.auth.schemes", ""):
+        tree.authenticate(connection, "harness:test")
     tree.must(connection, wire.SYNC, string("/"))
     return connection
 

@@ -10,6 +10,7 @@ from kazoo.exceptions import ConnectionLoss
 import wire
 from harness import tree, zk
 from harness.admin_server import SUPER, admin_command, wait_for_http
+from harness.transports import PLAINTEXT, Transport
 
 # Far longer than any test waits, so only fast failover can replace an unresponsive leader.
 LONG_SYNC_LIMIT = {"tickTime": 2000, "syncLimit": 100}
@@ -17,9 +18,16 @@ HOLD_EXPIRED = "held client connections: no leader for"
 DISCONNECTS = (ConnectionLoss, BrokenPipeError, ConnectionResetError, ssl.SSLEOFError)
 
 
-def start(lab: zk.Lab, kinds: list[str], config: dict[str, Any], **options: Any) -> zk.Ensemble:
+def start(
+    lab: zk.Lab,
+    kinds: list[str],
+    config: dict[str, Any],
+    transport: Transport = PLAINTEXT,
+    **options: Any,
+) -> zk.Ensemble:
     """Starts an ensemble with AdminServers and a superuser. The last voter leads."""
     ensemble = lab.ensemble(kinds, config, tree.FLAGS, **options)
+    transport.configure(ensemble)
     ours = [server for server in ensemble if server.kind == zk.OURS]
     for server in ours:
         server.config |= zk.with_http({"admin.serverAddress": server.host})

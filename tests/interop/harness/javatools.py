@@ -12,20 +12,21 @@ from harness import zk
 LOG_LINE = re.compile(r"\d{4}-\d\d-\d\d |\s+at | ?[a-z]+\.[\w.$]+(Exception|Error)")
 
 
-def command(main, *words, classpath=None):
+def command(main, *words, classpath=None, options=()):
     return [
         *zk.java(classpath), "-Xmx256m", "-Duser.timezone=UTC", "-Dstdout.encoding=UTF-8",
-        "-Dsun.stdout.encoding=UTF-8", main, *map(str, words),
+        "-Dsun.stdout.encoding=UTF-8", *options, main, *map(str, words),
     ]  # fmt: skip
 
 
 def java(
-    main, *words, classpath=None, timeout=300, check=True, standard_input=None, errors_too=False
-):
+    main, *words, classpath=None, timeout=300, check=True, standard_input=None, errors_too=False,
+    options=(),
+):  # fmt: skip
     """Runs a main class of Apache's jars; returns what it printed. errors_too adds standard error
-    (but for log lines) and the exit code."""
+    (but for log lines) and the exit code. options are the JVM's."""
     run = subprocess.run(
-        zk.with_death_signal(command(main, *words, classpath=classpath)),
+        zk.with_death_signal(command(main, *words, classpath=classpath, options=options)),
         input=standard_input,
         stdin=None if standard_input is not None else subprocess.DEVNULL,
         capture_output=True,
@@ -71,9 +72,9 @@ def compiled():
     return f"{zk.classpath('3.9.5')}:{classes}"
 
 
-def ours(name, *words, timeout=300):
+def ours(name, *words, timeout=300, options=()):
     """Runs java/NAME.java's main; returns what it printed."""
-    return java(name, *words, classpath=compiled(), timeout=timeout)
+    return java(name, *words, classpath=compiled(), timeout=timeout, options=options)
 
 
 def log_files(directory, prefix):

@@ -45,7 +45,10 @@ public final class Operations {
 
         @Override
         public void process(WatchedEvent event) {
-            queue.add(event);
+            // A login completes at any time after the connection.
+            if (event.getState() != Event.KeeperState.SaslAuthenticated) {
+                queue.add(event);
+            }
         }
 
         String next() throws InterruptedException {
@@ -127,6 +130,13 @@ public final class Operations {
         List<String> names = new ArrayList<>();
         zk.whoAmI().forEach(i -> names.add(i.getAuthScheme() + ":" + i.getUser()));
         return sorted(names).toString();
+    }
+
+    /** Java expands the scheme `auth` to the client's identities in hash order. */
+    private static List<String> aclOf(String path) throws Exception {
+        List<String> entries = new ArrayList<>();
+        zk.getACL(path, null).forEach(entry -> entries.add(entry.toString()));
+        return sorted(entries);
     }
 
     private static String text(byte[] data) {
@@ -271,11 +281,11 @@ public final class Operations {
         zk.addAuthInfo("digest", bytes("alice:secret"));
         attempt("whoAmI", Operations::whoAmI);
         attempt("creator all", () -> make("/mine", "x", CREATOR_ALL_ACL, PERSISTENT, -1));
-        attempt("getACL", () -> zk.getACL("/mine", null));
+        attempt("getACL", () -> aclOf("/mine"));
         ZooKeeper mine = zk;
         zk = connect(new Events());
         attempt("stranger reads", () -> text(zk.getData("/mine", false, null)));
-        attempt("stranger's getACL", () -> zk.getACL("/mine", null));
+        attempt("stranger's getACL", () -> aclOf("/mine"));
         attempt("stranger exists", () -> show(zk.exists("/mine", false)));
         attempt("stranger's children", () -> zk.getChildren("/mine", false));
         zk.addAuthInfo("digest", bytes("super:test"));

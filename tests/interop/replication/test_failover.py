@@ -10,6 +10,7 @@ from harness.counters import counting, curator
 from harness.ensembles import assert_one_tree, wait_leader_among
 from harness.failover import LONG_SYNC_LIMIT, make_leader, tolerating_stalls, transfer
 from harness.sessions import closed
+from harness.transports import PLAINTEXT
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -64,20 +65,25 @@ def transferred(leader, network):
 FAILURES = [frozen, partitioned, unable_to_receive, killed, stopped, transferred]
 
 
-@pytest.mark.long("5")
+@pytest.mark.long(keep=["plaintext-3"])
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("size", [3, 5], indirect=True)
-def test_clients_do_not_notice_leader_failures(network, size, long):
+def test_clients_do_not_notice_leader_failures(network, size, transport, long):
     """The last server has no clients, and gets the leadership back before each failure."""
 
     def scenario(lab):
         network.heal()
-        ensemble = failover.start(lab, [zk.OURS] * size, LONG_SYNC_LIMIT, network=network)
+        kinds = [zk.OURS] * size
+        ensemble = failover.start(lab, kinds, LONG_SYNC_LIMIT, transport, network=network)
         *survivors, victim = ensemble
-        failures = itertools.islice(itertools.cycle(FAILURES), 100 if long else len(FAILURES))
+        count = 100 if long and transport is PLAINTEXT else len(FAILURES)
+        failures = itertools.islice(itertools.cycle(FAILURES), count)
         # The highest id usually wins the election, so these two cover both roles.
         attached = survivors if long else [survivors[0], survivors[-1]]
-        with curator(attached) as advance_curator, counting(attached) as advance:
+        with (
+            curator(attached, transport) as advance_curator,
+            counting(attached, transport=transport) as advance,
+        ):
             for number, failure in enumerate(failures, 1):
                 print(f"Failure {number}: {failure.__name__}")
                 make_leader(ensemble, size)

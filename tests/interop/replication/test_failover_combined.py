@@ -6,8 +6,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss
 
-import wire
-from harness import client_tls, corruption, failover, tree, zk
+from harness import corruption, failover, transports, tree, zk
 from harness.admin_server import SUPER
 from harness.counters import WAIT_SECONDS, RawCounter, counting
 from harness.ensembles import assert_one_tree, is_logged, wait_leader_among
@@ -34,25 +33,15 @@ def kill_leader_unnoticed(ensemble, **options):
     assert_one_tree(ensemble)
 
 
-def test_tls_connections_are_held(authority):
-    config = CONFIG | TLS_ONLY | stores(authority) | client_tls.settings(authority)
-
-    class TlsCounter(RawCounter):
-        def connect(self):
-            connection = wire.Connection(f"127.0.0.1:{self.server.secure_port}", "tls", [])
-            connection.socket.settimeout(WAIT_SECONDS)
-            wrap = client_tls.context(authority).wrap_socket
-            connection.socket = wrap(connection.socket, server_hostname="localhost")
-            assert connection.connect(tree.LONG_LIVED)
-            return connection
+@pytest.mark.long("tls")
+@pytest.mark.parametrize("transport", transports.SECURE, indirect=True)
+def test_tls_connections_are_held(authority, transport):
+    config = CONFIG | TLS_ONLY | stores(authority)
 
     def scenario(lab):
         ensemble = lab.ensemble([zk.OURS] * 3, config, tree.FLAGS)
-        for server in ensemble:
-            server.secure_port = zk.free_port()
-            server.config["secureClientPort"] = server.secure_port
-            server.config["secureClientPortAddress"] = server.host
-        kill_leader_unnoticed(ensemble.start_led_by_last(), kinds=(TlsCounter,))
+        transport.configure(ensemble)
+        kill_leader_unnoticed(ensemble.start_led_by_last(), transport=transport)
 
     tolerating_stalls(scenario)
 
