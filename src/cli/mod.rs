@@ -254,7 +254,8 @@ impl Shell {
     }
 
     fn execute(&mut self, words: &[String]) -> Outcome {
-        let name = words[0].as_str();
+        // Apache's 3.10 has this alias. The help omits it, to stay that of 3.9.
+        let name = if words[0] == "exit" { "quit" } else { &words[0] };
         let command = commands::find(name);
         if command.is_none() && !commands::BUILT_IN.iter().any(|(built_in, _)| *built_in == name) {
             err!("{}", commands::help());

@@ -211,6 +211,7 @@ impl Rule for Hours {
     type Value = u64;
 
     fn read(&self, text: &str, _: Place) -> Option<u64> {
+        let text = &*text.to_ascii_lowercase();
         let with_unit = |&(unit, ms)| Some((text.strip_suffix(unit)?, ms));
         let (number, ms) = UNITS.iter().find_map(with_unit).unwrap_or((text, HOUR_MS));
         let number: i32 = number.trim_ascii_end().parse().ok()?;

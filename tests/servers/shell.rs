@@ -42,6 +42,17 @@ fn protection_that_cannot_be_had_is_refused() {
 }
 
 #[test]
+fn no_command_runs_after_exit() {
+    let (typed, mut keyboard) = pipe().unwrap();
+    keyboard.write_all(b"history\nexit\nprintwatches\n").unwrap();
+    drop(keyboard);
+    let output = ironkeeper(&["cli", "-server", NOWHERE]).stdin(typed).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("0 - history") && !printed.contains("printwatches"), "{output:?}");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn a_connection_that_fails_is_explained() {
     let said = ironkeeper(&["cli", "-server", NOWHERE, "ls", "/"]).output().unwrap();
     let said = String::from_utf8(said.stderr).unwrap();
