@@ -1,6 +1,7 @@
 //! The TLS state and buffers of one connection. One thread may read while another writes: the lock
 //! is never held during a blocking socket call.
 
+use std::cell::Cell;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,6 +22,11 @@ use crate::base::sys;
 const READ_SIZE: usize = 16 << 10;
 /// How many records rustls passes to one system call.
 const RECORDS_PER_SEND: usize = 64;
+
+thread_local! {
+    /// Reused, because clearing a new one for each request evicts half of the L1 cache.
+    static READ_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// One side of a TLS connection. The caller owns the socket. Methods that end in `_now` do not wait
 /// for it.
@@ -54,7 +60,11 @@ impl Write for NonBlocking<'_> {
 
     /// Sends several records, such as a handshake flight, with one system call.
     fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
-        sys::send_all_now(self.0, records)
+        match records {
+            // This system call is cheaper.
+            [only] => self.write(only),
+            _ => sys::send_all_now(self.0, records),
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -142,9 +152,23 @@ impl Session {
         &self,
         socket: &TcpStream,
         into: &mut [u8],
+        receive: impl FnMut(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<(usize, bool)> {
+        let mut buffer = READ_BUFFER.take();
+        buffer.resize(READ_SIZE, 0);
+        let read = self.read_through(&mut buffer, socket, into, receive);
+        READ_BUFFER.set(buffer);
+        read
+    }
+
+    fn read_through(
+        &self,
+        buffer: &mut [u8],
+        socket: &TcpStream,
+        into: &mut [u8],
         mut receive: impl FnMut(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<(usize, bool)> {
-        let (mut buffer, mut received, mut is_drained) = ([0; READ_SIZE], 0, false);
+        let (mut received, mut is_drained) = (0, false);
         loop {
             {
                 let mut state = self.lock();
@@ -158,7 +182,7 @@ impl Session {
                     return Ok((read, is_drained && !is_closed && read < into.len()));
                 }
             }
-            received = receive(&mut buffer)?;
+            received = receive(buffer)?;
             if received == 0 {
                 return Ok((0, true));
             }
