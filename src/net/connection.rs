@@ -118,6 +118,8 @@ pub struct Connection {
     /// The session ID in the ConnectRequest.
     requested_session: i64,
     has_written: bool,
+    /// Its last reply is an error, which the client did not expect to end the connection.
+    pub(super) ends_with_error: bool,
     trace: Option<Box<slow::Trace>>,
     stats: Stats,
     /// Wall clock, ms.
@@ -155,6 +157,7 @@ impl Connection {
             has_barrier: false,
             requested_session: 0,
             has_written: false,
+            ends_with_error: false,
             trace: None,
             stats: Stats::default(),
             established,

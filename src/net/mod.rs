@@ -13,6 +13,7 @@ mod deferred;
 mod handshakes;
 mod io_thread;
 mod lease;
+mod lingering;
 mod mail;
 mod op_counts;
 mod options;
@@ -253,7 +254,7 @@ pub struct NetHandle {
 
 /// Where clients come by TLS and nobody else, and the threads that receive them.
 struct TlsHandle {
-    listener: transport::Listener,
+    listener: Arc<transport::Listener>,
     threads: Vec<mailbox::Sender<Message>>,
 }
 
@@ -306,7 +307,7 @@ pub fn start(
             port = Port::Both(receivers.clone());
         }
         let at = Port::Tls(receivers.clone());
-        let listener = listen("clients-tls", &shared, metrics.shard(), at, sockets)?;
+        let listener = Arc::new(listen("clients-tls", &shared, metrics.shard(), at, sockets)?);
         tls_handle = Some(TlsHandle { listener, threads: receivers });
     }
     let listener = Arc::new(listen("clients", &shared, metrics.shard(), port, sockets)?);
@@ -369,6 +370,10 @@ impl NetHandle {
 
     pub fn listener(&self) -> &Arc<transport::Listener> {
         &self.listener
+    }
+
+    pub(crate) fn tls_listener(&self) -> Option<&Arc<transport::Listener>> {
+        self.tls.as_ref().map(|tls| &tls.listener)
     }
 
     /// Where it listened at first, in the order of the sockets.

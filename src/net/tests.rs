@@ -15,9 +15,9 @@ use crate::pipeline::throttle::RequestLimits;
 use crate::pipeline::{ClientRequest, CloseReason, ConnId, IoEvent, ReplyEntry, reply};
 use crate::transport::stream::{Stream, fake_tls};
 use crate::tree::{DataTree, Seed, TreeOptions, WatcherId, Watches};
-use crate::wire::proto::{ConnectRequest, ConnectResponse, ReadRequest, ReplyHeader};
+use crate::wire::proto::{AuthPacket, ConnectRequest, ConnectResponse, ReadRequest, ReplyHeader};
 use crate::wire::txn::{SetDataTxn, Txn, TxnHeader};
-use crate::wire::{Acl, EventType, Put, Reader, Record, code};
+use crate::wire::{Acl, ErrorCode, EventType, Put, Reader, Record, code, op};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -244,6 +244,24 @@ impl<S: Read + Write> Client<S> {
 
 fn get(path: &str, watch: bool) -> Vec<u8> {
     ReadRequest { path: path.into(), watch }.to_bytes()
+}
+
+#[test]
+fn a_client_can_still_send_after_a_failed_login_but_not_for_ever() {
+    let server = server(Options::default());
+    let (mut client, _) = server.client(1);
+    let login = AuthPacket { kind: 0, scheme: "unknown".into(), auth: None };
+    let before = Instant::now();
+    client.request(op::xid::AUTH, code::AUTH, &login.to_bytes());
+    assert!(matches!(server.event(), IoEvent::Disconnected { session: 1, .. }));
+    assert_eq!(client.header().err, ErrorCode::AuthFailed.code());
+    assert_eq!(client.frame(), None);
+    wait_until("a reset", || {
+        thread::sleep(Duration::from_millis(10));
+        (&client.0).write(b"x").is_err()
+    });
+    // The close is delayed by a second.
+    assert!(before.elapsed() > Duration::from_millis(500));
 }
 
 #[test]

@@ -17,6 +17,7 @@ use super::client_memory::{ClientMemory, MEMORY_CHECK_MS};
 use super::client_table::{ClientTable, WRITE_CHUNK};
 use super::connection::{Connection, Fate};
 use super::deferred::Deferred;
+use super::lingering::Lingering;
 use super::mail::Mail;
 use super::reader::Jobs;
 use super::round::{FourLetterWord, Round, Tally};
@@ -62,6 +63,7 @@ pub struct Worker {
     registry: Registry,
     mail: Receiver<Mail>,
     pub(super) clients: ClientTable,
+    lingering: Lingering,
     deferred: Deferred,
     arena: Box<[u8]>,
     /// Messages that are handled after the lock is released.
@@ -96,6 +98,7 @@ impl Worker {
             metrics,
             registry,
             mail,
+            lingering: Lingering::default(),
             deferred: Deferred::new(reader),
             arena: vec![0; ARENA].into_boxed_slice(),
             control_messages: Vec::new(),
@@ -118,6 +121,7 @@ impl Worker {
         self.run_batch();
         self.release_stalled();
         self.expire();
+        self.lingering.expire(self.received);
         if self.stop {
             self.close_all();
         }
@@ -127,7 +131,7 @@ impl Worker {
     /// Delivers the mailbox on behalf of the sleeping I/O thread, and wakes it if work remains.
     pub fn answer(&mut self) {
         self.received = self.shared.now();
-        let sleeps_until = self.clients.next_due().unwrap_or(i64::MAX);
+        let sleeps_until = self.next_due().unwrap_or(i64::MAX);
         self.execute(&[], false);
         self.write();
         self.tally.settle(&self.shared.stats[self.index], &self.metrics);
@@ -137,7 +141,7 @@ impl Worker {
             || !self.clients.stalled.is_empty()
  || self.shared.memory.is_scarce()
             // A new session's timeout replaces the sessionless one, and may be shorter.
-            || self.clients.next_due().is_some_and(|due| due < sleeps_until);
+            || self.next_due().is_some_and(|due| due < sleeps_until);
         if left || !self.mail.may_sleep() {
             self.shared.mailboxes[self.index].ring();
         }
@@ -152,6 +156,11 @@ impl Worker {
         !self.clients.ready.is_empty() || self.clients.has_backlog() || self.deferred.has_work()
     }
 
+    /// When the next connection may have to be closed.
+    fn next_due(&self) -> Option<i64> {
+        self.clients.next_due().into_iter().chain(self.lingering.next_due()).min()
+    }
+
     /// How long the thread may sleep; `None` means until the next event.
     pub fn poll_timeout(&mut self) -> Option<Duration> {
         if self.has_work() || !self.mail.may_sleep() {
@@ -161,7 +170,7 @@ impl Worker {
         let stall = self.shared.options.limits.throttle_stall_time_ms;
         let waits = [
             self.shared.memory.is_scarce().then_some(MEMORY_CHECK_MS),
-            self.clients.next_due().map(|due| due - now),
+            self.next_due().map(|due| due - now),
             (!self.clients.touched.is_empty()).then(|| self.last_touch + TOUCH_INTERVAL - now),
             (!self.clients.stalled.is_empty()).then_some(stall),
             self.clients
@@ -500,7 +509,15 @@ impl Worker {
                 self.batch.extend(client.touched.then(|| IoEvent::Touch(vec![session])));
                 self.batch.push(IoEvent::Disconnected { conn: id, session });
             }
-            if client.is_evicted { client.stream.reset() } else { client.stream.close() }
+            if client.is_evicted {
+                client.stream.reset();
+            } else if client.conn.ends_with_error {
+                // Its poll token will be reused.
+                client.stream.deregister(&self.registry);
+                self.lingering.add(client.stream, self.received);
+            } else {
+                client.stream.close();
+            }
         }
         SYSTEM_CALL_COST + written
     }

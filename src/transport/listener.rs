@@ -198,6 +198,19 @@ impl Listener {
         thread::Builder::new().name("bind".into()).spawn(bind).map(drop)
     }
 
+    /// Closes the sockets until the next [`Self::move_to`]. Established connections stay open.
+    pub(crate) fn close(&self) {
+        let mut ports = self.shared.lock();
+        ports.generation = ports.generation.map(|generation| generation + 1);
+        ports.sockets.clear();
+        self.shared.changed.notify_all();
+        log::info!("No longer listening for {}", self.shared.role);
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        !self.shared.lock().sockets.is_empty()
+    }
+
     /// Closes the sockets and waits for the accept thread to exit.
     pub fn stop(&self) {
         {

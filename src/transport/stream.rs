@@ -322,6 +322,15 @@ impl Stream {
         let _ = self.socket.shutdown(Shutdown::Both);
     }
 
+    /// Sends the end of the stream. The peer can still write.
+    pub(crate) fn end_output(&self) {
+        if let Encoding::Tls(session) = &self.encoding {
+            session.say_goodbye(&self.socket);
+        }
+        // The peer may have closed the connection already.
+        let _ = self.socket.shutdown(Shutdown::Write);
+    }
+
     /// Closes the connection gracefully. Unread input would cause a TCP reset and lose written
     /// data, so up to 64 KiB of it is discarded first.
     pub fn close(self) {

@@ -109,6 +109,7 @@ impl Connection {
             frame.extend_from_slice(body);
         });
         let frame = frame.into_boxed_slice();
+        self.ends_with_error |= then_close;
         self.push_slot(xid, op, SlotState::Answered { frame, zxid, then_close }, round);
         self.advance(round);
     }
