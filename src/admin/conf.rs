@@ -23,9 +23,7 @@ pub fn values(config: &Config, membership: Option<&QuorumConfig>) -> Vec<(&'stat
         let servers = &membership.unwrap_or(&config.quorum).servers;
         servers.get(&id).or_else(|| config.quorum.servers.get(&id))
     });
-    // A reconfiguration may have moved it.
-    let client = me.and_then(|me| me.client.as_ref()).map(|client| client.port);
-    let mut values = own(config, client.or(config.client_port()));
+    let mut values = own(config, config.client_addresses(me).map(|it| Some(it?.port)));
     if !config.distributed {
         return values;
     }
@@ -48,9 +46,8 @@ pub fn values(config: &Config, membership: Option<&QuorumConfig>) -> Vec<(&'stat
 }
 
 /// What a standalone server tells, too.
-fn own(config: &Config, client: Option<u16>) -> Vec<(&'static str, Value)> {
+fn own(config: &Config, [client, secure]: [Option<u16>; 2]) -> Vec<(&'static str, Value)> {
     let port = |port: Option<u16>| Value::Whole(port.map_or(-1, i64::from));
-    let secure = config.secure_client_address.as_ref().map(|address| address.port);
     let [data, log] = directories(config);
     let size = |dir: &Path| Value::Whole(host::directory_size(dir) as i64);
     let id = config.server_id.filter(|_| config.distributed).unwrap_or(0);

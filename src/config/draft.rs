@@ -283,6 +283,7 @@ impl Draft {
     fn settle_deferred(&mut self) {
         for (key, error) in std::mem::take(&mut self.deferred) {
             let is_used = match key.as_str() {
+                "metricsProvider.httpPort" if self.config.disables_metrics_plaintext() => continue,
                 "metricsProvider.httpPort" | "metricsProvider.httpsPort" => {
                     self.config.has_prometheus()
                 }
@@ -304,6 +305,11 @@ impl Draft {
     fn check_jvm_security(&mut self) {
         let unenforceable = self.jvm.unenforceable(&self.config);
         self.errors.extend(unenforceable.iter().map(ConfigError::other));
+        if self.config.may_add_tls_port()
+            && !self.jvm.client_port_restrictions(&self.config).is_empty()
+        {
+            self.config.forbid_adding_tls_port();
+        }
         for (name, action) in self.jvm.ineffective(&self.config) {
             self.config
                 .notes

@@ -52,8 +52,7 @@ impl Jvm {
         let mut found = self.runtime_restrictions();
         found.extend(self.disabled_mechanisms(config));
         if config.secure_client_address.is_some() || config.client_port_unification {
-            found.extend(self.certificate_providers(config));
-            found.extend(self.tls_restrictions(config, TlsFamily::Clients, &["server"]));
+            found.extend(self.client_port_restrictions(config));
         }
         let quorum_tls = config.distributed && (config.ssl_quorum || config.port_unification);
         if quorum_tls || config.https().is_ok_and(|https| https.is_some()) {
@@ -66,6 +65,13 @@ impl Jvm {
             more.retain(|it| !found.contains(it));
             found.extend(more);
         }
+        found
+    }
+
+    /// The settings that must prevent it from opening a TLS client port.
+    pub(super) fn client_port_restrictions(&self, config: &Config) -> Vec<Unenforceable> {
+        let mut found = self.certificate_providers(config);
+        found.extend(self.tls_restrictions(config, TlsFamily::Clients, &["server"]));
         found
     }
 

@@ -115,6 +115,11 @@ impl ServerSpec {
         self.addresses.first().map_or("localhost", |address| &address.host)
     }
 
+    /// The plaintext client address, unless it came from the static file.
+    pub(crate) fn listed_client(&self) -> Option<&Address> {
+        self.client.as_ref().filter(|_| !self.client_from_static)
+    }
+
     /// Reads the value of `server.<id>`:
     /// `host:quorum:election[:role][|host:quorum:election[:role]…][;[[host:]clientPort]
     /// [;[host:]secureClientPort]]`.
@@ -208,8 +213,7 @@ impl fmt::Display for ServerSpec {
             write!(f, "{bar}{host}:{}:{}", peer.quorum_port, peer.election_port)?;
         }
         write!(f, ":{}", self.role)?;
-        let client = self.client.as_ref().filter(|_| !self.client_from_static);
-        match (client, &self.secure_client) {
+        match (self.listed_client(), &self.secure_client) {
             (None, None) => Ok(()),
             (Some(client), None) => write!(f, ";{client}"),
             (None, Some(secure)) => write!(f, ";;{secure}"),

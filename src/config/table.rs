@@ -648,7 +648,7 @@ settings! {
     metrics_http_host: String = text("0.0.0.0"), File "metricsProvider.httpHost", Text,
         "Hostname or IP address to which the Prometheus endpoint is bound";
     metrics_http_port: u16 = 7_000, File "metricsProvider.httpPort", Whole(0..=u16::MAX),
-        "Port of the Prometheus endpoint, /metrics";
+        "Port of the Prometheus endpoint, /metrics. With HTTPS, -1 disables it";
     metrics_export_jvm_info: bool = true, File "metricsProvider.exportJvmInfo", FLAG,
         "Also exports process metrics to Prometheus: memory, file descriptors and CPU time";
     audit_enable: bool = false, Property "audit.enable", FLAG,

@@ -206,7 +206,9 @@ fn the_time_between_purges_is_in_hours_or_has_a_unit() {
         ("30m", 30 * MINUTE),
         ("90 s", 90_000),
         ("250ms", 250),
+        ("250MS", 250),
         ("1h", 60 * MINUTE),
+        ("12H", 12 * 60 * MINUTE),
         ("1d", 24 * 60 * MINUTE),
         ("-3", 0),
     ] {
@@ -789,6 +791,19 @@ fn an_invalid_https_port_does_not_fall_back_to_plaintext_metrics() {
                 org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
     let error = read_with(text, &[]).unwrap_err().to_string();
     assert!(error.contains("httpsPort=65536: invalid value; expected -1, or an"), "{error}");
+}
+
+#[test]
+fn plaintext_metrics_can_be_disabled_only_beside_https() {
+    let read = |lines: &str| {
+        let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+        read_with(&format!("dataDir=/d\nmetricsProvider.className={provider}\n{lines}"), &[])
+    };
+    let config = read("metricsProvider.httpPort=-1\nmetricsProvider.httpsPort=7443").unwrap();
+    assert_eq!(config.metrics_plaintext_port(), None);
+    assert!(!config.notes.iter().any(|it| it.text.contains("httpPort")), "{:?}", config.notes);
+    assert!(read("metricsProvider.httpPort=-1").is_err());
+    assert!(read("metricsProvider.httpPort=-2\nmetricsProvider.httpsPort=7443").is_err());
 }
 
 /// Texts out of pieces that mean something, in an order that means nothing.

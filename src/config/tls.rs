@@ -13,6 +13,10 @@ use crate::base::whitespace::JavaTrim;
 
 const METRICS: &str = "metricsProvider.";
 
+/// Records that a TLS client port would ignore one of the JVM's security settings. It is a property
+/// because [`Config`] cannot gain fields.
+const NO_ADDED_TLS_PORT: &str = "ironkeeper.unenforceableClientTls";
+
 /// The kind of connection that a group of TLS settings applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TlsFamily {
@@ -295,6 +299,19 @@ impl Config {
         self.tls_with(reader, client_auth)
     }
 
+    /// Whether a reconfiguration may give this server a TLS client port.
+    pub(crate) fn may_add_tls_port(&self) -> bool {
+        let reader = Reader { config: self, prefix: TlsFamily::Clients.prefix() };
+        self.distributed
+            && self.reconfig_enabled
+            && reader.value("keyStore.location").is_some()
+            && self.property(NO_ADDED_TLS_PORT).is_none()
+    }
+
+    pub(super) fn forbid_adding_tls_port(&mut self) {
+        self.properties.insert(NO_ADDED_TLS_PORT.to_owned(), "true".to_owned());
+    }
+
     /// The AdminServer's TLS settings, if HTTPS is enabled. It uses the `ssl.quorum.` keys.
     pub fn https(&self) -> Result<Option<TlsSettings>, ConfigError> {
         if !self.admin_enable_server || !(self.admin_force_https || self.admin_port_unification) {
@@ -326,11 +343,20 @@ impl Config {
 
     /// The plaintext port of the Prometheus endpoint. With HTTPS it has no default.
     pub(crate) fn metrics_plaintext_port(&self) -> Option<u16> {
-        let (entries, _) = properties::parse_lines(&self.config_text);
-        let is_set =
-            entries.iter().any(|entry| entry.key.java_trim() == "metricsProvider.httpPort");
+        let is_set = self.metrics_http_port_text().is_some() && !self.disables_metrics_plaintext();
         let is_open = self.has_prometheus() && (is_set || self.metrics_https_port() == -1);
         is_open.then_some(self.metrics_http_port)
+    }
+
+    /// Whether `metricsProvider.httpPort` is -1, which Apache's 3.10 accepts beside an HTTPS port.
+    pub(super) fn disables_metrics_plaintext(&self) -> bool {
+        self.metrics_https_port() != -1 && self.metrics_http_port_text().as_deref() == Some("-1")
+    }
+
+    fn metrics_http_port_text(&self) -> Option<String> {
+        let (entries, _) = properties::parse_lines(&self.config_text);
+        let last = entries.iter().rfind(|it| it.key.java_trim() == "metricsProvider.httpPort")?;
+        Some(last.value.java_trim().to_owned())
     }
 
     pub(super) fn has_prometheus(&self) -> bool {

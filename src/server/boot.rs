@@ -55,9 +55,18 @@ pub fn client_tls(config: &Config) -> Result<Option<Arc<tls::Server>>, ConfigErr
     if !has_client_tls(config) {
         return Ok(None);
     }
+    load_client_tls(config).map(Some)
+}
+
+/// For a TLS port that a reconfiguration may add. An error must not prevent the start.
+pub(super) fn client_tls_for_reconfig(config: &Config) -> Option<Arc<tls::Server>> {
+    let loaded = config.may_add_tls_port().then(|| load_client_tls(config))?;
+    loaded.inspect_err(|e| log::info!("A reconfiguration cannot add a TLS client port: {e}")).ok()
+}
+
+fn load_client_tls(config: &Config) -> Result<Arc<tls::Server>, ConfigError> {
     let settings = config.tls(TlsFamily::Clients)?;
-    let server = tls::Server::for_many(&settings).map_err(ConfigError::other)?;
-    Ok(Some(Arc::new(server)))
+    tls::Server::for_many(&settings).map(Arc::new).map_err(ConfigError::other)
 }
 
 /// How commands come by HTTPS, if they may.
@@ -340,7 +349,7 @@ pub fn auth_registry(config: &Config) -> Result<AuthSchemes, String> {
     registry.multi_create2 = config.multi_create2_enabled();
     registry.session_secrets = secret_file::load(config).map_err(|error| error.to_string())?;
     secret_file::announce(config, &registry.session_secrets);
-    if has_client_tls(config) {
+    if has_client_tls(config) || config.may_add_tls_port() {
         // ACLs without the scheme would lock out who is known by a certificate.
         registry.register(Box::new(X509Provider::new(settings.x509_super_user)));
     }

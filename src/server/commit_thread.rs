@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::arrivals::Arrivals;
+use super::client_ports::ClientPorts;
 use super::exit;
 use super::file_monitor::FileMonitor;
 use super::keepalive::Keepalive;
@@ -21,7 +22,6 @@ use crate::base::sys;
 use crate::net::{Clients, ServerView, Serving};
 use crate::replica::driver::{Driver, Host, Input, Output};
 use crate::replica::{Command, Event, Now, Replica};
-use crate::transport::Listener;
 use crate::tree::Db;
 
 /// What is taken before outputs are delivered: so many events, or requests if an event brings
@@ -36,8 +36,7 @@ pub struct CommitThread {
     pub clients: Clients,
     /// The I/O threads that have been sent a message since they were last woken.
     pub to_wake: Vec<usize>,
-    /// Of clients.
-    pub listener: Arc<Listener>,
+    pub client_ports: ClientPorts,
     pub view: Arc<ServerView>,
     pub log: Orders,
     pub snapshots: Snapshots,
@@ -113,16 +112,15 @@ impl CommitThread {
             Command::SaveFor(tree, whom) => self.snapshots.take(tree, Some(whom)),
             Command::Report(report) => self.status.set_role(report),
             Command::Answer(question) => (question.0)(replica),
-            Command::ListenForClients(address) => {
-                if let Err(e) = self.listener.move_to(vec![address], |_, _| {}) {
-                    exit::on_bug(&format!("cannot start a thread to rebind the client port: {e}"));
-                }
-            }
+            Command::ListenForClients(address) => self.client_ports.move_plaintext(address),
             Command::ConnectLeader { link, addresses } => {
                 let timeout = Duration::from_millis(replica.deadlines().connect() as u64);
                 self.peers().connect(link, addresses, timeout);
             }
             other => {
+                if let Command::SetMembers { committed, .. } = &other {
+                    self.client_ports.apply(committed);
+                }
                 if let Some(peers) = &mut self.peers {
                     peers.carry_out(other);
                 }

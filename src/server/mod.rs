@@ -5,6 +5,7 @@
 mod arrivals;
 pub mod boot;
 mod bound_address;
+mod client_ports;
 mod commit_thread;
 mod dir_lock;
 pub(crate) mod disk_space;
@@ -63,6 +64,7 @@ use crate::transport::{Listener, dns, listener};
 use crate::tree::{DataTree, Db, Seed, Watches};
 use arrivals::Arrivals;
 use boot::StorageSettings;
+use client_ports::ClientPorts;
 use commit_thread::CommitThread;
 use file_monitor::FileMonitor;
 use final_snapshot::FinalSnapshot;
@@ -311,7 +313,7 @@ impl Server {
         let commit = CommitThread {
             clients: net.clients().clone(),
             to_wake: Vec::new(),
-            listener: Arc::clone(net.listener()),
+            client_ports: ClientPorts::new(&config, &net),
             view: Arc::clone(&view),
             log: orders,
             snapshots,

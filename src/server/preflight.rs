@@ -63,6 +63,7 @@ pub(crate) fn run(config: &Config) -> Result<Security, Vec<StartError>> {
     let auth = authentication(config).map_err(|e| errors.push(StartError::Authentication(e)));
     match (tls, https, peers, auth) {
         (Ok(tls), Ok(https), Ok(peers), Ok((auth, enforce))) if errors.is_empty() => {
+            let tls = tls.or_else(|| boot::client_tls_for_reconfig(config));
             Ok(Security { clients: ClientSecurity { tls, auth, enforce }, https, peers })
         }
         _ => Err(errors),

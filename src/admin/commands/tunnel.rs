@@ -55,11 +55,11 @@ fn own_addresses(config: &Config, membership: &QuorumConfig) -> BTreeMap<&'stati
     let own = config.server_id.and_then(|id| membership.servers.get(&id));
     let host = own.map_or("localhost", |server| server.peer_host());
     let admin = Address::new(&config.admin_server_address, config.admin_server_port);
-    let client = own.and_then(|it| it.client.as_ref()).or(config.client_address.as_ref());
+    let [client, secure] = config.client_addresses(own);
     let bound = [
         ("admin_address", Some(&admin)),
         ("client_address", client),
-        ("secure_client_address", config.secure_client_address.as_ref()),
+        ("secure_client_address", secure),
     ];
     bound.into_iter().filter_map(|(key, bound)| Some((key, bound?.reachable_on(host)))).collect()
 }

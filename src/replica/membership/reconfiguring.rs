@@ -339,7 +339,9 @@ impl Replica {
         if config.has_members_of(&old) {
             return false;
         }
-        if client.is_some() && !client.same_as(&self.membership.client_address) {
+        // The host closes the plaintext port if the line has only one for TLS.
+        let has_tls_port = config.servers.get(&my_id).is_some_and(|it| it.secure_client.is_some());
+        if (client.is_some() || has_tls_port) && !client.same_as(&self.membership.client_address) {
             self.membership.client_address.clone_from(&client);
             out.commands.extend(client.map(Command::ListenForClients));
         }
@@ -475,8 +477,7 @@ fn may_be_pending(version: i64, current_epoch: i64, last_logged: i64) -> bool {
 
 /// The client address in a server's `server.N` line, unless it came from the static file.
 fn own_client_address(config: &QuorumConfig, id: i64) -> Option<&Address> {
-    let spec = config.servers.get(&id).filter(|spec| !spec.client_from_static)?;
-    spec.client.as_ref()
+    config.servers.get(&id)?.listed_client()
 }
 
 /// A voter's quorum addresses.

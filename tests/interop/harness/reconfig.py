@@ -9,7 +9,7 @@ from harness.ensembles import synced
 from wire import flag, string
 
 
-def reconfigure(ensemble, joining, leaving):
+def reconfigure(ensemble, joining, leaving, members=None):
     """Connects to the leader, because other servers may close the connection before replying."""
     admin = KazooClient(ensemble.leader().address, timeout=20)
     admin.start(30)
@@ -17,7 +17,7 @@ def reconfigure(ensemble, joining, leaving):
 
     def done():
         try:
-            return admin.reconfig(joining, leaving, None)
+            return admin.reconfig(joining, leaving, members)
         except NewConfigNoQuorumError:
             return None  # A server is still rejoining.
 
