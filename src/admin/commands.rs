@@ -118,10 +118,11 @@ fn identity(context: &AdminContext) -> Fields {
         address.as_ref().map_or(Json::Null, |address| i64::from(address.port).into())
     };
     let id = config.server_id.filter(|_| config.distributed).unwrap_or(0);
+    let clients = context.client_addresses();
     vec![
         ("server_id".to_owned(), id.into()),
-        ("client_port".to_owned(), port(&config.client_address)),
-        ("secure_client_port".to_owned(), port(&config.secure_client_address)),
+        ("client_port".to_owned(), port(&clients.plaintext)),
+        ("secure_client_port".to_owned(), port(&clients.tls)),
     ]
 }
 

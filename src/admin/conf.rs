@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{Value, host};
-use crate::config::{Config, PeerRole, QuorumConfig};
+use crate::config::{Address, ClientAddresses, Config, PeerRole, QuorumConfig};
 use crate::storage::Layout;
 
 pub fn layout(config: &Config) -> Layout {
@@ -18,12 +18,16 @@ pub fn directories(config: &Config) -> [PathBuf; 2] {
 }
 
 /// Java's keys, in its order. `membership` is the one in force, if it is known.
-pub fn values(config: &Config, membership: Option<&QuorumConfig>) -> Vec<(&'static str, Value)> {
+pub fn values(
+    config: &Config,
+    membership: Option<&QuorumConfig>,
+    clients: &ClientAddresses,
+) -> Vec<(&'static str, Value)> {
     let me = config.server_id.and_then(|id| {
         let servers = &membership.unwrap_or(&config.quorum).servers;
         servers.get(&id).or_else(|| config.quorum.servers.get(&id))
     });
-    let mut values = own(config, config.client_addresses(me).map(|it| Some(it?.port)));
+    let mut values = own(config, clients);
     if !config.distributed {
         return values;
     }
@@ -46,14 +50,14 @@ pub fn values(config: &Config, membership: Option<&QuorumConfig>) -> Vec<(&'stat
 }
 
 /// What a standalone server tells, too.
-fn own(config: &Config, [client, secure]: [Option<u16>; 2]) -> Vec<(&'static str, Value)> {
-    let port = |port: Option<u16>| Value::Whole(port.map_or(-1, i64::from));
+fn own(config: &Config, clients: &ClientAddresses) -> Vec<(&'static str, Value)> {
+    let port = |it: &Option<Address>| Value::Whole(it.as_ref().map_or(-1, |it| it.port.into()));
     let [data, log] = directories(config);
     let size = |dir: &Path| Value::Whole(host::directory_size(dir) as i64);
     let id = config.server_id.filter(|_| config.distributed).unwrap_or(0);
     vec![
-        ("clientPort", port(client)),
-        ("secureClientPort", port(secure)),
+        ("clientPort", port(&clients.plaintext)),
+        ("secureClientPort", port(&clients.tls)),
         ("dataDir", absolute(&data).into()),
         ("dataDirSize", size(&data)),
         ("dataLogDir", absolute(&log).into()),

@@ -12,7 +12,7 @@ use super::{Status, conf, host};
 use crate::auth::{AuthSchemes, EnforceAuth};
 use crate::base::background;
 use crate::base::metrics::{self, Totals};
-use crate::config::{Config, QuorumConfig};
+use crate::config::{ClientAddresses, Config, QuorumConfig};
 use crate::net::{Clients, ConnInfo, NetTotals, ServerView, Serving};
 use crate::replica::{Replica, ReplicaReport, RoleReport};
 use crate::session::SessionDump;
@@ -128,6 +128,11 @@ impl AdminContext {
     pub fn watches(&self) -> PathsBySession {
         let watches = watch_list(&self.db.read().watches());
         by_session(watches, &self.connections())
+    }
+
+    /// Where clients connect now.
+    pub(super) fn client_addresses(&self) -> ClientAddresses {
+        self.status.client_addresses().unwrap_or_else(|| self.config.client_addresses())
     }
 
     /// The active ensemble configuration, if known.

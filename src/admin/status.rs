@@ -1,13 +1,14 @@
 //! Access to the replica from other threads.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 
 use crate::base::mailbox::Sender;
 use crate::base::sys;
+use crate::config::ClientAddresses;
 use crate::peer::link_stats::LearnerStats;
 use crate::replica::driver::{Input, Reply};
 use crate::replica::{Cx, Event, Inspection, Replica, Restoration, RoleReport, SnapshotFor};
@@ -38,6 +39,8 @@ impl fmt::Debug for Mailbox {
 pub struct Status {
     started: Instant,
     role: Mutex<(RoleReport, Instant)>,
+    /// Set once a reconfiguration has changed this server's line.
+    client_addresses: Mutex<Option<ClientAddresses>>,
     learners: LearnerStats,
     mailbox: Mailbox,
 }
@@ -54,7 +57,8 @@ impl Status {
 
     fn with(mailbox: Mailbox, started: Instant) -> Self {
         let role = Mutex::new((RoleReport::default(), started));
-        Self { started, role, learners: LearnerStats::default(), mailbox }
+        let client_addresses = Mutex::default();
+        Self { started, role, client_addresses, learners: LearnerStats::default(), mailbox }
     }
 
     pub fn set_role(&self, role: RoleReport) {
@@ -67,6 +71,14 @@ impl Status {
 
     pub fn role(&self) -> RoleReport {
         self.lock().0.clone()
+    }
+
+    pub(crate) fn set_client_addresses(&self, addresses: ClientAddresses) {
+        *self.client_addresses.lock().unwrap_or_else(PoisonError::into_inner) = Some(addresses);
+    }
+
+    pub(super) fn client_addresses(&self) -> Option<ClientAddresses> {
+        self.client_addresses.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn learners(&self) -> &LearnerStats {

@@ -7,7 +7,7 @@ use super::facts::{Quota, State, TreeFacts, by_session, ephemerals, watch_list};
 use super::words::{self, connections, mntr, sessions};
 use super::{full_version, java_text};
 use crate::base::metrics::{Sizes, SummaryTotal, Totals};
-use crate::config::{Config, QuorumConfig, load};
+use crate::config::{Address, ClientAddresses, Config, load};
 use crate::net::{ConnInfo, NetTotals, Serving};
 use crate::peer::link_stats::QueueTotals;
 use crate::pipeline::ConnId;
@@ -427,21 +427,30 @@ fn sizeless(text: &str) -> String {
 fn configuration_like_java_s() {
     let common = "tickTime=2000\ndataDir=DIR/data\nclientPort=";
     let (config, placeless) = conf_of(&format!("{common}28181\n"), "");
-    let text = placeless(words::conf(&config, None, Serving::Yes));
+    let text = placeless(words::conf(&config, None, &config.client_addresses(), Serving::Yes));
     assert_eq!(text, sizeless(golden!("standalone.conf")));
 
     let servers = "server.1=127.0.0.1:28101:28111\nserver.2=127.0.0.1:28102:28112\n\
         server.3=127.0.0.1:28103:28113\nserver.4=127.0.0.1:28104:28114:observer\n";
     let limits = "initLimit=10\nsyncLimit=5\npeerType=observer\n";
     let (config, placeless) = conf_of(&format!("{common}28124\n{limits}{servers}"), "4");
-    let text = placeless(words::conf(&config, Some(&config.quorum), Serving::Yes));
+    let text = placeless(words::conf(
+        &config,
+        Some(&config.quorum),
+        &config.client_addresses(),
+        Serving::Yes,
+    ));
     assert_eq!(text, sizeless(golden!("observer.conf")));
-    let read_only = placeless(words::conf(&config, Some(&config.quorum), Serving::ReadOnly));
+    let read_only = placeless(words::conf(
+        &config,
+        Some(&config.quorum),
+        &config.client_addresses(),
+        Serving::ReadOnly,
+    ));
     assert_eq!(read_only, text.split("membership").next().unwrap());
 
-    let moved = servers.replace("28114:observer", "28114:observer;28125");
-    let moved = QuorumConfig::parse(&moved, false).unwrap();
-    let text = placeless(words::conf(&config, Some(&moved), Serving::Yes));
+    let moved = ClientAddresses { plaintext: Some(Address::new("zk4", 28_125)), tls: None };
+    let text = placeless(words::conf(&config, Some(&config.quorum), &moved, Serving::Yes));
     assert!(text.starts_with("clientPort=28125\n"), "{text}");
 }
 

@@ -16,7 +16,7 @@ use crate::base::listing::Listing;
 use crate::base::log_limiter::{KeyedLogLimiter, LogLimiter, Overflow};
 use crate::base::memory_gauge::NoMemory;
 use crate::base::sys;
-use crate::config::{Config, QuorumConfig};
+use crate::config::{ClientAddresses, Config, QuorumConfig};
 use crate::net::{ConnInfo, FourLetterWord, Serving};
 
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -116,7 +116,9 @@ impl Words {
         let context = &*self.context;
         let AdminContext { config, db, clients, .. } = context;
         match word {
-            b"conf" => conf(config, context.membership().as_deref(), serving),
+            b"conf" => {
+                conf(config, context.membership().as_deref(), &context.client_addresses(), serving)
+            }
             b"crst" => {
                 clients.reset_connection_stats();
                 "Connection stats reset.\n".to_owned()
@@ -163,8 +165,13 @@ pub(super) fn mntr_lines(values: monitor::Values) -> String {
 }
 
 /// `conf`. Who serves read-only does not tell the membership.
-pub fn conf(config: &Config, membership: Option<&QuorumConfig>, serving: Serving) -> String {
-    let values = lines(&conf::values(config, membership));
+pub fn conf(
+    config: &Config,
+    membership: Option<&QuorumConfig>,
+    clients: &ClientAddresses,
+    serving: Serving,
+) -> String {
+    let values = lines(&conf::values(config, membership, clients));
     match membership {
         Some(membership) if serving == Serving::Yes => {
             format!("{values}membership: \n{membership}")

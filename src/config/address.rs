@@ -19,6 +19,13 @@ pub struct Address {
     pub port: u16,
 }
 
+/// Where clients connect to a server.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ClientAddresses {
+    pub plaintext: Option<Address>,
+    pub tls: Option<Address>,
+}
+
 impl Address {
     /// An address whose host is put into Java's spelling ([`canonical_host`]).
     pub fn new(host: &str, port: u16) -> Address {

@@ -31,6 +31,7 @@ mod static_file;
 pub mod table;
 mod tls;
 
+pub(crate) use address::ClientAddresses;
 pub use address::{Address, WILDCARD};
 pub(crate) use advice::is_slip;
 pub use draft::Draft;
@@ -85,21 +86,10 @@ impl Config {
         self.properties.get(name).map(String::as_str)
     }
 
-    /// The plaintext and the TLS client address, once a reconfiguration has given this server the
-    /// line `own`.
-    pub(crate) fn client_addresses<'a>(
-        &'a self,
-        own: Option<&'a ServerSpec>,
-    ) -> [Option<&'a Address>; 2] {
-        let started = [self.client_address.as_ref(), self.secure_client_address.as_ref()];
-        let listed = own.map(|own| [own.listed_client(), own.secure_client.as_ref()]);
-        let Some([plaintext, tls]) = listed.filter(|it| *it != [None, None]) else {
-            return started;
-        };
-        let first = self.server_id.and_then(|id| self.quorum.servers.get(&id));
-        let was_listed = first.is_some_and(|first| first.listed_client().is_some());
-        let tls = if self.secure_client_port.is_some() { started[1] } else { tls };
-        [plaintext.or(started[0].filter(|_| !was_listed)), tls]
+    /// Those at startup. A reconfiguration can change them.
+    pub(crate) fn client_addresses(&self) -> ClientAddresses {
+        let plaintext = self.client_address.clone();
+        ClientAddresses { plaintext, tls: self.secure_client_address.clone() }
     }
 
     /// Where the configuration file has a key: `zoo.cfg:7`.

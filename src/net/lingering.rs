@@ -1,6 +1,6 @@
 //! Delays the close of a connection that has ended with an error, such as a failed login. A closed
-//! socket answers further requests with a TCP reset. The C client sends before it reads, so it would
-//! report a lost connection instead of that error.
+//! socket answers further requests with a TCP reset. The C and Java clients can send before they
+//! read, and would then report a lost connection instead of that error.
 
 use std::collections::VecDeque;
 

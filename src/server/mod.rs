@@ -313,7 +313,7 @@ impl Server {
         let commit = CommitThread {
             clients: net.clients().clone(),
             to_wake: Vec::new(),
-            client_ports: ClientPorts::new(&config, &net),
+            client_ports: ClientPorts::new(&config, &net, &status),
             view: Arc::clone(&view),
             log: orders,
             snapshots,

@@ -207,10 +207,6 @@ impl Listener {
         log::info!("No longer listening for {}", self.shared.role);
     }
 
-    pub(crate) fn is_open(&self) -> bool {
-        !self.shared.lock().sockets.is_empty()
-    }
-
     /// Closes the sockets and waits for the accept thread to exit.
     pub fn stop(&self) {
         {

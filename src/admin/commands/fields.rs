@@ -35,8 +35,8 @@ const CONFIGURATION: [(&str, &str); 9] = [
 ];
 
 pub fn configuration(context: &AdminContext) -> Fields {
-    let known: BTreeMap<_, _> =
-        conf::values(&context.config, context.membership().as_deref()).into_iter().collect();
+    let (membership, clients) = (context.membership(), context.client_addresses());
+    let known = BTreeMap::from_iter(conf::values(&context.config, membership.as_deref(), &clients));
     let value = |name| known.get(name).cloned().map_or(Json::Null, Json::from);
     CONFIGURATION.iter().map(|(key, name)| ((*key).to_owned(), value(name))).collect()
 }

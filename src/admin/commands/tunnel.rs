@@ -11,7 +11,7 @@ use super::{Call, Command, Method};
 use crate::admin::http::{Response, TunnelSlot};
 use crate::admin::json::Json;
 use crate::base::sys;
-use crate::config::{Address, Config, QuorumConfig};
+use crate::config::{Address, ClientAddresses, Config, QuorumConfig};
 use crate::transport::connect::connect_within;
 
 pub(super) const COMMANDS: &[Command] =
@@ -28,7 +28,7 @@ fn tunnel(call: &mut Call<'_, '_, '_>) -> Response {
     }
     let config = &call.context.config;
     let membership = call.context.membership().unwrap_or_default();
-    let own = own_addresses(config, &membership);
+    let own = own_addresses(config, &membership, &call.context.client_addresses());
     let Some(requested) = call.parameter("address") else {
         let addresses = own.iter().map(|(key, address)| (*key, address.to_string().into()));
         return call.success(addresses.chain([("server_id", Json::optional(config.server_id))]));
@@ -51,15 +51,18 @@ fn tunnel(call: &mut Call<'_, '_, '_>) -> Response {
     }
 }
 
-fn own_addresses(config: &Config, membership: &QuorumConfig) -> BTreeMap<&'static str, Address> {
+fn own_addresses(
+    config: &Config,
+    membership: &QuorumConfig,
+    clients: &ClientAddresses,
+) -> BTreeMap<&'static str, Address> {
     let own = config.server_id.and_then(|id| membership.servers.get(&id));
     let host = own.map_or("localhost", |server| server.peer_host());
     let admin = Address::new(&config.admin_server_address, config.admin_server_port);
-    let [client, secure] = config.client_addresses(own);
     let bound = [
         ("admin_address", Some(&admin)),
-        ("client_address", client),
-        ("secure_client_address", secure),
+        ("client_address", clients.plaintext.as_ref()),
+        ("secure_client_address", clients.tls.as_ref()),
     ];
     bound.into_iter().filter_map(|(key, bound)| Some((key, bound?.reachable_on(host)))).collect()
 }

@@ -118,21 +118,19 @@ fn an_unchanged_listing_is_shared_without_a_reader_thread() {
 
 #[test]
 fn no_part_of_the_output_has_bytes_of_two_messages() {
-    let mut world = world();
-    create(&world, &format!("/wide/{}", "n".repeat(130_000)), perms::ALL, true);
-    world.request(1, code::GET_CHILDREN, &get("/wide"));
-    let job = advance(&mut world).expect("a long read");
-    finish(&mut world, &job);
-    world.sent();
-    let ops = [code::EXISTS, code::GET_CHILDREN2, code::GET_CHILDREN, code::EXISTS, code::EXISTS];
+    let mut world = World::open();
+    world.conn.defer_long_reads();
+    let data = Some(vec![7; 140_000].into());
+    let txn = crate::wire::txn::SetDataTxn { path: "/".into(), data, version: 1 };
+    world.db.write().tree.apply(&TxnHeader::default(), &Txn::SetData(txn), &mut |_| {});
+    let ops = [code::EXISTS, code::GET_DATA, code::GET_DATA, code::EXISTS, code::EXISTS];
     for limit in [1, 3, 89, 50_000, usize::MAX] {
         let mut expected = Vec::new();
         for op in ops {
-            world.request(1, op, &get("/wide"));
-            assert!(advance(&mut world).is_none());
-            expected.push(uncached_answer(&world, op, &get("/wide")));
+            world.request(1, op, &get("/"));
+            expected.push(uncached_answer(&world, op, &get("/")));
         }
-        assert!(world.conn.output.len() < 1_000, "the listings are not shared");
+        assert!(world.conn.output.len() < 1_000, "the values are not shared");
         let mut expected = expected.iter().map(Vec::as_slice);
         let mut message: &[u8] = &[];
         while !world.conn.unsent().is_empty() {
