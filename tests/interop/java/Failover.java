@@ -30,6 +30,7 @@ public final class Failover {
     private static final AtomicInteger LOCK_HOLDERS = new AtomicInteger();
     private static final List<Client> CLIENTS = new ArrayList<>();
     private static volatile boolean stopping;
+    private static volatile boolean closing;
 
     public static void main(String[] addresses) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
@@ -86,6 +87,7 @@ public final class Failover {
             int total = turns;
             await("an exact count of turns", () -> client.readTurns() == total);
         }
+        closing = true;
         CLIENTS.forEach(client -> client.curator.close());
         System.err.println(turns + " turns and " + written + " pipelined writes by Curator");
     }
@@ -110,7 +112,12 @@ public final class Failover {
                 }
                 check(state == ConnectionState.CONNECTED, address + " is not " + state);
             });
-            curator.getUnhandledErrorListenable().addListener((message, error) -> fail(error));
+            curator.getUnhandledErrorListenable().addListener((message, error) -> {
+                // A recipe may react to the end of another client's session while its own closes.
+                if (!closing) {
+                    fail(error);
+                }
+            });
             curator.start();
             check(curator.blockUntilConnected(SECONDS, TimeUnit.SECONDS), "connected");
             latch = new LeaderLatch(curator, "/latch", address);
