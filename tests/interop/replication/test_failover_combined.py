@@ -8,7 +8,7 @@ from kazoo.exceptions import ConnectionLoss
 
 from harness import corruption, failover, transports, tree, zk
 from harness.admin_server import SUPER
-from harness.counters import WAIT_SECONDS, RawCounter, counting
+from harness.counters import KINDS, WAIT_SECONDS, RawCounter, counting
 from harness.ensembles import assert_one_tree, is_logged, wait_leader_among
 from harness.failover import LONG_SYNC_LIMIT, tolerating_stalls
 from harness.quorum_tls import TLS_ONLY, stores
@@ -35,13 +35,14 @@ def kill_leader_unnoticed(ensemble, **options):
 
 @pytest.mark.long("tls")
 @pytest.mark.parametrize("transport", transports.SECURE, indirect=True)
-def test_tls_connections_are_held(authority, transport):
+def test_tls_connections_are_held(authority, transport, long):
     config = CONFIG | TLS_ONLY | stores(authority)
+    kinds = KINDS if long else (RawCounter,)
 
     def scenario(lab):
         ensemble = lab.ensemble([zk.OURS] * 3, config, tree.FLAGS)
         transport.configure(ensemble)
-        kill_leader_unnoticed(ensemble.start_led_by_last(), transport=transport)
+        kill_leader_unnoticed(ensemble.start_led_by_last(), kinds=kinds, transport=transport)
 
     tolerating_stalls(scenario)
 
