@@ -90,8 +90,6 @@ pub struct Connection {
     output: Vec<u8>,
     /// How much of `output` the socket has taken.
     sent: usize,
-    /// With TLS, the unsent rest of a message that was sent in part.
-    message_rest: usize,
     /// Bytes of events among what is unsent; fewer if replies are before them.
     events: usize,
     slots: VecDeque<Slot>,
@@ -118,8 +116,6 @@ pub struct Connection {
     /// The session ID in the ConnectRequest.
     requested_session: i64,
     has_written: bool,
-    /// Its last reply is an error, which the client did not expect to end the connection.
-    pub(super) ends_with_error: bool,
     trace: Option<Box<slow::Trace>>,
     stats: Stats,
     /// Wall clock, ms.
@@ -141,7 +137,6 @@ impl Connection {
             taken: 0,
             output: Vec::new(),
             sent: 0,
-            message_rest: 0,
             events: 0,
             slots: VecDeque::new(),
             first_slot: 0,
@@ -157,7 +152,6 @@ impl Connection {
             has_barrier: false,
             requested_session: 0,
             has_written: false,
-            ends_with_error: false,
             trace: None,
             stats: Stats::default(),
             established,
@@ -204,6 +198,11 @@ impl Connection {
 
     pub fn fate(&self) -> Fate {
         self.fate
+    }
+
+    /// Whether its last reply is an error, which the client did not expect to end the connection.
+    pub(super) fn ends_with_error(&self) -> bool {
+        self.reserved.as_ref().is_some_and(|r| r.ends_with_error)
     }
 
     /// Whether there are requests that were read but could not be taken at that time.
@@ -377,8 +376,6 @@ impl Connection {
         }
         self.count_received(4, round);
         self.phase = Phase::Word;
-        // The answer has no length prefix: it ends with the connection.
-        self.message_rest = usize::MAX;
         let mask = mask.filter(|_| takes_mask);
         round.words.push(FourLetterWord { conn: self.id, peer: self.peer, word, mask });
         4 + if takes_mask { 8 } else { 0 }

@@ -511,7 +511,7 @@ impl Worker {
             }
             if client.is_evicted {
                 client.stream.reset();
-            } else if client.conn.ends_with_error {
+            } else if client.conn.ends_with_error() {
                 // Its poll token will be reused.
                 client.stream.deregister(&self.registry);
                 self.lingering.add(client.stream, self.received);

@@ -38,6 +38,9 @@ pub(super) struct Reservations {
     /// For the replies that other threads are building.
     replies: usize,
     pub shared: SharedValues,
+    /// With TLS, the unsent rest of a message that was sent in part.
+    pub message_rest: usize,
+    pub ends_with_error: bool,
     /// Bytes transferred since the last progress, and the time of that.
     transferred: usize,
     since: Option<i64>,

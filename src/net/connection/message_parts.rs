@@ -4,7 +4,7 @@
 
 use byteorder::{BigEndian, ByteOrder};
 
-use super::Connection;
+use super::{Connection, Phase};
 
 const LENGTH_PREFIX: usize = 4;
 
@@ -34,13 +34,21 @@ impl<'a> Iterator for MessageParts<'a> {
 impl Connection {
     /// Up to `limit` bytes of [`Self::unsent_pieces`].
     pub(in crate::net) fn unsent_messages(&self, limit: usize) -> MessageParts<'_> {
-        MessageParts { pieces: self.unsent_pieces(), message_rest: self.message_rest, limit }
+        let message_rest = match self.phase {
+            // The answer has no length prefix: it ends with the connection.
+            Phase::Word => usize::MAX,
+            _ => self.reserved(|r| r.message_rest),
+        };
+        MessageParts { pieces: self.unsent_pieces(), message_rest, limit }
     }
 
     /// Records that `n` bytes of [`Self::unsent_messages`] were sent. Precedes [`Self::took`].
     pub(in crate::net) fn advance_messages(&mut self, n: usize) {
         let mut sent = self.unsent_messages(n);
         sent.by_ref().for_each(drop);
-        self.message_rest = sent.message_rest;
+        let rest = sent.message_rest;
+        if rest != self.reserved(|r| r.message_rest) {
+            self.reserved.get_or_insert_default().message_rest = rest;
+        }
     }
 }

@@ -109,7 +109,9 @@ impl Connection {
             frame.extend_from_slice(body);
         });
         let frame = frame.into_boxed_slice();
-        self.ends_with_error |= then_close;
+        if then_close {
+            self.reserved.get_or_insert_default().ends_with_error = true;
+        }
         self.push_slot(xid, op, SlotState::Answered { frame, zxid, then_close }, round);
         self.advance(round);
     }
