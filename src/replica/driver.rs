@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::requests::clients::CloseSessionError;
 use super::{
-    Command, Cx, Event, LinkCommand, LogMark, LogOrder, Now, Outputs, Replica, TransferError,
+    Command, Cx, Event, LinkCommand, LogMark, LogOrder, Now, Outputs, Replica, Role, TransferError,
 };
 use crate::base::memory_limit::MemoryLimit;
 use crate::pipeline::{ConnId, Delivery};
@@ -23,6 +23,13 @@ const MAX_SLEEP_MS: i64 = 1_000;
 pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
 pub type Query = Box<dyn FnOnce(&Replica, Cx<'_>) + Send>;
 
+/// The confirmation round for which a leader asks the oracle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OracleQuery {
+    pub epoch: i64,
+    pub round: i64,
+}
+
 /// Every input of a replica. New ones belong here: [`Event`] is released, so it cannot grow.
 pub enum Input {
     Event(Event),
@@ -34,6 +41,8 @@ pub enum Input {
     CloseSession(i64, Reply<Result<bool, CloseSessionError>>),
     /// Answers [`Output::QueryInstance`] for this server ID.
     Instance(i64, Option<u64>),
+    /// The oracle has said yes, in a read that began after this [`Output::QueryOracle`].
+    OracleConfirms(OracleQuery),
     /// A file that a restart needs is lost or corrupt.
     RepairFiles,
     /// The files hold everything again, so a SNAP need not keep the outgoing tree.
@@ -68,6 +77,8 @@ pub enum Output<'a> {
     Identities(Identities),
     /// Asks which process listens at the configured address of this member.
     QueryInstance(i64),
+    /// Asks for a new read of the oracle, to confirm a leader.
+    QueryOracle(OracleQuery),
     Link(LinkId, Vec<LinkCommand>),
     /// The host drains these.
     Log(&'a mut Vec<LogOrder>),
@@ -278,6 +289,12 @@ impl Driver {
         for sid in changes.queries {
             host.execute(Output::QueryInstance(sid), replica);
         }
+        if let Role::Leading(leading) = &mut replica.role
+            && let Some(round) = leading.core.take_oracle_query()
+        {
+            let query = OracleQuery { epoch: leading.core.epoch(), round };
+            host.execute(Output::QueryOracle(query), replica);
+        }
         for (link, commands) in std::mem::take(&mut out.links) {
             host.execute(Output::Link(link, commands), replica);
         }
@@ -300,6 +317,11 @@ impl Replica {
             Input::CloseSession(session, reply) => reply(self.close_session(session, cx, out)),
             Input::Memory { limit, free } => self.on_memory(limit, free, &cx.db.tree),
             Input::Instance(sid, instance) => self.on_instance(sid, instance, cx, out),
+            Input::OracleConfirms(OracleQuery { epoch, round }) => {
+                if let Role::Leading(leading) = &mut self.role {
+                    leading.core.oracle_confirms(epoch, round, &mut leading.out);
+                }
+            }
             Input::RepairFiles => self.repair_files(cx, out),
             Input::FilesRepaired => self.snapshots.repair_succeeded(),
             Input::FreeLogSpace(free) => self.on_free_log_space(free, cx, out),

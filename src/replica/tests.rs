@@ -1,9 +1,10 @@
 //! A node whose disk, peers and clients are this test.
 
 mod digests;
+mod oracle;
 mod reconfig;
 
-use super::driver::{Driver, Host, Input, Output};
+use super::driver::{Driver, Host, Input, OracleQuery, Output};
 use super::*;
 use crate::auth;
 use crate::config::{Config, QuorumConfig};
@@ -36,6 +37,7 @@ fn config(role: &str, version: i64) -> String {
 struct Recorder {
     now: Now,
     out: Outputs,
+    oracle_query: Option<OracleQuery>,
 }
 
 impl Host for Recorder {
@@ -54,6 +56,7 @@ impl Host for Recorder {
             Output::Log(orders) => out.log.append(orders),
             Output::Client(io_thread, message) => out.io.deliver(io_thread, message),
             Output::Command(command) => out.commands.push(command),
+            Output::QueryOracle(query) => self.oracle_query = Some(query),
             _ => {}
         }
     }
@@ -89,7 +92,7 @@ impl Bench {
         let node = Replica::new(settings, metrics, policy, boot);
         let db = Db::new(DataTree::new(TreeOptions::default()), Watches::new(Seed(1, 2)));
         let db = Arc::new(db);
-        let mut host = Recorder { now: NOW, out: Outputs::new(1) };
+        let mut host = Recorder { now: NOW, out: Outputs::new(1), oracle_query: None };
         Self { driver: Driver::start(node, Arc::clone(&db), &mut host), db, host }
     }
 

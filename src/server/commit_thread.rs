@@ -160,6 +160,7 @@ impl Host for CommitThread {
             Output::SaveEnsembleId(stored) => self.send_to_log(vec![Packed::EnsembleId(stored)]),
             Output::Identities(identities) => self.peers().set_identities(identities),
             Output::QueryInstance(sid) => self.peers().query_instance(sid),
+            Output::QueryOracle(query) => self.peers().query_oracle(query),
             Output::RefuseClients => self.view.set_serving(Serving::No),
             Output::Client(io_thread, message) => {
                 self.clients.deliver(io_thread, message);

@@ -525,9 +525,6 @@ fn start_peers(
     arrivals: &Arrivals,
     view: &Arc<ServerView>,
 ) -> io::Result<Peers> {
-    if let Some(path) = &config.oracle_path {
-        oracle::start(path.clone(), events.clone())?;
-    }
     let sync_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit.max(1));
     let settings = LinkSettings {
         max_packet: config.jute_max_record() as usize + crate::peer::packets::MAX_AUTHINFO,

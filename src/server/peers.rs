@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::bounded;
 
 use super::exit;
+use super::oracle::Oracle;
 use crate::base::backoff::Backoff;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::mailbox::Sender;
@@ -25,7 +26,7 @@ use crate::peer::packets::READ_BYTES;
 use crate::peer::security::{PeerAcceptor, PeerSecurity};
 use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
-use crate::replica::driver::Input;
+use crate::replica::driver::{Input, OracleQuery};
 use crate::replica::{Command, Event, LearnerPort, LinkCommand, LinkEvent};
 use crate::transport::Listener;
 use crate::transport::connect;
@@ -80,6 +81,7 @@ pub struct Peers {
     /// One for each address: a name that is looked up keeps nobody from the others.
     listeners: Vec<Listener>,
     next_link: Arc<AtomicU64>,
+    oracle: Option<Oracle>,
 }
 
 impl Peers {
@@ -91,6 +93,8 @@ impl Peers {
         security: PeerSecurity,
     ) -> io::Result<Self> {
         let my_id = config.server_id.unwrap_or_default();
+        let oracle = config.oracle_path.clone().map(|path| Oracle::start(path, events.clone()));
+        let oracle = oracle.transpose()?;
         let mesh_events = forward_mesh_events(events.clone())?;
         let tick = u64::from(config.tick_time_ms);
         let last_seen = config.last_seen_quorum.as_ref().unwrap_or(&config.quorum);
@@ -128,6 +132,7 @@ impl Peers {
             learner_port: None,
             listeners: Vec::new(),
             next_link: Arc::new(AtomicU64::new(FIRST_LEARNER_LINK)),
+            oracle,
         })
     }
 
@@ -196,6 +201,10 @@ impl Peers {
         self.mesh.stop();
         drop(self.listeners);
         self.shared.links.lock().values().for_each(|link| link.close());
+    }
+
+    pub fn query_oracle(&self, query: OracleQuery) {
+        self.oracle.iter().for_each(|oracle| oracle.query(query));
     }
 
     /// A server that leaves the ensemble keeps its addresses: it may come back.

@@ -196,6 +196,7 @@ impl Host for Batch<'_> {
                 }
             }
             Output::QueryInstance(sid) => self.each([sid], World::query_instance),
+            Output::QueryOracle(_) => unreachable!("no server has an oracle"),
             Output::Link(link, commands) => {
                 self.each(commands, |w, s, c| w.link_command(s, link, c))
             }

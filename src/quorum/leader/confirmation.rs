@@ -4,10 +4,14 @@
 //! A *round* is a PING whose zxid is the negated round number. Java followers echo that zxid too.
 //! One round is in flight at a time, and covers every request that arrived before it was sent. The
 //! commit of a later proposal confirms a request just as well.
+//!
+//! An oracle confirms a round too, if it says yes after the round was sent: it does not let the
+//! other of two voters lead alone at the same time. An earlier answer may predate that leader.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{LeaderCore, LeaderOutput, Learner, LinkId, Stage};
+use crate::quorum::verifier::QuorumVerifier;
 use crate::wire::Record;
 use crate::wire::quorum::{QuorumPacket, Revalidated, packet};
 
@@ -17,6 +21,9 @@ pub(super) struct Confirmations {
     wanted: i64,
     sent: i64,
     confirmed: i64,
+    /// The last round for which the oracle was asked, and the last one that it has confirmed.
+    oracle_asked: i64,
+    oracle_confirmed: i64,
     replies: VecDeque<PendingReply>,
 }
 
@@ -144,6 +151,30 @@ impl LeaderCore {
         self.confirmations.confirmed
     }
 
+    /// Returns the round in flight, once, if a new read of the oracle is likely to confirm it.
+    pub(crate) fn take_oracle_query(&mut self) -> Option<i64> {
+        let Confirmations { sent, confirmed, oracle_asked, .. } = self.confirmations;
+        let is_due = self.oracle == Some(true) && confirmed.max(oracle_asked) < sent;
+        is_due.then(|| {
+            self.confirmations.oracle_asked = sent;
+            sent
+        })
+    }
+
+    /// The oracle has said yes since the leader of `epoch` sent `round`.
+    pub(crate) fn oracle_confirms(&mut self, epoch: i64, round: i64, out: &mut Vec<LeaderOutput>) {
+        if epoch == self.epoch {
+            self.confirmations.oracle_confirmed = round;
+            self.advance_rounds(out);
+        }
+    }
+
+    /// Whether no other server can lead without this one, except by the oracle.
+    fn may_rely_on_oracle(&self) -> bool {
+        let may = |it: &QuorumVerifier| it.may_use_oracle() && it.is_voter(self.settings.my_id);
+        may(&self.verifier) && self.pending.as_ref().is_none_or(|p| may(&p.verifier))
+    }
+
     /// Handles the zxid in a learner's PING.
     pub(super) fn on_echo(&mut self, link: LinkId, zxid: i64, out: &mut Vec<LeaderOutput>) {
         let round = self.confirmations.sent;
@@ -165,7 +196,9 @@ impl LeaderCore {
                 continue;
             }
             let echoed = self.sids(|l| l.echoed_round == sent);
-            if !self.is_quorum_of_all(|sid| echoed.contains(&sid)) {
+            let by_oracle =
+                self.confirmations.oracle_confirmed == sent && self.may_rely_on_oracle();
+            if !by_oracle && !self.is_quorum_of_all(|sid| echoed.contains(&sid)) {
                 return;
             }
             self.confirmations.confirmed = sent;

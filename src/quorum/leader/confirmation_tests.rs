@@ -195,3 +195,42 @@ fn a_confirmation_answers_a_learner_with_a_barrier_in_the_order_of_its_link() {
     scene.commit(FIRST);
     assert_eq!(scene.sent_to(2), [(COMMIT, FIRST), (REVALIDATE, 10), (REVALIDATE, 12), (SYNC, 0)]);
 }
+
+/// The followers are connected, and never answer.
+fn with_oracle(servers: &str, followers: &[i64]) -> Scene {
+    let mut scene = Scene::leading(&config(servers, 5), followers);
+    scene.core.set_oracle(Some(true), 0, &mut scene.out);
+    scene
+}
+
+#[test]
+fn the_oracle_confirms_only_the_round_that_it_was_asked_for() {
+    let mut scene = with_oracle("2 3", &[2]);
+    assert_eq!(scene.core.take_oracle_query(), None);
+    scene.sync(2);
+    assert_eq!([(); 2].map(|()| scene.core.take_oracle_query()), [Some(1), None]);
+    scene.sync(2);
+    scene.core.set_oracle(Some(true), 0, &mut scene.out);
+    assert_eq!(scene.sent_to(2), [(PING, -1)], "a poll may have begun before the request");
+    scene.core.oracle_confirms(0, 1, &mut scene.out);
+    assert_eq!(scene.sent_to(2), [], "an earlier leader has asked");
+    scene.core.oracle_confirms(1, 1, &mut scene.out);
+    assert_eq!(scene.sent_to(2), [(SYNC, 0), (PING, -2)]);
+    assert_eq!(scene.core.take_oracle_query(), Some(2));
+    scene.core.oracle_confirms(1, 2, &mut scene.out);
+    assert_eq!(scene.sent_to(2), [(SYNC, 0)]);
+}
+
+#[test]
+fn the_oracle_confirms_no_leader_that_others_can_replace_without_it() {
+    for (committed, pending) in [("1 2 3", None), ("2 3", Some("1 2 3")), ("2 3", Some("1 2"))] {
+        let mut scene = with_oracle(committed, &[1, 2]);
+        if let Some(pending) = pending {
+            scene.propose(FIRST);
+            scene.core.reconfigure(config(pending, FIRST));
+        }
+        let round = scene.core.request_confirmation(&mut scene.out);
+        scene.core.oracle_confirms(1, round, &mut scene.out);
+        assert_eq!(scene.core.confirmed_round(), round - 1, "{committed}, then {pending:?}");
+    }
+}

@@ -952,6 +952,7 @@ impl internals::Host for Batch<'_> {
             // Each election link has the server that its ID names.
             Output::Identities(_) => {}
             Output::QueryInstance(_) => unreachable!("each server is at its configured address"),
+            Output::QueryOracle(_) => unreachable!("no server has an oracle"),
             Output::Command(command) => model.command(s, command),
         }
     }
