@@ -16,7 +16,7 @@ use super::state::last_log::{self, Mismatch, Problem, Truncation};
 use super::state::member_state::{self, MemberState, Scope};
 use super::state::startup::{self, Files, Found, Mode, Obstacle, Plan, Warning};
 use super::state::watermark::{self, Watermark};
-use super::state::{ensemble_id, epoch_floor};
+use super::state::{ensemble_id, epoch_floor, standalone_run};
 use super::{set_aside, snap_store};
 use crate::config::QuorumConfig;
 use crate::tree::Values;
@@ -156,6 +156,9 @@ impl DataDir<'_> {
                  restored that snapshot, stop the server, and check dataLogDir and its mount",
                 self.layout.log_dir().display()
             );
+        }
+        if self.has(watermark::FILE_NAME) && !plan.state.served_alone {
+            standalone_run::record_start(self.disk, self.layout, recovered.last_zxid);
         }
         self.forget_peers()?;
         Ok(recovered)
@@ -319,7 +322,8 @@ impl DataDir<'_> {
             state.foreign_epoch = epochs.current;
             state.served_alone = false;
         }
-        if was_standalone {
+        if was_standalone && !standalone_run::has_only_read(disk, self.layout, recovered.last_zxid)
+        {
             state.set_served_alone();
         }
         if let Some(Flaw::Digest { zxid }) = recovered.stats.flaw

@@ -1,5 +1,6 @@
 //! The files that IronKeeper adds to Java's: `memberState`, `highWatermark`, `lastLog` and its
-//! copy, `ensembleId`, `epochFloor` and `restoreTarget`. `startup.rs` has their joint invariants.
+//! copy, `ensembleId`, `epochFloor`, `restoreTarget` and `standaloneAfter`. `startup.rs` has their
+//! joint invariants.
 
 pub(super) mod damage;
 pub(crate) mod ensemble_id;
@@ -8,5 +9,6 @@ pub(crate) mod last_log;
 pub(super) mod member_state;
 mod membership_history;
 pub(crate) mod restore_target;
+pub(super) mod standalone_run;
 pub(super) mod startup;
 pub(super) mod watermark;

@@ -235,6 +235,7 @@ pub(in crate::storage) fn is_of_standalone(disk: &dyn Disk, layout: &Layout) -> 
 
 /// Removes the record. The caller syncs the snapshot directory.
 pub(in crate::storage) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    super::standalone_run::forget(disk, layout)?;
     let path = record_path(layout);
     match disk.remove(&path) {
         Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),

@@ -206,6 +206,48 @@ fn a_standalone_server_needs_its_log_to_become_a_member() {
     assert_eq!(server.dir().open_member(true).unwrap().0.last_zxid, 1);
 }
 
+/// A member that has logged one transaction.
+fn former_member() -> Server {
+    let server = Server::new();
+    server.dir().open_member(true).unwrap();
+    server.log_unrecorded(1);
+    server
+}
+
+fn has_served_alone(server: &Server) -> bool {
+    server.dir().open_member(true).unwrap().2.served_alone
+}
+
+#[test]
+fn a_standalone_run_counts_only_if_a_client_may_have_written() {
+    let write = |server: &Server| {
+        let zxid = server.open().unwrap().last_zxid() + 1;
+        let acl = crate::wire::txn::SetAclTxn { path: "/".into(), acl: [].into(), version: 1 };
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: code::SET_ACL };
+        let mut log =
+            TxnLog::new(server.disk.shared(), server.layout.log_dir(), server.log, zxid - 1);
+        log.append(zxid, &TxnRecord { header, txn: Txn::SetAcl(acl), digest: None }.to_bytes());
+        log.commit().unwrap();
+    };
+    let server = former_member();
+    (0..2).for_each(|_| _ = server.run().unwrap());
+    assert!(!has_served_alone(&server), "failed requests change nothing");
+
+    write(&server);
+    server.run().unwrap();
+    assert!(has_served_alone(&server), "the write is in an earlier log");
+
+    let server = former_member();
+    server.run().unwrap();
+    server.compact().unwrap();
+    server.run().unwrap();
+    assert!(has_served_alone(&server), "a part of the log is gone");
+
+    let server = Server::new();
+    server.run().unwrap();
+    assert!(has_served_alone(&server), "it has never been a member");
+}
+
 #[test]
 fn a_member_is_rolled_back_without_deleting_the_record() {
     let server = Server::new();

@@ -250,6 +250,26 @@ def test_a_standalone_server_that_is_grown_from_copies_raises_no_alert(lab):
 
 
 @pytest.mark.long
+def test_reads_in_a_standalone_run_raise_no_alert(lab):
+    cluster = Cluster(lab).start()
+    with backups.superuser(cluster, cluster[1]) as client:
+        client.create("/state")
+        client.set("/state", b"1")
+    cluster[1].stop()
+    back = make_standalone(cluster[1])
+    with backups.superuser(cluster, cluster[1].start()) as client:
+        assert client.get("/state")[0] == b"1"
+    cluster[1].stop()
+    back()
+    cluster[3].stop()
+    start(cluster[3])
+    with backups.superuser(cluster, cluster[2]) as client:
+        client.set("/state", b"2")
+    start(cluster[1])
+    assert DISCARDED not in alerts(cluster[1])
+
+
+@pytest.mark.long
 def test_member_list_fails_on_a_second_leader(lab):
     outage = Outage(lab, reconfigEnabled="true")
     outage.recovered_and_reconfigured()
