@@ -503,6 +503,23 @@ mod tests {
     }
 
     #[test]
+    fn two_servers_share_no_data_log_dir() {
+        let dir = std::env::temp_dir().join(format!("ironkeeper-log-lock-{}", std::process::id()));
+        let settings_of = |name| StorageSettings {
+            layout: Layout::new(dir.join(name), Some(dir.join("logs"))),
+            ..storage_settings(&Config::defaults())
+        };
+        lock_directories(&settings_of("first"), None).unwrap();
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let served = Address::new("127.0.0.1", server.local_addr().unwrap().port());
+        let refused = lock_directories(&settings_of("second"), Some(&served)).unwrap_err();
+        let logs = dir.join("logs/version-2");
+        let expected = format!("Data directory {} is locked by another server", logs.display());
+        assert!(refused.to_string().starts_with(&expected), "{refused}");
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
     fn a_log_with_a_gap_is_rejected() {
         use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code};
         let (disk, layout) = (storage::mem_disk::MemDisk::new().shared(), Layout::new("/d", None));

@@ -300,6 +300,48 @@ fn from_the_reconfiguration_on_both_quorums_count() {
 }
 
 #[test]
+fn the_new_quorum_alone_commits_no_reconfiguration() {
+    let mut scene = Scene::leading(&config("1 2 3", 5), &[1, 2]);
+    scene.follow(&[4, 5]);
+    let z = epoch_start(1);
+    scene.propose(z + 1);
+    scene.core.reconfigure(config("3 4 5", z + 1));
+    scene.propose(z + 2);
+    scene.core.logged(z + 2, &mut scene.out);
+    let before = scene.committed();
+    [4, 5].into_iter().for_each(|sid| scene.ack(sid, z + 2));
+    assert_eq!((scene.committed(), scene.activated()), (before, None));
+    scene.ack(1, z + 1);
+    assert_eq!((scene.committed(), scene.activated()), (z + 2, Some((z + 1, ME))));
+}
+
+#[test]
+fn each_step_of_a_new_leader_needs_the_quorums_of_both_memberships() {
+    for (first, last) in [(1, 4), (4, 1)] {
+        let mut scene = Scene::new(&config("1 2 3", 5), &config("3 4 5", 7));
+        let mut step = |phase, packet: &dyn Fn(i64) -> QuorumPacket| {
+            for sid in [first, last] {
+                assert_eq!(scene.core.phase, phase, "without server {sid}");
+                if phase == Phase::Discovery {
+                    scene.core.connected(sid as LinkId, 0);
+                }
+                scene.core.accepted_epoch_durable(0, &mut scene.out);
+                scene.core.current_epoch_durable(0, &mut scene.out);
+                scene.packet(sid, packet(sid));
+            }
+        };
+        step(Phase::Discovery, &|sid| {
+            let protocol_version = PROTOCOL_VERSION;
+            let info = LearnerInfo { sid, protocol_version, config_version: 5, last_zxid: None };
+            QuorumPacket::new(packet::FOLLOWERINFO, 0, info.to_bytes())
+        });
+        step(Phase::EpochAcks, &|_| QuorumPacket::new(packet::ACKEPOCH, 0, 0i32.to_be_bytes()));
+        step(Phase::Synchronization, &|_| QuorumPacket::bare(packet::ACK, epoch_start(1)));
+        assert!(scene.core.is_established());
+    }
+}
+
+#[test]
 fn learners_are_told_before_later_commits_and_each_in_its_way() {
     let mut scene = Scene::leading(&config("1 2 3 4o", 5), &[1, 2]);
     scene.core.connected(4, 0);
