@@ -47,6 +47,8 @@ pub struct HealthSnapshot {
     /// The voters without an election connection to this server: a description of each, and the
     /// reason if known.
     pub unreachable: Vec<(String, Option<UnreachableCause>)>,
+    /// The state of each voter, if too few of them take part in the election.
+    pub missing_votes: Option<String>,
     /// Recent client rejections, keyed by `"<limit> <address>"`.
     pub rejected: BTreeMap<Box<str>, i64>,
     /// On a leader: the ID of the slowest follower and its lag in transactions.
@@ -148,6 +150,9 @@ impl HealthSnapshot {
             waits_for_disk: disk_calls::blocks_requests(),
             voters: membership.iter().flat_map(|members| members.participants()).count(),
             unreachable: unreachable.map(describe).collect(),
+            missing_votes: node
+                .filter(|_| is_leaderless)
+                .and_then(|_| context.status.inspect(Replica::missing_votes)?),
             rejected,
             slowest: contacts
                 .filter_map(|contact| Some((contact.sid, contact.log?.1)))
@@ -202,7 +207,10 @@ impl HealthSnapshot {
             format!("Cannot reach {missing} of {voters} voters: {}", self.list_unreachable());
         let advice = "Check their logs, and that their quorum ports (the first in each server \
                       line) are open";
-        let cause = if missing == 0 {
+        let cause = if let Some(states) = &self.missing_votes {
+            let list = if missing == 0 { String::new() } else { format!("{list}. ") };
+            format!("{list}Too few voters take part in the election: {states}")
+        } else if missing == 0 {
             format!("All {voters} voters are reachable on their election ports. {advice}")
         } else if missing * 2 < voters {
             format!("{list}. The others are a majority. {advice}")
@@ -555,6 +563,13 @@ mod tests {
             let text = messages(health);
             assert_eq!(text.contains("quorum ports"), is_suspected, "{text}");
         }
+    }
+
+    #[test]
+    fn quorum_ports_are_not_suspected_if_reachable_voters_abstain() {
+        let missing_votes = Some("server 2 has an empty disk".to_owned());
+        let text = messages(HealthSnapshot { leaderless_ms: 65_000, missing_votes, ..healthy() });
+        assert!(text.contains("server 2 has an empty disk") && !text.contains("ports"), "{text}");
     }
 
     #[test]

@@ -139,6 +139,12 @@ impl Identity {
         self.receiver_address == Some(peer.address) || self.receiver_instance == Some(peer.instance)
     }
 
+    /// Whether it sends a notice to a peer that asks to be dialled. That peer may be empty, and at
+    /// an address that this server does not know, so it would otherwise hear of no ensemble.
+    pub fn informs(&self, peer: &Self) -> bool {
+        self.committed_id().is_some() && peer.ensemble.is_none() && peer.current_epoch == 0
+    }
+
     fn has_same_id(&self, peer: &Self) -> bool {
         self.unmoved().zip(peer.unmoved()).is_some_and(|(own, theirs)| own.id == theirs.id)
     }

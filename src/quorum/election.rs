@@ -276,6 +276,11 @@ impl Election {
         self.extra_wait = deadlines.vote_wait();
     }
 
+    /// Sets the epoch and zxid with which this server stands from the next round on.
+    pub(crate) fn set_candidacy(&mut self, candidacy: (i64, i64)) {
+        (self.current_epoch, self.last_logged_zxid) = candidacy;
+    }
+
     pub(crate) fn set_votes_repeated(&mut self, are_repeated: bool) {
         self.are_votes_repeated = are_repeated;
     }

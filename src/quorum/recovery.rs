@@ -6,7 +6,8 @@
 //! durable on its disk.
 //!
 //! ```text
-//! New ── a peer remembers this voter ──→ Replaced ─┐
+//! New ── a peer remembers this voter, ─→ Replaced ─┐
+//!        or another voter has data                 │
 //! any ── corruption, gap, divergence ──→ Damaged ──┴─ resynced ───────────────────→ Intact
 //! New ── joined an epoch ─────────────────────────────────────────────────────────→ Intact
 //! Replaced ── every voter is reachable and empty ──→ New
@@ -15,18 +16,29 @@
 //!
 //! An empty disk cannot tell whether it is new or wiped, and a lagging peer cannot know which
 //! voters joined while it was away. So each member remembers all voters of the configuration under
-//! which it served, and expects data of every one of them.
+//! which it served, and expects data of every one of them. An empty voter of which no peer expects
+//! data is *joining*: it has forgotten nothing, so it may elect a voter that has the data.
 //!
 //! A member *waives* the rule, so that recovering members vote for the best of the others, if the
 //! operator has accepted the loss, or if it is in every quorum and so holds every write itself.
+//!
+//! A member also abstains while its membership is earlier than the one in its data. The voters of
+//! the later one may be serving, and a quorum of the earlier one need not include any of them. Only
+//! the operator can waive that.
+
+mod explanation;
 
 use std::collections::BTreeMap;
 
+use super::stored_membership::lowest_version_to_vote;
 use super::verifier::{JointVerifier, QuorumVerifier};
+use super::vote::Vote;
 use crate::config::QuorumConfig;
 use crate::storage::MemberState;
+use crate::tree::DataTree;
 use crate::wire::data_report::{Condition, DataReport, MAX_EPOCH_FLOOR};
 use crate::wire::election::{Abstention, Notification, ServerState};
+use crate::wire::identity::EnsembleId;
 use crate::wire::{counter_of, epoch_of};
 
 /// How often an unresolved recovery is reviewed, ms.
@@ -40,6 +52,16 @@ struct Peer {
     is_looking: bool,
 }
 
+/// A listed server that has a committed ensemble ID, as an empty server sees it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Holder {
+    pub id: EnsembleId,
+    /// Its server lines have this server, at this address.
+    pub counts_us: bool,
+    /// `None` if it has only sent a notice.
+    pub has_leader: Option<bool>,
+}
+
 /// One member's recovery state, and what it knows about its peers.
 #[derive(Debug)]
 pub(crate) struct Recovery {
@@ -49,6 +71,11 @@ pub(crate) struct Recovery {
     saved: Option<MemberState>,
     /// The voters heard from since this member was last part of an established quorum.
     peers: BTreeMap<i64, Peer>,
+    holders: BTreeMap<i64, Holder>,
+    /// See [`lowest_version_to_vote`]. It applies until this member serves.
+    lowest_version: i64,
+    /// Its membership is earlier than that.
+    is_outdated: bool,
     /// When the last review began, monotonic ms.
     reviewed_at: i64,
     /// The highest zxid at which the history may have a reconfiguration.
@@ -63,6 +90,9 @@ impl Recovery {
             state,
             saved: Some(saved),
             peers: BTreeMap::new(),
+            holders: BTreeMap::new(),
+            lowest_version: 0,
+            is_outdated: false,
             reviewed_at: 0,
             reconfig_zxid: -1,
         }
@@ -104,12 +134,17 @@ impl Recovery {
         }
     }
 
-    /// Marks a new disk as replaced if a peer expects data on it. Returns that peer.
-    pub fn detect_replacement(&mut self) -> Option<i64> {
-        let (witness, _) =
-            self.reports().find(|(_, r)| r.expects_data && self.is(Condition::New))?;
+    /// Marks a new disk as replaced if a peer expects data on it, or if it is a voter and another
+    /// one has data. Returns that peer.
+    pub fn detect_replacement(&mut self, verifier: &JointVerifier) -> Option<i64> {
+        let witness = self.reports().find(|(_, report)| report.expects_data).map(|(sid, _)| sid);
+        self.state.is_joining &= witness.is_none();
+        let holder = self.holders_among(verifier).map(|(sid, _)| sid).next();
+        let peer = witness.or(holder.filter(|_| verifier.is_voter(self.my_id)));
+        peer.filter(|_| self.is(Condition::New))?;
         self.state.condition = Condition::Replaced;
-        Some(witness)
+        self.state.is_joining = witness.is_none();
+        peer
     }
 
     /// Ends the recovery of an empty disk if no voter has any data that it could endanger.
@@ -124,6 +159,7 @@ impl Recovery {
             self.is(Condition::Replaced) && verifier.voters().into_iter().all(is_empty);
         if starts_over {
             self.state.condition = Condition::New;
+            self.state.is_joining = false;
         }
         starts_over
     }
@@ -138,7 +174,13 @@ impl Recovery {
     /// Called when a leader's snapshot and epoch are durable.
     pub fn resynced(&mut self, config: &QuorumConfig) {
         assert!(self.is_recovering(), "resynced while {:?}", self.state.condition);
-        self.remember(config);
+        if self.is_joining() {
+            // The leader may not be established, so the other new voters may still be empty.
+            self.state.condition = Condition::Intact;
+            self.state.is_joining = false;
+        } else {
+            self.remember(config);
+        }
     }
 
     /// A quorum of `config` has established a leader, and this member serves under it in `epoch`.
@@ -152,9 +194,11 @@ impl Recovery {
             self.state.config_epoch = epoch;
         }
         self.peers.clear();
+        self.holders.clear();
     }
 
     fn remember(&mut self, config: &QuorumConfig) {
+        (self.lowest_version, self.is_outdated) = (0, false);
         self.state.history.add(config);
         self.state = MemberState {
             voters: config.participants().map(|server| server.id).collect(),
@@ -189,14 +233,26 @@ impl Recovery {
 
     /// Keeps a copy with the data, since the configuration files may not outlive a container.
     pub fn copy_configs(&mut self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
-        let is_pending = last_seen.version > committed.version;
+        self.may_have_logged_reconfig(last_seen.version);
         // Server lines without a version say nothing about what the ensemble has agreed on.
-        if committed.version != 0 {
+        let has_version = committed.version != 0;
+        self.is_outdated = has_version && last_seen.version < self.lowest_version;
+        // The next start must find the later membership again.
+        if committed.version < self.lowest_version {
+            return;
+        }
+        if has_version {
             self.state.committed = committed.to_string();
             self.state.history.add(committed);
         }
+        let is_pending = last_seen.version > committed.version;
         self.state.proposed = if is_pending { last_seen.to_string() } else { String::new() };
-        self.may_have_logged_reconfig(last_seen.version);
+    }
+
+    /// Call if this member starts with these server lines, and takes no membership from its data.
+    pub fn starts_without_stored_membership(&mut self, lines: &QuorumConfig, tree: &DataTree) {
+        self.lowest_version = lowest_version_to_vote(self.my_id, lines, &self.state, tree);
+        self.is_outdated = (1..self.lowest_version).contains(&lines.version);
     }
 
     /// Records the static configuration that this server starts with.
@@ -245,8 +301,21 @@ impl Recovery {
         self.peers.insert(from, Peer { report, is_looking });
     }
 
+    /// Records whether the server at the listed address of `sid` has an ensemble's data.
+    pub fn reached(&mut self, sid: i64, holder: Option<Holder>) {
+        let known = self.holders.remove(&sid).and_then(|it| it.has_leader);
+        if let Some(holder) = holder {
+            self.holders.insert(sid, Holder { has_leader: holder.has_leader.or(known), ..holder });
+        }
+    }
+
     pub fn disconnected(&mut self, sid: i64) {
         self.peers.remove(&sid);
+        self.holders.remove(&sid);
+    }
+
+    fn holders_among(&self, verifier: &JointVerifier) -> impl Iterator<Item = (i64, Holder)> {
+        self.holders.iter().map(|(sid, it)| (*sid, *it)).filter(|(sid, _)| verifier.is_voter(*sid))
     }
 
     fn reports(&self) -> impl Iterator<Item = (i64, DataReport)> {
@@ -264,6 +333,8 @@ impl Recovery {
             expects_data: self.expects_data_of(to, verifier),
             waives: self.waives(verifier),
             epoch_floor: self.state.epoch_floor,
+            is_joining: self.may_vote_while_joining(verifier),
+            later_membership: if self.lacks_membership(verifier) { self.lowest_version } else { 0 },
         }
     }
 
@@ -302,12 +373,47 @@ impl Recovery {
         self.waives(verifier) || self.reports().any(|(_, report)| report.waives)
     }
 
-    /// How this member abstains, if it is recovering.
+    fn is_loss_accepted(&self) -> bool {
+        self.is(Condition::LossAccepted)
+            || self.reports().any(|(_, report)| report.condition == Condition::LossAccepted)
+    }
+
+    fn is_joining(&self) -> bool {
+        self.is(Condition::Replaced) && self.state.is_joining
+    }
+
+    /// It would help to elect a second leader while a voter still has one under other server lines.
+    fn may_vote_while_joining(&self, verifier: &JointVerifier) -> bool {
+        let has_data = |it: DataReport| it.condition == Condition::Intact || it.zxid > 0;
+        let may_serve = |it: Holder| it.has_leader != Some(false);
+        self.is_joining()
+            && self.reports().any(|(_, report)| has_data(report))
+            && self.holders_among(verifier).all(|(_, it)| it.counts_us || !may_serve(it))
+    }
+
+    /// Whether this member may take a role under the winner of an election. A joining one supports
+    /// the best candidate that it hears, which is an empty one if the voters with data are paused.
+    pub fn accepts_winner(&self, vote: &Vote, verifier: &JointVerifier) -> bool {
+        vote.peer_epoch > 0 || vote.zxid > 0 || !self.is_joining() || self.is_waived(verifier)
+    }
+
+    fn lacks_membership(&self, verifier: &JointVerifier) -> bool {
+        self.is_outdated && verifier.is_voter(self.my_id)
+    }
+
+    /// How this member abstains, if it does.
     pub fn abstention(&self, verifier: &JointVerifier) -> Option<Abstention> {
-        self.is_recovering().then(|| match self.is_waived(verifier) {
-            true => Abstention::AsCandidate,
-            false => Abstention::Total,
-        })
+        // A voter that is in every quorum of this membership need not be in those of the later one.
+        if self.lacks_membership(verifier) && !self.is_loss_accepted() {
+            return Some(Abstention::Total);
+        }
+        let counts = self.is_waived(verifier) || self.may_vote_while_joining(verifier);
+        let abstention = if counts { Abstention::AsCandidate } else { Abstention::Total };
+        self.is_recovering().then_some(abstention)
+    }
+
+    pub fn abstains(&self, verifier: &JointVerifier) -> bool {
+        self.abstention(verifier).is_some()
     }
 
     /// A survivor does not lead alone if any reachable voter has a leader.
@@ -330,9 +436,10 @@ impl Recovery {
 
     // ---- for operators ---------------------------------------------------------------------
 
-    /// Whether this member or a reachable voter is recovering.
+    /// Whether this member or a reachable voter is recovering, or has an outdated membership.
     pub fn involves_recovery(&self) -> bool {
-        self.is_recovering() || self.reports().any(|(_, report)| report.condition.is_recovering())
+        let abstains = |it: DataReport| it.condition.is_recovering() || it.later_membership != 0;
+        self.is_recovering() || self.is_outdated || self.reports().any(|(_, it)| abstains(it))
     }
 
     /// When the next periodic review is due, monotonic ms; `None` if there is nothing to resolve.
@@ -370,34 +477,6 @@ impl Recovery {
             not replicated. Start the other members; they resync automatically"
             .into();
         &self.state.alert
-    }
-
-    fn explain_wait(&self, last_logged: i64, verifier: &JointVerifier) -> Option<String> {
-        let report = |sid| match sid == self.my_id {
-            true => Some(Some(self.report_for(sid, last_logged, verifier))),
-            false => self.peers.get(&sid).map(|peer| peer.report),
-        };
-        let votes =
-            |sid| report(sid).is_some_and(|r| r.is_none_or(|r| !r.condition.is_recovering()));
-        if !self.involves_recovery() || self.is_waived(verifier) || verifier.is_quorum(votes) {
-            return None;
-        }
-        let holdings = verifier.voters().into_iter().map(|sid| match report(sid) {
-            Some(Some(report)) => format!("server {sid} {report}"),
-            Some(None) => format!("server {sid} does not report its data"),
-            None => format!("server {sid} is unreachable"),
-        });
-        let remedy = match self.reports().any(|(_, r)| r.condition == Condition::Survivor) {
-            true => "Do not recover a second server",
-            false => {
-                "If the missing data is permanently lost, stop the server with the most recent \
-                 data, run 'ironkeeper recover CONFIG' there and start it again: writes that it \
-                 lacks are lost. If no server has usable data, stop all servers and restore a \
-                 backup on each, or restart them with empty version-2 directories"
-            }
-        };
-        let holdings = holdings.collect::<Vec<_>>().join("; ");
-        Some(format!("No intact quorum: {holdings}. Start any member that is down. {remedy}"))
     }
 }
 

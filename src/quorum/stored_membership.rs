@@ -104,8 +104,10 @@ pub(crate) fn choose(
     }
     // A version with counter 0 is a static configuration, which the operator may edit.
     let is_reconfiguration = counter_of(version) != 0;
-    let is_joining = files.committed.role_of(files.my_id) == PeerRole::Observer
-        && !last.servers.contains_key(&files.my_id);
+    // Until its removal is committed, the previous membership may need its vote.
+    let is_listed = |config: &QuorumConfig| config.servers.contains_key(&files.my_id);
+    let may_be_member = is_listed(&last) || !is_committed && previous.iter().any(is_listed);
+    let is_joining = files.committed.role_of(files.my_id) == PeerRole::Observer && !may_be_member;
     if !is_reconfiguration || is_joining {
         return Ok(Choice::Configured);
     }
@@ -148,22 +150,20 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
     files.committed.clone()
 }
 
-/// Whether adopting `offered` would make this server a voter, although its data has a later
-/// membership in which it is none. A joiner's lines have no version, so any other counts as newer.
-pub(crate) fn undoes_removal(
+/// The version of the data's last membership, if this server starts with `lines` instead and must
+/// not vote under an earlier one; otherwise 0. Lines have no version, so any membership in a vote
+/// replaces them. They override the data only where the operator keeps a voter, as in a failback.
+pub(crate) fn lowest_version_to_vote(
     my_id: i64,
-    current: &QuorumConfig,
-    offered: &QuorumConfig,
+    lines: &QuorumConfig,
     state: &MemberState,
-) -> bool {
+    tree: &DataTree,
+) -> i64 {
     let is_voter = |config: &QuorumConfig| config.participants().any(|voter| voter.id == my_id);
-    let is_later_removal = |stored: QuorumConfig| {
-        let is_related = state.history.contains(offered) || shares_server(offered, &stored);
-        is_related && stored.version > offered.version && !is_voter(&stored)
-    };
-    let promotes = offered.version > current.version && is_voter(offered) && !is_voter(current);
-    let copies = [&state.committed, &state.served].into_iter();
-    promotes && copies.filter_map(|text| QuorumConfig::parse(text, true).ok()).any(is_later_removal)
+    let stored = stored_configs(state, tree, lines.version == 0).pop_last();
+    let Some((version, (last, _))) = stored else { return 0 };
+    let was_removed = counter_of(version) != 0 && !is_voter(&last);
+    if version > lines.version && (was_removed || !is_voter(lines)) { version } else { 0 }
 }
 
 /// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an

@@ -24,8 +24,6 @@ pub(super) struct Membership {
     pub client_address: Option<Address>,
     /// `initialMembership`.
     pub has_initial_lines: bool,
-    /// It has logged that a peer has missed this server's removal.
-    pub has_warned_of_removal: bool,
 }
 
 impl Membership {
@@ -42,7 +40,6 @@ impl Membership {
             oracle: None,
             client_address: settings.client_address.clone(),
             has_initial_lines: false,
-            has_warned_of_removal: false,
         }
     }
 

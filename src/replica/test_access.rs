@@ -18,6 +18,11 @@ pub fn failback_alerts(replica: &Replica) -> Vec<String> {
     replica.ignored_data_alert().into_iter().chain(replica.discarded_writes_alert()).collect()
 }
 
+/// For startup, if `initialMembership` is set.
+pub fn with_initial_membership(replica: Replica, is_initial: bool) -> Replica {
+    replica.with_initial_membership(is_initial)
+}
+
 /// For startup, with the caller's name resolution.
 pub fn detect_renaming(
     replica: &mut Replica,
@@ -35,6 +40,11 @@ pub fn notice(own: &Identities, sid: i64, state: ServerState) -> Notification {
 /// Whether the sender of this vote may not replace the open connection of server `sid`.
 pub fn distrusts(own: &Identities, sid: i64, vote: &Notification) -> bool {
     matches!(verdict(own, sid, vote), Some(Verdict::Distrust(_) | Verdict::Disconnect(_)))
+}
+
+/// Whether server `sid` gets a notice in reply to this request to be dialled.
+pub fn informs(own: &Identities, sid: i64, request: &Notification) -> bool {
+    Identity::take_from(&mut request.clone()).is_some_and(|peer| own.for_peer(sid).informs(&peer))
 }
 
 /// Whether this vote closes its connection.

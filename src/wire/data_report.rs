@@ -26,7 +26,7 @@ pub(crate) enum Condition {
     Intact,
     /// It has not joined an epoch with this disk, which is empty or holds imported data.
     New,
-    /// Recovering: the disk is new, and a peer remembers this member as a voter.
+    /// Recovering: the disk is new, and another voter has the ensemble's data.
     Replaced,
     /// Recovering: files are corrupt or missing, or the history has diverged.
     Damaged,
@@ -72,16 +72,23 @@ pub(crate) struct DataReport {
     pub waives: bool,
     /// The next epoch must be greater than this.
     pub epoch_floor: i64,
+    /// The sender is recovering, but supports a candidate that has data.
+    pub is_joining: bool,
+    /// The version of a membership in the sender's data that is later than the one in its vote, so
+    /// that it abstains; otherwise 0.
+    pub later_membership: i64,
 }
 
 impl DataReport {
     pub fn attach_to(self, notification: &mut Notification) {
-        let Self { condition, zxid, expects_data, waives, epoch_floor } = self;
-        let condition = condition.name();
-        attach(
-            notification,
-            &format!("{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor}"),
+        let Self { zxid, expects_data, waives, epoch_floor, is_joining, later_membership, .. } =
+            self;
+        let condition = self.condition.name();
+        let line = format!(
+            "{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor} {is_joining} \
+             {later_membership}"
         );
+        attach(notification, &line);
     }
 
     /// Removes and parses the report. Fields that a later release appends are ignored.
@@ -94,6 +101,9 @@ impl DataReport {
             expects_data: fields.next()?.parse().ok()?,
             waives: fields.next()?.parse().ok()?,
             epoch_floor: fields.next()?.parse().ok()?,
+            // Releases up to 0.6.0 send neither.
+            is_joining: fields.next() == Some("true"),
+            later_membership: fields.next().and_then(|it| it.parse().ok()).unwrap_or(0),
         })
     }
 }
@@ -139,6 +149,11 @@ impl fmt::Display for DataReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         use Condition::{Damaged, Intact, LossAccepted, New, Replaced, Survivor};
         match (self.condition, self.zxid) {
+            _ if self.later_membership != 0 => write!(
+                f,
+                "does not vote under this outdated membership, since its data has version {:#x}",
+                self.later_membership
+            ),
             (Intact, zxid) => write!(f, "is intact up to zxid {zxid:#x}"),
             (New | Replaced, ..=0) => write!(f, "has an empty disk"),
             (New | Replaced, zxid) => write!(f, "has restored data up to zxid {zxid:#x}"),
@@ -171,11 +186,20 @@ mod tests {
         let report = DataReport { zxid: 7, expects_data: true, ..DataReport::default() };
         let mut notification = vote("version=0");
         report.attach_to(&mut notification);
-        assert_eq!(notification, vote("version=0\n#data intact 7 true false 0"));
+        assert_eq!(notification, vote("version=0\n#data intact 7 true false 0 false 0"));
         attach_proposal(&mut notification, "server.1=a:1:2\nversion=5");
         assert_eq!(DataReport::take_from(&mut notification), Some(report));
         assert_eq!(take_proposal(&mut notification).unwrap(), "server.1=a:1:2\nversion=5");
         assert_eq!(notification, vote("version=0"));
+    }
+
+    #[test]
+    fn a_report_of_release_0_6_lacks_the_last_two_fields() {
+        let read = |text| DataReport::take_from(&mut vote(text)).unwrap();
+        let earlier = read("\n#data replaced 0 false false 0");
+        assert_eq!(earlier, DataReport { condition: Condition::Replaced, ..DataReport::default() });
+        let current = read("\n#data replaced 0 false false 0 true 9");
+        assert_eq!(current, DataReport { is_joining: true, later_membership: 9, ..earlier });
     }
 
     #[test]

@@ -227,7 +227,7 @@ impl World {
         self.clients[client].conn.expect("a server that accepts connections")
     }
 
-    fn client_connect(&mut self, c: usize, s: usize) {
+    pub fn client_connect(&mut self, c: usize, s: usize) {
         let delay = self.delay(CLIENT_DELAY);
         let timeout = match self.clients[c].session {
             0 if self.knobs.probed_server(c).is_some() => PROBE_SESSION_MS,
@@ -321,7 +321,8 @@ impl World {
         let set = |version| SetDataRequest { path: key.clone(), data: data.clone(), version };
         // What makes ever more nodes is asked for less often.
         let few = self.rng.chance(300);
-        let kind = match self.knobs.fixed_request.filter(|_| c.is_multiple_of(2)) {
+        let fixed = self.knobs.fixed_request.filter(|_| c.is_multiple_of(2));
+        let kind = match fixed.or_else(|| self.aimed_request(c)) {
             Some(FixedRequest::SetData) => 5,
             Some(FixedRequest::Sync) => 12,
             Some(FixedRequest::GetData) => 19,
@@ -366,6 +367,7 @@ impl World {
         };
         self.clients[c].next_number += 1;
         self.ask(c, number, op, path, watch, body);
+        self.may_move_client(c);
     }
 
     /// Some client that has room for a request asks for a reconfiguration, another for what the
@@ -449,6 +451,10 @@ impl World {
         }
         client.session = id;
         (client.timeout, client.passwd) = (timeout, passwd);
+        // A client that moves has requests waiting.
+        if self.chaos && self.knobs.rounds.is_some_and(|rounds| rounds.client_moves > 0) {
+            self.ask_something(c);
+        }
     }
 
     fn client_frame(&mut self, c: usize, serial: u64, frame: &[u8]) {

@@ -91,4 +91,5 @@ coverage! {
     moves: 0,
     clones: 0,
     wrong_disks: 0,
+    empty_quorums: 0,
 }

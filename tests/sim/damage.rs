@@ -124,6 +124,18 @@ impl World {
             self.damaged.unsynced.insert(s);
             self.crash(s, unsynced);
         }
+        self.damage_files(s, damage);
+    }
+
+    /// The operator deletes the data of a stopped server.
+    pub fn wipe(&mut self, s: usize) {
+        if self.has_intact_quorum(Some(s)) {
+            self.damaged.unsynced.insert(s);
+            self.damage_files(s, Damage::DiskWiped);
+        }
+    }
+
+    fn damage_files(&mut self, s: usize, damage: Damage) {
         let disk = &self.servers[s].disk;
         // Disarms any pending power failure, which would interrupt the changes below.
         disk.fail(1 << 40, Fault::Io);
@@ -138,13 +150,20 @@ impl World {
 
     /// Whether the intact servers, less `without`, are a quorum of every configuration in use.
     pub fn has_intact_quorum(&self, without: Option<usize>) -> bool {
-        let is_intact = |s: &usize| self.damaged.intact.contains(s) && Some(*s) != without;
-        let has_quorum = |config: &QuorumConfig| {
-            let voters = || config.participants().map(|server| server.id as usize - 1);
-            2 * voters().filter(is_intact).count() > voters().count()
-        };
-        has_quorum(&self.members) && self.configs_on_disks().iter().all(has_quorum)
+        let is_intact = |s| self.damaged.intact.contains(&s) && Some(s) != without;
+        has_quorum(&self.members, is_intact)
+            && self.configs_on_disks().iter().all(|config| has_quorum(config, is_intact))
     }
+
+    /// A quorum of empty servers that reaches no other voter forms a new ensemble.
+    pub fn has_intact_quorum_of(&self, config: &QuorumConfig) -> bool {
+        has_quorum(config, |s| !self.damaged.unsynced.contains(&s))
+    }
+}
+
+fn has_quorum(config: &QuorumConfig, counts: impl Fn(usize) -> bool) -> bool {
+    let voters = || config.participants().map(|server| server.id as usize - 1);
+    2 * voters().filter(|s| counts(*s)).count() > voters().count()
 }
 
 impl Damage {

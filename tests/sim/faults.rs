@@ -22,6 +22,9 @@ const EXPIRY: Time = 3_300 * MS;
 
 impl World {
     pub fn fault(&mut self) {
+        if let Some(rounds) = self.knobs.rounds.filter(|_| self.chaos) {
+            return self.begin_round(rounds);
+        }
         if !self.chaos || self.knobs.faults.is_empty() {
             return;
         }
@@ -236,7 +239,10 @@ impl World {
             self.serves_again();
             self.all_well();
         }
-        self.check_sessions();
+        // It takes longer than all the rounds.
+        if self.knobs.rounds.is_none() {
+            self.check_sessions();
+        }
         self.check_history();
     }
 
@@ -345,6 +351,7 @@ impl World {
             }
             self.wake_before(s, self.now);
             self.servers[s].disk.fail(1 << 40, DiskFault::Io);
+            self.update_initial_lines(s);
             self.start(s);
         }
     }

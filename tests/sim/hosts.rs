@@ -7,7 +7,7 @@ use std::path::Path;
 
 use ironkeeper::config::Address;
 use ironkeeper::replica::Event;
-use ironkeeper::replica::internals::{Identities, Input, disconnects, distrusts, notice};
+use ironkeeper::replica::internals::{Identities, Input, disconnects, distrusts, informs, notice};
 use ironkeeper::server::boot;
 use ironkeeper::wire::election::{Notification, ServerState};
 
@@ -96,10 +96,19 @@ impl World {
 
     fn dial(&mut self, from: usize, to: usize) {
         let sid = self.servers[from].id;
-        if let Some(connected) = self.election_peer(to, sid) {
-            if self.rejects(to, from) {
-                return;
-            }
+        let [own, theirs] = [to, from].map(|s| self.identities(s).expect("a member"));
+        let request = notice(theirs, self.servers[to].id, ServerState::Looking);
+        let reply = notice(own, sid, ServerState::Observing);
+        let connected = self.election_peer(to, sid);
+        if connected.is_some() && distrusts(own, sid, &request) {
+            // The open connection stays.
+            self.post_notice(from, to, request);
+            return self.post_notice(to, from, reply);
+        }
+        if sid < self.servers[to].id && informs(own, sid, &request) {
+            self.post_notice(to, from, reply);
+        }
+        if let Some(connected) = connected {
             self.pair_down(ordered(to, connected));
         }
         // The server with the higher ID makes the connection, and cannot dial a wildcard.
@@ -110,19 +119,9 @@ impl World {
         }
     }
 
-    /// Whether server `s` keeps its open connection instead of the caller's. Both get a notice.
-    fn rejects(&mut self, s: usize, caller: usize) -> bool {
-        let [own, theirs] = [s, caller].map(|s| self.identities(s).expect("a member"));
-        let request = notice(theirs, self.servers[s].id, ServerState::Looking);
-        let reply = notice(own, self.servers[caller].id, ServerState::Observing);
-        if !distrusts(own, self.servers[caller].id, &request) {
-            return false;
-        }
-        for (from, to, notification) in [(caller, s, request), (s, caller, reply)] {
-            let event = Event::Vote { from: self.servers[from].id, notification };
-            self.post(to, self.servers[to].inc, event);
-        }
-        true
+    fn post_notice(&mut self, from: usize, to: usize, notification: Notification) {
+        let event = Event::Vote { from: self.servers[from].id, notification };
+        self.post(to, self.servers[to].inc, event);
     }
 
     /// Whether server `s` closes the connection of server `sid` after this vote.

@@ -8,6 +8,7 @@ use super::differential::Incident;
 use super::disks::DiskLoss;
 use super::environment::Environment;
 use super::rng::Rng;
+use super::rounds::Rounds;
 use super::world::TICK_MS;
 use ironkeeper::pipeline::throttle::LOG_BACKLOG;
 use ironkeeper::quorum::leader::{LAST_COUNTER, SyncLimits};
@@ -142,8 +143,10 @@ pub struct Knobs {
     pub reconfig: bool,
     /// Servers that are no members at first.
     pub spares: usize,
-    /// Mean time between two requests for another membership, µs.
+    /// Mean time between two requests for another membership, µs; 0: there are none.
     pub reconfig_every: u64,
+    /// `initialMembership`, as in containers.
+    pub initial_membership: bool,
     /// `standaloneEnabled`: two servers have to stay.
     pub standalone: bool,
     /// Configuration files say at first where clients connect, the members' lines do not.
@@ -174,6 +177,8 @@ pub struct Knobs {
     pub has_operator: bool,
     /// Present in the histories of `differential.rs`.
     pub incident: Option<Incident>,
+    /// Present in the histories of `rounds.rs`.
+    pub rounds: Option<Rounds>,
     pub environment: Environment,
     /// Of the voters; empty for a majority quorum.
     pub weights: Vec<i64>,
@@ -217,6 +222,7 @@ impl Knobs {
             log_backlog: rng.pick(&[LOG_BACKLOG, 0, 1_000]),
             reconfig: false,
             spares: 0,
+            initial_membership: false,
             reconfig_every: rng.pick(&[100_000, 400_000, 1_500_000]),
             standalone: rng.chance(500),
             static_client_port: rng.chance(500),
@@ -234,6 +240,7 @@ impl Knobs {
             has_bounds: false,
             has_operator: false,
             incident: None,
+            rounds: None,
             environment: Environment::default(),
             weights: Vec::new(),
         };

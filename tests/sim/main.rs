@@ -10,6 +10,9 @@
 //! `SIM_FROM=3000000000 …`                       short histories with time bounds (`outages.rs`)
 //! `SIM_FROM=4000000000 …`                       with and without fast failover (`differential.rs`)
 //! `SIM_FROM=5000000000 …`                       operators' procedures (`operators.rs`)
+//! `SIM_FROM=6000000000 …`                       rounds of membership changes (`rounds.rs`)
+//! `SIM_FROM=7000000000 …`                       rounds with clients that move
+//! `SIM_FROM=8000000000 …`                       rounds that begin with a sole voter
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
 //! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories, with `SIM_ALL`: before a release
@@ -41,6 +44,7 @@ mod operators;
 mod outages;
 mod reconfig;
 mod rng;
+mod rounds;
 mod runs;
 mod server;
 mod slow_disks;
@@ -98,10 +102,10 @@ fn checked<T>(run: impl FnOnce() -> T) -> Result<T, String> {
 /// One history; an error says what did not hold.
 fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, Failure> {
     let result = checked(|| {
-        if seed >= operators::SEEDS {
+        if (operators::SEEDS..rounds::MEMBERSHIP_SEEDS).contains(&seed) {
             return Ok(operators::history(World::new(seed, &limit)));
         }
-        if seed >= differential::SEEDS {
+        if (differential::SEEDS..operators::SEEDS).contains(&seed) {
             let is_tolerable = !STRICT_SEEDS.contains(&seed);
             let compared = differential::compare(seed, &limit);
             return compared.map_err(|message| Failure { seed, message, is_tolerable });
@@ -116,7 +120,7 @@ fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, Failure> {
 /// Takes away from a failing history what it fails without.
 fn shrink(seed: u64) -> Knobs {
     let mut least = World::new(seed, |_| {}).knobs;
-    if least.has_bounds || least.has_operator {
+    if least.has_bounds || least.has_operator || least.rounds.is_some() {
         return least;
     }
     let fails = |knobs: &Knobs| history(seed, |k| *k = knobs.clone()).is_err();
@@ -232,6 +236,27 @@ fn histories_with_operators() {
     }
 }
 
+#[test]
+fn rounds_of_membership_changes() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        run(rounds::MEMBERSHIP_SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most));
+    }
+}
+
+#[test]
+fn rounds_with_moving_clients() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        run(rounds::MOVING_CLIENT_SEEDS + offset(), share(3));
+    }
+}
+
+#[test]
+fn rounds_with_a_sole_voter() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        run(rounds::SOLE_VOTER_SEEDS + offset(), share(3));
+    }
+}
+
 fn lists_all_failures() -> bool {
     ["SIM_ALL", "SIM_LONG"].iter().any(|name| std::env::var_os(name).is_some())
 }
@@ -306,7 +331,14 @@ fn check_coverage(coverage: &Coverage, from: u64, count: u64) {
     if count >= HISTORIES && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
     }
-    if count >= REPRESENTATIVE && from >= operators::SEEDS {
+    if count >= REPRESENTATIVE && from >= rounds::MEMBERSHIP_SEEDS {
+        let has_moves = (rounds::MOVING_CLIENT_SEEDS..rounds::SOLE_VOTER_SEEDS).contains(&from);
+        let events = if has_moves { coverage.sessions_moved / 10 } else { coverage.reconfigs };
+        assert!(
+            events > count / 2 && coverage.leaders > count,
+            "too little happened in the rounds"
+        );
+    } else if count >= REPRESENTATIVE && from >= operators::SEEDS {
         let Coverage { failbacks, edits, moves, wrong_disks, .. } = *coverage;
         assert!(
             failbacks.min(edits).min(moves).min(wrong_disks) > count / 20,

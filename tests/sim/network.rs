@@ -383,6 +383,17 @@ impl World {
         }
     }
 
+    /// Each running learner that is partitioned from its master sees a reset. The master does not.
+    pub fn reset_blocked_learners(&mut self) {
+        let ends = Vec::from_iter(self.wires.values().map(|wire| wire.ends));
+        for [learner, master] in ends {
+            let is_running = self.servers[learner.s].paused_until <= self.now;
+            if learner.open && is_running && self.is_blocked(learner.s, master.s) {
+                self.closed(learner.s, learner.inc, learner.link, "connection reset");
+            }
+        }
+    }
+
     /// What is queued on a learner's link waits for TCP's next retransmission. New links work.
     pub fn back_off_links_of(&mut self, s: usize, time: Time) {
         let wires = self.wires.values_mut().filter(|wire| wire.ends[0].s == s);

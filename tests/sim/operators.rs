@@ -173,7 +173,8 @@ impl Operator {
     }
 
     fn is_empty(&self, host: Host) -> bool {
-        !self.disk(host).files().iter().any(|(path, _)| is_data_file(path, ""))
+        !self.disk(host).files().iter().any(|(path, _)| is_data_file(path, "log."))
+            && !self.disk(host).files().iter().any(|(path, _)| is_data_file(path, "ensembleId"))
     }
 
     // ---- processes -------------------------------------------------------------------------

@@ -18,7 +18,7 @@ use ironkeeper::wire::proto::ReconfigRequest;
 
 use super::knobs::{Fault, Knobs};
 use super::trace::trace;
-use super::world::{Action, MS, SECOND, TICK_MS, World};
+use super::world::{Action, MS, TICK_MS, World};
 
 pub const CONFIG_FILE: &str = "/conf/zoo.cfg";
 
@@ -79,26 +79,20 @@ pub struct Start {
 impl World {
     // ---- servers and their files -----------------------------------------------------------
 
-    /// What a server's configuration says. One whose files do not have it in the ensemble any more
-    /// cannot start: an operator sets it up anew, or waits until that is safe.
-    pub fn read_config(&mut self, s: usize) -> Option<Start> {
+    /// What a server's configuration says. If its files no longer list it, it cannot start, and the
+    /// operator configures it to join again.
+    pub fn read_config(&mut self, s: usize) -> Start {
         if self.knobs.has_operator {
-            return Some(self.read_edited_config(s));
+            return self.read_edited_config(s);
         }
         let settings = self.servers[s].quorum_settings();
         if !self.knobs.reconfig {
-            return Some(Start { quorum: Some(settings), files: None });
+            return Start { quorum: Some(settings), files: None };
         }
         if boot::check_own_id(&self.load_config(s)).is_err() {
-            if !self.chaos {
-                self.retire_others(s);
-            }
-            if !self.may_set_up(s) {
-                return None;
-            }
             self.coverage.locked_out += 1;
-            self.set_up(s);
-        } else if self.chaos && self.knobs.damages.is_empty() && self.rng.chance(200) {
+            self.set_up_again(s);
+        } else if self.chaos && self.rng.chance(200) {
             self.recreate_container(s);
         }
         let config = self.load_config(s);
@@ -107,65 +101,44 @@ impl World {
         let files = files.unwrap_or_else(|e| panic!("server {}: {e}", s + 1));
         let quorum = boot::quorum_settings(&config);
         let quorum = QuorumSettings { election: settings.election, ..quorum };
-        Some(Start { quorum: Some(quorum), files: Some(files) })
+        Start { quorum: Some(quorum), files: Some(files) }
     }
 
-    /// Resets the configuration files of one of the first members. Its data stays.
-    fn recreate_container(&mut self, s: usize) {
+    /// Resets the configuration files of one of the first members, if that is allowed. Its data
+    /// stays.
+    pub fn recreate_container(&mut self, s: usize) -> bool {
         let first = Arc::new(first_members(&self.knobs));
-        if first.servers.contains_key(&self.servers[s].id) {
-            self.coverage.recreated_containers += 1;
-            self.servers[s].version_before_recreation = self.version_kept(s);
-            let next = format!("{CONFIG_FILE}.dynamic.next");
-            let _ = self.servers[s].disk.shared().remove(Path::new(&next));
-            let members = std::mem::replace(&mut self.members, first);
-            self.set_up(s);
-            self.members = members;
+        if !first.servers.contains_key(&self.servers[s].id) || !self.has_intact_quorum_of(&first) {
+            return false;
+        }
+        self.coverage.recreated_containers += 1;
+        let next = format!("{CONFIG_FILE}.dynamic.next");
+        let version = self.version_kept(s);
+        let _ = self.servers[s].disk.shared().remove(Path::new(&next));
+        let members = std::mem::replace(&mut self.members, first);
+        self.set_up(s);
+        self.members = members;
+        self.servers[s].version_before_recreation = version;
+        true
+    }
+
+    /// A removed server takes its peers from its initial lines, which must name a current voter.
+    pub fn update_initial_lines(&mut self, s: usize) {
+        if !self.knobs.initial_membership {
+            return;
+        }
+        let lines = self.load_config(s).quorum;
+        let names_voter = self.members.participants().any(|it| lines.servers.contains_key(&it.id));
+        if lines.version == 0 && !names_voter {
+            self.crash(s, Unsynced::Kept);
+            self.set_up_again(s);
         }
     }
 
-    /// Who is set up as a joiner forgets that it was removed. With others who never heard of that
-    /// it could be a quorum of a configuration of old (Java: likewise), so there must be none but
-    /// those who cannot start before they are set up, too.
-    fn may_set_up(&self, s: usize) -> bool {
-        let dependents = self.who_counts_on(s);
-        // A joiner that crashed before it saved its own addition has no removal to forget.
-        let is_ahead = |t: &usize| self.load_config(*t).quorum.version > self.version_kept(s);
-        // A server learns of a removal from votes, but rewrites its files only under a leader.
-        let has_heard = |t: &usize| self.version_heard(*t) >= self.members.version;
-        self.members.servers.contains_key(&self.servers[s].id)
-            || dependents.is_empty()
-            || !self.chaos && dependents.iter().all(|t| is_ahead(t) || has_heard(t))
-    }
-
-    /// Who would start with a configuration of old in which this server votes.
-    fn who_counts_on(&self, s: usize) -> Vec<usize> {
-        let id = self.servers[s].id;
-        let counts_on = |t: &usize| {
-            let config = self.load_config(*t);
-            // A recreated container starts with the membership in its data.
-            let is_ahead = self.servers[*t].version_before_recreation > self.members.version;
-            let is_behind = config.quorum.version < self.members.version && !is_ahead;
-            let is_voter = config.quorum.participants().any(|server| server.id == id);
-            is_behind && is_voter && boot::check_own_id(&config).is_ok()
-        };
-        (0..self.servers.len()).filter(|t| *t != s).filter(counts_on).collect()
-    }
-
-    /// The operator does not wait for ever: a reconfiguration under way may need this server. Those
-    /// who were removed as well go first, and are set up anew. After a long outage, so is an
-    /// observer that has missed its demotion: without a leader, no voter tells it.
-    fn retire_others(&mut self, s: usize) {
-        let is_long_outage = self.now > self.knobs.chaos + 30 * SECOND;
-        for t in self.who_counts_on(s) {
-            let id = self.servers[t].id;
-            let is_voter = self.members.participants().any(|server| server.id == id);
-            if !self.members.servers.contains_key(&id) || is_long_outage && !is_voter {
-                self.crash(t, Unsynced::Kept);
-                self.set_up(t);
-                self.after(MS, Action::Restart { s: t });
-            }
-        }
+    /// Replaces the configuration file of a server that has run. Its data stays.
+    pub fn set_up_again(&mut self, s: usize) {
+        self.servers[s].version_before_recreation = self.version_kept(s);
+        self.set_up(s);
     }
 
     /// The committed and proposed configurations that members would start with.
@@ -250,16 +223,25 @@ impl World {
 
     fn strikes(&mut self) -> bool {
         let may = [Fault::Kill, Fault::PowerCut].iter().any(|f| self.knobs.faults.contains(f));
-        self.chaos && may && self.rng.chance(250)
+        let chance = if self.knobs.rounds.is_some() { 700 } else { 250 };
+        self.chaos && may && self.rng.chance(chance)
     }
 
-    /// The leader falls in the midst of a reconfiguration.
+    /// The leader falls in the midst of a reconfiguration. If its disk hangs first, only its
+    /// followers log what it proposes meanwhile.
     pub fn strike(&mut self, s: usize, inc: u64) {
-        if self.chaos && self.servers[s].process(inc).is_some() {
-            let kept = self.knobs.faults.contains(&Fault::Kill) && self.rng.chance(500);
-            let unsynced = if kept { Unsynced::Kept } else { self.some_unsynced() };
-            self.crash(s, unsynced);
+        if !self.chaos || self.servers[s].process(inc).is_none() {
+            return;
         }
+        let may_hang = self.knobs.faults.contains(&Fault::DiskHangs);
+        if may_hang && self.servers[s].disk_hangs_until <= self.now && self.rng.chance(600) {
+            let time = self.rng.range(20 * MS, 300 * MS);
+            self.inject(Fault::DiskHangs, s, Some(time));
+            return self.after(time - MS, Action::Strike { s, inc });
+        }
+        let kept = self.knobs.faults.contains(&Fault::Kill) && self.rng.chance(500);
+        let unsynced = if kept { Unsynced::Kept } else { self.some_unsynced() };
+        self.crash(s, unsynced);
     }
 
     fn activated(&mut self, s: usize, config: &Arc<QuorumConfig>) {
@@ -318,16 +300,6 @@ impl World {
             && server.version_after_power_loss(&self.load_config(s)) >= version
     }
 
-    /// The version of the committed configuration in a server's `memberState` file, or 0.
-    fn version_heard(&self, s: usize) -> i64 {
-        let server = &self.servers[s];
-        let bytes = server.disk.peek(&server.layout().snap_dir().join("memberState"));
-        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
-        let value = text.lines().find_map(|line| line.strip_prefix("committed="));
-        let lines = value.unwrap_or_default().replace('\t', "\n");
-        QuorumConfig::parse(&lines, false).map_or(0, |config| config.version)
-    }
-
     /// The version that a server has on disk as a proposal, whether or not it would look there.
     pub fn version_proposed(&self, s: usize) -> i64 {
         let disk = self.servers[s].disk.shared();
@@ -356,7 +328,7 @@ impl World {
 
     /// Every now and then a client asks for another membership.
     pub fn reconfig_timer(&mut self) {
-        if !self.chaos {
+        if !self.chaos || self.knobs.reconfig_every == 0 {
             return;
         }
         let again = self.rng.range(self.knobs.reconfig_every / 4, 2 * self.knobs.reconfig_every);
@@ -397,6 +369,15 @@ impl World {
         }
         let (joining, leaving) = (list(joining), list(leaving));
         ReconfigRequest { joining, leaving, new_members: None, config_id }
+    }
+
+    /// A request for exactly these members.
+    pub fn request_for(&self, voters: &[usize], observers: &[usize]) -> ReconfigRequest {
+        let line = |s: &usize, role| Line { id: *s as i64 + 1, role, moved: false, client: true };
+        let voters = voters.iter().map(|s| line(s, PeerRole::Participant));
+        let lines = voters.chain(observers.iter().map(|s| line(s, PeerRole::Observer)));
+        let new_members = Some(Vec::from_iter(lines.map(|it| it.to_string())).join(","));
+        ReconfigRequest { joining: None, leaving: None, new_members, config_id: -1 }
     }
 
     /// One to three servers, each once.

@@ -32,6 +32,7 @@ use super::long_batches::Published;
 use super::network::Dial;
 use super::reconfig::{self, Start};
 use super::rng::Rng;
+use super::rounds::Absence;
 use super::trace::{self, trace};
 use super::world::{Action, MS, SECOND, Time, World};
 
@@ -63,6 +64,8 @@ pub struct Server {
     pub silent: bool,
     /// The configuration version that the data must have kept when the files were last reset.
     pub version_before_recreation: i64,
+    /// Why it takes no part in the current round.
+    pub absence: Option<Absence>,
 }
 
 enum Order {
@@ -297,7 +300,12 @@ impl Server {
             wall_offset: knobs.later + rng.below(20 * knobs.skew + 1) as i64,
             silent: false,
             version_before_recreation: 0,
+            absence: None,
         }
+    }
+
+    pub fn is_kept_down(&self) -> bool {
+        self.absence == Some(Absence::Down)
     }
 
     /// The additional time that an fsync takes.
@@ -441,9 +449,7 @@ impl World {
         trace!(self.now, "[{}] starts", s + 1);
         let random = self.rng.next();
         let now = self.now;
-        let Some(Start { quorum, files }) = self.read_config(s) else {
-            return self.after(300 * MS, Action::Restart { s });
-        };
+        let Start { quorum, files } = self.read_config(s);
         let server = &mut self.servers[s];
         server.silent = false;
         let (tree, boot, stats, state) = boot::open(&server.storage, quorum.is_some())
@@ -460,6 +466,7 @@ impl World {
         let settings = NodeSettings { quorum: quorum.clone(), ..server.settings.clone() };
         let node = Replica::new(settings, Arc::default(), policy, boot).with_member_state(state);
         let node = node.with_failover_timeout(self.knobs.failover_of(s));
+        let node = internals::with_initial_membership(node, self.knobs.initial_membership);
         let mut node = self.knobs.limit_memory(s, node);
         if quorum.is_some() {
             server.identify(&mut node, &tree, random);

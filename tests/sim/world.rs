@@ -18,7 +18,7 @@ use super::network::{Dial, Pair, Wire};
 use super::rng::Rng;
 use super::server::Server;
 use super::trace::{self, trace};
-use super::{differential, disks, operators, outages, reconfig};
+use super::{differential, disks, operators, outages, reconfig, rounds};
 
 /// µs since the history began.
 pub type Time = u64;
@@ -114,6 +114,12 @@ pub enum Action {
     },
     /// Somebody asks for another membership.
     Reconfig,
+    /// As `Reconfig`, in the histories of `rounds.rs`.
+    Regroup,
+    /// A client connects to any server, without waiting for its replies.
+    MoveClient {
+        c: usize,
+    },
     /// A leader falls in the midst of a reconfiguration.
     Strike {
         s: usize,
@@ -158,7 +164,9 @@ impl World {
     pub fn new(seed: u64, limit: impl FnOnce(&mut Knobs)) -> Self {
         let mut rng = Rng::new(seed);
         let mut knobs = Knobs::draw(&mut rng);
-        if seed >= operators::SEEDS {
+        if seed >= rounds::MEMBERSHIP_SEEDS {
+            knobs.draw_rounds(seed, &mut rng);
+        } else if seed >= operators::SEEDS {
             knobs.draw_operator(&mut rng);
         } else if seed >= differential::SEEDS {
             knobs.draw_differential(&mut rng);
@@ -290,7 +298,10 @@ impl World {
             Action::Fault => self.fault(),
             Action::Block { partition, links } => self.block_links(partition, &links),
             Action::Heal { partition } => self.heal(partition),
+            Action::Restart { s } if self.chaos && self.servers[s].is_kept_down() => {}
             Action::Restart { s } => self.start(s),
+            Action::Regroup => self.regroup(),
+            Action::MoveClient { c } => self.move_client(c),
             Action::Reconfig => self.reconfig_timer(),
             Action::Strike { s, inc } => self.strike(s, inc),
         }

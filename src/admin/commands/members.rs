@@ -48,9 +48,9 @@ fn health(context: &AdminContext) -> Fields {
 fn status(context: &AdminContext) -> Fields {
     let config = &context.config;
     let state = context.status.inspect(|it| {
-        (it.member_state().is_recovering(), it.ensemble_id(), Some(it.old_session_passwords()))
+        (it.member_state().clone(), it.ensemble_id(), Some(it.old_session_passwords()))
     });
-    let (is_recovering, ensemble_id, old_passwords) = state.unwrap_or_default();
+    let (member, ensemble_id, old_passwords) = state.unwrap_or_default();
     let is_writable = sys::check_access(disk::parent(Path::new(&config.config_path))).is_ok();
     let zxid = context.db.read().tree.last_zxid();
     let limit = context.view.memory_limit();
@@ -58,7 +58,8 @@ fn status(context: &AdminContext) -> Fields {
     let fields = [
         ("version", full_version().into()),
         ("zxid", zxid.into()),
-        ("recovering", Json::Flag(is_recovering)),
+        ("recovering", Json::Flag(member.is_recovering())),
+        ("recovery_alert", Json::optional(member.alert())),
         ("ensemble_id", Json::optional(ensemble_id.map(|id| id.to_string()))),
         ("membership", Json::optional(context.membership().map(|it| it.to_string()))),
         ("reconfig_enabled", Json::Flag(config.reconfig_enabled)),

@@ -51,13 +51,22 @@ pub(super) fn rejects(shared: &Shared, sid: i64, stream: &Stream, first: &Notifi
     }
 }
 
+/// Answers a request to be dialled with a notice, if the sender must learn of this ensemble.
+pub(super) fn inform(shared: &Shared, sid: i64, stream: &Stream, request: &Notification) {
+    if let Some((own, peer)) = identities(shared, sid, request)
+        && own.informs(&peer)
+    {
+        send_notice(stream, &own, ServerState::Observing);
+    }
+}
+
 /// Whether to close the connection of this vote, so that the member can be dialled.
 pub(super) fn is_foreign(shared: &Shared, sid: i64, vote: &Notification) -> bool {
     identities(shared, sid, vote)
         .is_some_and(|(own, peer)| matches!(own.verdict_on(&peer), Disconnect(_)))
 }
 
-/// Completes a request to be dialled. A peer that does not reject it closes the connection.
+/// Completes a request to be dialled. The peer closes the connection, perhaps after a notice.
 pub(super) fn request_connection(shared: &Shared, sid: i64, stream: &Stream) {
     let Some(own) = own_identity(shared, sid) else { return };
     send_notice(stream, &own, ServerState::Looking);

@@ -96,7 +96,8 @@ fn receive(
     let peer = shared.peer_or_stranger(sid)?;
     let addresses: Vec<_> =
         handshake.addresses.into_iter().map(|(host, port)| Address { host, port }).collect();
-    let first = if peer.has_link() { identify::read_first(shared, &stream) } else { Ok(None) };
+    let has_link = peer.has_link();
+    let first = if has_link { identify::read_first(shared, &stream) } else { Ok(None) };
     if let Ok(Some(first)) = &first
         && identify::rejects(shared, sid, &stream, first)
     {
@@ -108,9 +109,12 @@ fn receive(
     if sid > shared.config.sid {
         peer.offer(stream, first?);
     } else {
-        // Nothing more will be read, and nothing of it was meant to be answered.
-        stream.shut_down();
         peer.dial_back(addresses);
+        let request = if has_link { first } else { identify::read_first(shared, &stream) };
+        if let Ok(Some(request)) = request {
+            identify::inform(shared, sid, &stream, &request);
+        }
+        stream.shut_down();
     }
     Ok(())
 }

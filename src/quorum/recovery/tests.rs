@@ -45,7 +45,7 @@ fn send_zxid(
         config: None,
     };
     to.heard(leader, &vote, Some(report), verifier);
-    to.detect_replacement();
+    to.detect_replacement(verifier);
 }
 
 /// The vote of a new disk after it has heard `peer`; `None` if it votes normally.
@@ -78,6 +78,64 @@ fn only_a_member_that_was_in_every_quorum_waives_by_itself() {
     assert_eq!(new_disk(2, &has_served(1, &voters(3, 0)), &two), ABSTAINS, "shrunk by hand");
     two.set_oracle(Some(false));
     assert_eq!(new_disk(2, &has_served(1, &two), &two), ABSTAINS, "the other may have led alone");
+}
+
+fn holder(counts_us: bool, has_leader: Option<bool>) -> Option<Holder> {
+    Some(Holder { id: "00000000000000a1".parse().unwrap(), counts_us, has_leader })
+}
+
+/// An empty server 4 that has reached server 1, which has an ensemble but no line for it.
+fn joiner(verifier: &JointVerifier) -> Recovery {
+    let mut joiner = member(4, Condition::New);
+    joiner.reached(1, holder(false, Some(true)));
+    assert_eq!(joiner.detect_replacement(verifier), Some(1));
+    joiner
+}
+
+#[test]
+fn an_empty_voter_that_has_reached_an_ensemble_forms_no_other() {
+    let seven = voters(7, 0);
+    let mut joiner = joiner(&seven);
+    for id in 5..=7 {
+        send_zxid(0, &member(id, Condition::New), &mut joiner, ServerState::Looking, &seven);
+    }
+    assert_eq!(joiner.abstention(&seven), ABSTAINS);
+    let alert = joiner.update_alert(0, &seven).unwrap();
+    assert!(alert.contains("server 1 has the data of ensemble 00000000000000a1, but no line"));
+    joiner.disconnected(1);
+    assert_eq!(joiner.abstention(&seven), ABSTAINS, "the evidence outlasts the connection");
+}
+
+#[test]
+fn a_joining_voter_elects_one_with_data_once_the_others_have_no_leader() {
+    let seven = voters(7, 0);
+    let mut joiner = joiner(&seven);
+    send(&has_served(2, &voters(3, 0)), &mut joiner, ServerState::Looking, &seven);
+    assert_eq!(joiner.abstention(&seven), ABSTAINS, "servers 1 and 3 still serve");
+    joiner.reached(1, holder(false, None));
+    assert_eq!(joiner.abstention(&seven), ABSTAINS, "a notice does not say");
+    joiner.reached(1, holder(false, Some(false)));
+    assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS);
+    send(&has_served(3, &seven), &mut joiner, ServerState::Looking, &seven);
+    assert_eq!(joiner.abstention(&seven), ABSTAINS, "it has had data");
+}
+
+#[test]
+fn a_member_abstains_under_an_earlier_membership_than_its_data_has() {
+    let (removal, earlier) = (voters(1, 0x1_0000_0007), voters(2, 0x1_0000_0000));
+    let (lines, adopted) = (voters(2, 0), earlier.current().config());
+    let mut removed = has_served(2, &removal);
+    let tree = DataTree::new(crate::tree::TreeOptions::default());
+    removed.starts_without_stored_membership(lines.current().config(), &tree);
+    removed.copy_configs(adopted, adopted);
+    assert_eq!(removed.state().committed, removal.current().config().to_string());
+    for state in [ServerState::Looking, ServerState::Following] {
+        send(&has_served(1, &earlier), &mut removed, state, &earlier);
+        assert_eq!(removed.abstention(&earlier), ABSTAINS);
+    }
+    assert!(removed.missing_votes(9, &earlier).unwrap().contains("has version 0x100000007"));
+    send(&member(1, Condition::LossAccepted), &mut removed, ServerState::Looking, &earlier);
+    assert_eq!(removed.abstention(&earlier), None, "the operator has run recover");
 }
 
 #[test]

@@ -249,17 +249,16 @@ fn a_vote_is_foreign_only_if_initial_lines_share_no_server_with_it() {
 }
 
 #[test]
-fn only_an_earlier_membership_of_its_ensemble_undoes_the_removal_of_a_joiner() {
-    let removal = config("h", 3, FIVE);
+fn only_lines_that_keep_a_voter_override_the_membership_in_the_data() {
+    let lowest = |id, lines: &QuorumConfig, stored: &QuorumConfig| {
+        lowest_version_to_vote(id, lines, &served(stored, 1), &empty())
+    };
+    let (three, four) = (config("h", 3, FIVE), config("h", 4, FIVE));
     let joining = parse("server.1=h1:1:2 server.4=h4:1:2:observer");
-    let undoes = |current, offered| undoes_removal(4, current, &offered, &served(&removal, 1));
-    assert!(undoes(&joining, config("h", 4, FOUR)));
-    assert!(!undoes(&joining, config("h", 4, FIVE + 1)), "it was added again");
-    assert!(!undoes(&joining, config("other", 4, FOUR)), "its data is a copy");
-    let edited = config("h", 4, 0);
-    assert!(!undoes(&edited, config("h", 4, FOUR)), "the operator has made it a voter");
-
-    let heard = config("h", 3, FIRST);
-    let state = MemberState { served: removal.to_string(), ..served(&heard, 1) };
-    assert!(undoes_removal(4, &heard, &config("h", 4, FOUR), &state), "in two steps");
+    assert_eq!(lowest(4, &joining, &three), FIVE, "it was removed, and joins again");
+    assert_eq!(lowest(4, &joining, &four), FIVE, "a joiner leaves the membership to its peers");
+    assert_eq!(lowest(4, &config("h", 4, 0), &three), FIVE, "the lines from before its removal");
+    assert_eq!(lowest(4, &config("h", 5, 0), &four), 0, "the operator has edited the lines");
+    assert_eq!(lowest(4, &config("h", 4, FIVE + 1), &three), 0, "it was added again");
+    assert_eq!(lowest_version_to_vote(4, &joining, &MemberState::default(), &empty()), 0);
 }

@@ -151,7 +151,7 @@ impl Replica {
     }
 
     /// The epoch and zxid in this server's vote for itself.
-    pub(super) fn own_candidacy(&self, cx: Cx<'_>) -> (i64, i64) {
+    pub(in crate::replica) fn own_candidacy(&self, cx: Cx<'_>) -> (i64, i64) {
         let abstention = self.recovery.abstention(&self.membership.verifier());
         abstention
             .or(self.divergence.abstention(cx.now.mono))
@@ -193,9 +193,6 @@ impl Replica {
                 }
                 if admission == Admission::WithoutMembership {
                     notification.config = None;
-                }
-                if self.has_missed_our_removal(from, &notification) {
-                    return self.warn_of_missed_removal(from);
                 }
                 election::Event::Received { from, notification }
             }
@@ -330,6 +327,7 @@ impl Replica {
     fn on_newer_config(&mut self, config: QuorumConfig, cx: Cx<'_>, out: &mut Outputs) {
         if !self.must_forget_unlogged(&config) {
             self.activate(Arc::new(config), None, cx, out);
+            self.update_recovery(|_| {}, cx, out);
         } else if matches!(self.role, Role::Looking(_)) {
             self.drain(Draining { reload: true, ..Draining::default() }, out);
         }
@@ -357,6 +355,9 @@ impl Replica {
         if self.refuses_to_join(leader, vote.peer_epoch, cx) {
             return;
         }
+        if !self.recovery.accepts_winner(&vote, &self.membership.verifier()) {
+            return self.drain(Draining { delay: BACKOFF_MS, ..Draining::default() }, out);
+        }
         self.metrics.election_time.add(took);
         let name = format!("{state:?}").to_uppercase();
         log::info!("{name} - LEADER ELECTION TOOK - {took} MS, leader is {leader}");
@@ -372,7 +373,7 @@ impl Replica {
     ) {
         match state {
             // Under a waiver, recovering members can agree before they hear a better candidate.
-            ServerState::Leading if self.recovery.is_recovering() => {
+            ServerState::Leading if self.recovery.abstains(&self.membership.verifier()) => {
                 self.drain(Draining { delay: BACKOFF_MS, ..Draining::default() }, out);
             }
             ServerState::Leading => self.start_leading(cx, out),

@@ -149,7 +149,8 @@ impl Replica {
     }
 
     fn abstains(&self, cx: Cx<'_>) -> bool {
-        self.recovery.is_recovering() || self.divergence.abstention(cx.now.mono).is_some()
+        self.recovery.abstains(&self.membership.verifier())
+            || self.divergence.abstention(cx.now.mono).is_some()
     }
 
     pub(super) fn attach_status(&mut self, to: i64, vote: &mut Notification, cx: Cx<'_>) {

@@ -64,7 +64,7 @@ impl Replica {
     }
 
     /// Applies `update` and the transitions that follow; votes again if the vote has changed.
-    pub(super) fn update_recovery(
+    pub(in crate::replica) fn update_recovery(
         &mut self,
         update: impl FnOnce(&mut Recovery),
         cx: Cx<'_>,
@@ -76,7 +76,7 @@ impl Replica {
         if !matches!(self.role, Role::Looking(_) | Role::Leading(_)) {
             return;
         }
-        if let Some(witness) = self.recovery.detect_replacement() {
+        if let Some(witness) = self.recovery.detect_replacement(&verifier) {
             log::info!(
                 "Joining an existing ensemble: server {witness} has history, and this disk has not \
                  joined an epoch. This server is recovering until it has synced from a leader"
@@ -146,6 +146,12 @@ impl Replica {
         let (mut voters, is_waived) = (verifier.voters(), self.recovery.is_waived(&verifier));
         voters.retain(|sid| !is_waived && self.recovery.expects_data_of(*sid, &verifier));
         voters
+    }
+
+    /// Why too few of the reachable voters take part in the election, if that is so.
+    pub(crate) fn missing_votes(&self) -> Option<String> {
+        let (zxid, verifier) = (self.log.last_zxid(), self.membership.verifier());
+        self.recovery.missing_votes(zxid, &verifier)
     }
 
     pub(in crate::replica) fn review_recovery(&mut self, cx: Cx<'_>, out: &mut Outputs) {

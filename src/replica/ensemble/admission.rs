@@ -5,6 +5,7 @@ use crate::config::QuorumConfig;
 use crate::quorum::admission::{Evidence, Reason, judge};
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::LearnerOutput;
+use crate::quorum::recovery::Holder;
 use crate::quorum::stored_membership::lists;
 use crate::replica::outputs::close_learner;
 use crate::replica::{Cx, Outputs, Replica};
@@ -58,6 +59,20 @@ impl Replica {
             return Admission::Rejected;
         }
         let is_vote = !Identity::was_notice(vote);
+        // An answer from a listed address shows an ensemble there, even if its vote does not count.
+        // With `db.autocreate=false`, the zxid is -1, and an empty server never votes anyway.
+        if let Some(peer) = peer.filter(|peer| own.reaches(peer) && peer.sid == from)
+            && self.is_empty(&own)
+            && self.log.last_zxid() == 0
+        {
+            let has_leader = matches!(vote.state, ServerState::Following | ServerState::Leading);
+            let holder = peer.committed_id().map(|id| Holder {
+                id,
+                counts_us: reason.is_none() && peer.lists_peer(),
+                has_leader: is_vote.then_some(has_leader),
+            });
+            self.update_recovery(|recovery| recovery.reached(from, holder), cx, out);
+        }
         let is_looking = vote.state == ServerState::Looking;
         if let Some(tracker) = self.identity.as_mut().filter(|_| is_vote) {
             tracker.set_has_leader(from, peer, !is_looking);
@@ -77,13 +92,15 @@ impl Replica {
         Admission::Rejected
     }
 
+    fn is_empty(&self, own: &Identity) -> bool {
+        own.ensemble.is_none() && own.current_epoch == 0 && self.log.last_zxid() <= 0
+    }
+
     /// Whether this server is empty, and the operator has run `recover` on the sender.
     /// If that peer was added later, nothing else can tell this server about it.
     fn is_recovered_by(&self, own: &Identity, vote: &Notification) -> bool {
-        let is_empty =
-            own.ensemble.is_none() && own.current_epoch == 0 && self.log.last_zxid() <= 0;
         let condition = || DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
-        is_empty
+        self.is_empty(own)
             && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
             && self.has_later_membership(vote)
     }

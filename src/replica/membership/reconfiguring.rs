@@ -10,7 +10,6 @@ use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembershi
 use crate::replica::{Command, Cx, LogMark, LogOrder, Membership, Outputs, Replica, Role};
 use crate::storage::{LogCommand, MemberOrder};
 use crate::tree::DataTree;
-use crate::wire::data_report::Condition;
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::{epoch_of, epoch_start};
 
@@ -62,37 +61,6 @@ impl Replica {
             .all(|own| stored_membership::is_foreign(own, has_data, from, &theirs))
     }
 
-    /// Whether the sender still counts on this server's vote, with which it could form a second
-    /// quorum. If it has a leader or a recovery order, the operator has undone the removal.
-    pub(in crate::replica) fn has_missed_our_removal(
-        &self,
-        from: i64,
-        vote: &Notification,
-    ) -> bool {
-        let (my_id, current) = (self.settings.my_id, self.membership.committed());
-        let condition = self.recovery.condition_of(from);
-        if !self.reconfig_enabled()
-            || vote.state != ServerState::Looking
-            || matches!(condition, Some(Condition::Survivor | Condition::LossAccepted))
-        {
-            return false;
-        }
-        let offered = vote.config.as_ref().and_then(|text| self.read_config(text).ok());
-        offered.is_some_and(|offered| {
-            stored_membership::undoes_removal(my_id, current, &offered, self.recovery.state())
-        })
-    }
-
-    pub(in crate::replica) fn warn_of_missed_removal(&mut self, from: i64) {
-        if !std::mem::replace(&mut self.membership.has_warned_of_removal, true) {
-            log::warn!(
-                "Removed voter does not vote: server {from} has a membership from before this \
-                 server's removal. Start the current voters. Only if their data is lost, stop \
-                 server {from}, run 'ironkeeper recover' there, and start it"
-            );
-        }
-    }
-
     /// Call for each tree that is loaded or received. Covers all that a restart could adopt.
     pub(in crate::replica) fn record_stored_reconfigs(&mut self, tree: &DataTree) {
         let proposed = self.recovery.state().proposed.as_str();
@@ -117,7 +85,18 @@ impl Replica {
             is_initial: self.membership.has_initial_lines,
         };
         let choice = stored_membership::choose(files, self.recovery.state(), &cx.db.tree);
-        match choice.expect("the startup checks have made the same choice") {
+        let choice = choice.expect("the startup checks have made the same choice");
+        let lines = match &choice {
+            Choice::Stored(_) => None,
+            // The files may have the data's last membership as their proposal.
+            Choice::Configured if configured.version != 0 => Some(&*self.membership.last_seen),
+            Choice::Configured | Choice::Edited(_) => Some(&*configured),
+            Choice::Relocated(config) | Choice::Removed(config) => Some(config),
+        };
+        if let Some(lines) = lines {
+            self.recovery.starts_without_stored_membership(lines, &cx.db.tree);
+        }
+        match choice {
             Choice::Configured if configured.version == 0 => {
                 self.recovery.started_with(&configured);
             }
@@ -440,8 +419,12 @@ impl Replica {
         }
         let role = committed.role_of(self.settings.my_id);
         out.commands.push(Command::SetMembers { committed, last_seen });
-        let verifier = self.membership.verifier();
-        self.step_election(election::Event::Reconfigured { verifier, role }, cx, out);
+        let (verifier, candidacy) = (self.membership.verifier(), self.own_candidacy(cx));
+        self.with_election(cx, out, |election, now, outputs| {
+            // Whether this server abstains depends on the membership.
+            election.set_candidacy(candidacy);
+            election.step(election::Event::Reconfigured { verifier, role }, now, outputs);
+        });
     }
 
     /// Takes the role that a reconfiguration or a transfer designated, or else starts an election.

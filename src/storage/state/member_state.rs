@@ -44,6 +44,8 @@ impl Scope {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberState {
     pub(crate) condition: Condition,
+    /// It is `Replaced` only because a voter has data: no peer has expected data of it.
+    pub(crate) is_joining: bool,
     /// `None` for an intact member.
     pub(crate) scope: Option<Scope>,
     /// The voters of the configuration under which this member last served, and its version.
@@ -166,7 +168,7 @@ impl MemberState {
             "condition={}\nvoters={}\nconfigVersion={config_version}\nepochFloor={epoch_floor}\n\
              damagedAt={damaged_at}\nalert={alert}\nscope={scope}\nconfigEpoch={}\n\
              foreignEpoch={}\ncommitted={}\nproposed={}\nhistory={}\nserved={}\n\
-             servedAlone={}\nownReconfig={}\ndiscarded={}\n",
+             servedAlone={}\nownReconfig={}\ndiscarded={}\njoining={}\n",
             condition.name(),
             voters.join(","),
             self.config_epoch,
@@ -178,6 +180,7 @@ impl MemberState {
             self.served_alone,
             self.own_reconfig,
             self.discarded,
+            self.is_joining,
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
         let path = layout.snap_dir().join(FILE_NAME);
@@ -207,6 +210,7 @@ impl MemberState {
             served_alone: field("servedAlone") == Some("true"),
             own_reconfig: field("ownReconfig").map_or(Ok(0), str::parse).ok()?,
             discarded: field("discarded").map_or(Ok(0), str::parse).ok()?,
+            is_joining: field("joining") == Some("true"),
             ..Self::default()
         };
         if let Some(history) = field("history") {

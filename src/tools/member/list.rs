@@ -122,10 +122,12 @@ fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> 
             alerts.entry(*id).or_default().push(alert);
         }
     }
-    let row = |it: &Surveyed| Row {
-        alerts: alerts.remove(&it.member.id),
-        secrets: secrets.get(&it.member.id).cloned(),
-        ..Row::of(remote, &survey, it)
+    let row = |it: &Surveyed| {
+        let mut row = Row::of(remote, &survey, it);
+        if let Some(alerts) = alerts.remove(&it.member.id) {
+            row.alerts.get_or_insert_default().extend(alerts);
+        }
+        Row { secrets: secrets.get(&it.member.id).cloned(), ..row }
     };
     let rows: Vec<Row> = survey.members.iter().map(row).collect();
     let up = survey.serving_ids();
@@ -223,6 +225,7 @@ impl Row {
             if let Some(status) = member.state.is_ok().then(|| member.status(remote)).flatten() {
                 row.state.version = status.at("version").as_str().map(survey::release);
                 row.state.zxid = status.at("zxid").as_i64();
+                row.alerts = status.at("recovery_alert").as_str().map(|it| vec![it.to_owned()]);
                 if status.at("recovering").is_true() {
                     row.health = "recovering".to_owned();
                 }

@@ -35,12 +35,13 @@ impl Operator {
         };
         self.install(&lines);
         for _ in 0..PROCEDURES {
-            match (self.world.rng.below(12), self.pick(&self.lines().dispensable())) {
+            match (self.world.rng.below(13), self.pick(&self.lines().dispensable())) {
                 (0..=4, Some(_)) => self.outage(),
                 (5, Some(host)) => self.move_member(host),
                 (6, Some(host)) => self.replace_disk(host),
                 (7 | 8, Some(host)) => self.run_a_clone(host),
                 (9, _) => self.move_all(),
+                (10, _) => self.add_empty_quorum(),
                 _ => self.edit_lines(),
             }
         }
@@ -220,6 +221,50 @@ impl Operator {
         }
     }
 
+    /// Empty hosts replace all followers, or outnumber the voters.
+    fn add_empty_quorum(&mut self) {
+        let (before, new) = (self.lines(), unused_hosts(&self.lines()));
+        let Some(leader) = self.leader().filter(|_| before.quorum == Quorum::Majority) else {
+            return;
+        };
+        let mut lines = before.moved(|it| if it == leader { it } else { at_other_site(it) });
+        if let Some(added) = new.get(..=before.voters.len()).filter(|_| self.chance(400)) {
+            lines = Lines { voters: [&before.voters, added].concat(), ..before };
+        }
+        let is_retired_first = self.chance(500);
+        self.start_empty_hosts_first(&lines, is_retired_first);
+    }
+
+    /// The new hosts start one after the other with the final lines, which name running members.
+    /// They may wait, but must not serve an empty tree.
+    pub(super) fn start_empty_hosts_first(&mut self, lines: &Lines, is_retired_first: bool) {
+        self.world.coverage.empty_quorums += 1;
+        let before = self.lines();
+        let added = without(&lines.hosts(), &before.hosts());
+        let kept = without(&lines.hosts(), &added);
+        if !self.may_mix_lines() {
+            return self.continue_as(lines, None);
+        }
+        self.wipe(&added);
+        self.configure(&added, lines);
+        for host in self.shuffled(&added) {
+            if is_retired_first {
+                self.stop(&Vec::from_iter(before.host_with_id_of(host)));
+            }
+            self.start(&[host]);
+            self.world.wait(SECOND);
+            self.check_data(&added);
+        }
+        self.stop(&without(&before.hosts(), &kept));
+        if kept.len() > 1 {
+            return self.apply_rolling(lines, &kept, &added);
+        }
+        // The member expects data of the replaced ones, so the manual's step for that applies.
+        self.stop(&lines.hosts());
+        self.configure(&kept, lines);
+        self.serve_from(&kept);
+    }
+
     /// Applies other lines, perhaps while one member is down.
     fn edit(&mut self, lines: &Lines) {
         self.world.coverage.edits += 1;
@@ -250,22 +295,27 @@ impl Operator {
         is_rolling: bool,
     ) {
         let all = [running, added].concat();
-        if !(is_rolling && self.may_mix_lines()) {
-            self.stop(running);
-            self.configure(&all, lines);
-            self.start(&all);
-        } else {
+        if is_rolling && self.may_mix_lines() {
             self.configure(added, lines);
             self.start(added);
-            for host in self.shuffled(running) {
-                self.stop(&[host]);
-                self.configure(&[host], lines);
-                self.start(&[host]);
-                // It may have no quorum until more members have the same lines.
-                self.world.run(self.world.now + 2 * SECOND, |w| serve(w, &[host]));
-            }
+            return self.apply_rolling(lines, running, added);
         }
+        self.stop(running);
+        self.configure(&all, lines);
+        self.start(&all);
         self.check(&all);
+    }
+
+    /// The added hosts are running already.
+    fn apply_rolling(&mut self, lines: &Lines, running: &[Host], added: &[Host]) {
+        for host in self.shuffled(running) {
+            self.stop(&[host]);
+            self.configure(&[host], lines);
+            self.start(&[host]);
+            // It may have no quorum until more members have the same lines.
+            self.world.run(self.world.now + 2 * SECOND, |w| serve(w, &[host]));
+        }
+        self.check(&[running, added].concat());
     }
 
     // ---- hosts and disks -------------------------------------------------------------------

@@ -40,6 +40,22 @@ fn a_sole_voter_keeps_its_writes_in_a_failback() {
 }
 
 #[test]
+fn empty_hosts_in_the_place_of_both_followers_serve_no_empty_tree() {
+    for (style, is_retired_first) in [(PLAIN, false), (PLAIN, true), (WILDCARD, true)] {
+        run(style, None, |it| {
+            let leader = it.leader().expect("a leader");
+            let lines = it.lines().moved(|host| if host == leader { host } else { host + 10 });
+            it.start_empty_hosts_first(&lines, is_retired_first);
+        });
+    }
+}
+
+#[test]
+fn three_voters_grow_to_seven_at_once() {
+    run(PLAIN, None, |it| it.start_empty_hosts_first(&Lines::of(&[1, 2, 3, 4, 5, 6, 7]), false));
+}
+
+#[test]
 fn a_standalone_run_before_temporary_peers_loses_no_write() {
     run(PLAIN, None, |it| fail_back_from(it, &[Lines::standalone(3), Lines::of(&[3, 4, 5])], None));
 }

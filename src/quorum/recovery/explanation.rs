@@ -1,0 +1,62 @@
+//! Tells the operator why the reachable voters cannot elect a leader.
+
+use super::Recovery;
+use crate::quorum::verifier::JointVerifier;
+use crate::wire::data_report::{Condition, DataReport};
+
+const RECOVER: &str = "If the missing data is permanently lost, stop the server with the most \
+    recent data, run 'ironkeeper recover CONFIG' there and start it again: writes that it lacks \
+    are lost. If no server has usable data, stop all servers and restore a backup on each, or \
+    restart them with empty version-2 directories";
+
+const CORRECT_LINES: &str = "Empty servers form no second ensemble beside one that has data. To \
+    add this server to that ensemble, put its line into the members' configuration, and restart \
+    them. Otherwise correct the server lines here, and start all voters";
+
+impl Recovery {
+    /// The state of each voter, if too few of them vote because of their data.
+    pub fn missing_votes(&self, last_logged: i64, verifier: &JointVerifier) -> Option<String> {
+        let report = |sid| match sid == self.my_id {
+            true => Some(Some(self.report_for(sid, last_logged, verifier))),
+            false => self.peers.get(&sid).map(|peer| peer.report),
+        };
+        let is_waived = self.is_waived(verifier);
+        let counts = |it: DataReport| {
+            it.later_membership == 0
+                && (!it.condition.is_recovering() || it.is_joining || is_waived)
+        };
+        let votes = |sid| {
+            report(sid).is_some_and(|it| it.is_none_or(counts))
+                && self.holders.get(&sid).is_none_or(|it| it.counts_us)
+        };
+        if !self.involves_recovery() || self.is_loss_accepted() || verifier.is_quorum(votes) {
+            return None;
+        }
+        let describe = |sid| match (self.holders.get(&sid), report(sid)) {
+            (Some(holder), _) if !holder.counts_us => format!(
+                "server {sid} has the data of ensemble {}, but no line for this server",
+                holder.id
+            ),
+            (_, Some(Some(report))) => format!("server {sid} {report}"),
+            (_, Some(None)) => format!("server {sid} does not report its data"),
+            (_, None) => format!("server {sid} is unreachable"),
+        };
+        Some(verifier.voters().into_iter().map(describe).collect::<Vec<_>>().join("; "))
+    }
+
+    pub(super) fn explain_wait(
+        &self,
+        last_logged: i64,
+        verifier: &JointVerifier,
+    ) -> Option<String> {
+        let voters = self.missing_votes(last_logged, verifier)?;
+        let remedy = if self.reports().any(|(_, it)| it.condition == Condition::Survivor) {
+            "Do not recover a second server"
+        } else if self.holders_among(verifier).any(|(_, it)| !it.counts_us) {
+            CORRECT_LINES
+        } else {
+            RECOVER
+        };
+        Some(format!("No intact quorum: {voters}. Start any member that is down. {remedy}"))
+    }
+}

@@ -1,0 +1,89 @@
+"""Empty or removed servers form no second ensemble, and say why they wait."""
+
+import pytest
+
+from harness import operator_commands, zk
+from harness.corruption import NO_QUORUM, assert_all_serve, assert_idle_until, current_log
+from harness.histories import kill, launch, start, write
+from harness.operator_commands import Cluster
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+
+
+def lines_of(servers):
+    """The own line of each server, which are numbered from 1."""
+    return {f"server.{n}": it.config[f"server.{n}"] for n, it in enumerate(servers, 1)}
+
+
+@pytest.mark.long(keep=["stopped-wildcard"])
+@pytest.mark.parametrize("own_line", ["address", "wildcard"])
+@pytest.mark.parametrize("old_hosts", ["running", "stopped"])
+def test_empty_hosts_that_replace_both_followers_serve_no_empty_tree(lab, old_hosts, own_line):
+    cluster = Cluster(lab).start()
+    paths, leader = write(cluster.servers, "before"), cluster[3]
+    new = Cluster(lab).servers[:2]
+    lines = lines_of([*new, leader])
+    for number, server in enumerate(new, 1):
+        key = f"server.{number}"
+        server.config |= lines
+        if own_line == "wildcard":
+            server.config[key] = lines[key].replace("127.0.0.1", "0.0.0.0", 1)
+        if old_hosts == "stopped":
+            kill(cluster[number])
+        launch(server)
+        zk.wait_for("the state", lambda it=server: "Joining an existing" in current_log(it))
+
+    def is_settled(server):
+        return NO_QUORUM in current_log(server) or server.mode() == "follower"
+
+    zk.wait_for("both to wait or follow", lambda: all(map(is_settled, new)), 60)
+    assert "LEADING" not in "".join(map(current_log, new))
+
+    # The manual's step if a quorum has lost its disks.
+    kill(*(it for it in cluster.servers[:2] if it.alive))
+    leader.stop()
+    leader.config |= lines
+    operator_commands.run("recover", leader.config_file())
+    launch(leader)
+    assert_all_serve([*new, leader], paths)
+
+
+def test_three_voters_grow_to_seven_at_once(lab):
+    cluster = Cluster(lab).start()
+    paths = write(cluster.servers, "before")
+    added = Cluster(lab, kinds=(zk.OURS,) * 7).servers[3:]
+    lines = lines_of([*cluster.servers, *added])
+    for server in added:
+        server.config |= lines
+    launch(*added)
+    for server in added:
+        zk.wait_for("the state", lambda it=server: "Joining an existing" in current_log(it))
+    for server in cluster.servers:
+        server.stop()
+        server.config |= lines
+        launch(server)
+    assert_all_serve([*cluster.servers, *added], paths)
+
+
+def test_a_removed_voter_gives_the_reason_for_a_missing_leader(lab):
+    settings = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
+    cluster = Cluster(lab, config=settings | {"initialMembership": "true"}).start()
+    lagging, removed, voter = cluster.servers
+    paths = write(cluster.servers, "before")
+    kill(lagging)
+    cluster.run("member", "remove", 1, 2, via=voter)
+    paths += write([voter], "after")
+    kill(removed, voter)
+
+    # Each gets its original zoo.cfg back.
+    launch(lagging, removed)
+    reason = "server 2 does not vote under this outdated membership"
+
+    def has_reason():
+        body = lagging.http("/commands/health")[2]
+        return "No leader for" in str(body) and reason in str(body)
+
+    assert_idle_until([lagging, removed], "the alert", has_reason)
+    assert reason in cluster.run("member", "list", via=lagging, code=None).stdout
+    start(voter)
+    assert_all_serve([voter], paths)
