@@ -204,6 +204,8 @@ pub struct LeaderCore {
     last_committed: i64,
     confirmations: Confirmations,
     oracle: Option<bool>,
+    /// That answer precedes a pause, in which the oracle may have let the other server lead.
+    is_oracle_stale: bool,
     /// After a reconfiguration took the leadership away: no more commits.
     may_commit: bool,
     /// It has stepped down because no quorum answered.
@@ -255,6 +257,7 @@ impl LeaderCore {
             last_committed: mine.last_zxid,
             confirmations: Confirmations::default(),
             oracle: None,
+            is_oracle_stale: false,
             may_commit: true,
             has_timed_out: false,
             deadline,
@@ -560,7 +563,7 @@ impl LeaderCore {
 
     /// Commits, in order, whatever a quorum has logged.
     fn try_commit(&mut self, out: &mut Vec<LeaderOutput>) {
-        while self.may_commit && self.is_established() {
+        while self.may_commit && self.is_established() && !self.is_oracle_stale {
             let Some(front) = self.outstanding.front().map(|o| o.zxid) else { return };
             let upto = self.acked_by_quorum().min(self.committable());
             if upto < front {
@@ -708,10 +711,17 @@ impl LeaderCore {
     /// What the oracle says now; `None` without one.
     pub fn set_oracle(&mut self, answer: Option<bool>, now: i64, out: &mut Vec<LeaderOutput>) {
         self.oracle = answer;
+        self.is_oracle_stale = false;
         self.try_choose_epoch(now, out);
         self.try_finish_epoch(now, out);
         self.try_establish(now, out);
         self.try_commit(out);
+        self.advance_rounds(out);
+    }
+
+    /// After a pause, a leader with an oracle commits and confirms nothing until its next answer.
+    pub(crate) fn await_oracle(&mut self) {
+        self.is_oracle_stale = self.oracle.is_some();
     }
 
     fn synced_sids(&self) -> BTreeSet<i64> {

@@ -44,6 +44,9 @@ use crate::wire::{counter_of, epoch_of};
 /// How often an unresolved recovery is reviewed, ms.
 const REVIEW_MS: i64 = 250;
 
+/// For how long a voter that has not answered may still have a leader, ms.
+const ANSWER_MS: i64 = 3_000;
+
 /// The last vote received from a connected voter.
 #[derive(Debug, Clone, Copy)]
 struct Peer {
@@ -58,8 +61,12 @@ pub(crate) struct Holder {
     pub id: EnsembleId,
     /// Its server lines have this server, at this address.
     pub counts_us: bool,
-    /// `None` if it has only sent a notice.
-    pub has_leader: Option<bool>,
+    /// Its vote has a leader, or it has only sent a notice.
+    pub may_have_leader: bool,
+    /// The last zxid that it has logged as a follower; 0 in another role.
+    pub followed_to: i64,
+    /// Monotonic ms.
+    pub heard_at: i64,
 }
 
 /// One member's recovery state, and what it knows about its peers.
@@ -72,6 +79,11 @@ pub(crate) struct Recovery {
     /// The voters heard from since this member was last part of an established quorum.
     peers: BTreeMap<i64, Peer>,
     holders: BTreeMap<i64, Holder>,
+    /// The highest zxid that a follower without this server's line has logged. It may be committed
+    /// by a quorum that a new one does not intersect.
+    followed_to: i64,
+    /// When this process first reached a holder, monotonic ms.
+    first_reached_at: Option<i64>,
     /// See [`lowest_version_to_vote`]. It applies until this member serves.
     lowest_version: i64,
     /// Its membership is earlier than that.
@@ -91,6 +103,8 @@ impl Recovery {
             saved: Some(saved),
             peers: BTreeMap::new(),
             holders: BTreeMap::new(),
+            followed_to: 0,
+            first_reached_at: None,
             lowest_version: 0,
             is_outdated: false,
             reviewed_at: 0,
@@ -195,6 +209,11 @@ impl Recovery {
         }
         self.peers.clear();
         self.holders.clear();
+    }
+
+    /// Expects no data of the other voters. This member itself stays on record.
+    pub fn retain_voters(&mut self, may_have_data: impl Fn(i64) -> bool) {
+        self.state.voters.retain(|sid| *sid == self.my_id || may_have_data(*sid));
     }
 
     fn remember(&mut self, config: &QuorumConfig) {
@@ -303,15 +322,29 @@ impl Recovery {
 
     /// Records whether the server at the listed address of `sid` has an ensemble's data.
     pub fn reached(&mut self, sid: i64, holder: Option<Holder>) {
-        let known = self.holders.remove(&sid).and_then(|it| it.has_leader);
+        self.holders.remove(&sid);
         if let Some(holder) = holder {
-            self.holders.insert(sid, Holder { has_leader: holder.has_leader.or(known), ..holder });
+            self.first_reached_at.get_or_insert(holder.heard_at);
+            if !holder.counts_us {
+                self.followed_to = self.followed_to.max(holder.followed_to);
+            }
+            self.holders.insert(sid, holder);
         }
+    }
+
+    /// The holders that lack this server's line and may serve. They speak only when they are asked.
+    pub fn holders_to_ask(&self) -> Vec<i64> {
+        let may_serve = |it: &Holder| !it.counts_us && it.may_have_leader;
+        self.holders.iter().filter(|(_, it)| may_serve(it)).map(|(sid, _)| *sid).collect()
     }
 
     pub fn disconnected(&mut self, sid: i64) {
         self.peers.remove(&sid);
         self.holders.remove(&sid);
+    }
+
+    fn lacks_our_line(&self, sid: i64) -> bool {
+        self.holders.get(&sid).is_some_and(|holder| !holder.counts_us)
     }
 
     fn holders_among(&self, verifier: &JointVerifier) -> impl Iterator<Item = (i64, Holder)> {
@@ -370,7 +403,10 @@ impl Recovery {
 
     /// Whether the votes of recovering members count in this election.
     pub fn is_waived(&self, verifier: &JointVerifier) -> bool {
-        self.waives(verifier) || self.reports().any(|(_, report)| report.waives)
+        // A sole voter is in every quorum of its own lines, which may lack this server.
+        self.waives(verifier)
+            || self.is_loss_accepted()
+            || self.reports().any(|(sid, report)| report.waives && !self.lacks_our_line(sid))
     }
 
     fn is_loss_accepted(&self) -> bool {
@@ -378,23 +414,40 @@ impl Recovery {
             || self.reports().any(|(_, report)| report.condition == Condition::LossAccepted)
     }
 
-    fn is_joining(&self) -> bool {
+    pub fn is_joining(&self) -> bool {
         self.is(Condition::Replaced) && self.state.is_joining
     }
 
     /// It would help to elect a second leader while a voter still has one under other server lines.
     fn may_vote_while_joining(&self, verifier: &JointVerifier) -> bool {
-        let has_data = |it: DataReport| it.condition == Condition::Intact || it.zxid > 0;
-        let may_serve = |it: Holder| it.has_leader != Some(false);
+        let has_data = |it: DataReport| {
+            (it.condition == Condition::Intact || it.zxid > 0) && it.zxid >= self.followed_to
+        };
+        let is_recent = |time: i64| self.reviewed_at < time + ANSWER_MS;
+        let may_serve_apart = |sid: i64| match self.holders.get(&sid) {
+            Some(holder) => {
+                !holder.counts_us && holder.may_have_leader && is_recent(holder.heard_at)
+            }
+            None if sid == self.my_id || self.peers.contains_key(&sid) => false,
+            // It may be further away than the others.
+            None => self.first_reached_at.is_some_and(is_recent),
+        };
         self.is_joining()
-            && self.reports().any(|(_, report)| has_data(report))
-            && self.holders_among(verifier).all(|(_, it)| it.counts_us || !may_serve(it))
+            && self.reports().any(|(sid, report)| has_data(report) && !self.lacks_our_line(sid))
+            && !verifier.voters().into_iter().any(may_serve_apart)
     }
 
     /// Whether this member may take a role under the winner of an election. A joining one supports
-    /// the best candidate that it hears, which is an empty one if the voters with data are paused.
+    /// the best candidate that it hears in time, and better ones may be paused or far away.
     pub fn accepts_winner(&self, vote: &Vote, verifier: &JointVerifier) -> bool {
-        vote.peer_epoch > 0 || vote.zxid > 0 || !self.is_joining() || self.is_waived(verifier)
+        if !self.is_joining() || self.is_waived(verifier) {
+            return true;
+        }
+        // An established leader's vote has the zxid with which it was elected.
+        let report = self.peers.get(&vote.leader).and_then(|peer| peer.report);
+        let zxid = report.map_or(vote.zxid, |report| report.zxid.max(vote.zxid));
+        let is_stale = self.may_vote_while_joining(verifier) && zxid < self.followed_to;
+        (vote.peer_epoch > 0 || vote.zxid > 0) && !is_stale
     }
 
     fn lacks_membership(&self, verifier: &JointVerifier) -> bool {
@@ -450,13 +503,8 @@ impl Recovery {
         is_pending.then_some(self.reviewed_at + REVIEW_MS)
     }
 
-    /// Returns whether a review is due, and if so restarts the interval.
-    pub fn begin_review(&mut self, now: i64) -> bool {
-        let is_due = self.next_review().is_some_and(|at| at <= now);
-        if is_due {
-            self.reviewed_at = now;
-        }
-        is_due
+    pub fn begin_review(&mut self, now: i64) {
+        self.reviewed_at = now;
     }
 
     /// Updates the explanation of why no leader can be elected. Returns it if it is new.

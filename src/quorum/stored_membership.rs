@@ -104,11 +104,12 @@ pub(crate) fn choose(
     }
     // A version with counter 0 is a static configuration, which the operator may edit.
     let is_reconfiguration = counter_of(version) != 0;
-    // Until its removal is committed, the previous membership may need its vote.
     let is_listed = |config: &QuorumConfig| config.servers.contains_key(&files.my_id);
-    let may_be_member = is_listed(&last) || !is_committed && previous.iter().any(is_listed);
-    let is_joining = files.committed.role_of(files.my_id) == PeerRole::Observer && !may_be_member;
-    if !is_reconfiguration || is_joining {
+    let is_joining =
+        files.committed.role_of(files.my_id) == PeerRole::Observer && !is_listed(&last);
+    // Until its removal is committed, the previous membership may need its vote.
+    let may_be_needed = !is_committed && previous.iter().any(is_listed);
+    if !is_reconfiguration || is_joining && !may_be_needed {
         return Ok(Choice::Configured);
     }
     let is_earlier_state = if state.history.contains(files.committed) {
@@ -121,7 +122,7 @@ pub(crate) fn choose(
         is_unknown && !may_be_superseded && may_precede(files, &last)
     };
     if !is_earlier_state {
-        return Ok(Choice::Edited(version));
+        return Ok(if is_joining { Choice::Configured } else { Choice::Edited(version) });
     }
     if may_be_superseded && !has_same_quorums(&last, files.committed) {
         return Ok(Choice::Stored(StoredMembership { committed: None, pending: Some(last) }));

@@ -280,7 +280,12 @@ impl Replica {
             }
             Event::Oracle { answer } => self.on_oracle(answer, cx, out),
             Event::Tick => self.on_tick(cx, out),
-            Event::StoodStill { ms } => self.on_pause(ms),
+            Event::StoodStill { ms } => {
+                if let Role::Leading(leading) = &mut self.role {
+                    leading.core.await_oracle();
+                }
+                self.on_pause(ms);
+            }
             Event::Inspect(question) => (question.0)(self),
             Event::ProbeLog(probe) => {
                 if let Some(probe) = self.log.queue_probe(probe) {

@@ -157,7 +157,8 @@ impl DataDir<'_> {
                 self.layout.log_dir().display()
             );
         }
-        if self.has(watermark::FILE_NAME) && !plan.state.served_alone {
+        let is_shared = MemberState::load(self.disk, self.layout).is_ok_and(|it| !it.served_alone);
+        if self.has(watermark::FILE_NAME) && is_shared {
             standalone_run::record_start(self.disk, self.layout, recovered.last_zxid);
         }
         self.forget_peers()?;

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ironkeeper::config::QuorumConfig;
 use ironkeeper::storage::mem_disk::{Fault, MemDisk, Unsynced};
@@ -67,6 +68,8 @@ pub struct DamageRecord {
     /// Servers whose memory is no source for a repair: they loaded damaged files, and have not
     /// served since.
     unsynced: BTreeSet<usize>,
+    /// A server that has missed later reconfigurations may still pass one of these on.
+    pub earlier_memberships: Vec<Arc<QuorumConfig>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -129,7 +132,9 @@ impl World {
 
     /// The operator deletes the data of a stopped server.
     pub fn wipe(&mut self, s: usize) {
-        if self.has_intact_quorum(Some(s)) {
+        let keeps_data = |it: usize| it != s && !self.damaged.unsynced.contains(&it);
+        let mut earlier = self.damaged.earlier_memberships.iter();
+        if self.has_intact_quorum(Some(s)) && earlier.all(|it| has_quorum(it, keeps_data)) {
             self.damaged.unsynced.insert(s);
             self.damage_files(s, Damage::DiskWiped);
         }

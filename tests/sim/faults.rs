@@ -365,6 +365,10 @@ impl World {
         };
         let under_load = self.run(self.now + PATIENCE, all_serve);
         self.busy = false;
+        for s in (0..self.servers.len()).filter(|_| !under_load) {
+            self.update_initial_lines(s);
+            self.start(s);
+        }
         // Over a slow link a learner may catch up with writes only when there are fewer of them.
         let serve = under_load || self.run(self.now + PATIENCE, all_serve);
         assert!(serve, "not every member serves {} s after all healed", PATIENCE / SECOND);

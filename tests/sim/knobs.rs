@@ -184,13 +184,18 @@ pub struct Knobs {
     pub weights: Vec<i64>,
 }
 
+fn draw_faults(rng: &mut Rng) -> Vec<Fault> {
+    let mut faults: Vec<Fault> = FAULTS.into_iter().filter(|_| rng.chance(450)).collect();
+    if faults.is_empty() {
+        faults.push(rng.pick(&FAULTS));
+    }
+    faults
+}
+
 impl Knobs {
     pub fn draw(rng: &mut Rng) -> Self {
         let voters = if rng.chance(850) { 3 } else { 5 };
-        let mut faults: Vec<Fault> = FAULTS.into_iter().filter(|_| rng.chance(450)).collect();
-        if faults.is_empty() {
-            faults.push(rng.pick(&FAULTS));
-        }
+        let faults = draw_faults(rng);
         let mut knobs = Self {
             voters,
             observers: usize::from(rng.chance(250)),

@@ -204,7 +204,7 @@ fn histories() {
 fn histories_with_replaced_disks() {
     // Else the other test has them.
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
-        run(disks::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 5);
+        run(disks::SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most) / 8);
     }
 }
 

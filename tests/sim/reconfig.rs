@@ -122,14 +122,20 @@ impl World {
         true
     }
 
-    /// A removed server takes its peers from its initial lines, which must name a current voter.
+    /// A server takes its peers from its initial lines, and then from their memberships. Those must
+    /// name a current voter.
     pub fn update_initial_lines(&mut self, s: usize) {
         if !self.knobs.initial_membership {
             return;
         }
-        let lines = self.load_config(s).quorum;
-        let names_voter = self.members.participants().any(|it| lines.servers.contains_key(&it.id));
-        if lines.version == 0 && !names_voter {
+        let (id, lines) = (self.servers[s].id, self.load_config(s).quorum);
+        let known = match &self.servers[s].process {
+            Some(p) => Vec::from_iter(p.members.peers.keys().copied()),
+            None => Vec::from_iter(lines.servers.keys().copied()),
+        };
+        let others = Vec::from_iter(self.members.participants().filter(|voter| voter.id != id));
+        let is_lost = !others.is_empty() && others.iter().all(|voter| !known.contains(&voter.id));
+        if is_lost {
             self.crash(s, Unsynced::Kept);
             self.set_up_again(s);
         }
@@ -260,6 +266,7 @@ impl World {
         self.coverage.reconfigs += u64::from(counter_of(config.version) != 0);
         let kept = config.servers.values().filter_map(|new| Some((new, old.servers.get(&new.id)?)));
         self.coverage.role_changes += kept.filter(|(new, old)| new.role != old.role).count() as u64;
+        self.damaged.earlier_memberships.push(old);
     }
 
     /// A configuration comes into force only when quorums of it and of the one before have it on

@@ -65,7 +65,8 @@ impl Knobs {
     fn aim_at_membership(&mut self, rng: &mut Rng) -> Rounds {
         use Absence::{Apart, Down, Paused, Suspended};
         (self.reconfig, self.standalone) = (true, false);
-        // With the longer limit, a follower that resumes still claims its leader.
+        // With these, a follower that resumes first claims its leader, and soon elects another.
+        self.failover_ms = rng.pick(&[0, 400, 400, 400]);
         self.sync_limit = rng.pick(&[5, 40, 40]);
         (self.voters, self.spares) = rng.pick(&[(3, 0), (3, 0), (3, 0), (3, 1), (2, 1), (5, 0)]);
         self.initial_membership = rng.chance(650);

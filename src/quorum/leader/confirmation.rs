@@ -198,7 +198,9 @@ impl LeaderCore {
             let echoed = self.sids(|l| l.echoed_round == sent);
             let by_oracle =
                 self.confirmations.oracle_confirmed == sent && self.may_rely_on_oracle();
-            if !by_oracle && !self.is_quorum_of_all(|sid| echoed.contains(&sid)) {
+            let by_quorum =
+                !self.is_oracle_stale && self.is_quorum_of_all(|sid| echoed.contains(&sid));
+            if !by_oracle && !by_quorum {
                 return;
             }
             self.confirmations.confirmed = sent;

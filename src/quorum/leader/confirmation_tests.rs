@@ -234,3 +234,15 @@ fn the_oracle_confirms_no_leader_that_others_can_replace_without_it() {
         assert_eq!(scene.core.confirmed_round(), round - 1, "{committed}, then {pending:?}");
     }
 }
+
+#[test]
+fn a_yes_from_before_a_pause_commits_nothing() {
+    let mut scene = with_oracle("2 3", &[2]);
+    scene.core.disconnected(2, &mut scene.out);
+    scene.core.await_oracle();
+    scene.propose(FIRST);
+    scene.core.logged(FIRST, &mut scene.out);
+    assert!(scene.core.last_committed < FIRST);
+    scene.core.set_oracle(Some(true), 0, &mut scene.out);
+    assert_eq!(scene.core.last_committed, FIRST);
+}

@@ -11,7 +11,8 @@ const RECOVER: &str = "If the missing data is permanently lost, stop the server 
 
 const CORRECT_LINES: &str = "Empty servers form no second ensemble beside one that has data. To \
     add this server to that ensemble, put its line into the members' configuration, and restart \
-    them. Otherwise correct the server lines here, and start all voters";
+    them. Replace members only one at a time. Otherwise correct the server lines here, and \
+    start all voters";
 
 impl Recovery {
     /// The state of each voter, if too few of them vote because of their data.
@@ -25,10 +26,8 @@ impl Recovery {
             it.later_membership == 0
                 && (!it.condition.is_recovering() || it.is_joining || is_waived)
         };
-        let votes = |sid| {
-            report(sid).is_some_and(|it| it.is_none_or(counts))
-                && self.holders.get(&sid).is_none_or(|it| it.counts_us)
-        };
+        let votes =
+            |sid| report(sid).is_some_and(|it| it.is_none_or(counts)) && !self.lacks_our_line(sid);
         if !self.involves_recovery() || self.is_loss_accepted() || verifier.is_quorum(votes) {
             return None;
         }

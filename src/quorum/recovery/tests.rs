@@ -80,14 +80,20 @@ fn only_a_member_that_was_in_every_quorum_waives_by_itself() {
     assert_eq!(new_disk(2, &has_served(1, &two), &two), ABSTAINS, "the other may have led alone");
 }
 
-fn holder(counts_us: bool, has_leader: Option<bool>) -> Option<Holder> {
-    Some(Holder { id: "00000000000000a1".parse().unwrap(), counts_us, has_leader })
+fn holder(may_have_leader: bool, heard_at: i64) -> Option<Holder> {
+    Some(Holder {
+        id: EnsembleId(0xa1),
+        counts_us: false,
+        may_have_leader,
+        followed_to: 0,
+        heard_at,
+    })
 }
 
 /// An empty server 4 that has reached server 1, which has an ensemble but no line for it.
 fn joiner(verifier: &JointVerifier) -> Recovery {
     let mut joiner = member(4, Condition::New);
-    joiner.reached(1, holder(false, Some(true)));
+    joiner.reached(1, holder(true, 0));
     assert_eq!(joiner.detect_replacement(verifier), Some(1));
     joiner
 }
@@ -111,13 +117,41 @@ fn a_joining_voter_elects_one_with_data_once_the_others_have_no_leader() {
     let seven = voters(7, 0);
     let mut joiner = joiner(&seven);
     send(&has_served(2, &voters(3, 0)), &mut joiner, ServerState::Looking, &seven);
-    assert_eq!(joiner.abstention(&seven), ABSTAINS, "servers 1 and 3 still serve");
-    joiner.reached(1, holder(false, None));
-    assert_eq!(joiner.abstention(&seven), ABSTAINS, "a notice does not say");
-    joiner.reached(1, holder(false, Some(false)));
+    joiner.reached(1, holder(false, 0));
+    assert_eq!(joiner.abstention(&seven), ABSTAINS, "server 3 may be far away");
+    joiner.begin_review(ANSWER_MS);
     assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS);
+    joiner.reached(3, holder(true, ANSWER_MS));
+    assert_eq!((joiner.abstention(&seven), joiner.holders_to_ask()), (ABSTAINS, vec![3]));
+    joiner.begin_review(2 * ANSWER_MS);
+    assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS, "server 3 is paused");
     send(&has_served(3, &seven), &mut joiner, ServerState::Looking, &seven);
     assert_eq!(joiner.abstention(&seven), ABSTAINS, "it has had data");
+}
+
+#[test]
+fn a_joining_voter_elects_no_member_that_lacks_what_a_follower_has_logged() {
+    let seven = voters(7, 0);
+    let (mut joiner, member) = (joiner(&seven), |id| has_served(id, &voters(3, 0)));
+    joiner.reached(1, holder(true, 0).map(|it| Holder { followed_to: 12, ..it }));
+    joiner.disconnected(1);
+    joiner.begin_review(ANSWER_MS);
+    send_zxid(9, &member(2), &mut joiner, ServerState::Looking, &seven);
+    assert_eq!(joiner.abstention(&seven), ABSTAINS);
+    send_zxid(12, &member(3), &mut joiner, ServerState::Looking, &seven);
+    assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS);
+    let accepts = |(leader, zxid)| {
+        joiner.accepts_winner(&Vote { leader, zxid, round: 1, peer_epoch: zxid.min(1) }, &seven)
+    };
+    assert_eq!([(2, 9), (3, 12), (5, 0)].map(accepts), [false, true, false]);
+}
+
+#[test]
+fn a_sole_voter_waives_nothing_for_servers_that_it_does_not_list() {
+    let (one, five) = (voters(1, 0), voters(5, 0));
+    let mut joiner = joiner(&five);
+    send(&has_served(1, &one), &mut joiner, ServerState::Leading, &one);
+    assert_eq!(joiner.abstention(&five), ABSTAINS);
 }
 
 #[test]

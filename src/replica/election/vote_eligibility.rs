@@ -135,8 +135,17 @@ impl Replica {
 
     /// Call when this server begins to serve, and when the committed configuration changes.
     pub(in crate::replica) fn remember_voters(&mut self) {
-        if self.serves_with_quorum() {
-            self.recovery.serving(self.membership.committed(), self.epochs.current());
+        if !self.serves_with_quorum() {
+            return;
+        }
+        let remembered = self.recovery.state().voters.clone();
+        self.recovery.serving(self.membership.committed(), self.epochs.current());
+        // In a rolling edit, a new voter acknowledges nothing until the leader has its line.
+        if let Role::Following(following) = &self.role
+            && let Some(lines) = &following.leaders_lines
+        {
+            let is_voter = |sid| lines.participants().any(|voter| voter.id == sid);
+            self.recovery.retain_voters(|sid| is_voter(sid) || remembered.contains(&sid));
         }
     }
 
@@ -151,15 +160,25 @@ impl Replica {
     /// Why too few of the reachable voters take part in the election, if that is so.
     pub(crate) fn missing_votes(&self) -> Option<String> {
         let (zxid, verifier) = (self.log.last_zxid(), self.membership.verifier());
-        self.recovery.missing_votes(zxid, &verifier)
+        self.recovery.missing_votes(zxid, &verifier).filter(|_| !self.joins_a_leader())
+    }
+
+    /// A joining server can sync from a leader whose voters lack its line, and needs no votes then.
+    fn joins_a_leader(&self) -> bool {
+        self.recovery.is_joining() && matches!(self.role, Role::Following(_))
     }
 
     pub(in crate::replica) fn review_recovery(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        if !self.recovery.begin_review(cx.now.mono) {
+        if self.recovery.next_review().is_none_or(|at| at > cx.now.mono) {
             return;
         }
-        self.update_recovery(|_| {}, cx, out);
-        if !self.grace_has_passed(cx) {
+        self.update_recovery(|recovery| recovery.begin_review(cx.now.mono), cx, out);
+        if matches!(self.role, Role::Looking(_)) {
+            for sid in self.recovery.holders_to_ask() {
+                self.repeat_vote_to(sid, cx, out);
+            }
+        }
+        if !self.grace_has_passed(cx) || self.joins_a_leader() {
             return;
         }
         if !self.recovery.may_lead_alone() {

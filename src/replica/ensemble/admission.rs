@@ -24,6 +24,24 @@ pub(in crate::replica) enum Admission {
     Rejected,
 }
 
+/// What the sender's vote, or its notice, shows to an empty server.
+fn holder_of(
+    peer: &Identity,
+    vote: &Notification,
+    reason: Option<Reason>,
+    now: i64,
+) -> Option<Holder> {
+    let report = DataReport::take_from(&mut vote.clone());
+    let is_follower = vote.state == ServerState::Following;
+    Some(Holder {
+        id: peer.committed_id()?,
+        counts_us: reason.is_none() && peer.lists_peer(),
+        may_have_leader: Identity::was_notice(vote) || vote.state != ServerState::Looking,
+        followed_to: report.filter(|_| is_follower).map_or(0, |it| it.zxid),
+        heard_at: now,
+    })
+}
+
 impl Replica {
     /// What this server tells server `sid` about itself.
     pub(in crate::replica) fn identity_for(&self, sid: i64) -> Option<Identity> {
@@ -65,12 +83,7 @@ impl Replica {
             && self.is_empty(&own)
             && self.log.last_zxid() == 0
         {
-            let has_leader = matches!(vote.state, ServerState::Following | ServerState::Leading);
-            let holder = peer.committed_id().map(|id| Holder {
-                id,
-                counts_us: reason.is_none() && peer.lists_peer(),
-                has_leader: is_vote.then_some(has_leader),
-            });
+            let holder = holder_of(&peer, vote, reason, cx.now.mono);
             self.update_recovery(|recovery| recovery.reached(from, holder), cx, out);
         }
         let is_looking = vote.state == ServerState::Looking;
@@ -208,7 +221,7 @@ impl Replica {
         }
     }
 
-    fn repeat_vote_to(&mut self, sid: i64, cx: Cx<'_>, out: &mut Outputs) {
+    pub(in crate::replica) fn repeat_vote_to(&mut self, sid: i64, cx: Cx<'_>, out: &mut Outputs) {
         self.with_election(cx, out, |election, _, outputs| election.repeat_to(sid, outputs));
     }
 

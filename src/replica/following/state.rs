@@ -1,6 +1,6 @@
 //! The state of a follower or observer, which ends with that role.
 
-use crate::config::PeerAddress;
+use crate::config::{PeerAddress, QuorumConfig};
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, ReplyTo, Work};
 use crate::quorum::leader::LinkId;
@@ -17,6 +17,7 @@ use crate::wire::quorum::{
     BARE_PACKET_BYTES, ForwardedRequest, QuorumPacket, SessionTouch, TreeState,
 };
 use crate::wire::{Record, TxnRecord, code};
+use std::sync::Arc;
 
 /// The body of a `sync` of `/`.
 const ROOT: &[u8] = b"\0\0\0\x01/";
@@ -58,6 +59,8 @@ pub struct Following {
     pub(in crate::replica) has_snapshot: bool,
     /// The last committed configuration in what the leader sent before UPTODATE.
     pub(in crate::replica) synced_config: Option<String>,
+    /// The leader's server lines, if reconfiguration is disabled. They can differ from the own.
+    pub(in crate::replica) leaders_lines: Option<Arc<QuorumConfig>>,
     pub(in crate::replica) leaving: Option<String>,
     pub(in crate::replica) started: i64,
     /// When the core needs its next tick, ms.
@@ -95,6 +98,7 @@ impl Following {
             is_forgotten: false,
             has_snapshot: false,
             synced_config: None,
+            leaders_lines: None,
             leaving: None,
             started: now,
             next_tick: now,

@@ -189,7 +189,12 @@ impl Replica {
         out: &mut Outputs,
     ) {
         match self.read_config(text) {
-            Ok(config) => self.see_config(config, cx, out),
+            Ok(config) => {
+                if !self.reconfig_enabled() {
+                    self.role.following().leaders_lines = Some(Arc::clone(&config));
+                }
+                self.see_config(config, cx, out);
+            }
             Err(e) => log::error!("Invalid configuration proposed by the leader: {e}"),
         }
     }

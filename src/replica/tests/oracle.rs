@@ -52,3 +52,18 @@ fn a_sync_is_answered_once_the_oracle_confirms_the_leader() {
     let told = told_after_query(&mut bench);
     assert!(matches!(told[..], [ToIo::Replies { .. }]), "{told:?}");
 }
+
+#[test]
+fn after_a_pause_a_sole_leader_answers_only_with_a_new_yes() {
+    let (mut bench, session) = with_hung_follower();
+    bench.step(Event::Link { link: LEARNER, event: LinkEvent::Closed { reason: "reset".into() } });
+    bench.step(Event::StoodStill { ms: 10_000 });
+    let mut path = Vec::new();
+    path.put_str("/");
+    bench.step(Event::Io(vec![ask(session, 1, code::SYNC, path)]));
+    bench.step(Event::Oracle { answer: false });
+    assert!(bench.told().is_empty());
+    bench.step(Event::Oracle { answer: true });
+    let told = bench.told();
+    assert!(matches!(told[..], [ToIo::Replies { .. }]), "{told:?}");
+}

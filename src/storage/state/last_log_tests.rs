@@ -236,6 +236,8 @@ fn a_standalone_run_counts_only_if_a_client_may_have_written() {
     write(&server);
     server.run().unwrap();
     assert!(has_served_alone(&server), "the write is in an earlier log");
+    server.run().unwrap();
+    assert!(has_served_alone(&server), "it has not rejoined since that write");
 
     let server = former_member();
     server.run().unwrap();

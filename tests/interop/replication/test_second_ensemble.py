@@ -1,10 +1,12 @@
 """Empty or removed servers form no second ensemble, and say why they wait."""
 
+import re
+
 import pytest
 
 from harness import operator_commands, zk
 from harness.corruption import NO_QUORUM, assert_all_serve, assert_idle_until, current_log
-from harness.histories import kill, launch, start, write
+from harness.histories import kill, launch, start, wipe_disk, write
 from harness.operator_commands import Cluster
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -65,6 +67,43 @@ def test_three_voters_grow_to_seven_at_once(lab):
     assert_all_serve([*cluster.servers, *added], paths)
 
 
+@pytest.mark.long
+def test_a_member_expects_no_data_of_voters_that_its_leader_lacks(lab):
+    cluster = Cluster(lab).start()
+    paths = write(cluster.servers, "before")
+    added = Cluster(lab, kinds=(zk.OURS,) * 4)[4]
+    lines = lines_of([*cluster.servers, added])
+    for server in [*cluster.servers, added]:
+        server.config |= lines
+    start(added)
+    cluster[1].stop()
+    start(cluster[1])
+    kill(*cluster.servers, added)
+    wipe_disk(added)
+    launch(added, cluster[1], cluster[3])
+    assert_all_serve([added, cluster[1], cluster[3]], paths)
+
+
+@pytest.mark.long
+def test_empty_voters_do_not_elect_a_member_that_has_missed_writes(lab):
+    cluster = Cluster(lab).start()
+    stale, *others = cluster.servers
+    stale.stop()
+    paths = write(others, "missed")
+    added = Cluster(lab, kinds=(zk.OURS,) * 7).servers[3:]
+    lines = lines_of([*cluster.servers, *added])
+    for server in [*cluster.servers, *added]:
+        server.config |= lines
+    launch(*added)
+    for server in added:
+        zk.wait_for("the reason", lambda it=server: "but no line for this" in current_log(it))
+    kill(*others)
+    launch(stale)
+    assert_idle_until([stale], "the alert", lambda: "No leader for" in current_log(stale))
+    launch(*others)
+    assert_all_serve([*cluster.servers, *added], paths)
+
+
 def test_a_removed_voter_gives_the_reason_for_a_missing_leader(lab):
     settings = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
     cluster = Cluster(lab, config=settings | {"initialMembership": "true"}).start()
@@ -80,8 +119,8 @@ def test_a_removed_voter_gives_the_reason_for_a_missing_leader(lab):
     reason = "server 2 does not vote under this outdated membership"
 
     def has_reason():
-        body = lagging.http("/commands/health")[2]
-        return "No leader for" in str(body) and reason in str(body)
+        response = str(lagging.http("/commands/health"))
+        return re.search(f'No leader for [^"]*{reason}', response)
 
     assert_idle_until([lagging, removed], "the alert", has_reason)
     assert reason in cluster.run("member", "list", via=lagging, code=None).stdout
