@@ -78,6 +78,7 @@ pub(crate) struct Recovery {
     saved: Option<MemberState>,
     /// The voters heard from since this member was last part of an established quorum.
     peers: BTreeMap<i64, Peer>,
+    /// These outlast connections: a holder that rejects this server closes each one.
     holders: BTreeMap<i64, Holder>,
     /// The highest zxid that a follower without this server's line has logged. It may be committed
     /// by a quorum that a new one does not intersect.
@@ -340,7 +341,6 @@ impl Recovery {
 
     pub fn disconnected(&mut self, sid: i64) {
         self.peers.remove(&sid);
-        self.holders.remove(&sid);
     }
 
     fn lacks_our_line(&self, sid: i64) -> bool {

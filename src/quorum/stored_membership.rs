@@ -105,8 +105,8 @@ pub(crate) fn choose(
     // A version with counter 0 is a static configuration, which the operator may edit.
     let is_reconfiguration = counter_of(version) != 0;
     let is_listed = |config: &QuorumConfig| config.servers.contains_key(&files.my_id);
-    let is_joining =
-        files.committed.role_of(files.my_id) == PeerRole::Observer && !is_listed(&last);
+    let is_observer = files.committed.role_of(files.my_id) == PeerRole::Observer;
+    let is_joining = is_observer && !is_listed(&last);
     // Until its removal is committed, the previous membership may need its vote.
     let may_be_needed = !is_committed && previous.iter().any(is_listed);
     if !is_reconfiguration || is_joining && !may_be_needed {
@@ -115,13 +115,19 @@ pub(crate) fn choose(
     let is_earlier_state = if state.history.contains(files.committed) {
         // A copy can log a reconfiguration of the original after it has recorded its own lines.
         let has_known = state.history.contains(&last) || state.proposed == last.to_string();
-        (has_known || shares_server(files.committed, &last)) && !has_other_host(files, &last)
+        let is_own = has_known
+            || shares_server(files.committed, &last)
+            || continues_record(files, state, &last);
+        is_own && !has_other_host(files, &last)
     } else {
         // The record may have begun after the server's first start.
         let is_unknown = !state.history.is_complete_for(files.my_id);
         is_unknown && !may_be_superseded && may_precede(files, &last)
     };
-    if !is_earlier_state {
+    // It has logged its own addition, which may need its vote, and then got a joiner's lines again.
+    let own = files.committed.servers.get(&files.my_id);
+    let is_being_added = is_observer && !is_committed && own.is_some_and(|own| lists(&last, own));
+    if !is_earlier_state && !is_being_added {
         return Ok(if is_joining { Choice::Configured } else { Choice::Edited(version) });
     }
     if may_be_superseded && !has_same_quorums(&last, files.committed) {
@@ -270,6 +276,14 @@ fn stored_configs(
     let proposed = parse(&state.proposed).filter(|it| is_later(it) && !is_decided(it));
     let copies = [proposed.zip(Some(false)), parse(&state.committed).zip(Some(true))];
     logged.chain(copies.into_iter().flatten()).map(|it| (it.0.version, it)).collect()
+}
+
+/// Whether `stored` continues the recorded membership, in which this server had its present
+/// address. A snapshot can have a reconfiguration before the member state does.
+fn continues_record(files: Configured<'_>, state: &MemberState, stored: &QuorumConfig) -> bool {
+    let Some(own) = files.committed.servers.get(&files.my_id) else { return false };
+    QuorumConfig::parse(&state.committed, true)
+        .is_ok_and(|recorded| lists(&recorded, own) && shares_server(&recorded, stored))
 }
 
 /// A reconfiguration may have changed the ports of a server that stays on its host.

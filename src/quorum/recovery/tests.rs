@@ -109,7 +109,7 @@ fn an_empty_voter_that_has_reached_an_ensemble_forms_no_other() {
     let alert = joiner.update_alert(0, &seven).unwrap();
     assert!(alert.contains("server 1 has the data of ensemble 00000000000000a1, but no line"));
     joiner.disconnected(1);
-    assert_eq!(joiner.abstention(&seven), ABSTAINS, "the evidence outlasts the connection");
+    assert_eq!(joiner.update_alert(0, &seven), None, "the reason outlasts the connection");
 }
 
 #[test]

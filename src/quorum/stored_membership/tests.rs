@@ -262,3 +262,34 @@ fn only_lines_that_keep_a_voter_override_the_membership_in_the_data() {
     assert_eq!(lowest(4, &config("h", 4, FIVE + 1), &three), 0, "it was added again");
     assert_eq!(lowest_version_to_vote(4, &joining, &MemberState::default(), &empty()), 0);
 }
+
+#[test]
+fn a_removal_counts_although_only_a_snapshot_has_it() {
+    let removal = parse(&format!("server.2=h2:1:2 server.3=h3:1:2 version={FIVE:x}"));
+    let data = Some(removal.to_string().as_bytes().into());
+    let txn = Txn::Reconfig(SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 });
+    let mut tree = empty();
+    let header = TxnHeader { client_id: 1, cxid: 1, zxid: FIVE, time: 0, op: txn.op() };
+    tree.apply(&header, &txn, &mut |_| {});
+    let uses_data = |host| {
+        let (lines, mut state) = (config(host, 1, 0), served(&config("h", 3, FOUR), 1));
+        state.history.add_start(1, &lines);
+        matches!(choose(files(&lines), &state, &tree), Ok(Choice::Stored(_)))
+    };
+    assert_eq!(["h", "copy"].map(uses_data), [true, false]);
+}
+
+#[test]
+fn a_joiner_with_new_lines_keeps_its_pending_addition() {
+    let mut state = served(&parse(&format!("server.2=h2:1:2 version={FOUR:x}")), 1);
+    state.history.add_start(1, &config("h", 1, 0));
+    state.proposed = config("h", 2, FIVE).to_string();
+    let pending = |host| {
+        let lines = parse(&format!("server.1={host}:1:2:observer server.2=h2:1:2"));
+        match choose(files(&lines), &state, &empty()) {
+            Ok(Choice::Stored(stored)) => stored.pending.map(|config| config.version),
+            _ => None,
+        }
+    };
+    assert_eq!(["h1", "copy"].map(pending), [Some(FIVE), None]);
+}

@@ -101,6 +101,8 @@ impl Replica {
                 self.recovery.started_with(&configured);
             }
             Choice::Configured => {}
+            // An observer's lines undo no reconfiguration.
+            Choice::Edited(_) if self.peer_role() == PeerRole::Observer => {}
             Choice::Edited(_) => self.recovery.membership_edited(),
             Choice::Stored(StoredMembership { committed, pending }) => {
                 if let Some(config) = committed {

@@ -73,7 +73,9 @@ def test_two_ensembles(lab, seed):
 
 def test_a_wrong_line_replaces_no_connection_and_both_sides_log_it(lab):
     production, paths, own = serving(lab)
-    staging = new_ensemble(lab)
+    # An empty one would wait; see test_second_ensemble.py.
+    staging, _, _ = serving(lab)
+    staging.stop()
     for server in staging:
         server.config["server.2"] = production[2].config["server.2"]
     # A line in the log is the only trace of a replaced connection.

@@ -11,6 +11,8 @@ from harness.operator_commands import Cluster
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
+JOINING = "Joining an existing ensemble"
+
 
 def lines_of(servers):
     """The own line of each server, which are numbered from 1."""
@@ -33,7 +35,7 @@ def test_empty_hosts_that_replace_both_followers_serve_no_empty_tree(lab, old_ho
         if old_hosts == "stopped":
             kill(cluster[number])
         launch(server)
-        zk.wait_for("the state", lambda it=server: "Joining an existing" in current_log(it))
+        zk.wait_for("the state", lambda it=server: JOINING in current_log(it))
 
     def is_settled(server):
         return NO_QUORUM in current_log(server) or server.mode() == "follower"
@@ -50,6 +52,26 @@ def test_empty_hosts_that_replace_both_followers_serve_no_empty_tree(lab, old_ho
     assert_all_serve([*new, leader], paths)
 
 
+def test_a_new_ensemble_waits_until_its_line_for_another_is_corrected(lab):
+    production = Cluster(lab).start()
+    paths = write(production.servers, "production")
+    staging = Cluster(lab).servers
+    lines = lines_of(staging)
+    for server in staging[0], staging[2]:
+        server.config["server.2"] = production[2].config["server.2"]
+        launch(server)
+        assert_idle_until([server], "the state", lambda it=server: JOINING in current_log(it))
+    reason = "server 2 has the data of ensemble"
+    assert_idle_until(staging[::2], "the reason", lambda: NO_QUORUM in current_log(staging[2]))
+    assert reason in current_log(staging[2])
+    for server in staging[::2]:
+        server.stop()
+        server.config |= lines
+    start(*staging)
+    assert_all_serve(staging, [])
+    assert_all_serve(production.servers, paths)
+
+
 def test_three_voters_grow_to_seven_at_once(lab):
     cluster = Cluster(lab).start()
     paths = write(cluster.servers, "before")
@@ -59,7 +81,7 @@ def test_three_voters_grow_to_seven_at_once(lab):
         server.config |= lines
     launch(*added)
     for server in added:
-        zk.wait_for("the state", lambda it=server: "Joining an existing" in current_log(it))
+        zk.wait_for("the state", lambda it=server: JOINING in current_log(it))
     for server in cluster.servers:
         server.stop()
         server.config |= lines
