@@ -14,6 +14,7 @@ use super::verifier::JointVerifier;
 use super::vote::{Ballot, Vote};
 use crate::config::{PeerRole, QuorumConfig};
 use crate::wire::election::{Abstention, Notification, ServerState};
+use crate::wire::epoch_of;
 
 /// Upper bound in ms on the time between two repetitions of our vote while links to a quorum are
 /// up. Java doubles up to a minute, even when everybody needed is there.
@@ -154,6 +155,9 @@ pub struct Election {
     /// The latest round of a voter whose vote we heard and did not count. Ours has to be later: a
     /// Java server does not say again in a round of its own what it has said in it before.
     passed_over: i64,
+    /// The latest configuration version in a vote that came while we had a role, and its sender.
+    /// If that is no voter of ours, it says nothing more unless we ask.
+    missed_config: Option<(i64, i64)>,
     /// The votes of this round, ours among them; also of those who have settled in this round.
     received: BTreeMap<i64, Ballot>,
     /// What servers say that have settled, in any round: how a joiner finds a standing ensemble.
@@ -184,6 +188,7 @@ impl Election {
             state: None,
             vote: Vote { leader: i64::MIN, zxid: 0, round: 0, peer_epoch: 0 },
             passed_over: 0,
+            missed_config: None,
             received: BTreeMap::new(),
             settled: BTreeMap::new(),
             answered: BTreeMap::new(),
@@ -231,8 +236,11 @@ impl Election {
             Event::Received { from, notification } => {
                 // Nothing is decided under an outdated configuration.
                 if let Some(config) = self.newer_config(from, &notification) {
-                    self.pass_over(from, &notification);
-                    return out.push(Output::NewerConfig { from, config });
+                    if self.is_looking() {
+                        self.pass_over(from, &notification);
+                        return out.push(Output::NewerConfig { from, config });
+                    }
+                    self.missed_config = self.missed_config.max(Some((config.version, from)));
                 }
                 self.receive(from, &notification, now, out);
             }
@@ -361,6 +369,11 @@ impl Election {
         let leader = if may_lead { self.settings.sid } else { i64::MIN };
         let (zxid, peer_epoch) = match self.role {
             PeerRole::Participant => (self.last_logged_zxid, self.current_epoch),
+            // Its promotion is pending, and it may have logged more than the voters before it was
+            // demoted. Only its log counts: its epoch may be that of a leader that failed.
+            PeerRole::Observer if self.verifier.is_voter(self.settings.sid) => {
+                (self.last_logged_zxid, epoch_of(self.last_logged_zxid))
+            }
             PeerRole::Observer => (i64::MIN, i64::MIN),
         };
         Vote { leader, zxid, round, peer_epoch }
@@ -391,7 +404,13 @@ impl Election {
 
     fn broadcast(&mut self, now: u64, out: &mut Vec<Output>) {
         self.repeat_at = now.saturating_add(self.interval);
-        for to in self.verifier.voters() {
+        let mut receivers = self.verifier.voters();
+        if let Some((version, sender)) = self.missed_config
+            && version > self.verifier.current().version()
+        {
+            receivers.insert(sender);
+        }
+        for to in receivers {
             if to != self.settings.sid {
                 self.tell(to, out);
             }
@@ -543,10 +562,10 @@ impl Election {
         }
     }
 
-    /// The configuration in a notification, when we look and it is later than our committed one.
+    /// The configuration in a notification, if it is later than our committed one.
     fn newer_config(&self, from: i64, n: &Notification) -> Option<QuorumConfig> {
         let text = n.config.as_ref().filter(|_| self.settings.reconfig_enabled)?;
-        if !self.is_looking() || from == self.settings.sid || *text == self.config_text {
+        if from == self.settings.sid || *text == self.config_text {
             return None;
         }
         // What cannot be read is passed over, as Java does: the vote may still be good.
@@ -561,8 +580,7 @@ impl Election {
     fn is_needed(&self) -> bool {
         let current = self.verifier.current();
         let heard = |sid: i64| current.is_voter(sid) && self.received.contains_key(&sid);
-        self.role == PeerRole::Participant
-            && self.verifier.may_lead(self.settings.sid)
+        self.verifier.may_lead(self.settings.sid)
             && current.voters().any(heard)
             && !self.verifier.is_quorum(heard)
     }

@@ -17,7 +17,7 @@
 //! An empty disk cannot tell whether it is new or wiped, and a lagging peer cannot know which
 //! voters joined while it was away. So each member remembers all voters of the configuration under
 //! which it served, and expects data of every one of them. An empty voter of which no peer expects
-//! data is *joining*: it has forgotten nothing, so it may elect a voter that has the data.
+//! data is *joining*: see [`joining`].
 //!
 //! A member *waives* the rule, so that recovering members vote for the best of the others, if the
 //! operator has accepted the loss, or if it is in every quorum and so holds every write itself.
@@ -27,25 +27,22 @@
 //! the operator can waive that.
 
 mod explanation;
+mod joining;
 
 use std::collections::BTreeMap;
 
+pub(crate) use self::joining::Holder;
 use super::stored_membership::lowest_version_to_vote;
 use super::verifier::{JointVerifier, QuorumVerifier};
-use super::vote::Vote;
 use crate::config::QuorumConfig;
 use crate::storage::MemberState;
 use crate::tree::DataTree;
 use crate::wire::data_report::{Condition, DataReport, MAX_EPOCH_FLOOR};
 use crate::wire::election::{Abstention, Notification, ServerState};
-use crate::wire::identity::EnsembleId;
 use crate::wire::{counter_of, epoch_of};
 
 /// How often an unresolved recovery is reviewed, ms.
 const REVIEW_MS: i64 = 250;
-
-/// For how long a voter that has not answered may still have a leader, ms.
-const ANSWER_MS: i64 = 3_000;
 
 /// The last vote received from a connected voter.
 #[derive(Debug, Clone, Copy)]
@@ -53,20 +50,6 @@ struct Peer {
     /// `None` for a Java server whose votes have not shown what it holds.
     report: Option<DataReport>,
     is_looking: bool,
-}
-
-/// A listed server that has a committed ensemble ID, as an empty server sees it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Holder {
-    pub id: EnsembleId,
-    /// Its server lines have this server, at this address.
-    pub counts_us: bool,
-    /// Its vote has a leader, or it has only sent a notice.
-    pub may_have_leader: bool,
-    /// The last zxid that it has logged as a follower; 0 in another role.
-    pub followed_to: i64,
-    /// Monotonic ms.
-    pub heard_at: i64,
 }
 
 /// One member's recovery state, and what it knows about its peers.
@@ -321,34 +304,8 @@ impl Recovery {
         self.peers.insert(from, Peer { report, is_looking });
     }
 
-    /// Records whether the server at the listed address of `sid` has an ensemble's data.
-    pub fn reached(&mut self, sid: i64, holder: Option<Holder>) {
-        self.holders.remove(&sid);
-        if let Some(holder) = holder {
-            self.first_reached_at.get_or_insert(holder.heard_at);
-            if !holder.counts_us {
-                self.followed_to = self.followed_to.max(holder.followed_to);
-            }
-            self.holders.insert(sid, holder);
-        }
-    }
-
-    /// The holders that lack this server's line and may serve. They speak only when they are asked.
-    pub fn holders_to_ask(&self) -> Vec<i64> {
-        let may_serve = |it: &Holder| !it.counts_us && it.may_have_leader;
-        self.holders.iter().filter(|(_, it)| may_serve(it)).map(|(sid, _)| *sid).collect()
-    }
-
     pub fn disconnected(&mut self, sid: i64) {
         self.peers.remove(&sid);
-    }
-
-    fn lacks_our_line(&self, sid: i64) -> bool {
-        self.holders.get(&sid).is_some_and(|holder| !holder.counts_us)
-    }
-
-    fn holders_among(&self, verifier: &JointVerifier) -> impl Iterator<Item = (i64, Holder)> {
-        self.holders.iter().map(|(sid, it)| (*sid, *it)).filter(|(sid, _)| verifier.is_voter(*sid))
     }
 
     fn reports(&self) -> impl Iterator<Item = (i64, DataReport)> {
@@ -412,42 +369,6 @@ impl Recovery {
     fn is_loss_accepted(&self) -> bool {
         self.is(Condition::LossAccepted)
             || self.reports().any(|(_, report)| report.condition == Condition::LossAccepted)
-    }
-
-    pub fn is_joining(&self) -> bool {
-        self.is(Condition::Replaced) && self.state.is_joining
-    }
-
-    /// It would help to elect a second leader while a voter still has one under other server lines.
-    fn may_vote_while_joining(&self, verifier: &JointVerifier) -> bool {
-        let has_data = |it: DataReport| {
-            (it.condition == Condition::Intact || it.zxid > 0) && it.zxid >= self.followed_to
-        };
-        let is_recent = |time: i64| self.reviewed_at < time + ANSWER_MS;
-        let may_serve_apart = |sid: i64| match self.holders.get(&sid) {
-            Some(holder) => {
-                !holder.counts_us && holder.may_have_leader && is_recent(holder.heard_at)
-            }
-            None if sid == self.my_id || self.peers.contains_key(&sid) => false,
-            // It may be further away than the others.
-            None => self.first_reached_at.is_some_and(is_recent),
-        };
-        self.is_joining()
-            && self.reports().any(|(sid, report)| has_data(report) && !self.lacks_our_line(sid))
-            && !verifier.voters().into_iter().any(may_serve_apart)
-    }
-
-    /// Whether this member may take a role under the winner of an election. A joining one supports
-    /// the best candidate that it hears in time, and better ones may be paused or far away.
-    pub fn accepts_winner(&self, vote: &Vote, verifier: &JointVerifier) -> bool {
-        if !self.is_joining() || self.is_waived(verifier) {
-            return true;
-        }
-        // An established leader's vote has the zxid with which it was elected.
-        let report = self.peers.get(&vote.leader).and_then(|peer| peer.report);
-        let zxid = report.map_or(vote.zxid, |report| report.zxid.max(vote.zxid));
-        let is_stale = self.may_vote_while_joining(verifier) && zxid < self.followed_to;
-        (vote.peer_epoch > 0 || vote.zxid > 0) && !is_stale
     }
 
     fn lacks_membership(&self, verifier: &JointVerifier) -> bool {

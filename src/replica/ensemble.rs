@@ -16,7 +16,7 @@ use crate::storage::MemberState;
 use crate::storage::state::ensemble_id::{Location, StoredEnsemble};
 use crate::tree::{CONFIG_NODE, DataTree};
 use crate::wire::counter_of;
-use crate::wire::identity::{Ensemble, Identity};
+use crate::wire::identity::{Ensemble, EnsembleId, Identity};
 
 /// How long to wait before the same process is looked for again at a member's address, ms.
 const QUERY_INTERVAL_MS: i64 = 1_000;
@@ -108,6 +108,8 @@ pub(super) struct IdentityTracker {
     with_leader: BTreeMap<i64, Option<Identity>>,
     /// The rejected process for each member's ID and reason; all other IDs share `None`.
     rejected: BTreeMap<(Option<i64>, Reason), (u64, LogLimiter)>,
+    /// The ensemble of the last accepted peer that is a member of one.
+    met_ensemble: Option<EnsembleId>,
     changes: Changes,
     pub role: RoleIdentities,
 }
@@ -297,6 +299,14 @@ impl IdentityTracker {
 
     pub fn accepted(&mut self, peer: &Identity) {
         self.rejected.retain(|_, (instance, _)| *instance != peer.instance);
+        if peer.is_bound() {
+            self.met_ensemble = peer.committed_id();
+        }
+    }
+
+    /// Whether the peer is a member of the same ensemble as one that this process has accepted.
+    fn has_met_ensemble_of(&self, peer: &Identity) -> bool {
+        peer.is_bound() && self.met_ensemble == peer.committed_id()
     }
 }
 

@@ -72,3 +72,38 @@ fn removed_voters_form_no_second_quorum() {
         world.finish();
     }
 }
+
+/// Server 4 takes its membership from server 2, and does not sync before both voters are replaced.
+#[test]
+fn an_empty_observer_joins_the_successors_of_the_voters_that_it_has_met() {
+    for seed in 0..SEEDS / 4 {
+        let mut world = healthy(seed, |knobs| {
+            (knobs.voters, knobs.observers, knobs.spares) = (2, 0, 2);
+            (knobs.reconfig, knobs.standalone, knobs.local_sessions) = (true, false, false);
+            knobs.initial_membership = true;
+        });
+        let is_leader =
+            |s: &usize| world.servers[*s].process.as_ref().unwrap().leads_since.is_some();
+        let leader = (0..2).find(is_leader).unwrap();
+        world.crash(3, Unsynced::Kept);
+        world.wipe(3);
+        world.block_links(0, &[(3, leader), (leader, 3)]);
+        world.set_up(3);
+        world.start(3);
+        world.wait(SECOND);
+        world.isolate(3);
+
+        let request = world.request_for(&[2], &[3]);
+        while !world.members.servers.contains_key(&4) {
+            world.ask_for_reconfig(&request);
+            world.wait(100 * MS);
+        }
+        world.wait(SECOND);
+        world.crash(0, Unsynced::Kept);
+        world.crash(1, Unsynced::Kept);
+        world.blocked.clear();
+        let serves = |w: &World| w.servers[3].process.as_ref().is_some_and(|p| p.serving);
+        assert!(world.run(world.now + 20 * SECOND, serves), "seed {seed}");
+        world.finish();
+    }
+}

@@ -193,9 +193,9 @@ impl LeaderCore {
 
     /// Whether a learner may have committed transactions that this leader lacks.
     ///
-    /// An observer can have the epoch of a leader that was never established. It cannot lead, yet a
-    /// pending promotion may need it for a quorum. It has nothing to lose if its log is a prefix of
-    /// the leader's.
+    /// An observer can have the epoch of a leader that was never established, and a pending
+    /// promotion may need it for a quorum. It has nothing to lose if its log is a prefix of the
+    /// leader's.
     fn is_ahead(&self, link: LinkId, theirs: StateSummary) -> bool {
         let is_observer = |l: &Learner| l.observer && !self.verifier.is_voter(l.sid);
         let own_epoch = epoch_start(epoch_of(self.mine.last_zxid))..=self.mine.last_zxid;

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use super::joining::ANSWER_MS;
 use super::*;
+use crate::quorum::Vote;
+use crate::wire::identity::EnsembleId;
 
 const ABSTAINS: Option<Abstention> = Some(Abstention::Total);
 const SUPPORTS_OTHERS: Option<Abstention> = Some(Abstention::AsCandidate);

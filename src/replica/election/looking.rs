@@ -376,6 +376,10 @@ impl Replica {
             ServerState::Leading if self.recovery.abstains(&self.membership.verifier()) => {
                 self.drain(Draining { delay: BACKOFF_MS, ..Draining::default() }, out);
             }
+            // An observer that is being promoted can lead only with what it has on disk.
+            ServerState::Leading if self.log.has_unlogged() => {
+                self.drain(Draining { reload: true, ..Draining::default() }, out);
+            }
             ServerState::Leading => self.start_leading(cx, out),
             ServerState::Following => self.start_following(leader, false, cx, out),
             ServerState::Observing => self.start_following(leader, true, cx, out),

@@ -53,13 +53,19 @@ impl Replica {
     ) {
         let (report, verifier) = (DataReport::take_from(vote), self.membership.verifier());
         let proposal = data_report::take_proposal(vote);
-        if verifier.is_voter(from) && from != self.settings.my_id && !self.serves_with_quorum() {
+        let my_id = self.settings.my_id;
+        if from == my_id || self.serves_with_quorum() {
+            return;
+        }
+        if verifier.is_voter(from) {
             self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
-            if let Some(text) = proposal.filter(|_| self.grace_has_passed(cx))
-                && vote.config == Some(self.membership.committed().to_string())
-            {
-                self.adopt_proposal(&text, cx, out);
-            }
+        }
+        // A joiner may need the vote of another one that has missed their addition.
+        let may_need_us = verifier.is_voter(from) || !verifier.is_voter(my_id);
+        if let Some(text) = proposal.filter(|_| may_need_us && self.grace_has_passed(cx))
+            && vote.config == Some(self.membership.committed().to_string())
+        {
+            self.adopt_proposal(&text, cx, out);
         }
     }
 

@@ -67,7 +67,9 @@ impl Replica {
         let own = own.unwrap_or_default();
         let evidence = match peer {
             None if self.is_foreign(from, vote, cx) => Evidence::NoCommonServer,
-            Some(_) if self.is_recovered_by(&own, vote) => Evidence::Recovered,
+            Some(peer) if !own.lists_peer() && self.has_successor(&own, &peer, vote) => {
+                Evidence::Successor
+            }
             _ => Evidence::None,
         };
         let reason = judge(&own, from, peer.as_ref(), evidence).reason();
@@ -109,25 +111,27 @@ impl Replica {
         own.ensemble.is_none() && own.current_epoch == 0 && self.log.last_zxid() <= 0
     }
 
-    /// Whether this server is empty, and the operator has run `recover` on the sender.
-    /// If that peer was added later, nothing else can tell this server about it.
-    fn is_recovered_by(&self, own: &Identity, vote: &Notification) -> bool {
-        let condition = || DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
-        self.is_empty(own)
-            && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
-            && self.has_later_membership(vote)
-    }
-
-    /// Whether a vote has a later configuration that lists a quorum of this server's voters at the
-    /// same addresses. One wrong line in another ensemble is then not enough.
-    fn has_later_membership(&self, vote: &Notification) -> bool {
+    /// Whether the sender has a later membership of this server's ensemble. If it was added after
+    /// this server's own membership, no listed peer may be left to tell about it.
+    fn has_successor(&self, own: &Identity, peer: &Identity, vote: &Notification) -> bool {
         let text = vote.config.as_ref().filter(|_| self.reconfig_enabled());
         let Some(Ok(theirs)) = text.map(|text| QuorumConfig::parse(text, true)) else {
             return false;
         };
-        let own = &self.membership.committed;
-        let is_listed = |sid| own.servers.get(&sid).is_some_and(|server| lists(&theirs, server));
-        theirs.version > own.version && self.membership.verifier().is_quorum(is_listed)
+        let ours = &self.membership.committed;
+        if theirs.version <= ours.version {
+            return false;
+        }
+        if self.identity.as_ref().is_some_and(|tracker| tracker.has_met_ensemble_of(peer)) {
+            return true;
+        }
+        // `recover` may have left a single voter. It must list a quorum of this server's voters at
+        // the same addresses, so that one wrong line in another ensemble is not enough.
+        let condition = DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
+        let is_listed = |sid| ours.servers.get(&sid).is_some_and(|server| lists(&theirs, server));
+        self.is_empty(own)
+            && matches!(condition, Some(Condition::Survivor | Condition::LossAccepted))
+            && self.membership.verifier().is_quorum(is_listed)
     }
 
     /// Checks the address of a peer that is not accepted, and tells the operator if that lasts.

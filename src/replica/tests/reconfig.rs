@@ -86,20 +86,71 @@ fn a_promoted_observer_logs_its_whole_diff() {
     assert_eq!(bench.sent(link), [(packet::ACK, epoch_start(EPOCH))]);
 }
 
+/// A vote of a looking server with the same committed membership, whose log ends at `zxid`.
+fn vote_under(bench: &Bench, leader: i64, zxid: i64) -> Notification {
+    Notification {
+        state: ServerState::Looking,
+        leader,
+        zxid,
+        election_epoch: 9,
+        peer_epoch: EPOCH,
+        version: 2,
+        config: Some(bench.replica().membership.committed().to_string()),
+    }
+}
+
+/// The only voter could not lead, since it needs this server, and that has the longer log.
+#[test]
+fn an_observer_with_the_longest_log_leads_while_its_promotion_is_pending() {
+    for (voters_zxid, leads) in [(FIRST + 1, true), (FIRST + 2, false)] {
+        let mut bench = Bench::new(2, &config("observer", FIRST));
+        bench.driver.replica_mut().epochs = EpochTracker::new(EPOCH, EPOCH);
+        bench.driver.replica_mut().log.reset_to(FIRST + 2);
+        bench.advance_to(NOW.mono + 4_000);
+        let mut notification = vote_under(&bench, 1, voters_zxid);
+        data_report::attach_proposal(&mut notification, &config("participant", FIRST + 1));
+        bench.step(Event::Vote { from: 1, notification });
+        bench.advance_to(NOW.mono + 5_000);
+        bench.step(Event::Vote { from: 1, notification: vote_under(&bench, 2, FIRST + 2) });
+        assert_eq!(matches!(bench.replica().role, Role::Leading(_)), leads);
+    }
+}
+
+/// Server 5 has logged the addition of both. The vote of a voter would show the proposal too.
+#[test]
+fn only_a_server_without_a_vote_adopts_the_proposal_of_a_joiner() {
+    for (role, adopts) in [("observer", true), ("participant", false)] {
+        let mut bench = Bench::new(2, &members(role, 0));
+        let mut notification = vote_under(&bench, 5, FIRST + 1);
+        let next = members("participant", FIRST + 1).replace("server.4=h4", "server.5=h5");
+        data_report::attach_proposal(&mut notification, &next);
+        bench.advance_to(NOW.mono + 4_000);
+        bench.step(Event::Vote { from: 5, notification });
+        assert_eq!(bench.replica().membership.last_seen.version == FIRST + 1, adopts, "{role}");
+    }
+}
+
+/// Its own voters may all be gone, and the new one speaks only once.
+#[test]
+fn a_server_that_looks_again_asks_the_peer_that_has_shown_a_later_membership() {
+    let mut bench = Bench::new(2, &members("participant", 0));
+    let link = bench.join();
+    let later = members("observer", FIRST).replace("server.4=h4", "server.5=h5");
+    bench.vote_for(5, (5, ServerState::Leading), Some(later));
+    bench.step(Event::Link { link, event: LinkEvent::Closed { reason: "reset".into() } });
+    bench.host.out.commands.clear();
+    bench.log_done();
+    bench.advance_to(NOW.mono + 2_000);
+    let asks = |command: &Command| matches!(command, Command::SendVote { to: 5, .. });
+    assert!(bench.host.out.commands.iter().any(asks));
+}
+
 /// Whether a candidate with this history adopts a peer's proposal of version `FIRST + 1`.
 fn adopts_proposal(current_epoch: i64, last_logged: i64) -> bool {
     let mut bench = Bench::new(2, &members("participant", 0));
     bench.driver.replica_mut().epochs = EpochTracker::new(current_epoch, current_epoch);
     bench.driver.replica_mut().log.reset_to(last_logged);
-    let mut notification = Notification {
-        state: ServerState::Looking,
-        leader: 1,
-        zxid: FIRST + 1,
-        election_epoch: 1,
-        peer_epoch: EPOCH,
-        version: 2,
-        config: Some(bench.replica().membership.committed().to_string()),
-    };
+    let mut notification = vote_under(&bench, 1, FIRST + 1);
     data_report::attach_proposal(&mut notification, &members("observer", FIRST + 1));
     bench.advance_to(NOW.mono + 4_000);
     bench.step(Event::Vote { from: 1, notification });

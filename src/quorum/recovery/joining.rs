@@ -1,0 +1,93 @@
+//! The rules for an empty voter of which no peer expects data. It has forgotten nothing, so it may
+//! elect a voter that has the data. Quorums of edited server lines need not intersect, however, so
+//! it also goes by what it has seen of the servers that have data.
+
+use super::Recovery;
+use crate::quorum::verifier::JointVerifier;
+use crate::quorum::vote::Vote;
+use crate::wire::data_report::{Condition, DataReport};
+use crate::wire::identity::EnsembleId;
+
+/// For how long a voter that has not answered may still have a leader, ms.
+pub(super) const ANSWER_MS: i64 = 3_000;
+
+/// A listed server that has a committed ensemble ID, as an empty server sees it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Holder {
+    pub id: EnsembleId,
+    /// Its server lines have this server, at this address.
+    pub counts_us: bool,
+    /// Its vote has a leader, or it has only sent a notice.
+    pub may_have_leader: bool,
+    /// The last zxid that it has logged as a follower; 0 in another role.
+    pub followed_to: i64,
+    /// Monotonic ms.
+    pub heard_at: i64,
+}
+
+impl Recovery {
+    /// Records whether the server at the listed address of `sid` has an ensemble's data.
+    pub fn reached(&mut self, sid: i64, holder: Option<Holder>) {
+        self.holders.remove(&sid);
+        if let Some(holder) = holder {
+            self.first_reached_at.get_or_insert(holder.heard_at);
+            if !holder.counts_us {
+                self.followed_to = self.followed_to.max(holder.followed_to);
+            }
+            self.holders.insert(sid, holder);
+        }
+    }
+
+    /// The holders that lack this server's line and may serve. They speak only when they are asked.
+    pub fn holders_to_ask(&self) -> Vec<i64> {
+        let may_serve = |it: &Holder| !it.counts_us && it.may_have_leader;
+        self.holders.iter().filter(|(_, it)| may_serve(it)).map(|(sid, _)| *sid).collect()
+    }
+
+    pub(super) fn lacks_our_line(&self, sid: i64) -> bool {
+        self.holders.get(&sid).is_some_and(|holder| !holder.counts_us)
+    }
+
+    pub(super) fn holders_among(
+        &self,
+        verifier: &JointVerifier,
+    ) -> impl Iterator<Item = (i64, Holder)> {
+        self.holders.iter().map(|(sid, it)| (*sid, *it)).filter(|(sid, _)| verifier.is_voter(*sid))
+    }
+
+    pub fn is_joining(&self) -> bool {
+        self.is(Condition::Replaced) && self.state.is_joining
+    }
+
+    /// It would help to elect a second leader while a voter still has one under other server lines.
+    pub(super) fn may_vote_while_joining(&self, verifier: &JointVerifier) -> bool {
+        let has_data = |it: DataReport| {
+            (it.condition == Condition::Intact || it.zxid > 0) && it.zxid >= self.followed_to
+        };
+        let is_recent = |time: i64| self.reviewed_at < time + ANSWER_MS;
+        let may_serve_apart = |sid: i64| match self.holders.get(&sid) {
+            Some(holder) => {
+                !holder.counts_us && holder.may_have_leader && is_recent(holder.heard_at)
+            }
+            None if sid == self.my_id || self.peers.contains_key(&sid) => false,
+            // It may be further away than the others.
+            None => self.first_reached_at.is_some_and(is_recent),
+        };
+        self.is_joining()
+            && self.reports().any(|(sid, report)| has_data(report) && !self.lacks_our_line(sid))
+            && !verifier.voters().into_iter().any(may_serve_apart)
+    }
+
+    /// Whether this member may take a role under the winner of an election. A joining one supports
+    /// the best candidate that it hears in time, and better ones may be paused or far away.
+    pub fn accepts_winner(&self, vote: &Vote, verifier: &JointVerifier) -> bool {
+        if !self.is_joining() || self.is_waived(verifier) {
+            return true;
+        }
+        // An established leader's vote has the zxid with which it was elected.
+        let report = self.peers.get(&vote.leader).and_then(|peer| peer.report);
+        let zxid = report.map_or(vote.zxid, |report| report.zxid.max(vote.zxid));
+        let is_stale = self.may_vote_while_joining(verifier) && zxid < self.followed_to;
+        (vote.peer_epoch > 0 || vote.zxid > 0) && !is_stale
+    }
+}
