@@ -59,8 +59,8 @@ pub(crate) enum Evidence {
     None,
     /// It has no server in common with this server's initial lines.
     NoCommonServer,
-    /// It succeeds this server's membership, in an ensemble that this server may trust.
-    Successor,
+    /// It is of the ensemble whose membership this server has, and may have been added later.
+    SameEnsemble,
 }
 
 /// Applies all admission rules to the peer that is connected as server `sid`. Java and releases up
@@ -81,7 +81,7 @@ pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evi
         // This server is joining.
         (true, false) => !own.is_bound(),
         // It has missed the peer's addition.
-        (false, _) => has_served || is_same_epoch || vote == Evidence::Successor,
+        (false, _) => has_served || is_same_epoch || vote == Evidence::SameEnsemble,
     };
     let reason = match (own.reaches(peer), peer.reaches(own)) {
         _ if own.lists_peer() && peer.sid != sid => Reason::OtherServerId,

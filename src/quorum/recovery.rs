@@ -371,7 +371,8 @@ impl Recovery {
             || self.reports().any(|(_, report)| report.condition == Condition::LossAccepted)
     }
 
-    fn lacks_membership(&self, verifier: &JointVerifier) -> bool {
+    /// Whether it is a voter of an earlier membership than its data has.
+    pub fn lacks_membership(&self, verifier: &JointVerifier) -> bool {
         self.is_outdated && verifier.is_voter(self.my_id)
     }
 

@@ -108,8 +108,8 @@ pub(super) struct IdentityTracker {
     with_leader: BTreeMap<i64, Option<Identity>>,
     /// The rejected process for each member's ID and reason; all other IDs share `None`.
     rejected: BTreeMap<(Option<i64>, Reason), (u64, LogLimiter)>,
-    /// The ensemble of the last accepted peer that is a member of one.
-    met_ensemble: Option<EnsembleId>,
+    /// The ensemble whose membership this server has taken from a vote, until it serves.
+    membership_source: Option<EnsembleId>,
     changes: Changes,
     pub role: RoleIdentities,
 }
@@ -178,6 +178,7 @@ impl IdentityTracker {
 
     /// Data without an ID belongs to the quorum that it serves in.
     pub fn on_serving(&mut self) {
+        self.membership_source = None;
         self.identities.own.is_moved &= self.stored.is_some();
         self.identities.own.is_copy = false;
         self.publish();
@@ -299,14 +300,13 @@ impl IdentityTracker {
 
     pub fn accepted(&mut self, peer: &Identity) {
         self.rejected.retain(|_, (instance, _)| *instance != peer.instance);
-        if peer.is_bound() {
-            self.met_ensemble = peer.committed_id();
-        }
     }
 
-    /// Whether the peer is a member of the same ensemble as one that this process has accepted.
-    fn has_met_ensemble_of(&self, peer: &Identity) -> bool {
-        peer.is_bound() && self.met_ensemble == peer.committed_id()
+    /// Whether the peer belongs to the ensemble whose membership this server has taken. That may be
+    /// outdated, and list no server that still runs.
+    fn has_membership_of(&self, peer: &Identity) -> bool {
+        let source = self.membership_source;
+        source.is_some() && source == peer.committed_id() && !peer.is_copy
     }
 }
 

@@ -87,7 +87,7 @@ fn an_empty_observer_joins_the_successors_of_the_voters_that_it_has_met() {
         let leader = (0..2).find(is_leader).unwrap();
         world.crash(3, Unsynced::Kept);
         world.wipe(3);
-        world.block_links(0, &[(3, leader), (leader, 3)]);
+        world.blocked.extend([(0, 3, leader), (0, leader, 3)]);
         world.set_up(3);
         world.start(3);
         world.wait(SECOND);
@@ -104,6 +104,31 @@ fn an_empty_observer_joins_the_successors_of_the_voters_that_it_has_met() {
         world.blocked.clear();
         let serves = |w: &World| w.servers[3].process.as_ref().is_some_and(|p| p.serving);
         assert!(world.run(world.now + 20 * SECOND, serves), "seed {seed}");
+        world.finish();
+    }
+}
+
+/// Server 1 has committed its replacement by server 2, which knows only the proposal. Server 1 then
+/// takes the earlier membership from server 2, and abstains under it.
+#[test]
+fn a_removed_voter_that_is_configured_as_a_joiner_helps_its_successor() {
+    for seed in 0..SEEDS / 4 {
+        let mut world = healthy(seed, |knobs| {
+            (knobs.voters, knobs.observers, knobs.spares) = (1, 0, 1);
+            (knobs.reconfig, knobs.standalone, knobs.local_sessions) = (true, false, false);
+            knobs.initial_membership = false;
+        });
+        let request = world.request_for(&[1], &[]);
+        while !world.ask_for_reconfig(&request) {
+            world.wait(MS);
+        }
+        let is_committed = |w: &World| w.members.servers.contains_key(&2);
+        assert!(world.run(world.now + SECOND, is_committed), "seed {seed}");
+        world.isolate(1);
+        world.wait(SECOND);
+        world.crash(0, Unsynced::Kept);
+        world.crash(1, Unsynced::Kept);
+        world.set_up_again(0);
         world.finish();
     }
 }

@@ -149,7 +149,7 @@ fn an_empty_server_adopts_nothing_from_an_ensemble_that_it_does_not_list() {
     assert!(!empty.accepts(&member) && !member.accepts(&empty));
     assert!(Identity { current_epoch: 1, ..empty }.accepts(&member), "an upgraded member");
     assert!(empty.accepts(&server(1, 2, None)), "neither has data");
-    assert_eq!(judge(&empty, 0, Some(&member), Evidence::Successor), Verdict::Accept);
+    assert_eq!(judge(&empty, 0, Some(&member), Evidence::SameEnsemble), Verdict::Accept);
 }
 
 #[test]

@@ -60,9 +60,11 @@ impl Replica {
         if verifier.is_voter(from) {
             self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
         }
-        // A joiner may need the vote of another one that has missed their addition.
-        let may_need_us = verifier.is_voter(from) || !verifier.is_voter(my_id);
-        if let Some(text) = proposal.filter(|_| may_need_us && self.grace_has_passed(cx))
+        // A joiner may need the vote of a server that has missed its addition. A voter that counts
+        // need not wait for that joiner: its own quorum can elect a leader.
+        let has_vote = verifier.is_voter(my_id) && !self.recovery.lacks_membership(&verifier);
+        if let Some(text) = proposal.filter(|_| verifier.is_voter(from) || !has_vote)
+            && self.grace_has_passed(cx)
             && vote.config == Some(self.membership.committed().to_string())
         {
             self.adopt_proposal(&text, cx, out);

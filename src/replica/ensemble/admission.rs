@@ -8,7 +8,7 @@ use crate::quorum::learner::LearnerOutput;
 use crate::quorum::recovery::Holder;
 use crate::quorum::stored_membership::lists;
 use crate::replica::outputs::close_learner;
-use crate::replica::{Cx, Outputs, Replica};
+use crate::replica::{Cx, Outputs, Replica, Role};
 use crate::storage::state::ensemble_id::FILE_NAME;
 use crate::wire::data_report::{Condition, DataReport};
 use crate::wire::election::{Notification, ServerState};
@@ -67,9 +67,7 @@ impl Replica {
         let own = own.unwrap_or_default();
         let evidence = match peer {
             None if self.is_foreign(from, vote, cx) => Evidence::NoCommonServer,
-            Some(peer) if !own.lists_peer() && self.has_successor(&own, &peer, vote) => {
-                Evidence::Successor
-            }
+            Some(peer) if self.is_same_ensemble(&own, &peer, vote) => Evidence::SameEnsemble,
             _ => Evidence::None,
         };
         let reason = judge(&own, from, peer.as_ref(), evidence).reason();
@@ -94,6 +92,13 @@ impl Replica {
         }
         let has_found_quorum = || self.identity_for(from).is_some_and(|it| it.has_found_quorum);
         if peer.is_none() || is_vote && (reason.is_none() || has_found_quorum()) {
+            if !own.is_bound()
+                && matches!(self.role, Role::Looking(_))
+                && self.later_membership(vote).is_some()
+                && let Some(tracker) = &mut self.identity
+            {
+                tracker.membership_source = peer.and_then(|peer| peer.committed_id());
+            }
             return Admission::Whole;
         }
         if is_vote && !own.lists_peer() {
@@ -111,27 +116,32 @@ impl Replica {
         own.ensemble.is_none() && own.current_epoch == 0 && self.log.last_zxid() <= 0
     }
 
-    /// Whether the sender has a later membership of this server's ensemble. If it was added after
-    /// this server's own membership, no listed peer may be left to tell about it.
-    fn has_successor(&self, own: &Identity, peer: &Identity, vote: &Notification) -> bool {
-        let text = vote.config.as_ref().filter(|_| self.reconfig_enabled());
-        let Some(Ok(theirs)) = text.map(|text| QuorumConfig::parse(text, true)) else {
-            return false;
+    /// Whether the sender belongs to this server's ensemble, although it may have no line here.
+    fn is_same_ensemble(&self, own: &Identity, peer: &Identity, vote: &Notification) -> bool {
+        self.identity.as_ref().is_some_and(|tracker| tracker.has_membership_of(peer))
+            || self.is_recovered_by(own, vote)
+    }
+
+    /// Whether this server is empty, and the operator has run `recover` on the sender. If that peer
+    /// was added later, nothing else can tell this server about it. It must list a quorum of this
+    /// server's voters at the same addresses, so one wrong line in another ensemble is not enough.
+    fn is_recovered_by(&self, own: &Identity, vote: &Notification) -> bool {
+        let condition = || DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
+        let lists_our_quorum = |theirs: QuorumConfig| {
+            let ours = &self.membership.committed.servers;
+            let is_listed = |sid| ours.get(&sid).is_some_and(|server| lists(&theirs, server));
+            self.membership.verifier().is_quorum(is_listed)
         };
-        let ours = &self.membership.committed;
-        if theirs.version <= ours.version {
-            return false;
-        }
-        if self.identity.as_ref().is_some_and(|tracker| tracker.has_met_ensemble_of(peer)) {
-            return true;
-        }
-        // `recover` may have left a single voter. It must list a quorum of this server's voters at
-        // the same addresses, so that one wrong line in another ensemble is not enough.
-        let condition = DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
-        let is_listed = |sid| ours.servers.get(&sid).is_some_and(|server| lists(&theirs, server));
         self.is_empty(own)
-            && matches!(condition, Some(Condition::Survivor | Condition::LossAccepted))
-            && self.membership.verifier().is_quorum(is_listed)
+            && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
+            && self.later_membership(vote).is_some_and(lists_our_quorum)
+    }
+
+    /// The configuration in a vote, if it would replace this server's.
+    fn later_membership(&self, vote: &Notification) -> Option<QuorumConfig> {
+        let text = vote.config.as_ref().filter(|_| self.reconfig_enabled())?;
+        let theirs = QuorumConfig::parse(text, true).ok()?;
+        (theirs.version > self.membership.committed.version).then_some(theirs)
     }
 
     /// Checks the address of a peer that is not accepted, and tells the operator if that lasts.
