@@ -123,8 +123,9 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
         );
         return Ok(ExitCode::FAILURE);
     }
+    let is_root = owner::effective_uid() == 0;
     // The server's user must be able to enter the directories.
-    if owner::effective_uid() == 0 {
+    if is_root {
         owner::use_default_umask();
     }
     let adopted = match arguments.value("adopt") {
@@ -133,7 +134,13 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     };
     Ok(match adopted.and_then(|()| install(Path::new(directory))) {
         Ok(()) => {
-            out!("To start a server: {directory}/bin/zkServer.sh start");
+            // Root's `zkServer.sh start` would run the server as root, and outside its service.
+            if is_root {
+                out!("To run a new server as a service: {directory}/docs/guide/set-up.md");
+                out!("To upgrade a server: {directory}/docs/reference/upgrading.md");
+            } else {
+                out!("To start a server: {directory}/bin/zkServer.sh start");
+            }
             out!("Manual: {directory}/docs/README.md");
             ExitCode::SUCCESS
         }

@@ -250,3 +250,11 @@ def test_check_uses_the_java_env_next_to_the_file(lab):
     (home / "conf/java.env").unlink()
     (server.directory / "java.env").write_text(unsupported)
     assert "Unsupported security setting" in check(server.config_file())
+
+
+def test_install_does_not_advise_root_to_start_a_server_by_hand(lab):
+    if os.geteuid() != 0:
+        unavailable("root is required")
+    directory = lab.directory / "new"
+    advice = subprocess.check_output([zk.binary(), "install", directory], text=True)
+    assert "zkServer.sh start" not in advice and f"{directory}/docs/guide/set-up.md" in advice
