@@ -54,8 +54,8 @@ impl MemoryUse {
         let largest: Vec<_> = self.structures.iter().take(3).map(describe).collect();
         Some(format!(
             "Memory is nearly full: the largest consumers are {}. The limit is {} MB. As leader, \
-             this server refuses to grow the znodes beyond {} MB. Delete data ('ironkeeper du' \
-             finds it), or add memory (see memoryLimitMb)",
+             this server refuses to grow the znodes beyond {} MB. Delete data ('ironkeeper du \
+             / --sort memory' finds it), or add memory (see memoryLimitMb)",
             largest.join(", "),
             total >> 20,
             data >> 20

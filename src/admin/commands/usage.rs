@@ -7,7 +7,7 @@ use super::{Call, Command};
 use crate::admin::access;
 use crate::admin::http::Response;
 use crate::admin::json::Json;
-use crate::admin::tree_scan::sizes::{self, Query, Size};
+use crate::admin::tree_scan::sizes::{self, Order, Query, Size};
 use crate::admin::usage::load::{self, RecentLoad};
 use crate::admin::usage::viewer::Viewer;
 use crate::wire::{Id, path};
@@ -104,12 +104,22 @@ fn du(call: &Call<'_, '_, '_>) -> Result<Response, Response> {
     drop(db);
     let sizes = sizes::measure(&view, top, |acl| viewer.may_read(acl), query);
     let number = |n: u64| Json::from(n as i64);
+    // Only on request, so that the other orders keep the fields that scripts know.
+    let memory = |size: Size| {
+        let is_wanted = query.order == Order::Memory && size.memory > 0;
+        is_wanted.then(|| ("memory_bytes", number(size.memory)))
+    };
     let list = |rows: Vec<(String, Size)>, count: &str| {
-        Json::list(rows.into_iter().map(|(path, Size { znodes, bytes })| {
-            Json::object([("path", path.into()), (count, number(znodes)), ("bytes", number(bytes))])
+        Json::list(rows.into_iter().map(|(path, size)| {
+            let fields = [
+                ("path", path.into()),
+                (count, number(size.znodes)),
+                ("bytes", number(size.bytes)),
+            ];
+            Json::object(fields.into_iter().chain(memory(size)))
         }))
     };
-    Ok(call.success([
+    let fields = [
         ("path", path.into()),
         ("zxid", format!("{:#x}", view.last_zxid()).into()),
         ("znodes", number(sizes.total.znodes)),
@@ -118,7 +128,8 @@ fn du(call: &Call<'_, '_, '_>) -> Result<Response, Response> {
         ("max_buffer", number(context.config.jute_max_buffer.into())),
         ("subtrees", list(sizes.subtrees, "znodes")),
         ("child_lists", list(sizes.child_lists, "children")),
-    ]))
+    ];
+    Ok(call.success(fields.into_iter().chain(memory(sizes.total))))
 }
 
 fn query(call: &Call<'_, '_, '_>) -> Result<Query, Response> {
@@ -129,14 +140,15 @@ fn query(call: &Call<'_, '_, '_>) -> Result<Query, Response> {
         let invalid = || call.failure(400, format!("Invalid {name}: expected {min} to {max}"));
         value.filter(|value| range.contains(value)).ok_or_else(invalid)
     };
-    let by_znodes = match call.parameter("sort") {
-        None | Some("bytes") => false,
-        Some("znodes") => true,
-        Some(_) => return Err(call.failure(400, "Invalid sort: expected bytes or znodes")),
+    let order = match call.parameter("sort") {
+        None | Some("bytes") => Order::Bytes,
+        Some("znodes") => Order::Znodes,
+        Some("memory") => Order::Memory,
+        Some(_) => return Err(call.failure(400, "Invalid sort: expected bytes, znodes or memory")),
     };
     let depth = number("depth", 1, 1..=MAX_DEPTH)?;
     let limit = number("limit", 10, 1..=MAX_ROWS)?;
-    Ok(Query { depth, limit, by_znodes })
+    Ok(Query { depth, limit, order })
 }
 
 #[cfg(test)]

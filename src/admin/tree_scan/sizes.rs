@@ -2,10 +2,10 @@
 //! clients control the depth, and keeps only the largest results.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BinaryHeap};
 
 use crate::base::background;
-use crate::tree::{AclId, FrozenTree, NodeId};
+use crate::tree::{AclId, FrozenTree, NodeId, acl_bytes, znode_bytes};
 use crate::wire::Acl;
 
 /// The header, the count and the stat of a `getChildren2` response.
@@ -43,6 +43,16 @@ impl<T: Ord> Largest<T> {
 pub struct Size {
     pub znodes: u64,
     pub bytes: u64,
+    /// What a subtree counts towards the memory limit, in bytes. 0 for a child list.
+    pub memory: u64,
+}
+
+/// What the rows are ranked by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    Bytes,
+    Znodes,
+    Memory,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -51,8 +61,7 @@ pub struct Query {
     pub depth: usize,
     /// The length of each list.
     pub limit: usize,
-    /// Sorts by the number of znodes instead of bytes.
-    pub by_znodes: bool,
+    pub order: Order,
 }
 
 /// Covers only the znodes that can be reached from the top through readable znodes.
@@ -74,25 +83,32 @@ pub fn measure(
     may_read: impl Fn(&[Acl]) -> bool,
     query: Query,
 ) -> Sizes {
-    let open = Acl::open_unsafe().into();
-    let acls = tree.acls().chain([(AclId::OPEN.snapshot_index(), &open)]);
-    let readable: BTreeSet<i64> =
-        acls.filter(|(_, acl)| may_read(acl)).map(|(index, _)| index).collect();
+    let mut readable = readable_acls(tree, may_read);
     let ranked = |size: Size, id: NodeId| {
-        let rank = if query.by_znodes { size.znodes } else { size.bytes };
+        let rank = match query.order {
+            Order::Znodes => size.znodes,
+            Order::Memory if size.memory > 0 => size.memory,
+            // Child lists have no memory of their own.
+            Order::Memory | Order::Bytes => size.bytes,
+        };
         (rank, size, Reverse(id))
     };
-    let enter = |id: NodeId| {
-        (id, Size { znodes: 1, bytes: tree.node(id).data_len() as u64 }, tree.child_ids(id))
+    let mut enter = |id: NodeId| {
+        let node = tree.node(id);
+        // Znodes share equal ACLs, so only the first znode that has one is charged for it.
+        let acl = std::mem::take(readable.get_mut(&node.acl_id().snapshot_index())?);
+        let memory = znode_bytes(node.name_bytes().len() + node.data_len()) + acl;
+        let size = Size { znodes: 1, bytes: node.data_len() as u64, memory: memory as u64 };
+        Some((id, size, tree.child_ids(id)))
     };
     let (mut subtrees, mut child_lists) = (Largest::new(query.limit), Largest::new(query.limit));
     let (mut total, mut unreadable) = (Size::default(), 0);
-    let mut stack = vec![enter(top)];
+    let mut stack = Vec::from_iter(enter(top));
     while let Some((id, size, children)) = stack.last_mut() {
         if let Some(child) = children.next() {
-            match readable.contains(&tree.node(child).acl_id().snapshot_index()) {
-                true => stack.push(enter(child)),
-                false => unreadable += 1,
+            match enter(child) {
+                Some(entered) => stack.push(entered),
+                None => unreadable += 1,
             }
             continue;
         }
@@ -108,6 +124,7 @@ pub fn measure(
         let sum = stack.last_mut().map_or(&mut total, |(_, parent, _)| parent);
         sum.znodes += size.znodes;
         sum.bytes += size.bytes;
+        sum.memory += size.memory;
     }
     let [subtrees, child_lists] = [subtrees, child_lists].map(|largest| {
         let row = |(_, size, Reverse(id))| (shorten(&path_of(tree, id)), size);
@@ -116,11 +133,23 @@ pub fn measure(
     Sizes { total, unreadable, subtrees, child_lists }
 }
 
+/// The memory of each ACL that permits reading, by its index.
+fn readable_acls(tree: &FrozenTree, may_read: impl Fn(&[Acl]) -> bool) -> BTreeMap<i64, usize> {
+    let acls = tree.acls().filter(|(_, acl)| may_read(acl));
+    let mut readable: BTreeMap<_, _> = acls.map(|(index, acl)| (index, acl_bytes(acl))).collect();
+    if may_read(&Acl::open_unsafe()) {
+        // The open ACL is built in, so the memory limit does not count it.
+        readable.insert(AclId::OPEN.snapshot_index(), 0);
+    }
+    readable
+}
+
 /// The number of children and the size of the response that lists them; `None` for a leaf.
 pub fn child_list(tree: &FrozenTree, id: NodeId) -> Option<Size> {
     let znodes = tree.node(id).num_children() as u64;
     let names = tree.child_ids(id).map(|child| 4 + tree.node(child).name_bytes().len() as u64);
-    (znodes > 0).then(|| Size { znodes, bytes: CHILD_LIST_OVERHEAD + names.sum::<u64>() })
+    let bytes = CHILD_LIST_OVERHEAD + names.sum::<u64>();
+    (znodes > 0).then_some(Size { znodes, bytes, memory: 0 })
 }
 
 pub fn path_of(tree: &FrozenTree, id: NodeId) -> String {

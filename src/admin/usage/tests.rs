@@ -3,7 +3,7 @@
 use super::load::{self, Load, RecentLoad};
 use super::viewer::Viewer;
 use crate::admin::tree_scan::limits::{Scanner, TreeLimits};
-use crate::admin::tree_scan::sizes::{self, Query, Size, Sizes};
+use crate::admin::tree_scan::sizes::{self, Order, Query, Size, Sizes};
 use crate::net::{RecentRequests, Sample, Target};
 use crate::pipeline::ConnId;
 use crate::tree::{DataTree, Db, Seed, TreeBuilder, TreeOptions, Watches};
@@ -125,19 +125,26 @@ fn the_busiest_clients_include_those_with_few_large_requests() {
 }
 
 fn du(tree: &DataTree, path: &str, viewer: Viewer<'_>, query: Query) -> Sizes {
-    sizes::measure(&tree.freeze(), tree.lookup(path).unwrap(), |acl| viewer.may_read(acl), query)
+    let top = tree.lookup(path).unwrap();
+    let mut sizes = sizes::measure(&tree.freeze(), top, |acl| viewer.may_read(acl), query);
+    // Only the test of that order depends on the cost of a znode.
+    if query.order != Order::Memory {
+        sizes.total.memory = 0;
+        sizes.subtrees.iter_mut().for_each(|(_, size)| size.memory = 0);
+    }
+    sizes
 }
 
 fn row(path: &str, znodes: u64, bytes: u64) -> (String, Size) {
-    (path.to_owned(), Size { znodes, bytes })
+    (path.to_owned(), Size { znodes, bytes, memory: 0 })
 }
 
-const QUERY: Query = Query { depth: 1, limit: 10, by_znodes: false };
+const QUERY: Query = Query { depth: 1, limit: 10, order: Order::Bytes };
 
 #[test]
 fn sizes_leave_out_unreadable_subtrees() {
     let expected = Sizes {
-        total: Size { znodes: 5, bytes: 531 },
+        total: Size { znodes: 5, bytes: 531, memory: 0 },
         unreadable: 1,
         subtrees: vec![row("/app/big", 1, 500), row("/app/queue", 3, 30)],
         child_lists: vec![row("/app", 3, 88 + 7 + 9 + 10), row("/app/queue", 2, 88 + 5 + 6)],
@@ -149,10 +156,23 @@ fn sizes_leave_out_unreadable_subtrees() {
 
 #[test]
 fn sizes_follow_the_depth_the_order_and_the_limit() {
-    let sizes = du(&example(), "/", anyone(), Query { depth: 2, limit: 2, by_znodes: true });
+    let sizes = du(&example(), "/", anyone(), Query { depth: 2, limit: 2, order: Order::Znodes });
     assert_eq!(sizes.subtrees, [row("/app", 5, 531), row("/app/queue", 3, 30)]);
     let leaf = du(&example(), "/app/big", anyone(), QUERY);
     assert_eq!((leaf.total.bytes, leaf.subtrees.len(), leaf.child_lists.len()), (500, 0, 0));
+}
+
+#[test]
+fn memory_is_counted_as_the_limit_counts_it() {
+    let by_memory = Query { order: Order::Memory, ..QUERY };
+    let with_acls = example();
+    let total = du(&with_acls, "/", superuser(), by_memory).total;
+    assert_eq!(total.memory, with_acls.memory_bytes() as u64);
+
+    let locks = tree([("/data", 200, 0), ("/locks", 0, 0), ("/locks/a", 0, 0), ("/locks/b", 0, 0)]);
+    let subtrees = du(&locks, "/", anyone(), by_memory).subtrees;
+    let position = |wanted| subtrees.iter().position(|(path, _)| path == wanted).unwrap();
+    assert!(position("/locks") < position("/data"), "{subtrees:?}");
 }
 
 #[test]
@@ -165,7 +185,7 @@ fn a_deep_tree_needs_no_stack_and_its_paths_are_truncated() {
         let thread = std::thread::Builder::new().stack_size(64 << 10);
         thread.spawn_scoped(scope, measure).unwrap().join().unwrap()
     });
-    assert_eq!(sizes.total, Size { znodes: 2_601, bytes: 1 });
+    assert_eq!(sizes.total, Size { znodes: 2_601, bytes: 1, memory: 0 });
     assert_eq!(sizes.subtrees[0].0, format!("{}/…", "/é".repeat(341)));
 }
 

@@ -13,9 +13,9 @@ pub fn count(arguments: &Arguments, option: &str) -> Result<Option<usize>, Usage
 }
 
 /// The value of `--sort`; by default the first key.
-pub fn sort(arguments: &Arguments, keys: [&'static str; 2]) -> Result<&'static str, UsageError> {
+pub fn sort(arguments: &Arguments, keys: &[&'static str]) -> Result<&'static str, UsageError> {
     let Some(text) = arguments.value("sort") else { return Ok(keys[0]) };
     let invalid =
         || UsageError::invalid("--sort", &text, format!("expected {}", keys.join(" or ")));
-    keys.into_iter().find(|key| *key == text).ok_or_else(invalid)
+    keys.iter().copied().find(|key| *key == text).ok_or_else(invalid)
 }

@@ -42,7 +42,7 @@ const REFRESHES_PER_DISCOVERY: usize = 15;
 fn top(arguments: &Arguments) -> Result<Report> {
     arguments.exactly([])?;
     let limit = options::count(arguments, "limit")?;
-    let by_bytes = options::sort(arguments, ["requests", "bytes"])? == "bytes";
+    let by_bytes = options::sort(arguments, &["requests", "bytes"])? == "bytes";
     let refreshes =
         io::stdout().is_terminal() && !arguments.has("once") && !arguments.has(JSON.long);
     if refreshes {

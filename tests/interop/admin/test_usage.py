@@ -194,6 +194,11 @@ def test_du_counts_only_what_the_caller_may_read(lab):
     assert (own["bytes"], paths(own, "subtrees")) == (16_501, ["/app/secret", "/app/secret/open"])
     by_znodes = cluster.json("du", "/app", "--sort", "znodes", "--limit", 1)
     assert by_znodes["subtrees"] == [{"path": "/app/many", "znodes": 301, "bytes": 0}]
+    # 300 empty znodes take more memory than 16 kB of data.
+    by_memory = cluster.json("du", "/app", "--sort", "memory")
+    assert paths(by_memory, "subtrees") == ["/app/many", "/app/secret", "/app/large & é"]
+    assert by_memory["memory_bytes"] > by_memory["subtrees"][0]["memory_bytes"] > 300 * 100
+    assert cluster.run("du", "/app", "--sort", "memory").stdout.split()[:2] == ["MEMORY", "DATA"]
     assert cluster.json("du", "/app/large & é")["bytes"] == 500
 
     cluster.run("du", "/app/secret", superuser=False, code=NOT_AUTHORIZED)
