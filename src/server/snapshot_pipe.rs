@@ -1,6 +1,7 @@
 //! Encodes a snapshot on a thread of its own, which can release the frozen view even while the
 //! disk hangs.
 
+use std::fmt;
 use std::io::{self, ErrorKind, Write};
 use std::thread::{self, Scope};
 use std::time::Duration;
@@ -19,6 +20,23 @@ enum Piece {
     End,
 }
 
+/// The encoder's thread could not be started.
+#[derive(Debug)]
+pub(super) struct NoThread(io::Error);
+
+impl fmt::Display for NoThread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "cannot start a thread: {}. Raise the thread limit (TasksMax in the systemd unit, the \
+             container's PID limit, or ulimit -u)",
+            self.0
+        )
+    }
+}
+
+impl std::error::Error for NoThread {}
+
 pub(super) struct SnapshotPipe(Receiver<Piece>);
 
 impl SnapshotPipe {
@@ -27,13 +45,14 @@ impl SnapshotPipe {
         tree: FrozenTree,
         with_last_zxid: bool,
         memory: &'a MemoryGauge,
-    ) -> Self {
+    ) -> Result<Self, NoThread> {
         let (pieces, receiver) = bounded(1);
         let encode =
             move || snapshot::write_file(&tree, with_last_zxid, &mut Writer { pieces, memory });
-        // The reader notices any failure by the missing end.
-        let _ = thread::Builder::new().name("snapshot-encode".into()).spawn_scoped(scope, encode);
-        Self(receiver)
+        // The reader notices a failure of the encoder by the missing end.
+        let builder = thread::Builder::new().name("snapshot-encode".into());
+        builder.spawn_scoped(scope, encode).map_err(NoThread)?;
+        Ok(Self(receiver))
     }
 
     /// Fails with [`ErrorKind::OutOfMemory`] if the encoder has given up.

@@ -14,7 +14,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use super::boot::StorageSettings;
 use super::dir_lock;
 use super::file_monitor::FileMonitor;
-use super::snapshot_pipe::SnapshotPipe;
+use super::snapshot_pipe::{NoThread, SnapshotPipe};
 use super::{disk_space, exit};
 use crate::base::mailbox;
 use crate::base::memory_gauge::MemoryGauge;
@@ -210,17 +210,22 @@ fn save(
     memory: &MemoryGauge,
 ) -> Result<Option<SnapshotFile>, StorageError> {
     let dir = settings.layout.snap_dir();
-    let saved = match has_room(settings, &tree) {
-        true => write(settings, tree, memory),
-        false => {
-            Err(StorageError::io("writing a snapshot to", &dir)(ErrorKind::StorageFull.into()))
+    let saved = if has_room(settings, &tree) {
+        match write(settings, tree, memory) {
+            Ok(saved) => saved,
+            Err(no_thread) => {
+                log::error!("Snapshot skipped: {no_thread}. The transaction log has all data");
+                return Ok(None);
+            }
         }
+    } else {
+        Err(StorageError::io("writing a snapshot to", &dir)(ErrorKind::StorageFull.into()))
     };
     match saved {
         Err(StorageError::Io { source, path, .. }) if is_full(source.kind()) => {
             log::error!(
-                "Snapshot skipped: not enough disk space for {}. Newer transaction logs cannot be \
-                 purged until a snapshot succeeds. Free disk space",
+                "Snapshot skipped: not enough disk space or inodes for {}. Newer transaction logs \
+                 cannot be purged until a snapshot succeeds. Free disk space",
                 path.display()
             );
             Ok(None)
@@ -240,11 +245,12 @@ fn save(
     }
 }
 
+/// A missing thread is kept apart from disk errors, on which the server exits.
 fn write(
     settings: &StorageSettings,
     tree: FrozenTree,
     memory: &MemoryGauge,
-) -> Result<SnapshotFile, StorageError> {
+) -> Result<Result<SnapshotFile, StorageError>, NoThread> {
     let StorageSettings { disk, snapshot: options, .. } = settings;
     let dir = settings.layout.snap_dir();
     let zxid = tree.last_zxid();
@@ -253,10 +259,10 @@ fn write(
         snap_store::save_encoded(&**disk, &dir, zxid, options.compression, encode, rename)
     };
     thread::scope(|scope| {
-        let pipe = Cell::new(Some(SnapshotPipe::start(scope, tree, options.last_zxid, memory)));
-        layout::recreating(&**disk, &dir, || {
+        let pipe = Cell::new(Some(SnapshotPipe::start(scope, tree, options.last_zxid, memory)?));
+        Ok(layout::recreating(&**disk, &dir, || {
             save(&mut |out| pipe.take().ok_or(ErrorKind::BrokenPipe)?.copy_to(out))
-        })
+        }))
     })
 }
 

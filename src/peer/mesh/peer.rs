@@ -424,7 +424,7 @@ impl Peer {
             silence.into_iter().for_each(|why| peer.explain(why));
         });
         if started.is_none() {
-            let error = io::ErrorKind::OutOfMemory.into();
+            let error = io::Error::other("cannot start a thread");
             self.update(|state| self.dialled(state, began, Err(error)));
         }
     }
