@@ -29,9 +29,10 @@ const BIND_RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(10), Duration::f
 /// The listen backlog if none is configured. The kernel may cap it.
 const DEFAULT_BACKLOG: i32 = 4096;
 
-const NOT_LOCAL_ADVICE: &str = "the address is not assigned to this host. If it is from a server.N \
-    line, check that myid has this host's N. Otherwise correct it or, behind NAT or in a \
-    container, listen on all interfaces (clientPortAddress=0.0.0.0, quorumListenOnAllIPs=true)";
+const NOT_LOCAL_ADVICE: &str = "is not assigned to this host. If the host's address has changed, \
+    update DNS, /etc/hosts or the configuration. If it is another server's address, correct myid. \
+    Behind NAT or in a container, listen on all interfaces (clientPortAddress=0.0.0.0, \
+    quorumListenOnAllIPs=true)";
 
 /// Picks the host's first address, the only one that Java servers connect to. A `NotFound` error
 /// may be temporary: the name does not resolve yet.
@@ -51,7 +52,9 @@ pub(crate) fn open(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     };
     let listener = match bound {
         Err(e) if e.kind() == io::ErrorKind::AddrNotAvailable => {
-            return Err(io::Error::new(e.kind(), format!("{e}; {NOT_LOCAL_ADVICE}")));
+            // The configuration may have a hostname, which does not show an outdated address.
+            let ip = addr.ip();
+            return Err(io::Error::new(e.kind(), format!("{e}; {ip} {NOT_LOCAL_ADVICE}")));
         }
         opened => opened?,
     };
