@@ -167,6 +167,8 @@ pub struct Prep {
     changes: Changes,
     growth_limit: GrowthLimit,
     refusal_log: LogLimiter,
+    /// When a write was last refused at the memory limit.
+    refused_at: Option<i64>,
     quota_warned_at: Option<i64>,
     last_acl: LastAcl,
     /// Empty between requests. Once `settle` has measured a transaction, has its encoded body after
@@ -180,6 +182,7 @@ struct Step<'a> {
     changes: &'a mut Changes,
     growth_limit: GrowthLimit,
     refusal_log: &'a mut LogLimiter,
+    refused_at: &'a mut Option<i64>,
     quota_warned_at: &'a mut Option<i64>,
     last_acl: &'a mut LastAcl,
     tree: &'a DataTree,
@@ -236,6 +239,7 @@ impl Prep {
             changes,
             growth_limit,
             refusal_log: LogLimiter::per_minute(),
+            refused_at: None,
             quota_warned_at: None,
             last_acl,
             scratch,
@@ -248,6 +252,10 @@ impl Prep {
 
     pub(crate) fn set_memory_critical(&mut self, is_critical: bool) {
         self.growth_limit.is_critical = is_critical;
+    }
+
+    pub(crate) fn refused_at(&self) -> Option<i64> {
+        self.refused_at
     }
 
     /// The zxid given out last.
@@ -281,6 +289,7 @@ impl Prep {
             changes: &mut self.changes,
             growth_limit: self.growth_limit,
             refusal_log: &mut self.refusal_log,
+            refused_at: &mut self.refused_at,
             quota_warned_at: &mut self.quota_warned_at,
             last_acl: &mut self.last_acl,
             tree: context.tree,

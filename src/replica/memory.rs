@@ -64,6 +64,15 @@ impl Replica {
         }
     }
 
+    /// When this server, in its current role, last refused a write at the memory limit.
+    pub(crate) fn refused_write_at(&self) -> Option<i64> {
+        match &self.role {
+            Role::Standalone(sequencer) => sequencer.prep.refused_at(),
+            Role::Leading(leading) => leading.authority.as_ref()?.prep.refused_at(),
+            _ => None,
+        }
+    }
+
     /// Bytes are arriving from the leader. Before DIFF or TRUNC, they can only be a snapshot.
     pub(super) fn on_leader_progress(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         // With damaged files, memory has this server's only copy.

@@ -345,11 +345,12 @@ impl Step<'_> {
         if bytes <= 0 || self.changes.memory_bytes(self.tree) + bytes as usize <= limit {
             return Ok(());
         }
+        *self.refused_at = Some(self.now);
         if self.refusal_log.allows(self.now) {
             log::warn!(
                 "Memory limit reached: znodes may use {} MB. Writes that add data fail with \
                  {:?}, such as that of session {:#x} to {path:?}. Delete data \
-                 ('ironkeeper du' finds it), or add memory (see memoryLimitMb)",
+                 ('ironkeeper du / --sort memory' finds it), or add memory (see memoryLimitMb)",
                 limit >> 20,
                 self.growth_limit.error,
                 self.request.session
