@@ -42,6 +42,31 @@ groups:
         annotations:
           summary: There is no leader, so clients are waiting
           manual: guide/runbooks.md#there-is-no-quorum
+      - alert: IronKeeperUnavailable
+        # An average, because servers that keep exiting are ready for a moment after each start.
+        # A member without this metric, such as a Java server, counts as ready while it is up.
+        # The second part is for a standalone server, which is ready until a write makes it exit.
+        expr: avg_over_time(max by (job, namespace)
+          (ironkeeper_ready or up{job=~".*(zookeeper|ironkeeper).*"})[2m:]) < 0.5
+          or min by (job, namespace) (changes(ironkeeper_start_time_seconds[10m])) > 3
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No server is ready for clients, or all keep exiting. See the servers' logs
+          manual: guide/runbooks.md#no-server-is-ready
+      - alert: IronKeeperWritesRefused
+        expr: ironkeeper_alert{check="writes_refused"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Memory is full, so writes fail. Run ironkeeper du / --sort memory
+          manual: guide/runbooks.md#memory-is-full
+      - alert: IronKeeperCertificateExpired
+        expr: ironkeeper_alert{check="certificate_expired"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The server's certificate has expired, so clients or peers cannot connect
+          manual: guide/secure.md#renew-the-certificates
       - alert: IronKeeperLaterDataIgnored
         expr: ironkeeper_alert{check="later_data_ignored"} == 1
         labels: {severity: critical}
@@ -71,19 +96,19 @@ groups:
         expr: ironkeeper_alert{check="data_disk_low"} == 1
         labels: {severity: warning}
         annotations:
-          summary: Disk space is low in dataDir
+          summary: Disk space or inodes are low in dataDir
           manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperLogDiskLow
         expr: ironkeeper_alert{check="log_disk_low"} == 1
         labels: {severity: warning}
         annotations:
-          summary: Disk space is low in dataLogDir
+          summary: Disk space or inodes are low in dataLogDir
           manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperMemoryLow
         expr: ironkeeper_alert{check="memory_low"} == 1
         labels: {severity: warning}
         annotations:
-          summary: Memory is nearly full. Run ironkeeper du /
+          summary: Memory is nearly full. Run ironkeeper du / --sort memory
           manual: guide/runbooks.md#memory-is-full
       - alert: IronKeeperSnapshotFailed
         expr: ironkeeper_alert{check="snapshot_failed"} == 1

@@ -14,18 +14,32 @@ pub struct Certificate {
     pub name: String,
     /// When it expires, in seconds since the Unix epoch.
     pub ends: i64,
+    /// Clients or peers connect with it. Otherwise it serves only HTTPS, or nothing.
+    pub is_essential: bool,
+}
+
+impl Certificate {
+    /// Whether it keeps clients or peers from connecting at `now`, in seconds since the Unix epoch.
+    pub fn blocks_connections(&self, now: i64) -> bool {
+        self.is_essential && self.ends < now
+    }
 }
 
 /// Reads the client, quorum and metrics keystores, skipping one that is unset or unreadable.
 pub fn load(config: &Config) -> Vec<Certificate> {
-    let settings = [TlsFamily::Clients, TlsFamily::Servers].into_iter();
-    let settings = settings.filter_map(|family| config.tls_settings(family).ok());
-    let settings = settings.chain(config.metrics_https().ok().flatten().map(|(_, tls)| tls));
-    let certificate = |settings| {
+    let serves_tls = config.secure_client_address.is_some() || config.client_port_unification;
+    let settings = [
+        (config.tls_settings(TlsFamily::Clients).ok(), serves_tls),
+        (config.tls_settings(TlsFamily::Servers).ok(), config.distributed && config.ssl_quorum),
+        (config.metrics_https().ok().flatten().map(|(_, tls)| tls), false),
+    ];
+    let certificate = |(settings, is_essential): (Option<TlsSettings>, bool)| {
+        let settings = settings?;
         let (name, ends) = tls::Server::own_certificate(&settings)?;
-        Some(Certificate { setting: format!("{}keyStore.location", settings.prefix), name, ends })
+        let setting = format!("{}keyStore.location", settings.prefix);
+        Some(Certificate { setting, name, ends, is_essential })
     };
-    settings.filter_map(certificate).collect()
+    settings.into_iter().filter_map(certificate).collect()
 }
 
 /// What verifies the AdminServer's `x509` identities: the client port's TLS server or, if that asks

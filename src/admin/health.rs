@@ -2,12 +2,14 @@
 //! The web page shows the same alerts, and Prometheus gets each verdict as a gauge.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io, thread};
 
 use super::certificates::{self, Certificate};
 use super::facts::AdminContext;
+use super::inodes::LowInodes;
 use super::memory::MemoryUse;
 use super::tree_scan::limits::{Scanner, TreeLimits};
 use super::usage::viewer::Viewer;
@@ -33,6 +35,8 @@ const EXPIRY_WARNING_DAYS: i64 = 30;
 const DAY: Duration = Duration::from_secs(86_400);
 /// The limits at which a server rejects every new client, however well it behaves.
 const CAPACITY_LIMITS: [&str; 2] = ["maxCnxns", "ulimit"];
+/// How long a refused write is reported, unless memory is freed. Clients may retry only rarely.
+const REFUSAL_WINDOW_MS: i64 = 600_000;
 /// Keystores can be expensive to decrypt, so they are read less often.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -51,12 +55,15 @@ pub struct HealthSnapshot {
     pub missing_votes: Option<String>,
     /// Recent client rejections, keyed by `"<limit> <address>"`.
     pub rejected: BTreeMap<Box<str>, i64>,
+    /// The client address with the most open connections, and their number.
+    pub most_connected: Option<(IpAddr, usize)>,
     /// On a leader: the ID of the slowest follower and its lag in transactions.
     pub slowest: Option<(i64, i64)>,
     /// The snapshot directory and the transaction log directory.
     pub dirs: [String; 2],
     /// The free bytes in each of `dirs`.
     pub free: [u64; 2],
+    pub low_inodes: [Option<LowInodes>; 2],
     pub snapshots: usize,
     /// Failed snapshots since the last successful one.
     pub failed_snapshots: i64,
@@ -77,8 +84,10 @@ enum Alert {
     NoLeader,
     IgnoredData,
     DiscardedWrites,
+    RefusedWrites,
     UnreachableVoters,
     LowDiskSpace,
+    LowInodes,
     LowMemory,
     SnapshotFailures,
     SlowFsync,
@@ -107,6 +116,7 @@ impl Alert {
     fn log_interval(self) -> Option<Duration> {
         match self {
             Self::DiskStall
+            | Self::RefusedWrites
             | Self::SnapshotFailures
             | Self::SlowFsync
             | Self::CertificateExpiry => None,
@@ -123,6 +133,7 @@ impl HealthSnapshot {
         let dirs = conf::directories(&context.config);
         Self {
             free: [0, 1].map(|i| sys::free_space(&dirs[i]).unwrap_or(u64::MAX)),
+            low_inodes: [0, 1].map(|i| LowInodes::of(&dirs[i])),
             snapshots: fs::read_dir(&dirs[0])
                 .map_or(0, |files| files.flatten().filter(is_snapshot).count()),
             ..Self::without_disk_io(context, node)
@@ -144,7 +155,6 @@ impl HealthSnapshot {
             let history = context.history();
             (history.refusals().clone(), history.slow_syncs(), history.certificates.clone())
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             leaderless_ms: if is_leaderless { context.status.uptime_ms() } else { 0 },
             waits_for_disk: disk_calls::blocks_requests(),
@@ -154,10 +164,12 @@ impl HealthSnapshot {
                 .filter(|_| is_leaderless)
                 .and_then(|_| context.status.inspect(Replica::missing_votes)?),
             rejected,
+            most_connected: context.clients.most_connected(),
             slowest: contacts
                 .filter_map(|contact| Some((contact.sid, contact.log?.1)))
                 .max_by_key(|(_, lag)| *lag),
             free: [u64::MAX; 2],
+            low_inodes: [None, None],
             snapshots: 0,
             failed_snapshots: context.metrics.totals_without_namespaces().failed_snapshots,
             dirs: dirs.map(|dir| dir.display().to_string()),
@@ -165,7 +177,7 @@ impl HealthSnapshot {
             slow_fsyncs,
             certificates,
             limits: Arc::clone(&context.history().limits),
-            now: now.as_secs() as i64,
+            now: unix_seconds(),
         }
     }
 
@@ -178,10 +190,11 @@ impl HealthSnapshot {
             (Alert::NoLeader, self.no_leader()),
             (Alert::UnreachableVoters, self.unreachable_voters()),
             (Alert::LowDiskSpace, self.low_disk_space()),
+            (Alert::LowInodes, self.low_inodes.iter().flatten().next().map(ToString::to_string)),
             (Alert::SnapshotFailures, self.snapshot_failures()),
             (Alert::SlowFsync, self.slow_disk()),
             (Alert::FollowerLag, self.follower_lag()),
-            (rejections, rejected_clients(&self.rejected)),
+            (rejections, self.rejected_clients(was_full)),
             (Alert::SequenceOverflow, self.limits.sequence_alert(may_see)),
             (Alert::LargeChildList, self.limits.child_list_alert(may_see)),
             (Alert::CertificateExpiry, self.expiring_certificates()),
@@ -246,8 +259,8 @@ impl HealthSnapshot {
         let dir = &self.dirs[0];
         (count > 0).then(|| {
             format!(
-                "Snapshots are failing: not enough disk space in {dir} (failed attempts: {count}). \
-                 Free up space; transaction logs accumulate until a snapshot succeeds"
+                "Snapshots are failing: none can be written to {dir} (failed attempts: {count}). \
+                 The log gives the cause. Transaction logs accumulate until a snapshot succeeds"
             )
         })
     }
@@ -273,7 +286,7 @@ impl HealthSnapshot {
 
     fn expiring_certificates(&self) -> Option<String> {
         let expiring =
-            self.certificates.iter().filter_map(|Certificate { setting, name, ends }| {
+            self.certificates.iter().filter_map(|Certificate { setting, name, ends, .. }| {
                 let days = (ends - self.now).div_euclid(DAY.as_secs() as i64);
                 let when = match days {
                     ..0 => "has expired".to_owned(),
@@ -286,6 +299,24 @@ impl HealthSnapshot {
         let expiring = expiring.collect::<Vec<_>>().join("; ");
         let action = "Replace the keystore file; new connections use it without a restart";
         (!expiring.is_empty()).then(|| format!("Certificate expiry: {expiring}. {action}"))
+    }
+
+    /// Summarizes rejected clients by limit, and names the address that is most likely the cause.
+    fn rejected_clients(&self, was_full: bool) -> Option<String> {
+        let (address, most) = most_rejected(&self.rejected)?;
+        let cause = match self.most_connected {
+            // A full server rejects whoever comes next, not the client that has filled it.
+            Some((address, open)) if was_full => {
+                format!("{address} has the most open connections ({open})")
+            }
+            _ => format!("The top source is {address} ({most})"),
+        };
+        let by_limit = sums_by_limit(&self.rejected);
+        let limits = by_limit.iter().map(|(limit, count)| format!("{count} by {limit}"));
+        let limits = limits.collect::<Vec<_>>().join(", ");
+        Some(format!(
+            "Clients rejected by limits: {limits}. {cause}. Check that client, or raise the limit"
+        ))
     }
 
     fn too_many_snapshots(&self) -> Option<String> {
@@ -301,17 +332,20 @@ impl HealthSnapshot {
         &self,
         context: &AdminContext,
         node: Option<&ReplicaReport>,
-    ) -> [(&'static str, bool); 18] {
+    ) -> [(&'static str, bool); 20] {
         let mut alerts = self.alerts(&mut |_| false);
         alerts.extend(process_alerts(context, node));
         let has = |alert| alerts.contains_key(&alert);
-        let [data_disk_low, log_disk_low] = self.lacks_space();
+        let [data_disk_low, log_disk_low] =
+            [0, 1].map(|i| self.lacks_space()[i] || self.low_inodes[i].is_some());
         [
             ("disk_stalled", has(Alert::DiskStall)),
             ("recovering", has(Alert::Recovery)),
             ("no_leader", has(Alert::NoLeader)),
             ("later_data_ignored", has(Alert::IgnoredData)),
             ("writes_discarded", has(Alert::DiscardedWrites)),
+            ("writes_refused", has(Alert::RefusedWrites)),
+            ("certificate_expired", has_expired(&self.certificates, self.now)),
             ("voter_unreachable", has(Alert::UnreachableVoters)),
             ("data_disk_low", data_disk_low),
             ("log_disk_low", log_disk_low),
@@ -344,39 +378,44 @@ impl HealthSnapshot {
     }
 }
 
+fn unix_seconds() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64
+}
+
+fn has_expired(certificates: &[Certificate], now: i64) -> bool {
+    certificates.iter().any(|certificate| certificate.blocks_connections(now))
+}
+
 /// Explains why a server is unreachable and what to check.
 fn diagnose(reason: &Option<UnreachableCause>) -> &str {
     match reason {
         Some(UnreachableCause::Nameless) => "cannot resolve its hostname",
-        Some(UnreachableCause::Refuses) => "connection refused (check that it is running)",
-        Some(UnreachableCause::TimesOut) => {
-            "connection timed out (check its host and any firewall)"
+        Some(UnreachableCause::Refuses) => {
+            "connection refused (check that it is running, and listens on the address that its \
+             hostname has here)"
         }
+        Some(UnreachableCause::TimesOut) => {
+            "connection timed out (check its host, its address and any firewall)"
+        }
+        // A peer with a higher ID always closes the connection, and then connects back.
         Some(UnreachableCause::HangsUp) => {
-            "it closes the connection (check its log, its myid, and with TLS this server's \
-             certificate)"
+            "it closes the connection (its log says why: it may be unable to connect back to this \
+             server's address, or reject this server's certificate or ID)"
         }
         Some(UnreachableCause::Other(error)) => error,
         None => "still connecting",
     }
 }
 
-/// Summarizes rejected clients by limit, and names the address with the most rejections.
-fn rejected_clients(rejected: &BTreeMap<Box<str>, i64>) -> Option<String> {
-    let by_limit = sums_by_limit(rejected);
+/// The address with the most rejections, and their number.
+fn most_rejected(rejected: &BTreeMap<Box<str>, i64>) -> Option<(&str, i64)> {
     let mut by_address = BTreeMap::new();
     for (key, count) in rejected {
         let (_, address) = key.split_once(' ')?;
         *by_address.entry(address).or_insert(0) += count;
     }
     by_address.remove(OTHER);
-    let (address, most) = by_address.into_iter().max_by_key(|(_, count)| *count)?;
-    let limits = by_limit.iter().map(|(limit, count)| format!("{count} by {limit}"));
-    let limits = limits.collect::<Vec<_>>().join(", ");
-    Some(format!(
-        "Clients rejected by limits: {limits}. The top source is {address} ({most}). Check that \
-         client, or raise the limit"
-    ))
+    by_address.into_iter().max_by_key(|(_, count)| *count)
 }
 
 fn is_snapshot(file: &fs::DirEntry) -> bool {
@@ -445,10 +484,26 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
     let discarded = node.and_then(|_| discarded_writes(context));
     alerts.extend(discarded.map(|text| (Alert::DiscardedWrites, text)));
     let memory = MemoryUse::of(context, node.is_some()).alert();
+    // Refusals matter only while memory is low, so that deleting enough ends the alert at once.
+    if memory.is_some() && node.is_some() {
+        alerts.extend(refused_writes(context).map(|text| (Alert::RefusedWrites, text)));
+    }
     alerts.extend(memory.map(|text| (Alert::LowMemory, text)));
     let forwarder = context.history().missing_forwarder.clone();
     alerts.extend(forwarder.map(|text| (Alert::MissingForwarder, text)));
     alerts
+}
+
+fn refused_writes(context: &AdminContext) -> Option<String> {
+    let refused_at = context.status.inspect(Replica::refused_write_at)??;
+    let age_ms = context.status.now() - refused_at;
+    (age_ms < REFUSAL_WINDOW_MS).then(|| {
+        format!(
+            "Memory limit reached: a write that adds data was refused {} s ago. Delete data \
+             ('ironkeeper du / --sort memory' finds it), or add memory",
+            age_ms / 1_000
+        )
+    })
 }
 
 /// This alert lasts until the operator removes the files that have those writes.
@@ -470,8 +525,10 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
         let mut next = Instant::now();
         let mut next_certificates = next;
         loop {
-            if next >= next_certificates {
-                next_certificates += CERTIFICATE_CHECK_INTERVAL;
+            // An expired certificate pages the operator, so its renewal must be noticed soon.
+            let is_urgent = has_expired(&context.history().certificates, unix_seconds());
+            if next >= next_certificates || is_urgent {
+                next_certificates = next + CERTIFICATE_CHECK_INTERVAL;
                 let found = certificates::load(&context.config);
                 context.history().certificates = found;
             }
@@ -525,7 +582,7 @@ mod tests {
 
     fn certificate(days: i64) -> Vec<Certificate> {
         let (setting, name) = ("ssl.keyStore.location".to_owned(), "CN=zk1".to_owned());
-        vec![Certificate { setting, name, ends: days * 86_400 + 5 }]
+        vec![Certificate { setting, name, ends: days * 86_400 + 5, is_essential: true }]
     }
 
     fn healthy() -> HealthSnapshot {
@@ -588,6 +645,20 @@ mod tests {
     }
 
     #[test]
+    fn a_full_server_names_the_client_that_holds_its_connections() {
+        for (limit, expected) in [
+            ("maxCnxns", "10.0.0.1 has the most open connections (900)"),
+            ("ulimit", "10.0.0.1 has the most open connections (900)"),
+            ("jute.maxbuffer", "The top source is b (2)"),
+        ] {
+            let rejected = [(format!("{limit} b").into(), 2)].into();
+            let most_connected = Some(([10, 0, 0, 1].into(), 900));
+            let text = messages(HealthSnapshot { rejected, most_connected, ..healthy() });
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+
+    #[test]
     fn each_problem_raises_one_alert() {
         let unreachable = vec![
             ("server 1 (a:3888)".to_owned(), Some(UnreachableCause::Refuses)),
@@ -608,7 +679,10 @@ mod tests {
                 HealthSnapshot { leaderless_ms: 65_000, ..healthy() },
                 &["All 3 voters are reachable", "quorum ports"],
             ),
-            (HealthSnapshot { unreachable, ..healthy() }, &["Unreachable voters: server 1 (a"]),
+            (
+                HealthSnapshot { unreachable, ..healthy() },
+                &["Unreachable voters: server 1 (a", "listens on the address", "connect back"],
+            ),
             (
                 HealthSnapshot { rejected, ..healthy() },
                 &["5 by maxClientCnxns, 5 by maxCnxns", "source is b (8)"],

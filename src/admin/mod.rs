@@ -14,6 +14,7 @@ mod health;
 mod history;
 pub mod host;
 mod http;
+pub(crate) mod inodes;
 mod java_text;
 mod json;
 mod last_seen;

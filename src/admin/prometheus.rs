@@ -15,6 +15,7 @@ use super::http::{Body, Handler, Request, Response};
 use super::java_text::double;
 use super::memory::MemoryUse;
 use super::monitor::{gauges, mode, operation_counters};
+use super::page::readiness;
 use super::{Value, conf, host};
 use crate::base::metrics::{SummaryTotal, Totals, sums_by_limit};
 use crate::base::sys;
@@ -93,6 +94,8 @@ impl Metrics {
         for (check, is_active) in health.verdicts(&self.context, state.node.as_ref()) {
             text.sample(ALERT, &[("check", check)], is_active.into());
         }
+        let is_ready = readiness::obstacle(&self.context, state.node.is_some()).is_none();
+        text.single("ironkeeper_ready", "gauge", &i64::from(is_ready).into());
         // The process metrics are optional, and other programs use the same names.
         text.single("ironkeeper_start_time_seconds", "gauge", &Value::Real(self.started));
         text.single("set_aside_bytes", "gauge", &Value::Real(self.set_aside_bytes() as f64));

@@ -543,15 +543,26 @@ pub fn lock(file: &impl AsRawFd) -> io::Result<()> {
 /// Bytes that this process may still write to the file system that `dir` is on. Fails if it
 /// reports no size, as ramfs and some FUSE file systems do.
 pub fn free_space(dir: &std::path::Path) -> io::Result<u64> {
+    let found = statvfs(dir)?;
+    if found.f_blocks == 0 || found.f_frsize == 0 {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    Ok((found.f_bavail as u64).saturating_mul(found.f_frsize as u64))
+}
+
+/// The free and the total inodes of the file system that `dir` is on. The total is 0 on one that
+/// has no fixed number, such as btrfs.
+pub(crate) fn inodes(dir: &std::path::Path) -> io::Result<(u64, u64)> {
+    statvfs(dir).map(|found| (found.f_favail as u64, found.f_files as u64))
+}
+
+fn statvfs(dir: &std::path::Path) -> io::Result<libc::statvfs> {
     let dir = std::ffi::CString::new(dir.as_os_str().as_encoded_bytes())?;
     // SAFETY: `dir` ends with a zero byte, and `found` is a live statvfs.
     unsafe {
         let mut found: libc::statvfs = std::mem::zeroed();
         call(|| libc::statvfs(dir.as_ptr(), &mut found))?;
-        match found.f_blocks == 0 || found.f_frsize == 0 {
-            true => Err(io::ErrorKind::Unsupported.into()),
-            false => Ok((found.f_bavail as u64).saturating_mul(found.f_frsize as u64)),
-        }
+        Ok(found)
     }
 }
 

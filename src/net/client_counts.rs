@@ -41,6 +41,11 @@ impl ClientCounts {
         self.lock().values().sum()
     }
 
+    /// The address with the most connections, and their number.
+    pub(super) fn largest(&self) -> Option<(IpAddr, usize)> {
+        self.lock().iter().map(|(ip, count)| (*ip, *count)).max_by_key(|(_, count)| *count)
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }

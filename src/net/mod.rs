@@ -223,6 +223,11 @@ impl Clients {
         acceptor::is_full(&self.shared)
     }
 
+    /// The client address with the most open connections, and their number.
+    pub(crate) fn most_connected(&self) -> Option<(std::net::IpAddr, usize)> {
+        self.shared.counts.largest()
+    }
+
     /// The bytes that all connections buffer or have reserved.
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.shared.memory.buffered_bytes()

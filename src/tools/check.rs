@@ -5,7 +5,7 @@
 mod access;
 mod changes;
 
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -15,6 +15,7 @@ use super::dry_run_disk::DryRunDisk;
 use super::member::secrets;
 use super::processes::{self, Process};
 use super::{data_dirs, environment, memory_guard, owner, running, status};
+use crate::admin::inodes::LowInodes;
 use crate::admin::{Json, forwarders};
 use crate::auth::kerberos::login;
 use crate::base::sys;
@@ -257,6 +258,7 @@ impl Report {
                      fills up. Free some space, for example with 'zkCleanup.sh -n 3'"
                 ));
             }
+            self.check_inodes(existing);
         }
         let shortage = Arc::new(OnceLock::new());
         let dry_run =
@@ -274,6 +276,18 @@ impl Report {
             // The failed reads say nothing about the files.
             *self = before;
             self.warnings.push(format!("Data not checked. {shortage}"));
+        }
+    }
+
+    fn check_inodes(&mut self, dir: &Path) {
+        let Some(low) = LowInodes::of(dir) else { return };
+        // Some network file systems always report 0, so only a failed attempt is proof. The file
+        // has no name, and vanishes when it is closed.
+        let create = || fs::File::options().write(true).custom_flags(libc::O_TMPFILE).open(dir);
+        if low.free == 0 && create().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull) {
+            self.errors.push(low.to_string());
+        } else {
+            self.warnings.push(low.to_string());
         }
     }
 

@@ -10,6 +10,18 @@ use crate::net::Serving;
 pub fn probe(context: &AdminContext) -> Response {
     // First, since the role of a commit thread that hangs is stale.
     let responds = context.status.inspect(|_| ()).is_some();
+    match obstacle(context, responds) {
+        Some(reason) => Response::error(503, format!("Not ready: {reason}")),
+        None => {
+            let mode = context.status.role().mode;
+            Response::text(200, "text/plain;charset=utf-8", format!("Ready: {mode}\n"))
+        }
+    }
+}
+
+/// Why this server would not serve a new client now. `responds`: whether the commit thread has
+/// answered the last query.
+pub fn obstacle(context: &AdminContext, responds: bool) -> Option<&'static str> {
     let is_cut_off = responds && context.is_cut_off();
     let mode = context.status.role().mode;
     let reason = match (context.serving(), mode) {
@@ -19,13 +31,11 @@ pub fn probe(context: &AdminContext) -> Response {
         (Serving::Yes, _) if context.clients.is_full() => {
             "too many connections for maxCnxns or the file descriptor limit"
         }
-        (Serving::Yes, _) => {
-            return Response::text(200, "text/plain;charset=utf-8", format!("Ready: {mode}\n"));
-        }
+        (Serving::Yes, _) => return None,
         (Serving::ReadOnly, _) => "no quorum; serving read-only clients",
         (Serving::No, "leader") if !context.config.leader_serves => "leaderServes is disabled",
         (Serving::No, "") if context.config.distributed => "not in sync with a leader and a quorum",
         (Serving::No, _) => "not serving requests",
     };
-    Response::error(503, format!("Not ready: {reason}"))
+    Some(reason)
 }

@@ -6,6 +6,7 @@ pub fn text(metric: &str) -> Option<&'static str> {
         "ironkeeper_build_info" => "Always 1. The labels name the version and the commit.",
         "ironkeeper_alert" => "1 while the server's own health check fails, otherwise 0.",
         "ironkeeper_start_time_seconds" => "Start time of the server as Unix time.",
+        "ironkeeper_ready" => "1 if the server would serve a new client now, otherwise 0.",
         "without_leader_seconds" => "Time that this ensemble member has been without a leader.",
         "unreachable_voters" => "Voters to which this server has no election connection.",
         "unreachable_voters_by_reason" => "Unreachable voters, by reason.",
@@ -19,9 +20,7 @@ pub fn text(metric: &str) -> Option<&'static str> {
         "memory_used_bytes" => "Memory in use by the server's own count, by structure.",
         "memory_limit_bytes" => "The memory limit, and the share of it that znodes may use.",
         "snapshot_files" => "Number of snapshot files on disk.",
-        "failed_snapshots" => {
-            "Snapshots that failed for lack of disk space since the last success."
-        }
+        "failed_snapshots" => "Snapshots that failed since the last success.",
         "set_aside_bytes" => "Size of the files in set-aside directories.",
         "certificate_end_timestamp_seconds" => {
             "Certificate expiry as Unix time, by keystore setting."

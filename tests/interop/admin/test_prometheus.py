@@ -2,11 +2,8 @@
 Grafana dashboards returns data."""
 
 import json
-import math
 import re
 import subprocess
-import time
-import urllib.parse
 
 import pytest
 
@@ -15,16 +12,16 @@ from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, wait_leader_among
 from harness.metrics import java_metrics, parse_metrics, scrape, with_metrics
 from harness.prerequisites import unavailable
+from harness.prometheus import PROGRAMS, RULES, Prometheus
 from wire import flag, string
 
-PROGRAMS = zk.cache() / "prometheus/usr/bin"
 DASHBOARD = zk.REPO / "conf/monitoring/dashboard.json"
-RULES = zk.REPO / "conf/monitoring/alerts.yml"
 # The rules that report a health check of the server.
 VERDICTS = """
     disk_stalled recovering no_leader voter_unreachable data_disk_low log_disk_low memory_low
     snapshot_failed slow_fsync follower_lag certificate_expires sequence_numbers_low
     child_list_large forwarder_missing snapshots_not_purged later_data_ignored writes_discarded
+    writes_refused certificate_expired
 """
 # For each other rule: a series, and its first value and step on a healthy and an unhealthy server.
 RULE_INPUTS = {
@@ -105,46 +102,6 @@ JVM = [
 ]
 
 
-class Prometheus:
-    """A Prometheus process that scrapes the servers every second."""
-
-    def __init__(self, directory, servers):
-        self.port, self.server = zk.free_port(), servers[0]
-        targets = [f"127.0.0.1:{server.config['metricsProvider.httpPort']}" for server in servers]
-        job = {"job_name": "zookeeper", "static_configs": [{"targets": targets}]}
-        config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [job]}
-        # JSON is valid YAML.
-        (directory / "prometheus.yml").write_text(json.dumps(config))
-        options = {
-            "config.file": directory / "prometheus.yml",
-            "storage.tsdb.path": directory / "prometheus",
-            "web.listen-address": f"127.0.0.1:{self.port}",
-            "log.level": "error",
-        }
-        command = [PROGRAMS / "prometheus", *(f"--{key}={value}" for key, value in options.items())]
-        self.process = subprocess.Popen(zk.with_death_signal(command))
-
-    def query(self, expression):
-        """The current values of an expression, without NaNs."""
-        path = f"/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
-        response = self.server.http(path, port=self.port)
-        if not response or response[0] == 503:  # Still starting.
-            return []
-        found = json.loads(response[2])
-        assert found["status"] == "success", found
-        values = [float(series["value"][1]) for series in found["data"]["result"]]
-        return [value for value in values if not math.isnan(value)]
-
-    def wait_for_scrapes(self):
-        """Waits until every server has been scraped successfully after this call."""
-        scraped = f"count(up == 1 and timestamp(up) > {time.time():f})"
-        zk.wait_for("a scrape of each server", lambda: self.query(scraped) == [3])
-
-    def close(self):
-        self.process.kill()
-        self.process.wait()
-
-
 @pytest.fixture(scope="module")
 def prometheus(kind):
     """A Prometheus that has scraped writes, reads, watches, snapshots and a leader change."""
@@ -157,7 +114,7 @@ def prometheus(kind):
         for server in ensemble:
             with_metrics(server)
         ensemble.start_led_by_last()
-        prometheus = Prometheus(lab.directory, ensemble.servers)
+        prometheus = Prometheus(lab.directory, {"zookeeper": ensemble.servers})
         try:
             with Loads(ensemble) as load:
                 zk.wait_for("a scrape of each", lambda: prometheus.query("sum(up)") == [3])
@@ -189,8 +146,9 @@ def test_alerts_of_the_manual_have_data(prometheus):
     page = (zk.REPO / "conf/docs/reference/monitoring.md").read_text()
     names = re.findall("alert: (.*)", RULES.read_text())
     assert re.findall(r"^\| `(IronKeeper\w+)`", page, re.MULTILINE) == names
-    sides = [re.split(" [<>] | == ", rule) for rule in re.findall("expr: (.*)", RULES.read_text())]
-    assert [left for left, _ in sides if not prometheus.query(left)] == []
+    sides = re.findall("expr: (.*?) (?:[<>]|==) ", RULES.read_text(), re.DOTALL)
+    assert len(sides) == len(names)
+    assert [left for left in sides if not prometheus.query(left)] == []
 
 
 @pytest.mark.usefixtures("only_ours")
@@ -219,6 +177,8 @@ def test_every_query_of_our_dashboard_has_data(prometheus):
 def test_each_rule_fires_for_the_unhealthy_server_only(tmp_path):
     checks = {check.title().replace("_", ""): check for check in VERDICTS.split()}
     names = re.findall("alert: IronKeeper(.*)", RULES.read_text())
+    # It judges a whole ensemble, and has a test of its own.
+    names.remove("Unavailable")
     assert sorted(names) == sorted([*RULE_INPUTS, *checks])
     inputs = RULE_INPUTS | dict.fromkeys(checks, ("ironkeeper_alert", "0+0", "1+0"))
     series = []
@@ -239,9 +199,57 @@ def test_each_rule_fires_for_the_unhealthy_server_only(tmp_path):
     run_rule_test(tmp_path, test)
 
 
-def run_rule_test(directory, test):
-    (directory / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
+def run_rule_test(directory, test, interval="1m"):
+    config = {"rule_files": [str(RULES)], "evaluation_interval": interval, "tests": [test]}
+    (directory / "test.yml").write_text(json.dumps(config))
     subprocess.run([PROGRAMS / "promtool", "test", "rules", directory / "test.yml"], check=True)
+
+
+@pytest.mark.usefixtures("prometheus")
+def test_only_an_ensemble_without_a_ready_server_is_unavailable(tmp_path):
+    """A letter is one scrape: the server is (r)eady, (n)ot ready, (d)own, or up but (j)ava."""
+    ensembles = {
+        "not-ready": ["n" * 24] * 3,
+        "crash-loop": ["ddr" * 8, "ddr" * 8, "nnr" * 8],
+        "one-ready": ["n" * 24, "d" * 24, "r" * 24],
+        "first-start": ["nn" + "r" * 22] * 3,
+        "restart": ["r" * 8 + "dddn" + "r" * 12],
+        "rolling-restart": ["d" * 8 + "r" * 16, "r" * 8 + "d" * 8 + "r" * 8, "r" * 16 + "d" * 8],
+        "migration": ["n" * 24, "j" * 24, "j" * 24],
+    }
+    metrics = {
+        "up": str.maketrans("rndj", "1101"),
+        "ironkeeper_ready": str.maketrans("rndj", "10__"),
+    }
+    series = [
+        {
+            "series": f'{metric}{{job="zookeeper-{name}",instance="{number}"}}',
+            "values": " ".join(scrapes.translate(values)).replace("_", "stale"),
+        }
+        for name, servers in ensembles.items()
+        for number, scrapes in enumerate(servers)
+        for metric, values in metrics.items()
+    ]
+    starts = {"zookeeper-exits": ["0+1x23"], "one-keeps-exiting": ["0+1x23", "0+0x23"]}
+    series += [
+        {
+            "series": f'ironkeeper_start_time_seconds{{job="{name}",instance="{number}"}}',
+            "values": values,
+        }
+        for name, servers in starts.items()
+        for number, values in enumerate(servers)
+    ]
+    has_fired = 'max_over_time(ALERTS{alertname="IronKeeperUnavailable",alertstate="firing"}[6m])'
+    check = {
+        "expr": f"group by (job) ({has_fired})",
+        "eval_time": "345s",
+        "exp_samples": [
+            {"labels": f'{{job="zookeeper-{name}"}}', "value": 1}
+            for name in ("not-ready", "crash-loop", "exits")
+        ],
+    }
+    test = {"interval": "15s", "input_series": series, "promql_expr_test": [check]}
+    run_rule_test(tmp_path, test, "15s")
 
 
 @pytest.mark.usefixtures("prometheus")

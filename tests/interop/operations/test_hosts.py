@@ -1,5 +1,9 @@
-"""Unusual hosts: file systems, IPv6 settings, missing socket options, and suspend."""
+"""Unusual hosts: file systems, thread limits, IPv6 settings, missing socket options, suspend."""
 
+import json
+import os
+import resource
+import shutil
 import socket
 import subprocess
 from pathlib import Path
@@ -9,6 +13,8 @@ import pytest
 from harness import sessions, tree, zk
 from harness.disks import build_library
 from harness.ensembles import CONFIG, SLOW_DETECTION, put
+from harness.metrics import parse_metrics, scrape, with_metrics
+from harness.network import SUBNET
 from harness.prerequisites import unavailable
 
 # While the file $RESUMED exists, the clocks look as they do after an hour of suspend.
@@ -89,6 +95,70 @@ def test_a_file_system_without_a_size_gets_snapshots(lab, kind, mounts):
     put(tree.client(server.start()), *(f"/n{number}" for number in range(20)))
     files = Path(f"/proc/{server.process.pid}/root{server.version_2}")
     zk.wait_for("a snapshot", lambda: any(files.glob("snapshot.[1-9a-f]")))
+
+
+def check(server):
+    command = [*server.launcher, zk.binary(), "check", "--json", server.config_file()]
+    return json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
+
+
+def test_inodes_run_out(lab, only_ours, kind, mounts):
+    server = with_metrics(lab.server(kind, zk.with_http()))
+    server.launcher = mounts
+    # With 0, tmpfs reports no inodes, as btrfs does.
+    shell(server, "mount -t tmpfs -o size=2g,nr_inodes=0 none data")
+    assert "Low on inodes" not in str(check(server))
+    shell(server, "umount data; mount -t tmpfs -o size=2g,nr_inodes=200 none data")
+    server.start()
+
+    def is_low():
+        _, samples = parse_metrics(zk.wait_for("metrics", lambda: scrape(server))[2])
+        return ("ironkeeper_alert", {"check": "data_disk_low"}, 1) in samples["ironkeeper_alert"]
+
+    assert not is_low() and "Low on inodes" not in str(check(server))
+    shell(server, "cd data; touch $(seq 185)")
+    assert is_low() and b"Low on inodes" in zk.wait_for("HTTP", lambda: server.http("/overview"))[2]
+    report = check(server)
+    assert report["would_start"] and "Low on inodes" in str(report["warnings"])
+    shell(server, "cd data; ! touch $(seq 200) 2> /dev/null")
+    assert "Low on inodes: 0 free" in str(check(server)["errors"])
+
+
+def test_a_snapshot_at_the_thread_limit_names_that_limit(lab, only_ours, kind):
+    if os.geteuid() != 0:
+        unavailable("root is required")
+    server = lab.server(kind, {"snapCount": 10})
+    # The limit does not apply to root.
+    as_nobody = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--pdeathsig=keep"]
+    server.launcher = as_nobody
+    server.program = shutil.copy(zk.binary(), lab.directory)
+    lab.directory.chmod(0o755)
+    shutil.chown(server.data, 65534)
+    client = tree.client(server.start())
+    server.wait_logged("Server started")
+
+    def limit_threads(count):
+        limit = ["prlimit", f"--pid={server.process.pid}", f"--nproc={count}:"]
+        subprocess.run([*as_nobody, *limit], check=True)
+
+    limit_threads(1)
+    put(client, *(f"/a{number}" for number in range(20)))
+    server.wait_logged("Snapshot skipped: cannot start a thread")
+    assert "TasksMax" in server.tail() and "add memory" not in server.tail()
+    limit_threads(resource.getrlimit(resource.RLIMIT_NPROC)[0])
+    put(client, *(f"/b{number}" for number in range(20)))
+    zk.wait_for("a snapshot", lambda: any(server.version_2.glob("snapshot.[1-9]?")))
+
+
+@pytest.mark.parametrize("size", [0], indirect=True)
+def test_an_outdated_own_address_is_named(lab, only_ours, kind, network):
+    server = lab.ensemble([kind] * 2)[1]
+    server.config["server.1"] = f"moved.test:2888:3888;{server.address}"
+    hosts = lab.directory / "hosts"
+    hosts.write_text(f"{SUBNET}9 moved.test\n")
+    server.covers["/etc/hosts"] = hosts
+    server.start(wait=False)
+    server.wait_logged(f"{SUBNET}9 is not assigned to this host. If the host's address has changed")
 
 
 def accepts(family, host, port):
