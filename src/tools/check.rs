@@ -243,7 +243,9 @@ impl Report {
         is_in_use: bool,
     ) {
         let mut newest = 0;
-        for dir in dirs {
+        let mut distinct = dirs.to_vec();
+        distinct.dedup();
+        for dir in &distinct {
             let files = storage.disk.list(dir).unwrap_or_default();
             let snapshots = files.iter().filter(|it| layout::snapshot_zxid(&it.name).is_some());
             newest = newest.max(snapshots.map(|file| file.len).max().unwrap_or(0));
@@ -279,6 +281,7 @@ impl Report {
         }
     }
 
+    /// Without an inode the server exits at the first write, which begins a new log.
     fn check_inodes(&mut self, dir: &Path) {
         let Some(low) = LowInodes::of(dir) else { return };
         // Some network file systems always report 0, so only a failed attempt is proof. The file

@@ -121,7 +121,7 @@ def test_inodes_run_out(lab, only_ours, kind, mounts):
     report = check(server)
     assert report["would_start"] and "Low on inodes" in str(report["warnings"])
     shell(server, "cd data; ! touch $(seq 200) 2> /dev/null")
-    assert "Low on inodes: 0 free" in str(check(server)["errors"])
+    assert str(check(server)["errors"]).count("Low on inodes: 0 free") == 1
 
 
 def test_a_snapshot_at_the_thread_limit_names_that_limit(lab, only_ours, kind):
