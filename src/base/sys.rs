@@ -552,6 +552,7 @@ pub fn free_space(dir: &std::path::Path) -> io::Result<u64> {
 
 /// The free and the total inodes of the file system that `dir` is on. The total is 0 on one that
 /// has no fixed number, such as btrfs.
+#[allow(clippy::unnecessary_cast, reason = "the fields are narrower on 32-bit targets")]
 pub(crate) fn inodes(dir: &std::path::Path) -> io::Result<(u64, u64)> {
     statvfs(dir).map(|found| (found.f_favail as u64, found.f_files as u64))
 }
