@@ -30,7 +30,7 @@ done
 # The server starts while its name has this address. The step's correction is made in advance.
 WRONG_ADDRESS = """
 cp /etc/hosts /root/hosts
-sed -i 's/.* zoo1$/127.0.1.1 zoo1/' /etc/hosts
+sed -i 's/.* zoo3$/127.0.1.1 zoo3/' /etc/hosts
 systemctl restart zookeeper
 until ss -Hltn | grep -q 127.0.1.1:3888; do sleep 0.2; done
 cp /root/hosts /etc/hosts
@@ -62,7 +62,7 @@ def incidents(shell_options):
     return {
         "## There is no quorum": (STOP, ["zoo2", "zoo3"]),
         "## A server is down": (STOP, ["zoo3"]),
-        "## A server's address is wrong": (WRONG_ADDRESS, ["zoo1"]),
+        "## A server's address is wrong": (WRONG_ADDRESS, ["zoo3"]),
         "## A disk is full": (FILL_DISK, ["zoo3"]),
         "## A disk or a host is lost": (LOSE_DISK, ["zoo3"]),
         "## Two of three servers are lost": (LOSE_DISK, ["zoo2", "zoo3"]),
