@@ -24,6 +24,7 @@ mod reference;
 mod rehearse;
 mod remote;
 mod running;
+mod server_stats;
 mod session;
 pub mod set_aside;
 pub mod settings;

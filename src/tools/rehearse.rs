@@ -14,7 +14,7 @@ use std::{fs, io, thread};
 use super::member::change::{self, MAX_ID};
 use super::member::health::{self, DIGEST_MISMATCHES};
 use super::member::refusal::HostRefusal;
-use super::member::survey::{Needs, POLL_INTERVAL, State, Survey};
+use super::member::survey::{Needs, POLL_INTERVAL, Survey};
 use super::member::template::Template;
 use crate::admin::Json;
 use crate::base::duration::parse_seconds;
@@ -123,7 +123,7 @@ fn follow(observer: &Observer, duration: Duration) -> Result<()> {
 /// that includes this transaction.
 fn commit_transaction(remote: &Remote, survey: &Survey) -> Result<i64> {
     let members: Vec<_> = survey.members.iter().map(|it| it.member.clone()).collect();
-    let zxid = |id| State::ask(remote, survey.member(id)?.address.as_ref()?).ok()?.zxid;
+    let zxid = |id| remote.server_stats(survey.member(id)?.address.as_ref()?).ok()?.zxid;
     let attempt = || {
         drop(survey.session(remote, &BTreeSet::new())?);
         let highest = Remote::for_each(&members, |it| zxid(it.id)).into_iter().flatten().max();
@@ -185,7 +185,7 @@ fn free_ports() -> io::Result<[u16; 4]> {
 fn catch_up(observer: &Observer, admin: &Admin, zxid: i64, limit: Duration) -> Result<()> {
     let started = Instant::now();
     let mut waiting = Progress::start();
-    while !State::ask_admin(admin).is_ok_and(|it| it.is_serving() && it.lag(zxid) == Some(0)) {
+    while !admin.server_stats().is_ok_and(|it| it.has_role() && it.lag(zxid) == Some(0)) {
         if started.elapsed() >= limit || !observer.is_running() {
             return Err(Error::failed(format!(
                 "The observer has not synced. Check that the members accept this host's address, \

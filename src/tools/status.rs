@@ -8,6 +8,7 @@ use std::{env, fs, io};
 
 use super::four_letter_word::ask;
 use super::processes::{self, Process};
+use super::server_stats::ServerStats;
 use super::{data_dirs, environment};
 use crate::admin::{Json, NOT_SERVING, forwarders};
 use crate::base::whitespace::JavaTrim;
@@ -67,14 +68,14 @@ pub(super) fn report(arguments: &[String], as_json: bool) -> ExitCode {
     say(&format!("Client port found: {port}. Client address: {host}. Client SSL: {is_tls}."));
     let security = if is_tls { own_security(&config) } else { Ok(Security::default()) };
     let response = security.and_then(|security| ask(&host, port, "srvr", &security));
-    match response.iter().flat_map(|text| text.lines()).find(|line| line.contains("Mode")) {
+    match response.as_ref().ok().and_then(|text| ServerStats::parse(text).mode) {
         Some(mode) => {
             if let Some(alert) = recovery_alert(&config) {
                 err!("{alert}");
             }
-            say(mode);
+            say(&format!("Mode: {mode}"));
             if as_json {
-                out!("{}", Json::object([("mode", mode.trim_start_matches("Mode: ").into())]));
+                out!("{}", Json::object([("mode", mode.as_str().into())]));
             }
             ExitCode::SUCCESS
         }
@@ -92,15 +93,15 @@ pub(super) fn report(arguments: &[String], as_json: bool) -> ExitCode {
 pub(super) fn report_remote(address: &Address, as_json: bool) -> ExitCode {
     let response = ask(&address.host, address.port, "srvr", &Security::default());
     let text = response.unwrap_or_else(|error| error.to_string());
-    let Some(mode) = text.lines().find_map(|line| line.strip_prefix("Mode: ")) else {
+    let Some(mode) = ServerStats::parse(&text).mode else {
         let cause = text.lines().next().unwrap_or("no response");
         let reason = one_line(format!("Error contacting service at {address}: {cause}"));
         err!("{reason}");
         return if as_json { report_as_json(&reason, 1) } else { ExitCode::FAILURE };
     };
     match as_json {
-        true => out!("{}", Json::object([("mode", mode.into())])),
-        false => out!("Mode: {}", one_line(mode.to_owned())),
+        true => out!("{}", Json::object([("mode", mode.as_str().into())])),
+        false => out!("Mode: {}", one_line(mode.to_string())),
     }
     ExitCode::SUCCESS
 }

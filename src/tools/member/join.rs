@@ -11,7 +11,7 @@ use super::bootstrap::{self, Status};
 use super::host::Host;
 use super::provision::{self, Installed, Provision};
 use super::refusal::{HostRefusal, Refusal};
-use super::survey::{Needs, POLL_INTERVAL, State, Survey, Surveyed, parse_id};
+use super::survey::{Needs, POLL_INTERVAL, Survey, Surveyed, parse_id};
 use super::template::Template;
 use super::{change, ids, reconfig, secrets};
 use crate::admin::{self, Json};
@@ -23,6 +23,7 @@ use crate::config::{
 use crate::tools::input_files::settings_file;
 use crate::tools::remote::{self, DRY_RUN, Error, Kind, Progress, Remote, Report, Result};
 use crate::tools::remote::{LocalServer, Member, Session, printable, progress};
+use crate::tools::server_stats::{Mode, ServerStats};
 use crate::transport::dns;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -277,7 +278,7 @@ impl Join<'_> {
         }
         // A member that is not serving still has its id. Only this host's own server is replaced.
         let is_own = config.distributed && host.is_running(&host.config);
-        let is_member = |state: &State| state.mode.as_deref() != Some("standalone");
+        let is_member = |state: &ServerStats| state.mode != Some(Mode::Standalone);
         let runs_elsewhere = |it: &Surveyed| !is_own && it.state.as_ref().is_ok_and(is_member);
         if self.survey.member(server.id).is_some_and(|it| it.is_serving() || runs_elsewhere(it)) {
             return Err(in_use().into());
@@ -323,13 +324,13 @@ impl Join<'_> {
         if verifies_hosts && self.survey.member(server.id).is_none() {
             progress(HOST_VERIFICATION);
         }
-        self.wait(config, server, |state| state.is_serving() && state.zxid >= zxid)
+        self.wait(config, server, |state| state.has_role() && state.zxid >= zxid)
     }
 
     fn finish(&self, config: &Config, server: &ServerSpec, changed: bool) -> Result<Report> {
         let is_observer = server.role == PeerRole::Observer;
         self.wait(config, server, |state| {
-            state.is_serving() && is_observer == (state.mode.as_deref() == Some("observer"))
+            state.has_role() && is_observer == (state.mode == Some(Mode::Observer))
         })?;
         provision::finish(config)?;
         Ok(self.request.report(server, changed))
@@ -339,7 +340,7 @@ impl Join<'_> {
         &self,
         config: &Config,
         server: &ServerSpec,
-        is_done: impl Fn(&State) -> bool,
+        is_done: impl Fn(&ServerStats) -> bool,
     ) -> Result<()> {
         let secure = config.secure_client_address.as_ref().filter(|_| self.remote.is_tls());
         let bound = secure.or(config.client_address.as_ref());
@@ -385,7 +386,7 @@ fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -
     let address = remote.client_address(own)?;
     let zxid = survey.leader_zxid();
     wait(remote, &config, (server.id, &address), "its log", |state| {
-        state.is_serving() && state.zxid >= zxid
+        state.has_role() && state.zxid >= zxid
     })?;
     if !Status::of(remote, own)?.membership.same_as(&session.membership()?) {
         return Err(Error::failed(format!(
@@ -421,13 +422,13 @@ fn wait(
     config: &Config,
     (id, address): (i64, &Address),
     log: &str,
-    is_done: impl Fn(&State) -> bool,
+    is_done: impl Fn(&ServerStats) -> bool,
 ) -> Result<()> {
     let sync = Duration::from_millis(u64::from(config.init_limit) * u64::from(config.tick_time_ms));
     let started = Instant::now();
     let mut progress = Progress::start();
     loop {
-        let reason = match State::ask(remote, address) {
+        let reason = match remote.server_stats(address) {
             Ok(state) if is_done(&state) => return Ok(()),
             Ok(_) => "it has not synced with the leader".to_owned(),
             Err(error) => error.to_string(),

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use super::health;
 use super::secrets::{self, Secrets};
-use super::survey::{self, State, Survey, Surveyed};
+use super::survey::{Survey, Surveyed};
 use super::tolerance::failures_tolerated;
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
@@ -14,6 +14,7 @@ use crate::config::{Address, QuorumConfig};
 use crate::tools::remote::{
     self, Error, Kind, LocalServer, Remote, Report, Result, Table, printable, progress,
 };
+use crate::tools::server_stats::{Mode, ServerStats, release};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member list",
@@ -37,7 +38,7 @@ struct Row {
     id: Option<i64>,
     address: Option<Address>,
     role: Option<String>,
-    state: State,
+    state: ServerStats,
     lag: Option<i64>,
     health: String,
     /// `None` if they are unknown.
@@ -85,12 +86,12 @@ fn list(arguments: &Arguments, remote: &Remote) -> Result<Listing> {
     if error.kind == Kind::NotAuthorized {
         return Err(error);
     }
-    let row = |address: &Address| Row::without_id(address.clone(), State::ask(remote, address));
+    let row = |address: &Address| Row::without_id(address.clone(), remote.server_stats(address));
     let rows = Remote::for_each(&remote.servers()?, row);
     match &rows[..] {
         _ if rows.iter().all(|row| row.error.is_some()) => Err(error),
         // A standalone server whose disk has stalled opens no session, but still has alerts.
-        [row] if row.role.as_deref() == Some("standalone") => of_standalone(remote),
+        [row] if row.state.mode == Some(Mode::Standalone) => of_standalone(remote),
         _ => {
             let mut listing = of_rows(&rows);
             let remark =
@@ -170,8 +171,8 @@ fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> 
 
 fn of_standalone(remote: &Remote) -> Result<Listing> {
     let address = remote.presumed_server()?;
-    let state = remote.sole_admins().find_map(|admin| State::ask_admin(&admin).ok());
-    let state = state.map_or_else(|| State::ask(remote, &address), Ok);
+    let state = remote.sole_admins().find_map(|admin| admin.server_stats().ok());
+    let state = state.map_or_else(|| remote.server_stats(&address), Ok);
     let admin = remote.any_admin().ok();
     let secrets = admin.as_ref().and_then(Secrets::ask);
     let alerts = health::alerts(remote, admin.as_ref(), remote.named_servers().first());
@@ -186,10 +187,10 @@ fn of_rows(rows: &[Row]) -> Listing {
 }
 
 impl Row {
-    fn new(address: Option<Address>, response: Result<State>) -> Self {
+    fn new(address: Option<Address>, response: Result<ServerStats>) -> Self {
         let health = match &response {
-            Ok(state) if state.is_serving() => HEALTHY,
-            Ok(state) => state.mode.as_deref().unwrap_or("not serving"),
+            Ok(state) if state.has_role() => HEALTHY,
+            Ok(state) => state.mode.as_ref().map_or("not serving", Mode::as_str),
             Err(_) => "unreachable",
         };
         let health = health.to_owned();
@@ -198,7 +199,7 @@ impl Row {
         Self {
             id: None,
             address,
-            role: state.mode.clone(),
+            role: state.mode.as_ref().map(Mode::to_string),
             state,
             lag: None,
             health,
@@ -208,9 +209,9 @@ impl Row {
         }
     }
 
-    fn without_id(address: Address, response: Result<State>) -> Self {
+    fn without_id(address: Address, response: Result<ServerStats>) -> Self {
         let mut row = Self::new(Some(address), response);
-        if row.role.as_deref() == Some("standalone") {
+        if row.state.mode == Some(Mode::Standalone) {
             row.health = HEALTHY.to_owned();
         }
         row
@@ -223,7 +224,7 @@ impl Row {
         if !member.is_serving() {
             row.role = Some(if survey.is_voter(id) { "voter" } else { "observer" }.to_owned());
             if let Some(status) = member.state.is_ok().then(|| member.status(remote)).flatten() {
-                row.state.version = status.at("version").as_str().map(survey::release);
+                row.state.version = status.at("version").as_str().map(release);
                 row.state.zxid = status.at("zxid").as_i64();
                 row.alerts = status.at("recovery_alert").as_str().map(|it| vec![it.to_owned()]);
                 if status.at("recovering").is_true() {
@@ -231,7 +232,7 @@ impl Row {
                 }
             }
         }
-        if row.role.as_deref() == Some("leader")
+        if row.state.mode == Some(Mode::Leader)
             && survey.leader().is_some_and(|it| it.member.id != id)
         {
             row.health = "second leader".to_owned();

@@ -5,12 +5,13 @@ use std::thread;
 use std::time::Instant;
 
 use super::refusal::Refusal;
-use super::survey::{Needs, POLL_INTERVAL, State, Survey, parse_id};
+use super::survey::{Needs, POLL_INTERVAL, Survey, parse_id};
 use super::{change, health, reconfig};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Opt, Subcommand};
 use crate::config::{PeerRole, QuorumConfig, ServerSpec};
 use crate::tools::remote::{self, DRY_RUN, Error, Remote, Report, Result};
+use crate::tools::server_stats::ServerStats;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member promote",
@@ -87,9 +88,9 @@ fn with_voter(
 
 fn wait_until_voting(remote: &Remote, survey: &Survey, id: i64) -> Result<()> {
     let address = survey.member(id).and_then(|member| member.address.as_ref());
-    let votes = |state: State| matches!(state.mode.as_deref(), Some("follower" | "leader"));
+    let votes = |state: ServerStats| state.mode.is_some_and(|mode| mode.is_voter());
     let started = Instant::now();
-    while address.is_some_and(|address| !State::ask(remote, address).is_ok_and(votes)) {
+    while address.is_some_and(|address| !remote.server_stats(address).is_ok_and(votes)) {
         if started.elapsed() >= remote.timeout() {
             return Err(not_serving(id));
         }

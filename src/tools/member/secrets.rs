@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use super::health::is_java;
-use super::survey::{State, Survey};
+use super::survey::Survey;
 use crate::admin::Json;
 use crate::auth::session_secrets::JAVA;
 use crate::config::Config;
 use crate::server::secret_file;
 use crate::tools::remote::{Admin, Error, Member, Remote, Result, printable};
+use crate::tools::server_stats::ServerStats;
 
 const MISMATCH: &str = "Session secret mismatch";
 const REMEDY: &str = "Clients that reconnect can lose their sessions. Every member's \
@@ -42,7 +43,7 @@ impl Secrets {
     }
 
     /// Java is recognized by `srvr`, since it may have no AdminServer.
-    fn of_member(remote: &Remote, member: &Member, state: Option<&State>) -> Option<Self> {
+    fn of_member(remote: &Remote, member: &Member, state: Option<&ServerStats>) -> Option<Self> {
         match state.and_then(|it| it.version.as_deref()).is_some_and(is_java) {
             true => Some(Self::unsupported()),
             false => Self::ask(&remote.admin(member).ok()?),
@@ -128,7 +129,7 @@ pub(in crate::tools) fn restart_warnings(config: &Config, planned: &[String]) ->
     remote.expect(&members);
     let warnings = Remote::for_each(&members, |member| {
         let server = format!("server {}", member.id);
-        let state = remote.client_address(member).and_then(|it| State::ask(&remote, &it)).ok();
+        let state = remote.client_address(member).and_then(|it| remote.server_stats(&it)).ok();
         match Secrets::of_member(&remote, member, state.as_ref()) {
             None if Some(member.id) == config.server_id => None,
             None => Some(format!(

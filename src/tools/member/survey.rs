@@ -9,102 +9,24 @@ use crate::admin::Json;
 use crate::cli::program::UsageError;
 use crate::config::{Address, Hostnames, PeerRole, QuorumConfig};
 use crate::quorum::JointVerifier;
-use crate::tools::remote::{Admin, Error, Kind, Member, Remote, Result, Session, USE_VIA};
+use crate::tools::remote::{Error, Kind, Member, Remote, Result, Session, USE_VIA};
+use crate::tools::server_stats::{Mode, ServerStats, release};
 use crate::wire::identity::EnsembleId;
-use crate::wire::{counter_of, epoch_of};
 
 pub(in crate::tools) const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// What a server says about itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::tools) struct State {
-    /// As in `srvr`; `None` while the server is not serving.
-    pub mode: Option<String>,
-    pub version: Option<String>,
-    pub zxid: Option<i64>,
-    /// Only in the `srvr` of a leader that has proposed a transaction.
-    pub proposal_sizes: Option<ProposalSizes>,
-}
-
-/// In bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::tools) struct ProposalSizes {
-    pub last: u64,
-    pub max: u64,
-}
-
-impl ProposalSizes {
-    fn parse(text: &str) -> Option<Self> {
-        let mut sizes = text.split('/');
-        Some(Self { last: sizes.next()?.parse().ok()?, max: sizes.nth(1)?.parse().ok()? })
-    }
-}
-
-impl State {
-    pub fn ask(remote: &Remote, address: &Address) -> Result<Self> {
-        remote.four_letter_word(address, "srvr").map(|text| Self::parse(&text))
-    }
-
-    pub fn ask_admin(admin: &Admin) -> Result<Self> {
-        let json = match admin.query("server_stats") {
-            // It has responded that it is not serving.
-            Err(Error { kind: Kind::Unreachable, status: Some(200), .. }) => Json::Null,
-            response => response?,
-        };
-        Ok(Self {
-            mode: json.at("server_stats").at("server_state").as_str().map(str::to_owned),
-            version: json.at("version").as_str().map(release),
-            zxid: json.at("server_stats").at("last_processed_zxid").as_i64(),
-            proposal_sizes: None,
-        })
-    }
-
-    pub fn parse(srvr: &str) -> Self {
-        let field = |name| srvr.lines().find_map(|line| line.strip_prefix(name));
-        let zxid = field("Zxid: 0x").and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        Self {
-            mode: field("Mode: ").map(str::to_owned),
-            version: field("Zookeeper version: ").map(release),
-            zxid: zxid.map(|zxid| zxid as i64),
-            proposal_sizes: field("Proposal sizes last/min/max: ").and_then(ProposalSizes::parse),
-        }
-    }
-
-    /// Whether the server serves as part of a quorum.
-    pub fn is_serving(&self) -> bool {
-        matches!(self.mode.as_deref(), Some("leader" | "follower" | "observer"))
-    }
-
-    /// The transactions behind a leader at `zxid`; at least those of the leader's epoch.
-    pub fn lag(&self, zxid: i64) -> Option<i64> {
-        self.zxid.map(|own| match epoch_of(own) < epoch_of(zxid) {
-            true => i64::from(counter_of(zxid)),
-            false => zxid.saturating_sub(own).max(0),
-        })
-    }
-}
-
-/// A version without its build date, and without Java's commit hash.
-pub(super) fn release(version: &str) -> String {
-    let version = version.split(',').next().unwrap_or_default();
-    match version.split_once('-') {
-        Some((number, revision)) if !revision.starts_with("ironkeeper") => number.to_owned(),
-        _ => version.to_owned(),
-    }
-}
 
 /// A member, with its client port and its response there.
 pub(in crate::tools) struct Surveyed {
     pub member: Member,
     pub address: Option<Address>,
-    pub state: Result<State>,
+    pub state: Result<ServerStats>,
     /// False also for a leader with `leaderServes=no`.
     pub accepts_clients: bool,
 }
 
 impl Surveyed {
     pub fn is_serving(&self) -> bool {
-        self.state.as_ref().is_ok_and(State::is_serving)
+        self.state.as_ref().is_ok_and(ServerStats::has_role)
     }
 
     pub fn zxid(&self) -> Option<i64> {
@@ -117,8 +39,8 @@ impl Surveyed {
         let lacks_mode = self.state.as_ref().is_ok_and(|state| state.mode.is_none());
         if lacks_mode && response().is_ok_and(|json| json.at("is_leader").is_true()) {
             let status = self.status(remote);
-            self.state = Ok(State {
-                mode: Some("leader".to_owned()),
+            self.state = Ok(ServerStats {
+                mode: Some(Mode::Leader),
                 version: status.as_ref().and_then(|it| it.at("version").as_str()).map(release),
                 zxid: status.and_then(|it| it.at("zxid").as_i64()),
                 proposal_sizes: None,
@@ -152,8 +74,8 @@ impl Survey {
     pub fn of(remote: &Remote, membership: QuorumConfig) -> Self {
         let members = Remote::for_each(&remote.members_of(&membership), |member| {
             let address = remote.client_address(member);
-            let state = address.clone().and_then(|address| State::ask(remote, &address));
-            let accepts_clients = state.as_ref().is_ok_and(State::is_serving);
+            let state = address.clone().and_then(|address| remote.server_stats(&address));
+            let accepts_clients = state.as_ref().is_ok_and(ServerStats::has_role);
             Surveyed { member: member.clone(), address: address.ok(), state, accepts_clients }
         });
         let is_from_outside = members.iter().all(|it| it.state.is_err());
@@ -186,12 +108,12 @@ impl Survey {
         for admin in remote.sole_admins() {
             let id = admin.identity().ok().and_then(|it| it.at("server_id").as_i64());
             if let Some(found) = self.members.iter_mut().find(|it| Some(it.member.id) == id) {
-                found.state = State::ask_admin(&admin);
+                found.state = admin.server_stats();
             }
         }
         let is_forwarded = |address: &&Address| {
             self.members.iter().all(|it| !address.is_among(it.address.as_slice()))
-                && State::ask(remote, address).is_ok_and(|state| state.is_serving())
+                && remote.server_stats(address).is_ok_and(|state| state.has_role())
         };
         // Identifying a server opens a session, which would show as lag if a zxid were read before.
         let forwarded = remote.named_servers().iter().filter(is_forwarded);
@@ -201,7 +123,7 @@ impl Survey {
                 self.members.iter_mut().filter(|it| Some(it.member.id & 0xff) == byte);
             if let (Some(found), None) = (matching.next(), matching.next()) {
                 found.address = Some(address.clone());
-                found.state = State::ask(remote, address);
+                found.state = remote.server_stats(address);
                 found.accepts_clients = found.is_serving();
             }
         }
@@ -236,8 +158,7 @@ impl Survey {
 
     /// Of two servers that claim to lead, the one with the later epoch.
     pub fn leader(&self) -> Option<&Surveyed> {
-        let leads =
-            |it: &&Surveyed| it.state.as_ref().is_ok_and(|s| s.mode.as_deref() == Some("leader"));
+        let leads = |it: &&Surveyed| it.state.as_ref().is_ok_and(|s| s.mode == Some(Mode::Leader));
         self.members.iter().filter(leads).max_by_key(|it| it.zxid())
     }
 
@@ -300,18 +221,4 @@ fn no_leader() -> Error {
 /// A server id on the command line.
 pub(super) fn parse_id(name: &str, text: &str) -> std::result::Result<i64, UsageError> {
     text.parse().map_err(|_| UsageError::invalid(name, text, "expected a number"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lag_is_never_negative_and_does_not_count_epochs() {
-        let lag = |zxid: &str| State::parse(&format!("Zxid: {zxid}\n")).lag(0x2_0000_0005);
-        assert_eq!(
-            ["0x200000003", "0x200000007", "0x100000009", "?"].map(lag),
-            [Some(2), Some(0), Some(5), None]
-        );
-    }
 }

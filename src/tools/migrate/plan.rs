@@ -23,6 +23,7 @@ use crate::tools::install::launcher::Launcher;
 use crate::tools::install::{self, adopt};
 use crate::tools::processes;
 use crate::tools::running::{self, Server, Setup, Variables};
+use crate::tools::server_stats::Mode;
 
 const ADMIN_SERVER: &str = "zookeeper.admin.enableServer";
 
@@ -76,7 +77,7 @@ impl Plan {
             return Err(Refusal::TooOld.into());
         }
         facts::confirm(&java, assumes_unchanged)?;
-        if (status.mode == "standalone") == java.setup.config.distributed {
+        if (status.mode == Mode::Standalone) == java.setup.config.distributed {
             return Err(Refusal::Unobservable("membership: its mode contradicts its files").into());
         }
         keep_links_in_working_dir(&mut java.setup);
@@ -381,7 +382,7 @@ impl Plan {
             drop_in.lines().skip(1).for_each(|line| out!("  {line}"));
         }
         out!("JMX, JVM agents, heap options and log4j settings will no longer apply.");
-        if self.status.mode == "leader" {
+        if self.status.mode == Mode::Leader {
             out!(
                 "Warning: This is the leader. Migrate it last, so that there is only one election"
             );

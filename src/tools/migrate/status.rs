@@ -13,22 +13,23 @@ use crate::config::{Address, Config, ServerSpec, WILDCARD};
 use crate::quorum::QuorumVerifier;
 use crate::tools::four_letter_word;
 use crate::tools::running::Server;
+use crate::tools::server_stats::{Mode, ServerStats};
 
 #[derive(Debug, Clone)]
 pub struct Status {
     pub release: Release,
-    pub mode: String,
+    pub mode: Mode,
     pub zxid: i64,
 }
 
 impl Status {
     /// `None` unless the server accepts writes.
     fn parse(reply: &str) -> Option<Self> {
-        let field = |name| reply.lines().find_map(|line| line.strip_prefix(name));
+        let stats = ServerStats::parse(reply);
         Some(Self {
-            release: Release::parse(field("Zookeeper version: ")?)?,
-            mode: field("Mode: ").filter(|mode| *mode != "read-only")?.to_owned(),
-            zxid: u64::from_str_radix(field("Zxid: 0x")?, 16).ok()? as i64,
+            release: Release::parse(&stats.version?)?,
+            mode: stats.mode.filter(|mode| !matches!(mode, Mode::Other(_)))?,
+            zxid: stats.zxid?,
         })
     }
 
@@ -132,7 +133,7 @@ pub fn downtime(config: &Config, serving: &BTreeMap<i64, Status>) -> Option<Down
     if let Some((id, _)) = serving.iter().find(|(_, it)| it.release < Release([3, 5, 5])) {
         return Some(Downtime::OldVersion(*id));
     }
-    let votes = |id| serving.get(&id).is_some_and(|it| ["leader", "follower"].contains(&&*it.mode));
+    let votes = |id| serving.get(&id).is_some_and(|it| it.mode.is_voter());
     let verifier = QuorumVerifier::new(Arc::new(config.quorum.clone()));
     let remains = verifier.is_quorum(|id| votes(id) && Some(id) != config.server_id);
     (!remains).then(|| Downtime::NoQuorum(verifier.voters().filter(|id| !votes(*id)).collect()))

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
-use crate::tools::member::survey::{ProposalSizes, State};
+use crate::tools::server_stats::{ProposalSizes, ServerStats};
 
 /// The estimate errs on the high side, so it does not apply to a shorter lag.
 const MIN_LAG: Duration = Duration::from_secs(2);
@@ -57,7 +57,7 @@ struct Batch {
 #[derive(Default)]
 pub(super) struct Backlog {
     /// The response with the highest zxid.
-    newest: State,
+    newest: ServerStats,
     measured_at: Duration,
     /// The leader's largest transaction ever.
     max_size: Option<u64>,
@@ -66,8 +66,8 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub fn record_member(&mut self, state: &State, now: Duration) {
-        let Some(zxid) = state.zxid.filter(|_| state.is_serving()) else { return };
+    pub fn record_member(&mut self, state: &ServerStats, now: Duration) {
+        let Some(zxid) = state.zxid.filter(|_| state.has_role()) else { return };
         self.measured_at = now;
         if let Some(count @ 1..) = self.newest.lag(zxid) {
             let count = count.unsigned_abs();
@@ -84,8 +84,8 @@ impl Backlog {
         }
     }
 
-    pub fn record_observer(&mut self, state: &State) {
-        if state.is_serving() {
+    pub fn record_observer(&mut self, state: &ServerStats) {
+        if state.has_role() {
             self.has_synced = true;
             self.unapplied.retain(|batch| Some(batch.last_zxid) > state.zxid);
         }
@@ -122,8 +122,8 @@ mod tests {
     const LIMIT: u64 = 1_000_000;
     const START: Duration = Duration::ZERO;
 
-    fn server(zxid: i64) -> State {
-        State::parse(&format!("Zxid: {zxid:#x}\nMode: follower\n"))
+    fn server(zxid: i64) -> ServerStats {
+        ServerStats::parse(&format!("Zxid: {zxid:#x}\nMode: follower\n"))
     }
 
     /// From the leader's successive zxids and sizes.
@@ -132,7 +132,7 @@ mod tests {
         for (zxid, sizes) in responses {
             let text =
                 format!("Zxid: {zxid:#x}\nMode: leader\nProposal sizes last/min/max: {sizes}");
-            backlog.record_member(&State::parse(&text), START);
+            backlog.record_member(&ServerStats::parse(&text), START);
         }
         backlog
     }
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn the_lag_must_be_measurable() {
         let mut backlog = backlog(&[(1, "50/50/50")]);
-        backlog.record_member(&State::default(), MAX_UNMEASURED);
+        backlog.record_member(&ServerStats::default(), MAX_UNMEASURED);
         assert_eq!(backlog.risk(LIMIT, MAX_UNMEASURED), Some(Risk::Unmeasured));
         backlog.record_member(&server(1), MAX_UNMEASURED);
         assert_eq!(backlog.risk(LIMIT, MAX_UNMEASURED), None);

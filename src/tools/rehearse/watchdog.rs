@@ -7,16 +7,17 @@ use std::{panic, thread};
 
 use super::backlog::Backlog;
 use super::observer::Observer;
-use crate::tools::member::survey::{POLL_INTERVAL, State, Survey};
+use crate::tools::member::survey::{POLL_INTERVAL, Survey};
 use crate::tools::memory_guard;
 use crate::tools::remote::{Admin, Error, Remote, Result};
+use crate::tools::server_stats::{Mode, ServerStats};
 
 /// Followers matter only if the leader changes or does not respond.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 enum Response {
-    Member(State),
-    Observer(State),
+    Member(ServerStats),
+    Observer(ServerStats),
 }
 
 pub(super) struct Watchdog {
@@ -30,10 +31,10 @@ impl Watchdog {
         let (sender, responses) = mpsc::channel();
         for address in survey.members.iter().filter_map(|it| it.address.clone()) {
             let remote = Arc::clone(remote);
-            poll(sender.clone(), Response::Member, move || State::ask(&remote, &address));
+            poll(sender.clone(), Response::Member, move || remote.server_stats(&address));
         }
         let observer = observer.clone();
-        poll(sender, Response::Observer, move || State::ask_admin(&observer));
+        poll(sender, Response::Observer, move || observer.server_stats());
         Self { responses, limit }
     }
 
@@ -80,13 +81,13 @@ fn within_memory<T>(observer: &Observer, work: impl FnOnce() -> Result<T>) -> Re
 /// Polls until the receiver is dropped.
 fn poll(
     sender: mpsc::Sender<Response>,
-    response: fn(State) -> Response,
-    ask: impl Fn() -> Result<State> + Send + 'static,
+    response: fn(ServerStats) -> Response,
+    ask: impl Fn() -> Result<ServerStats> + Send + 'static,
 ) {
     thread::spawn(move || {
         loop {
             let state = ask().unwrap_or_default();
-            let is_follower = state.mode.as_deref() == Some("follower");
+            let is_follower = state.mode == Some(Mode::Follower);
             if sender.send(response(state)).is_err() {
                 return;
             }

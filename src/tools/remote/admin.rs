@@ -20,6 +20,7 @@ use crate::client::cleartext::{self, Secret};
 use crate::client::diagnosis::in_words;
 use crate::client::security::Security;
 use crate::config::Address;
+use crate::tools::server_stats::ServerStats;
 use crate::transport::stream::Stream;
 
 /// The limit on a response that is held in memory.
@@ -130,6 +131,16 @@ impl Admin {
             waits.ledger().identify(&self.url.address, id);
         }
         Ok(identity)
+    }
+
+    pub fn server_stats(&self) -> Result<ServerStats> {
+        match self.query("server_stats") {
+            // It has responded that it is not serving.
+            Err(Error { kind: Kind::Unreachable, status: Some(200), .. }) => {
+                Ok(ServerStats::default())
+            }
+            response => Ok(ServerStats::from_json(&response?)),
+        }
     }
 
     /// Fails if the server reports that its disk has stalled. It might never finish a download.

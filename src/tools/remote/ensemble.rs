@@ -25,6 +25,7 @@ use crate::client::diagnosis::{Cause, explain_request};
 use crate::client::{cleartext, route, security};
 use crate::config::{Address, Config, Hostnames, PeerRole, QuorumConfig, ServerSpec};
 use crate::session::server_of;
+use crate::tools::server_stats::{Mode, ServerStats};
 use crate::wire::code;
 use crate::wire::identity::EnsembleId;
 
@@ -375,8 +376,8 @@ impl Remote {
             return self.verified_client_port(&admin);
         }
         let has_id = |address: &Address| {
-            let Ok(srvr) = self.four_letter_word(address, "srvr") else { return false };
-            if srvr.contains("\nMode: ")
+            let Ok(stats) = self.server_stats(address) else { return false };
+            if stats.mode.is_some()
                 && let Ok(byte) = self.id_byte_at(address)
             {
                 return byte == id & 0xff;
@@ -412,8 +413,7 @@ impl Remote {
             Ok((session.membership()?, server_of(session.session_id()), session.server.clone()))
         })?;
         // A standalone server that was restored from an ensemble's data still lists that ensemble.
-        if self.four_letter_word(&server, "srvr").is_ok_and(|it| it.contains("\nMode: standalone"))
-        {
+        if self.server_stats(&server).is_ok_and(|stats| stats.mode == Some(Mode::Standalone)) {
             return Ok(None);
         }
         if !published.servers.is_empty() {
@@ -453,7 +453,7 @@ impl Remote {
         self.expect(&members);
         let line = first_found(&others, |other| {
             let address = self.client_address(other).ok()?;
-            self.four_letter_word(&address, "srvr").ok().filter(|it| it.contains("\nMode: "))?;
+            self.server_stats(&address).ok()?.mode?;
             self.read(&[address], Session::membership).ok()?.servers.remove(&source.id)
         });
         let line = line.filter(|it| is_same_host(it.peer_host(), host));
@@ -551,6 +551,10 @@ impl Remote {
             ))),
             text => Ok(text.into_owned()),
         }
+    }
+
+    pub fn server_stats(&self, server: &Address) -> Result<ServerStats> {
+        Ok(ServerStats::parse(&self.four_letter_word(server, "srvr")?))
     }
 
     /// Whether a client port is gone. A frozen server or a failed tunnel does not show that.
@@ -714,13 +718,13 @@ impl Remote {
 
 /// The result of [`Remote::membership`], if this is an IronKeeper server that is serving.
 fn served_membership(admin: &Admin) -> Option<Option<QuorumConfig>> {
-    match admin.query("server_stats").ok()?.at("server_stats").at("server_state").as_str()? {
-        "standalone" => Some(None),
-        "leader" | "follower" | "observer" => {
+    match admin.server_stats().ok()?.mode? {
+        Mode::Standalone => Some(None),
+        Mode::Leader | Mode::Follower | Mode::Observer => {
             let status = admin.query("member_status").ok()?;
             QuorumConfig::parse(status.at("membership").as_str()?, true).ok().map(Some)
         }
-        _ => None,
+        Mode::Other(_) => None,
     }
 }
 
