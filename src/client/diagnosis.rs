@@ -14,8 +14,47 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const NOT_SERVING: &[u8] = b"This ZooKeeper instance is not currently serving";
 const NO_QUORUM: &str = "Server has no quorum. Start more members of the ensemble, or check its \
                          log for unreachable peers";
+const SILENT_SERVER: &str = "The server may be paused, overloaded or cut off";
 /// The first byte of a TLS alert record and of a TLS handshake record.
 const TLS_RECORD_TYPES: [u8; 2] = [0x15, 0x16];
+
+pub(crate) const CHECK_DNS: &str = "Check DNS and /etc/hosts on this host";
+
+/// Why a command has stopped waiting for a port.
+#[derive(Debug, Clone)]
+pub(crate) enum NoResponse {
+    /// The lookup of this host has not succeeded, so the server was never contacted.
+    Dns(String, Duration),
+    /// It has made no progress, although other members have responded.
+    Stall(Duration),
+    Timeout(Duration),
+}
+
+impl NoResponse {
+    pub(crate) fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
+impl fmt::Display for NoResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Dns(host, time) => {
+                write!(f, "cannot resolve {host} within {:.0} s", time.as_secs_f64())
+            }
+            Self::Stall(time) => write!(f, "no response for {} s", time.as_secs_f64()),
+            Self::Timeout(time) => write!(f, "no response within {} s", time.as_secs_f64()),
+        }
+    }
+}
+
+impl std::error::Error for NoResponse {}
+
+impl From<NoResponse> for io::Error {
+    fn from(cause: NoResponse) -> Self {
+        Self::new(ErrorKind::TimedOut, cause)
+    }
+}
 
 /// Why a connection failed. It displays the remedy for a client that system properties configure.
 pub(crate) enum Cause {
@@ -25,6 +64,7 @@ pub(crate) enum Cause {
     Tls(String),
     Sasl(String),
     Tunnel(String),
+    NoResponse(NoResponse),
     Other(&'static str),
 }
 
@@ -46,6 +86,8 @@ impl fmt::Display for Cause {
                  zookeeper.ssl.trustStore.location"
             ),
             Self::Sasl(text) | Self::Tunnel(text) => f.write_str(text),
+            Self::NoResponse(cause @ NoResponse::Dns(..)) => write!(f, "{cause}. {CHECK_DNS}"),
+            Self::NoResponse(cause) => write!(f, "{cause}. {SILENT_SERVER}"),
             Self::Other(text) => f.write_str(text),
         }
     }
@@ -61,8 +103,8 @@ pub(crate) fn explain(server: &str, error: &io::Error, security: &Security) -> C
 
 /// Why a single request has failed, and what to do. It sends no probe.
 pub(crate) fn explain_request(server: &str, error: &io::Error) -> String {
-    if is_timeout(error) {
-        return format!("{}. The server may be paused, overloaded or cut off", in_words(error));
+    if is_timeout(error) && NoResponse::of(error).is_none() {
+        return format!("{}. {SILENT_SERVER}", in_words(error));
     }
     evident_cause(server, error).map_or_else(
         || format!("{}. Check that the server is running, and see its log", in_words(error)),
@@ -81,6 +123,10 @@ pub(crate) fn in_words(error: &io::Error) -> String {
 }
 
 fn evident_cause(server: &str, error: &io::Error) -> Option<Cause> {
+    // Another lookup could hang too.
+    if let Some(cause) = NoResponse::of(error) {
+        return Some(Cause::NoResponse(cause.clone()));
+    }
     let unresolved = if route::is_set() { None } else { resolve(server).err().map(|e| e.kind()) };
     Some(Cause::Other(match unresolved.unwrap_or(error.kind()) {
         route::TARGET_FAILED | route::TUNNEL_FAILED if route::is_set() => {

@@ -41,6 +41,17 @@ pub struct Security {
     ignores_route: bool,
 }
 
+/// How far a connection attempt has come. Each step but the first shows progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Resolving,
+    Connecting,
+    /// Reported after the TCP handshake, and again after the TLS handshake.
+    Connected,
+}
+
+pub(crate) type OnStep<'a> = &'a dyn Fn(Step);
+
 struct Login {
     own: OwnLogin,
     ticket_cache: Option<String>,
@@ -120,15 +131,29 @@ impl Security {
 
     /// Connects to `host:port`.
     pub fn connect(&self, server: &str, timeout: Duration) -> io::Result<Stream> {
+        self.connect_in_steps(server, timeout, &|_| {})
+    }
+
+    pub(crate) fn connect_in_steps(
+        &self,
+        server: &str,
+        timeout: Duration,
+        on_step: OnStep<'_>,
+    ) -> io::Result<Stream> {
+        let secure = |socket| {
+            on_step(Step::Connected);
+            self.secure(socket, server, timeout).inspect(|_| on_step(Step::Connected))
+        };
         if !self.ignores_route
             && let Some(socket) = route::connect(server)?
         {
-            return self.secure(socket, server, timeout);
+            return secure(socket);
         }
+        on_step(Step::Resolving);
         let mut failure = None;
         for address in resolve(server)? {
-            let socket = TcpStream::connect_timeout(&address, timeout);
-            match socket.and_then(|socket| self.secure(socket, server, timeout)) {
+            on_step(Step::Connecting);
+            match TcpStream::connect_timeout(&address, timeout).and_then(secure) {
                 Ok(stream) => return Ok(stream),
                 // The failure of a usable address is the better explanation.
                 Err(error) if failure.is_some() && is_unavailable(&error) => {}
@@ -169,7 +194,17 @@ impl Security {
 
     /// Sends a four-letter word or another request, and reads the response until the server closes.
     pub fn ask(&self, server: &str, request: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
-        let stream = self.connect(server, timeout)?;
+        self.ask_in_steps(server, request, timeout, &|_| {})
+    }
+
+    pub(crate) fn ask_in_steps(
+        &self,
+        server: &str,
+        request: &[u8],
+        timeout: Duration,
+        on_step: OnStep<'_>,
+    ) -> io::Result<Vec<u8>> {
+        let stream = self.connect_in_steps(server, timeout, on_step)?;
         (&stream).write_all(request)?;
         let mut answer = Vec::new();
         match (&stream).take(MAX_ANSWER_BYTES as u64).read_to_end(&mut answer) {

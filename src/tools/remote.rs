@@ -7,20 +7,19 @@
 
 mod admin;
 mod credentials;
+mod deadlines;
 mod ensemble;
 mod error;
 mod key_pair;
-mod ledger;
 mod listing;
 mod local;
 mod options;
 mod output;
 pub(super) mod pipeline;
 mod race;
+mod requests;
 mod session;
 mod settings;
-mod testimony;
-mod waits;
 
 use std::process::ExitCode;
 

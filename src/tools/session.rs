@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::remote::{self, Error, Kind, Remote, Report, Result, Table, progress};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
-use crate::session::{parse_session_id, server_of};
+use crate::session::parse_session_id;
 use inventory::{Inventory, Session};
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
@@ -85,8 +85,6 @@ fn close(arguments: &Arguments) -> Result<Report> {
     let id = id.ok_or_else(|| UsageError::invalid("ID", text, expected))?;
     let is_dry_run = arguments.has(remote::DRY_RUN.long);
     let remote = Remote::new(arguments)?;
-    // A local session exists only on the server that has created it.
-    remote.needs_only_leader_and(server_of(id));
     let deadline = Instant::now() + remote.timeout();
     let session = loop {
         match try_close(&remote, id, is_dry_run) {

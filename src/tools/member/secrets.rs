@@ -126,7 +126,7 @@ pub(in crate::tools) fn restart_warnings(config: &Config, planned: &[String]) ->
         }));
     }
     let members = Member::all(&config.quorum);
-    remote.expect(&members);
+    remote.expect(&config.quorum, &members);
     let warnings = Remote::for_each(&members, |member| {
         let server = format!("server {}", member.id);
         let state = remote.client_address(member).and_then(|it| remote.server_stats(&it)).ok();

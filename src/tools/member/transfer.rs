@@ -34,10 +34,6 @@ fn transfer(arguments: &Arguments) -> Result<Report> {
         false => Some(parse_id("ID", &arguments.exactly(["ID"])?[0])?),
     };
     let remote = Remote::new(arguments)?;
-    // A dry run predicts the leader's checks of all voters.
-    if let Some(id) = target.filter(|_| !arguments.has(DRY_RUN.long)) {
-        remote.needs_only_leader_and(id);
-    }
     let survey = Survey::with_leader(&remote, Needs::Leader)?;
     let leader = &survey.require_leader()?.member;
     let report = |text: String, successor: Option<i64>, changed: bool| {

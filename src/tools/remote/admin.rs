@@ -7,18 +7,16 @@ use std::time::{Duration, Instant};
 
 use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
-use super::ledger::Service;
 use super::options::{COMMAND_PATH, Url};
 use super::output::{printable, waiting_for};
 use super::race::{self, Start};
-use super::testimony::Testimony;
-use super::waits::Waits;
+use super::requests::Requests;
 use crate::admin::{Json, NOT_SERVING, SNAPSHOT_DISABLED, TRAILING_SPACES};
 use crate::base::text::abbreviate;
 use crate::base::{http, percent};
 use crate::client::cleartext::{self, Secret};
-use crate::client::diagnosis::in_words;
-use crate::client::security::Security;
+use crate::client::diagnosis::{CHECK_DNS, NoResponse, in_words};
+use crate::client::security::{OnStep, Security};
 use crate::config::Address;
 use crate::tools::server_stats::ServerStats;
 use crate::transport::stream::Stream;
@@ -60,7 +58,7 @@ pub struct Admin {
     pub(super) credentials: Credentials,
     pub(super) timeout: Duration,
     /// `None` if each request gets the whole timeout, whatever is known about the server.
-    pub(super) waits: Option<Waits>,
+    pub(super) requests: Option<Requests>,
     /// Replaces `timeout` for a command that takes long.
     pub(super) long_timeout: Option<Duration>,
 }
@@ -75,7 +73,7 @@ impl Admin {
 
     pub(super) fn anonymous(url: Url, security: Security, timeout: Duration) -> Self {
         let (security, credentials) = (Arc::new(security), Credentials::Address);
-        Self { url, security, credentials, timeout, waits: None, long_timeout: None }
+        Self { url, security, credentials, timeout, requests: None, long_timeout: None }
     }
 
     /// For a command that may take longer than `--timeout` to respond.
@@ -127,8 +125,8 @@ impl Admin {
             Err(error) if error.kind == Kind::Unsupported => self.query("configuration"),
             identity => identity,
         }?;
-        if let (Some(waits), Some(id)) = (&self.waits, identity.at("server_id").as_i64()) {
-            waits.ledger().identify(&self.url.address, id);
+        if let (Some(requests), Some(id)) = (&self.requests, identity.at("server_id").as_i64()) {
+            requests.deadlines().set_owner(&self.url.address, id);
         }
         Ok(identity)
     }
@@ -152,18 +150,9 @@ impl Admin {
         Err(Error::unreachable(format!("AdminServer {}: {alert}", self.url)))
     }
 
-    /// What the server knows about the other members. The requests carry no credentials.
-    pub(super) fn testimony(&self) -> io::Result<Testimony> {
-        let get = |target: &str| {
-            let mut response = self.send("GET", target, None, b"")?;
-            io::Result::Ok(self.json(&mut response))
-        };
-        Ok(match get("/overview")? {
-            Ok(overview) => Testimony::of_overview(&overview),
-            Err(_) => {
-                Testimony::of_monitor(&get(&self.target("monitor", &[]))?.unwrap_or(Json::Null))
-            }
-        })
+    /// Succeeds on any response. The request carries no credentials.
+    pub(super) fn ping(&self, on_step: OnStep<'_>) -> io::Result<()> {
+        self.send("GET", &self.target("ruok", &[]), None, b"", on_step).map(drop)
     }
 
     /// Whether the server has a client connection from this address, or with this session.
@@ -210,20 +199,22 @@ impl Admin {
         body: &[u8],
     ) -> Result<Response> {
         let address = &self.url.address;
-        let response = match &self.waits {
+        let response = match &self.requests {
             // Any other request may change something, so it is never left to run unobserved.
-            Some(waits) if method == "GET" => {
+            Some(requests) if method == "GET" => {
                 let (admin, target) = (self.clone(), target.to_owned());
                 let authorization = authorization.map(str::to_owned);
-                let send = move || admin.send("GET", &target, authorization.as_deref(), b"");
+                let send = move |on_step: OnStep<'_>| {
+                    admin.send("GET", &target, authorization.as_deref(), b"", on_step)
+                };
                 if self.long_timeout.is_some() {
-                    return self.wait_while_healthy(waits, send);
+                    return self.wait_while_healthy(requests, move || send(&|_| {}));
                 }
-                waits.ask(address, Service::Admin, send)
+                requests.ask(address, send)
             }
             _ => waiting_for(
                 || address.to_string(),
-                || self.send(method, target, authorization, body),
+                || self.send(method, target, authorization, body, &|_| {}),
             ),
         };
         response.map_err(|error| self.unreachable(&error))
@@ -232,18 +223,21 @@ impl Admin {
     /// Waits beyond `--timeout`, as long as the server responds to other requests.
     fn wait_while_healthy(
         &self,
-        waits: &Waits,
+        requests: &Requests,
         send: impl Fn() -> io::Result<Response> + Clone + Send + Sync + 'static,
     ) -> Result<Response> {
         let (address, started) = (&self.url.address, Instant::now());
         let request = || {
             let wait = || race::wait(&race::spawn(send.clone()), || Ok(()));
-            waiting_for(|| waits.name(address), wait).map_err(|error| self.unreachable(&error))
+            waiting_for(|| requests.name(address), wait).map_err(|error| self.unreachable(&error))
         };
         let watch = || loop {
             race::pause(WATCH_INTERVAL).map_err(|error| self.unreachable(&error))?;
             let disk = Self { long_timeout: None, ..self.clone() }.check_disk();
-            waits.ledger().review(address, Instant::now()).map_err(|it| self.unreachable(&it))?;
+            requests
+                .deadlines()
+                .check(address, Instant::now())
+                .map_err(|it| self.unreachable(&it))?;
             if started.elapsed() < EARLIER_STALL {
                 disk?;
             }
@@ -259,6 +253,7 @@ impl Admin {
         target: &str,
         authorization: Option<&str>,
         body: &[u8],
+        on_step: OnStep<'_>,
     ) -> io::Result<Response> {
         let address = self.url.address.to_string();
         // The zone of an IPv6 address has a meaning only on this host.
@@ -275,7 +270,7 @@ impl Admin {
                 &format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
         }
         let timeout = self.long_timeout.unwrap_or(self.timeout);
-        let stream = self.security.connect(&address, timeout)?;
+        let stream = self.security.connect_in_steps(&address, timeout, on_step)?;
         if authorization.is_some_and(|it| it.starts_with("digest ")) {
             cleartext::check(&stream, Secret::Password);
         }
@@ -298,7 +293,11 @@ impl Admin {
                  admin.serverAddress is 127.0.0.1, run this command on its host. If it uses \
                  another port, pass --admin"
             }
-            TimedOut => "Check the server and the firewall, or raise --timeout",
+            TimedOut => match NoResponse::of(error) {
+                Some(NoResponse::Dns(..)) => CHECK_DNS,
+                Some(NoResponse::Stall(_)) => "Check the server and the firewall",
+                _ => "Check the server and the firewall, or raise --timeout",
+            },
             HostUnreachable => "Check that the host is up, and that no firewall blocks the port",
             _ if self.url.is_tls => {
                 "Check --truststore and --keystore. If the AdminServer does not use TLS, pass \

@@ -9,21 +9,21 @@ use std::time::{Duration, Instant};
 use super::admin::{Admin, Credentials};
 use super::credentials::{self, Digest};
 use super::error::{Error, Kind, Result};
-use super::ledger::{Listed, Service};
 use super::local::LocalServer;
 use super::options::{self, Url};
 use super::output::progress;
 use super::race::{self, Start};
+use super::requests::Requests;
 use super::session::{Session, describe};
 use super::settings::{Settings, is_loopback, listed_client_address};
-use super::testimony::Testimony;
-use super::waits::Waits;
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Grammar, Subcommand};
 use crate::client::conn::{Connection, Hello, resolve};
 use crate::client::diagnosis::{Cause, explain_request};
+use crate::client::security::{OnStep, Step};
 use crate::client::{cleartext, route, security};
-use crate::config::{Address, Config, Hostnames, PeerRole, QuorumConfig, ServerSpec};
+use crate::config::{Address, Config, Hostnames, QuorumConfig, ServerSpec};
+use crate::quorum::QuorumVerifier;
 use crate::session::server_of;
 use crate::tools::server_stats::{Mode, ServerStats};
 use crate::wire::code;
@@ -77,7 +77,7 @@ impl Member {
 pub struct Remote {
     settings: Arc<Settings>,
     digest: Option<Digest>,
-    waits: Waits,
+    requests: Requests,
     /// The server that has granted the last session.
     preferred: Mutex<Option<Address>>,
     /// The AdminServers that have been found, by server id.
@@ -120,7 +120,7 @@ impl Remote {
 
     fn direct(settings: Settings, digest: Option<Digest>) -> Self {
         Self {
-            waits: Waits::new(settings.timeout),
+            requests: Requests::new(settings.timeout),
             settings: Arc::new(settings),
             digest,
             preferred: Mutex::default(),
@@ -151,7 +151,7 @@ impl Remote {
         // The user has named this address, so the password is not withheld.
         via.credentials = self.digest.clone().map_or(via.credentials, Credentials::Password);
         let own = via.post("tunnel", &[], b"").map_err(|it| it.context("Cannot use --via"))?;
-        let settings = Arc::get_mut(&mut self.settings).expect("no witness shares them yet");
+        let settings = Arc::get_mut(&mut self.settings).expect("no ping shares them yet");
         settings.start_at(arguments, url, &own)?;
         self.via = own.at("server_id").as_i64();
         route::set(Box::new(move |address| {
@@ -204,7 +204,8 @@ impl Remote {
         let io_failure = |error| failure(&explain_request(&name, &error));
         let connect = || {
             let (security, name) = (Arc::clone(&security), name.clone());
-            self.waits.ask(&address, Service::Clients, move || security.connect(&name, timeout))
+            self.requests
+                .ask(&address, move |on_step| security.connect_in_steps(&name, timeout, on_step))
         };
         let stream = connect().map_err(io_failure)?;
         // The start of a session request: a unified port waits for it to rule out TLS.
@@ -246,54 +247,47 @@ impl Remote {
         let preferred = || self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut servers, first) = (servers.to_vec(), preferred().clone());
         servers.sort_by_key(|it| Some(it) != first.as_ref());
-        let session = Session::open(&self.settings, &self.waits, &servers, digest)?;
+        let session = Session::open(&self.settings, &self.requests, &servers, digest)?;
         *preferred() = Some(session.server.clone());
         Ok(session)
     }
 
-    /// From now on, a member that is slow to respond is skipped, unless it is the leader or has the
-    /// low byte of `id`, which is all that a session id contains.
-    pub fn needs_only_leader_and(&self, id: i64) {
-        self.waits.ledger().needed = Some(id & 0xff);
-    }
-
-    /// Names the members that the command will contact. They are asked about one that is slow.
-    pub fn expect(&self, members: &[Member]) {
-        let listed = |member: &Member| Listed {
-            id: member.id,
-            host: member.host.clone(),
-            is_voter: member.spec.as_ref().is_some_and(|it| it.role == PeerRole::Participant),
-            client: self.known_client_address(member).or_else(|| self.assumed_address(member)),
-        };
+    /// Names the members that the command will contact. Once a quorum of them has responded, the
+    /// others are not waited for long.
+    pub fn expect(&self, membership: &QuorumConfig, members: &[Member]) {
+        let verifier = QuorumVerifier::new(Arc::new(membership.clone()));
+        let ids = membership.servers.keys().copied().collect();
+        self.requests.deadlines().set_members(ids, verifier);
         // A wildcard would stand for this host.
-        let members = members.iter().filter(|it| !Address::new(&it.host, 0).is_wildcard());
-        let members: Vec<_> = members.map(listed).collect();
-        let clients = members.iter().filter_map(|it| it.client.clone());
-        self.add_witnesses(clients, members.iter().map(|it| self.default_url(&it.host)));
-        self.waits.ledger().members = members;
+        for member in members.iter().filter(|it| !Address::new(&it.host, 0).is_wildcard()) {
+            let client = self.known_client_address(member).or_else(|| self.assumed_address(member));
+            let admin = self.default_url(&member.host);
+            let own_admin = Some(&admin.address).filter(|_| !member.shares_host);
+            for address in client.iter().chain(own_admin) {
+                self.requests.deadlines().set_owner(address, member.id);
+            }
+            self.add_pings(client, [admin]);
+        }
     }
 
-    fn add_witnesses(
+    fn add_pings(
         &self,
         clients: impl IntoIterator<Item = Address>,
         admins: impl IntoIterator<Item = Url>,
     ) {
         for address in clients {
-            let (settings, name) = (Arc::clone(&self.settings), address.to_string());
-            self.waits.add_witness(&address, Service::Clients, move || {
+            let settings = Arc::clone(&self.settings);
+            let name = address.to_string();
+            self.requests.add_ping(&address, move |on_step| {
                 let security = settings.client_security().map_err(io::Error::other)?;
-                let mut text = security.ask(&name, b"srvr", settings.timeout)?;
-                if Testimony::of_words(&String::from_utf8_lossy(&text)).is_leader {
-                    text.extend(security.ask(&name, b"mntr", settings.timeout)?);
-                }
-                Ok(Testimony::of_words(&String::from_utf8_lossy(&text)))
+                security.ask_in_steps(&name, b"srvr", settings.timeout, on_step).map(drop)
             });
         }
         for url in admins {
             let settings = Arc::clone(&self.settings);
-            self.waits.add_witness(&url.address.clone(), Service::Admin, move || {
+            self.requests.add_ping(&url.address.clone(), move |on_step| {
                 let security = settings.admin_security(&url).map_err(io::Error::other)?;
-                Admin::anonymous(url.clone(), security, settings.timeout).testimony()
+                Admin::anonymous(url, security, settings.timeout).ping(on_step)
             });
         }
     }
@@ -360,7 +354,7 @@ impl Remote {
             member.located =
                 located.get(&member.id).filter(|it| it.is_ok() || host.is_none()).cloned();
         }
-        self.expect(&members);
+        self.expect(membership, &members);
         members
     }
 
@@ -400,7 +394,7 @@ impl Remote {
 
     /// The committed membership; `None` for a standalone server.
     pub fn membership(&self) -> Result<Option<QuorumConfig>> {
-        self.add_witnesses(self.settings.servers.clone(), self.named_urls());
+        self.add_pings(self.settings.servers.clone(), self.named_urls());
         // The members get the password, so a plaintext response must not name them.
         let admins = self.sole_admins().filter(|admin| admin.url.is_tls || !self.is_tls());
         let served = |admin: &Admin| Some((served_membership(admin)?, admin.clone()));
@@ -447,18 +441,32 @@ impl Remote {
         let (source, others): (Vec<_>, Vec<_>) =
             members.iter().cloned().partition(|it| Some(it.id & 0xff) == byte);
         let [source] = &source[..] else { return membership };
-        if membership.wildcard().is_some() || is_same_host(&source.host, host) {
+        self.expect(&membership, &members);
+        if membership.wildcard().is_some() || self.is_same_host(&source.host, host) {
             return membership;
         }
-        self.expect(&members);
         let line = first_found(&others, |other| {
             let address = self.client_address(other).ok()?;
             self.server_stats(&address).ok()?.mode?;
             self.read(&[address], Session::membership).ok()?.servers.remove(&source.id)
         });
-        let line = line.filter(|it| is_same_host(it.peer_host(), host));
+        let line = line.filter(|it| self.is_same_host(it.peer_host(), host));
         membership.servers.extend(line.map(|it| (source.id, it)));
         membership
+    }
+
+    fn is_same_host(&self, one: &str, other: &str) -> bool {
+        let resolved = |host| {
+            let address = Address::new(host, 1);
+            let name = address.to_string();
+            let look_up = move |on_step: OnStep<'_>| {
+                on_step(Step::Resolving);
+                resolve(&name)
+            };
+            self.requests.ask(&address, look_up).unwrap_or_default()
+        };
+        let others = resolved(other);
+        resolved(one).iter().any(|it| others.contains(it))
     }
 
     /// The AdminServers in `--admin`, if no client port is named, or the one in `--via`. Behind
@@ -539,8 +547,9 @@ impl Remote {
             Error::unreachable(format!("Failed to send {word} to {server}: {reason}"))
         };
         let (name, request, timeout) = (server.to_string(), word.to_owned(), self.timeout());
-        let ask = move || security.ask(&name, request.as_bytes(), timeout);
-        let response = self.waits.ask(server, Service::Clients, ask);
+        let response = self.requests.ask(server, move |on_step| {
+            security.ask_in_steps(&name, request.as_bytes(), timeout, on_step)
+        });
         let response =
             response.map_err(|it| failure(&explain_request(&server.to_string(), &it)))?;
         match String::from_utf8_lossy(&response) {
@@ -580,7 +589,7 @@ impl Remote {
     /// One that is serving requests, and whose disk has not stalled, is preferred.
     pub fn any_admin(&self) -> Result<Admin> {
         let urls = self.named_urls();
-        self.add_witnesses(self.settings.servers.clone(), urls.clone());
+        self.add_pings(self.settings.servers.clone(), urls.clone());
         let fallback = Mutex::new(None);
         let attempt = |url: &Url| {
             let admin = self.admin_at(url)?;
@@ -712,7 +721,7 @@ impl Remote {
         };
         let anonymous =
             Admin::anonymous(url.clone(), settings.admin_security(url)?, self.timeout());
-        Ok(Admin { credentials, waits: Some(self.waits.clone()), ..anonymous })
+        Ok(Admin { credentials, requests: Some(self.requests.clone()), ..anonymous })
     }
 }
 
@@ -746,10 +755,4 @@ fn first_success<T: Send>(urls: &[Url], attempt: impl Fn(&Url) -> Result<T> + Sy
 
 fn first_found<I: Sync, T: Send>(items: &[I], find: impl Fn(&I) -> Option<T> + Sync) -> Option<T> {
     race::first_success(items, Start::IfNeeded, |item| find(item).ok_or(())).ok()
-}
-
-fn is_same_host(one: &str, other: &str) -> bool {
-    let resolved = |host| resolve(&Address::new(host, 1).to_string()).unwrap_or_default();
-    let others = resolved(other);
-    resolved(one).iter().any(|it| others.contains(it))
 }

@@ -13,16 +13,15 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 
 use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
-use super::ledger::Service;
 use super::output::waiting_for;
 use super::race::{self, Start};
+use super::requests::Requests;
 use super::settings::Settings;
-use super::waits::Waits;
 use crate::base::backoff::Backoff;
 use crate::client::conn::{Connection, Hello, is_timeout};
-use crate::client::diagnosis::{self, Cause};
+use crate::client::diagnosis::{self, Cause, NoResponse};
 use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
-use crate::client::security::Security;
+use crate::client::security::{OnStep, Security};
 use crate::client::{self, Client, KeeperState, Reply, Ticket, WatchedEvent};
 use crate::config::{Address, QuorumConfig};
 use crate::wire::{ErrorCode, Put, code};
@@ -64,12 +63,12 @@ impl Session {
     /// Prefers the first of `servers`.
     pub(super) fn open(
         settings: &Settings,
-        waits: &Waits,
+        requests: &Requests,
         servers: &[Address],
         digest: Option<&Digest>,
     ) -> Result<Self> {
         let (security, timeout) = (Arc::new(settings.client_security()?), settings.timeout);
-        let opener = Opener { security, waits, timeout, next_turn: Mutex::new(Instant::now()) };
+        let opener = Opener { security, requests, timeout, next_turn: Mutex::new(Instant::now()) };
         let attempt = |server: &Address| match opener.open(server) {
             Ok(granted) => Ok((server.clone(), granted)),
             Err(failure) => Err((server.to_string(), failure)),
@@ -184,14 +183,14 @@ const STUCK: &str = "Server is running, but has not completed a request. Its dis
     stalled, or it may have no quorum. Name other members in --server, or raise --timeout";
 
 enum Failure {
-    Silent,
+    Silent(Option<NoResponse>),
     Stuck,
     Other(io::Error),
 }
 
 struct Opener<'a> {
     security: Arc<Security>,
-    waits: &'a Waits,
+    requests: &'a Requests,
     timeout: Duration,
     /// When the next server may be asked for a session.
     next_turn: Mutex<Instant>,
@@ -214,9 +213,12 @@ impl Opener<'_> {
         let (timeout, started) = (self.timeout, Instant::now());
         let (security, name) = (Arc::clone(&self.security), server.to_string());
         // Without the line end, an HTTP port would wait for more.
-        let greet = move || security.ask(&name, b"srvr\n", timeout);
-        match self.waits.ask(server, Service::Clients, greet) {
-            Err(error) if is_timeout(&error) => return Err(Failure::Silent),
+        let greet =
+            move |on_step: OnStep<'_>| security.ask_in_steps(&name, b"srvr\n", timeout, on_step);
+        match self.requests.ask(server, greet) {
+            Err(error) if is_timeout(&error) => {
+                return Err(Failure::Silent(NoResponse::of(&error).cloned()));
+            }
             Err(error) if error.kind() != io::ErrorKind::ConnectionReset => {
                 return Err(Failure::Other(error));
             }
@@ -232,13 +234,15 @@ impl Opener<'_> {
             }
             Ok(())
         };
-        waiting_for(|| self.waits.name(server), || race::wait(&response, review)).map_err(|error| {
-            let mut next_turn = self.next_turn.lock().unwrap_or_else(PoisonError::into_inner);
-            if *next_turn == turn_ends {
-                *next_turn = Instant::now();
-            }
-            if is_timeout(&error) { Failure::Stuck } else { Failure::Other(error) }
-        })
+        waiting_for(|| self.requests.name(server), || race::wait(&response, review)).map_err(
+            |error| {
+                let mut next_turn = self.next_turn.lock().unwrap_or_else(PoisonError::into_inner);
+                if *next_turn == turn_ends {
+                    *next_turn = Instant::now();
+                }
+                if is_timeout(&error) { Failure::Stuck } else { Failure::Other(error) }
+            },
+        )
     }
 
     /// Returns when the turn ends.
@@ -262,6 +266,9 @@ impl Opener<'_> {
                     diagnosis::explain(&server, &error, &self.security)
                 }
                 Failure::Stuck => Cause::Other(STUCK),
+                Failure::Silent(Some(cause @ (NoResponse::Dns(..) | NoResponse::Stall(_)))) => {
+                    Cause::NoResponse(cause)
+                }
                 _ => Cause::Other(SILENT),
             };
             (server, cause)
@@ -283,6 +290,7 @@ pub(super) fn describe(server: &str, cause: &Cause) -> String {
             &format!("TLS connection failed: {error}. Check --keystore and --truststore")
         }
         Cause::Sasl(text) | Cause::Tunnel(text) => text,
+        Cause::NoResponse(_) => &cause.to_string(),
         Cause::Other(text) => text,
     };
     format!("{server}: {text}")

@@ -81,7 +81,7 @@ def test_a_frozen_member_is_not_waited_for(lab):
     cluster[1].pause()
     options = naming_first(cluster, cluster[1], with_admins=True)
     assert health(*options, code=UNHEALTHY) == ["unreachable", "healthy", "healthy"]
-    assert "report it as down" in check("top", *options, code=UNHEALTHY).stdout
+    assert "no response for 2 s" in check("top", *options, code=UNHEALTHY).stdout
     check("history", "/zookeeper", *options)
     # Such a session would last for the hour.
     cluster[1].resume()
