@@ -3,7 +3,7 @@
 
 mod elections;
 mod node;
-mod readiness;
+pub(super) mod readiness;
 mod resources;
 
 use std::cmp::Reverse;

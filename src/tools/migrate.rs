@@ -336,9 +336,12 @@ fn replace(java: Server, earlier: Option<&Record>, options: &Options<'_>) -> Res
 }
 
 fn check_downtime(server: &Server, options: &Options<'_>) -> Result<()> {
-    match status::downtime(&server.setup.config, &status::of_members(server)?) {
-        Some(downtime) if !options.allows_downtime => Err(Refusal::Downtime(downtime).into()),
-        _ => Ok(()),
+    if options.allows_downtime {
+        return Ok(());
+    }
+    match status::downtime(&server.setup.config, &status::of_serving_members(server)?) {
+        Some(downtime) => Err(Refusal::Downtime(downtime).into()),
+        None => Ok(()),
     }
 }
 

@@ -25,6 +25,7 @@ mod rehearse;
 mod remote;
 mod running;
 mod server_stats;
+mod serving;
 mod session;
 pub mod set_aside;
 pub mod settings;

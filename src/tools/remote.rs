@@ -16,6 +16,7 @@ mod local;
 mod options;
 mod output;
 pub(super) mod pipeline;
+mod probe;
 mod race;
 mod requests;
 mod session;
@@ -27,7 +28,7 @@ use crate::admin::Json;
 use crate::cli::program::{self, Arguments, Grammar, Subcommand, UsageError};
 use crate::cli::{err, out, out_part};
 
-pub(super) use admin::{Admin, Response};
+pub(super) use admin::{Admin, Readiness, Response};
 pub(super) use ensemble::{Member, Remote, USE_VIA};
 pub(super) use error::{Error, Kind, Result};
 pub(super) use listing::Listing;
@@ -36,6 +37,7 @@ pub(super) use options::{DRY_RUN, full_path, path_operand, server as parse_serve
 pub(super) use output::{
     Progress, Report, Table, json_line, printable, progress, waiting_for, without_controls,
 };
+pub(super) use probe::{Probe, ProbeError};
 pub(super) use session::Session;
 
 /// The exit code of a report that shows an unhealthy ensemble.

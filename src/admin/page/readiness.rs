@@ -6,6 +6,11 @@ use crate::admin::http::Response;
 use crate::base::disk_calls;
 use crate::net::Serving;
 
+// The reasons that keep only new clients away. The operator commands still count such a member.
+pub const TOO_MANY_CONNECTIONS: &str =
+    "too many connections for maxCnxns or the file descriptor limit";
+pub const LEADER_SERVES_NO_CLIENTS: &str = "leaderServes is disabled";
+
 /// 200 if this server would serve a new client now, otherwise 503 with the reason.
 pub fn probe(context: &AdminContext) -> Response {
     // First, since the role of a commit thread that hangs is stale.
@@ -16,14 +21,12 @@ pub fn probe(context: &AdminContext) -> Response {
         _ if disk_calls::blocks_requests() => "the disk has stalled",
         _ if !responds => "the server is too busy to report its state",
         (Serving::Yes, _) if is_cut_off => "no contact with a quorum",
-        (Serving::Yes, _) if context.clients.is_full() => {
-            "too many connections for maxCnxns or the file descriptor limit"
-        }
+        (Serving::Yes, _) if context.clients.is_full() => TOO_MANY_CONNECTIONS,
         (Serving::Yes, _) => {
             return Response::text(200, "text/plain;charset=utf-8", format!("Ready: {mode}\n"));
         }
         (Serving::ReadOnly, _) => "no quorum; serving read-only clients",
-        (Serving::No, "leader") if !context.config.leader_serves => "leaderServes is disabled",
+        (Serving::No, "leader") if !context.config.leader_serves => LEADER_SERVES_NO_CLIENTS,
         (Serving::No, "") if context.config.distributed => "not in sync with a leader and a quorum",
         (Serving::No, _) => "not serving requests",
     };

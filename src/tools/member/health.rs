@@ -1,4 +1,4 @@
-//! The health verdict of the operator commands: a serving member with an alert is degraded.
+//! The health of a member as the commands show it, and the alerts that make it degraded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,54 @@ use super::survey::{Survey, Surveyed};
 use crate::admin::Json;
 use crate::config::Address;
 use crate::tools::remote::{Admin, Member, Remote, progress};
+use crate::tools::server_stats::Mode;
+use crate::tools::serving::Verdict;
 
 pub(in crate::tools) const DIGEST_MISMATCHES: &str = "digest_mismatches_count";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Health {
+    Healthy,
+    /// It serves, but has an alert.
+    Degraded,
+    Unverified,
+    NotServing,
+    Recovering,
+    SecondLeader,
+    /// It runs outside the quorum, such as in read-only mode.
+    Detached(Mode),
+    Unreachable,
+}
+
+impl Health {
+    /// Of a server that has responded.
+    pub fn of(verdict: &Verdict, mode: Option<&Mode>) -> Self {
+        match (verdict, mode) {
+            (Verdict::Commits | Verdict::Ready, _) => Self::Healthy,
+            (Verdict::Unverified(_), _) => Self::Unverified,
+            (Verdict::Down, Some(mode)) => Self::Detached(mode.clone()),
+            (Verdict::Down | Verdict::Failing(_), _) => Self::NotServing,
+        }
+    }
+
+    /// Whether it allows the exit code 0.
+    pub fn is_acceptable(&self) -> bool {
+        matches!(self, Self::Healthy | Self::Degraded | Self::Unverified)
+    }
+
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Unverified => "unverified",
+            Self::NotServing => "not serving",
+            Self::Recovering => "recovering",
+            Self::SecondLeader => "second leader",
+            Self::Detached(mode) => mode.as_str(),
+            Self::Unreachable => "unreachable",
+        }
+    }
+}
 
 /// A server's alerts; `None` if it cannot be asked. Java reports only digest mismatches.
 pub(super) fn alerts(
@@ -44,10 +90,10 @@ pub(super) fn is_java(version: &str) -> bool {
     !version.contains("ironkeeper")
 }
 
-/// The alerts of the serving members that could be asked, by server id.
+/// The alerts of the running members that could be asked, by server id.
 pub(in crate::tools) fn of_members(remote: &Remote, survey: &Survey) -> BTreeMap<i64, Vec<String>> {
-    let serving: Vec<Member> = survey.serving().map(|it| it.member.clone()).collect();
-    let responses = Remote::for_each(&serving, |member| {
+    let running: Vec<Member> = survey.with_role().map(|it| it.member.clone()).collect();
+    let responses = Remote::for_each(&running, |member| {
         let address = survey.member(member.id)?.address.as_ref();
         Some((member.id, alerts(remote, remote.admin(member).ok().as_ref(), address)?))
     });

@@ -280,7 +280,7 @@ impl Join<'_> {
         let is_own = config.distributed && host.is_running(&host.config);
         let is_member = |state: &ServerStats| state.mode != Some(Mode::Standalone);
         let runs_elsewhere = |it: &Surveyed| !is_own && it.state.as_ref().is_ok_and(is_member);
-        if self.survey.member(server.id).is_some_and(|it| it.is_serving() || runs_elsewhere(it)) {
+        if self.survey.member(server.id).is_some_and(|it| it.has_role() || runs_elsewhere(it)) {
             return Err(in_use().into());
         }
         let provision = Provision::new(host, template, &self.survey.membership, server.id)?;

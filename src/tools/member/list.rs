@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::process::ExitCode;
+use std::time::Instant;
 
-use super::health;
+use super::health::{self, Health};
 use super::secrets::{self, Secrets};
 use super::survey::{Survey, Surveyed};
 use super::tolerance::failures_tolerated;
@@ -12,9 +13,11 @@ use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::config::{Address, QuorumConfig};
 use crate::tools::remote::{
-    self, Error, Kind, LocalServer, Remote, Report, Result, Table, printable, progress,
+    self, Admin, Error, Kind, LocalServer, Readiness, Remote, Report, Result, Table, printable,
+    progress,
 };
 use crate::tools::server_stats::{Mode, ServerStats, release};
+use crate::tools::serving::{Assessment, Verdict};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "member list",
@@ -23,15 +26,17 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     examples: &["ironkeeper member list --server zoo1:2181"],
     description: "\
 Lists each member's role, version, zxid, lag and health, and how many more
-failures the ensemble tolerates. Works with Java servers too. The exit code is 6
-if a member is not serving, cannot be reached or is a second leader, and 5 if no
-quorum is found. A member that serves, but has an alert, is degraded. That alone
-exits with 0.",
+failures the ensemble tolerates. Works with Java servers too. A member serves if
+a write that changes nothing commits through it. The exit code is 6 if a member
+is not serving, cannot be reached or is a second leader, and 5 if no quorum is
+found or no write commits. A member that serves, but has an alert, is degraded.
+That alone exits with 0.",
     run: execute,
     ..remote::COMMAND
 };
 
-const HEALTHY: &str = "healthy";
+const WRITES_UNVERIFIED: &str =
+    "Writes not verified: that needs a member's client port, and credentials that it accepts";
 
 /// A line of the report.
 struct Row {
@@ -40,7 +45,9 @@ struct Row {
     role: Option<String>,
     state: ServerStats,
     lag: Option<i64>,
-    health: String,
+    verdict: Verdict,
+    /// Without regard to alerts.
+    health: Health,
     /// `None` if they are unknown.
     alerts: Option<Vec<String>>,
     secrets: Option<Secrets>,
@@ -67,14 +74,16 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
 }
 
 fn list(arguments: &Arguments, remote: &Remote) -> Result<Listing> {
+    // If no session opens in this time, the members are not given as long again.
+    let deadline = Instant::now() + remote.timeout();
     let error = match remote.membership() {
-        Ok(Some(membership)) => return Ok(of_members(remote, membership, true)),
-        Ok(None) => return of_standalone(remote),
+        Ok(Some(membership)) => return Ok(of_members(remote, membership, true, deadline)),
+        Ok(None) => return of_standalone(remote, deadline),
         Err(error) if matches!(error.kind, Kind::Unreachable | Kind::NotAuthorized) => error,
         Err(error) => return Err(error),
     };
     if let Some(membership) = membership_without_session(arguments, remote) {
-        let mut listing = of_members(remote, membership, false);
+        let mut listing = of_members(remote, membership, false, deadline);
         let source = "Using one server's record of the membership";
         // Without a quorum, the report shows why there is no session.
         listing.remarks.push(match listing.has_quorum || error.kind == Kind::NotAuthorized {
@@ -86,20 +95,25 @@ fn list(arguments: &Arguments, remote: &Remote) -> Result<Listing> {
     if error.kind == Kind::NotAuthorized {
         return Err(error);
     }
-    let row = |address: &Address| Row::without_id(address.clone(), remote.server_stats(address));
-    let rows = Remote::for_each(&remote.servers()?, row);
-    match &rows[..] {
-        _ if rows.iter().all(|row| row.error.is_some()) => Err(error),
+    let servers = remote.servers()?;
+    let responses = Remote::for_each(&servers, |address| remote.server_stats(address));
+    let is_standalone = |stats: &ServerStats| stats.mode == Some(Mode::Standalone);
+    match &responses[..] {
+        _ if responses.iter().all(Result::is_err) => return Err(error),
         // A standalone server whose disk has stalled opens no session, but still has alerts.
-        [row] if row.state.mode == Some(Mode::Standalone) => of_standalone(remote),
-        _ => {
-            let mut listing = of_rows(&rows);
-            let remark =
-                "Membership unknown: listing only --server. Pass --config to see every member";
-            listing.remarks.push(remark.to_owned());
-            Ok(listing)
-        }
+        [Ok(stats)] if is_standalone(stats) => return of_standalone(remote, deadline),
+        _ => {}
     }
+    let assessment = Assessment::until(deadline);
+    let servers = Vec::from_iter(servers.into_iter().zip(responses));
+    let rows = Remote::for_each(&servers, |(address, response)| {
+        let judge = || assessment.judge(remote.probe(address).ok(), || Readiness::Unknown);
+        Row::without_id(address.clone(), response.clone(), judge)
+    });
+    let mut listing = of_rows(&rows);
+    let remark = "Membership unknown: listing only --server. Pass --config to see every member";
+    listing.remarks.push(remark.to_owned());
+    Ok(listing)
 }
 
 fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<QuorumConfig> {
@@ -114,8 +128,13 @@ fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<
 }
 
 /// `is_confirmed` if a server with a quorum has supplied the membership.
-fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> Listing {
-    let survey = Survey::of(remote, membership);
+fn of_members(
+    remote: &Remote,
+    membership: QuorumConfig,
+    is_confirmed: bool,
+    deadline: Instant,
+) -> Listing {
+    let survey = Survey::of(remote, membership, deadline);
     let mut alerts = health::of_members(remote, &survey);
     let secrets = secrets::of_members(remote, &survey);
     for id in secrets.keys() {
@@ -131,69 +150,125 @@ fn of_members(remote: &Remote, membership: QuorumConfig, is_confirmed: bool) -> 
         Row { secrets: secrets.get(&it.member.id).cloned(), ..row }
     };
     let rows: Vec<Row> = survey.members.iter().map(row).collect();
-    let up = survey.serving_ids();
     let leader = survey.leader().map(|it| it.member.id).or_else(|| remote.reported_leader());
-    let voters = survey.membership.participants().count();
-    let serving = up.iter().filter(|id| survey.is_voter(**id)).count();
-    let unreachable = survey.members.iter().filter(|it| it.state.is_err()).map(|it| it.member.id);
-    let unknown: BTreeSet<i64> = unreachable.filter(|id| survey.is_voter(*id)).collect();
-    let tolerated = failures_tolerated(&survey.membership, &up);
-    let is_possible = failures_tolerated(&survey.membership, &(&up | &unknown)).is_some();
-    let is_evident = !up.is_empty() || (is_confirmed && survey.is_from_outside);
-    let has_quorum = leader.is_some() || (is_possible && is_evident);
-    let mut counts = format!("{serving} of {voters} voters are serving");
-    if !unknown.is_empty() {
-        counts += &format!(", and {} cannot be reached from here", unknown.len());
-    }
-    let summary = match (tolerated, leader) {
-        (Some(failures), _) => format!("Quorum: {counts}. Failures tolerated: {failures}"),
-        (None, Some(leader)) => format!("Server {leader} leads: {counts}"),
-        (None, None) if has_quorum => format!("The ensemble has a quorum: {counts}"),
-        (None, None) if is_possible => format!("Quorum unknown: {counts}"),
-        (None, None) => format!("No quorum: {counts}"),
-    };
+    let quorum = Quorum::of(&survey, leader, is_confirmed);
     let id = survey.ensemble_id.map(|id| id.to_string());
     let id_line = id.as_ref().map_or(String::new(), |id| format!("Ensemble ID: {id}\n"));
     let fields = [
         ("ensemble_id", Json::optional(id)),
         ("leader", Json::optional(leader)),
         ("config_version", format!("{:#x}", survey.membership.version).into()),
-        ("voters", voters.into()),
-        ("voters_serving", serving.into()),
-        ("failures_tolerated", Json::optional(tolerated)),
+        ("voters", quorum.voters.into()),
+        ("voters_serving", quorum.serving.into()),
+        ("failures_tolerated", Json::optional(quorum.tolerated)),
     ];
-    let mut listing = report(&rows, &id_line, &summary, has_quorum, fields.into());
+    let mut listing =
+        report(&rows, &id_line, &quorum.summary(leader), quorum.exists, fields.into());
     if remote.via.is_none() && survey.members.iter().any(|it| survey.is_hidden(it)) {
         listing.remarks.push(remote::USE_VIA.to_owned());
     }
     listing
 }
 
-fn of_standalone(remote: &Remote) -> Result<Listing> {
+/// What a survey shows about the quorum.
+struct Quorum {
+    voters: usize,
+    serving: usize,
+    unreachable: usize,
+    tolerated: Option<usize>,
+    /// The serving and the unreachable voters together would be one.
+    is_possible: bool,
+    exists: bool,
+}
+
+impl Quorum {
+    fn of(survey: &Survey, leader: Option<i64>, is_confirmed: bool) -> Self {
+        let up = survey.serving_ids();
+        let unreachable = survey.members.iter().filter(|it| it.state.is_err());
+        let unreachable = unreachable.map(|it| it.member.id).filter(|id| survey.is_voter(*id));
+        let unreachable: BTreeSet<i64> = unreachable.collect();
+        let tolerated = failures_tolerated(&survey.membership, &up);
+        let is_possible = failures_tolerated(&survey.membership, &(&up | &unreachable)).is_some();
+        let is_evident = !up.is_empty() || (is_confirmed && survey.is_from_outside);
+        let exists = match writes_commit(survey.members.iter().map(|it| &it.verdict)) {
+            Some(true) => true,
+            // Roles have proved to be out of date, so a leader is no sign of a quorum.
+            Some(false) => tolerated.is_some(),
+            None => leader.is_some() || (is_possible && is_evident),
+        };
+        Self {
+            voters: survey.membership.participants().count(),
+            serving: up.iter().filter(|id| survey.is_voter(**id)).count(),
+            unreachable: unreachable.len(),
+            tolerated,
+            is_possible,
+            exists,
+        }
+    }
+
+    fn summary(&self, leader: Option<i64>) -> String {
+        let Self { voters, serving, unreachable, .. } = *self;
+        let mut counts = format!("{serving} of {voters} voters are serving");
+        if unreachable == voters {
+            counts = format!("none of the {voters} voters can be reached from here");
+        } else if unreachable > 0 {
+            counts += &format!(", and {unreachable} cannot be reached from here");
+        }
+        match (self.tolerated, leader) {
+            (Some(failures), _) => format!("Quorum: {counts}. Failures tolerated: {failures}"),
+            (None, Some(leader)) if self.exists => format!("Server {leader} leads: {counts}"),
+            (None, None) if self.exists => format!("The ensemble has a quorum: {counts}"),
+            _ if self.is_possible => format!("Quorum unknown: {counts}"),
+            (None, Some(_)) => format!("No quorum: no write commits, and {counts}"),
+            (None, None) => format!("No quorum: {counts}"),
+        }
+    }
+}
+
+/// True if a write has committed, or else false if a server with a role has failed to serve.
+fn writes_commit<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> Option<bool> {
+    let evidence = verdicts.filter_map(|verdict| match verdict {
+        Verdict::Commits => Some(true),
+        Verdict::Failing(_) => Some(false),
+        Verdict::Ready | Verdict::Unverified(_) | Verdict::Down => None,
+    });
+    evidence.max()
+}
+
+fn of_standalone(remote: &Remote, deadline: Instant) -> Result<Listing> {
     let address = remote.presumed_server()?;
     let state = remote.sole_admins().find_map(|admin| admin.server_stats().ok());
     let state = state.map_or_else(|| remote.server_stats(&address), Ok);
     let admin = remote.any_admin().ok();
     let secrets = admin.as_ref().and_then(Secrets::ask);
-    let alerts = health::alerts(remote, admin.as_ref(), remote.named_servers().first());
-    Ok(of_rows(&[Row { alerts, secrets, ..Row::without_id(address, state) }]))
+    // A port that only the AdminServer has reported may belong to another server.
+    let named = remote.named_servers().first();
+    let alerts = health::alerts(remote, admin.as_ref(), named);
+    let judge = || {
+        let probe = named.and_then(|address| remote.probe(address).ok());
+        let readiness = || admin.as_ref().map_or(Readiness::Unknown, Admin::readiness);
+        Assessment::until(deadline).judge(probe, readiness)
+    };
+    Ok(of_rows(&[Row { alerts, secrets, ..Row::without_id(address, state, judge) }]))
 }
 
 /// For a standalone server, and for servers whose membership is unknown.
 fn of_rows(rows: &[Row]) -> Listing {
-    let serves = rows.iter().any(|row| row.health == HEALTHY);
-    let summary = if serves { "" } else { "Quorum unknown: no server that responds is serving" };
+    let serves = rows.iter().any(|row| row.verdict.counts());
+    let summary = match rows {
+        _ if serves => "",
+        [row] if row.state.mode == Some(Mode::Standalone) => "No write commits",
+        _ => "Quorum unknown: no server that responds is serving",
+    };
     report(rows, "", summary, serves, Vec::new())
 }
 
 impl Row {
-    fn new(address: Option<Address>, response: Result<ServerStats>) -> Self {
+    fn new(address: Option<Address>, response: Result<ServerStats>, verdict: Verdict) -> Self {
         let health = match &response {
-            Ok(state) if state.has_role() => HEALTHY,
-            Ok(state) => state.mode.as_ref().map_or("not serving", Mode::as_str),
-            Err(_) => "unreachable",
+            Ok(state) => Health::of(&verdict, state.mode.as_ref()),
+            Err(_) => Health::Unreachable,
         };
-        let health = health.to_owned();
         let error = response.clone().err();
         let state = response.unwrap_or_default();
         Self {
@@ -202,6 +277,7 @@ impl Row {
             role: state.mode.as_ref().map(Mode::to_string),
             state,
             lag: None,
+            verdict,
             health,
             alerts: None,
             secrets: None,
@@ -209,41 +285,56 @@ impl Row {
         }
     }
 
-    fn without_id(address: Address, response: Result<ServerStats>) -> Self {
-        let mut row = Self::new(Some(address), response);
-        if row.state.mode == Some(Mode::Standalone) {
-            row.health = HEALTHY.to_owned();
-        }
-        row
+    fn without_id(
+        address: Address,
+        response: Result<ServerStats>,
+        judge: impl FnOnce() -> Verdict,
+    ) -> Self {
+        let verdict = match &response {
+            Ok(state) if state.has_role() || state.mode == Some(Mode::Standalone) => judge(),
+            _ => Verdict::Down,
+        };
+        Self::new(Some(address), response, verdict)
     }
 
     fn of(remote: &Remote, survey: &Survey, member: &Surveyed) -> Self {
         let id = member.member.id;
-        let mut row =
-            Self { id: Some(id), ..Self::new(member.address.clone(), member.state.clone()) };
-        if !member.is_serving() {
+        let mut row = Self {
+            id: Some(id),
+            ..Self::new(member.address.clone(), member.state.clone(), member.verdict.clone())
+        };
+        if !member.has_role() {
             row.role = Some(if survey.is_voter(id) { "voter" } else { "observer" }.to_owned());
             if let Some(status) = member.state.is_ok().then(|| member.status(remote)).flatten() {
                 row.state.version = status.at("version").as_str().map(release);
                 row.state.zxid = status.at("zxid").as_i64();
                 row.alerts = status.at("recovery_alert").as_str().map(|it| vec![it.to_owned()]);
                 if status.at("recovering").is_true() {
-                    row.health = "recovering".to_owned();
+                    row.health = Health::Recovering;
                 }
             }
         }
         if row.state.mode == Some(Mode::Leader)
             && survey.leader().is_some_and(|it| it.member.id != id)
         {
-            row.health = "second leader".to_owned();
+            row.health = Health::SecondLeader;
         }
         row.lag = survey.leader_zxid().and_then(|zxid| row.state.lag(zxid));
         row
     }
 
-    fn verdict(&self) -> &str {
+    fn shown_health(&self) -> &Health {
         let has_alert = self.alerts.as_ref().is_some_and(|alerts| !alerts.is_empty());
-        if has_alert && self.health == HEALTHY { "degraded" } else { &self.health }
+        if has_alert && self.health.is_acceptable() { &Health::Degraded } else { &self.health }
+    }
+
+    /// Why its role is not taken at face value.
+    fn finding(&self) -> Option<String> {
+        match &self.verdict {
+            Verdict::Failing(fault) => Some(format!("Not serving: {fault}")),
+            Verdict::Unverified(obstacle) => Some(format!("Not verified: {obstacle}")),
+            Verdict::Commits | Verdict::Ready | Verdict::Down => None,
+        }
     }
 
     /// A member without data reports -1, which would look like the most recent zxid.
@@ -261,7 +352,8 @@ impl Row {
             ("version", Json::optional(self.state.version.clone())),
             ("zxid", Json::optional(self.zxid())),
             ("lag", Json::optional(self.lag)),
-            ("health", self.verdict().into()),
+            ("health", self.shown_health().as_str().into()),
+            ("reason", Json::optional(self.finding())),
             ("alerts", Json::optional(self.alerts.clone().map(Json::list))),
             ("error", Json::optional(self.error.as_ref().map(Error::to_string))),
             ("session_secrets", Json::optional(fingerprints)),
@@ -284,13 +376,17 @@ fn report(
     let mut notes = String::new();
     let has_secret = rows.iter().flat_map(|row| &row.secrets).any(Secrets::has_secret);
     for row in rows {
-        let server = row.id.map_or("Server".to_owned(), |id| format!("Server {id}"));
+        let server = match (row.id, &row.address) {
+            (Some(id), _) => format!("Server {id}"),
+            (None, Some(address)) if rows.len() > 1 => format!("Server {address}"),
+            (None, _) => "Server".to_owned(),
+        };
         if has_secret {
             let secrets = row.secrets.as_ref().map_or("unknown".to_owned(), Secrets::describe);
             notes += &format!("{server}: Session secrets: {secrets}\n");
         }
-        for alert in row.alerts.iter().flatten() {
-            notes += &format!("{server}: {}\n", printable(alert));
+        for note in row.finding().iter().chain(row.alerts.iter().flatten()) {
+            notes += &format!("{server}: {}\n", printable(note));
         }
         table.row([
             &cell(row.id),
@@ -299,12 +395,19 @@ fn report(
             &cell(row.state.version.as_ref()),
             &cell(row.zxid()),
             &cell(row.lag),
-            &row.verdict(),
+            &row.shown_health().as_str(),
         ]);
     }
     let remarks = rows.iter().flat_map(|row| &row.error).map(Error::to_string).collect();
+    let commits = writes_commit(rows.iter().map(|row| &row.verdict));
+    // A quorum without a commit is ready by its own account, whatever has failed beside it.
+    let commits = commits.filter(|commits| *commits || !has_quorum);
+    if has_quorum && commits.is_none() {
+        notes += &format!("{WRITES_UNVERIFIED}\n");
+    }
+    fields.push(("writes_commit", Json::optional(commits)));
     fields.push(("members", Json::List(rows.iter().map(Row::json).collect())));
-    let is_healthy = rows.iter().all(|row| row.health == HEALTHY);
+    let is_healthy = rows.iter().all(|row| row.health.is_acceptable());
     let text = match has_quorum {
         true => format!("{table}{notes}{id_line}{summary}"),
         false => format!("{summary}\n{table}{notes}{id_line}"),

@@ -8,12 +8,13 @@ use super::refusal::Refusal;
 use super::survey::{POLL_INTERVAL, Survey, Surveyed};
 use crate::client::{self, Client};
 use crate::config::QuorumConfig;
-use crate::tools::remote::{Error, Kind, Remote, Result};
+use crate::tools::remote::{Error, Kind, Remote, Result, progress};
+use crate::tools::serving::Verdict;
 use crate::tree::CONFIG_NODE;
 use crate::wire::ErrorCode;
 use crate::wire::proto::ReconfigRequest;
 
-/// Checks every serving member that stays. The leader checks only itself: a follower that
+/// Checks every running member that stays. The leader checks only itself: a follower that
 /// ignored the change would count votes differently, and one that cannot save it exits.
 pub(super) fn check_members(
     remote: &Remote,
@@ -24,15 +25,19 @@ pub(super) fn check_members(
     let remaining = |it: &&Surveyed| !leaving.contains(&it.member.id);
     let voters = survey.members.iter().filter(remaining).filter(|it| survey.is_voter(it.member.id));
     let is_last_voter = !leaving.is_empty() && voters.count() == 1;
-    for member in survey.serving().filter(remaining) {
+    for member in survey.with_role().filter(remaining) {
         let id = member.member.id;
+        if let Verdict::Unverified(obstacle) = member.verdict {
+            progress(format_args!("Warning: server {id} is assumed to serve: {obstacle}"));
+        }
+        let grants_session = member.accepts_clients && member.is_serving();
         let refusal = match member.status(remote) {
             Some(it) if !it.at("reconfig_enabled").is_true() => Refusal::ReconfigDisabled(id),
             Some(it) if !it.at("config_writable").is_true() => Refusal::ConfigReadOnly(id),
             Some(it) if is_last_voter && it.at("standalone_enabled").is_true() => {
                 Refusal::TooFewVoters
             }
-            None if member.accepts_clients && has_static_membership(remote, member)? => {
+            None if grants_session && has_static_membership(remote, member)? => {
                 Refusal::ReconfigDisabled(id)
             }
             _ => continue,
@@ -43,7 +48,7 @@ pub(super) fn check_members(
     let is_standalone = |it: &&Surveyed| {
         it.status(remote).is_some_and(|status| status.at("standalone_enabled").is_true())
     };
-    let mut at_risk = survey.serving().filter(|it| is_last_voter && !remaining(it));
+    let mut at_risk = survey.with_role().filter(|it| is_last_voter && !remaining(it));
     if let Some(member) = at_risk.find(is_standalone) {
         return Err(Refusal::WouldRestartStandalone(member.member.id).into());
     }

@@ -81,7 +81,7 @@ fn remove(arguments: &Arguments) -> Result<Report> {
 }
 
 fn describe(removed: &Surveyed, has_exited: bool) -> String {
-    let state = match (has_exited, removed.is_serving()) {
+    let state = match (has_exited, removed.has_role()) {
         (true, _) => "It has exited",
         (false, true) => "Warning: it serves clients until you stop it",
         (false, false) => "Warning: if it runs again, it serves clients until you stop it",
@@ -100,9 +100,9 @@ fn report(text: &str, removed: &[&Surveyed], exited: &[i64]) -> Report {
     Report::new(text, Json::object(fields))
 }
 
-/// The AdminServer through which the caller can drain and stop a serving member, if there is one.
+/// The AdminServer through which the caller can drain and stop a running member, if there is one.
 fn own_admin(remote: &Remote, target: &Surveyed) -> Option<Admin> {
-    let member = target.is_serving().then_some(&target.member)?;
+    let member = target.has_role().then_some(&target.member)?;
     let warn =
         |error: &_| progress(format_args!("Cannot drain or stop server {}: {error}", member.id));
     let admin = remote.admin(member).and_then(|admin| admin.check_access().map(|()| admin));

@@ -9,8 +9,9 @@ use crate::admin::Json;
 use crate::cli::program::UsageError;
 use crate::config::{Address, Hostnames, PeerRole, QuorumConfig};
 use crate::quorum::JointVerifier;
-use crate::tools::remote::{Error, Kind, Member, Remote, Result, Session, USE_VIA};
+use crate::tools::remote::{Error, Kind, Member, Readiness, Remote, Result, Session, USE_VIA};
 use crate::tools::server_stats::{Mode, ServerStats, release};
+use crate::tools::serving::{Assessment, Verdict};
 use crate::wire::identity::EnsembleId;
 
 pub(in crate::tools) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,12 +21,18 @@ pub(in crate::tools) struct Surveyed {
     pub member: Member,
     pub address: Option<Address>,
     pub state: Result<ServerStats>,
-    /// False also for a leader with `leaderServes=no`.
+    /// Whether its client port reports a role, which a leader with `leaderServes=no` does not.
     pub accepts_clients: bool,
+    pub verdict: Verdict,
 }
 
 impl Surveyed {
     pub fn is_serving(&self) -> bool {
+        self.verdict.counts()
+    }
+
+    /// Whether it runs as a member, even if it does not serve.
+    pub fn has_role(&self) -> bool {
         self.state.as_ref().is_ok_and(ServerStats::has_role)
     }
 
@@ -46,6 +53,16 @@ impl Surveyed {
                 proposal_sizes: None,
             });
         }
+    }
+
+    fn judge(&self, remote: &Remote, assessment: &Assessment) -> Verdict {
+        if !self.has_role() {
+            return Verdict::Down;
+        }
+        let address = self.address.as_ref().filter(|_| self.accepts_clients);
+        let readiness =
+            || remote.admin(&self.member).map_or(Readiness::Unknown, |admin| admin.readiness());
+        assessment.judge(address.and_then(|address| remote.probe(address).ok()), readiness)
     }
 
     /// The `member_status` of its AdminServer, which Java lacks.
@@ -71,12 +88,19 @@ pub(in crate::tools) struct Survey {
 }
 
 impl Survey {
-    pub fn of(remote: &Remote, membership: QuorumConfig) -> Self {
+    /// A member whose writes do not commit is waited for until `deadline` at most.
+    pub fn of(remote: &Remote, membership: QuorumConfig, deadline: Instant) -> Self {
         let members = Remote::for_each(&remote.members_of(&membership), |member| {
             let address = remote.client_address(member);
             let state = address.clone().and_then(|address| remote.server_stats(&address));
             let accepts_clients = state.as_ref().is_ok_and(ServerStats::has_role);
-            Surveyed { member: member.clone(), address: address.ok(), state, accepts_clients }
+            Surveyed {
+                member: member.clone(),
+                address: address.ok(),
+                state,
+                accepts_clients,
+                verdict: Verdict::Down,
+            }
         });
         let is_from_outside = members.iter().all(|it| it.state.is_err());
         let mut survey = Self { membership, members, ensemble_id: None, is_from_outside };
@@ -85,15 +109,33 @@ impl Survey {
             survey.ask_forwarded_ports(remote);
         }
         survey.exclude_other_ensembles(remote);
-        if survey.leader().is_none() && survey.serving().next().is_some() {
+        if survey.leader().is_none() && survey.with_role().next().is_some() {
             survey.members.iter_mut().for_each(|it| it.detect_dedicated_leader(remote));
         }
+        // Last, since its writes would show as lag, and must not go to another ensemble.
+        survey.judge_members(remote, deadline);
         survey
     }
 
+    fn judge_members(&mut self, remote: &Remote, deadline: Instant) {
+        let assessment = Assessment::until(deadline);
+        let verdicts = Remote::for_each(&self.members, |member| member.judge(remote, &assessment));
+        let has_commit = verdicts.contains(&Verdict::Commits);
+        let leader = self.leader().map(|leader| leader.member.id);
+        for (surveyed, verdict) in self.members.iter_mut().zip(verdicts) {
+            surveyed.verdict = match verdict {
+                // Every commit passes through the leader, even if that accepts no clients.
+                Verdict::Unverified(_) if has_commit && leader == Some(surveyed.member.id) => {
+                    Verdict::Ready
+                }
+                verdict => verdict,
+            };
+        }
+    }
+
     fn exclude_other_ensembles(&mut self, remote: &Remote) {
-        let serving: Vec<Member> = self.serving().map(|it| it.member.clone()).collect();
-        self.ensemble_id = remote.identify_ensemble(&self.membership, &serving);
+        let running: Vec<Member> = self.with_role().map(|it| it.member.clone()).collect();
+        self.ensemble_id = remote.identify_ensemble(&self.membership, &running);
         for surveyed in &mut self.members {
             if let Err(error) = remote.check_ensemble(&surveyed.member) {
                 surveyed.address = None;
@@ -124,25 +166,33 @@ impl Survey {
             if let (Some(found), None) = (matching.next(), matching.next()) {
                 found.address = Some(address.clone());
                 found.state = remote.server_stats(address);
-                found.accepts_clients = found.is_serving();
+                found.accepts_clients = found.has_role();
             }
         }
     }
 
-    /// Surveys an ensemble that has a leader, waiting out an election.
+    /// Surveys an ensemble that has a leader and serves, waiting out an election.
     pub fn with_leader(remote: &Remote, needs: Needs) -> Result<Self> {
-        let started = Instant::now();
+        let deadline = Instant::now() + remote.timeout();
+        let attempt = || {
+            let membership = remote.membership()?.ok_or(Refusal::Standalone)?;
+            let survey = Self::of(remote, membership, deadline);
+            survey.check_forwarding(needs)?;
+            let leader = survey.require_leader()?;
+            if let (Verdict::Failing(fault), None) = (&leader.verdict, survey.serving().next()) {
+                let id = leader.member.id;
+                return Err(Error::unreachable(format!(
+                    "No member is serving. Server {id}: {fault}"
+                )));
+            }
+            Ok(survey)
+        };
         loop {
-            let membership = remote.membership();
-            let survey =
-                membership.and_then(|it| Ok(Self::of(remote, it.ok_or(Refusal::Standalone)?)));
-            match survey.and_then(|it| it.check_forwarding(needs).map(|()| it)) {
-                Ok(survey) if survey.leader().is_some() => return Ok(survey),
-                Err(error) if error.kind != Kind::Unreachable => return Err(error),
-                failed if started.elapsed() >= remote.timeout() => {
-                    return Err(failed.err().unwrap_or_else(no_leader));
+            match attempt() {
+                Err(error) if error.kind == Kind::Unreachable && Instant::now() < deadline => {
+                    thread::sleep(POLL_INTERVAL);
                 }
-                _ => thread::sleep(POLL_INTERVAL),
+                result => return result,
             }
         }
     }
@@ -187,6 +237,10 @@ impl Survey {
         self.members.iter().find(|it| it.member.id == id)
     }
 
+    pub fn with_role(&self) -> impl Iterator<Item = &Surveyed> {
+        self.members.iter().filter(|member| member.has_role())
+    }
+
     pub fn serving(&self) -> impl Iterator<Item = &Surveyed> {
         self.members.iter().filter(|it| it.is_serving())
     }
@@ -206,7 +260,7 @@ impl Survey {
     /// A session with a serving member that is not `leaving`, if there is one.
     pub fn session(&self, remote: &Remote, leaving: &BTreeSet<i64>) -> Result<Session> {
         let others =
-            self.members.iter().filter(|it| it.accepts_clients && !leaving.contains(&it.member.id));
+            self.serving().filter(|it| it.accepts_clients && !leaving.contains(&it.member.id));
         let addresses: Vec<Address> = others.filter_map(|it| it.address.clone()).collect();
         if addresses.is_empty() { remote.session() } else { remote.session_with(&addresses) }
     }

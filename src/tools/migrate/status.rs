@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::UdpSocket;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::error::{Downtime, Refusal, Result};
 use super::release::Release;
@@ -12,24 +13,38 @@ use crate::client::security::Security;
 use crate::config::{Address, Config, ServerSpec, WILDCARD};
 use crate::quorum::QuorumVerifier;
 use crate::tools::four_letter_word;
+use crate::tools::remote::{Probe, Readiness, Remote};
 use crate::tools::running::Server;
 use crate::tools::server_stats::{Mode, ServerStats};
+use crate::tools::serving::Assessment;
+
+/// How long the members get to commit a write.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
 pub struct Status {
     pub release: Release,
     pub mode: Mode,
     pub zxid: i64,
+    port: ClientPort,
+}
+
+/// Where a server has responded.
+#[derive(Debug, Clone)]
+struct ClientPort {
+    address: Address,
+    security: Arc<Security>,
 }
 
 impl Status {
     /// `None` unless the server accepts writes.
-    fn parse(reply: &str) -> Option<Self> {
+    fn parse(reply: &str, port: ClientPort) -> Option<Self> {
         let stats = ServerStats::parse(reply);
         Some(Self {
             release: Release::parse(&stats.version?)?,
             mode: stats.mode.filter(|mode| !matches!(mode, Mode::Other(_)))?,
             zxid: stats.zxid?,
+            port,
         })
     }
 
@@ -52,17 +67,34 @@ pub fn require(server: &Server) -> Result<Status> {
         found.filter(|_| server.has_client_ports()).ok_or(Refusal::NotServing)?;
     let host = if address.host == WILDCARD { "127.0.0.1" } else { &address.host };
     let refusal = |error| if is_tls { Refusal::TlsQuery(error) } else { Refusal::NotServing };
-    let reply = query(server, host, address.port, is_tls).map_err(refusal)?;
-    Ok(Status::parse(&reply).ok_or(Refusal::NotServing)?)
+    let status = query(server, host, address.port, is_tls).map_err(refusal)?;
+    Ok(status.ok_or(Refusal::NotServing)?)
 }
 
-/// The members that serve, by ID. `server` must be one of them.
+/// The members that have a role, by ID. `server` must be one of them.
 pub fn of_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
     let config = &server.setup.config;
     let own = (config.server_id.unwrap_or_default(), require(server)?);
     let others = config.quorum.servers.values().filter(|it| it.id != own.0);
     let others = others.filter_map(|member| Some((member.id, of_member(server, member)?)));
     Ok(others.chain([own.clone()]).collect())
+}
+
+/// As [`of_members`], without those that have kept their role although they do not serve.
+pub fn of_serving_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
+    let members = of_members(server)?;
+    if !server.setup.config.distributed {
+        return Ok(members);
+    }
+    let members = Vec::from_iter(members);
+    let assessment = Assessment::until(Instant::now() + PROBE_TIMEOUT);
+    let serving = Remote::for_each(&members, |(id, status)| {
+        let ClientPort { address, security } = &status.port;
+        let probe = Probe::anonymous(Arc::clone(security), address, PROBE_TIMEOUT);
+        let verdict = assessment.judge(Some(probe), || Readiness::Unknown);
+        verdict.counts().then(|| (*id, status.clone()))
+    });
+    Ok(serving.into_iter().flatten().collect())
 }
 
 /// Whether another member may lose the transactions that need `multi.create2Enabled=false`.
@@ -104,11 +136,11 @@ fn client_address<'a>(
 }
 
 fn ask(server: &Server, host: &str, port: u16, is_tls: bool) -> Option<Status> {
-    Status::parse(&query(server, host, port, is_tls).ok()?)
+    query(server, host, port, is_tls).ok()?
 }
 
 /// Asks as the user of `server`, with its keystore.
-fn query(server: &Server, host: &str, port: u16, is_tls: bool) -> io::Result<String> {
+fn query(server: &Server, host: &str, port: u16, is_tls: bool) -> io::Result<Option<Status>> {
     let ask = || {
         let mut config = server.setup.config.clone();
         for (name, path) in &mut config.properties {
@@ -120,7 +152,9 @@ fn query(server: &Server, host: &str, port: u16, is_tls: bool) -> io::Result<Str
             true => crate::tools::status::own_security(&config)?,
             false => Security::default(),
         };
-        four_letter_word::ask(host, port, "srvr", &security)
+        let reply = four_letter_word::ask(host, port, "srvr", &security)?;
+        let port = ClientPort { address: Address::new(host, port), security: Arc::new(security) };
+        Ok(Status::parse(&reply, port))
     };
     server.account.act(ask)?
 }
@@ -145,7 +179,11 @@ mod tests {
     use crate::config::QuorumConfig;
 
     fn status(version: &str, mode: &str) -> Option<Status> {
-        Status::parse(&format!("Zookeeper version: {version}-a1, built\nZxid: 0x1\nMode: {mode}\n"))
+        let reply = format!("Zookeeper version: {version}-a1, built\nZxid: 0x1\nMode: {mode}\n");
+        Status::parse(
+            &reply,
+            ClientPort { address: Address::new("a", 1), security: Arc::default() },
+        )
     }
 
     #[test]

@@ -11,7 +11,10 @@ use super::options::{COMMAND_PATH, Url};
 use super::output::{printable, waiting_for};
 use super::race::{self, Start};
 use super::requests::Requests;
-use crate::admin::{Json, NOT_SERVING, SNAPSHOT_DISABLED, TRAILING_SPACES};
+use crate::admin::{
+    Json, LEADER_SERVES_NO_CLIENTS, NOT_SERVING, SNAPSHOT_DISABLED, TOO_MANY_CONNECTIONS,
+    TRAILING_SPACES,
+};
 use crate::base::text::abbreviate;
 use crate::base::{http, percent};
 use crate::client::cleartext::{self, Secret};
@@ -48,6 +51,27 @@ pub(super) enum Credentials {
     Certificate,
     /// Only the source address, which suffices for a server that is not protected.
     Address,
+}
+
+/// Whether a server considers itself a working member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Readiness {
+    Ready,
+    /// With the server's reason.
+    NotReady(String),
+    /// Java has no readiness probe, and an AdminServer may be unreachable.
+    Unknown,
+}
+
+impl Readiness {
+    fn parse(body: &str) -> Self {
+        match body.trim_end().split_once(": ") {
+            Some(("Ready", _) | ("Not ready", TOO_MANY_CONNECTIONS)) => Self::Ready,
+            Some(("Not ready", LEADER_SERVES_NO_CLIENTS)) => Self::Unknown,
+            Some(("Not ready", reason)) => Self::NotReady(printable(reason)),
+            _ => Self::Unknown,
+        }
+    }
 }
 
 /// An AdminServer. Each request uses a new connection.
@@ -139,6 +163,21 @@ impl Admin {
             }
             response => Ok(ServerStats::from_json(&response?)),
         }
+    }
+
+    pub fn readiness(&self) -> Readiness {
+        let Ok(response) = self.exchange("GET", "/ready", None, b"") else {
+            return Readiness::Unknown;
+        };
+        let body = io::read_to_string(response.take(MAX_ERROR_BYTES as u64));
+        Readiness::parse(&body.unwrap_or_default())
+    }
+
+    /// Fails if the server reports that its disk has stalled, or that it is not ready.
+    pub fn check_fitness(&self) -> Result<()> {
+        self.check_disk()?;
+        let Readiness::NotReady(reason) = self.readiness() else { return Ok(()) };
+        Err(Error::unreachable(format!("AdminServer {}: Not ready: {reason}", self.url)))
     }
 
     /// Fails if the server reports that its disk has stalled. It might never finish a download.
@@ -385,6 +424,16 @@ fn interpret(status: u16, body: &str) -> Result<Json> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_only_keeps_new_clients_away_is_not_failing() {
+        let not_ready = |reason| Readiness::parse(&format!("Not ready: {reason}\n"));
+        assert_eq!(not_ready("no quorum"), Readiness::NotReady("no quorum".to_owned()));
+        assert_eq!(not_ready(TOO_MANY_CONNECTIONS), Readiness::Ready);
+        assert_eq!(not_ready(LEADER_SERVES_NO_CLIENTS), Readiness::Unknown);
+        assert_eq!(Readiness::parse("Ready: leader\n"), Readiness::Ready);
+        assert_eq!(Readiness::parse("<h2>HTTP ERROR: 404</h2>"), Readiness::Unknown);
+    }
 
     #[test]
     fn a_response_determines_the_kind_of_error() {

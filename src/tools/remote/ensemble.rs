@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use super::error::{Error, Kind, Result};
 use super::local::LocalServer;
 use super::options::{self, Url};
 use super::output::progress;
+use super::probe::Probe;
 use super::race::{self, Start};
 use super::requests::Requests;
 use super::session::{Session, describe};
@@ -80,6 +82,8 @@ pub struct Remote {
     requests: Requests,
     /// The server that has granted the last session.
     preferred: Mutex<Option<Address>>,
+    /// Whether a session has been opened with the password.
+    has_authenticated: AtomicBool,
     /// The AdminServers that have been found, by server id.
     identified: Mutex<BTreeMap<i64, Admin>>,
     /// The members at whose addresses another ensemble's server has answered.
@@ -124,6 +128,7 @@ impl Remote {
             settings: Arc::new(settings),
             digest,
             preferred: Mutex::default(),
+            has_authenticated: AtomicBool::new(false),
             identified: Mutex::default(),
             foreign: Mutex::default(),
             via: None,
@@ -249,7 +254,16 @@ impl Remote {
         servers.sort_by_key(|it| Some(it) != first.as_ref());
         let session = Session::open(&self.settings, &self.requests, &servers, digest)?;
         *preferred() = Some(session.server.clone());
+        self.has_authenticated.fetch_or(digest.is_some(), Relaxed);
         Ok(session)
+    }
+
+    /// Starts a write through `server`. It gets the password only if the command's own session has
+    /// had it: otherwise the address may come from a source that is not trusted with it.
+    pub fn probe(&self, server: &Address) -> Result<Probe> {
+        let security = Arc::new(self.settings.client_security()?);
+        let digest = self.digest.clone().filter(|_| self.has_authenticated.load(Relaxed));
+        Ok(Probe::start(security, server, digest, self.timeout()))
     }
 
     /// Names the members that the command will contact. Once a quorum of them has responded, the
@@ -586,7 +600,7 @@ impl Remote {
     }
 
     /// The first AdminServer that responds, of those in `--admin` or on the hosts in `--server`.
-    /// One that is serving requests, and whose disk has not stalled, is preferred.
+    /// One that is ready, and whose disk has not stalled, is preferred.
     pub fn any_admin(&self) -> Result<Admin> {
         let urls = self.named_urls();
         self.add_pings(self.settings.servers.clone(), urls.clone());
@@ -604,7 +618,7 @@ impl Remote {
                 self.check_guess(&admin, &identity, None)?;
             }
             let is_fit =
-                serves.and_then(|_| if urls.len() > 1 { admin.check_disk() } else { Ok(()) });
+                serves.and_then(|_| if urls.len() > 1 { admin.check_fitness() } else { Ok(()) });
             if is_fit.is_err() {
                 fallback
                     .lock()

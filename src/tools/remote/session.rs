@@ -152,18 +152,28 @@ fn enqueue(events: &Sender<WatchedEvent>, event: WatchedEvent) {
 }
 
 /// A new session, which is closed if it arrives too late to be used.
-struct Granted(Option<Connection>);
+pub(super) struct Granted(Option<Connection>);
 
 impl Granted {
-    fn request(security: &Security, server: &str, timeout: Duration) -> io::Result<Self> {
+    pub fn request(
+        security: &Security,
+        server: &str,
+        timeout: Duration,
+        on_step: OnStep<'_>,
+    ) -> io::Result<Self> {
         let hello = Hello::new(timeout.as_millis() as i32);
         let mut granted = Self(None);
-        let connection = Connection::begun(security.connect(server, timeout)?, &hello)?;
+        let stream = security.connect_in_steps(server, timeout, on_step)?;
+        let connection = Connection::begun(stream, &hello)?;
         if connection.hello().timeout <= 0 {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         security.log_in(granted.0.insert(connection), server)?;
         Ok(granted)
+    }
+
+    pub fn connection(&mut self) -> &mut Connection {
+        self.0.as_mut().expect("only drop and Session::open take the connection")
     }
 }
 
@@ -227,7 +237,7 @@ impl Opener<'_> {
         // A distant server needs longer, as its first response has shown.
         let turn_ends = self.take_turn(MIN_TURN + 2 * started.elapsed()).map_err(Failure::Other)?;
         let (security, name) = (Arc::clone(&self.security), server.to_string());
-        let response = race::spawn(move || Granted::request(&security, &name, timeout));
+        let response = race::spawn(move || Granted::request(&security, &name, timeout, &|_| {}));
         let review = || {
             if Instant::now() >= turn_ends {
                 race::start_others();

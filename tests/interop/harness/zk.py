@@ -221,7 +221,7 @@ class Server:
             log.write(f"--- {self.kind} starts\n".encode())
             log.flush()
             self.process = subprocess.Popen(
-                with_death_signal([*self._in_namespaces(), *self.launcher, *self.command()]),
+                with_death_signal([*self.in_namespaces(), *self.launcher, *self.command()]),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -232,7 +232,7 @@ class Server:
             self.wait_serving()
         return self
 
-    def _in_namespaces(self):
+    def in_namespaces(self):
         """A command that executes its arguments on this server's network, with its `covers`."""
         command = ["nsenter", f"--net={self.namespace}"] if self.namespace else []
         if self.covers:

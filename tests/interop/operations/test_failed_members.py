@@ -1,7 +1,8 @@
-"""Commands while a member that is named first has failed, or is distant.
+"""Commands while a member that is named first has failed, is cut off, or is distant.
 
 No test measures time. A command gets a --timeout of an hour, which it must not wait for."""
 
+import contextlib
 import json
 import os
 import pty
@@ -14,6 +15,7 @@ from functools import partial
 import pytest
 
 from harness import disks, latency, operator_commands, zk
+from harness.network import NameServer
 from harness.operator_commands import (
     FAILED,
     REFUSED,
@@ -48,7 +50,9 @@ def on_hosts(lab, network, kinds=(zk.OURS,) * 3, **options):
 def start(cluster):
     cluster.ensemble.start_led_by_last()
     for server in cluster.servers:
-        zk.wait_for("the AdminServer", lambda it=server: accepts(it.host, ADMIN_PORT))
+        if server.config["admin.enableServer"] == "true":
+            address = server.host, server.config["admin.serverPort"]
+            zk.wait_for("the AdminServer", partial(accepts, *address))
     return cluster
 
 
@@ -71,9 +75,12 @@ def check(*words, code=0):
     return done
 
 
+def listing(*options, code):
+    return json.loads(check("member", "list", "--json", *options, code=code).stdout)
+
+
 def health(*options, code):
-    report = json.loads(check("member", "list", "--json", *options, code=code).stdout)
-    return [it["health"] for it in report["members"]]
+    return [it["health"] for it in listing(*options, code=code)["members"]]
 
 
 def test_a_frozen_member_is_not_waited_for(lab):
@@ -109,8 +116,9 @@ def test_every_command_with_a_failed_member(lab, network, fault, role):
         zk.wait_for("a leader", lambda: "leader" in [cluster[it].mode() for it in others])
 
     is_down = fault in ("frozen", "unplugged", "refusing")
-    states = health(*options, code=UNHEALTHY if is_down else None)
-    assert (states.pop(number - 1) == "unreachable") == is_down and states == ["healthy"] * 2
+    states = health(*options, code=0 if fault == "java" else UNHEALTHY)
+    expected = {"stalled": "not serving", "java": "healthy"}.get(fault, "unreachable")
+    assert states.pop(number - 1) == expected and states == ["healthy"] * 2
     for words in (["top"], ["session", "list"]):
         assert check(*words, *options, code=None).returncode in (UNHEALTHY, UNHEALTHY * is_down)
     for words in (["put", "/a"], ["get", "/a"], ["ls", "/"], ["history", "/a"]):
@@ -146,17 +154,117 @@ def test_every_command_with_a_failed_member(lab, network, fault, role):
         assert health(*options, code=0) == ["healthy"] * 2
 
 
+@pytest.mark.long(keep=["True-ours"])
+@pytest.mark.parametrize("program", [zk.OURS, zk.JAVA])
+@pytest.mark.parametrize("has_admin", [True, False])
+def test_a_follower_that_is_cut_off_is_not_counted(lab, network, program, has_admin):
+    config = RECONFIG | {"syncLimit": 600, "admin.enableServer": str(has_admin).lower()}
+    cluster = on_hosts(lab, network, [program] * 3, config=config)
+    start(cluster)
+    options = naming_first(cluster, cluster[3])
+    check("member", "remove", 2, "--dry-run", *options)
+    network.cut(1, 2)
+    network.cut(1, 3)
+
+    report = listing(*options, code=UNHEALTHY)
+    assert [it["health"] for it in report["members"]] == ["not serving", "healthy", "healthy"]
+    assert (report["failures_tolerated"], report["writes_commit"]) == (0, True)
+    assert "not serving: 1" in check("member", "remove", 2, *options, code=REFUSED).stderr
+    assert "is not serving" in check("leader", "transfer", 1, *options, code=REFUSED).stderr
+    assert cluster[1].mode() == "follower", "it has lost its role, so the test shows nothing"
+    check("member", "remove", 1, "--dry-run", *options)
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("source", ["monitor", "mntr"])
-def test_a_java_leader_counts_its_followers(lab, network, source):
-    cluster = on_hosts(lab, network, [zk.JAVA] * 3)
-    for server in cluster.servers:
-        server.config["4lw.commands.whitelist"] = f"srvr,{source}"
-        server.config["admin.enableServer"] = str(source == "monitor").lower()
-    cluster.ensemble.start_led_by_last()
-    cluster[1].pause()
-    states = health("--server", cluster.ensemble.addresses, code=UNHEALTHY)
-    assert states == ["unreachable", "healthy", "healthy"]
+def test_a_backup_avoids_a_member_that_is_cut_off(lab, network):
+    cluster = start(on_hosts(lab, network, config={"syncLimit": 600}))
+    network.cut(1, 2)
+    network.cut(1, 3)
+    check("put", "/later", *naming_first(cluster, cluster[3]))
+    zk.wait_for("the member to notice", lambda: cluster[1].http("/ready")[0] == 503)
+    options, backup = naming_first(cluster, cluster[1], with_admins=True), lab.directory / "backup"
+    check("backup", backup, *options)
+    check("restore", backup, "--path", "/later", "--dry-run", *options)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_admin", [True, False])
+@pytest.mark.parametrize("has_local_sessions", [False, True])
+def test_member_list_fails_while_no_write_commits(lab, has_admin, has_local_sessions):
+    config = {"syncLimit": 600, "admin.enableServer": str(has_admin).lower()}
+    cluster = Cluster(lab, config=config | {"localSessionsEnabled": str(has_local_sessions).lower()})
+    disks.add_disks(cluster.ensemble, lab.directory)
+    start(cluster)
+    assert cluster.json("member", "list")["writes_commit"] is True
+    for number in (1, 2):
+        cluster[number].disk.hang()
+    report = cluster.json("member", "list", "--timeout", 3, via=cluster[3], code=UNREACHABLE)
+    assert report["writes_commit"] is False
+    assert {it["health"] for it in report["members"]} == {"not serving"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("program", [zk.OURS, zk.JAVA])
+def test_without_credentials_the_report_says_what_is_unknown(lab, network, program):
+    config = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest"}
+    cluster = on_hosts(lab, network, [program] * 3, config=config | {"admin.enableServer": "false"})
+    start(cluster)
+    assert health(*naming_first(cluster, cluster[1]), code=0) == ["healthy"] * 3
+    anonymous = ("--config", cluster[1].config_file())
+    assert health(*anonymous, code=0) == ["unverified"] * 3
+    assert "Writes not verified" in check("member", "list", *anonymous).stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("size", [5], indirect=True)
+def test_a_lost_site_with_observers_is_not_waited_for(lab, network):
+    cluster = start(on_hosts(lab, network, [zk.OURS] * 5, observers=[4, 5]))
+    for number in (1, 4, 5):
+        network.servers[number - 1].run("iptables -A INPUT -j DROP")
+    options = naming_first(cluster, cluster[1])
+    lost, serving = ["unreachable"], ["healthy"]
+    assert health(*options, code=UNHEALTHY) == lost + serving * 2 + lost * 2
+    for words in (["top"], ["session", "list"]):
+        done = check(*words, *options, code=UNHEALTHY)
+        assert (done.stdout + done.stderr).count("no response for 2 s") == 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("size", [4], indirect=True)
+def test_a_frozen_observer_of_a_java_leader_is_not_waited_for(lab, network):
+    config = {"admin.enableServer": "false", "4lw.commands.whitelist": "srvr"}
+    cluster = on_hosts(lab, network, [zk.JAVA] * 4, config=config, observers=[4])
+    start(cluster)
+    cluster[4].pause()
+    states = health(*naming_first(cluster, cluster[4]), code=UNHEALTHY)
+    assert states == ["healthy"] * 3 + ["unreachable"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("size", [4], indirect=True)
+def test_a_distant_observer_with_rare_pings_is_healthy(lab, network):
+    config = {"tickTime": 20000, "failoverTimeoutMs": 0}
+    cluster = start(on_hosts(lab, network, [zk.OURS] * 4, config=config, observers=[4]))
+    with latency.slow_links(network, 0.3, 0, 0, [network.client, network.servers[3]]):
+        for _ in range(3):
+            assert health("--server", cluster[3].address, code=0) == ["healthy"] * 4
+
+
+@pytest.mark.long
+def test_a_name_server_that_hangs_is_named(lab, network):
+    cluster = Cluster(lab, network=network)
+    server, names = cluster[1], NameServer(network, {})
+    for number, host in enumerate(network.servers, 1):
+        line = server.config[f"server.{number}"]
+        server.config[f"server.{number}"] = line.replace(host.ip, f"zk{number}.test")
+        names.unanswered.add((server.host, f"zk{number}.test"))
+    with contextlib.closing(names):
+        names.serve([server], lab.directory)
+        words = ["member", "list", "--config", server.config_file(), "--timeout=2"]
+        command = [*server.in_namespaces(), zk.binary(), *words]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=180)
+    assert done.returncode == UNREACHABLE and "are serving" not in done.stdout
+    assert "cannot resolve zk2.test" in done.stderr and "may be paused" not in done.stderr
 
 
 @pytest.mark.long

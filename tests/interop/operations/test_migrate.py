@@ -534,6 +534,23 @@ def install_ensemble(new_host, settings, client_port=""):
 
 
 @pytest.mark.long
+def test_a_peer_that_is_cut_off_does_not_count(new_host, network):
+    hosts = install_ensemble(new_host, ["syncLimit=600"])
+    for host in hosts:
+        host.start()
+    for host in hosts:
+        host.wait("java")
+    cut_off = next(n for n, host in enumerate(hosts, 1) if host.mode() == "follower")
+    others = [n for n in (1, 2, 3) if n != cut_off]
+    migrating = hosts[others[0] - 1]
+    migrating.migrate("--dry-run")
+    # The client port stays reachable, so only a write shows the partition.
+    network.servers[cut_off - 1].run("iptables -A OUTPUT -p tcp --dport 2888 -j DROP")
+    assert_refused(migrating, "Downtime", "")
+    assert hosts[cut_off - 1].mode() == "follower"
+
+
+@pytest.mark.long
 def test_an_ensemble_with_only_tls_migrates_and_rolls_back(new_host, network, lab):
     authority = CertificateAuthority(lab.directory)
     names = ",".join(f"DNS:zoo{n},IP:{it.ip}" for n, it in enumerate(network.servers, 1))

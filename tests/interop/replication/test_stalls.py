@@ -12,7 +12,7 @@ import wire
 from harness import disks, failover, tree, zk
 from harness.counters import CCounter, KazooCounter, RawCounter, counting, curator
 from harness.ensembles import assert_one_tree, put
-from harness.operator_commands import Cluster
+from harness.operator_commands import UNREACHABLE, Cluster
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -173,8 +173,9 @@ def test_servers_outlast_a_stalled_disk(start):
     for server in stalls:
         assert server.http("/ready")[::2] == (503, b"Not ready: the disk has stalled\n")
         assert b"Disk stalled" in server.http("/overview")[2]
-    listed = standalone.json("member", "list", "--timeout", 3)
-    assert listed["members"][0]["health"] == "degraded"
+    listed = standalone.json("member", "list", "--timeout", 3, code=UNREACHABLE)
+    assert listed["members"][0]["health"] == "not serving"
+    assert "Disk stalled" in str(listed["members"][0]["alerts"])
 
     for server, calls in stalls.items():
         for call in calls:
