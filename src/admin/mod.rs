@@ -49,7 +49,9 @@ pub(crate) use access::TRAILING_SPACES;
 pub(crate) use commands::SNAPSHOT_DISABLED;
 pub use facts::{AdminContext, DEFAULT_TRACE_MASK};
 pub use json::Json;
-pub(crate) use page::readiness::{LEADER_SERVES_NO_CLIENTS, TOO_MANY_CONNECTIONS};
+pub(crate) use page::readiness::{
+    DISK_HAS_STALLED, LEADER_SERVES_NO_CLIENTS, TOO_MANY_CONNECTIONS,
+};
 pub use status::Status;
 pub use words::NOT_SERVING;
 

@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use crate::admin::DISK_HAS_STALLED;
 use crate::client::conn::is_timeout;
 use crate::client::diagnosis::in_words;
 use crate::tools::remote::{Probe, ProbeError, Readiness};
@@ -105,7 +106,13 @@ impl Assessment {
         match self.wait(&probe, &readiness) {
             Some(Ok(())) => {
                 self.first_commit.get_or_init(Instant::now);
-                Verdict::Commits
+                match readiness() {
+                    // A leader commits with its followers' disks, but could not replace one.
+                    Readiness::NotReady(reason) if reason == DISK_HAS_STALLED => {
+                        Verdict::Failing(Fault::NotReady(reason))
+                    }
+                    _ => Verdict::Commits,
+                }
             }
             Some(Err(ProbeError::Denied)) => {
                 by_readiness(Verdict::Unverified(Obstacle::Credentials))

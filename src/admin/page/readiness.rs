@@ -6,6 +6,7 @@ use crate::admin::http::Response;
 use crate::base::disk_calls;
 use crate::net::Serving;
 
+pub const DISK_HAS_STALLED: &str = "the disk has stalled";
 // The reasons that keep only new clients away. The operator commands still count such a member.
 pub const TOO_MANY_CONNECTIONS: &str =
     "too many connections for maxCnxns or the file descriptor limit";
@@ -18,7 +19,7 @@ pub fn probe(context: &AdminContext) -> Response {
     let is_cut_off = responds && context.is_cut_off();
     let mode = context.status.role().mode;
     let reason = match (context.serving(), mode) {
-        _ if disk_calls::blocks_requests() => "the disk has stalled",
+        _ if disk_calls::blocks_requests() => DISK_HAS_STALLED,
         _ if !responds => "the server is too busy to report its state",
         (Serving::Yes, _) if is_cut_off => "no contact with a quorum",
         (Serving::Yes, _) if context.clients.is_full() => TOO_MANY_CONNECTIONS,
