@@ -54,6 +54,17 @@ struct Row {
     error: Option<Error>,
 }
 
+/// Whether the ensemble accepts writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writes {
+    Commit,
+    /// It claims to have a quorum, but no write could be sent.
+    Unverified,
+    /// No quorum was found, but the members that were not reached may have one.
+    Unknown,
+    Fail,
+}
+
 struct Listing {
     report: Report,
     has_quorum: bool,
@@ -163,7 +174,7 @@ fn of_members(
         ("failures_tolerated", Json::optional(quorum.tolerated)),
     ];
     let mut listing =
-        report(&rows, &id_line, &quorum.summary(leader), quorum.exists, fields.into());
+        report(&rows, &id_line, &quorum.summary(leader), quorum.writes(), fields.into());
     if remote.via.is_none() && survey.members.iter().any(|it| survey.is_hidden(it)) {
         listing.remarks.push(remote::USE_VIA.to_owned());
     }
@@ -179,6 +190,7 @@ struct Quorum {
     /// The serving and the unreachable voters together would be one.
     is_possible: bool,
     exists: bool,
+    has_commit: bool,
 }
 
 impl Quorum {
@@ -190,12 +202,12 @@ impl Quorum {
         let tolerated = failures_tolerated(&survey.membership, &up);
         let is_possible = failures_tolerated(&survey.membership, &(&up | &unreachable)).is_some();
         let is_evident = !up.is_empty() || (is_confirmed && survey.is_from_outside);
-        let exists = match writes_commit(survey.members.iter().map(|it| &it.verdict)) {
-            Some(true) => true,
-            // Roles have proved to be out of date, so a leader is no sign of a quorum.
-            Some(false) => tolerated.is_some(),
-            None => leader.is_some() || (is_possible && is_evident),
-        };
+        let has_commit = survey.members.iter().any(|it| it.verdict == Verdict::Commits);
+        // Once a role has proved to be out of date, a leader is no sign of a quorum.
+        let trusts_roles =
+            !survey.members.iter().any(|it| matches!(it.verdict, Verdict::Failing(_)));
+        let is_claimed = leader.is_some() || (is_possible && is_evident);
+        let exists = has_commit || tolerated.is_some() || (trusts_roles && is_claimed);
         Self {
             voters: survey.membership.participants().count(),
             serving: up.iter().filter(|id| survey.is_voter(**id)).count(),
@@ -203,6 +215,16 @@ impl Quorum {
             tolerated,
             is_possible,
             exists,
+            has_commit,
+        }
+    }
+
+    fn writes(&self) -> Writes {
+        match self {
+            Self { has_commit: true, .. } => Writes::Commit,
+            Self { exists: true, .. } => Writes::Unverified,
+            Self { is_possible: true, .. } => Writes::Unknown,
+            _ => Writes::Fail,
         }
     }
 
@@ -225,16 +247,6 @@ impl Quorum {
     }
 }
 
-/// True if a write has committed, or else false if a server with a role has failed to serve.
-fn writes_commit<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> Option<bool> {
-    let evidence = verdicts.filter_map(|verdict| match verdict {
-        Verdict::Commits => Some(true),
-        Verdict::Failing(_) => Some(false),
-        Verdict::Ready | Verdict::Unverified(_) | Verdict::Down => None,
-    });
-    evidence.max()
-}
-
 fn of_standalone(remote: &Remote, deadline: Instant) -> Result<Listing> {
     let address = remote.presumed_server()?;
     let state = remote.sole_admins().find_map(|admin| admin.server_stats().ok());
@@ -254,13 +266,13 @@ fn of_standalone(remote: &Remote, deadline: Instant) -> Result<Listing> {
 
 /// For a standalone server, and for servers whose membership is unknown.
 fn of_rows(rows: &[Row]) -> Listing {
-    let serves = rows.iter().any(|row| row.verdict.counts());
-    let summary = match rows {
-        _ if serves => "",
-        [row] if row.state.mode == Some(Mode::Standalone) => "No write commits",
-        _ => "Quorum unknown: no server that responds is serving",
+    let (summary, writes) = match rows {
+        _ if rows.iter().any(|row| row.verdict == Verdict::Commits) => ("", Writes::Commit),
+        _ if rows.iter().any(|row| row.verdict.counts()) => ("", Writes::Unverified),
+        [row] if row.state.mode == Some(Mode::Standalone) => ("No write commits", Writes::Fail),
+        _ => ("Quorum unknown: no server that responds is serving", Writes::Unknown),
     };
-    report(rows, "", summary, serves, Vec::new())
+    report(rows, "", summary, writes, Vec::new())
 }
 
 impl Row {
@@ -366,7 +378,7 @@ fn report(
     rows: &[Row],
     id_line: &str,
     summary: &str,
-    has_quorum: bool,
+    writes: Writes,
     mut fields: Vec<(&str, Json)>,
 ) -> Listing {
     fn cell(value: Option<impl Display>) -> String {
@@ -399,10 +411,13 @@ fn report(
         ]);
     }
     let remarks = rows.iter().flat_map(|row| &row.error).map(Error::to_string).collect();
-    let commits = writes_commit(rows.iter().map(|row| &row.verdict));
-    // A quorum without a commit is ready by its own account, whatever has failed beside it.
-    let commits = commits.filter(|commits| *commits || !has_quorum);
-    if has_quorum && commits.is_none() {
+    let has_quorum = matches!(writes, Writes::Commit | Writes::Unverified);
+    let commits = match writes {
+        Writes::Commit => Some(true),
+        Writes::Unverified | Writes::Unknown => None,
+        Writes::Fail => Some(false),
+    };
+    if writes == Writes::Unverified {
         notes += &format!("{WRITES_UNVERIFIED}\n");
     }
     fields.push(("writes_commit", Json::optional(commits)));
