@@ -192,14 +192,16 @@ def test_a_backup_avoids_a_member_that_is_cut_off(lab, network):
 @pytest.mark.parametrize("has_local_sessions", [False, True])
 def test_member_list_fails_while_no_write_commits(lab, has_admin, has_local_sessions):
     config = {"syncLimit": 600, "admin.enableServer": str(has_admin).lower()}
-    cluster = Cluster(lab, config=config | {"localSessionsEnabled": str(has_local_sessions).lower()})
+    config["localSessionsEnabled"] = str(has_local_sessions).lower()
+    cluster = Cluster(lab, config=config)
     disks.add_disks(cluster.ensemble, lab.directory)
     start(cluster)
     assert cluster.json("member", "list")["writes_commit"] is True
     for number in (1, 2):
         cluster[number].disk.hang()
     report = cluster.json("member", "list", "--timeout", 3, via=cluster[3], code=UNREACHABLE)
-    assert report["writes_commit"] is False
+    # Without an AdminServer or a session, it cannot know whether there are other members.
+    assert report["writes_commit"] is (False if has_admin or has_local_sessions else None)
     assert {it["health"] for it in report["members"]} == {"not serving"}
 
 
