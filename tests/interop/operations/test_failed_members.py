@@ -238,8 +238,9 @@ def test_a_frozen_observer_of_a_java_leader_is_not_waited_for(lab, network):
     cluster = on_hosts(lab, network, [zk.JAVA] * 4, config=config, observers=[4])
     start(cluster)
     cluster[4].pause()
-    states = health(*naming_first(cluster, cluster[4]), code=UNHEALTHY)
-    assert states == ["healthy"] * 3 + ["unreachable"]
+    members = listing(*naming_first(cluster, cluster[4]), code=UNHEALTHY)["members"]
+    assert [it["health"] for it in members] == ["healthy"] * 3 + ["unreachable"]
+    assert "no response for 2 s" in members[3]["error"]
 
 
 @pytest.mark.long
