@@ -24,6 +24,8 @@ mod reference;
 mod rehearse;
 mod remote;
 mod running;
+mod server_stats;
+mod serving;
 mod session;
 pub mod set_aside;
 pub mod settings;

@@ -9,102 +9,31 @@ use crate::admin::Json;
 use crate::cli::program::UsageError;
 use crate::config::{Address, Hostnames, PeerRole, QuorumConfig};
 use crate::quorum::JointVerifier;
-use crate::tools::remote::{Admin, Error, Kind, Member, Remote, Result, Session, USE_VIA};
+use crate::tools::remote::{Error, Kind, Member, Readiness, Remote, Result, Session, USE_VIA};
+use crate::tools::server_stats::{Mode, ServerStats, release};
+use crate::tools::serving::{Assessment, Verdict};
 use crate::wire::identity::EnsembleId;
-use crate::wire::{counter_of, epoch_of};
 
 pub(in crate::tools) const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// What a server says about itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::tools) struct State {
-    /// As in `srvr`; `None` while the server is not serving.
-    pub mode: Option<String>,
-    pub version: Option<String>,
-    pub zxid: Option<i64>,
-    /// Only in the `srvr` of a leader that has proposed a transaction.
-    pub proposal_sizes: Option<ProposalSizes>,
-}
-
-/// In bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::tools) struct ProposalSizes {
-    pub last: u64,
-    pub max: u64,
-}
-
-impl ProposalSizes {
-    fn parse(text: &str) -> Option<Self> {
-        let mut sizes = text.split('/');
-        Some(Self { last: sizes.next()?.parse().ok()?, max: sizes.nth(1)?.parse().ok()? })
-    }
-}
-
-impl State {
-    pub fn ask(remote: &Remote, address: &Address) -> Result<Self> {
-        remote.four_letter_word(address, "srvr").map(|text| Self::parse(&text))
-    }
-
-    pub fn ask_admin(admin: &Admin) -> Result<Self> {
-        let json = match admin.query("server_stats") {
-            // It has responded that it is not serving.
-            Err(Error { kind: Kind::Unreachable, status: Some(200), .. }) => Json::Null,
-            response => response?,
-        };
-        Ok(Self {
-            mode: json.at("server_stats").at("server_state").as_str().map(str::to_owned),
-            version: json.at("version").as_str().map(release),
-            zxid: json.at("server_stats").at("last_processed_zxid").as_i64(),
-            proposal_sizes: None,
-        })
-    }
-
-    pub fn parse(srvr: &str) -> Self {
-        let field = |name| srvr.lines().find_map(|line| line.strip_prefix(name));
-        let zxid = field("Zxid: 0x").and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        Self {
-            mode: field("Mode: ").map(str::to_owned),
-            version: field("Zookeeper version: ").map(release),
-            zxid: zxid.map(|zxid| zxid as i64),
-            proposal_sizes: field("Proposal sizes last/min/max: ").and_then(ProposalSizes::parse),
-        }
-    }
-
-    /// Whether the server serves as part of a quorum.
-    pub fn is_serving(&self) -> bool {
-        matches!(self.mode.as_deref(), Some("leader" | "follower" | "observer"))
-    }
-
-    /// The transactions behind a leader at `zxid`; at least those of the leader's epoch.
-    pub fn lag(&self, zxid: i64) -> Option<i64> {
-        self.zxid.map(|own| match epoch_of(own) < epoch_of(zxid) {
-            true => i64::from(counter_of(zxid)),
-            false => zxid.saturating_sub(own).max(0),
-        })
-    }
-}
-
-/// A version without its build date, and without Java's commit hash.
-pub(super) fn release(version: &str) -> String {
-    let version = version.split(',').next().unwrap_or_default();
-    match version.split_once('-') {
-        Some((number, revision)) if !revision.starts_with("ironkeeper") => number.to_owned(),
-        _ => version.to_owned(),
-    }
-}
 
 /// A member, with its client port and its response there.
 pub(in crate::tools) struct Surveyed {
     pub member: Member,
     pub address: Option<Address>,
-    pub state: Result<State>,
-    /// False also for a leader with `leaderServes=no`.
+    pub state: Result<ServerStats>,
+    /// Whether its client port reports a role, which a leader with `leaderServes=no` does not.
     pub accepts_clients: bool,
+    pub verdict: Verdict,
 }
 
 impl Surveyed {
     pub fn is_serving(&self) -> bool {
-        self.state.as_ref().is_ok_and(State::is_serving)
+        self.verdict.counts()
+    }
+
+    /// Whether it runs as a member, even if it does not serve.
+    pub fn has_role(&self) -> bool {
+        self.state.as_ref().is_ok_and(ServerStats::has_role)
     }
 
     pub fn zxid(&self) -> Option<i64> {
@@ -117,13 +46,23 @@ impl Surveyed {
         let lacks_mode = self.state.as_ref().is_ok_and(|state| state.mode.is_none());
         if lacks_mode && response().is_ok_and(|json| json.at("is_leader").is_true()) {
             let status = self.status(remote);
-            self.state = Ok(State {
-                mode: Some("leader".to_owned()),
+            self.state = Ok(ServerStats {
+                mode: Some(Mode::Leader),
                 version: status.as_ref().and_then(|it| it.at("version").as_str()).map(release),
                 zxid: status.and_then(|it| it.at("zxid").as_i64()),
                 proposal_sizes: None,
             });
         }
+    }
+
+    fn judge(&self, remote: &Remote, assessment: &Assessment) -> Verdict {
+        if !self.has_role() {
+            return Verdict::Down;
+        }
+        let address = self.address.as_ref().filter(|_| self.accepts_clients);
+        let readiness =
+            || remote.admin(&self.member).map_or(Readiness::Unknown, |admin| admin.readiness());
+        assessment.judge(address.and_then(|address| remote.probe(address).ok()), readiness)
     }
 
     /// The `member_status` of its AdminServer, which Java lacks.
@@ -149,12 +88,19 @@ pub(in crate::tools) struct Survey {
 }
 
 impl Survey {
-    pub fn of(remote: &Remote, membership: QuorumConfig) -> Self {
+    /// A member whose writes do not commit is waited for until `deadline` at most.
+    pub fn of(remote: &Remote, membership: QuorumConfig, deadline: Instant) -> Self {
         let members = Remote::for_each(&remote.members_of(&membership), |member| {
             let address = remote.client_address(member);
-            let state = address.clone().and_then(|address| State::ask(remote, &address));
-            let accepts_clients = state.as_ref().is_ok_and(State::is_serving);
-            Surveyed { member: member.clone(), address: address.ok(), state, accepts_clients }
+            let state = address.clone().and_then(|address| remote.server_stats(&address));
+            let accepts_clients = state.as_ref().is_ok_and(ServerStats::has_role);
+            Surveyed {
+                member: member.clone(),
+                address: address.ok(),
+                state,
+                accepts_clients,
+                verdict: Verdict::Down,
+            }
         });
         let is_from_outside = members.iter().all(|it| it.state.is_err());
         let mut survey = Self { membership, members, ensemble_id: None, is_from_outside };
@@ -163,15 +109,33 @@ impl Survey {
             survey.ask_forwarded_ports(remote);
         }
         survey.exclude_other_ensembles(remote);
-        if survey.leader().is_none() && survey.serving().next().is_some() {
+        if survey.leader().is_none() && survey.with_role().next().is_some() {
             survey.members.iter_mut().for_each(|it| it.detect_dedicated_leader(remote));
         }
+        // Last, since its writes would show as lag, and must not go to another ensemble.
+        survey.judge_members(remote, deadline);
         survey
     }
 
+    fn judge_members(&mut self, remote: &Remote, deadline: Instant) {
+        let assessment = Assessment::until(deadline);
+        let verdicts = Remote::for_each(&self.members, |member| member.judge(remote, &assessment));
+        let has_commit = verdicts.contains(&Verdict::Commits);
+        let leader = self.leader().map(|leader| leader.member.id);
+        for (surveyed, verdict) in self.members.iter_mut().zip(verdicts) {
+            surveyed.verdict = match verdict {
+                // Every commit passes through the leader, even if that accepts no clients.
+                Verdict::Unverified(_) if has_commit && leader == Some(surveyed.member.id) => {
+                    Verdict::Ready
+                }
+                verdict => verdict,
+            };
+        }
+    }
+
     fn exclude_other_ensembles(&mut self, remote: &Remote) {
-        let serving: Vec<Member> = self.serving().map(|it| it.member.clone()).collect();
-        self.ensemble_id = remote.identify_ensemble(&self.membership, &serving);
+        let running: Vec<Member> = self.with_role().map(|it| it.member.clone()).collect();
+        self.ensemble_id = remote.identify_ensemble(&self.membership, &running);
         for surveyed in &mut self.members {
             if let Err(error) = remote.check_ensemble(&surveyed.member) {
                 surveyed.address = None;
@@ -186,12 +150,12 @@ impl Survey {
         for admin in remote.sole_admins() {
             let id = admin.identity().ok().and_then(|it| it.at("server_id").as_i64());
             if let Some(found) = self.members.iter_mut().find(|it| Some(it.member.id) == id) {
-                found.state = State::ask_admin(&admin);
+                found.state = admin.server_stats();
             }
         }
         let is_forwarded = |address: &&Address| {
             self.members.iter().all(|it| !address.is_among(it.address.as_slice()))
-                && State::ask(remote, address).is_ok_and(|state| state.is_serving())
+                && remote.server_stats(address).is_ok_and(|state| state.has_role())
         };
         // Identifying a server opens a session, which would show as lag if a zxid were read before.
         let forwarded = remote.named_servers().iter().filter(is_forwarded);
@@ -201,26 +165,34 @@ impl Survey {
                 self.members.iter_mut().filter(|it| Some(it.member.id & 0xff) == byte);
             if let (Some(found), None) = (matching.next(), matching.next()) {
                 found.address = Some(address.clone());
-                found.state = State::ask(remote, address);
-                found.accepts_clients = found.is_serving();
+                found.state = remote.server_stats(address);
+                found.accepts_clients = found.has_role();
             }
         }
     }
 
-    /// Surveys an ensemble that has a leader, waiting out an election.
+    /// Surveys an ensemble that has a leader and serves, waiting out an election.
     pub fn with_leader(remote: &Remote, needs: Needs) -> Result<Self> {
-        let started = Instant::now();
+        let deadline = Instant::now() + remote.timeout();
+        let attempt = || {
+            let membership = remote.membership()?.ok_or(Refusal::Standalone)?;
+            let survey = Self::of(remote, membership, deadline);
+            survey.check_forwarding(needs)?;
+            let leader = survey.require_leader()?;
+            if let (Verdict::Failing(fault), None) = (&leader.verdict, survey.serving().next()) {
+                let id = leader.member.id;
+                return Err(Error::unreachable(format!(
+                    "No member is serving. Server {id}: {fault}"
+                )));
+            }
+            Ok(survey)
+        };
         loop {
-            let membership = remote.membership();
-            let survey =
-                membership.and_then(|it| Ok(Self::of(remote, it.ok_or(Refusal::Standalone)?)));
-            match survey.and_then(|it| it.check_forwarding(needs).map(|()| it)) {
-                Ok(survey) if survey.leader().is_some() => return Ok(survey),
-                Err(error) if error.kind != Kind::Unreachable => return Err(error),
-                failed if started.elapsed() >= remote.timeout() => {
-                    return Err(failed.err().unwrap_or_else(no_leader));
+            match attempt() {
+                Err(error) if error.kind == Kind::Unreachable && Instant::now() < deadline => {
+                    thread::sleep(POLL_INTERVAL);
                 }
-                _ => thread::sleep(POLL_INTERVAL),
+                result => return result,
             }
         }
     }
@@ -236,8 +208,7 @@ impl Survey {
 
     /// Of two servers that claim to lead, the one with the later epoch.
     pub fn leader(&self) -> Option<&Surveyed> {
-        let leads =
-            |it: &&Surveyed| it.state.as_ref().is_ok_and(|s| s.mode.as_deref() == Some("leader"));
+        let leads = |it: &&Surveyed| it.state.as_ref().is_ok_and(|s| s.mode == Some(Mode::Leader));
         self.members.iter().filter(leads).max_by_key(|it| it.zxid())
     }
 
@@ -266,6 +237,10 @@ impl Survey {
         self.members.iter().find(|it| it.member.id == id)
     }
 
+    pub fn with_role(&self) -> impl Iterator<Item = &Surveyed> {
+        self.members.iter().filter(|member| member.has_role())
+    }
+
     pub fn serving(&self) -> impl Iterator<Item = &Surveyed> {
         self.members.iter().filter(|it| it.is_serving())
     }
@@ -285,7 +260,7 @@ impl Survey {
     /// A session with a serving member that is not `leaving`, if there is one.
     pub fn session(&self, remote: &Remote, leaving: &BTreeSet<i64>) -> Result<Session> {
         let others =
-            self.members.iter().filter(|it| it.accepts_clients && !leaving.contains(&it.member.id));
+            self.serving().filter(|it| it.accepts_clients && !leaving.contains(&it.member.id));
         let addresses: Vec<Address> = others.filter_map(|it| it.address.clone()).collect();
         if addresses.is_empty() { remote.session() } else { remote.session_with(&addresses) }
     }
@@ -300,18 +275,4 @@ fn no_leader() -> Error {
 /// A server id on the command line.
 pub(super) fn parse_id(name: &str, text: &str) -> std::result::Result<i64, UsageError> {
     text.parse().map_err(|_| UsageError::invalid(name, text, "expected a number"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lag_is_never_negative_and_does_not_count_epochs() {
-        let lag = |zxid: &str| State::parse(&format!("Zxid: {zxid}\n")).lag(0x2_0000_0005);
-        assert_eq!(
-            ["0x200000003", "0x200000007", "0x100000009", "?"].map(lag),
-            [Some(2), Some(0), Some(5), None]
-        );
-    }
 }
