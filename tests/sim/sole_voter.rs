@@ -107,28 +107,3 @@ fn an_empty_observer_joins_the_successors_of_the_voters_that_it_has_met() {
         world.finish();
     }
 }
-
-/// Server 1 has committed its replacement by server 2, which knows only the proposal. Server 1 then
-/// takes the earlier membership from server 2, and abstains under it.
-#[test]
-fn a_removed_voter_that_is_configured_as_a_joiner_helps_its_successor() {
-    for seed in 0..SEEDS / 4 {
-        let mut world = healthy(seed, |knobs| {
-            (knobs.voters, knobs.observers, knobs.spares) = (1, 0, 1);
-            (knobs.reconfig, knobs.standalone, knobs.local_sessions) = (true, false, false);
-            knobs.initial_membership = false;
-        });
-        let request = world.request_for(&[1], &[]);
-        while !world.ask_for_reconfig(&request) {
-            world.wait(MS);
-        }
-        let is_committed = |w: &World| w.members.servers.contains_key(&2);
-        assert!(world.run(world.now + SECOND, is_committed), "seed {seed}");
-        world.isolate(1);
-        world.wait(SECOND);
-        world.crash(0, Unsynced::Kept);
-        world.crash(1, Unsynced::Kept);
-        world.set_up_again(0);
-        world.finish();
-    }
-}

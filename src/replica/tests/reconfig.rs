@@ -1,7 +1,8 @@
 //! Learners and candidates that meet a reconfiguration halfway.
 
 use super::*;
-use crate::storage::MemberOrder;
+use crate::quorum::recovery::Recovery;
+use crate::storage::{MemberOrder, MemberState};
 use crate::wire::data_report;
 
 /// Servers 1, 3 and 4 vote; server 2, the one under test, is what `role` says.
@@ -128,6 +129,26 @@ fn only_a_server_without_a_vote_adopts_the_proposal_of_a_joiner() {
         bench.step(Event::Vote { from: 5, notification });
         assert_eq!(bench.replica().membership.last_seen.version == FIRST + 1, adopts, "{role}");
     }
+}
+
+/// Its data has committed its removal. Server 5 knows only the proposal, so it needs this vote.
+#[test]
+fn a_voter_with_an_outdated_membership_adopts_the_proposal_of_its_successor() {
+    let earlier = members("participant", FIRST);
+    let next = members("observer", FIRST + 1).replace("server.4=h4", "server.5=h5");
+    let mut bench = Bench::new(2, &earlier);
+    let state = MemberState { committed: next.clone(), ..MemberState::default() };
+    let mut recovery = Recovery::new(2, state);
+    recovery.starts_without_stored_membership(&parse(&earlier), &bench.db.read().tree);
+    bench.driver.replica_mut().recovery = recovery;
+    let abstains = |replica: &Replica| replica.recovery.abstains(&replica.membership.verifier());
+    assert!(abstains(bench.replica()));
+
+    let mut notification = vote_under(&bench, 5, FIRST + 1);
+    data_report::attach_proposal(&mut notification, &next);
+    bench.advance_to(NOW.mono + 4_000);
+    bench.step(Event::Vote { from: 5, notification });
+    assert!(!abstains(bench.replica()));
 }
 
 /// Its own voters may all be gone, and the new one speaks only once.
