@@ -155,9 +155,6 @@ pub struct Election {
     /// The latest round of a voter whose vote we heard and did not count. Ours has to be later: a
     /// Java server does not say again in a round of its own what it has said in it before.
     passed_over: i64,
-    /// The latest configuration version in a vote that came while we had a role, and its sender.
-    /// If that is no voter of ours, it says nothing more unless we ask.
-    missed_config: Option<(i64, i64)>,
     /// The votes of this round, ours among them; also of those who have settled in this round.
     received: BTreeMap<i64, Ballot>,
     /// What servers say that have settled, in any round: how a joiner finds a standing ensemble.
@@ -188,7 +185,6 @@ impl Election {
             state: None,
             vote: Vote { leader: i64::MIN, zxid: 0, round: 0, peer_epoch: 0 },
             passed_over: 0,
-            missed_config: None,
             received: BTreeMap::new(),
             settled: BTreeMap::new(),
             answered: BTreeMap::new(),
@@ -236,11 +232,8 @@ impl Election {
             Event::Received { from, notification } => {
                 // Nothing is decided under an outdated configuration.
                 if let Some(config) = self.newer_config(from, &notification) {
-                    if self.is_looking() {
-                        self.pass_over(from, &notification);
-                        return out.push(Output::NewerConfig { from, config });
-                    }
-                    self.missed_config = self.missed_config.max(Some((config.version, from)));
+                    self.pass_over(from, &notification);
+                    return out.push(Output::NewerConfig { from, config });
                 }
                 self.receive(from, &notification, now, out);
             }
@@ -404,13 +397,7 @@ impl Election {
 
     fn broadcast(&mut self, now: u64, out: &mut Vec<Output>) {
         self.repeat_at = now.saturating_add(self.interval);
-        let mut receivers = self.verifier.voters();
-        if let Some((version, sender)) = self.missed_config
-            && version > self.verifier.current().version()
-        {
-            receivers.insert(sender);
-        }
-        for to in receivers {
+        for to in self.verifier.voters() {
             if to != self.settings.sid {
                 self.tell(to, out);
             }
@@ -562,10 +549,10 @@ impl Election {
         }
     }
 
-    /// The configuration in a notification, if it is later than our committed one.
+    /// The configuration in a notification, when we look and it is later than our committed one.
     fn newer_config(&self, from: i64, n: &Notification) -> Option<QuorumConfig> {
         let text = n.config.as_ref().filter(|_| self.settings.reconfig_enabled)?;
-        if from == self.settings.sid || *text == self.config_text {
+        if !self.is_looking() || from == self.settings.sid || *text == self.config_text {
             return None;
         }
         // What cannot be read is passed over, as Java does: the vote may still be good.

@@ -122,13 +122,17 @@ impl World {
         true
     }
 
-    /// A removed server takes its peers from its initial lines. Those must name a current voter.
+    /// A server takes its peers from its initial lines, and then from their memberships. Those must
+    /// name a current voter.
     pub fn update_initial_lines(&mut self, s: usize) {
         if !self.knobs.initial_membership {
             return;
         }
         let (id, lines) = (self.servers[s].id, self.load_config(s).quorum);
-        let known = Vec::from_iter(lines.servers.keys().copied());
+        let known = match &self.servers[s].process {
+            Some(p) => Vec::from_iter(p.members.peers.keys().copied()),
+            None => Vec::from_iter(lines.servers.keys().copied()),
+        };
         let others = Vec::from_iter(self.members.participants().filter(|voter| voter.id != id));
         let is_lost = !others.is_empty() && others.iter().all(|voter| !known.contains(&voter.id));
         if is_lost {

@@ -151,9 +151,9 @@ fn a_voter_with_an_outdated_membership_adopts_the_proposal_of_its_successor() {
     assert!(!abstains(bench.replica()));
 }
 
-/// Its own voters may all be gone, and the new one speaks only once.
+/// That peer may have the history that a restore has discarded, and would undo the restore.
 #[test]
-fn a_server_that_looks_again_asks_the_peer_that_has_shown_a_later_membership() {
+fn a_follower_that_looks_again_ignores_a_later_membership_that_it_heard_before() {
     let mut bench = Bench::new(2, &members("participant", 0));
     let link = bench.join();
     let later = members("observer", FIRST).replace("server.4=h4", "server.5=h5");
@@ -162,8 +162,12 @@ fn a_server_that_looks_again_asks_the_peer_that_has_shown_a_later_membership() {
     bench.host.out.commands.clear();
     bench.log_done();
     bench.advance_to(NOW.mono + 2_000);
-    let asks = |command: &Command| matches!(command, Command::SendVote { to: 5, .. });
-    assert!(bench.host.out.commands.iter().any(asks));
+    let asks = |sid| {
+        let mut commands = bench.host.out.commands.iter();
+        commands.any(|command| matches!(command, Command::SendVote { to, .. } if *to == sid))
+    };
+    assert!(asks(1) && !asks(5));
+    assert_eq!(bench.replica().membership.committed().version, 0);
 }
 
 /// Whether a candidate with this history adopts a peer's proposal of version `FIRST + 1`.
