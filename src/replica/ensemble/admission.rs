@@ -97,7 +97,9 @@ impl Replica {
                 && self.later_membership(vote).is_some()
                 && let Some(tracker) = &mut self.identity
             {
-                tracker.membership_source = peer.and_then(|peer| peer.committed_id());
+                // A copy has the ID of its original until it serves.
+                let source = peer.filter(|peer| !peer.is_copy);
+                tracker.membership_source = source.and_then(|peer| peer.committed_id());
             }
             return Admission::Whole;
         }
