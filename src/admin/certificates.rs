@@ -14,32 +14,31 @@ pub struct Certificate {
     pub name: String,
     /// When it expires, in seconds since the Unix epoch.
     pub ends: i64,
-    /// Clients or peers connect with it. Otherwise it serves only HTTPS, or nothing.
-    pub is_essential: bool,
-}
-
-impl Certificate {
-    /// Whether it keeps clients or peers from connecting at `now`, in seconds since the Unix epoch.
-    pub fn blocks_connections(&self, now: i64) -> bool {
-        self.is_essential && self.ends < now
-    }
 }
 
 /// Reads the client, quorum and metrics keystores, skipping one that is unset or unreadable.
 pub fn load(config: &Config) -> Vec<Certificate> {
-    let serves_tls = config.secure_client_address.is_some() || config.client_port_unification;
-    let settings = [
-        (config.tls_settings(TlsFamily::Clients).ok(), serves_tls),
-        (config.tls_settings(TlsFamily::Servers).ok(), config.distributed && config.ssl_quorum),
-        (config.metrics_https().ok().flatten().map(|(_, tls)| tls), false),
-    ];
-    let certificate = |(settings, is_essential): (Option<TlsSettings>, bool)| {
-        let settings = settings?;
+    let settings = [TlsFamily::Clients, TlsFamily::Servers].into_iter();
+    let settings = settings.filter_map(|family| config.tls_settings(family).ok());
+    let settings = settings.chain(config.metrics_https().ok().flatten().map(|(_, tls)| tls));
+    let certificate = |settings| {
         let (name, ends) = tls::Server::own_certificate(&settings)?;
-        let setting = format!("{}keyStore.location", settings.prefix);
-        Some(Certificate { setting, name, ends, is_essential })
+        Some(Certificate { setting: format!("{}keyStore.location", settings.prefix), name, ends })
     };
-    settings.into_iter().filter_map(certificate).collect()
+    settings.filter_map(certificate).collect()
+}
+
+/// Whether a certificate with which clients or peers connect has expired at `now`, in seconds since
+/// the Unix epoch. The others serve only HTTPS, or nothing.
+pub(super) fn blocks_connections(certificates: &[Certificate], config: &Config, now: i64) -> bool {
+    let serves_tls = config.secure_client_address.is_some() || config.client_port_unification;
+    let has_quorum_tls = config.distributed && config.ssl_quorum;
+    let has_expired = |family: TlsFamily| {
+        let setting = format!("{}keyStore.location", family.prefix());
+        certificates.iter().any(|own| own.setting == setting && own.ends < now)
+    };
+    serves_tls && has_expired(TlsFamily::Clients)
+        || has_quorum_tls && has_expired(TlsFamily::Servers)
 }
 
 /// What verifies the AdminServer's `x509` identities: the client port's TLS server or, if that asks

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io, thread};
 
-use super::certificates::{self, Certificate};
+use super::certificates::{self, Certificate, blocks_connections};
 use super::facts::AdminContext;
 use super::inodes::LowInodes;
 use super::memory::MemoryUse;
@@ -286,7 +286,7 @@ impl HealthSnapshot {
 
     fn expiring_certificates(&self) -> Option<String> {
         let expiring =
-            self.certificates.iter().filter_map(|Certificate { setting, name, ends, .. }| {
+            self.certificates.iter().filter_map(|Certificate { setting, name, ends }| {
                 let days = (ends - self.now).div_euclid(DAY.as_secs() as i64);
                 let when = match days {
                     ..0 => "has expired".to_owned(),
@@ -336,6 +336,7 @@ impl HealthSnapshot {
         let mut alerts = self.alerts(&mut |_| false);
         alerts.extend(process_alerts(context, node));
         let has = |alert| alerts.contains_key(&alert);
+        let has_expired = blocks_connections(&self.certificates, &context.config, self.now);
         let [data_disk_low, log_disk_low] =
             [0, 1].map(|i| self.lacks_space()[i] || self.low_inodes[i].is_some());
         [
@@ -345,7 +346,7 @@ impl HealthSnapshot {
             ("later_data_ignored", has(Alert::IgnoredData)),
             ("writes_discarded", has(Alert::DiscardedWrites)),
             ("writes_refused", has(Alert::RefusedWrites)),
-            ("certificate_expired", has_expired(&self.certificates, self.now)),
+            ("certificate_expired", has_expired),
             ("voter_unreachable", has(Alert::UnreachableVoters)),
             ("data_disk_low", data_disk_low),
             ("log_disk_low", log_disk_low),
@@ -380,10 +381,6 @@ impl HealthSnapshot {
 
 fn unix_seconds() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64
-}
-
-fn has_expired(certificates: &[Certificate], now: i64) -> bool {
-    certificates.iter().any(|certificate| certificate.blocks_connections(now))
 }
 
 /// Explains why a server is unreachable and what to check.
@@ -526,7 +523,11 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
         let mut next_certificates = next;
         loop {
             // An expired certificate pages the operator, so its renewal must be noticed soon.
-            let is_urgent = has_expired(&context.history().certificates, unix_seconds());
+            let is_urgent = blocks_connections(
+                &context.history().certificates,
+                &context.config,
+                unix_seconds(),
+            );
             if next >= next_certificates || is_urgent {
                 next_certificates = next + CERTIFICATE_CHECK_INTERVAL;
                 let found = certificates::load(&context.config);
@@ -582,7 +583,7 @@ mod tests {
 
     fn certificate(days: i64) -> Vec<Certificate> {
         let (setting, name) = ("ssl.keyStore.location".to_owned(), "CN=zk1".to_owned());
-        vec![Certificate { setting, name, ends: days * 86_400 + 5, is_essential: true }]
+        vec![Certificate { setting, name, ends: days * 86_400 + 5 }]
     }
 
     fn healthy() -> HealthSnapshot {
