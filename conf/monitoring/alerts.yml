@@ -116,6 +116,21 @@ groups:
         annotations:
           summary: The latest snapshot failed. See the log
           manual: reference/troubleshooting.md#disk-space-and-latency
+      - alert: IronKeeperBackupBehind
+        # The range outlasts a restart of all members, which forget a backup that has stopped.
+        expr: time() > max by (job, namespace, directory)
+          (max_over_time(ironkeeper_backup_deadline_seconds[1d]))
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup has stopped or fallen behind. See its log
+          manual: guide/back-up.md#monitor-the-backup
+      - alert: IronKeeperBackupGap
+        expr: time() - max by (job, namespace, directory) (ironkeeper_backup_gap_time_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: The backup has a new gap, whose writes cannot be restored. See its log
+          manual: guide/back-up.md#monitor-the-backup
       - alert: IronKeeperSlowFsync
         expr: ironkeeper_alert{check="slow_fsync"} == 1
         labels: {severity: warning}

@@ -6,6 +6,7 @@ use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::backup_status::Backups;
 use super::certificates::Certificate;
 use super::json::Json;
 use super::last_seen::LastSeen;
@@ -48,6 +49,7 @@ pub struct History {
     /// The result of the last check of Java's launch scripts.
     pub(super) missing_forwarder: Option<String>,
     pub(super) last_seen: LastSeen,
+    pub(super) backups: Backups,
 }
 
 /// Counter increases, by key, since the last long quiet period.

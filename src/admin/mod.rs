@@ -4,6 +4,7 @@
 //! Java: packages `server.command`, `server.admin`, `metrics.prometheus`.
 
 mod access;
+pub(crate) mod backup_status;
 mod certificates;
 mod commands;
 mod conf;

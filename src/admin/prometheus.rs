@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::backup_status::BackupStatus;
 use super::facts::{AdminContext, Quota, State};
 use super::health::HealthSnapshot;
 use super::http::{Body, Handler, Request, Response};
@@ -105,6 +106,8 @@ impl Metrics {
         let unreachable =
             sums(health.unreachable.iter().map(|(_, reason)| (reason_label(reason), 1)));
         text.by_key("unreachable_voters_by_reason", "gauge", unreachable.into_iter());
+        let backups = self.context.history().backups.recent(state.now);
+        text.backups(&backups);
         if self.context.config.metrics_export_jvm_info {
             text.process(&state, self.started);
         }
@@ -240,6 +243,21 @@ impl Exposition {
         let limits =
             memory.limits.iter().flat_map(|(all, data)| [("total", all), ("znodes", data)]);
         self.by_key("memory_limit_bytes", "gauge", limits.map(|(key, bytes)| (key, *bytes as i64)));
+    }
+
+    fn backups(&mut self, backups: &[BackupStatus]) {
+        let mut gauge = |name: &str, milliseconds: fn(&BackupStatus) -> i64| {
+            self.header(name, "gauge");
+            for backup in backups {
+                let seconds = milliseconds(backup) as f64 / 1_000.0;
+                self.sample(name, &[("directory", &backup.directory)], seconds);
+            }
+        };
+        gauge("ironkeeper_backup_time_seconds", |backup| backup.until);
+        gauge("ironkeeper_backup_deadline_seconds", |backup| {
+            backup.until.saturating_add(backup.max_lag_ms)
+        });
+        gauge("ironkeeper_backup_gap_time_seconds", |backup| backup.gap);
     }
 
     fn quotas(&mut self, quotas: &BTreeMap<String, Quota>) {

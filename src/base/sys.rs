@@ -540,6 +540,12 @@ pub fn lock(file: &impl AsRawFd) -> io::Result<()> {
     call(|| unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }).map(drop)
 }
 
+/// Takes a lock that excludes only [`lock`], and waits for it.
+pub(crate) fn lock_shared(file: &impl AsRawFd) -> io::Result<()> {
+    // SAFETY: as in `lock`.
+    call(|| unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_SH) }).map(drop)
+}
+
 /// Bytes that this process may still write to the file system that `dir` is on. Fails if it
 /// reports no size, as ramfs and some FUSE file systems do.
 pub fn free_space(dir: &std::path::Path) -> io::Result<u64> {

@@ -10,7 +10,7 @@
 use super::disk::Disk;
 use super::error::{Result, StorageError};
 use super::layout::Layout;
-use super::log_reader::{LogCursor, RawTxn, files_after, log_files};
+use super::log_reader::{Bookmark, LogCursor, RawTxn, files_after, log_files};
 use super::snap_store;
 use super::state::watermark::Watermark;
 use crate::wire::{Reader, Record, TxnDigest, TxnRecord, code, follows};
@@ -84,13 +84,20 @@ impl LogRange {
         disk: &dyn Disk,
         layout: &Layout,
         (after, upto): (i64, i64),
+        bookmarks: &[Bookmark],
     ) -> Result<Self> {
-        let cursor = LogCursor::after(disk, &layout.log_dir(), Some(after))?;
+        let mut cursor = LogCursor::after(disk, &layout.log_dir(), Some(after))?;
+        cursor.skip_to_nearest(disk, bookmarks);
         let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
         let snapshots = snapshots.into_iter().map(|snapshot| snapshot.zxid).collect();
         let watermark = Watermark::load(disk, layout)?;
         let shared = CommonPoint { floor: after, digest: None };
         Ok(Self { cursor, found: false, snapshots, watermark, shared, last: after, upto })
+    }
+
+    /// Where the reading has stopped.
+    pub(crate) fn bookmark(&self) -> Option<Bookmark> {
+        self.cursor.bookmark()
     }
 
     /// Where the learner's history joins.
@@ -344,6 +351,33 @@ mod tests {
         assert_eq!(found(&mem, z(1, 2), z(2, 3)), None);
         assert_eq!(found(&mem, z(1, 2), z(2, 2)), Some(z(1, 2)));
         assert_eq!(found(&mem, z(2, 2), z(2, 2)), Some(z(2, 2)));
+    }
+
+    #[test]
+    fn a_bookmark_saves_reading_but_never_changes_the_result() {
+        let mem = three_files();
+        let layout = Layout::new("/d", None);
+        let read = |range, bookmarks: &[Bookmark]| -> Result<(Vec<i64>, Option<Bookmark>)> {
+            let mut range = LogRange::after(&mem, &layout, range, bookmarks)?;
+            let mut zxids = Vec::new();
+            while range.advance(&mem)? {
+                zxids.push(range.record().zxid);
+            }
+            Ok((zxids, range.bookmark()))
+        };
+        let bookmarks = Vec::from_iter(read((z(1, 6), z(2, 2)), &[]).unwrap().1);
+        let after = |zxid| read((zxid, z(2, 3)), &bookmarks).map(|(zxids, _)| zxids);
+        assert_eq!(after(z(2, 1)).unwrap(), [z(2, 2), z(2, 3)]);
+
+        // Only a scan from the start of the file meets this corruption.
+        mem.poke(&Path::new(DIR).join("log.200000001"), 16 + 50, b"xyz");
+        assert!(after(z(2, 1)).is_err());
+        assert_eq!(after(z(2, 2)).unwrap(), [z(2, 3)]);
+
+        // In this file of the same name, the bookmark's offset is that of the wanted transaction.
+        remove(&mem, "log.200000001");
+        append(&mut log(&mem, z(1, 6)), [z(2, 1), z(3, 1), z(3, 2)]);
+        assert_eq!(read((z(2, 2), z(3, 2)), &bookmarks).unwrap().0, [z(3, 1), z(3, 2)]);
     }
 
     #[test]

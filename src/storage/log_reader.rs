@@ -459,6 +459,14 @@ pub struct LogCursor {
     gap: Option<i64>,
 }
 
+/// Where a reader has found a transaction, so that the next one need not scan the file up to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Bookmark {
+    zxid: i64,
+    path: PathBuf,
+    offset: u64,
+}
+
 /// What reading a file to its end has shown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FinishedFile {
@@ -495,6 +503,33 @@ impl LogCursor {
             after,
             last: None,
             gap: None,
+        }
+    }
+
+    /// The place of the transaction that `advance` has found.
+    pub(crate) fn bookmark(&self) -> Option<Bookmark> {
+        let file = self.current.as_ref().filter(|file| file.end.is_none())?;
+        Some(Bookmark { zxid: file.record().zxid, path: file.path.clone(), offset: file.start })
+    }
+
+    /// Before the first `advance`: skips the unwanted transactions up to the nearest bookmark. It
+    /// is ignored unless its transaction is still there, since a log can be truncated or replaced.
+    pub(crate) fn skip_to_nearest(&mut self, disk: &dyn Disk, bookmarks: &[Bookmark]) {
+        let is_usable = |bookmark: &&Bookmark| {
+            self.files.front() == Some(&bookmark.path) && Some(bookmark.zxid) <= self.after
+        };
+        let nearest = bookmarks.iter().filter(is_usable).max_by_key(|bookmark| bookmark.zxid);
+        let Some(bookmark) = nearest else { return };
+        let Ok(mut file) = LogFile::open(disk, &bookmark.path) else { return };
+        file.next = bookmark.offset;
+        let is_there = bookmark.offset < file.size
+            && file.advance().is_ok_and(|found| found)
+            && file.record().zxid == bookmark.zxid;
+        if is_there {
+            self.files.pop_front();
+            self.current = Some(file);
+            self.records = 1;
+            self.last = Some(bookmark.zxid);
         }
     }
 

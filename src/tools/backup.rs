@@ -1,16 +1,21 @@
 //! `ironkeeper backup` and `ironkeeper restore`.
 //!
-//! `take` fills a `store`. A restore gets a tree from its `source`, and then either replaces a
+//! `take` fills a `store`, and `follow` repeats its steps.
+//! A restore gets a tree from its `source`, and then either replaces a
 //! server's data (`whole`), or writes a `subtree` to a live ensemble according to a `plan`.
 
+pub(super) mod download;
 pub(super) mod error;
+mod follow;
 mod lineage;
 mod manifest;
 mod plan;
+mod rollover;
 pub(super) mod source;
+mod status;
 pub(super) mod store;
 mod subtree;
-pub(super) mod take;
+mod take;
 pub(super) mod time;
 mod timeline;
 pub(super) mod warnings;
@@ -22,6 +27,7 @@ use super::memory_guard;
 use super::remote::{self, DRY_RUN, LocalServer, Remote, Report};
 use crate::base::duration::{DAY, parse_duration};
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
+use crate::client::security;
 use plan::Policy;
 use source::{Point, Source};
 
@@ -31,21 +37,32 @@ const BACKUP: Subcommand = Subcommand {
     name: "backup",
     summary: "take an incremental backup of a running server",
     forms: &["DIR"],
-    examples: &["ironkeeper backup /backups/zookeeper --user super --keep 7d"],
+    examples: &[
+        "ironkeeper backup /backups/zookeeper --follow --server zoo1,zoo2,zoo3 --user super",
+    ],
     description: "\
 Saves a snapshot in DIR, and on later runs the transactions since the previous one.
 Verifies them by replaying them, and prints the restore points that DIR holds.
-Needs the AdminServer of any member. Safe to run from a timer.",
+Needs the AdminServer of any member. Safe to run from a timer.
+
+With --follow, keeps running, and saves every write within 2 s. Name all members.",
     options: &[
+        Opt::flag("", "follow", "back up continuously, until SIGTERM or SIGINT"),
         Opt::value(
             "",
             "keep",
             "DURATION",
             "keep restore points for this long, such as 12h or 30d, or 'all' (default: 7d)",
         ),
+        Opt::value(
+            "",
+            "alert-after",
+            "DURATION",
+            "raise an alert if the backup falls this far behind (default: 1m with --follow)",
+        ),
         DRY_RUN,
     ],
-    run: |arguments| remote::run(arguments, |it| guarded(it, backup)),
+    run: |arguments| remote::run(arguments, backup),
     ..remote::COMMAND
 };
 
@@ -87,13 +104,28 @@ const DEFAULT_KEEP: i64 = 7 * DAY;
 /// Both commands can be interrupted at any point, and run again.
 fn guarded(
     arguments: &Arguments,
-    command: fn(&Arguments) -> remote::Result<Report>,
+    command: impl FnOnce(&Arguments) -> remote::Result<Report>,
 ) -> remote::Result<Report> {
     memory_guard::or_exit(arguments.has(JSON.long), || command(arguments)).map(warnings::attach)
 }
 
 fn backup(arguments: &Arguments) -> remote::Result<Report> {
     let dir = directory(arguments)?;
+    let options = backup_options(arguments)?;
+    if arguments.has(DRY_RUN.long) {
+        return guarded(arguments, |_| Ok(take::dry_run(&Remote::new(arguments)?, &dir, options)?));
+    }
+    if !arguments.has("follow") {
+        return guarded(arguments, |_| Ok(take::run(&Remote::new(arguments)?, &dir, options)?));
+    }
+    // That is possible only before the first thread starts.
+    security::apply_system_properties();
+    let stop = follow::Stop::on_signal().map_err(remote::Error::failed)?;
+    let user = arguments.value("user");
+    guarded(arguments, |_| Ok(follow::run(Remote::new(arguments)?, user, &dir, options, &stop)?))
+}
+
+fn backup_options(arguments: &Arguments) -> Result<take::Options, UsageError> {
     let keep = match arguments.value("keep").as_deref() {
         None => DEFAULT_KEEP,
         Some("all") => i64::MAX,
@@ -101,9 +133,13 @@ fn backup(arguments: &Arguments) -> remote::Result<Report> {
             UsageError::invalid("--keep", text, "expected a duration such as 12h or 30d, or 'all'")
         })?,
     };
-    let remote = Remote::new(arguments)?;
-    let run = if arguments.has(DRY_RUN.long) { take::dry_run } else { take::run };
-    Ok(run(&remote, &dir, keep)?)
+    let parse = |text: String| {
+        let invalid =
+            || UsageError::invalid("--alert-after", &text, "expected a duration such as 1h");
+        parse_duration(&text).ok_or_else(invalid)
+    };
+    let alert_after = arguments.value("alert-after").map(parse).transpose()?;
+    Ok(take::Options { keep, alert_after })
 }
 
 fn restore(arguments: &Arguments) -> remote::Result<Report> {

@@ -1,5 +1,6 @@
 //! Audit records of AdminServer commands. Those of refused requests are limited in size and
-//! rate, so that they cannot rotate the history out of the audit log.
+//! rate, and those of a continuous backup in rate, so that they cannot rotate the history out of
+//! the audit log.
 
 use std::mem;
 use std::net::IpAddr;
@@ -20,6 +21,15 @@ const MAX_ARGUMENT_BYTES: usize = 48;
 /// The limiter, and how many records it has suppressed since the last one that was written.
 static REFUSALS: Mutex<(KeyedLogLimiter<IpAddr>, u64)> =
     Mutex::new((KeyedLogLimiter::new(RATE, MAX_ADDRESSES, Overflow::Suppress), 0));
+
+/// Whether this user has run this command from this address within a minute of its last record.
+pub(super) fn is_repetition(action: &OperatorAction<'_>) -> bool {
+    // A full table is emptied, because no caller may go unrecorded.
+    static RECORDED: Mutex<KeyedLogLimiter<[String; 3]>> =
+        Mutex::new(KeyedLogLimiter::new(LogLimiter::per_minute(), MAX_ADDRESSES, Overflow::Reset));
+    let key = [action.user, action.ip.unwrap_or_default(), action.operation].map(str::to_owned);
+    !RECORDED.lock().unwrap_or_else(PoisonError::into_inner).allows(key, sys::monotonic_ms())
+}
 
 /// Records a command that has run.
 pub(super) fn record(action: &OperatorAction<'_>, succeeded: bool) {

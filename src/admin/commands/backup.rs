@@ -9,13 +9,17 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::{Command, Method, failure, respond};
+use super::{Call, Command, Method, failure, respond};
+use crate::admin::backup_status::BackupStatus;
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Content, Request, Response};
+use crate::admin::json::Json;
 use crate::base::memory_gauge::MemoryGauge;
 use crate::base::metrics::ServerMetrics;
 use crate::config::Config;
+use crate::replica::Replica;
 use crate::storage::{SnapshotFile, snapshot};
+use transactions::Bookmarks;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::privileged(&["restore", "rest"], Method::Post, |call| {
@@ -28,10 +32,38 @@ pub(super) const COMMANDS: &[Command] = &[
         if !call.context.config.admin_snapshot_enabled {
             return call.failure(503, SNAPSHOT_DISABLED);
         }
-        transactions::transactions(call.context, call.parameter("after"), call.parameter("upto"))
-            .unwrap_or_else(|(status, message)| call.failure(status, message))
+        call.is_periodic = call.parameter("follow").is_some();
+        let after = call.parameter("after");
+        transactions::transactions(
+            call.context,
+            &call.state.bookmarks,
+            after,
+            call.parameter("upto"),
+        )
+        .unwrap_or_else(|(status, message)| call.failure(status, message))
     }),
+    Command::privileged(&["backup_status"], Method::Post, backup_status),
 ];
+
+/// Records how current a backup is, and tells it how far this server is, so that it can choose a
+/// member to read from.
+fn backup_status(call: &mut Call<'_, '_, '_>) -> Response {
+    let context = call.context;
+    let status = match BackupStatus::parse(&call.request.parameters) {
+        Ok(status) => status,
+        Err(error) => return call.failure(400, error),
+    };
+    call.is_periodic = true;
+    context.history().backups.record(status, context.status.now());
+    let Some(ensemble_id) = context.status.inspect(Replica::ensemble_id) else {
+        return call.failure(503, "The server is too busy to report its state");
+    };
+    let last_zxid = context.db.read().tree.last_zxid();
+    call.success([
+        ("last_zxid", last_zxid.into()),
+        ("ensemble_id", Json::optional(ensemble_id.map(|id| id.to_string()))),
+    ])
+}
 
 /// Commands recognize this text, so it must not change.
 pub(crate) const SNAPSHOT_DISABLED: &str =
@@ -62,6 +94,7 @@ impl RateLimiter {
 /// Runs snapshots and restores, rate-limited and one at a time.
 pub struct Backup {
     state: Mutex<BackupState>,
+    bookmarks: Bookmarks,
 }
 
 struct BackupState {
@@ -91,7 +124,7 @@ impl Backup {
             busy: false,
             metrics,
         };
-        Self { state: Mutex::new(state) }
+        Self { state: Mutex::new(state), bookmarks: Bookmarks::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, BackupState> {

@@ -56,6 +56,8 @@ pub(super) struct Call<'a, 'b, 'c, S> {
     pub ids: Vec<Id>,
     /// What the audit record shows: the query parameters, and whatever the command adds.
     pub audited: Vec<(String, String)>,
+    /// Set by a command that a continuous backup repeats twice per second.
+    pub is_periodic: bool,
 }
 
 impl<S> Call<'_, '_, '_, S> {
@@ -89,6 +91,7 @@ impl<S> Call<'_, '_, '_, S> {
         };
         match status {
             None | Some(401 | 403) => audit::record_refusal(&action, self.request.peer),
+            Some(_) if self.is_periodic && audit::is_repetition(&action) => {}
             Some(status) => audit::record(&action, status == 200),
         }
     }
@@ -114,7 +117,7 @@ impl<S> Command<S> {
         Self::new(names, Method::Get, Action::Read(run))
     }
 
-    /// A command for callers that pass [`access::check`]. Every request for it is audited.
+    /// A command for callers that pass [`access::check`]. Requests for it are audited.
     pub const fn privileged(names: &'static [&'static str], method: Method, run: Run<S>) -> Self {
         Self::new(names, method, Action::Privileged(run)).changing_state()
     }
@@ -146,7 +149,16 @@ impl<S> Command<S> {
     ) -> Response {
         let audited = request.parameters.clone().into_iter().collect();
         let name = self.names[0];
-        let mut call = Call { context, request, body, state, name, ids: Vec::new(), audited };
+        let mut call = Call {
+            context,
+            request,
+            body,
+            state,
+            name,
+            ids: Vec::new(),
+            audited,
+            is_periodic: false,
+        };
         let response = self.check_and_run(alias, &mut call);
         if matches!(self.action, Action::Audited(_) | Action::Privileged(_)) {
             call.audit(response.as_ref().ok().map(|response| response.status));

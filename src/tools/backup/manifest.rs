@@ -122,6 +122,18 @@ impl Manifest {
         self.runs().map(range).collect()
     }
 
+    /// Whether this is the newest log, which a backup may be extending beyond its recorded size.
+    pub fn may_grow(&self, generation: u32, entry: &Entry) -> bool {
+        let newest = self.generations.last();
+        newest
+            .is_some_and(|newest| newest.number == generation && newest.logs.last() == Some(entry))
+    }
+
+    /// When the restore points after the latest gap begin.
+    pub fn latest_gap(&self) -> Option<i64> {
+        self.runs().skip(1).last().map(|run| run[0].from)
+    }
+
     /// Makes the generations obsolete that end before `time`, except for the newest two. Returns
     /// their number.
     pub fn expire(&mut self, time: i64) -> usize {

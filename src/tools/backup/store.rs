@@ -2,9 +2,12 @@
 //!
 //! Replacing the manifest is the commit point of every change. Only files that a manifest names
 //! are ever deleted.
+//!
+//! Commands read a backup while it is written. The newest log may then be longer than their
+//! manifest says, and their shared lock on the directory postpones the deletion of files.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -14,6 +17,7 @@ use crate::base::sys;
 use crate::server::boot;
 use crate::storage::compress::Finish;
 use crate::storage::layout::VERSION_DIR;
+use crate::storage::log_reader::HEADER;
 use crate::storage::offline::point_in_time::History;
 use crate::storage::{Disk, RealDisk, SnapshotFile, disk};
 use crate::tools::owner::Writer;
@@ -24,6 +28,8 @@ const LOCK_NAME: &str = "backup.lock";
 /// Not in the manifest, since earlier releases reject lines that they do not know.
 const ENSEMBLE_NAME: &str = "backup.ensemble";
 const INCOMING_NAME: &str = "backup.incoming.tmp";
+/// The next generation's snapshot, which is written while downloads go on.
+const ROLLOVER_NAME: &str = "backup.rollover.tmp";
 const BUFFER: usize = 256 << 10;
 /// Writing a whole file back at once would delay the fsyncs of a server on the same disk.
 const MAX_DIRTY: u64 = 1 << 20;
@@ -52,15 +58,38 @@ pub(in crate::tools) struct Store {
     pub dir: PathBuf,
     pub manifest: Manifest,
     writer: Writer,
+    _read_lock: Option<File>,
 }
 
 impl Store {
     fn new(dir: &Path, manifest: Manifest) -> Self {
-        Self { dir: dir.into(), manifest, writer: Writer::default() }
+        Self { dir: dir.into(), manifest, writer: Writer::default(), _read_lock: None }
     }
 
-    /// Reads the manifest. Returns `None` if the directory is no backup.
+    /// Opens a backup for reading. Returns `None` if the directory is no backup.
     pub fn open(dir: &Path) -> Result<Option<Self>> {
+        // A running server locks its data directory, so only a backup's is waited for.
+        let is_backup = dir.join(manifest::FILE_NAME).exists();
+        let lock = is_backup.then(|| File::open(dir).ok()).flatten();
+        let lock = lock.filter(|lock| sys::lock_shared(lock).is_ok());
+        Ok(Self::read(dir)?.map(|store| Self { _read_lock: lock, ..store }))
+    }
+
+    /// The same backup, for another thread of the writer.
+    pub(super) fn duplicate(&self) -> Self {
+        Self { writer: self.writer, ..Self::new(&self.dir, self.manifest.clone()) }
+    }
+
+    /// Lets the caller delete files while it holds the result, or returns `None` if a command is
+    /// reading them. Where a directory cannot be locked, as on NFS, readers go unnoticed.
+    pub(super) fn exclude_readers(&self) -> Option<io::Result<File>> {
+        match File::open(&self.dir).and_then(|dir| sys::lock(&dir).map(|()| dir)) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+            lock => Some(lock),
+        }
+    }
+
+    fn read(dir: &Path) -> Result<Option<Self>> {
         let path = dir.join(manifest::FILE_NAME);
         match fs::read(&path) {
             Ok(bytes) => match Manifest::parse(&bytes) {
@@ -84,7 +113,7 @@ impl Store {
             return Err(Error::IsDataDirectory(dir.into()));
         }
         let empty = || Self::new(dir, Manifest::default());
-        Ok(Self::open(dir)?.unwrap_or_else(empty))
+        Ok(Self::read(dir)?.unwrap_or_else(empty))
     }
 
     /// Opens or creates a backup, and deletes what an interrupted run has left. The returned file
@@ -98,9 +127,27 @@ impl Store {
             ErrorKind::WouldBlock => Error::Locked(dir.into()),
             _ => Error::Io(path, error),
         })?;
-        let mut store = Self { writer, ..Self::open_or_empty(dir)? };
-        store.remove_obsolete()?;
+        let mut store = Self { writer, ..Self::new(dir, Manifest::default()) };
+        store.reload()?;
         Ok((store, lock))
+    }
+
+    /// Returns to the last commit, and deletes what was written since. Needs no disk space.
+    pub(super) fn reload(&mut self) -> Result<()> {
+        self.manifest = Self::open_or_empty(&self.dir)?.manifest;
+        for path in [INCOMING_NAME, ROLLOVER_NAME].map(|name| self.dir.join(name)) {
+            unless_missing(self.writer.remove(&path)).map_err(Error::io(&path))?;
+        }
+        if let Some(newest) = self.manifest.generations.last()
+            && let Some(log) = newest.logs.last()
+        {
+            let path = self.path(newest.number, &log.name);
+            if fs::metadata(&path).is_ok_and(|file| file.len() > log.size) {
+                let file = self.writer.open_write(&path);
+                file.and_then(|mut file| file.set_len(log.size)).map_err(Error::io(&path))?;
+            }
+        }
+        self.remove_obsolete()
     }
 
     /// Earlier releases wrote root's files into another user's directory. Such a backup continues.
@@ -120,6 +167,7 @@ impl Store {
         let path = self.path(generation, &entry.name);
         match fs::metadata(&path).map(|file| file.len()) {
             Ok(size) if size == entry.size => Ok(path),
+            Ok(size) if size > entry.size && self.manifest.may_grow(generation, entry) => Ok(path),
             Ok(size) => Err(Error::Size { path, size, expected: entry.size }),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Missing(path)),
             Err(error) => Err(Error::Io(path, error)),
@@ -131,7 +179,7 @@ impl Store {
         let path = self.check_size(generation, entry)?;
         let mut sink = BufWriter::with_capacity(BUFFER, Checksummed::new(io::sink()));
         File::open(&path)
-            .and_then(|mut file| io::copy(&mut file, &mut sink))
+            .and_then(|file| io::copy(&mut file.take(entry.size), &mut sink))
             .and_then(|_| sink.flush())
             .map_err(Error::io(&path))?;
         if sink.get_ref().crc32() == entry.crc32 { Ok(()) } else { Err(Error::Checksum(path)) }
@@ -174,7 +222,16 @@ impl Store {
 
     /// Starts a file that gets its name from [`Store::add`].
     pub(super) fn incoming(&self) -> Result<Incoming> {
-        let path = self.dir.join(INCOMING_NAME);
+        self.temporary(INCOMING_NAME)
+    }
+
+    /// As [`Store::incoming`], of which one can exist at the same time.
+    pub(super) fn incoming_snapshot(&self) -> Result<Incoming> {
+        self.temporary(ROLLOVER_NAME)
+    }
+
+    fn temporary(&self, name: &str) -> Result<Incoming> {
+        let path = self.dir.join(name);
         let file = create_anew(self.writer, &path).map_err(Error::io(&path))?;
         let out = BufWriter::with_capacity(BUFFER, Checksummed::new(file));
         Ok(Incoming { out, path, writer: self.writer, written_back: 0 })
@@ -188,7 +245,7 @@ impl Store {
         name: String,
         mut file: Incoming,
     ) -> Result<Entry> {
-        file.flush().and_then(|()| file.sync()).map_err(Error::io(&file.path))?;
+        file.sync()?;
         self.manifest.obsolete.push((generation, name.clone()));
         self.commit()?;
         let path = self.path(generation, &name);
@@ -199,6 +256,45 @@ impl Store {
         self.manifest.obsolete.pop();
         let written = file.out.get_ref();
         Ok(Entry { name, size: written.size, crc32: written.crc32() })
+    }
+
+    /// Appends the records of a downloaded log to `log`, durably. Returns its new entry. Until the
+    /// caller commits that, readers ignore the records, and the next run truncates them.
+    pub(super) fn append(&self, generation: u32, log: &Entry, records: &Incoming) -> Result<Entry> {
+        let path = self.path(generation, &log.name);
+        let mut size = log.size;
+        let mut hasher = crc32fast::Hasher::new_with_initial(log.crc32);
+        let mut copy = || {
+            let mut input = BufReader::with_capacity(BUFFER, File::open(&records.path)?);
+            input.seek_relative(HEADER.len() as i64)?;
+            let mut file = self.writer.open_write(&path)?;
+            while let chunk @ [_, ..] = input.fill_buf()? {
+                let length = chunk.len();
+                file.write_at(size, chunk)?;
+                hasher.update(chunk);
+                size += length as u64;
+                input.consume(length);
+            }
+            file.sync_data()
+        };
+        copy().map_err(Error::io(&path))?;
+        Ok(Entry { name: log.name.clone(), size, crc32: hasher.finalize() })
+    }
+
+    /// A verified copy of a file, for [`Store::add`].
+    pub(super) fn copy(&self, generation: u32, entry: &Entry) -> Result<Incoming> {
+        let path = self.check_size(generation, entry)?;
+        let original = File::open(&path).map_err(Error::io(&path))?;
+        let mut copy = self.incoming()?;
+        let mut tee = copy.tee(original.take(entry.size));
+        let read = io::copy(&mut tee, &mut io::sink());
+        tee.finish()?;
+        read.map_err(Error::io(&path))?;
+        if copy.out.get_ref().crc32() == entry.crc32 {
+            Ok(copy)
+        } else {
+            Err(Error::Checksum(path))
+        }
     }
 
     /// The ensemble of the newest generation, if its server has reported one.
@@ -253,8 +349,6 @@ impl Store {
 
     /// Needs no disk space. The manifest on disk lists the files until the next commit.
     fn remove_obsolete(&mut self) -> Result<()> {
-        let incoming = self.dir.join(INCOMING_NAME);
-        unless_missing(self.writer.remove(&incoming)).map_err(Error::io(&incoming))?;
         let obsolete = std::mem::take(&mut self.manifest.obsolete);
         for files in obsolete.chunk_by(|a, b| a.0 == b.0) {
             for path in files.iter().map(|(generation, name)| self.path(*generation, name)) {
@@ -312,8 +406,9 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    fn sync(&self) -> io::Result<()> {
-        self.out.get_ref().inner.sync_data()
+    pub fn sync(&mut self) -> Result<()> {
+        let synced = self.flush().and_then(|()| self.out.get_ref().inner.sync_data());
+        synced.map_err(Error::io(&self.path))
     }
 
     /// A reader that copies `input` into this file, so that one pass saves and verifies it.

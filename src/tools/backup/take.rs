@@ -3,162 +3,66 @@
 //! One rule decides: transactions are added only if replaying them on the backup's last state
 //! yields the server's digest. Otherwise a new snapshot is taken, and a gap is recorded before it.
 
-use std::fmt;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
+use super::download::{Gap, RESPONSE_TIMEOUT, Transactions, Transfer, header, read_snapshot};
 use super::error::{Error, Result};
 use super::lineage::Origin;
 use super::manifest::{Generation, Manifest, Range};
+use super::rollover::{self, Rollover};
 use super::source::{self, parse_zxid};
 use super::store::{Ensemble, Incoming, Store, load_options};
-use super::time;
 use super::warnings::warn;
+use super::{status, time};
 use crate::admin::Json;
-use crate::storage::compress::{GZIP_MAGIC, GzipReader, SNAPPY_MAGIC, SnappyReader};
-use crate::storage::log_reader::{HEADER, LogFile};
+use crate::storage::log_reader::LogFile;
 use crate::storage::offline::point_in_time::{HistoryError, Replay, Stamp};
-use crate::storage::{Compression, RealDisk, layout, snapshot};
+use crate::storage::{Compression, RealDisk, layout};
 use crate::tools::memory_guard;
 use crate::tools::owner::{Resolved, Writer};
 use crate::tools::remote::{self, Admin, Kind, Progress, Remote, Report, Response};
 use crate::tree::{DataTree, Values};
 
-/// A server responds only when it has written its snapshot, or has checked its logs.
-pub(in crate::tools) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to retry while the server is busy with another snapshot, or rate-limits requests.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a member gets to catch up with the one that answered last time.
 const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// A generation ends when its logs are larger than this and than its snapshot, or too many.
 const MIN_LOG_BYTES: u64 = 1 << 20;
-const MAX_LOGS: usize = 10_000;
+/// How long a log is extended. That bounds the number of files, and what a corrupt one loses.
+const LOG_PERIOD: Duration = Duration::from_secs(15 * 60);
 /// The number of ranges that the text report shows.
 const RECENT_RANGES: usize = 5;
 
-/// Why the newest generation cannot be continued.
-enum Gap {
-    Corrupt(Error),
-    NoTransactions,
-    NotLogged,
-    Behind(i64),
-    Diverged(HistoryError),
-    /// With the bytes of the tree.
-    NoMemory(usize),
-}
-
-impl fmt::Display for Gap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const OTHER: &str = "It was restored or recovered, or belongs to another ensemble";
-        match self {
-            Self::Corrupt(error) => error.fmt(f),
-            Self::NoTransactions => f.write_str("The server provides only snapshots"),
-            Self::NotLogged => f.write_str(
-                "The server's logs do not continue the backup. They were purged, or the server \
-                 was resynced, restored or replaced",
-            ),
-            Self::NoMemory(bytes) => write!(
-                f,
-                "Starting the next generation without a gap needs {} MB of memory, which are not \
-                 available",
-                bytes >> 20
-            ),
-            Self::Behind(zxid) => write!(f, "The server is only at zxid {zxid:#x}. {OTHER}"),
-            Self::Diverged(error) => write!(f, "The server has another history: {error}. {OTHER}"),
-        }
-    }
-}
-
-/// A response to the `transactions` command.
-struct Transactions {
-    last_zxid: i64,
-    digest: i64,
-    /// The server's clock, and when it was read.
-    time: i64,
-    received: Instant,
-    /// A time up to which the response has all transactions, even if one of the two hosts has a
-    /// fast clock.
-    until: i64,
-    size: u64,
-    body: Response,
-}
-
-impl Transactions {
-    /// Returns `None` for a server that lacks the command.
-    fn request(admin: &Admin, after: Option<i64>) -> Result<Option<Self>> {
-        let started = Instant::now();
-        let text = after.map(|zxid| format!("{zxid:#x}"));
-        let parameters = Vec::from_iter(text.as_deref().map(|text| ("after", text)));
-        loop {
-            let requested = time::now();
-            let body = match admin.download("transactions", &parameters) {
-                Err(error) if error.kind == Kind::Unsupported => return Ok(None),
-                body => body?,
-            };
-            let last_zxid = header(&body, "last_zxid", parse_zxid)?;
-            if after.is_none_or(|after| last_zxid >= after) || started.elapsed() > LAG_TIMEOUT {
-                let time = header(&body, "time", |text| text.parse().ok())?;
-                return Ok(Some(Self {
-                    last_zxid,
-                    digest: header(&body, "digest", |text| text.parse().ok())?,
-                    time,
-                    until: requested.min(time),
-                    received: Instant::now(),
-                    size: header(&body, "Content-Length", |text| text.parse().ok())?,
-                    body,
-                }));
-            }
-            thread::sleep(RETRY_INTERVAL);
-        }
-    }
-
-    fn ensemble(&self) -> Option<Ensemble> {
-        Ensemble::parse(self.body.header("ensemble_id")?, self.body.header("voters")?)
-    }
-
-    fn is_empty(&self) -> bool {
-        self.size <= HEADER.len() as u64
-    }
-
-    /// The gap that shows without a replay.
-    fn gap_after(&self, generation: &Generation) -> Option<Gap> {
-        if self.last_zxid < generation.last_zxid {
-            Some(Gap::Behind(self.last_zxid))
-        } else if self.body.header("gap").is_some() {
-            Some(Gap::NotLogged)
-        } else if self.is_empty() && self.digest != generation.digest {
-            Some(Gap::Diverged(HistoryError::DigestMismatch(self.last_zxid)))
-        } else {
-            None
-        }
-    }
-}
-
-pub(in crate::tools) fn header<T>(
-    response: &Response,
-    name: &str,
-    parse: impl Fn(&str) -> Option<T>,
-) -> Result<T> {
-    let invalid = || remote::Error::failed(format_args!("The response has no valid {name} header"));
-    Ok(response.header(name).and_then(parse).ok_or_else(invalid)?)
-}
-
 /// What the server and the newest generation call for.
-enum Step {
+pub(super) enum Step {
     Continue(Box<Transactions>),
-    /// The backup has the server's state already.
-    Nothing,
+    /// The backup has passed the server's state, which is at this zxid.
+    Lagging(i64),
     Snapshot(Option<Gap>),
 }
 
-/// One run of the command.
-struct Backup {
-    admin: Admin,
-    store: Store,
+/// In milliseconds.
+#[derive(Clone, Copy)]
+pub(super) struct Options {
+    pub keep: i64,
+    /// How far the backup may fall behind, if it is monitored.
+    pub alert_after: Option<i64>,
+}
+
+/// A backup directory that is being written.
+pub(super) struct Backup {
+    /// The server to read from.
+    pub admin: Admin,
+    pub store: Store,
     keep: i64,
+    /// The verified last state of the newest generation, without values, once it is loaded.
+    pub replay: Option<Replay>,
+    /// When this process created the newest log, if it may still extend it.
+    pub log_created: Option<Instant>,
     /// A reading of the server's clock; `None` if it provides only snapshots.
     clock: Option<(i64, Instant)>,
     ensemble: Option<Ensemble>,
@@ -177,9 +81,27 @@ fn find_admin(remote: &Remote) -> remote::Result<Admin> {
     })
 }
 
-pub(super) fn run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> {
+pub(super) fn run(remote: &Remote, dir: &Path, options: Options) -> Result<Report> {
     // This reads the keystore, which the directory's owner may not be allowed to.
     let admin = find_admin(remote)?;
+    as_owner(dir, |path, writer| {
+        let (store, _lock) = Store::lock(path, writer)?;
+        let mut backup = Backup::new(&admin, store, options.keep);
+        let expired = backup.run_once()?;
+        // Freeing a large tree takes a while, and the process is about to exit.
+        mem::forget(backup.replay.take());
+        if let Some(max_lag) = options.alert_after
+            && let Err(error) =
+                status::send(&admin, &status::of(dir, &backup.store.manifest, max_lag))
+        {
+            warn(format_args!("the backup is not monitored. {error}"));
+        }
+        Ok(backup.report(&backup.summary(), expired, false))
+    })
+}
+
+/// Runs `work` as the user who owns the backup directory, with a path that is safe to write to.
+pub(super) fn as_owner<T>(dir: &Path, work: impl FnOnce(&Path, Writer) -> Result<T>) -> Result<T> {
     let target = Resolved::new(dir).map_err(Error::io(dir))?;
     let owner =
         target.owner.filter(|_| !(target.is_complete && Store::belongs_to_root(target.path())));
@@ -190,65 +112,44 @@ pub(super) fn run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> {
             other.uid
         ));
     }
-    Writer::run(owner, |writer| take(&admin, target.path_for_writer(), writer, keep))
-        .map_err(Error::io(dir))?
+    Writer::run(owner, |writer| work(target.path_for_writer(), writer)).map_err(Error::io(dir))?
 }
 
-fn take(admin: &Admin, dir: &Path, writer: Writer, keep: i64) -> Result<Report> {
-    let (store, _lock) = Store::lock(dir, writer)?;
-    let mut backup = Backup::new(admin, store, keep);
-    let step = backup.next_step()?;
-    // First, since the disk may be full.
-    let mut expired = backup.expire();
-    if expired > 0 {
-        backup.store.commit_and_prune()?;
-    }
-    let step = match step {
-        Step::Continue(transactions) => backup.continue_generation(*transactions)?,
-        step => step,
-    };
-    if let Step::Snapshot(gap) = step {
-        backup.download_generation(gap)?;
-    }
-    expired += backup.expire();
-    backup.store.commit_and_prune()?;
-    if let Some(ensemble) = backup.ensemble {
-        backup.store.record_ensemble(ensemble)?;
-    }
-    let summary = match (backup.znodes, backup.transactions) {
-        (None, 0) => "Backup is up to date".to_owned(),
-        (None, count) => format!("Backup complete: {count} transactions"),
-        (Some(znodes), count) => {
-            format!("Backup complete: a snapshot of {znodes} znodes, and {count} transactions")
-        }
-    };
-    Ok(backup.report(&summary, expired, false))
-}
-
-pub(super) fn dry_run(remote: &Remote, dir: &Path, keep: i64) -> Result<Report> {
-    let mut backup = Backup::new(&find_admin(remote)?, Store::open_or_empty(dir)?, keep);
+pub(super) fn dry_run(remote: &Remote, dir: &Path, options: Options) -> Result<Report> {
+    const UP_TO_DATE: &str = "Dry run: the backup is up to date";
+    let mut backup = Backup::new(&find_admin(remote)?, Store::open_or_empty(dir)?, options.keep);
     let summary = match backup.next_step()? {
         Step::Continue(transactions) if !transactions.is_empty() => {
             format!("Dry run: would save {} bytes of transactions", transactions.size)
         }
-        Step::Continue(_) | Step::Nothing => "Dry run: the backup is up to date".to_owned(),
+        Step::Continue(_) => UP_TO_DATE.to_owned(),
+        Step::Lagging(zxid) => {
+            warn(lags(zxid));
+            UP_TO_DATE.to_owned()
+        }
         Step::Snapshot(gap) => {
             backup.check_ensemble()?;
             backup.note_gap(gap);
             "Dry run: would save a snapshot".to_owned()
         }
     };
-    let expired = backup.expire();
+    let expired = backup.store.manifest.expire(backup.oldest_kept_time());
     Ok(backup.report(&summary, expired, true))
 }
 
+pub(super) fn lags(zxid: i64) -> String {
+    format!("the server lags the backup, at zxid {zxid:#x}")
+}
+
 impl Backup {
-    fn new(admin: &Admin, store: Store, keep: i64) -> Self {
+    pub fn new(admin: &Admin, store: Store, keep: i64) -> Self {
         let admin = admin.with_timeout(RESPONSE_TIMEOUT);
         Self {
             admin,
             store,
             keep,
+            replay: None,
+            log_created: None,
             clock: None,
             ensemble: None,
             znodes: None,
@@ -257,7 +158,42 @@ impl Backup {
         }
     }
 
-    fn newest(&self) -> Option<&Generation> {
+    /// Returns the number of generations that have expired.
+    fn run_once(&mut self) -> Result<usize> {
+        let step = self.next_step()?;
+        // First, since the disk may be full.
+        let expired = self.expire()?;
+        self.execute(step)?;
+        if self.transactions > 0 && self.znodes.is_none() && self.is_full(MIN_LOG_BYTES) {
+            self.roll_over()?;
+        }
+        let expired = expired + self.expire()?;
+        self.commit()?;
+        Ok(expired)
+    }
+
+    /// Brings the backup up to the server's state. The caller commits.
+    pub fn execute(&mut self, step: Step) -> Result<()> {
+        match step {
+            Step::Continue(transactions) => match self.add(*transactions)? {
+                None => Ok(()),
+                gap => self.download_generation(gap),
+            },
+            Step::Lagging(zxid) => {
+                warn(lags(zxid));
+                Ok(())
+            }
+            Step::Snapshot(gap) => self.download_generation(gap),
+        }
+    }
+
+    /// Also records the ensemble that the backup now continues.
+    pub fn commit(&mut self) -> Result<()> {
+        self.store.commit_and_prune()?;
+        self.ensemble.map_or(Ok(()), |ensemble| self.store.record_ensemble(ensemble))
+    }
+
+    pub fn newest(&self) -> Option<&Generation> {
         self.store.manifest.generations.last()
     }
 
@@ -268,22 +204,61 @@ impl Backup {
         })
     }
 
-    fn next_step(&mut self) -> Result<Step> {
-        let response = Transactions::request(&self.admin, self.newest().map(|it| it.last_zxid))?;
-        self.clock = response.as_ref().map(|it| (it.time, it.received));
+    /// Requests the transactions that the backup lacks, and reads the server's clock and ensemble.
+    pub fn request(&mut self, is_continuous: bool) -> Result<Option<Transactions>> {
+        let after = self.newest().map(|newest| newest.last_zxid);
+        let response = Transactions::request(&self.admin, after, is_continuous)?;
+        self.clock = response.as_ref().map(|response| (response.time, response.received));
+        self.ensemble = response.as_ref().and_then(Transactions::ensemble);
+        Ok(response)
+    }
+
+    /// As [`Self::request`], but waits for a member that lags the backup.
+    fn request_when_current(&mut self) -> Result<Option<Transactions>> {
+        let started = Instant::now();
+        loop {
+            let response = self.request(false)?;
+            let both = response.as_ref().zip(self.newest());
+            let lags = both.is_some_and(|(server, backup)| server.last_zxid < backup.last_zxid);
+            if !lags || started.elapsed() > LAG_TIMEOUT {
+                return Ok(response);
+            }
+            thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Verifies the checksums of the newest generation.
+    pub fn find_corruption(&self) -> Result<Option<Gap>> {
+        let Some(newest) = self.newest() else { return Ok(None) };
+        match newest.entries().try_for_each(|entry| self.store.check(newest.number, entry)) {
+            Err(error) if error.is_corruption() => Ok(Some(Gap::Corrupt(error))),
+            checked => checked.map(|()| None),
+        }
+    }
+
+    /// Replays the newest generation, unless its last state is loaded.
+    pub fn take_replay(
+        &mut self,
+        newest: &Generation,
+    ) -> std::result::Result<Replay, HistoryError> {
+        if let Some(replay) = self.replay.take() {
+            return Ok(replay);
+        }
+        let history = self.store.history(newest, newest.logs.len());
+        Ok(history.state_at(&RealDisk, None, load_options(&Values::None))?.replay)
+    }
+
+    pub fn next_step(&mut self) -> Result<Step> {
+        let response = self.request_when_current()?;
         if response.is_none() {
             warn(
                 "the server is Java or an earlier release, and provides only snapshots. \
                  For restore points between them, restore from its data directory",
             );
         }
-        self.ensemble = response.as_ref().and_then(Transactions::ensemble);
         let Some(newest) = self.newest() else { return Ok(Step::Snapshot(None)) };
-        match newest.entries().try_for_each(|entry| self.store.check(newest.number, entry)) {
-            Err(error) if error.is_corruption() => {
-                return Ok(Step::Snapshot(Some(Gap::Corrupt(error))));
-            }
-            checked => checked?,
+        if let Some(gap) = self.find_corruption()? {
+            return Ok(Step::Snapshot(Some(gap)));
         }
         let Some(transactions) = response else {
             return Ok(Step::Snapshot(Some(Gap::NoTransactions)));
@@ -291,8 +266,7 @@ impl Backup {
         Ok(match transactions.gap_after(newest) {
             None => Step::Continue(Box::new(transactions)),
             Some(Gap::Behind(zxid)) if self.has_passed(zxid, transactions.digest) => {
-                warn(format_args!("the server lags the backup, at zxid {zxid:#x}"));
-                Step::Nothing
+                Step::Lagging(zxid)
             }
             gap => Step::Snapshot(gap),
         })
@@ -321,7 +295,7 @@ impl Backup {
             return Ok(());
         };
         if backup.voters != server.voters
-            && let Some(response) = Transactions::request(&self.admin, None)?
+            && let Some(response) = Transactions::request(&self.admin, None, false)?
             && Origin::of(&response.body).is_some_and(|it| it.is_foreign_to(&self.store))
         {
             let path = self.store.ensemble_path();
@@ -339,54 +313,26 @@ impl Backup {
         self.gap = Some(gap.to_string());
     }
 
-    /// Adds the transactions to the newest generation. Returns what is left to do.
-    fn continue_generation(&mut self, mut transactions: Transactions) -> Result<Step> {
-        let Some(newest) = self.newest().cloned() else { return Ok(Step::Snapshot(None)) };
+    /// Adds the transactions to the newest generation, or returns why they do not continue it.
+    /// The caller commits.
+    pub fn add(&mut self, mut transactions: Transactions) -> Result<Option<Gap>> {
+        let Some(mut newest) = self.newest().cloned() else { return Ok(Some(Gap::NotLogged)) };
+        if let Some(gap) = transactions.gap_after(&newest) {
+            return Ok(Some(gap));
+        }
         if transactions.is_empty() {
-            self.update_newest(|it| it.until = it.until.max(transactions.until));
-            return Ok(Step::Nothing);
+            newest.until = newest.until.max(transactions.until);
+            self.replace_newest(newest);
+            return Ok(None);
         }
         // The server closes a connection that stalls, so the download comes before the replay.
-        let file = self.download_log(&mut transactions)?;
-        let history = self.store.history(&newest, newest.logs.len());
-        let mut replay = match history.state_at(&RealDisk, None, load_options(&Values::None)) {
-            Ok(state) => state.replay,
-            Err(error) => return Ok(Step::Snapshot(Some(Gap::Corrupt(error.into())))),
+        let file = transactions.save(&self.store)?;
+        // After any failure below, the replay is ahead of the files and must not be kept.
+        let mut replay = match self.take_replay(&newest) {
+            Ok(replay) => replay,
+            Err(error) => return Ok(Some(Gap::Corrupt(error.into()))),
         };
-        if let Some(gap) = self.add_log(&mut replay, file, &transactions)? {
-            return Ok(Step::Snapshot(Some(gap)));
-        }
-        if self.newest().is_some_and(|newest| is_full(newest, self.keep)) {
-            return self.save_generation(replay.tree);
-        }
-        // Freeing a large tree takes a while, and the process is about to exit.
-        mem::forget(replay);
-        Ok(Step::Nothing)
-    }
-
-    fn update_newest(&mut self, update: impl FnOnce(&mut Generation)) {
-        if let Some(newest) = self.store.manifest.generations.last_mut() {
-            update(newest);
-        }
-    }
-
-    fn download_log(&self, transactions: &mut Transactions) -> Result<Incoming> {
-        let mut file = self.store.incoming()?;
-        let mut tee = file.tee(Transfer::new(&mut transactions.body, "transactions"));
-        let copied = io::copy(&mut tee, &mut io::sink());
-        tee.finish()?;
-        copied.map_err(Error::Download)?;
-        Ok(file)
-    }
-
-    /// Replays a downloaded log, and adds it to the newest generation if it continues that.
-    fn add_log(
-        &mut self,
-        replay: &mut Replay,
-        file: Incoming,
-        transactions: &Transactions,
-    ) -> Result<Option<Gap>> {
-        let (first, count) = match replay_log(replay, &file.path, transactions.digest) {
+        let (first, count) = match replay_log(&mut replay, &file.path, transactions.digest) {
             Ok(replayed) => replayed,
             Err(HistoryError::Storage(error)) => {
                 let error = io::Error::new(io::ErrorKind::InvalidData, error.finding());
@@ -394,45 +340,66 @@ impl Backup {
             }
             Err(error) => return Ok(Some(Gap::Diverged(error))),
         };
-        let number = self.newest().map_or(0, |newest| newest.number);
-        let entry = self.store.add(number, layout::log_name(first.zxid), file)?;
-        self.update_newest(|newest| {
-            newest.logs.push(entry);
-            newest.last_zxid = replay.tree.last_zxid();
-            newest.digest = replay.tree.digest();
-            // This also corrects what an earlier run has read from a fast clock.
-            newest.from = newest.from.min(first.time);
-            newest.until = transactions.until.max(replay.time.unwrap_or(0));
-        });
+        self.write_log(&mut newest, first.zxid, file)?;
+        newest.last_zxid = replay.tree.last_zxid();
+        newest.digest = replay.tree.digest();
+        // This also corrects what an earlier run has read from a fast clock.
+        newest.from = newest.from.min(first.time);
+        newest.until = transactions.until.max(replay.time.unwrap_or(0));
+        self.replace_newest(newest);
+        self.replay = Some(replay);
         self.transactions += count;
-        self.store.commit().map(|()| None)
+        Ok(None)
     }
 
-    /// Starts a generation from the last state of the newest one, without any load on the server.
-    fn save_generation(&mut self, without_values: DataTree) -> Result<Step> {
-        let bytes = without_values.memory_bytes_with_values();
-        let verified = without_values.zxid_digest();
-        let fits =
-            bytes + bytes / 8 < memory_guard::spare().saturating_add(without_values.memory_bytes());
-        drop(without_values);
-        let Some(newest) = self.newest().filter(|_| fits) else {
-            return Ok(Step::Snapshot(Some(Gap::NoMemory(bytes))));
-        };
-        let history = self.store.history(newest, newest.logs.len());
-        let state = history.state_at(&RealDisk, None, load_options(&Values::All))?;
-        // The process is about to exit.
-        let tree = &*mem::ManuallyDrop::new(state.replay.tree);
-        if tree.zxid_digest() != verified {
-            return Err(HistoryError::DigestMismatch(verified.zxid).into());
+    fn write_log(
+        &mut self,
+        newest: &mut Generation,
+        first_zxid: i64,
+        file: Incoming,
+    ) -> Result<()> {
+        let is_open = self.log_created.is_some_and(|created| created.elapsed() < LOG_PERIOD);
+        if let Some(log) = newest.logs.last_mut().filter(|_| is_open) {
+            *log = self.store.append(newest.number, log, &file)?;
+        } else {
+            newest.logs.push(self.store.add(newest.number, layout::log_name(first_zxid), file)?);
+            self.log_created = Some(Instant::now());
         }
-        let mut file = self.store.incoming()?;
-        snapshot::write_file(&tree.freeze(), true, &mut file).map_err(Error::io(&file.path))?;
-        let time = self.newest().map_or(0, |newest| newest.until);
-        self.add_generation(tree, (file, Compression::None), time, true).map(|()| Step::Nothing)
+        Ok(())
+    }
+
+    fn replace_newest(&mut self, newest: Generation) {
+        self.store.manifest.generations.pop();
+        self.store.manifest.generations.push(newest);
+    }
+
+    pub fn is_full(&self, min_log_bytes: u64) -> bool {
+        self.newest().is_some_and(|newest| rollover::is_full(newest, min_log_bytes, self.keep))
+    }
+
+    fn roll_over(&mut self) -> Result<()> {
+        // The new log must not depend on the success of what follows.
+        self.store.commit()?;
+        let Some((newest, replay)) = self.newest().cloned().zip(self.replay.take()) else {
+            return Ok(());
+        };
+        let needed = rollover::memory_needed(&replay.tree);
+        let fits = needed < memory_guard::spare().saturating_add(replay.tree.memory_bytes());
+        drop(replay);
+        if !fits {
+            return self.download_generation(Some(Gap::NoMemory(needed)));
+        }
+        let (rollover, tree) = Rollover::compute(&self.store, newest)?;
+        self.znodes = Some(tree.node_count());
+        // The process is about to exit.
+        mem::forget(tree);
+        rollover.commit(&mut self.store)
     }
 
     /// Starts a generation from a snapshot of the server.
-    fn download_generation(&mut self, gap: Option<Gap>) -> Result<()> {
+    pub fn download_generation(&mut self, gap: Option<Gap>) -> Result<()> {
+        // Two trees may not fit into memory.
+        self.replay = None;
         self.check_ensemble()?;
         let response = self.request_snapshot()?;
         // The snapshot is no later than this, even if one of the two hosts has a slow clock.
@@ -458,28 +425,23 @@ impl Backup {
             return Ok(());
         }
         self.note_gap(gap);
-        self.add_generation(&replay.tree, (file, compression), time, false)?;
-        if let Some(Gap::Diverged(error)) = self.catch_up(&mut replay)? {
+        self.add_generation(&replay.tree, (file, compression), time)?;
+        self.replay = Some(replay);
+        if let Some(Gap::Diverged(error)) = self.catch_up()? {
+            self.replay = None;
             self.store.manifest.discard_newest();
             self.store.commit_and_prune()?;
             return Err(error.into());
         }
-        mem::forget(replay);
         Ok(())
     }
 
     /// Adds what was committed during a snapshot's download, which also proves its digest.
-    fn catch_up(&mut self, replay: &mut Replay) -> Result<Option<Gap>> {
-        let request = |_| Transactions::request(&self.admin, Some(replay.tree.last_zxid()));
-        let Some(mut transactions) = self.clock.map_or(Ok(None), request)? else { return Ok(None) };
-        match self.newest().and_then(|newest| transactions.gap_after(newest)) {
-            None if transactions.is_empty() => self.continue_generation(transactions).map(|_| None),
-            None => {
-                let file = self.download_log(&mut transactions)?;
-                self.add_log(replay, file, &transactions)
-            }
-            gap => Ok(gap),
+    fn catch_up(&mut self) -> Result<Option<Gap>> {
+        if self.clock.is_none() {
+            return Ok(None);
         }
+        self.request_when_current()?.map_or(Ok(None), |transactions| self.add(transactions))
     }
 
     fn request_snapshot(&self) -> Result<Response> {
@@ -501,7 +463,6 @@ impl Backup {
         tree: &DataTree,
         (file, compression): (Incoming, Compression),
         time: i64,
-        is_continuous: bool,
     ) -> Result<()> {
         let last_zxid = tree.last_zxid();
         let digest = tree.digest();
@@ -511,20 +472,47 @@ impl Backup {
         let from = time;
         let until = time;
         let logs = Vec::new();
-        let generation =
-            Generation { number, is_continuous, from, until, last_zxid, digest, snapshot, logs };
+        let generation = Generation {
+            number,
+            is_continuous: false,
+            from,
+            until,
+            last_zxid,
+            digest,
+            snapshot,
+            logs,
+        };
         self.store.manifest.generations.push(generation);
         self.znodes = Some(tree.node_count());
         self.store.commit()
     }
 
-    fn expire(&mut self) -> usize {
+    fn oldest_kept_time(&self) -> i64 {
         // A wrong clock on one side must not expire anything.
-        let now = self.now().min(time::now());
-        self.store.manifest.expire(now.saturating_sub(self.keep))
+        self.now().min(time::now()).saturating_sub(self.keep)
     }
 
-    fn report(&self, summary: &str, expired: usize, dry_run: bool) -> Report {
+    /// Deletes the generations that have expired, and returns their number.
+    pub fn expire(&mut self) -> Result<usize> {
+        let Some(_lock) = self.store.exclude_readers() else { return Ok(0) };
+        let count = self.store.manifest.expire(self.oldest_kept_time());
+        if count > 0 {
+            self.store.commit_and_prune()?;
+        }
+        Ok(count)
+    }
+
+    fn summary(&self) -> String {
+        match (self.znodes, self.transactions) {
+            (None, 0) => "Backup is up to date".to_owned(),
+            (None, count) => format!("Backup complete: {count} transactions"),
+            (Some(znodes), count) => {
+                format!("Backup complete: a snapshot of {znodes} znodes, and {count} transactions")
+            }
+        }
+    }
+
+    pub fn report(&self, summary: &str, expired: usize, dry_run: bool) -> Report {
         let manifest = &self.store.manifest;
         source::warn_of_damage(&self.store);
         let mut text = format!("{summary}\n");
@@ -564,13 +552,6 @@ fn restore_points(manifest: &Manifest) -> String {
     }
 }
 
-/// Bounds the time of a replay, and lets retention delete the generation eventually.
-fn is_full(generation: &Generation, keep: i64) -> bool {
-    generation.log_bytes() > generation.snapshot.size.max(MIN_LOG_BYTES)
-        || generation.logs.len() >= MAX_LOGS
-        || generation.until.saturating_sub(generation.from) > keep
-}
-
 /// Replays a log that must lead to `digest`. Returns its first record and the number of all.
 fn replay_log(
     replay: &mut Replay,
@@ -591,44 +572,4 @@ fn replay_log(
     let is_complete = log.position() == log.size() && replay.tree.digest() == digest;
     let first = first.filter(|_| is_complete);
     Ok((first.ok_or(HistoryError::DigestMismatch(replay.tree.last_zxid()))?, count))
-}
-
-/// Reads a snapshot to its end. Java does not say how it is compressed, but its first byte does.
-fn read_snapshot(input: impl Read, zxid: i64) -> io::Result<(DataTree, Compression)> {
-    let mut input = BufReader::new(input);
-    let options = load_options(&Values::None);
-    let read = |input: &mut dyn Read| snapshot::read_with(input, Some(zxid), options);
-    let loaded = match input.fill_buf()?.first() {
-        Some(byte) if *byte == GZIP_MAGIC[0] => {
-            (read(&mut GzipReader::new(&mut input)?)?, Compression::Gzip)
-        }
-        Some(byte) if *byte == SNAPPY_MAGIC[0] => {
-            (read(&mut SnappyReader::new(&mut input)?)?, Compression::Snappy)
-        }
-        _ => (read(&mut input)?, Compression::None),
-    };
-    io::copy(&mut input, &mut io::sink()).map(|_| loaded)
-}
-
-/// Reports the progress of a download.
-struct Transfer<R> {
-    input: R,
-    what: &'static str,
-    bytes: u64,
-    progress: Progress,
-}
-
-impl<R> Transfer<R> {
-    fn new(input: R, what: &'static str) -> Self {
-        Self { input, what, bytes: 0, progress: Progress::start() }
-    }
-}
-
-impl<R: Read> Read for Transfer<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.input.read(buffer)?;
-        self.bytes += count as u64;
-        self.progress.update(format_args!("Downloading {}: {} MiB", self.what, self.bytes >> 20));
-        Ok(count)
-    }
 }

@@ -27,6 +27,10 @@ pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
             continue;
         }
         let zxid = before.map_or(first.snapshot.zxid(), |it| it.zxid);
+        // A running backup has extended the newest log, and may not have finished doing so.
+        if zxid > last.last_zxid {
+            continue;
+        }
         check_logs(store, run, zxid, after.map_or(last.last_zxid, |it| it.zxid))?;
         // A time that a report has printed for the last state names that state.
         let is_printed = [before.map_or(first.from, |it| it.time), last.until].contains(&time);

@@ -25,7 +25,7 @@ pub(super) fn read_backup(store: &Store, listing: &mut Listing) -> Result<()> {
         for generation in generations {
             for (entry, (zxid, path)) in generation.logs.iter().zip(store.logs(generation)) {
                 match store.check(generation.number, entry) {
-                    Ok(()) => list_log(&path, listing)?,
+                    Ok(()) => list_log(&path, entry.size, listing)?,
                     Err(error) if error.is_corruption() => {
                         listing.note_corruption(match error {
                             // The same exit code as for a corrupt log in a data directory.
@@ -43,9 +43,10 @@ pub(super) fn read_backup(store: &Store, listing: &mut Listing) -> Result<()> {
     Ok(())
 }
 
-fn list_log(path: &Path, listing: &mut Listing) -> Result<()> {
+/// A running backup extends its newest log beyond the `size` that the manifest has committed.
+fn list_log(path: &Path, size: u64, listing: &mut Listing) -> Result<()> {
     let mut log = LogFile::open(&RealDisk, path).map_err(failure)?;
-    while !listing.is_closed && log.advance().map_err(failure)? {
+    while !listing.is_closed && log.position() < size && log.advance().map_err(failure)? {
         listing.add(log.record().bytes, true)?;
     }
     Ok(())

@@ -7,8 +7,8 @@ use std::path::Path;
 use super::coverage::{Period, is_origin};
 use super::listing::{Listing, header_of};
 use crate::storage::log_reader::{Frames, HEADER};
+use crate::tools::backup::download::{RESPONSE_TIMEOUT, header};
 use crate::tools::backup::source::parse_zxid;
-use crate::tools::backup::take::{RESPONSE_TIMEOUT, header};
 use crate::tools::backup::warnings::warn;
 use crate::tools::remote::{Admin, Error, Kind, Remote, Response, Result};
 

@@ -105,6 +105,12 @@ impl Admin {
         Self { long_timeout: Some(timeout), ..self.clone() }
     }
 
+    /// For a caller that chooses among servers itself: each step of a request fails after
+    /// `timeout`, and earlier failures do not count.
+    pub fn with_own_deadline(&self, timeout: Duration) -> Self {
+        Self { timeout, requests: None, long_timeout: None, ..self.clone() }
+    }
+
     /// Runs a command that needs no credentials, and sends none.
     pub fn query(&self, command: &str) -> Result<Json> {
         self.json(&mut self.exchange("GET", &self.target(command, &[]), None, b"")?)

@@ -599,6 +599,17 @@ impl Remote {
         urls
     }
 
+    /// All AdminServers in `--admin` or on the hosts in `--server`. None has been contacted, so
+    /// each must pass [`Self::check_named`] before it gets credentials.
+    pub fn named_admins(&self) -> Result<Vec<Admin>> {
+        self.named_urls().iter().map(|url| self.admin_at(url)).collect()
+    }
+
+    /// Verifies that one of [`Self::named_admins`] belongs to a server that the options name.
+    pub fn check_named(&self, admin: &Admin) -> Result<()> {
+        self.check_guess(admin, &admin.identity()?, None)
+    }
+
     /// The first AdminServer that responds, of those in `--admin` or on the hosts in `--server`.
     /// One that is ready, and whose disk has not stalled, is preferred.
     pub fn any_admin(&self) -> Result<Admin> {

@@ -85,7 +85,7 @@ impl Error {
 
     /// Replaces the advice to authenticate, which `user` has followed. The digest scheme accepts
     /// any password, so a server cannot tell a wrong one from a missing permission.
-    pub(super) fn for_user(self, user: &str) -> Self {
+    pub fn for_user(self, user: &str) -> Self {
         if !self.needs_credentials {
             return self;
         }

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::os::fd::OwnedFd;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{iter, thread};
 
@@ -12,7 +13,7 @@ use crate::admin::http::{Content, Response};
 use crate::admin::words::NOT_SERVING;
 use crate::replica::driver::Input;
 use crate::storage::log_range::LogRange;
-use crate::storage::log_reader::{HEADER, RawTxn, log_files};
+use crate::storage::log_reader::{Bookmark, HEADER, RawTxn, log_files};
 use crate::storage::{Layout, RealDisk, StorageError, committed, snap_store};
 use crate::tree::{FrozenTree, node_digest};
 
@@ -23,6 +24,27 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Bounds the size of the header `ranges`.
 const MAX_RANGES: usize = 1_000;
 
+/// Enough for several backups that follow one member, each of which also reads from the others.
+const MAX_BOOKMARKS: usize = 16;
+
+/// Where the latest responses have ended in the logs. A backup that asks twice per second would
+/// otherwise make the server scan the whole newest log each time.
+#[derive(Default)]
+pub(super) struct Bookmarks(Mutex<Vec<Bookmark>>);
+
+impl Bookmarks {
+    fn all(&self) -> MutexGuard<'_, Vec<Bookmark>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, bookmark: Bookmark) {
+        let mut all = self.all();
+        all.retain(|other| *other != bookmark);
+        all.insert(0, bookmark);
+        all.truncate(MAX_BOOKMARKS);
+    }
+}
+
 /// An HTTP status and its message.
 type Failure = (u16, String);
 
@@ -31,6 +53,7 @@ type Failure = (u16, String);
 /// committed transactions in the header `ranges`. `limit` ends the body at an earlier zxid.
 pub(super) fn transactions(
     context: &AdminContext,
+    bookmarks: &Bookmarks,
     after: Option<&str>,
     limit: Option<&str>,
 ) -> Result<Response, Failure> {
@@ -58,13 +81,19 @@ pub(super) fn transactions(
     let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
     let layout = Layout::new(&config.data_dir, log_dir);
     let mut range = (after.unwrap_or(upto), upto.min(limit));
+    let known = bookmarks.all().clone();
     let measured = if wants_all {
         measure_all(&layout, &mut range).map(|(size, ranges)| {
             response.headers.push(("ranges", format_ranges(&ranges)));
             size
         })
     } else {
-        measure(&layout, range)
+        measure(&layout, range, &known).map(|(size, end)| {
+            if let Some(end) = end {
+                bookmarks.add(end);
+            }
+            size
+        })
     };
     let size = match measured {
         Ok(size) => size,
@@ -78,7 +107,8 @@ pub(super) fn transactions(
             0
         }
     };
-    let pipe = send(layout, range).map_err(|error| (500, format!("Cannot send logs: {error}")))?;
+    let pipe =
+        send(layout, range, known).map_err(|error| (500, format!("Cannot send logs: {error}")))?;
     response.content = Content::File(pipe, HEADER.len() as u64 + size);
     Ok(response)
 }
@@ -149,7 +179,7 @@ fn measure_all(
     range.0 = start(-1, logs.first().map_or(upto + 1, |(first, _)| *first));
     let mut ranges = Vec::new();
     loop {
-        match measure(layout, *range) {
+        match measure(layout, *range, &[]) {
             Err(StorageError::Gap { last, next, .. }) if start(last, next) > range.0 => {
                 if last > range.0 {
                     let committed = committed::up_to(last, &snapshots, Some(upto));
@@ -159,18 +189,22 @@ fn measure_all(
             }
             measured => {
                 ranges.push(*range);
-                return Ok((measured?, ranges));
+                return Ok((measured?.0, ranges));
             }
         }
     }
 }
 
-/// Verifies that the logs hold the whole range, and returns the size of its records.
-fn measure(layout: &Layout, range: (i64, i64)) -> Result<u64, StorageError> {
+/// Verifies that the logs hold the whole range. Returns the size of its records, and their end.
+fn measure(
+    layout: &Layout,
+    range: (i64, i64),
+    bookmarks: &[Bookmark],
+) -> Result<(u64, Option<Bookmark>), StorageError> {
     let started = Instant::now();
     loop {
         let mut size = 0;
-        let read = for_each(layout, range, |txn| {
+        let read = for_each(layout, range, bookmarks, |txn| {
             size += txn.record_len();
             Ok(())
         });
@@ -183,7 +217,7 @@ fn measure(layout: &Layout, range: (i64, i64)) -> Result<u64, StorageError> {
             _ => false,
         };
         if !may_be_in_progress || started.elapsed() >= LOG_LAG {
-            return read.map(|()| size);
+            return read.map(|end| (size, end));
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -196,13 +230,13 @@ fn is_log_tail(layout: &Layout, zxid: i64) -> bool {
 }
 
 /// Returns a pipe that yields the log. After an error it ends early, and so does the response.
-fn send(layout: Layout, range: (i64, i64)) -> io::Result<File> {
+fn send(layout: Layout, range: (i64, i64), bookmarks: Vec<Bookmark>) -> io::Result<File> {
     let (reader, writer) = io::pipe()?;
     thread::Builder::new().name("transactions".into()).spawn(move || {
         let mut out = BufWriter::with_capacity(64 << 10, writer);
         _ = out.write_all(&HEADER);
-        match for_each(&layout, range, |txn| txn.write_record(&mut out)) {
-            Ok(()) => {}
+        match for_each(&layout, range, &bookmarks, |txn| txn.write_record(&mut out)) {
+            Ok(_) => {}
             // The client has read all that it needs.
             Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::BrokenPipe => {}
             Err(error) => {
@@ -213,17 +247,19 @@ fn send(layout: Layout, range: (i64, i64)) -> io::Result<File> {
     Ok(OwnedFd::from(reader).into())
 }
 
+/// Returns where the reading has ended.
 fn for_each(
     layout: &Layout,
     (after, upto): (i64, i64),
+    bookmarks: &[Bookmark],
     mut visit: impl FnMut(RawTxn<'_>) -> io::Result<()>,
-) -> Result<(), StorageError> {
+) -> Result<Option<Bookmark>, StorageError> {
     if after >= upto {
-        return Ok(());
+        return Ok(None);
     }
-    let mut range = LogRange::after(&RealDisk, layout, (after, upto))?;
+    let mut range = LogRange::after(&RealDisk, layout, (after, upto), bookmarks)?;
     while range.advance(&RealDisk)? {
         visit(range.record()).map_err(|e| StorageError::io("sending", &layout.log_dir())(e))?;
     }
-    Ok(())
+    Ok(range.bookmark())
 }

@@ -1,0 +1,183 @@
+//! Polls every member for its last zxid, so that a continuous backup reads from one that is
+//! current. A member that is partitioned or lags would answer too, but without the latest writes.
+//!
+//! Each member has a thread, because one that does not respond must not delay the others.
+
+use std::cmp::Reverse;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::problems::Problems;
+use crate::admin::backup_status::BackupStatus;
+use crate::base::backoff::Backoff;
+use crate::tools::backup::status;
+use crate::tools::remote::{Admin, Error, Kind, Remote, Result};
+use crate::wire::identity::EnsembleId;
+
+/// The time between two requests to a member. A write is saved within about twice this time.
+pub(super) const INTERVAL: Duration = Duration::from_millis(500);
+/// The longest pause after an error that an operator has to correct.
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// A member that has not responded for this long is not read from.
+const MAX_SILENCE: Duration = Duration::from_secs(3);
+
+const CANNOT_STREAM: &str = "Java servers and IronKeeper up to 0.6.0 cannot stream their \
+    transaction log. Name a newer member, or schedule this command without --follow";
+
+/// A member's latest response.
+#[derive(Clone, Copy)]
+struct Progress {
+    last_zxid: i64,
+    ensemble: Option<EnsembleId>,
+    received: Instant,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Member {
+    progress: Option<Progress>,
+    /// When a download from it has last failed.
+    failed: Option<Instant>,
+}
+
+struct State {
+    status: BackupStatus,
+    members: Vec<Member>,
+}
+
+pub(super) struct Members {
+    pub admins: Vec<Admin>,
+    remote: Remote,
+    problems: Arc<Problems>,
+    state: Mutex<State>,
+}
+
+impl Members {
+    /// Reads the keystore, but contacts no member.
+    pub fn new(remote: Remote, status: BackupStatus, problems: Arc<Problems>) -> Result<Self> {
+        let admins = remote.named_admins()?;
+        if admins.is_empty() {
+            return Err(Error::usage("no server address is known. Pass --server"));
+        }
+        let state = Mutex::new(State { status, members: vec![Member::default(); admins.len()] });
+        Ok(Self { admins, remote, problems, state })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The threads run until the process exits.
+    pub fn start_polling(self: &Arc<Self>) {
+        for index in 0..self.admins.len() {
+            let members = Arc::clone(self);
+            thread::spawn(move || members.poll(index));
+        }
+    }
+
+    /// What the members are told from now on.
+    pub fn set_status(&self, status: BackupStatus) {
+        self.state().status = status;
+    }
+
+    pub fn note_failure(&self, index: usize) {
+        self.state().members[index].failed = Some(Instant::now());
+    }
+
+    /// The indices of the members to try, in order, for a backup of `ensemble` at `zxid`.
+    pub fn candidates(&self, ensemble: Option<EnsembleId>, zxid: i64) -> Vec<usize> {
+        rank(&self.state().members, ensemble, zxid, Instant::now())
+    }
+
+    fn poll(&self, index: usize) {
+        let admin = self.admins[index].with_own_deadline(self.remote.timeout());
+        let subject = admin.url.to_string();
+        let mut backoff = Backoff::new(INTERVAL, MAX_PAUSE);
+        loop {
+            // After a failure, another server may listen at the address.
+            let is_checked = self.state().members[index].progress.is_some();
+            let checked = if is_checked { Ok(()) } else { self.remote.check_named(&admin) };
+            let response = checked.and_then(|()| self.ask(&admin));
+            self.state().members[index].progress = response.as_ref().ok().copied();
+            let mut pause = INTERVAL;
+            match response {
+                Ok(_) => {
+                    backoff = Backoff::new(INTERVAL, MAX_PAUSE);
+                    self.problems.resolve(&subject, format_args!("Connected to {subject}"));
+                }
+                Err(error) => {
+                    // After an outage, the first writes must be saved as soon as any other.
+                    if error.kind != Kind::Unreachable {
+                        pause = backoff.pause();
+                    }
+                    self.problems.report(&subject, error);
+                }
+            }
+            thread::sleep(pause);
+        }
+    }
+
+    fn ask(&self, admin: &Admin) -> Result<Progress> {
+        let status = self.state().status.clone();
+        let response = status::send(admin, &status).map_err(|error| match error.kind {
+            Kind::Unsupported => {
+                Error::new(error.kind, format!("Cannot follow {}: {CANNOT_STREAM}", admin.url))
+            }
+            _ => error,
+        })?;
+        let invalid = || Error::failed(format!("AdminServer {} reports no last_zxid", admin.url));
+        Ok(Progress {
+            last_zxid: response.at("last_zxid").as_i64().ok_or_else(invalid)?,
+            ensemble: response.at("ensemble_id").as_str().and_then(|id| id.parse().ok()),
+            received: Instant::now(),
+        })
+    }
+}
+
+fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instant) -> Vec<usize> {
+    let mut ranked = Vec::new();
+    for (index, member) in members.iter().enumerate() {
+        let Some(progress) = member.progress else { continue };
+        // A member that has failed must respond again before another timeout is spent on it.
+        if now < progress.received + MAX_SILENCE && member.failed < Some(progress.received) {
+            ranked.push((index, progress, member.failed.filter(|at| now < *at + MAX_PAUSE)));
+        }
+    }
+    // Another ensemble is considered only if it has replaced the backup's at every address.
+    if ranked.iter().any(|(_, progress, _)| progress.ensemble == ensemble) {
+        ranked.retain(|(_, progress, _)| progress.ensemble == ensemble);
+    }
+    // A member with a stalled disk is current, but its downloads time out.
+    ranked.sort_by_key(|(_, progress, failed)| {
+        (progress.last_zxid <= zxid, *failed, Reverse(progress.last_zxid))
+    });
+    ranked.into_iter().map(|(index, ..)| index).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_advanced_working_member_of_the_ensemble_comes_first() {
+        let earlier = Instant::now();
+        let received = earlier + INTERVAL;
+        let ours: Option<EnsembleId> = Some("1f".parse().unwrap());
+        let member = |last_zxid, ensemble, failed| Member {
+            progress: Some(Progress { last_zxid, ensemble, received }),
+            failed,
+        };
+        let members = [
+            member(10, ours, None),
+            member(13, ours, Some(earlier)),
+            member(11, ours, None),
+            member(99, None, None),
+            member(12, ours, None),
+            member(14, ours, Some(received + INTERVAL)),
+            Member::default(),
+        ];
+        assert_eq!(rank(&members, ours, 10, received), [4, 2, 1, 0]);
+        assert_eq!(rank(&members[3..4], ours, 10, received), [0]);
+        assert_eq!(rank(&members, ours, 10, received + MAX_SILENCE), [0; 0]);
+    }
+}
