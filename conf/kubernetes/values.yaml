@@ -113,6 +113,8 @@ backup:
   existingClaim: ""
   schedule: "*/15 * * * *"
   keep: 7d
+  # IronKeeperBackupBehind fires if no backup has succeeded for this long, such as 1h.
+  alertAfter: ""
 
 metrics:
   enabled: false

@@ -118,8 +118,8 @@ groups:
           manual: reference/troubleshooting.md#disk-space-and-latency
       - alert: IronKeeperBackupBehind
         # The range outlasts a restart of all members, which forget a backup that has stopped.
-        expr: time() > max by (job, namespace, directory)
-          (max_over_time(ironkeeper_backup_deadline_seconds[1d]))
+        expr: time() - max by (job, namespace, directory)
+          (max_over_time(ironkeeper_backup_deadline_seconds[1d])) > 0
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -52,6 +52,7 @@ const SCRIPTS: &[(&str, &str)] = files! {
 };
 const TEXTS: &[(&str, &str)] = files! {
     "LICENSE"
+    "conf/package/zookeeper-backup.service"
     "conf/package/zookeeper.service"
     "conf/package/zookeeper.service.d/hardening.conf"
     "conf/zoo_sample.cfg"

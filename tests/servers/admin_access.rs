@@ -10,8 +10,9 @@ use crate::harness::{
 use crate::process::{Server, free_port};
 
 /// Each of these has a case in this file.
-const PRIVILEGED: &str = "check_access close_session exit_when_removed member_settings restore \
-    set_log_level shed_connections snapshot transactions transfer_leadership tunnel";
+const PRIVILEGED: &str = "backup_status check_access close_session exit_when_removed \
+    member_settings restore set_log_level shed_connections snapshot transactions \
+    transfer_leadership tunnel";
 const REFUSED: [(&str, u16); 7] = [
     ("", 401),
     ("super super", 401),
@@ -65,6 +66,8 @@ fn commands_of_any_server_need_credentials() {
     let (mut session, mut owner) = (server.session(), server.session());
     owner.must(&Request::create_with("/lock", "classified", &Acl::open_unsafe(), 1));
     let shows = |text: &'static str| move |response: &[u8]| contains(response, text);
+    let status = "POST backup_status?directory=a&until=1&max_lag_ms=1&gap=0";
+    admin.check(status, b"", shows("last_zxid"));
     admin.check("GET check_access", b"", shows("\"error\" : null"));
     admin.check("GET member_settings", b"", shows("tickTime"));
     admin.check("GET transactions?after=0x0", b"", shows("classified"));

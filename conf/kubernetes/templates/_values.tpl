@@ -13,7 +13,7 @@ service.ports.client service.ports.tls service.nodePorts service.disableBaseClie
 containerPorts.client containerPorts.tls containerPorts.follower containerPorts.election
 persistence.enabled persistence.storageClass persistence.accessModes persistence.size
 persistence.annotations persistence.labels persistence.dataLogDir.size
-backup.enabled backup.existingClaim backup.schedule backup.keep
+backup.enabled backup.existingClaim backup.schedule backup.keep backup.alertAfter
 metrics.enabled metrics.containerPort
 metrics.serviceMonitor.enabled metrics.serviceMonitor.interval metrics.serviceMonitor.additionalLabels
 pdb.create pdb.maxUnavailable pdb.minAvailable updateStrategy

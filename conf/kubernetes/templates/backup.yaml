@@ -22,6 +22,9 @@ spec:
                 - --user=super
                 - --password-file=/secrets/superuser/super-password
                 - {{ print "--keep=" .Values.backup.keep | quote }}
+                {{- with .Values.backup.alertAfter }}
+                - {{ print "--alert-after=" . | quote }}
+                {{- end }}
 {{- end }}
 {{- if and .Values.diagnosticMode.enabled .Values.backup.existingClaim }}
 ---

@@ -91,7 +91,7 @@ impl<S> Call<'_, '_, '_, S> {
         };
         match status {
             None | Some(401 | 403) => audit::record_refusal(&action, self.request.peer),
-            Some(_) if self.is_periodic && audit::is_repetition(&action) => {}
+            Some(200) if self.is_periodic && audit::is_repetition(&action) => {}
             Some(status) => audit::record(&action, status == 200),
         }
     }

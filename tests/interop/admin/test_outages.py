@@ -16,7 +16,7 @@ from harness import sessions, tree, zk
 from harness.certificates import CertificateAuthority
 from harness.client_tls import NETTY
 from harness.disks import add_disks
-from harness.metrics import parse_metrics, scrape, with_metrics
+from harness.metrics import samples, with_metrics
 from harness.operator_commands import Cluster
 from harness.prerequisites import unavailable
 from harness.prometheus import PROGRAMS, Prometheus
@@ -35,10 +35,6 @@ def start(lab, size, config=None, prepare=lambda _: None):
         with_metrics(server)
     prepare(cluster)
     return cluster.start()
-
-
-def samples(server, name):
-    return parse_metrics(zk.wait_for("metrics", lambda: scrape(server))[2])[1][name]
 
 
 def fails(server, check):

@@ -11,6 +11,7 @@ import wire
 from harness import tree, zk
 from harness.ensembles import CONFIG, Loads, wait_leader_among
 from harness.metrics import java_metrics, parse_metrics, scrape, with_metrics
+from harness.operator_commands import run
 from harness.prerequisites import unavailable
 from harness.prometheus import PROGRAMS, RULES, Prometheus
 from wire import flag, string
@@ -113,7 +114,10 @@ def prometheus(kind):
         ensemble = lab.ensemble([kind] * 3, CONFIG | {"snapCount": 100}, tree.FLAGS)
         for server in ensemble:
             with_metrics(server)
+        ensemble[1].config |= zk.with_http()
         ensemble.start_led_by_last()
+        backup = ["backup", lab.directory / "backup", "--alert-after", "1h"]
+        run(*backup, "--admin", f"127.0.0.1:{ensemble[1].config['admin.serverPort']}")
         prometheus = Prometheus(lab.directory, {"zookeeper": ensemble.servers})
         try:
             with Loads(ensemble) as load:
@@ -177,8 +181,8 @@ def test_every_query_of_our_dashboard_has_data(prometheus):
 def test_each_rule_fires_for_the_unhealthy_server_only(tmp_path):
     checks = {check.title().replace("_", ""): check for check in VERDICTS.split()}
     names = re.findall("alert: IronKeeper(.*)", RULES.read_text())
-    # It judges a whole ensemble, and has a test of its own.
-    names.remove("Unavailable")
+    # These judge a whole ensemble, and have tests of their own.
+    names = [name for name in names if name not in ("Unavailable", "BackupBehind", "BackupGap")]
     assert sorted(names) == sorted([*RULE_INPUTS, *checks])
     inputs = RULE_INPUTS | dict.fromkeys(checks, ("ironkeeper_alert", "0+0", "1+0"))
     series = []
@@ -250,6 +254,37 @@ def test_only_an_ensemble_without_a_ready_server_is_unavailable(tmp_path):
     }
     test = {"interval": "15s", "input_series": series, "promql_expr_test": [check]}
     run_rule_test(tmp_path, test, "15s")
+
+
+@pytest.mark.usefixtures("prometheus")
+def test_a_backup_that_has_stopped_or_has_a_new_gap_raises_an_alert(tmp_path):
+    """The values that each member has for a backup, one per minute."""
+    deadlines = {
+        "current": ["60+60x90", "60+0x90"],
+        "stopped": ["60+60x80 4860+0x9"] * 2,
+        "forgotten": ["60+60x10 stale"] * 2,
+        "restarted": ["60+60x88 5340 5340"],
+    }
+    gaps = {"current": ["0+0x90"], "new-gap": ["0+0x80 4800+0x9"], "old-gap": ["600+0x90"]}
+    series = [
+        {
+            "series": f'ironkeeper_backup_{metric}{{job="j",instance="{n}",directory="{name}"}}',
+            "values": values,
+        }
+        for metric, backups in {"deadline_seconds": deadlines, "gap_time_seconds": gaps}.items()
+        for name, members in backups.items()
+        for n, values in enumerate(members)
+    ]
+    expected = {"stopped": "Behind", "forgotten": "Behind", "new-gap": "Gap"}
+    check = {
+        "expr": 'count by (alertname, directory) (ALERTS{alertstate="firing"})',
+        "eval_time": "90m",
+        "exp_samples": [
+            {"labels": f'{{alertname="IronKeeperBackup{alert}",directory="{name}"}}', "value": 1}
+            for name, alert in expected.items()
+        ],
+    }
+    run_rule_test(tmp_path, {"interval": "1m", "input_series": series, "promql_expr_test": [check]})
 
 
 @pytest.mark.usefixtures("prometheus")

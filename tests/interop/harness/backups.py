@@ -3,11 +3,12 @@
 import contextlib
 import json
 import socket
+import subprocess
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from kazoo.client import KazooClient
 
@@ -78,6 +79,68 @@ def restore(server: zk.Server, source: Path, *options: object, code: int = 0) ->
     arguments = ["restore", source, "--config", server.config_file(), "--json", *options]
     done = operator_commands.run(*arguments, code=code)
     return json.loads(done.stdout) | {"warnings": done.stderr}
+
+
+def served(cluster: Cluster, *servers: zk.Server, view: Callable = contents) -> Any:
+    with superuser(cluster, *servers) as client:
+        return view(client)
+
+
+def restored(lab: zk.Lab, source: Path, *options: object, view: Callable = contents) -> Any:
+    """The tree of a new standalone server that is restored from `source`."""
+    target = standalone(lab)
+    restore(target[1], source, *options)
+    tree = served(target.start(), view=view)
+    target[1].kill()
+    return tree
+
+
+def saved_zxid(backup: Path) -> int:
+    """The last zxid in a backup's manifest; -1 if it has none yet."""
+    manifest = backup / "backup.manifest"
+    lines = manifest.read_text().splitlines() if manifest.exists() else []
+    generations = [line.split() for line in lines if line.startswith("generation ")]
+    return int(generations[-1][5], 16) if generations else -1
+
+
+class Follower:
+    """Runs `ironkeeper backup --follow` inside a `with` block."""
+
+    def __init__(self, backup: Path, *options: object) -> None:
+        self.backup, self.log = backup, backup.with_suffix(".log")
+        command = [zk.binary(), "backup", backup, "--follow", *options]
+        self.command = zk.with_death_signal(list(map(str, command)))
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+        print(self.output())
+
+    def start(self) -> None:
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(
+                self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def stop(self) -> None:
+        self.process.terminate()
+        assert self.process.wait(30) == 0
+
+    def output(self) -> str:
+        return self.log.read_text()
+
+    def wait_printed(self, text: str) -> None:
+        zk.wait_for(text, lambda: text in self.output(), 60)
+
+    def wait_saved(self, zxid: int) -> None:
+        zk.wait_for(f"zxid {zxid:#x} in the backup", lambda: saved_zxid(self.backup) >= zxid, 60)
 
 
 class StallingProxy:

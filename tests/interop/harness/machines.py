@@ -173,6 +173,16 @@ def prepare(machine: Machine) -> None:
     )
 
 
+def with_backup_host(machines: dict[str, Machine], name: str) -> dict[str, Machine]:
+    """Installs the program on one machine, which is then also the manual's backup1."""
+    manual.run_page(
+        SET_UP,
+        lambda text, _, check: run_on(text, [machines[name]], check),
+        wanted=lambda heading: heading.startswith("## Step 1"),
+    )
+    return machines | {"backup1": machines[name]}
+
+
 def run_on(text: str, machines: Iterable[Machine], check: bool = True) -> list[str]:
     """Runs the commands on each machine, with N replaced by its id. Returns the outputs."""
     outputs = []

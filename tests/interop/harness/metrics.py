@@ -47,3 +47,8 @@ def with_metrics(server):
         "metricsProvider.httpPort": zk.free_port(),
     }
     return server
+
+
+def samples(server: zk.Server, name: str) -> list:
+    """The name, labels and value of each sample of a metric."""
+    return parse_metrics(zk.wait_for("metrics", lambda: scrape(server))[2])[1][name]

@@ -14,6 +14,7 @@ TLS_ALERT = b"\x15\x03"
 TIMEOUT = 20
 # The AdminServer's commands that need authorization, with their methods.
 PRIVILEGED = {
+    "backup_status": "POST",
     "check_access": "GET",
     "close_session": "POST",
     "exit_when_removed": "POST",

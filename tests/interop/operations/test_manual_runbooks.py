@@ -6,8 +6,8 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from harness import manual
-from harness.machines import SET_UP, run_on, run_page, set_up
+from harness import manual, zk
+from harness.machines import SET_UP, run_on, run_page, set_up, with_backup_host
 
 pytestmark = pytest.mark.long
 RUNBOOKS = "conf/docs/guide/runbooks.md"
@@ -119,7 +119,7 @@ def test_the_runbooks_for_one_site(machines, tls):
     assert run("ironkeeper ls /lock").split() == [CONTENDERS[1]]
 
 
-@pytest.mark.parametrize("size", [6], indirect=True)
+@pytest.mark.parametrize("size", [7], indirect=True)
 def test_a_lost_site_and_its_return(machines):
     """The old servers return with a write that the backup lacks, and form a quorum."""
 
@@ -130,14 +130,17 @@ def test_a_lost_site_and_its_return(machines):
 
     first_site = [machines[name] for name in ("zoo1", "zoo2", "zoo3")]
     run_page(SET_UP, machines)
-    copy = "; ".join(f"scp -r /var/backups/zookeeper {to}:/var/backups/" for to in SECOND_SITE)
-    run_on(f"ironkeeper backup /var/backups/zookeeper; {copy}", first_site[:1])
+    machines = with_backup_host(machines, "zoo7")
+    run_page("conf/docs/guide/back-up.md", machines, wanted=lambda it: it == "## Start the backup")
+    machines["backup1"].run("systemctl stop zookeeper-backup")
     run_on("echo lost | ironkeeper put /after-backup", first_site[:1])
     run_on(STOP, first_site)
     steps = ("## Step 1", "## Step 2", "## Step 3")
     manual.run_page(SET_UP, on_second_site, wanted=lambda it: it.startswith(steps))
     run_page(RUNBOOKS, machines, wanted=lambda it: it == SITE[0])
     machines["zoo4"].run("echo kept | ironkeeper put /during-outage")
+    history = "ironkeeper history /during-outage --from /var/backups/zookeeper --since '1h ago'"
+    zk.wait_for("the backup", lambda: "create /" in machines["backup1"].run(history, check=False))
     run_on("systemctl start zookeeper", first_site)
     run_on("until zkServer.sh status; do sleep 0.2; done", first_site)
     run_page(RUNBOOKS, machines, wanted=lambda it: it == SITE[1])

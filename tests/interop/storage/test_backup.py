@@ -17,6 +17,8 @@ from harness.backups import (
     fill,
     moment,
     restore,
+    restored,
+    served,
     stalled,
     standalone,
     superuser,
@@ -46,20 +48,6 @@ def write(cluster, parent, count=3, size=10, via=()):
         fill(client, parent, count, size)
         client.create(f"{parent}/café")
         return contents(client)
-
-
-def served(cluster, *servers, view=contents):
-    with superuser(cluster, *servers) as client:
-        return view(client)
-
-
-def restored(lab, source, *options, view=contents):
-    """The tree of a new standalone server that is restored from `source`."""
-    target = standalone(lab)
-    restore(target[1], source, *options)
-    tree = served(target.start(), view=view)
-    target[1].kill()
-    return tree
 
 
 def kill_while_writing(server, *arguments):

@@ -5,13 +5,14 @@
 
 use std::cmp::Reverse;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{mem, thread};
 
 use super::problems::Problems;
 use crate::admin::backup_status::BackupStatus;
 use crate::base::backoff::Backoff;
 use crate::tools::backup::status;
+use crate::tools::backup::warnings::warn;
 use crate::tools::remote::{Admin, Error, Kind, Remote, Result};
 use crate::wire::identity::EnsembleId;
 
@@ -22,6 +23,8 @@ pub(super) const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// A member that has not responded for this long is not read from.
 const MAX_SILENCE: Duration = Duration::from_secs(3);
 
+const ONE_MEMBER: &str = "the backup stops while this one member is down. Name all members in \
+    --server or --admin";
 const CANNOT_STREAM: &str = "Java servers and IronKeeper up to 0.6.0 cannot stream their \
     transaction log. Name a newer member, or schedule this command without --follow";
 
@@ -93,6 +96,7 @@ impl Members {
         let admin = self.admins[index].with_own_deadline(self.remote.timeout());
         let subject = admin.url.to_string();
         let mut backoff = Backoff::new(INTERVAL, MAX_PAUSE);
+        let mut is_alone = self.admins.len() == 1;
         loop {
             // After a failure, another server may listen at the address.
             let is_checked = self.state().members[index].progress.is_some();
@@ -101,7 +105,10 @@ impl Members {
             self.state().members[index].progress = response.as_ref().ok().copied();
             let mut pause = INTERVAL;
             match response {
-                Ok(_) => {
+                Ok(progress) => {
+                    if progress.ensemble.is_some() && mem::take(&mut is_alone) {
+                        warn(ONE_MEMBER);
+                    }
                     backoff = Backoff::new(INTERVAL, MAX_PAUSE);
                     self.problems.resolve(&subject, format_args!("Connected to {subject}"));
                 }

@@ -1,0 +1,214 @@
+"""`ironkeeper backup --follow`. tests/bench/backup.py measures how soon it saves a write."""
+
+import fcntl
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import zk
+from harness.backups import (
+    FLAGS,
+    Follower,
+    contents,
+    files,
+    fill,
+    moment,
+    restore,
+    restored,
+    standalone,
+    superuser,
+    top_level,
+)
+from harness.ensembles import Loads
+from harness.metrics import samples, with_metrics
+from harness.operator_commands import Cluster, audit_records, run, start
+from harness.prerequisites import unavailable
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+
+
+def mark(cluster, follower, path, *servers):
+    """Creates a znode, and waits until the backup has it."""
+    with superuser(cluster, *servers) as client:
+        zxid = client.create(path, include_data=True)[1].czxid
+    follower.wait_saved(zxid)
+    return hex(zxid)
+
+
+def generations(backup):
+    """The number and the link of each."""
+    manifest = (backup / "backup.manifest").read_text()
+    return [(int(n), link) for n, link in re.findall(r"generation (\d+) (\w+)", manifest)]
+
+
+def test_no_failure_of_a_member_or_of_the_backup_leaves_a_gap(lab):
+    cluster, backup = Cluster(lab, tls=True, flags=FLAGS).start(), lab.directory / "backup"
+    cluster.run("backup", backup)
+    with (
+        Loads(cluster.ensemble, 1, **cluster.kazoo_options()) as loads,
+        Follower(backup, *cluster.options(), "--timeout", 600) as follower,
+    ):
+        point = mark(cluster, follower, "/first")
+        cluster[3].kill()
+        mark(cluster, follower, "/without-leader", cluster[1])
+        cluster[3].start()
+        cluster[1].pause()
+        mark(cluster, follower, "/paused", cluster[2])
+        cluster[1].resume()
+        assert "create /first" in run("history", "/first", "--from", backup).stdout
+
+        # A crash can leave a part of a record after what the manifest has committed.
+        follower.kill()
+        with max(backup.rglob("log.*")).open("ab") as log:
+            log.write(b"\1" * 100)
+        assert restored(lab, backup, view=top_level) >= {"/first", "/paused"}
+        assert "create /paused" in run("history", "/paused", "--from", backup).stdout
+        follower.start()
+        acknowledged = loads.acknowledged()
+        mark(cluster, follower, "/last")
+        assert restored(lab, backup, view=top_level) >= {*acknowledged, "/last"}
+        assert "/paused" not in restored(lab, backup, "--to-zxid", point, view=top_level)
+        follower.stop()
+    assert generations(backup) == [(1, "gap")]
+    # A snapshot, a log of each of the three processes, and the manifest, lock and ensemble files.
+    assert len(files(backup)) <= 7
+    assert "Warning" not in follower.output()
+    # One record per minute, and the single run's.
+    assert all(len(audit_records(it, "backup_status")) <= 3 for it in cluster.servers)
+    assert all(len(audit_records(it, "transactions")) <= 5 for it in cluster.servers)
+
+
+@pytest.mark.parametrize("size", [3], indirect=True)
+def test_a_member_that_is_cut_off_is_not_waited_for(lab, network):
+    """The observer keeps answering, with an old state, for longer than the test waits."""
+    config = {"syncLimit": 300, "failoverTimeoutMs": 0}
+    cluster = Cluster(lab, config=config, flags=FLAGS, observers=[1], network=network)
+    cluster.ensemble.start()
+    backup = lab.directory / "backup"
+    with Follower(backup, *cluster.options(via=cluster[1])) as follower:
+        mark(cluster, follower, "/before", cluster[1])
+        network.cut(1, 2)
+        network.cut(1, 3)
+        mark(cluster, follower, "/after", cluster[2])
+        assert cluster[1].mode() == "observer"
+    assert generations(backup) == [(1, "gap")]
+
+
+def test_generations_follow_each_other_and_expire_but_not_under_a_reader(lab):
+    cluster, backup = standalone(lab).start(), lab.directory / "backup"
+    with (
+        Loads([cluster[1]], 1, cluster[1].address) as loads,
+        Follower(backup, *cluster.options(), "--keep", "0s") as follower,
+    ):
+        mark(cluster, follower, "/first")
+        zk.wait_for("an expiry", lambda: generations(backup)[0][0] > 1)
+        # The test stands in for a reader, once it has seen which lock a real one takes.
+        reader = os.open(backup, os.O_RDONLY)
+        fcntl.flock(reader, fcntl.LOCK_EX)
+        with start("restore", backup, "--dry-run", env={"IRONKEEPER_SERVER": "x"}) as real:
+            waiting = f"-> FLOCK +ADVISORY +READ +{real.pid} "
+            zk.wait_for("its lock", lambda: re.search(waiting, Path("/proc/locks").read_text()))
+            fcntl.flock(reader, fcntl.LOCK_SH)
+            assert real.wait(30) == 0, real.communicate()
+        before = set(backup.rglob("log.*"))
+        for number in range(5):
+            mark(cluster, follower, f"/while-read-{number}")
+        assert before <= set(backup.rglob("log.*"))
+        os.close(reader)
+        zk.wait_for("the postponed expiry", lambda: not before & set(backup.rglob("log.*")))
+        acknowledged = loads.acknowledged()
+        mark(cluster, follower, "/last")
+        follower.stop()
+    assert {link for _, link in generations(backup)} == {"continuous"}
+    assert restored(lab, backup, view=top_level) >= {*acknowledged, "/last"}
+    listed = re.findall(r"^file (\S+)", (backup / "backup.manifest").read_text(), re.MULTILINE)
+    assert sorted(listed) == sorted(path.name for path in backup.glob("*/*/*"))
+
+
+def test_a_restore_or_other_data_at_the_address_keeps_earlier_points_and_is_reported(lab):
+    cluster, backup = standalone(lab), lab.directory / "backup"
+    server = with_metrics(cluster[1])
+    cluster.start()
+
+    def reported(name):
+        found = samples(server, f"ironkeeper_backup_{name}_seconds")
+        return {labels["directory"]: value for _, labels, value in found}.get(str(backup), 0)
+
+    with Follower(backup, *cluster.options(), "--alert-after", "1h") as follower:
+        follower.wait_printed("Following")
+        point = mark(cluster, follower, "/a")
+        mark(cluster, follower, "/b")
+        time = moment()
+        mark(cluster, follower, "/later")
+        zk.wait_for("a report", lambda: reported("time") > float(time[1:]))
+        assert reported("deadline") > float(time[1:]) + 3600 and reported("gap_time") == 0
+        server.stop()
+        restore(server, backup, "--to-zxid", point)
+        cluster.start()
+        mark(cluster, follower, "/c")
+        zk.wait_for("a report of the gap", lambda: reported("gap_time") > float(time[1:]))
+        server.stop()
+        shutil.rmtree(server.version_2)
+        cluster.start()
+        zk.wait_for("a second gap", lambda: len(generations(backup)) == 3)
+    assert follower.output().count("gap in the backup") == 2
+    assert restored(lab, backup, "--to-time", time, view=top_level) == {"/a", "/b", "/zookeeper"}
+
+    # A single run reports only if it is to be monitored.
+    for name, options in {"once": [], "scheduled": ["--alert-after", "1h"]}.items():
+        cluster.run("backup", lab.directory / name, *options)
+    found = {it["directory"] for _, it, _ in samples(server, "ironkeeper_backup_time_seconds")}
+    assert found - {str(backup)} == {str(lab.directory / "scheduled")}
+
+
+def test_a_wrong_password_or_a_full_disk_is_reported_once_and_damages_nothing(lab):
+    cluster, disk = standalone(lab).start(), lab.directory / "disk"
+    disk.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "x", disk], check=False).returncode:
+        unavailable("cannot mount a tmpfs")
+    backup = lab.directory / "backup"
+    backup.symlink_to(disk)
+    wrong = lab.directory / "wrong"
+    wrong.write_text("wrong\n")
+    try:
+        with Follower(backup, *cluster.options()[:-1], wrong) as follower:
+            follower.wait_printed("Wrong password")
+            zk.wait_for("a retry", lambda: cluster[1].log.read_text().count("Rejected Admin") > 1)
+            follower.stop()
+        assert follower.output().count("Wrong password") == 1
+        with Follower(backup, *cluster.options()) as follower, superuser(cluster) as client:
+            follower.wait_printed("Following")
+            mark(cluster, follower, "/before")
+            # There is space for the download, but not for appending it too.
+            free = shutil.disk_usage(disk).free
+            (disk / "other").write_bytes(bytes(free - 150_000))
+            fill(client, "/large", 10, 10_000)
+            follower.wait_printed("Free disk space")
+            assert "/before" in restored(lab, backup)
+            (disk / "other").unlink()
+            mark(cluster, follower, "/after")
+            follower.wait_printed("up to date again")
+            assert restored(lab, backup) == contents(client)
+        assert generations(backup) == [(1, "gap")]
+    finally:
+        subprocess.run(["umount", disk], check=True)
+
+
+@pytest.mark.long
+def test_java_members_are_named_and_the_others_followed(lab):
+    cluster = Cluster(lab, [zk.JAVA, zk.OURS, zk.JAVA], flags=FLAGS).start()
+    backup = lab.directory / "backup"
+    with Follower(backup, *cluster.options()) as follower:
+        mark(cluster, follower, "/a")
+        follower.wait_printed(f"Cannot follow {cluster.admin_url(cluster[1])}: Java")
+        cluster[2].kill()
+        with superuser(cluster, cluster[1]) as client:
+            client.create("/b")
+        cluster[2].start()
+        mark(cluster, follower, "/c")
+    assert generations(backup) == [(1, "gap")]
+    assert restored(lab, backup, view=top_level) >= {"/a", "/b", "/c"}
