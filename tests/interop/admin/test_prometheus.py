@@ -117,7 +117,8 @@ def prometheus(kind):
         ensemble[1].config |= zk.with_http()
         ensemble.start_led_by_last()
         backup = ["backup", lab.directory / "backup", "--alert-after", "1h"]
-        run(*backup, "--admin", f"127.0.0.1:{ensemble[1].config['admin.serverPort']}")
+        admin = f"127.0.0.1:{ensemble[1].config['admin.serverPort']}"
+        run(*backup, "--admin", admin, "--user", "super", env={"IRONKEEPER_PASSWORD": "test"})
         prometheus = Prometheus(lab.directory, {"zookeeper": ensemble.servers})
         try:
             with Loads(ensemble) as load:
