@@ -70,56 +70,85 @@ pub enum Fate {
     Dead,
 }
 
-/// See the module.
+/// The session that a connection has, or has asked for.
+#[derive(Debug, Default)]
+struct Session {
+    /// 0 until the session is granted.
+    id: i64,
+    /// As negotiated; 0 until then.
+    timeout_ms: i32,
+    /// The ID in the ConnectRequest, which is 0 for a new session.
+    requested_id: i64,
+    /// When a new session was requested. Resuming one does not count as a request.
+    requested_at: i64,
+    /// The tree may still lack writes of the session's earlier connections.
+    has_barrier: bool,
+    has_written: bool,
+}
+
+/// The encoded replies and watch events that wait for the socket.
+#[derive(Debug, Default)]
+struct Output {
+    bytes: Vec<u8>,
+    /// How many of `bytes` the socket has taken.
+    sent: usize,
+    /// Bytes of events among what is unsent; fewer if replies are before them.
+    event_bytes: usize,
+}
+
+/// The requests that are not answered yet, in the order in which they must be.
+#[derive(Debug, Default)]
+struct Pending {
+    slots: VecDeque<Slot>,
+    /// The number of the first slot.
+    first_slot: u32,
+    /// The sum of the slots' weights.
+    bytes: usize,
+}
+
+/// The connection's share of the memory for buffers, and the I/O thread's view of the rest.
+#[derive(Debug, Default)]
+struct Memory {
+    /// Allocated when it is first needed, so that idle connections stay small.
+    reserved: Option<Box<Reservations>>,
+    is_scarce: bool,
+    writes_are_full: bool,
+}
+
+/// The protocol state of one client connection, without its socket.
 #[derive(Debug)]
 pub struct Connection {
     id: ConnId,
     peer: SocketAddr,
+    /// Wall clock, ms.
+    established: i64,
     phase: Phase,
     fate: Fate,
-    session: i64,
-    /// Negotiated; 0 before.
-    timeout_ms: i32,
+    session: Session,
+
     ids: Arc<[Id]>,
-    /// How far it is in proving who it is by SASL. Few clients do.
+    /// The state of a SASL authentication, which few clients use.
     sasl: Option<Box<Exchange>>,
+
     /// Bytes that are no whole frame yet, or that may not be taken yet.
     pub input: Vec<u8>,
     /// How much of `input` was taken, while the rest is held back.
     taken: usize,
-    output: Vec<u8>,
-    /// How much of `output` the socket has taken.
-    sent: usize,
-    /// Bytes of events among what is unsent; fewer if replies are before them.
-    events: usize,
-    slots: VecDeque<Slot>,
-    /// Number of the first slot.
-    first_slot: u32,
-    /// Sum of the weights of the slots.
-    queued_bytes: usize,
+    /// Whether `input` may have whole frames.
+    held_back: bool,
+    /// Since when the request throttler has held back the peer's requests. The I/O thread sets it,
+    /// because it also knows of those that are still in the socket.
+    pub stalled_since: Option<i64>,
+
+    pending: Pending,
     /// The last request taken, while it is a long read that has not been answered.
     long_read: Option<Box<LongRead>>,
     defers_long_reads: bool,
-    /// Allocated when it is first needed, so that idle connections stay small.
-    reserved: Option<Box<Reservations>>,
-    memory_is_scarce: bool,
-    writes_are_full: bool,
-    /// Whether `input` may have whole frames.
-    held_back: bool,
-    /// Since when the request throttler holds back what the peer has sent. The I/O thread sets it,
-    /// who knows of requests that nobody has read yet.
-    pub stalled_since: Option<i64>,
-    /// When a new session was asked for. One that comes back does not count as a request.
-    session_asked: i64,
-    /// The tree may still lack writes of the session's earlier connections.
-    pub(super) has_barrier: bool,
-    /// The session ID in the ConnectRequest.
-    requested_session: i64,
-    has_written: bool,
+    output: Output,
+    memory: Memory,
+
     trace: Option<Box<slow::Trace>>,
     stats: Stats,
-    /// Wall clock, ms.
-    established: i64,
 }
 
 impl Connection {
@@ -127,34 +156,23 @@ impl Connection {
         Self {
             id,
             peer,
+            established,
             phase: Phase::New,
             fate: Fate::Alive,
-            session: 0,
-            timeout_ms: 0,
+            session: Session::default(),
             ids: Arc::new([ip::id_of(peer.ip())]),
             sasl: None,
             input: Vec::new(),
             taken: 0,
-            output: Vec::new(),
-            sent: 0,
-            events: 0,
-            slots: VecDeque::new(),
-            first_slot: 0,
-            queued_bytes: 0,
-            long_read: None,
-            defers_long_reads: false,
-            reserved: None,
-            memory_is_scarce: false,
-            writes_are_full: false,
             held_back: false,
             stalled_since: None,
-            session_asked: 0,
-            has_barrier: false,
-            requested_session: 0,
-            has_written: false,
+            pending: Pending::default(),
+            long_read: None,
+            defers_long_reads: false,
+            output: Output::default(),
+            memory: Memory::default(),
             trace: None,
             stats: Stats::default(),
-            established,
         }
     }
 
@@ -178,11 +196,15 @@ impl Connection {
 
     /// 0 when there is none.
     pub fn session(&self) -> i64 {
-        self.session
+        self.session.id
     }
 
     pub(super) fn timeout_ms(&self) -> i32 {
-        self.timeout_ms
+        self.session.timeout_ms
+    }
+
+    pub(super) fn set_barrier(&mut self, is_pending: bool) {
+        self.session.has_barrier = is_pending;
     }
 
     pub fn ids(&self) -> &[Id] {
@@ -202,7 +224,7 @@ impl Connection {
 
     /// Whether its last reply is an error, which the client did not expect to end the connection.
     pub(super) fn ends_with_error(&self) -> bool {
-        self.reserved.as_ref().is_some_and(|r| r.ends_with_error)
+        self.memory.reserved.as_ref().is_some_and(|r| r.ends_with_error)
     }
 
     /// Whether there are requests that were read but could not be taken at that time.
@@ -212,10 +234,10 @@ impl Connection {
 
     /// Milliseconds of silence after which the connection is closed.
     pub fn idle_limit(&self, options: &Options) -> i64 {
-        if self.timeout_ms == 0 {
+        if self.session.timeout_ms == 0 {
             options.sessionless_timeout_ms
         } else {
-            i64::from(self.timeout_ms)
+            i64::from(self.session.timeout_ms)
         }
     }
 
@@ -229,9 +251,9 @@ impl Connection {
             Phase::Open => {
                 !self.output_is_full()
                     && self.long_read.is_none()
-                    && self.slots.len() < SLOTS_PAUSE
-                    && self.queued_bytes < QUEUED_BYTES_PAUSE
-                    && !limits.pauses(in_process, self.slots.len())
+                    && self.pending.slots.len() < SLOTS_PAUSE
+                    && self.pending.bytes < QUEUED_BYTES_PAUSE
+                    && !limits.pauses(in_process, self.pending.slots.len())
                     && !limits.stalls(in_process)
             }
         }
@@ -293,7 +315,7 @@ impl Connection {
     fn take_frames(&mut self, bytes: &[u8], round: &mut Round<'_>) -> usize {
         let (mut at, mut taken) = (0, 0);
         while self.takes_more(round) {
-            if taken % PREFETCH_GROUP == 0 && self.slots.is_empty() {
+            if taken % PREFETCH_GROUP == 0 && self.pending.slots.is_empty() {
                 round.view.state.tree.prefetch(leading_reads(&bytes[at..]));
             }
             match self.take_frame(&bytes[at..], round) {
@@ -426,11 +448,11 @@ impl Connection {
                 request.timeout
             );
         }
-        self.timeout_ms = request.timeout;
+        self.session.timeout_ms = request.timeout;
         self.phase = Phase::Connecting { knows_read_only: request.read_only.is_some() };
-        self.requested_session = request.session_id;
+        self.session.requested_id = request.session_id;
         match request.session_id {
-            0 => self.session_asked = round.received,
+            0 => self.session.requested_at = round.received,
             _ => round.tally.revalidations += 1,
         }
         round.submit.push(IoEvent::Connect { conn: self.id, addr: self.peer.ip(), request });
@@ -451,13 +473,13 @@ impl Connection {
             return;
         }
         let read_only = knows_read_only.then_some(round.serving == Serving::ReadOnly);
-        reply::session(&mut self.output, session, timeout_ms, passwd, read_only);
+        reply::session(&mut self.output.bytes, session, timeout_ms, passwd, read_only);
         self.stats.sent += 1;
         round.tally.sent += 1;
         if session == 0 {
             log::info!(
                 "Invalid session {:#x} for client {}, probably expired",
-                self.requested_session,
+                self.session.requested_id,
                 self.peer
             );
             return self.flush_and_close();
@@ -466,11 +488,11 @@ impl Connection {
             "Established session 0x{session:x} with negotiated timeout {timeout_ms} for client {}",
             self.peer
         );
-        self.session = session;
-        self.timeout_ms = timeout_ms;
+        self.session.id = session;
+        self.session.timeout_ms = timeout_ms;
         self.phase = Phase::Open;
-        if self.requested_session == 0 {
-            let latency = round.now - self.session_asked;
+        if self.session.requested_id == 0 {
+            let latency = round.now - self.session.requested_at;
             let zxid = round.view.state.tree.last_zxid();
             self.stats.answered(0, code::CREATE_SESSION, zxid, latency, round.now);
             round.tally.latency(true, latency);
@@ -484,7 +506,7 @@ impl Connection {
             return;
         }
         self.event_buffer().extend_from_slice(frame);
-        self.events += frame.len();
+        self.output.event_bytes += frame.len();
         self.stats.sent += 1;
         round.tally.sent += 1;
         round.tally.watch_bytes += frame.len() as i64 - 4;
@@ -492,7 +514,7 @@ impl Connection {
 
     /// The answer to a four-letter word. Java counts the text as one packet.
     pub fn send_text(&mut self, text: &[u8], round: &mut Round<'_>) {
-        self.output.extend_from_slice(text);
+        self.output.bytes.extend_from_slice(text);
         self.stats.sent += 1;
         round.tally.sent += 1;
         self.flush_and_close();
@@ -500,7 +522,7 @@ impl Connection {
 
     /// A part of such an answer.
     pub(super) fn send_chunk(&mut self, text: &str, is_last: bool) {
-        self.output.extend_from_slice(text.as_bytes());
+        self.output.bytes.extend_from_slice(text.as_bytes());
         if is_last {
             self.flush_and_close();
         }
@@ -513,7 +535,7 @@ impl Connection {
             if is_expired { Level::Info } else { Level::Debug },
             "Closing connection from {} (session 0x{:x}): {reason:?}",
             self.peer,
-            self.session
+            self.session.id
         );
         self.flush_and_close();
     }
@@ -528,22 +550,22 @@ impl Connection {
 
     /// The same, up to the start of a second shared value.
     pub(super) fn unsent_pieces(&self) -> [&[u8]; 3] {
-        let buffer = &self.output[self.sent..];
-        self.reserved.as_ref().map_or([buffer, &[], &[]], |r| r.shared.next(buffer))
+        let buffer = &self.output.bytes[self.output.sent..];
+        self.memory.reserved.as_ref().map_or([buffer, &[], &[]], |r| r.shared.next(buffer))
     }
 
     pub(super) fn unsent_len(&self) -> usize {
-        self.output.len() - self.sent + self.reserved(|r| r.shared.unsent_bytes())
+        self.output.bytes.len() - self.output.sent + self.reserved(|r| r.shared.unsent_bytes())
     }
 
     /// The socket took `n` bytes, and no more for now. When that was all, the buffer is given back,
     /// so that idle connections have none.
     pub fn took(&mut self, n: usize) -> Option<Vec<u8>> {
-        self.sent += self.reserved.as_mut().map_or(n, |r| r.shared.advance(n));
+        self.output.sent += self.memory.reserved.as_mut().map_or(n, |r| r.shared.advance(n));
         self.count_transfer(n);
-        self.events = self.events.saturating_sub(n);
+        self.output.event_bytes = self.output.event_bytes.saturating_sub(n);
         if !self.unsent().is_empty() {
-            if self.events > EVENTS_MAX {
+            if self.output.event_bytes > EVENTS_MAX {
                 let what = "Client is not reading its watch events";
                 self.close(
                     Level::Warn,
@@ -551,14 +573,14 @@ impl Connection {
                 );
             }
             // Who always has something to read must not keep all that it has read.
-            if self.sent >= OUTPUT_PAUSE.max(self.output.len() / 2) {
-                self.output.drain(..self.sent);
-                self.sent = 0;
+            if self.output.sent >= OUTPUT_PAUSE.max(self.output.bytes.len() / 2) {
+                self.output.bytes.drain(..self.output.sent);
+                self.output.sent = 0;
             }
             return None;
         }
-        self.sent = 0;
-        let mut buffer = std::mem::take(&mut self.output);
+        self.output.sent = 0;
+        let mut buffer = std::mem::take(&mut self.output.bytes);
         buffer.clear();
         if self.fate == Fate::Flushing {
             self.fate = Fate::Dead;
@@ -568,12 +590,12 @@ impl Connection {
 
     /// Whether a buffer for output would help.
     pub fn wants_buffer(&self) -> bool {
-        self.output.capacity() == 0
+        self.output.bytes.capacity() == 0
     }
 
     pub fn give_buffer(&mut self, buffer: Vec<u8>) {
         debug_assert!(self.wants_buffer() && buffer.is_empty());
-        self.output = buffer;
+        self.output.bytes = buffer;
     }
 
     fn flush_and_close(&mut self) {
@@ -591,7 +613,7 @@ impl Connection {
                 level,
                 "{why}. Closing connection from {} (session 0x{:x})",
                 self.peer,
-                self.session
+                self.session.id
             );
             self.fate = Fate::Dead;
         }
@@ -600,8 +622,8 @@ impl Connection {
     /// Gives back memory that an idle connection does not need.
     pub fn release_memory(&mut self) {
         self.trace.take_if(|trace| trace.is_idle());
-        if self.slots.is_empty() {
-            self.slots = VecDeque::new();
+        if self.pending.slots.is_empty() {
+            self.pending.slots = VecDeque::new();
         }
     }
 }

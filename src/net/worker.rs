@@ -321,7 +321,7 @@ impl Worker {
                 }
                 Mail::Barrier(conn, is_pending) => {
                     if let Some(client) = self.clients.get_dirty(conn) {
-                        client.conn.has_barrier = is_pending;
+                        client.conn.set_barrier(is_pending);
                     }
                 }
                 Mail::Flush(conn) => _ = self.clients.get_dirty(conn),

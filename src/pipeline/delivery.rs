@@ -22,7 +22,7 @@ impl From<ToIo> for Delivery {
     }
 }
 
-/// Copies what is shared.
+/// The released message type has only bytes, so a shared value or listing is copied into its reply.
 impl From<Delivery> for ToIo {
     fn from(delivery: Delivery) -> Self {
         match delivery {

@@ -27,7 +27,7 @@ impl Connection {
         let answer = round.view.auth.authenticate(&packet.scheme, ip, &data, counts);
         match answer.and_then(|ids| self.with_ids(ids).ok_or(AuthError::Failed)) {
             Ok(ids) => {
-                let session = self.session;
+                let session = self.session.id;
                 let peer = self.peer;
                 log::info!(
                     "Session {session:#x}: auth success for scheme {} and address {peer}",
@@ -79,7 +79,7 @@ impl Connection {
                     log::info!(
                         "Session {:#x}: Successfully authenticated client: authorizationID={}, \
                          address {}",
-                        self.session,
+                        self.session.id,
                         id.id,
                         self.peer
                     );

@@ -51,16 +51,16 @@ pub(super) struct Reservations {
 impl Connection {
     /// The connection keeps a copy, so that the state cannot change during a [`Self::feed`].
     pub(crate) fn set_memory_state(&mut self, is_scarce: bool, writes_are_full: bool) {
-        self.memory_is_scarce = is_scarce;
-        self.writes_are_full = writes_are_full;
+        self.memory.is_scarce = is_scarce;
+        self.memory.writes_are_full = writes_are_full;
     }
 
     pub(super) fn reserved(&self, bytes: impl FnOnce(&Reservations) -> usize) -> usize {
-        self.reserved.as_deref().map_or(0, bytes)
+        self.memory.reserved.as_deref().map_or(0, bytes)
     }
 
     pub(super) fn count_transfer(&mut self, bytes: usize) {
-        if let Some(reserved) = &mut self.reserved {
+        if let Some(reserved) = &mut self.memory.reserved {
             reserved.transferred = reserved.transferred.saturating_add(bytes);
         }
     }
@@ -70,18 +70,18 @@ impl Connection {
     }
 
     pub(crate) fn grant_memory(&mut self) {
-        let reserved = self.reserved.get_or_insert_default();
+        let reserved = self.memory.reserved.get_or_insert_default();
         reserved.granted += std::mem::take(&mut reserved.wanted);
         reserved.granted_write += std::mem::take(&mut reserved.wanted_write);
     }
 
     fn expected_replies(&self) -> usize {
-        let is_answered = self.slots.is_empty() && self.long_read.is_none();
+        let is_answered = self.pending.slots.is_empty() && self.long_read.is_none();
         if is_answered { 0 } else { self.reserved(|r| r.replies) }
     }
 
     pub(super) fn output_is_full(&self) -> bool {
-        let limit = if self.memory_is_scarce { LARGE } else { OUTPUT_PAUSE };
+        let limit = if self.memory.is_scarce { LARGE } else { OUTPUT_PAUSE };
         self.unsent_len() >= limit || self.expected_replies() >= OUTPUT_PAUSE
     }
 
@@ -104,15 +104,15 @@ impl Connection {
             return self.reserve(len);
         }
         // A peer without a session gets nothing in advance, and no place in the queue.
-        self.reserved.get_or_insert_default().granted = received;
-        if self.memory_is_scarce {
+        self.memory.reserved.get_or_insert_default().granted = received;
+        if self.memory.is_scarce {
             let why = "Client buffers are full";
             self.close(
                 Level::Warn,
                 format_args!("{why}: rejecting a ConnectRequest of {len} bytes"),
             );
         }
-        !self.memory_is_scarce
+        !self.memory.is_scarce
     }
 
     /// Reserves memory for the next request. Returns `false` if it has to wait.
@@ -120,12 +120,12 @@ impl Connection {
         if bytes < LARGE || self.reserved(|r| r.granted) > 0 {
             return true;
         }
-        let reserved = self.reserved.get_or_insert_default();
-        match self.memory_is_scarce {
+        let reserved = self.memory.reserved.get_or_insert_default();
+        match self.memory.is_scarce {
             true => reserved.wanted = bytes,
             false => reserved.granted = bytes,
         }
-        !self.memory_is_scarce
+        !self.memory.is_scarce
     }
 
     /// Exchanges the reservation of a complete request for that of its reply. Returns `false` if
@@ -137,18 +137,18 @@ impl Connection {
         {
             let xid = BigEndian::read_i32(header);
             let op = BigEndian::read_i32(&header[4..]);
-            let must_queue = self.writes_are_full && self.reserved(|r| r.granted_write) == 0;
+            let must_queue = self.memory.writes_are_full && self.reserved(|r| r.granted_write) == 0;
             if must_queue && body.len() >= LARGE && op::is_write(op) {
-                self.reserved.get_or_insert_default().wanted_write = body.len();
+                self.memory.reserved.get_or_insert_default().wanted_write = body.len();
                 return false;
             }
-            let is_immediate = self.slots.is_empty() && round.serving != Serving::No;
+            let is_immediate = self.pending.slots.is_empty() && round.serving != Serving::No;
             let bytes = match op {
                 // Saves a lookup: the reply is counted as output in a moment.
-                code::GET_DATA if is_immediate && !self.memory_is_scarce => 0,
+                code::GET_DATA if is_immediate && !self.memory.is_scarce => 0,
                 // It is kept until its last watch is set.
                 code::SET_WATCHES | code::SET_WATCHES2 => body.len(),
-                _ => round.view.reply_size(self.session, op, body, LOCKED_WORK),
+                _ => round.view.reply_size(self.session.id, op, body, LOCKED_WORK),
             };
             if !self.reserve(bytes) {
                 return false;
@@ -158,7 +158,7 @@ impl Connection {
                 self.remember_large_read(xid, op, body);
             }
         }
-        if let Some(reserved) = &mut self.reserved {
+        if let Some(reserved) = &mut self.memory.reserved {
             reserved.granted = 0;
             reserved.granted_write = 0;
             reserved.replies = replies;
@@ -171,12 +171,12 @@ impl Connection {
     pub(crate) fn record_progress(&mut self, is_readable: bool, now: i64) {
         let awaits_input = self.reserved(|r| r.granted) > 0 && !self.held_back && !is_readable;
         if (awaits_input || !self.unsent().is_empty()) && self.buffer_usage().bytes() > 0 {
-            let reserved = self.reserved.get_or_insert_default();
+            let reserved = self.memory.reserved.get_or_insert_default();
             if reserved.since.is_none() || reserved.transferred >= LARGE {
                 reserved.since = Some(now);
                 reserved.transferred = 0;
             }
-        } else if let Some(reserved) = &mut self.reserved {
+        } else if let Some(reserved) = &mut self.memory.reserved {
             reserved.since = None;
         }
     }
@@ -186,15 +186,16 @@ impl Connection {
             return Usage::default();
         }
         let shared = self.reserved(|r| r.shared.held_bytes());
-        let unsent = self.output.len() - self.sent + shared;
+        let unsent = self.output.bytes.len() - self.output.sent + shared;
         let granted = self.reserved(|r| r.granted);
-        let replies = unsent.saturating_sub(self.events).max(COPIES * self.expected_replies());
+        let replies =
+            unsent.saturating_sub(self.output.event_bytes).max(COPIES * self.expected_replies());
         let ahead = self.input.len().saturating_sub(granted + LARGE + UNCOUNTED_INPUT);
         let round_down = |bytes| bytes - bytes % GRANULE;
         let messages = round_down(replies + granted);
-        let events = round_down(self.events + ahead);
+        let events = round_down(self.output.event_bytes + ahead);
         let shared = shared.min(messages);
-        let Some(reserved) = &self.reserved else {
+        let Some(reserved) = &self.memory.reserved else {
             return Usage { messages, events, ..Usage::default() };
         };
         // A client that reads no replies cannot use its grant, and must not block other writers.
@@ -212,18 +213,18 @@ impl Connection {
 
     /// Frees the output buffer's sent and unused parts, if they are most of it.
     pub(crate) fn compact_output(&mut self) {
-        let unsent = &self.output[self.sent..];
-        if self.output.capacity() > 3 * unsent.len() + GRANULE {
-            self.output = unsent.to_vec();
-            self.sent = 0;
+        let unsent = &self.output.bytes[self.output.sent..];
+        if self.output.bytes.capacity() > 3 * unsent.len() + GRANULE {
+            self.output.bytes = unsent.to_vec();
+            self.output.sent = 0;
         }
     }
 
     /// Frees the buffers of a closed connection, whose stream must not be written again.
     pub(crate) fn discard_buffers(&mut self) {
-        self.output = Vec::new();
-        self.reserved.iter_mut().for_each(|r| r.shared = SharedValues::default());
-        self.sent = 0;
+        self.output.bytes = Vec::new();
+        self.memory.reserved.iter_mut().for_each(|r| r.shared = SharedValues::default());
+        self.output.sent = 0;
         self.input = Vec::new();
         self.taken = 0;
     }

@@ -80,7 +80,7 @@ impl Connection {
             _ => {
                 // A frozen copy must not cost more than the read that it replaces.
                 let limit = LOCKED_WORK.max(ZNODE_COST / 4 * round.view.state.tree.freeze_cost());
-                let cost = round.view.cost(self.session, op, body, limit);
+                let cost = round.view.cost(self.session.id, op, body, limit);
                 round.work += cost;
                 // Outdated znodes are freed only once no view is left.
                 let freezes = cost > limit && !round.server.memory.views_are_costly();
@@ -113,10 +113,10 @@ impl Connection {
     pub(crate) fn long_read_is_due(&self) -> bool {
         self.long_read.as_ref().is_some_and(|read| !matches!(read.state, State::Running(_)))
             && self.fate == Fate::Alive
-            && self.slots.is_empty()
-            && !self.has_barrier
+            && self.pending.slots.is_empty()
+            && !self.session.has_barrier
             // Unsent watch events must not delay it: new ones may arrive before every attempt.
-            && self.unsent_len() <= self.events
+            && self.unsent_len() <= self.output.event_bytes
     }
 
     /// Whether the next step of the long read needs a reader thread.
@@ -132,7 +132,7 @@ impl Connection {
         let mut read = self.long_read.take()?;
         let LongRead { xid, op, received, .. } = *read;
         let conn = self.id;
-        let session = self.session;
+        let session = self.session.id;
         let ids = Arc::clone(&self.ids);
         let viewer = Viewer { conn, session, ids: &ids };
         let is_held = round.serving == Serving::No;
@@ -140,7 +140,7 @@ impl Connection {
             // Without a leader, the read is held in the commit thread like any other.
             State::Waiting(body) if is_held => {
                 self.order(xid, op, body, round);
-                if let Some(slot) = self.slots.back_mut() {
+                if let Some(slot) = self.pending.slots.back_mut() {
                     slot.sample = read.sample.map(Box::new);
                 }
             }
@@ -153,8 +153,8 @@ impl Connection {
                     self.answer(xid, op, &batch, &ids, received, round);
                 } else {
                     // The whole request has been decoded before.
-                    let _ = round.view.answer(&viewer, xid, op, &batch, &mut self.output);
-                    self.output.truncate(self.output.len() - EMPTY_REPLY_BYTES);
+                    let _ = round.view.answer(&viewer, xid, op, &batch, &mut self.output.bytes);
+                    self.output.bytes.truncate(self.output.bytes.len() - EMPTY_REPLY_BYTES);
                     self.long_read = Some(read);
                 }
             }
@@ -194,13 +194,13 @@ impl Connection {
         if self.fate == Fate::Alive {
             self.replied(xid, op, zxid, received, len, round);
             if self.unsent().is_empty() {
-                self.output = reply;
-                self.sent = 0;
+                self.output.bytes = reply;
+                self.output.sent = 0;
             } else {
-                self.output.extend_from_slice(&reply);
+                self.output.bytes.extend_from_slice(&reply);
             }
             self.share(splice);
-            self.output.extend_from_slice(&events);
+            self.output.bytes.extend_from_slice(&events);
         }
     }
 
@@ -208,7 +208,7 @@ impl Connection {
     pub(super) fn event_buffer(&mut self) -> &mut Vec<u8> {
         match self.long_read.as_deref_mut() {
             Some(LongRead { state: State::Running(events), .. }) => events,
-            _ => &mut self.output,
+            _ => &mut self.output.bytes,
         }
     }
 }

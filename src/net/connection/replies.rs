@@ -46,11 +46,17 @@ impl SlotState {
 
 impl Connection {
     pub(super) fn push_slot(&mut self, xid: i32, op: i32, work: SlotState, round: &mut Round<'_>) {
-        self.queued_bytes += work.ordered().map_or(0, |bytes| weight(op, bytes));
+        self.pending.bytes += work.ordered().map_or(0, |bytes| weight(op, bytes));
         if let Some(bytes @ LARGE..) = work.ordered() {
-            self.reserved.get_or_insert_default().submitted += bytes;
+            self.memory.reserved.get_or_insert_default().submitted += bytes;
         }
-        self.slots.push_back(Slot { xid, op, received: round.received, work, sample: None });
+        self.pending.slots.push_back(Slot {
+            xid,
+            op,
+            received: round.received,
+            work,
+            sample: None,
+        });
         round.in_process += 1;
         round.tally.outstanding += 1;
     }
@@ -67,10 +73,10 @@ impl Connection {
     ) {
         let start = self.unsent_len();
         let xid = if op == code::PING { op::xid::PING } else { xid };
-        let viewer = Viewer { conn: self.id, session: self.session, ids };
-        match round.view.answer_sharing(&viewer, xid, op, body, &mut self.output) {
+        let viewer = Viewer { conn: self.id, session: self.session.id, ids };
+        match round.view.answer_sharing(&viewer, xid, op, body, &mut self.output.bytes) {
             Ok(splice) => self.share(splice),
-            Err(e) => log_undecodable(self.peer, self.session, (op, body), &e),
+            Err(e) => log_undecodable(self.peer, self.session.id, (op, body), &e),
         }
         let zxid = round.view.state.tree.last_zxid();
         let len = self.unsent_len() - start;
@@ -86,10 +92,10 @@ impl Connection {
     pub(super) fn share(&mut self, splice: Option<Splice>) {
         match splice {
             Some(Splice { value, tail }) if self.defers_long_reads => {
-                let at = self.output.len() - self.sent - tail;
-                self.reserved.get_or_insert_default().shared.push(at, value);
+                let at = self.output.bytes.len() - self.output.sent - tail;
+                self.memory.reserved.get_or_insert_default().shared.push(at, value);
             }
-            Some(splice) => splice.copy_into(&mut self.output),
+            Some(splice) => splice.copy_into(&mut self.output.bytes),
             None => {}
         }
     }
@@ -110,7 +116,7 @@ impl Connection {
         });
         let frame = frame.into_boxed_slice();
         if then_close {
-            self.reserved.get_or_insert_default().ends_with_error = true;
+            self.memory.reserved.get_or_insert_default().ends_with_error = true;
         }
         self.push_slot(xid, op, SlotState::Answered { frame, zxid, then_close }, round);
         self.advance(round);
@@ -132,19 +138,22 @@ impl Connection {
         if self.fate != Fate::Alive {
             return;
         }
-        let index = entry.slot.wrapping_sub(self.first_slot) as usize;
-        let slot = self.slots.get_mut(index);
+        let index = entry.slot.wrapping_sub(self.pending.first_slot) as usize;
+        let slot = self.pending.slots.get_mut(index);
         let Some((slot, bytes)) = slot.and_then(|slot| slot.work.ordered().map(|n| (slot, n)))
         else {
-            panic!("Reply matches no outstanding slot: {entry:?}, first slot {}", self.first_slot);
+            panic!(
+                "Reply matches no outstanding slot: {entry:?}, first slot {}",
+                self.pending.first_slot
+            );
         };
         if let Some(sample) = slot.sample.take() {
             let bytes = sample.bytes + Splice::frame_len(frame, splice.as_ref()) as u64;
             round.tally.sampler.record(Sample { bytes, ..*sample });
         }
-        self.queued_bytes -= weight(slot.op, bytes);
+        self.pending.bytes -= weight(slot.op, bytes);
         if bytes >= LARGE {
-            self.reserved.get_or_insert_default().submitted -= bytes;
+            self.memory.reserved.get_or_insert_default().submitted -= bytes;
         }
         round.tally.unanswered_bytes -= bytes as i64;
         if round.options.limits.is_large(bytes) {
@@ -165,8 +174,8 @@ impl Connection {
     }
 
     fn pop_slot(&mut self, round: &mut Round<'_>) -> Option<Slot> {
-        let slot = self.slots.pop_front()?;
-        self.first_slot = self.first_slot.wrapping_add(1);
+        let slot = self.pending.slots.pop_front()?;
+        self.pending.first_slot = self.pending.first_slot.wrapping_add(1);
         round.in_process -= 1;
         round.tally.outstanding -= 1;
         Some(slot)
@@ -174,7 +183,7 @@ impl Connection {
 
     /// Sends the completed replies at the front of the queue.
     fn advance(&mut self, round: &mut Round<'_>) {
-        while let Some(front) = self.slots.front() {
+        while let Some(front) = self.pending.slots.front() {
             if self.fate != Fate::Alive || matches!(front.work, SlotState::Ordered(_)) {
                 return;
             }
@@ -198,7 +207,7 @@ impl Connection {
         round: &mut Round<'_>,
     ) {
         let len = Splice::frame_len(frame, splice.as_ref());
-        self.output.extend_from_slice(frame);
+        self.output.bytes.extend_from_slice(frame);
         self.share(splice);
         self.replied(slot.xid, slot.op, zxid, slot.received, len, round);
         if then_close {
@@ -228,7 +237,7 @@ impl Connection {
 
     /// Removes the outstanding requests of a closed connection from the counters.
     pub fn abandon(&mut self, options: &Options, tally: &mut Tally) {
-        for slot in self.slots.drain(..) {
+        for slot in self.pending.slots.drain(..) {
             tally.outstanding -= 1;
             let Some(bytes) = slot.work.ordered() else { continue };
             tally.unanswered_bytes -= bytes as i64;

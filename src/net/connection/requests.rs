@@ -44,7 +44,7 @@ impl Connection {
             return self.reply_in_order(xid, op, (0, err, &[]), true, round);
         }
         let waited = self.stalled_since.map_or(0, |since| round.now - since);
-        if round.options.limits.is_stale(waited, self.timeout_ms) {
+        if round.options.limits.is_stale(waited, self.session.timeout_ms) {
             round.tally.stale += 1;
             return self
                 .close(Level::Warn, format_args!("Stale request: throttled for {waited} ms"));
@@ -71,19 +71,19 @@ impl Connection {
         body: &[u8],
         round: &mut Round<'_>,
     ) {
-        let slots = self.slots.len();
+        let slots = self.pending.slots.len();
         let output = self.unsent_len();
         self.dispatch(xid, op, body, round);
         let sample = Sample {
             weight,
             conn: self.id,
-            session: self.session,
+            session: self.session.id,
             address: self.peer.ip(),
             is_write: op::is_write(op),
             bytes: (REQUEST_HEADER_BYTES + body.len() + self.unsent_len() - output) as u64,
             target: Target::of(op, body),
         };
-        match self.slots.get_mut(slots) {
+        match self.pending.slots.get_mut(slots) {
             Some(slot) if slot.awaits_reply() => slot.sample = Some(Box::new(sample)),
             _ => self.record_sample(sample, round),
         }
@@ -97,7 +97,7 @@ impl Connection {
             let zxid = round.view.state.tree.last_zxid();
             self.reply_in_order(xid, op, (zxid, ErrorCode::NotReadOnly, &[]), false, round);
         } else if is_ordered(op) {
-            if !self.has_written {
+            if !self.session.has_written {
                 self.log_first_write(op);
             }
             self.order(xid, op, body, round);
@@ -110,14 +110,14 @@ impl Connection {
     /// The transaction log has only session IDs. This line leads from one to its client.
     fn log_first_write(&mut self, op: i32) {
         // A new session that has not written owns no znodes, so closing it changes nothing.
-        if op == code::SYNC || op == code::CLOSE_SESSION && self.requested_session == 0 {
+        if op == code::SYNC || op == code::CLOSE_SESSION && self.session.requested_id == 0 {
             return;
         }
-        self.has_written = true;
+        self.session.has_written = true;
         log::info!(
             target: FIRST_WRITE_TARGET,
             "First write of session {:#x} from client {}",
-            self.session,
+            self.session.id,
             self.peer
         );
     }
@@ -126,7 +126,8 @@ impl Connection {
         if self.defer_if_long(xid, op, body, round) {
             return;
         }
-        let follows_writes = !self.slots.is_empty() || self.has_barrier && op != code::PING;
+        let follows_writes =
+            !self.pending.slots.is_empty() || self.session.has_barrier && op != code::PING;
         // Without a leader the tree may have uncommitted transactions.
         if !follows_writes && round.serving != Serving::No {
             // Cloned because `answer` borrows the connection mutably.
@@ -138,7 +139,7 @@ impl Connection {
     }
 
     pub(super) fn order(&mut self, xid: i32, op: i32, body: &[u8], round: &mut Round<'_>) {
-        let slot = self.first_slot.wrapping_add(self.slots.len() as u32);
+        let slot = self.pending.first_slot.wrapping_add(self.pending.slots.len() as u32);
         self.push_slot(xid, op, SlotState::Ordered(body.len()), round);
         round.tally.unanswered_bytes += body.len() as i64;
         if round.options.limits.is_large(body.len()) {
@@ -148,7 +149,7 @@ impl Connection {
         round.submit.push(IoEvent::Request(ClientRequest {
             conn: self.id,
             slot,
-            session: self.session,
+            session: self.session.id,
             xid,
             op,
             body: request_buffers::copy(body),

@@ -67,7 +67,7 @@ impl Connection {
             return;
         }
         let path = first_path(op, body).map_or(&[][..], |(_, path)| path);
-        let is_ordered = !is_read(op) || !self.slots.is_empty();
+        let is_ordered = !is_read(op) || !self.pending.slots.is_empty();
         trace.xid = Some(xid);
         trace.path.clear();
         trace.path.extend_from_slice(&path[..path.len().min(MAX_PATH_BYTES)]);
@@ -102,7 +102,7 @@ impl Connection {
             op::name(op).unwrap_or("unknown"),
             String::from_utf8_lossy(&trace.path),
             self.peer,
-            self.session,
+            self.session.id,
             trace.queued_ms + elapsed,
             limiter.take_suppressed(),
         );

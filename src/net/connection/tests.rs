@@ -412,7 +412,7 @@ fn reads_behind_a_write_are_few_because_their_answers_wait() {
             world.feed(&[]);
         }
         assert_eq!(world.replies().len(), 101, "{op}");
-        assert_eq!(world.conn.queued_bytes, 0);
+        assert_eq!(world.conn.pending.bytes, 0);
     }
 }
 
@@ -499,7 +499,7 @@ fn unread_output_stops_the_input() {
 fn a_client_that_reads_no_events_is_closed() {
     let mut world = World::open();
     // A long answer is no event.
-    world.conn.output.resize(2 * EVENTS_MAX, 0);
+    world.conn.output.bytes.resize(2 * EVENTS_MAX, 0);
     let event = vec![0; OUTPUT_PAUSE];
     for _ in 0..EVENTS_MAX / OUTPUT_PAUSE {
         world.with(|conn, round| conn.notify(&event, round));
@@ -522,7 +522,7 @@ fn output_that_never_ends_takes_no_more_room() {
         let unsent = world.conn.unsent().len();
         world.conn.took(unsent - event.len());
     }
-    assert!(world.conn.output.capacity() <= 4 * OUTPUT_PAUSE, "{}", world.conn.output.capacity());
+    assert!(world.conn.output.bytes.capacity() <= 4 * OUTPUT_PAUSE, "{}", world.conn.output.bytes.capacity());
 }
 
 #[test]
@@ -535,7 +535,7 @@ fn an_idle_connection_is_small() {
     world.sent();
     world.conn.release_memory();
     let conn = &world.conn;
-    let heap = (conn.input.capacity(), conn.output.capacity(), conn.slots.capacity());
+    let heap = (conn.input.capacity(), conn.output.bytes.capacity(), conn.pending.slots.capacity());
     assert_eq!(heap, (0, 0, 0));
 }
 

@@ -105,7 +105,7 @@ fn an_unchanged_listing_is_shared_without_a_reader_thread() {
     world.sent();
     for (op, step) in [(code::GET_CHILDREN, 7), (code::GET_CHILDREN2, 50_000)] {
         world.request(1, op, &get("/wide"));
-        assert!(advance(&mut world).is_none() && world.conn.output.len() < 100);
+        assert!(advance(&mut world).is_none() && world.conn.output.bytes.len() < 100);
         let mut sent = Vec::<u8>::new();
         while !world.conn.unsent().is_empty() {
             let before = sent.len();
@@ -130,7 +130,7 @@ fn no_part_of_the_output_has_bytes_of_two_messages() {
             world.request(1, op, &get("/"));
             expected.push(uncached_answer(&world, op, &get("/")));
         }
-        assert!(world.conn.output.len() < 1_000, "the values are not shared");
+        assert!(world.conn.output.bytes.len() < 1_000, "the values are not shared");
         let mut expected = expected.iter().map(Vec::as_slice);
         let mut message: &[u8] = &[];
         while !world.conn.unsent().is_empty() {
@@ -175,7 +175,7 @@ fn a_large_value_that_follows_a_write_is_sent_without_a_copy() {
             conn.complete_sharing(&it.entry, &it.frame, Some(it.splice), round)
         });
     });
-    assert!(world.conn.output.len() < 100);
+    assert!(world.conn.output.bytes.len() < 100);
     assert!(world.conn.unsent_pieces().concat() == uncached_answer(&world, op, &get("/")));
 }
 
@@ -353,7 +353,7 @@ fn large_values_are_sent_without_a_copy_as_they_were_when_read() {
             world.db.write().tree.apply(&TxnHeader::default(), &Txn::SetData(txn), &mut |_| {});
             expected.extend(answer(&world, &world.db.read(), code::GET_DATA, &get("/")));
             world.request(1, code::GET_DATA, &get("/"));
-            assert!(world.conn.output.len() < 1000);
+            assert!(world.conn.output.bytes.len() < 1000);
             send(&mut world.conn);
         }
         assert!(world.conn.buffer_usage().shared > 290_000);
