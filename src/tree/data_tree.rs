@@ -260,8 +260,10 @@ impl DataTree {
     /// The children of a znode as `encode` writes them, once for all callers. `None` if they are
     /// too few to be cached.
     pub(crate) fn listing(&self, id: NodeId, encode: impl FnOnce(&mut Vec<u8>)) -> Option<Listing> {
-        let encode = || {
-            let mut bytes = Vec::with_capacity(TYPICAL_NAME_BYTES * self.node(id).num_children());
+        let encode = |mut bytes: Vec<u8>| {
+            if bytes.capacity() == 0 {
+                bytes.reserve_exact(TYPICAL_NAME_BYTES * self.node(id).num_children());
+            }
             encode(&mut bytes);
             bytes.shrink_to_fit();
             bytes.into()

@@ -90,9 +90,42 @@ fn apply(mut listing: Vec<u8>, (change, name): (Change, Vec<u8>)) -> Option<Vec<
     Some(listing)
 }
 
+/// The buffer of the last listing that a change has outdated, for the reader that encodes the same
+/// znode's children again. Unmapping a large buffer and faulting in a new one is slow, and the
+/// commit thread would do the unmapping.
+#[derive(Debug, Default, Clone)]
+struct Spare(Arc<Mutex<Option<(NodeId, Vec<u8>)>>>);
+
+impl Spare {
+    fn lock(&self) -> MutexGuard<'_, Option<(NodeId, Vec<u8>)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Does nothing if a view or a reply still has the listing, and will free it.
+    fn keep(&self, parent: NodeId, entry: Entry) {
+        let listing = Arc::into_inner(entry.listing).and_then(OnceLock::into_inner);
+        if let Some(buffer) = listing.and_then(Arc::into_inner) {
+            *self.lock() = Some((parent, buffer));
+        }
+    }
+
+    /// An empty buffer, which has a capacity if it was kept for `parent`.
+    fn take(&self, parent: NodeId) -> Vec<u8> {
+        let kept = self.lock().take_if(|(id, _)| *id == parent);
+        let mut buffer = kept.map(|(_, buffer)| buffer).unwrap_or_default();
+        buffer.clear();
+        buffer
+    }
+
+    fn bytes(&self) -> usize {
+        self.lock().as_ref().map_or(0, |(_, buffer)| buffer.capacity())
+    }
+}
+
 #[derive(Debug, Default)]
 struct Cache {
     entries: BTreeMap<NodeId, Entry>,
+    spare: Spare,
     uses: u64,
     max_bytes: usize,
 }
@@ -107,12 +140,15 @@ impl Cache {
     }
 
     fn bytes(&self) -> usize {
-        self.entries.values().map(Entry::bytes).sum()
+        self.entries.values().map(Entry::bytes).sum::<usize>() + self.spare.bytes()
     }
 
     /// Evicts the least recently used entries. One that can never fit does not displace others.
     fn trim(&mut self) {
         self.entries.retain(|_, entry| entry.bytes() <= self.max_bytes);
+        if self.bytes() > self.max_bytes {
+            *self.spare.lock() = None;
+        }
         while (self.entries.len() > MAX_ENTRIES || self.bytes() > self.max_bytes)
             && let Some((&oldest, _)) = self.entries.iter().min_by_key(|(_, entry)| entry.last_use)
         {
@@ -129,7 +165,7 @@ pub(crate) struct Listings(Source);
 enum Source {
     Live(Mutex<Cache>),
     /// The entry that the live tree had for this znode when it was frozen.
-    Frozen(Option<(NodeId, Arc<OnceLock<Listing>>)>),
+    Frozen(Option<(NodeId, Arc<OnceLock<Listing>>, Spare)>),
 }
 
 impl Listings {
@@ -146,7 +182,10 @@ impl Listings {
     /// The listings of a view that will list `parent`. What it encodes serves this tree too, unless
     /// the children have changed meanwhile. Call [`Self::trim`] afterwards.
     pub(super) fn freeze(&self, parent: Option<NodeId>) -> Self {
-        let share = |parent| Some((parent, Arc::clone(&self.cache()?.entry(parent).listing)));
+        let share = |parent| {
+            let mut cache = self.cache()?;
+            Some((parent, Arc::clone(&cache.entry(parent).listing), cache.spare.clone()))
+        };
         Self(Source::Frozen(parent.and_then(share)))
     }
 
@@ -156,16 +195,17 @@ impl Listings {
     }
 
     /// A view may wait for another view that is encoding the same children. The live tree never
-    /// does, since its lock is held.
-    pub(super) fn get(&self, parent: NodeId, encode: impl FnOnce() -> Listing) -> Listing {
-        if let Source::Frozen(Some((id, listing))) = &self.0
+    /// does, since its lock is held. `encode` gets an empty buffer.
+    pub(super) fn get(&self, parent: NodeId, encode: impl FnOnce(Vec<u8>) -> Listing) -> Listing {
+        if let Source::Frozen(Some((id, listing, spare))) = &self.0
             && *id == parent
         {
-            return Arc::clone(listing.get_or_init(encode));
+            return Arc::clone(listing.get_or_init(|| encode(spare.take(parent))));
         }
         let cached = self.cache().and_then(|mut cache| cache.entry(parent).listing.get().cloned());
         cached.unwrap_or_else(|| {
-            let listing = encode();
+            let buffer = self.cache().map(|cache| cache.spare.take(parent));
+            let listing = encode(buffer.unwrap_or_default());
             if let Some(mut cache) = self.cache() {
                 cache.entry(parent).listing = Arc::new(Arc::clone(&listing).into());
                 cache.trim();
@@ -180,8 +220,10 @@ impl Listings {
         let mut encoded = Vec::new();
         encoded.put_str(name);
         entry.changes.push((change, encoded));
-        if !entry.can_update() {
-            cache.entries.remove(&parent);
+        if !entry.can_update()
+            && let Some(entry) = cache.entries.remove(&parent)
+        {
+            cache.spare.keep(parent, entry);
         }
         cache.trim();
     }
@@ -193,7 +235,10 @@ impl Listings {
     }
 
     pub(super) fn clear(&mut self) {
-        self.cache().iter_mut().for_each(|cache| cache.entries.clear());
+        if let Some(mut cache) = self.cache() {
+            cache.entries.clear();
+            *cache.spare.lock() = None;
+        }
     }
 
     pub fn trim(&self) {
@@ -221,7 +266,7 @@ mod tests {
     use super::*;
 
     fn fill(listings: &Listings, parent: u32, bytes: usize) -> Listing {
-        listings.get(NodeId(parent), || vec![0; bytes].into())
+        listings.get(NodeId(parent), |_| vec![0; bytes].into())
     }
 
     fn cached(listings: &Listings) -> Vec<u32> {
@@ -253,10 +298,10 @@ mod tests {
     #[test]
     fn every_short_sequence_of_changes_is_applied_without_encoding() {
         const NAMES: [&str; 4] = ["ab", "a", "é𝄞", "b"];
-        let read = |it: &Listings| it.get(NodeId(1), || panic!("the listing was encoded again"));
+        let read = |it: &Listings| it.get(NodeId(1), |_| panic!("the listing was encoded again"));
         for sequence in 0..1 << 10 {
             let (mut live, mut names) = (Listings::new(), NAMES[..3].to_vec());
-            let reply = live.get(NodeId(1), || encoded(&names));
+            let reply = live.get(NodeId(1), |_| encoded(&names));
             let view = live.freeze(Some(NodeId(1)));
             for name in (0..5).map(|step| NAMES[(sequence >> (2 * step)) & 3]) {
                 if names.contains(&name) {
@@ -286,6 +331,21 @@ mod tests {
         assert!(!is_kept(100, MAX_CHANGES + 1, usize::MAX));
         assert!(!is_kept(MAX_UPDATED_BYTES, 1, usize::MAX));
         assert!(!is_kept(100, 1, 100));
+    }
+
+    #[test]
+    fn the_next_reader_gets_the_buffer_of_an_outdated_listing_within_the_limit() {
+        let capacity_after = |between: fn(&Listings)| {
+            let mut live = Listings::new();
+            fill(&live, 1, MAX_UPDATED_BYTES);
+            live.record(NodeId(1), Change::Created, "a");
+            between(&live);
+            let listing = live.freeze(Some(NodeId(1))).get(NodeId(1), Arc::new);
+            assert!(listing.is_empty());
+            listing.capacity()
+        };
+        assert_eq!(capacity_after(|live| drop(live.get(NodeId(2), Arc::new))), MAX_UPDATED_BYTES);
+        assert_eq!(capacity_after(|live| live.set_limit(100)), 0);
     }
 
     #[test]
