@@ -162,6 +162,7 @@ def measure(lab: zk.Lab, network: Network, options: argparse.Namespace) -> None:
     operator_commands.HOSTS += "".join(f",IP:{host.ip}" for host in network.servers)
     config = {"autopurge.purgeInterval": 1, "audit.enable": "false"}
     cluster = Cluster(lab, tls=True, config=config, network=network)
+    assert cluster.ensemble
     cluster.ensemble.start()
     with superuser(cluster) as client:
         client.create("/load")
@@ -175,7 +176,8 @@ def measure(lab: zk.Lab, network: Network, options: argparse.Namespace) -> None:
     with Follower(backup, *cluster.options()) as follower:
         saved.start()
         follower.wait_printed("Following")
-        print("| failure | writes per second | median lag, s | longest lag, s |\n|---|---:|---:|---:|")
+        print("| failure | writes per second | median lag, s | longest lag, s |")
+        print("|---|---:|---:|---:|")
         with row("none", writer, saved):
             followed, own = cpu_percent(options.seconds, members, [follower.process.pid])
         memory = memory_mb(follower.process.pid)

@@ -522,7 +522,11 @@ fn output_that_never_ends_takes_no_more_room() {
         let unsent = world.conn.unsent().len();
         world.conn.took(unsent - event.len());
     }
-    assert!(world.conn.output.bytes.capacity() <= 4 * OUTPUT_PAUSE, "{}", world.conn.output.bytes.capacity());
+    assert!(
+        world.conn.output.bytes.capacity() <= 4 * OUTPUT_PAUSE,
+        "{}",
+        world.conn.output.bytes.capacity()
+    );
 }
 
 #[test]
