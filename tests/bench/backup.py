@@ -202,7 +202,7 @@ def measure(lab: zk.Lab, network: Network, options: argparse.Namespace) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rate", type=int, default=5000, help="writes per second")
-    parser.add_argument("--seconds", type=int, default=300, help="the time without a failure")
+    parser.add_argument("--seconds", type=int, default=360, help="the time without a failure")
     parser.add_argument("--znodes", type=int, default=100_000)
     options = parser.parse_args()
     with contextlib.closing(Network(3)) as network, zk.Lab() as lab:

@@ -6,41 +6,39 @@
 
 mod members;
 mod problems;
+mod upkeep;
 
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
-use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use std::{io, mem, panic, process};
+use std::{io, mem, process, thread};
 
 use super::download::{Gap, RESPONSE_TIMEOUT};
 use super::error::{Error, Result};
 use super::manifest::Manifest;
-use super::rollover::{self, Rollover};
 use super::store::Store;
 use super::take::{self, Backup, Options, Step};
-use super::{status, warnings};
+use super::{status, time, warnings};
 use crate::admin::Json;
 use crate::base::backoff::Backoff;
 use crate::base::sys;
-use crate::tools::memory_guard;
 use crate::tools::owner::Writer;
 use crate::tools::remote::{self, Remote, Report, progress};
 use members::{INTERVAL, MAX_PAUSE, Members};
 use problems::Problems;
+use upkeep::Upkeep;
 
 /// The default of `--alert-after`.
 const ALERT_AFTER_MS: i64 = 60_000;
-/// A generation of this size is replayed in seconds, and lasts minutes under the heaviest load.
-const MIN_LOG_BYTES: u64 = 256 << 20;
 /// The first timeout of a download. With [`INTERVAL`], it leaves time for a second member within
 /// the 2 s that the manual promises. It doubles, since a large download takes long to begin.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long no member must have continued the backup before it gets a gap. Members that restart
 /// together do not all respond at once.
 const GAP_DELAY: Duration = Duration::from_secs(2);
-/// The same, while a member fails that may have the transactions.
+/// The same, while members that may have the transactions fail, or most members are silent.
 const GAP_DELAY_AFTER_ERROR: Duration = Duration::from_secs(60);
 /// After this time the process exits in the middle of a step, which is as safe as a crash.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,12 +78,17 @@ struct Context<'a> {
     members: Arc<Members>,
     problems: Arc<Problems>,
     stop: &'a Stop,
+    has_succeeded: Cell<bool>,
+    /// When restore points were last found missing, which no manifest records. 0 if never.
+    lost_at: Cell<i64>,
 }
 
 impl Context<'_> {
     fn publish(&self, manifest: &Manifest) {
         let max_lag = self.options.alert_after.unwrap_or(ALERT_AFTER_MS);
-        self.members.set_status(status::of(self.dir, manifest, max_lag));
+        let mut status = status::of(self.dir, manifest, max_lag);
+        status.gap = status.gap.max(self.lost_at.get());
+        self.members.set_status(status);
     }
 }
 
@@ -99,7 +102,15 @@ pub(super) fn run(
     let problems = Arc::new(Problems::new(user));
     let empty = status::of(dir, &Manifest::default(), ALERT_AFTER_MS);
     let members = Arc::new(Members::new(remote, empty, Arc::clone(&problems))?);
-    let context = Context { dir, options, members, problems, stop };
+    let context = Context {
+        dir,
+        options,
+        members,
+        problems,
+        stop,
+        has_succeeded: Cell::new(false),
+        lost_at: Cell::new(0),
+    };
     // A directory that no retry can make a backup is an error, as for a single run.
     match Store::open_or_empty(dir) {
         Err(error @ Error::IsDataDirectory(_)) => return Err(error),
@@ -111,9 +122,12 @@ pub(super) fn run(
         let started = Instant::now();
         let error = match take::as_owner(dir, |path, writer| follow(&context, path, writer)) {
             Ok(report) => return Ok(report),
-            Err(error) => error,
+            Err(error @ (Error::Manifest(..) | Error::NoManifest(_))) => {
+                remote::Error::from(error).with_remedy("Move the backup away to start a new one")
+            }
+            Err(error) => error.into(),
         };
-        context.problems.report(BACKUP, error.into());
+        context.problems.report(BACKUP, error);
         backoff.lost_after(started.elapsed());
         if stop.comes_within(backoff.pause()) {
             return Ok(Report::new("Backup stopped", Json::Object(Vec::new())));
@@ -124,27 +138,30 @@ pub(super) fn run(
 /// Follows the ensemble until a signal, or until a failure that another member cannot avoid.
 fn follow(context: &Context<'_>, path: &Path, writer: Writer) -> Result<Report> {
     let (store, _lock) = Store::lock(path, writer)?;
+    if context.has_succeeded.get() && store.manifest.generations.is_empty() {
+        warnings::warn(format_args!(
+            "the backup in {} is gone, so a new one begins. Check that its disk is mounted",
+            context.dir.display()
+        ));
+        context.lost_at.set(time::now());
+    }
     let mut follower = Follower {
         context,
         backup: Backup::new(&context.members.admins[0], store, context.options.keep),
         timeout: FIRST_TIMEOUT,
         stalled_since: None,
-        has_succeeded: false,
-        rollover: NextSnapshot::None,
+        upkeep: Upkeep::new(),
         expired: 0,
     };
     let outcome = follower.run();
-    let Follower { mut backup, rollover, expired, .. } = follower;
+    let Follower { mut backup, upkeep, expired, .. } = follower;
     let Err(error) = outcome else {
         // Freeing a large tree takes a while, and the process is about to exit.
         mem::forget(backup.replay.take());
         backup.store.reload()?;
         return Ok(backup.report("Backup stopped", expired, false));
     };
-    // The next attempt uses the same temporary file.
-    if let NextSnapshot::Computing(thread) = rollover {
-        drop(thread.join());
-    }
+    upkeep.finish();
     if error.is_disk_full() {
         // Only what is on disk counts: the manifest in memory may be ahead of it.
         backup.store.reload()?;
@@ -153,22 +170,13 @@ fn follow(context: &Context<'_>, path: &Path, writer: Writer) -> Result<Report> 
     Err(error)
 }
 
-/// The snapshot of the next generation.
-enum NextSnapshot {
-    None,
-    Computing(JoinHandle<Result<Rollover>>),
-    /// It waits until no command reads the logs that it would move.
-    Ready(Box<Rollover>),
-}
-
 struct Follower<'a> {
     context: &'a Context<'a>,
     backup: Backup,
     timeout: Duration,
     /// Since when members respond, but none continues the backup.
     stalled_since: Option<Instant>,
-    has_succeeded: bool,
-    rollover: NextSnapshot,
+    upkeep: Upkeep,
     expired: usize,
 }
 
@@ -200,6 +208,7 @@ impl Follower<'_> {
         if !is_loaded {
             return self.start_generation(best);
         }
+        let are_most_silent = 2 * candidates.len() <= members.admins.len();
         let mut without_logs = None;
         let mut failure = None;
         for index in candidates {
@@ -217,7 +226,8 @@ impl Follower<'_> {
             members.note_failure(index);
         }
         let stalled = self.stalled_since.get_or_insert_with(Instant::now).elapsed();
-        let gap_delay = if failure.is_some() { GAP_DELAY_AFTER_ERROR } else { GAP_DELAY };
+        let gap_delay =
+            if failure.is_some() || are_most_silent { GAP_DELAY_AFTER_ERROR } else { GAP_DELAY };
         // An election makes a round fail, and is not worth a line.
         if let Some(error) = failure.filter(|_| stalled >= GAP_DELAY) {
             self.context.problems.report(BACKUP, error);
@@ -273,7 +283,7 @@ impl Follower<'_> {
         self.context.publish(&self.backup.store.manifest);
         self.timeout = FIRST_TIMEOUT;
         self.stalled_since = None;
-        if !mem::replace(&mut self.has_succeeded, true) {
+        if !self.context.has_succeeded.replace(true) {
             progress(format_args!("Following the ensemble into {}", self.context.dir.display()));
         }
         self.context.problems.resolve(BACKUP, "The backup is up to date again");
@@ -281,49 +291,10 @@ impl Follower<'_> {
         warnings::take();
         // Only now: an ensemble that is down or refused must not cost restore points.
         self.expired += self.backup.expire()?;
-        self.roll_over()
-    }
-
-    fn roll_over(&mut self) -> Result<()> {
-        self.rollover = match mem::replace(&mut self.rollover, NextSnapshot::None) {
-            NextSnapshot::None if self.backup.is_full(MIN_LOG_BYTES) => self.start_snapshot()?,
-            NextSnapshot::Computing(thread) if thread.is_finished() => {
-                let computed = thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause));
-                NextSnapshot::Ready(Box::new(computed?))
-            }
-            NextSnapshot::Ready(rollover) => match self.backup.store.exclude_readers() {
-                Some(_lock) => {
-                    rollover.commit(&mut self.backup.store)?;
-                    NextSnapshot::None
-                }
-                None => NextSnapshot::Ready(rollover),
-            },
-            unchanged => unchanged,
-        };
-        Ok(())
-    }
-
-    fn start_snapshot(&mut self) -> Result<NextSnapshot> {
-        let backup = &mut self.backup;
-        let Some((newest, replay)) = backup.newest().cloned().zip(backup.replay.as_ref()) else {
-            return Ok(NextSnapshot::None);
-        };
-        let needed = rollover::memory_needed(&replay.tree);
-        if needed >= memory_guard::spare() {
-            backup.admin = backup.admin.with_timeout(RESPONSE_TIMEOUT);
-            backup.download_generation(Some(Gap::NoMemory(needed)))?;
-            return Ok(NextSnapshot::None);
+        self.upkeep.step(&mut self.backup, &self.context.problems)?;
+        if self.upkeep.take_new_damage() {
+            self.context.lost_at.set(time::now());
         }
-        // The snapshot is of the state at the end of this log.
-        backup.log_created = None;
-        let store = backup.store.duplicate();
-        let compute = move || {
-            let (rollover, tree) = Rollover::compute(&store, newest)?;
-            drop(tree);
-            sys::give_back_memory();
-            Ok(rollover)
-        };
-        let thread = thread::Builder::new().name("rollover".into()).spawn(compute);
-        Ok(NextSnapshot::Computing(thread.map_err(remote::Error::failed)?))
+        Ok(())
     }
 }

@@ -58,12 +58,20 @@ pub(in crate::tools) struct Store {
     pub dir: PathBuf,
     pub manifest: Manifest,
     writer: Writer,
+    /// The device and inode of the writer's lock file.
+    locked: Option<(u64, u64)>,
     _read_lock: Option<File>,
 }
 
 impl Store {
     fn new(dir: &Path, manifest: Manifest) -> Self {
-        Self { dir: dir.into(), manifest, writer: Writer::default(), _read_lock: None }
+        Self {
+            dir: dir.into(),
+            manifest,
+            writer: Writer::default(),
+            locked: None,
+            _read_lock: None,
+        }
     }
 
     /// Opens a backup for reading. Returns `None` if the directory is no backup.
@@ -125,15 +133,18 @@ impl Store {
         let lock = writer.open_or_create(&path, &mut private()).map_err(Error::io(&path))?;
         sys::lock(&lock).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => Error::Locked(dir.into()),
-            _ => Error::Io(path, error),
+            _ => Error::Io(path.clone(), error),
         })?;
-        let mut store = Self { writer, ..Self::new(dir, Manifest::default()) };
+        let file = lock.metadata().map_err(Error::io(&path))?;
+        let locked = Some((file.dev(), file.ino()));
+        let mut store = Self { writer, locked, ..Self::new(dir, Manifest::default()) };
         store.reload()?;
         Ok((store, lock))
     }
 
     /// Returns to the last commit, and deletes what was written since. Needs no disk space.
     pub(super) fn reload(&mut self) -> Result<()> {
+        self.check_lock().map_err(Error::io(&self.dir))?;
         self.manifest = Self::open_or_empty(&self.dir)?.manifest;
         for path in [INCOMING_NAME, ROLLOVER_NAME].map(|name| self.dir.join(name)) {
             unless_missing(self.writer.remove(&path)).map_err(Error::io(&path))?;
@@ -148,6 +159,16 @@ impl Store {
             }
         }
         self.remove_obsolete()
+    }
+
+    /// Fails if the path now leads to another directory, as after a mount. The manifest in memory
+    /// must not replace that directory's.
+    fn check_lock(&self) -> io::Result<()> {
+        let file = fs::symlink_metadata(self.dir.join(LOCK_NAME)).ok();
+        if file.map(|file| (file.dev(), file.ino())) == self.locked {
+            return Ok(());
+        }
+        Err(io::Error::other("the directory was replaced, or its lock file deleted"))
     }
 
     /// Earlier releases wrote root's files into another user's directory. Such a backup continues.
@@ -327,6 +348,8 @@ impl Store {
             let mut file = create_anew(self.writer, &tmp)?;
             file.write_all(text.as_bytes())?;
             file.sync_data()?;
+            // A directory that appears after this check lacks the temporary file.
+            self.check_lock()?;
             self.writer.rename(&tmp, &path)?;
             RealDisk.sync_dir(&self.dir)
         };

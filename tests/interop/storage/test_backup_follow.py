@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import zk
+from harness import corruption, zk
 from harness.backups import (
     FLAGS,
     Follower,
@@ -193,9 +193,42 @@ def test_a_wrong_password_or_a_full_disk_is_reported_once_and_damages_nothing(la
             mark(cluster, follower, "/after")
             follower.wait_printed("up to date again")
             assert restored(lab, backup) == contents(client)
+
+        # There is space for logs, but not for the snapshot of the next generation.
+        (disk / "other").write_bytes(bytes(shutil.disk_usage(disk).free - 60_000))
+        with Follower(backup, *cluster.options(), "--keep", "0s") as follower:
+            follower.wait_printed("The next generation needs")
+            mark(cluster, follower, "/without-rollover")
+            assert follower.output().count("No space left") == 1
         assert generations(backup) == [(1, "gap")]
     finally:
         subprocess.run(["umount", disk], check=True)
+
+
+def test_damage_to_the_directory_is_noticed_and_reported(lab):
+    cluster, backup = standalone(lab), lab.directory / "backup"
+    server = with_metrics(cluster[1])
+    cluster.start()
+
+    def gap_time():
+        return samples(server, "ironkeeper_backup_gap_time_seconds")[0][2]
+
+    with Follower(backup, *cluster.options()) as follower:
+        follower.wait_printed("Following")
+        mark(cluster, follower, "/a")
+        corruption.flip_bit(max(backup.rglob("log.*")), 40)
+        follower.wait_printed("gap in the backup")
+        mark(cluster, follower, "/b")
+        assert restored(lab, backup, view=top_level) >= {"/a", "/b"}
+
+        # As after a mount, the path leads to a directory with the same names, but no lock.
+        first = zk.wait_for("the first gap", gap_time)
+        (backup / "backup.lock").unlink()
+        follower.wait_printed("the directory was replaced")
+        mark(cluster, follower, "/c")
+        backup.rename(lab.directory / "away")
+        follower.wait_printed("is gone")
+        zk.wait_for("a report of the loss", lambda: gap_time() > first)
 
 
 @pytest.mark.long

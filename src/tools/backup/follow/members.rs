@@ -89,7 +89,17 @@ impl Members {
 
     /// The indices of the members to try, in order, for a backup of `ensemble` at `zxid`.
     pub fn candidates(&self, ensemble: Option<EnsembleId>, zxid: i64) -> Vec<usize> {
-        rank(&self.state().members, ensemble, zxid, Instant::now())
+        let Ranking { candidates, foreign } =
+            rank(&self.state().members, ensemble, zxid, Instant::now());
+        if let Some(index) = foreign {
+            let error = Error::refused(format!(
+                "Ensemble ID mismatch: {} belongs to another ensemble than the backup. Name only \
+                 the members of one ensemble",
+                self.admins[index].url
+            ));
+            self.problems.report("ensemble", error);
+        }
+        candidates
     }
 
     fn poll(&self, index: usize) {
@@ -110,7 +120,7 @@ impl Members {
                         warn(ONE_MEMBER);
                     }
                     backoff = Backoff::new(INTERVAL, MAX_PAUSE);
-                    self.problems.resolve(&subject, format_args!("Connected to {subject}"));
+                    self.problems.resolve(&subject, format_args!("{subject} is available again"));
                 }
                 Err(error) => {
                     // After an outage, the first writes must be saved as soon as any other.
@@ -141,24 +151,43 @@ impl Members {
     }
 }
 
-fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instant) -> Vec<usize> {
+/// Indices of members.
+struct Ranking {
+    candidates: Vec<usize>,
+    /// One that is left out for its ensemble ID.
+    foreign: Option<usize>,
+}
+
+fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instant) -> Ranking {
+    let chosen = choose_ensemble(members, ensemble);
+    let mut foreign = None;
     let mut ranked = Vec::new();
     for (index, member) in members.iter().enumerate() {
         let Some(progress) = member.progress else { continue };
+        if progress.ensemble != chosen {
+            foreign = Some(index);
+            continue;
+        }
         // A member that has failed must respond again before another timeout is spent on it.
         if now < progress.received + MAX_SILENCE && member.failed < Some(progress.received) {
             ranked.push((index, progress, member.failed.filter(|at| now < *at + MAX_PAUSE)));
         }
     }
-    // Another ensemble is considered only if it has replaced the backup's at every address.
-    if ranked.iter().any(|(_, progress, _)| progress.ensemble == ensemble) {
-        ranked.retain(|(_, progress, _)| progress.ensemble == ensemble);
-    }
     // A member with a stalled disk is current, but its downloads time out.
     ranked.sort_by_key(|(_, progress, failed)| {
         (progress.last_zxid <= zxid, *failed, Reverse(progress.last_zxid))
     });
-    ranked.into_iter().map(|(index, ..)| index).collect()
+    Ranking { candidates: ranked.into_iter().map(|(index, ..)| index).collect(), foreign }
+}
+
+/// Another ensemble counts as the successor of the backup's only if it has most of the addresses.
+/// A single address may have been given to an unrelated host.
+fn choose_ensemble(members: &[Member], recorded: Option<EnsembleId>) -> Option<EnsembleId> {
+    let reported = || members.iter().filter_map(|member| Some(member.progress?.ensemble));
+    let support = |id: Option<EnsembleId>| reported().filter(|other| *other == id).count();
+    let Some(commonest) = reported().max_by_key(|id| support(*id)) else { return recorded };
+    let has_replaced = support(recorded) == 0 && 2 * support(commonest) > members.len();
+    if recorded.is_none() || has_replaced { commonest } else { recorded }
 }
 
 #[cfg(test)]
@@ -183,8 +212,14 @@ mod tests {
             member(14, ours, Some(received + INTERVAL)),
             Member::default(),
         ];
-        assert_eq!(rank(&members, ours, 10, received), [4, 2, 1, 0]);
-        assert_eq!(rank(&members[3..4], ours, 10, received), [0]);
-        assert_eq!(rank(&members, ours, 10, received + MAX_SILENCE), [0; 0]);
+        let order = |members: &[Member], now| rank(members, ours, 10, now).candidates;
+        assert_eq!(order(&members, received), [4, 2, 1, 0]);
+        assert_eq!(order(&members, received + MAX_SILENCE), [0; 0]);
+
+        let other = member(99, Some("2e".parse().unwrap()), None);
+        let silent = Member::default();
+        assert_eq!(order(&[other, silent, silent], received), [0; 0]);
+        assert_eq!(order(&[other, other, silent], received), [0, 1]);
+        assert_eq!(order(&[other, other, members[0]], received), [2]);
     }
 }

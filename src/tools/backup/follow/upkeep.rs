@@ -1,0 +1,168 @@
+//! What a continuous backup does besides adding transactions: starting generations, and verifying
+//! its files. Both take too long for a round, so they run in a thread, one at a time.
+
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use std::{mem, panic};
+
+use super::problems::Problems;
+use crate::base::sys;
+use crate::tools::backup::download::{Gap, RESPONSE_TIMEOUT};
+use crate::tools::backup::error::Result;
+use crate::tools::backup::manifest::Generation;
+use crate::tools::backup::rollover::{self, Rollover};
+use crate::tools::backup::store::Store;
+use crate::tools::backup::take::Backup;
+use crate::tools::backup::warnings::warn;
+use crate::tools::memory_guard;
+use crate::tools::remote::Error;
+
+/// A generation of this size is replayed in seconds, and lasts minutes under the heaviest load.
+const MIN_LOG_BYTES: u64 = 256 << 20;
+/// Every later restore point depends on the files of the newest generation, so they are verified
+/// often: at this average rate, within these limits.
+const VERIFIED_BYTES_PER_SECOND: u64 = 1 << 20;
+const VERIFY_EVERY_SECONDS: (u64, u64) = (5, 15 * 60);
+/// A reader that takes longer is probably a forgotten pager.
+const MAX_READ: Duration = Duration::from_secs(600);
+/// The subject of [`Problems`].
+const ROLLOVER: &str = "rollover";
+
+enum Task {
+    None,
+    /// The result is the next generation's snapshot, or nothing after a verification.
+    Running(JoinHandle<Result<Option<Rollover>>>),
+    /// It has waited since then for the commands that read the logs that it would move.
+    Ready(Box<Rollover>, Instant),
+}
+
+pub(super) struct Upkeep {
+    task: Task,
+    verified: Instant,
+    /// The generations with a missing or truncated file.
+    damaged: Vec<u32>,
+    has_new_damage: bool,
+}
+
+impl Upkeep {
+    pub fn new() -> Self {
+        Self {
+            task: Task::None,
+            verified: Instant::now(),
+            damaged: Vec::new(),
+            has_new_damage: false,
+        }
+    }
+
+    /// Never waits for the thread. Fails if the newest generation is corrupt.
+    pub fn step(&mut self, backup: &mut Backup, problems: &Problems) -> Result<()> {
+        self.task = match mem::replace(&mut self.task, Task::None) {
+            Task::None => self.start(backup, problems)?,
+            Task::Running(thread) if thread.is_finished() => {
+                let rollover = thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?;
+                rollover.map_or(Task::None, |done| Task::Ready(Box::new(done), Instant::now()))
+            }
+            running @ Task::Running(_) => running,
+            Task::Ready(rollover, since) => {
+                if let Some(_lock) = backup.store.exclude_readers() {
+                    problems.resolve(ROLLOVER, "A new generation has begun");
+                    return rollover.commit(&mut backup.store);
+                }
+                if since.elapsed() > MAX_READ {
+                    let message = "Nothing expires while another command reads the backup. End it";
+                    problems.report(ROLLOVER, Error::refused(message));
+                }
+                Task::Ready(rollover, since)
+            }
+        };
+        Ok(())
+    }
+
+    /// Whether restore points have been found missing since the last call.
+    pub fn take_new_damage(&mut self) -> bool {
+        mem::take(&mut self.has_new_damage)
+    }
+
+    /// Waits for the thread, whose temporary file the next one would use too.
+    pub fn finish(self) {
+        if let Task::Running(thread) = self.task {
+            drop(thread.join());
+        }
+    }
+
+    fn start(&mut self, backup: &mut Backup, problems: &Problems) -> Result<Task> {
+        let Some(newest) = backup.newest().cloned() else { return Ok(Task::None) };
+        if backup.is_full(MIN_LOG_BYTES)
+            && let Some(task) = start_rollover(backup, newest.clone(), problems)?
+        {
+            return Ok(task);
+        }
+        let seconds = (newest.snapshot.size + newest.log_bytes()) / VERIFIED_BYTES_PER_SECOND;
+        let (shortest, longest) = VERIFY_EVERY_SECONDS;
+        if self.verified.elapsed().as_secs() < seconds.clamp(shortest, longest) {
+            return Ok(Task::None);
+        }
+        self.verified = Instant::now();
+        self.check_sizes(&backup.store);
+        let store = backup.store.duplicate();
+        spawn(move || {
+            newest.entries().try_for_each(|entry| store.check(newest.number, entry))?;
+            Ok(None)
+        })
+    }
+
+    /// Not in the thread, which could take an expired file for a missing one.
+    fn check_sizes(&mut self, store: &Store) {
+        for generation in &store.manifest.generations {
+            let check = |entry| store.check_size(generation.number, entry).err();
+            if !self.damaged.contains(&generation.number)
+                && let Some(error) = generation.entries().find_map(check)
+            {
+                self.damaged.push(generation.number);
+                self.has_new_damage = true;
+                warn(format_args!("some restore points are lost. {error}"));
+            }
+        }
+    }
+}
+
+/// Returns `None` if the generation has to go on for now.
+fn start_rollover(
+    backup: &mut Backup,
+    newest: Generation,
+    problems: &Problems,
+) -> Result<Option<Task>> {
+    let Some(replay) = &backup.replay else { return Ok(None) };
+    // A snapshot is smaller than its tree. One that fills the disk would also stop the logs.
+    let needed = rollover::memory_needed(&replay.tree);
+    if sys::free_space(&backup.store.dir).is_ok_and(|free| free < needed as u64) {
+        let message = format!(
+            "The next generation needs up to {} MB in {}, and nothing expires without it. Free \
+             disk space",
+            needed.div_ceil(1 << 20),
+            backup.store.dir.display()
+        );
+        problems.report(ROLLOVER, Error::failed(message));
+        return Ok(None);
+    }
+    if needed >= memory_guard::spare() {
+        backup.admin = backup.admin.with_timeout(RESPONSE_TIMEOUT);
+        backup.download_generation(Some(Gap::NoMemory(needed)))?;
+        return Ok(Some(Task::None));
+    }
+    // The snapshot is of the state at the end of this log.
+    backup.log_created = None;
+    let store = backup.store.duplicate();
+    let compute = move || {
+        let (rollover, tree) = Rollover::compute(&store, newest)?;
+        drop(tree);
+        sys::give_back_memory();
+        Ok(Some(rollover))
+    };
+    spawn(compute).map(Some)
+}
+
+fn spawn(work: impl FnOnce() -> Result<Option<Rollover>> + Send + 'static) -> Result<Task> {
+    let thread = thread::Builder::new().name("upkeep".into()).spawn(work);
+    Ok(Task::Running(thread.map_err(Error::failed)?))
+}
