@@ -45,16 +45,24 @@ impl DataTree {
 
     /// What [`Self::memory_bytes`] would be without stand-ins. Walks the whole tree.
     pub(crate) fn memory_bytes_with_values(&self) -> usize {
+        self.memory_bytes_with_values_later()()
+    }
+
+    /// The same for the tree as it is now, as a job for another thread.
+    pub(crate) fn memory_bytes_with_values_later(&self) -> impl FnOnce() -> usize + Send + use<> {
         let frozen = self.freeze();
-        let mut walk = frozen.walk();
+        let values = self.values.clone();
         let mut bytes = self.acls.bytes();
-        while let Some(node) = walk.next_node() {
-            let path = str::from_utf8(node.path).unwrap_or_default();
-            let name = path.rsplit('/').next().unwrap_or_default();
-            let len = self.values.real_len(path, node.data.unwrap_or_default());
-            bytes += znode_bytes(name.len() + len);
+        move || {
+            let mut walk = frozen.walk();
+            while let Some(node) = walk.next_node() {
+                let path = str::from_utf8(node.path).unwrap_or_default();
+                let name = path.rsplit('/').next().unwrap_or_default();
+                let len = values.real_len(path, node.data.unwrap_or_default());
+                bytes += znode_bytes(name.len() + len);
+            }
+            bytes
         }
-        bytes
     }
 
     /// Whether a digest mismatch proves that two trees differ. It does not if this one is fuzzy.

@@ -21,10 +21,9 @@ pub(super) fn is_full(generation: &Generation, min_log_bytes: u64, keep: i64) ->
         || generation.until.saturating_sub(generation.from) > keep && !generation.logs.is_empty()
 }
 
-/// The memory that [`Rollover::compute`] needs, given the same tree without its values.
-pub(super) fn memory_needed(without_values: &DataTree) -> usize {
-    let bytes = without_values.memory_bytes_with_values();
-    bytes + bytes / 8
+/// The memory that [`Rollover::compute`] needs for a tree of this size.
+pub(super) fn memory_needed(tree_bytes: usize) -> usize {
+    tree_bytes + tree_bytes / 8
 }
 
 /// A snapshot of the last state of `base`, which no generation lists yet.

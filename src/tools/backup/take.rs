@@ -383,7 +383,7 @@ impl Backup {
         let Some((newest, replay)) = self.newest().cloned().zip(self.replay.take()) else {
             return Ok(());
         };
-        let needed = rollover::memory_needed(&replay.tree);
+        let needed = rollover::memory_needed(replay.tree.memory_bytes_with_values());
         let fits = needed < memory_guard::spare().saturating_add(replay.tree.memory_bytes());
         drop(replay);
         if !fits {

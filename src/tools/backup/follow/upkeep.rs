@@ -25,13 +25,23 @@ const VERIFIED_BYTES_PER_SECOND: u64 = 1 << 20;
 const VERIFY_EVERY_SECONDS: (u64, u64) = (5, 15 * 60);
 /// A reader that takes longer is probably a forgotten pager.
 const MAX_READ: Duration = Duration::from_secs(600);
+/// Each attempt begins another log.
+const ROLLOVER_RETRY: Duration = Duration::from_secs(300);
 /// The subject of [`Problems`].
 const ROLLOVER: &str = "rollover";
 
+/// What the thread has found.
+enum Outcome {
+    Verified,
+    Snapshot(Box<Rollover>),
+    /// With the bytes that the next generation's snapshot needs.
+    NoMemory(usize),
+    NoSpace(usize),
+}
+
 enum Task {
     None,
-    /// The result is the next generation's snapshot, or nothing after a verification.
-    Running(JoinHandle<Result<Option<Rollover>>>),
+    Running(JoinHandle<Result<Outcome>>),
     /// It has waited since then for the commands that read the logs that it would move.
     Ready(Box<Rollover>, Instant),
 }
@@ -39,6 +49,8 @@ enum Task {
 pub(super) struct Upkeep {
     task: Task,
     verified: Instant,
+    /// No rollover starts before this.
+    retry_at: Instant,
     /// The generations with a missing or truncated file.
     damaged: Vec<u32>,
     has_new_damage: bool,
@@ -49,6 +61,7 @@ impl Upkeep {
         Self {
             task: Task::None,
             verified: Instant::now(),
+            retry_at: Instant::now(),
             damaged: Vec::new(),
             has_new_damage: false,
         }
@@ -57,10 +70,10 @@ impl Upkeep {
     /// Never waits for the thread. Fails if the newest generation is corrupt.
     pub fn step(&mut self, backup: &mut Backup, problems: &Problems) -> Result<()> {
         self.task = match mem::replace(&mut self.task, Task::None) {
-            Task::None => self.start(backup, problems)?,
+            Task::None => self.start(backup)?,
             Task::Running(thread) if thread.is_finished() => {
-                let rollover = thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?;
-                rollover.map_or(Task::None, |done| Task::Ready(Box::new(done), Instant::now()))
+                let outcome = thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?;
+                self.after(outcome, backup, problems)?
             }
             running @ Task::Running(_) => running,
             Task::Ready(rollover, since) => {
@@ -90,12 +103,37 @@ impl Upkeep {
         }
     }
 
-    fn start(&mut self, backup: &mut Backup, problems: &Problems) -> Result<Task> {
+    fn after(
+        &mut self,
+        outcome: Outcome,
+        backup: &mut Backup,
+        problems: &Problems,
+    ) -> Result<Task> {
+        match outcome {
+            Outcome::Verified => {}
+            Outcome::Snapshot(rollover) => return Ok(Task::Ready(rollover, Instant::now())),
+            Outcome::NoMemory(bytes) => {
+                backup.admin = backup.admin.with_timeout(RESPONSE_TIMEOUT);
+                backup.download_generation(Some(Gap::NoMemory(bytes)))?;
+            }
+            Outcome::NoSpace(bytes) => {
+                self.retry_at = Instant::now() + ROLLOVER_RETRY;
+                let message = format!(
+                    "The next generation needs up to {} MB in {}, and nothing expires without \
+                     it. Free disk space",
+                    bytes.div_ceil(1 << 20),
+                    backup.store.dir.display()
+                );
+                problems.report(ROLLOVER, Error::failed(message));
+            }
+        }
+        Ok(Task::None)
+    }
+
+    fn start(&mut self, backup: &mut Backup) -> Result<Task> {
         let Some(newest) = backup.newest().cloned() else { return Ok(Task::None) };
-        if backup.is_full(MIN_LOG_BYTES)
-            && let Some(task) = start_rollover(backup, newest.clone(), problems)?
-        {
-            return Ok(task);
+        if backup.is_full(MIN_LOG_BYTES) && Instant::now() >= self.retry_at {
+            return start_rollover(backup, newest);
         }
         let seconds = (newest.snapshot.size + newest.log_bytes()) / VERIFIED_BYTES_PER_SECOND;
         let (shortest, longest) = VERIFY_EVERY_SECONDS;
@@ -107,7 +145,7 @@ impl Upkeep {
         let store = backup.store.duplicate();
         spawn(move || {
             newest.entries().try_for_each(|entry| store.check(newest.number, entry))?;
-            Ok(None)
+            Ok(Outcome::Verified)
         })
     }
 
@@ -126,43 +164,29 @@ impl Upkeep {
     }
 }
 
-/// Returns `None` if the generation has to go on for now.
-fn start_rollover(
-    backup: &mut Backup,
-    newest: Generation,
-    problems: &Problems,
-) -> Result<Option<Task>> {
-    let Some(replay) = &backup.replay else { return Ok(None) };
-    // A snapshot is smaller than its tree. One that fills the disk would also stop the logs.
-    let needed = rollover::memory_needed(&replay.tree);
-    if sys::free_space(&backup.store.dir).is_ok_and(|free| free < needed as u64) {
-        let message = format!(
-            "The next generation needs up to {} MB in {}, and nothing expires without it. Free \
-             disk space",
-            needed.div_ceil(1 << 20),
-            backup.store.dir.display()
-        );
-        problems.report(ROLLOVER, Error::failed(message));
-        return Ok(None);
-    }
-    if needed >= memory_guard::spare() {
-        backup.admin = backup.admin.with_timeout(RESPONSE_TIMEOUT);
-        backup.download_generation(Some(Gap::NoMemory(needed)))?;
-        return Ok(Some(Task::None));
-    }
+fn start_rollover(backup: &mut Backup, newest: Generation) -> Result<Task> {
+    let Some(replay) = &backup.replay else { return Ok(Task::None) };
+    let measure = replay.tree.memory_bytes_with_values_later();
     // The snapshot is of the state at the end of this log.
     backup.log_created = None;
     let store = backup.store.duplicate();
-    let compute = move || {
+    spawn(move || {
+        let needed = rollover::memory_needed(measure());
+        // A snapshot is about as large as its tree. If it filled the disk, the logs would stop.
+        if sys::free_space(&store.dir).is_ok_and(|free| free < needed as u64) {
+            return Ok(Outcome::NoSpace(needed));
+        }
+        if needed >= memory_guard::spare() {
+            return Ok(Outcome::NoMemory(needed));
+        }
         let (rollover, tree) = Rollover::compute(&store, newest)?;
         drop(tree);
         sys::give_back_memory();
-        Ok(Some(rollover))
-    };
-    spawn(compute).map(Some)
+        Ok(Outcome::Snapshot(Box::new(rollover)))
+    })
 }
 
-fn spawn(work: impl FnOnce() -> Result<Option<Rollover>> + Send + 'static) -> Result<Task> {
+fn spawn(work: impl FnOnce() -> Result<Outcome> + Send + 'static) -> Result<Task> {
     let thread = thread::Builder::new().name("upkeep".into()).spawn(work);
     Ok(Task::Running(thread.map_err(Error::failed)?))
 }
