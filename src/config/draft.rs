@@ -310,6 +310,8 @@ impl Draft {
         {
             self.config.forbid_adding_tls_port();
         }
+        let unchecked = self.jvm.unchecked_revocation(&self.config);
+        self.config.notes.extend(unchecked.into_iter().map(Note::warning));
         for (name, action) in self.jvm.ineffective(&self.config) {
             self.config
                 .notes

@@ -73,16 +73,35 @@ impl Jvm {
         Self { system, ..Self::default() }
     }
 
+    /// The security properties of a real JVM, whose JDK has `own_file` as its `java.security`.
+    /// A file with errors counts as empty.
+    pub(crate) fn security_properties(
+        system: Properties,
+        own_file: &[u8],
+        read: Read<'_>,
+    ) -> Properties {
+        let mut jvm = Self::new(system);
+        let is_replaced = jvm.system.get(SECURITY_FILE).is_some_and(|name| name.starts_with('='));
+        if !is_replaced {
+            _ = jvm.add_security_properties(String::new(), own_file);
+        }
+        _ = jvm.read_security_properties(read);
+        jvm.security
+    }
+
+    fn add_security_properties(&mut self, path: String, bytes: &[u8]) -> Result<(), JvmError> {
+        let entries = properties::parse(&properties::decode(bytes))
+            .map_err(|why| JvmError::Malformed { path, reason: why.to_string() })?;
+        let pairs = entries.into_iter().map(|e| (e.key, e.value.java_trim().to_owned()));
+        self.security.extend(pairs);
+        Ok(())
+    }
+
     /// Reads the file that `java.security.properties` names, if any.
     pub(super) fn read_security_properties(&mut self, read: Read<'_>) -> Result<(), JvmError> {
         let Some(location) = self.system.get(SECURITY_FILE) else { return Ok(()) };
         match self.read_location(location.strip_prefix('=').unwrap_or(location), read) {
-            Ok((path, bytes)) => {
-                let entries = properties::parse(&properties::decode(&bytes))
-                    .map_err(|why| JvmError::Malformed { path, reason: why.to_string() })?;
-                let pairs = entries.into_iter().map(|e| (e.key, e.value.java_trim().to_owned()));
-                self.security.extend(pairs);
-            }
+            Ok((path, bytes)) => self.add_security_properties(path, &bytes)?,
             Err(error @ JvmError::RemoteUrl { .. }) => return Err(error),
             Err(error) => self.skipped.push(error.to_string()),
         }

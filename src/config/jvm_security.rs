@@ -51,11 +51,10 @@ impl Jvm {
     pub(super) fn unenforceable(&self, config: &Config) -> Vec<Unenforceable> {
         let mut found = self.runtime_restrictions();
         found.extend(self.disabled_mechanisms(config));
-        if config.secure_client_address.is_some() || config.client_port_unification {
+        if has_client_tls(config) {
             found.extend(self.client_port_restrictions(config));
         }
-        let quorum_tls = config.distributed && (config.ssl_quorum || config.port_unification);
-        if quorum_tls || config.https().is_ok_and(|https| https.is_some()) {
+        if has_quorum_tls(config) || config.https().is_ok_and(|https| https.is_some()) {
             let more = self.tls_restrictions(config, TlsFamily::Servers, &["server", "client"]);
             let more: Vec<_> = more.into_iter().filter(|it| !found.contains(it)).collect();
             found.extend(more);
@@ -189,10 +188,40 @@ impl Jvm {
         found
     }
 
+    /// Warnings about the JVM's revocation settings. ZooKeeper 3.10 takes its defaults from them,
+    /// but 3.9 does not, and applying them would reject every certificate that names no CRL.
+    pub(super) fn unchecked_revocation(&self, config: &Config) -> Vec<String> {
+        const CHECK: &str = "com.sun.net.ssl.checkRevocation";
+        const OCSP: &str = "ocsp.enable";
+        let wants_check = self.system.get(CHECK).is_some_and(|value| is_true(value));
+        let wants_ocsp = self.security.get(OCSP).is_some_and(|value| is_true(value));
+        let mut warnings = Vec::new();
+        for (family, is_in_use) in [
+            (TlsFamily::Clients, has_client_tls(config) || config.may_add_tls_port()),
+            (TlsFamily::Servers, has_quorum_tls(config)),
+        ] {
+            let prefix = family.prefix();
+            let flag = |key| config.property(&format!("zookeeper.{prefix}{key}")).map(is_true);
+            // OCSP falls back to CRLs.
+            let lacks_crl = flag("crl").is_none() && flag("ocsp") != Some(true);
+            for (is_lacking, name, key) in [
+                (wants_check && lacks_crl, CHECK, "crl"),
+                (wants_ocsp && flag("ocsp").is_none(), OCSP, "ocsp"),
+            ] {
+                if is_in_use && is_lacking {
+                    warnings.push(format!(
+                        "Revoked certificates may be accepted: ZooKeeper 3.10 applies {name}, but \
+                         this server does not. Set {prefix}{key}=true, or false to go without"
+                    ));
+                }
+            }
+        }
+        warnings
+    }
+
     /// Settings that look like protection but give none, on ZooKeeper 3.9.5 or here.
     pub(super) fn ineffective(&self, config: &Config) -> Vec<(&'static str, &'static str)> {
         let system = |name: &str| self.system.get(name).map(String::as_str);
-        let is_off = |key: &str| !system(&format!("zookeeper.{key}")).is_some_and(is_true);
         let candidates = [
             (
                 system("zookeeper.requireClientAuthScheme").is_some()
@@ -200,18 +229,6 @@ impl Jvm {
                     && !config.enforce_auth_enabled,
                 "requireClientAuthScheme",
                 "Set sessionRequireClientSASLAuth=true to require SASL",
-            ),
-            (
-                system("com.sun.net.ssl.checkRevocation").is_some_and(is_true)
-                    && ["ssl.crl", "ssl.quorum.crl"].into_iter().all(is_off),
-                "com.sun.net.ssl.checkRevocation",
-                "Set ssl.crl=true and ssl.quorum.crl=true",
-            ),
-            (
-                self.security.get("ocsp.enable").is_some_and(|value| is_true(value))
-                    && ["ssl.ocsp", "ssl.quorum.ocsp"].into_iter().all(is_off),
-                "ocsp.enable",
-                "Set ssl.ocsp=true and ssl.quorum.ocsp=true",
             ),
             (
                 self.security.keys().any(|name| name.starts_with("security.provider.")),
@@ -226,6 +243,14 @@ impl Jvm {
         ];
         candidates.into_iter().filter(|it| it.0).map(|(_, name, action)| (name, action)).collect()
     }
+}
+
+fn has_client_tls(config: &Config) -> bool {
+    config.secure_client_address.is_some() || config.client_port_unification
+}
+
+fn has_quorum_tls(config: &Config) -> bool {
+    config.distributed && (config.ssl_quorum || config.port_unification)
 }
 
 fn is_true(value: &str) -> bool {

@@ -156,9 +156,20 @@ fn settings_without_effect_are_warnings() {
         assert_warns(loaded, &format!("Setting has no effect: {name}; "));
     }
     assert_warns(load("requireClientAuthScheme=sasl", "", &[]), "sessionRequireClientSASLAuth");
-    assert_warns(load(TLS, "-Dcom.sun.net.ssl.checkRevocation=true", &[]), "Set ssl.crl=true");
-    assert_warns(load(TLS, SECURITY, &[("/security", "ocsp.enable=true")]), "Set ssl.ocsp=true");
     assert_warns(load("multiRead.maxOps=many", "", &[]), "multiRead.maxOps=many: invalid value");
+}
+
+#[test]
+fn the_jvms_revocation_settings_are_reported_for_each_port_that_lacks_ours() {
+    let check = "-Dcom.sun.net.ssl.checkRevocation=true";
+    let both = format!("{TLS}{QUORUM_TLS}");
+    assert_warns(load(&format!("{both}ssl.quorum.crl=true"), check, &[]), "Set ssl.crl=true");
+    assert_warns(load(&format!("{both}ssl.crl=true"), check, &[]), "Set ssl.quorum.crl=true");
+    assert_warns(load(TLS, SECURITY, &[("/security", "ocsp.enable=true")]), "Set ssl.ocsp=true");
+    for line in ["ssl.crl=true", "ssl.crl=false", "ssl.ocsp=true"] {
+        let notes = load(&format!("{TLS}{line}"), check, &[]).unwrap().notes;
+        assert!(!notes.iter().any(|note| note.text.contains("Revoked")), "{line}: {notes:?}");
+    }
 }
 
 #[test]

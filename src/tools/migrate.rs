@@ -5,6 +5,7 @@
 //! direction can be repeated after an interruption.
 
 mod debian;
+mod defaults;
 mod drop_in;
 mod error;
 mod facts;
@@ -37,13 +38,15 @@ use crate::cli::{err, out};
 use error::{Context, Downtime, Error, Refusal, Result};
 use plan::Plan;
 use record::{Record, Supervisor};
-use release::Release;
+use release::{Release, Setting};
 use switch::{Program, Switch};
 use systemd::Membership;
 
 const LOCK: &str = "/run/ironkeeper-migrate.lock";
 const HBASE_MAIN_CLASS: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer";
 const DEFAULT_DIRECTORY: &str = "/opt/ironkeeper";
+/// The value of `--settings-for` that stands for the Java server on this host.
+const RUNNING: &str = "running";
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "migrate",
@@ -64,7 +67,12 @@ if it refuses, in which case it has stopped nothing.",
         Opt::value("", "pid", "PID", "the Java server, if this host has several"),
         Opt::value("", "directory", "DIR", "this server's installation (default: /opt/ironkeeper)"),
         Opt::value("", "timeout", "SECONDS", "time for a server to start serving (default: 300)"),
-        Opt::value("", "settings-for", "RELEASE", "only print the settings that match this Java"),
+        Opt::value(
+            "",
+            "settings-for",
+            "RELEASE",
+            "only print the settings for it, or for 'running'",
+        ),
     ],
     run: execute,
     ..Subcommand::DEFAULT
@@ -81,11 +89,6 @@ struct Options<'a> {
 
 fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
     let [] = arguments.exactly([])?;
-    if let Some(text) = arguments.value("settings-for") {
-        let invalid = || UsageError::invalid("--settings-for", &text, "expected one such as 3.8.0");
-        Release::parse(&text).ok_or_else(invalid)?.settings().for_each(|line| out!("{line}"));
-        return Ok(ExitCode::SUCCESS);
-    }
     let number = |name: &str| {
         let invalid = |text: &str| {
             UsageError::invalid(&format!("--{name}"), text, "expected a positive number")
@@ -95,6 +98,16 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
         };
         arguments.value(name).map(parse).transpose()
     };
+    if let Some(text) = arguments.value("settings-for") {
+        if text == RUNNING {
+            return Ok(exit_code(print_running_settings(number("pid")?)));
+        }
+        let expected = "expected 'running', or a release such as 3.8.0";
+        let invalid = || UsageError::invalid("--settings-for", &text, expected);
+        let release = Release::parse(&text).ok_or_else(invalid)?;
+        print_settings(release, &release.settings());
+        return Ok(ExitCode::SUCCESS);
+    }
     let named = arguments.value("directory").unwrap_or(DEFAULT_DIRECTORY.into());
     // The path appears in a unit and in SERVER_JVMFLAGS, which has no quoting.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
@@ -118,13 +131,40 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
         assumes_unchanged: arguments.has("assume-unchanged"),
     };
     let run = if arguments.has("rollback") { roll_back } else { migrate };
-    Ok(match prepare(&directory).and_then(|_lock| run(&options)) {
+    Ok(exit_code(prepare(&directory).and_then(|_lock| run(&options))))
+}
+
+fn exit_code(result: Result<()>) -> ExitCode {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             err!("{error}");
             ExitCode::from(error.exit_code())
         }
-    })
+    }
+}
+
+/// The settings that a migration of this host would add, for one that is done by hand.
+fn print_running_settings(pid: Option<u32>) -> Result<()> {
+    let java = choose(pid)?;
+    let release = status::require(&java)?.release;
+    let mut settings = defaults::of(&java, release)?;
+    settings.retain(|setting| java.setup.config.property(setting.name).is_none());
+    if defaults::any_member_drops_create2(&java)? {
+        settings.push(release::WITHOUT_CREATE2);
+    }
+    print_settings(release, &settings);
+    Ok(())
+}
+
+/// Scripts read the standard output, so the warning is not part of it.
+fn print_settings(release: Release, settings: &[Setting]) {
+    if let Some(warning) = release.warning() {
+        err!("Warning: {warning}");
+    }
+    for setting in settings {
+        out!("{setting}");
+    }
 }
 
 /// The systemd unit that was switched to the installation in `directory`, and the server's user.

@@ -9,10 +9,10 @@ use super::error::{Context, ManualRestart, Obstacle, Refusal, Result};
 use super::facts::{self, Facts};
 use super::invocation::Invocation;
 use super::record::{Record, Supervisor};
-use super::release::{CREATE2, Release};
+use super::release::{ADMIN_SERVER, CREATE2, Release, Setting};
 use super::status::{self, Status};
 use super::systemd::{self, Membership};
-use super::{debian, forwarder, saved, summary};
+use super::{debian, defaults, forwarder, saved, summary};
 use crate::base::sys;
 use crate::base::whitespace::is_space;
 use crate::cli::out;
@@ -24,8 +24,6 @@ use crate::tools::install::{self, adopt};
 use crate::tools::processes;
 use crate::tools::running::{self, Server, Setup, Variables};
 use crate::tools::server_stats::Mode;
-
-const ADMIN_SERVER: &str = "zookeeper.admin.enableServer";
 
 pub struct Plan {
     pub java: Server,
@@ -43,8 +41,8 @@ pub struct Plan {
     fixed: Properties,
     /// Those since an earlier migration. The trial runs without them, since Java lacks them.
     edits: saved::Edits,
-    /// The properties that must be false for IronKeeper to behave as Java does, and why.
-    disabled: Vec<(&'static str, &'static str)>,
+    /// What IronKeeper needs to behave as Java does.
+    defaults: Vec<Setting>,
     pid_file: PathBuf,
 }
 
@@ -101,7 +99,7 @@ impl Plan {
         }
         let (fixed, pid_file) = Default::default();
         Ok(Self {
-            disabled: properties_to_disable(&java, &status),
+            defaults: defaults::of(&java, status.release)?,
             java,
             supervisor: Supervisor::Other,
             obstacle: None,
@@ -156,7 +154,7 @@ impl Plan {
         let present = self.predict(trial)?.properties();
         self.fixed = self.java.setup.properties();
         self.fixed.retain(|name, _| !present.contains_key(name));
-        if status::of_members(&self.java)?.values().any(|it| it.release.drops_create2_in_multi()) {
+        if defaults::any_member_drops_create2(&self.java)? {
             self.fixed.insert(CREATE2.into(), "false".into());
         }
         self.fixed.extend(self.added_properties());
@@ -165,9 +163,9 @@ impl Plan {
 
     /// The operator's own value of a property stands.
     fn added_properties(&self) -> Properties {
-        let names = self.disabled.iter().map(|(name, _)| *name);
-        let unset = names.filter(|name| self.java.setup.config.property(name).is_none());
-        unset.map(|name| (name.into(), "false".into())).collect()
+        let is_unset = |setting: &&Setting| self.java.setup.config.property(setting.name).is_none();
+        let unset = self.defaults.iter().filter(is_unset);
+        unset.map(|setting| (setting.name.into(), setting.value.into())).collect()
     }
 
     fn added_facts(&self) -> Facts {
@@ -316,7 +314,7 @@ impl Plan {
             is_complete: false,
             is_legacy: false,
             facts: self.expected_facts()?,
-            added: self.added_facts().into_keys().collect(),
+            added: self.added_facts(),
             edited: Vec::new(),
             inherited: Vec::new(),
             unsaved: names.filter(|name| !self.fixed.contains_key(name)).collect(),
@@ -339,13 +337,18 @@ impl Plan {
         out!("Configuration: {}", setup.config_file().display());
         out!("Working directory: {}", self.invocation.working_dir.display());
         self.print_environment_files(is_dry_run)?;
-        for (name, reason) in &self.disabled {
+        if let Some(warning) = release.warning() {
+            out!("Warning: {warning}");
+        }
+        for Setting { name, value, reason } in &self.defaults {
             match setup.config.property(name) {
                 None if is_dry_run || *name == ADMIN_SERVER => {
-                    out!("Keeping {name}=false: {reason}")
+                    out!("Keeping {name}={value}: {reason}")
                 }
-                None | Some("false") => {}
-                Some(_) => out!("Warning: {reason}, but your value of {name} will apply"),
+                Some(own) if own != *value => {
+                    out!("Warning: {reason}, but your value of {name} will apply")
+                }
+                _ => {}
             }
         }
         if let Membership::Dedicated(unit) = &self.membership
@@ -432,16 +435,6 @@ fn keep_links_in_working_dir(java: &mut Setup) {
     {
         java.working_dir = named.into();
     }
-}
-
-fn properties_to_disable(java: &Server, status: &Status) -> Vec<(&'static str, &'static str)> {
-    let mut properties = Vec::new();
-    // Java serves without it if Jetty is not on the class path, as in Debian's package.
-    if !java.process.has_port(java.setup.config.admin_server_port) {
-        properties.push((ADMIN_SERVER, "Java runs no AdminServer"));
-    }
-    properties.extend(status.release.disabled());
-    properties
 }
 
 /// Call this as the server's user.

@@ -52,8 +52,8 @@ pub struct Record {
     pub java_drops_create2: bool,
     pub pid_file: PathBuf,
     pub facts: Facts,
-    /// The names of the facts that the migration added, which Java does not need.
-    pub added: Vec<String>,
+    /// The facts that the migration added, which Java does not need.
+    pub added: Facts,
     /// The names of the facts that the operator has changed since, which Java must have too.
     pub edited: Vec<String>,
     /// The names of the facts that the supervisor supplies, which no file predicts.
@@ -131,7 +131,7 @@ impl Record {
         self.inherited.retain(|name| !current.contains_key(name));
         let mut edited = self.differences(&current);
         edited.retain(|name| name.starts_with("-D") || name == facts::CONFIG_FILE);
-        edited.retain(|name| !self.added.contains(name));
+        edited.retain(|name| !self.added.contains_key(name));
         self.edited.extend(edited);
         self.facts = current;
         Ok(())
@@ -163,7 +163,8 @@ impl Record {
             ("drops_create2", self.java_drops_create2.into()),
             ("pid_file", path(&self.pid_file)),
             ("facts", map(&self.facts)),
-            ("added", Json::list(self.added.clone())),
+            ("added", Json::list(self.added.keys().cloned())),
+            ("added_values", map(&self.added)),
             ("edited", Json::list(self.edited.clone())),
             ("zxid", self.zxid.into()),
         ];
@@ -198,6 +199,10 @@ impl Record {
             .or(java.arguments.last().filter(|it| !it.starts_with('@')).cloned())
             .or(text(json.at("facts").at(facts::CONFIG_FILE)));
         let config = java.working_dir.join(config?);
+        // Up to 0.6.0, every value was false, and only the names were recorded.
+        let names = texts(json.at("added"))?;
+        let mut added = Facts::from_iter(names.into_iter().map(|name| (name, "false".into())));
+        added.extend(map(json.at("added_values"))?);
         Some(Self {
             is_complete: json.at("complete").is_true(),
             supervisor: match text(json.at("unit")) {
@@ -215,7 +220,7 @@ impl Record {
             java_drops_create2: json.at("drops_create2").is_true(),
             pid_file: text(json.at("pid_file"))?.into(),
             facts: map(json.at("facts"))?,
-            added: texts(json.at("added"))?,
+            added,
             edited: texts(json.at("edited"))?,
             zxid: json.at("zxid").as_i64()?,
         })

@@ -1,14 +1,60 @@
-//! How earlier releases of the Java server differ from IronKeeper's defaults. Pure.
+//! How the releases of the Java server differ from IronKeeper's defaults, which are 3.9's. Pure.
 
 use std::fmt;
 
 /// Java has no such property, so it is never compared.
 pub const CREATE2: &str = "zookeeper.multi.create2Enabled";
-const FALSE_BEFORE_3_9: [(&str, &str); 3] = [
-    ("zookeeper.admin.snapshot.enabled", "Java has no snapshot command"),
-    ("zookeeper.admin.restore.enabled", "Java has no restore command"),
-    ("zookeeper.fips-mode", "Java verifies hostnames in quorum TLS by default"),
+pub const WITHOUT_CREATE2: Setting =
+    Setting::new(CREATE2, "false", "Java drops a multi with a create2");
+pub const ADMIN_SERVER: &str = "zookeeper.admin.enableServer";
+const BEFORE_3_9: [Setting; 3] = [
+    Setting::new("zookeeper.admin.snapshot.enabled", "false", "Java has no snapshot command"),
+    Setting::new("zookeeper.admin.restore.enabled", "false", "Java has no restore command"),
+    Setting::new(
+        "zookeeper.fips-mode",
+        "false",
+        "Java verifies hostnames in quorum TLS by default",
+    ),
 ];
+const SINCE_3_10: [Setting; 3] = [
+    Setting::new(ADMIN_SERVER, "false", "Java runs no AdminServer by default"),
+    Setting::new(
+        "zookeeper.ssl.quorum.allowReverseDnsLookup",
+        "false",
+        "Java verifies hostnames without reverse DNS",
+    ),
+    Setting::new(
+        "znode.container.maxNeverUsedIntervalMs",
+        "300000",
+        "Java deletes containers that never had a child",
+    ),
+];
+/// The first release whose defaults have not been compared with IronKeeper's.
+const FIRST_UNKNOWN: Release = Release([3, 11, 0]);
+
+/// A system property with which IronKeeper behaves as Java does.
+#[derive(Debug, Clone, Copy)]
+pub struct Setting {
+    pub name: &'static str,
+    pub value: &'static str,
+    pub reason: &'static str,
+}
+
+impl Setting {
+    pub const fn new(name: &'static str, value: &'static str, reason: &'static str) -> Self {
+        Self { name, value, reason }
+    }
+}
+
+/// A line of `zoo.cfg`, or a JVM option if that file cannot express the property.
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.name.strip_prefix("zookeeper.") {
+            Some(key) => write!(f, "{key}={}", self.value),
+            None => write!(f, "-D{}={}", self.name, self.value),
+        }
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Release(pub [u32; 3]);
@@ -25,16 +71,36 @@ impl Release {
         self.0 < [3, 7, 2] || ([3, 8, 0]..[3, 8, 2]).contains(&self.0)
     }
 
-    /// The properties that must be false for IronKeeper to behave as this release does, and why.
-    pub fn disabled(self) -> &'static [(&'static str, &'static str)] {
-        if self.0 < [3, 9, 0] { &FALSE_BEFORE_3_9 } else { &[] }
+    /// ZOOKEEPER-4955.
+    pub fn follows_jvm_revocation(self) -> bool {
+        self.0 >= [3, 10, 0]
     }
 
-    /// The lines of `zoo.cfg` for a server that replaces this release.
-    pub fn settings(self) -> impl Iterator<Item = String> {
-        let names = self.disabled().iter().map(|(name, _)| *name);
-        let names = names.chain(self.drops_create2_in_multi().then_some(CREATE2));
-        names.map(|name| format!("{}=false", name.trim_start_matches("zookeeper.")))
+    /// This release ignores these settings, and behaves as if they had these values.
+    pub fn missing_features(self) -> &'static [Setting] {
+        if self.0 < [3, 9, 0] { &BEFORE_3_9 } else { &[] }
+    }
+
+    /// This release has these settings, but with other defaults.
+    pub fn changed_defaults(self) -> &'static [Setting] {
+        if self.0 >= [3, 10, 0] { &SINCE_3_10 } else { &[] }
+    }
+
+    /// What every server that replaces this release needs.
+    pub fn settings(self) -> Vec<Setting> {
+        let mut settings = [self.missing_features(), self.changed_defaults()].concat();
+        settings.extend(self.drops_create2_in_multi().then_some(WITHOUT_CREATE2));
+        settings
+    }
+
+    pub fn warning(self) -> Option<String> {
+        (self >= FIRST_UNKNOWN).then(|| {
+            format!(
+                "Unknown release: ZooKeeper {self} is newer than any that this program knows. \
+                 Review its release notes for changed defaults and formats, and run \
+                 'ironkeeper rehearse' first"
+            )
+        })
     }
 }
 
@@ -58,10 +124,10 @@ mod tests {
 
     #[test]
     fn a_debian_version_yields_its_settings() {
-        let last = |version| Release::parse(version).unwrap().settings().last();
-        assert_eq!(last("3.8.0-11+deb12u2").unwrap(), "multi.create2Enabled=false");
-        assert_eq!(last("3.8.4-1").unwrap(), "fips-mode=false");
-        assert_eq!(last("3.9.3-1"), None);
+        let last = |version| Release::parse(version).unwrap().settings().pop();
+        assert_eq!(last("3.8.0-11+deb12u2").unwrap().to_string(), "multi.create2Enabled=false");
+        assert_eq!(last("3.8.4-1").unwrap().to_string(), "fips-mode=false");
+        assert!(last("3.9.3-1").is_none());
         assert_eq!(Release::parse("3.9"), None);
     }
 }

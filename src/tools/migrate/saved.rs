@@ -43,9 +43,12 @@ impl Edits {
         let mut original = record.java.properties()?;
         original.retain(|name, _| !record.inherited.contains(&format!("-D{name}")));
         original.retain(|name, _| !record.unsaved.contains(name));
-        let disabled = record.added.iter().filter_map(|it| it.strip_prefix("-D"));
-        let disabled = disabled.chain(record.java_drops_create2.then_some(CREATE2));
-        original.extend(disabled.map(|name| (name.into(), "false".into())));
+        for (name, value) in &record.added {
+            original.extend(name.strip_prefix("-D").map(|name| (name.into(), value.clone())));
+        }
+        if record.java_drops_create2 {
+            original.insert(CREATE2.into(), "false".into());
+        }
         let added = without(&text, &original);
         let kept = among(directory, original.clone());
         original.retain(|name, _| !kept.contains_key(name));

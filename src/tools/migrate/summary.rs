@@ -42,7 +42,7 @@ pub fn print(directory: &Path, record: &Record, server: &Server) {
     }
     let mut saved = Vec::from_iter(saved::among(directory, server.setup.properties()).into_keys());
     saved.retain(|name| running::is_setting(name) && name != release::CREATE2);
-    saved.retain(|name| !record.added.contains(&format!("-D{name}")));
+    saved.retain(|name| !record.added.contains_key(&format!("-D{name}")));
     if !saved.is_empty() {
         let (file, names) = (saved::path(directory), saved.join(", "));
         tasks.push(format!("From now on, change or remove these in {}: {names}", file.display()));
