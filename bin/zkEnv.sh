@@ -28,6 +28,11 @@ if [ -z "$ZOOCFGDIR" ]; then
     ZOOCFGDIR="$ZOOBINDIR/../conf"
   else
     ZOOCFGDIR="$ZOOBINDIR/../etc/zookeeper"
+    # The adopted link to Java's current release may have been pointed at this installation.
+    if [[ ! -e "$ZOOCFGDIR" && -L "$ZOOCFGDIR" ]] &&
+      [ "$(dirname "$(readlink "$ZOOCFGDIR")")" -ef "$ZOOKEEPER_PREFIX" ]; then
+      ZOOCFGDIR+=.resolved
+    fi
     # After 'install --adopt'. A path that the server writes to zoo.cfg must survive a rollback.
     [[ "$(readlink "$ZOOCFGDIR")" != /* ]] || ZOO_ADOPTED=yes
   fi

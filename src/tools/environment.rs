@@ -20,6 +20,10 @@ const SCRIPT: &str = concat!(
 );
 /// The files of the configuration directory that `zkEnv.sh` sources.
 pub(super) const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+/// The configuration directory of an installation that has no `conf`.
+pub(super) const CONFIG_LINK: &str = "etc/zookeeper";
+/// What `install --adopt` found at the end of that link.
+pub(super) const RESOLVED_LINK: &str = "etc/zookeeper.resolved";
 /// Set by a script that has sourced them already.
 const SOURCED: &str = "ZOO_ENV_SOURCED";
 /// Where the Debian package has the scripts.
@@ -92,9 +96,7 @@ impl Environment {
     /// `None` if there is no `ZOOCFGDIR` and the program is not installed.
     pub fn installed() -> io::Result<Option<Self>> {
         let default = |prefix: PathBuf| {
-            Some(prefix.join("conf"))
-                .filter(|it| it.exists())
-                .unwrap_or(prefix.join("etc/zookeeper"))
+            Some(prefix.join("conf")).filter(|it| it.exists()).unwrap_or(config_link(&prefix))
         };
         let named = env::var_os("ZOOCFGDIR").filter(|it| !it.is_empty()).map(PathBuf::from);
         named.or_else(|| installation().map(default)).map(Self::in_directory).transpose()
@@ -159,6 +161,15 @@ impl Environment {
     pub fn load(&self, arguments: &[String]) -> load::Loaded {
         load::server(arguments, &|name| self.variable(name))
     }
+}
+
+/// As in `zkEnv.sh`: the target keeps the operator's link to Java's current release, which leads to
+/// no configuration once it has been pointed at this installation.
+fn config_link(prefix: &Path) -> PathBuf {
+    let link = prefix.join(CONFIG_LINK);
+    let is_circular = fs::read_link(&link)
+        .is_ok_and(|target| running::is_same_file(disk::parent(&target), prefix));
+    if is_circular && !link.exists() { prefix.join(RESOLVED_LINK) } else { link }
 }
 
 /// As `locate_config` in `zkEnv.sh`: a container may keep the file on its data volume.

@@ -292,7 +292,9 @@ fn still_applies(record: &Record, java: &Server) -> Result<bool> {
     let unit = record.supervisor.unit();
     let differences = record.differences(&facts::of(&java.setup, &java.account)?);
     let is_same_server = differences.iter().all(|name| name.starts_with("-D"));
-    let is_unchanged = is_same_server && java.process.arguments == record.java.arguments;
+    let is_unchanged = is_same_server
+        && java.process.arguments == record.java.arguments
+        && java.setup.variables.get("CLASSPATH") == record.java.variables.get("CLASSPATH");
     match systemd::membership(&java.process, unit)? {
         Membership::Dedicated(found) => {
             Ok(is_unchanged && unit == Some(&found.name) && !found.overrides_our_start)

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::{fmt, fs, io};
 
 use super::owner::{self, Account};
@@ -29,6 +29,34 @@ pub(super) fn variables(bytes: &[u8]) -> Variables {
     let text = String::from_utf8_lossy(bytes);
     let pairs = text.split('\0').filter_map(|entry| entry.split_once('='));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// The entries of a JVM's class path. Apache's scripts pass `-cp` up to 3.9, and export the
+/// variable since 3.10.
+pub(super) fn class_path<'a>(options: &'a [String], variables: &'a Variables) -> Vec<&'a str> {
+    let is_option = |name: &str| ["-cp", "-classpath", "--class-path"].contains(&name);
+    let option = options.windows(2).rfind(|pair| is_option(&pair[0])).map(|pair| &pair[1]);
+    let text = option.or(variables.get("CLASSPATH")).map_or("", String::as_str);
+    text.split(':').filter(|entry| !entry.is_empty()).collect()
+}
+
+/// Drops the directories that a path only passes through, as in `bin/../conf`, because they may be
+/// deleted later. Links stay: the operator may point one at another release.
+pub(super) fn direct_path(path: &Path) -> PathBuf {
+    let mut direct = PathBuf::new();
+    for component in path.components() {
+        // After a link, `..` leads to the parent of its target.
+        let is_detour = component == Component::ParentDir
+            && direct.is_absolute()
+            && direct.file_name().is_some()
+            && direct.symlink_metadata().is_ok_and(|file| file.is_dir());
+        if is_detour {
+            direct.pop();
+        } else {
+            direct.push(component);
+        }
+    }
+    direct
 }
 
 /// What a command line and an environment amount to, with today's files.
@@ -218,5 +246,26 @@ impl fmt::Display for OtherData {
             self.open.display(),
             self.configured.display()
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_direct_path_keeps_its_links_and_its_meaning() {
+        let dir = std::env::temp_dir().join(format!("ironkeeper-direct-{}", std::process::id()));
+        fs::create_dir_all(dir.join("releases/1.0/bin")).unwrap();
+        std::os::unix::fs::symlink("releases/1.0", dir.join("current")).unwrap();
+        for (named, expected) in [
+            ("current/./bin/../conf", "current/conf"),
+            ("releases/1.0/bin/../../conf", "releases/conf"),
+            ("current/../../conf", "current/../../conf"),
+            ("missing/../conf", "missing/../conf"),
+        ] {
+            assert_eq!(direct_path(&dir.join(named)), dir.join(expected));
+        }
+        fs::remove_dir_all(&dir).unwrap();
     }
 }

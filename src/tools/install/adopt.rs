@@ -10,13 +10,12 @@ use super::launcher::{self, Launcher};
 use crate::cli::{err, out};
 use crate::config::Config;
 use crate::storage::disk;
-use crate::tools::environment::Environment;
-use crate::tools::running::Server;
+use crate::tools::environment::{CONFIG_LINK, Environment, RESOLVED_LINK};
+use crate::tools::running::{self, Server};
 use crate::tools::{data_dirs, owner};
 
 /// What Kafka and Pulsar call `zoo.cfg`.
 const OTHER_NAMES: [&str; 2] = ["zookeeper.properties", "zookeeper.conf"];
-const CONFIG_LINK: &str = "etc/zookeeper";
 
 pub(super) fn is_adopted(directory: &Path) -> bool {
     directory.join(CONFIG_LINK).is_symlink() && !directory.join("conf").exists()
@@ -53,6 +52,11 @@ pub(super) fn run(java: &Path, directory: &Path) -> io::Result<()> {
         launcher.write(directory)?
     };
     use_config_dir(directory, &adopted)?;
+    let resolved = adopted.canonicalize()?;
+    // Another user's link must not become one that root trusts.
+    if resolved != adopted && !owner::Resolved::new(&adopted)?.has_foreign_link() {
+        link(&directory.join(RESOLVED_LINK), &resolved)?;
+    }
     out!("Adopted configuration: {}", file.display());
     if let Some(server) = &running
         && let Some(lost) =
@@ -65,15 +69,9 @@ pub(super) fn run(java: &Path, directory: &Path) -> io::Result<()> {
 
 /// The absolute path of `java`, and its configuration directory.
 fn locate(java: &Path) -> io::Result<(PathBuf, PathBuf)> {
-    let mut java = std::path::absolute(java)?;
+    let java = running::direct_path(&std::path::absolute(java)?);
     let config_dir = match ["conf", "config"].into_iter().find(|it| java.join(it).is_dir()) {
-        Some(name) => {
-            // A link to the current version is about to be pointed at the new installation.
-            if !owner::Resolved::new(&java)?.has_foreign_link() {
-                java = java.canonicalize()?;
-            }
-            java.join(name)
-        }
+        Some(name) => java.join(name),
         None if java.is_file() => disk::parent(&java).into(),
         None => java.clone(),
     };
@@ -107,6 +105,7 @@ fn adopt_logs(
 ) -> io::Result<()> {
     let user = data_dirs::service_user(config);
     let named = in_use.unwrap_or_else(|| java.join("logs"));
+    // Unlike the configuration, it is resolved: a newly unpacked release has no log directory.
     match named.canonicalize() {
         Ok(resolved) => {
             // Another user's link must not become one that root trusts.
@@ -123,7 +122,10 @@ fn adopt_logs(
 }
 
 fn link(path: &Path, target: &Path) -> io::Result<()> {
-    if path.canonicalize().ok() == Some(target.canonicalize()?) {
+    // A link that reaches the target by another way would not follow the operator's links.
+    let is_itself = running::is_same_file(disk::parent(path), disk::parent(target));
+    let has_other_way = !is_itself && fs::read_link(path).is_ok_and(|old| old != target);
+    if path.canonicalize().ok() == Some(target.canonicalize()?) && !has_other_way {
         return Ok(());
     }
     owner::with_file(path, |path| {

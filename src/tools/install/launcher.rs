@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
 use crate::storage::disk::{self, RealDisk};
-use crate::tools::running::Setup;
+use crate::tools::running::{self, Setup, direct_path};
 use crate::tools::{environment, owner};
 
 /// Where an installation has the file.
@@ -53,12 +53,13 @@ impl Launcher {
     pub fn of(java: &Setup) -> Self {
         let config = java.config_file();
         // Apache's scripts put their configuration directory on the class path.
-        let options = java.options.jvm_options.iter();
-        let class_path = options.skip_while(|it| *it != "-cp").nth(1).map_or("", String::as_str);
-        let entries = class_path.split(':').filter(|it| !it.is_empty());
-        let config_dir = entries
-            .map(|entry| java.working_dir.join(entry))
-            .find(|dir| environment::FILES.iter().any(|name| dir.join(name).is_file()))
+        let entries = running::class_path(&java.options.jvm_options, &java.variables);
+        let directory_with = |names: &[&str]| {
+            let mut dirs = entries.iter().map(|entry| java.working_dir.join(entry));
+            dirs.find(|dir| names.iter().any(|name| dir.join(name).is_file()))
+        };
+        let config_dir = directory_with(&environment::FILES)
+            .or_else(|| directory_with(&["logback.xml"]))
             .unwrap_or(disk::parent(&config).into());
         let mut launcher = Self::with_config_dir(&config, &java.working_dir, &config_dir);
         let debian = config_dir.join("environment");
@@ -81,18 +82,19 @@ impl Launcher {
     fn text(&self, dir: &Path) -> String {
         // The operator's, and the one that `member join` writes.
         let last = ["java.env".into(), dir.join("java.env")];
-        let files = Vec::from_iter(self.files.iter().chain(&last).map(quoted));
+        let word = |path: &PathBuf| quoted(direct_path(path));
+        let files = Vec::from_iter(self.files.iter().chain(&last).map(word));
         let mut lines = vec![
             "# Written by IronKeeper: where the Java server's launcher took its settings from."
                 .to_owned(),
-            format!("ZOOCFGDIR={}", quoted(&self.config_dir)),
-            format!("ZOO_WORKING_DIR={}", quoted(&self.working_dir)),
+            format!("ZOOCFGDIR={}", word(&self.config_dir)),
+            format!("ZOO_WORKING_DIR={}", word(&self.working_dir)),
             format!("ZOO_JAVA_FILES=({})", files.join(" ")),
             format!("ZOO_JAVA_VARIABLES=({})", self.variables.join(" ")),
             format!("ZOO_JAVA_FLAGS={}", quoted(self.flags.join(" "))),
         ];
         for (name, value) in &self.defaults {
-            lines.push(format!("[ -n \"${name}\" ] || export {name}={}", quoted(value)));
+            lines.push(format!("[ -n \"${name}\" ] || export {name}={}", word(value)));
         }
         lines.extend_from_slice(&self.commands);
         lines.join("\n") + "\n"

@@ -28,8 +28,9 @@ fn query(package: &str, format: &str) -> String {
 
 /// Whether this is the packages' server, whose launchers name their jar and configuration.
 fn is_their_server(java: &Invocation) -> bool {
-    let paths = || java.arguments.iter().flat_map(|it| it.split(':')).map(Path::new);
-    [JAR, CONFIG_DIR].iter().all(|theirs| paths().any(|it| it.starts_with(theirs)))
+    let paths = java.paths();
+    let is_named = |theirs| paths.iter().any(|path| Path::new(path).starts_with(theirs));
+    is_named(JAR) && is_named(CONFIG_DIR)
 }
 
 /// Whether purging the packages would delete files of this server.

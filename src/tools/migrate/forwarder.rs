@@ -75,7 +75,7 @@ impl Kind {
     }
 }
 
-/// The launch scripts of the installations that Java's command line refers to, without links. One
+/// The launch scripts of the installations that Java's invocation refers to, without links. One
 /// that did not start Java does no harm, since its forwarder applies to no other configuration.
 pub fn find(java: &Invocation) -> Result<Vec<PathBuf>> {
     let scripts = BTreeSet::from_iter(find_named(java)?.into_values());
@@ -84,8 +84,7 @@ pub fn find(java: &Invocation) -> Result<Vec<PathBuf>> {
 
 /// The scripts by their paths with links, which an upgrade may point at another installation.
 fn find_named(java: &Invocation) -> Result<BTreeMap<PathBuf, PathBuf>> {
-    let named = java.arguments.iter().skip(1).flat_map(|it| it.split([':', '=']));
-    let named = named.filter(|it| it.contains('/'));
+    let named = java.paths().into_iter();
     let named = named.map(|it| if it == debian::JAR { debian::HOME } else { it });
     let named = Vec::from_iter(named.map(|it| java.working_dir.join(it)));
     let homes = BTreeSet::from_iter(named.iter().flat_map(|it| it.ancestors()));

@@ -51,6 +51,15 @@ impl Invocation {
         })
     }
 
+    /// The words that may be paths of Java's installation.
+    pub fn paths(&self) -> Vec<&str> {
+        let options = self.arguments.get(1..).unwrap_or_default();
+        let mut words = Vec::from_iter(options.iter().flat_map(|word| word.split([':', '='])));
+        words.extend(running::class_path(options, &self.variables));
+        words.retain(|word| word.contains('/'));
+        words
+    }
+
     /// The system properties that this command line yields.
     pub fn properties(&self) -> Result<Properties> {
         let arguments = self.arguments.get(1..).unwrap_or_default();

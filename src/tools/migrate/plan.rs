@@ -150,7 +150,11 @@ impl Plan {
         let files =
             self.java.process.arguments.iter().filter(|it| facts::option_file(it).is_some());
         let files = files.filter(|it| !flags.contains(&it.as_str()) && !it.contains(is_space));
-        self.launcher.flags.extend(files.cloned());
+        for option in files {
+            let file = facts::option_file(option).unwrap_or_default();
+            let direct = running::direct_path(file.as_ref());
+            self.launcher.flags.push(option.replacen(file, &direct.to_string_lossy(), 1));
+        }
         let present = self.predict(trial)?.properties();
         self.fixed = self.java.setup.properties();
         self.fixed.retain(|name, _| !present.contains_key(name));
@@ -189,7 +193,7 @@ impl Plan {
         let named =
             setup.variables.get("ZOOPIDFILE").filter(|it| !it.is_empty()).map(PathBuf::from);
         let pid_file = named.unwrap_or(setup.config.data_dir.join("zookeeper_server.pid"));
-        self.pid_file = setup.working_dir.join(pid_file);
+        self.pid_file = running::direct_path(&setup.working_dir.join(pid_file));
         let Server { account, process, .. } = &self.java;
         let names_java = |file: &PathBuf| {
             account.act(|| processes::listed(file)).is_ok_and(|it| it == Some(process.id))
@@ -203,7 +207,7 @@ impl Plan {
         let Some(file) = self.scripts.iter().filter_map(probe).find(names_java) else {
             return false;
         };
-        self.pid_file.clone_from(&file);
+        self.pid_file = running::direct_path(&file);
         self.launcher.defaults.push(("ZOOPIDFILE", file));
         true
     }
@@ -319,7 +323,7 @@ impl Plan {
             inherited: Vec::new(),
             unsaved: names.filter(|name| !self.fixed.contains_key(name)).collect(),
             supervisor: self.supervisor,
-            config: self.java.setup.config_file(),
+            config: running::direct_path(&self.java.setup.config_file()),
             scripts: forwarder::editable(&self.scripts),
             held: debian::to_hold(&self.invocation),
             java: self.invocation,
