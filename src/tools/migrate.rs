@@ -4,6 +4,7 @@
 //! The record is durable before Java stops, and is deleted only once Java serves again, so either
 //! direction can be repeated after an interruption.
 
+mod by_hand;
 mod debian;
 mod defaults;
 mod drop_in;
@@ -14,6 +15,7 @@ mod invocation;
 mod plan;
 mod record;
 mod release;
+mod rollback;
 mod saved;
 mod status;
 mod summary;
@@ -35,10 +37,12 @@ use super::{owner, processes};
 use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
-use error::{Context, Downtime, Error, Refusal, Result};
+use by_hand::SwitchedUnit;
+use error::{Context, Error, Refusal, Result};
 use plan::Plan;
 use record::{Record, Supervisor};
 use release::{Release, Setting};
+use status::Status;
 use switch::{Program, Switch};
 use systemd::Membership;
 
@@ -130,7 +134,7 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
         allows_downtime: arguments.has("allow-downtime"),
         assumes_unchanged: arguments.has("assume-unchanged"),
     };
-    let run = if arguments.has("rollback") { roll_back } else { migrate };
+    let run = if arguments.has("rollback") { rollback::run } else { migrate };
     Ok(exit_code(prepare(&directory).and_then(|_lock| run(&options))))
 }
 
@@ -203,6 +207,18 @@ fn migrate(options: &Options<'_>) -> Result<()> {
     let Options { directory, timeout, .. } = *options;
     let in_use = || Error::from(Refusal::DirectoryInUse(directory.into()));
     let Some(record) = Record::load(directory)? else {
+        if options.pid.is_none()
+            && let Some(unit) = SwitchedUnit::find(directory, timeout)
+            && unit.server(Program::IronKeeper).is_some()
+        {
+            print_already_migrated(unit.wait_for(Program::IronKeeper)?);
+            out!(
+                "Note: This host was switched with {}, which this command does not update. To \
+                 replace that drop-in, roll back and migrate again",
+                unit.drop_in().display()
+            );
+            return Ok(());
+        }
         let java = choose(options.pid)?;
         if switch::started_from(directory).next().is_some() {
             return Err(in_use());
@@ -219,8 +235,12 @@ fn migrate(options: &Options<'_>) -> Result<()> {
     if switch.running() == Some(Program::Java) {
         return replace_again(switch, options);
     }
+    if !switch.record.is_complete {
+        switch.check_user()?;
+    }
     if options.is_dry_run {
         if !switch.record.is_complete {
+            switch::print_role(|program| switch.find(program));
             out!("Dry run: an earlier migration would be resumed.");
             return Ok(());
         }
@@ -229,7 +249,8 @@ fn migrate(options: &Options<'_>) -> Result<()> {
                 out!("Dry run: the forwarder would be added to {}.", script.display());
             }
         }
-        return print_already_migrated(&switch);
+        print_already_migrated(switch.wait_for(Program::IronKeeper)?);
+        return Ok(());
     }
     resume(switch)
 }
@@ -246,7 +267,7 @@ fn resume(mut switch: Switch<'_>) -> Result<()> {
     switch.record.save(directory)?;
     if switch.record.is_complete {
         switch.add_forwarders()?;
-        print_already_migrated(&switch)?;
+        print_already_migrated(switch.wait_for(Program::IronKeeper)?);
     } else {
         out!("Resuming the migration.");
         switch.migrate()?;
@@ -270,6 +291,7 @@ fn replace_again(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
         facts::confirm(&java, options.assumes_unchanged)?;
         check_downtime(&java, options)?;
         if options.is_dry_run {
+            switch::print_role(|program| switch.find(program));
             out!("Dry run: an earlier migration would be resumed.");
             return Ok(());
         }
@@ -306,10 +328,8 @@ fn still_applies(record: &Record, java: &Server) -> Result<bool> {
     }
 }
 
-fn print_already_migrated(switch: &Switch<'_>) -> Result<()> {
-    let (server, status) = switch.wait_for(Program::IronKeeper)?;
+fn print_already_migrated((server, status): (Server, Status)) {
     out!("Already migrated: {} serves as {}.", server.process, status.mode);
-    Ok(())
 }
 
 /// The steps that need a serving IronKeeper.
@@ -385,77 +405,4 @@ fn check_downtime(server: &Server, options: &Options<'_>) -> Result<()> {
         Some(downtime) => Err(Refusal::Downtime(downtime).into()),
         None => Ok(()),
     }
-}
-
-/// Not a refusal: Java's launcher may set the property, and a failed rollback is undone.
-fn warn_of_tls_without_netty(server: &Server) {
-    let config = &server.setup.config;
-    let factory = config.property("zookeeper.serverCnxnFactory");
-    let uses_nio = factory.is_none_or(|class| class.contains(".NIOServerCnxnFactory"));
-    if config.secure_client_address.is_some() && uses_nio {
-        out!(
-            "Warning: Java does not start with secureClientPort unless it uses Netty. Set \
-             serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory in {}",
-            server.setup.config_file().display()
-        );
-    }
-}
-
-fn roll_back(options: &Options<'_>) -> Result<()> {
-    let Options { directory, timeout, .. } = *options;
-    let Some(record) = Record::load(directory)? else {
-        if !Server::all().any(|it| it.is_java) || switch::started_from(directory).next().is_some() {
-            return Err(Refusal::NoRecord(directory.into()).into());
-        }
-        out!("Nothing to roll back in {}: Java is running.", directory.display());
-        return Ok(());
-    };
-    let mut switch = Switch { directory, timeout, record };
-    switch.record.scripts.extend(forwarder::find(&switch.record.java)?);
-    if forwarder::are_bare(&switch.record.scripts) {
-        return Err(Refusal::JavaRemoved.into());
-    }
-    // An unverified server must never prevent the return to Java.
-    if switch.record.is_complete && switch.running() != Some(Program::Java) {
-        switch.record.read_edits(directory)?;
-    }
-    // Without a unit, Java would get its recorded command line, which lacks later edits.
-    let edited = switch.record.edited.clone();
-    let is_stale = switch.record.supervisor == Supervisor::Script && !edited.is_empty();
-    // A restore may have replaced the history since the migration.
-    switch.record.zxid = 0;
-    if let Some(server) = switch.find(Program::IronKeeper) {
-        let Record { is_complete, java_drops_create2, .. } = switch.record;
-        if is_complete && java_drops_create2 && server.setup.config.multi_create2_enabled() {
-            return Err(Refusal::UnreadableLog.into());
-        }
-        if is_complete && server.setup.config.session_secret_file().is_some() {
-            return Err(Refusal::SecretBeforeRollback.into());
-        }
-        warn_of_tls_without_netty(&server);
-        if let Supervisor::Systemd { unit, .. } = &switch.record.supervisor
-            && !options.allows_downtime
-            && systemd::stops_all_servers(&systemd::show(unit)?)
-        {
-            return Err(Refusal::Downtime(Downtime::StopsAllServers).into());
-        }
-        if let Some(status) = status::of(&server) {
-            check_downtime(&server, options)?;
-            switch.record.zxid = status.last_transaction();
-        }
-    }
-    if is_stale {
-        out!("Java's recorded command line is outdated in: {}", edited.join(", "));
-        switch.record.supervisor = Supervisor::Other;
-    }
-    if options.is_dry_run {
-        if switch.record.supervisor == Supervisor::Other && switch.running() != Some(Program::Java)
-        {
-            out!("Dry run: the forwarder would be removed.");
-            return Err(Refusal::RestartNeeded("Java").into());
-        }
-        out!("Dry run: the server can be rolled back.");
-        return Ok(());
-    }
-    switch.roll_back()
 }

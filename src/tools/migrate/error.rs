@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use crate::config::jvm_options::OptionsError;
-use crate::tools::install::launcher::UnsafeDirectory;
+use crate::tools::install::launcher::{UnsafeDirectory, quoted};
 use crate::tools::running::OtherData;
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -55,6 +55,17 @@ pub enum Refusal {
     Changed(PathBuf),
     UnitChanged(String),
     OutsideUnit(u32),
+    /// IronKeeper's process, and the user and the data directories that it should have.
+    StartedAsRoot {
+        pid: u32,
+        uid: u32,
+        gid: u32,
+        dirs: Vec<PathBuf>,
+    },
+    NotInUnit {
+        pid: u32,
+        unit: String,
+    },
     NoWayBack(PathBuf),
     OtherData(OtherData),
     NoData(PathBuf),
@@ -231,6 +242,10 @@ impl Refusal {
                  daemon-reload', and restart Java"
             ),
             Self::OutsideUnit(pid) => format!("Java runs outside its unit: process {pid} {STRAY}"),
+            Self::StartedAsRoot { pid, uid, gid, dirs } => started_as_root(*pid, *uid, *gid, dirs),
+            Self::NotInUnit { pid, unit } => format!(
+                "IronKeeper runs outside its unit: process {pid}. Stop it, and start {unit}"
+            ),
             Self::NoWayBack(file) => format!("Java could not return: {file:?} is gone. Restart it"),
             Self::OtherData(error) => error.to_string(),
             Self::NoData(dir) => format!(
@@ -261,6 +276,15 @@ impl Refusal {
             Self::SecretBeforeRollback => SECRET_BEFORE_ROLLBACK.into(),
         }
     }
+}
+
+fn started_as_root(pid: u32, uid: u32, gid: u32, dirs: &[PathBuf]) -> String {
+    let dirs = Vec::from_iter(dirs.iter().map(quoted)).join(" ");
+    format!(
+        "The server was started as root: process {pid} should run as UID {uid}. Stop it, and give \
+         that user its log files and its data:\n  chown -R {uid}:{gid} {dirs}\n\
+         Then start it as that user or through its unit, and repeat the command."
+    )
 }
 
 impl fmt::Display for ManualRestart {

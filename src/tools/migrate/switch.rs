@@ -8,17 +8,23 @@ use std::time::{Duration, Instant};
 
 use super::drop_in::{self, DropIn};
 use super::error::{Context, Error, Refusal, Result};
+use super::invocation::Invocation;
 use super::record::{Record, Supervisor};
 use super::status::{self, Status};
 use super::unit_file::UnitFile;
 use super::{debian, facts, forwarder, invocation, saved, systemd};
 use crate::cli::{err, out};
+use crate::storage::disk;
+use crate::tools::owner::Account;
+use crate::tools::processes::Process;
 use crate::tools::running::{self, Server};
 use crate::tools::{durable, processes};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a launcher may take to execute the server.
 const LAUNCH_TIME: Duration = Duration::from_secs(20);
+/// How long a dry run waits for the end of an election.
+const ELECTION_TIME: Duration = Duration::from_secs(10);
 /// The arguments are the output file, the PID file and the command.
 const START_JAVA: &str = r#": >> "$0" && : > "$1" || exit
 nohup "${@:2}" >> "$0" 2>&1 &
@@ -31,7 +37,7 @@ pub enum Program {
 }
 
 impl Program {
-    fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Java => "Java",
             Self::IronKeeper => "IronKeeper",
@@ -45,6 +51,69 @@ pub fn started_from(directory: &Path) -> impl Iterator<Item = Server> {
     Server::all().filter(move |server| {
         server.process.program().is_some_and(|it| running::is_same_file(&it, &program))
     })
+}
+
+/// Waits until the server that `find` returns serves. Fails early if it exits, even if a unit
+/// restarts it.
+pub fn wait_until_serving(
+    program: Program,
+    timeout: Duration,
+    find: impl Fn() -> Result<Option<Server>>,
+) -> Result<(Server, Status)> {
+    let started = Instant::now();
+    let mut first = None;
+    loop {
+        match find()? {
+            Some(server) if *first.get_or_insert(server.process.id) == server.process.id => {
+                if let Some(status) = status::of(&server) {
+                    return Ok((server, status));
+                }
+                if started.elapsed() > timeout {
+                    return Err(Error::Timeout(program.name()));
+                }
+            }
+            None if first.is_none() && started.elapsed() < LAUNCH_TIME => {}
+            _ => return Err(Error::NotRunning(program.name())),
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Signals as the server's user, so that a reused process ID can harm no other user.
+pub fn stop_process(process: &Process, user: &Invocation, timeout: Duration) -> Result<()> {
+    // A zombie's other threads may still be writing.
+    let has_exited =
+        || process.status("Threads").is_none_or(|it| it == "1") && process.program().is_none();
+    for signal in ["TERM", "KILL"] {
+        let mut kill = user.command("/bin/sh")?;
+        kill.args(["-c", &format!("kill -s {signal} {}", process.id)]).output().at("/bin/sh")?;
+        let deadline = Instant::now() + timeout;
+        while Instant::now() < deadline {
+            if has_exited() {
+                return Ok(());
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+    Err(Error::DoesNotStop(process.id))
+}
+
+/// For a dry run. The playbook orders the hosts by this line.
+pub fn print_role(find: impl Fn(Program) -> Option<Server>) {
+    for program in [Program::IronKeeper, Program::Java] {
+        if find(program).is_some()
+            && let Ok((_, status)) =
+                wait_until_serving(program, ELECTION_TIME, || Ok(find(program)))
+        {
+            out!("{} serves as {}.", program.name(), status.mode);
+            return;
+        }
+    }
+    out!("No server is serving on this host.");
+}
+
+pub fn print_rolled_back(status: &Status) {
+    out!("Rolled back: Java serves as {} at zxid {:#x}.", status.mode, status.zxid);
 }
 
 pub struct Switch<'a> {
@@ -85,7 +154,7 @@ impl Switch<'_> {
         let error = match self.run(Program::Java) {
             Ok(status) => {
                 self.forget()?;
-                out!("Rolled back: Java serves as {} at zxid {:#x}.", status.mode, status.zxid);
+                print_rolled_back(&status);
                 return Ok(());
             }
             // Java may be waiting for a quorum, which the rollback of other members will provide.
@@ -296,26 +365,27 @@ impl Switch<'_> {
         Ok(())
     }
 
-    /// Signals as the server's user, so that a reused process ID can harm no other user.
     fn stop(&self, program: Program) -> Result<()> {
         let Some(Server { process, .. }) = self.find(program) else { return Ok(()) };
-        // A zombie's other threads may still be writing.
-        let has_exited =
-            || process.status("Threads").is_none_or(|it| it == "1") && process.program().is_none();
-        for signal in ["TERM", "KILL"] {
-            let mut kill = self.record.java.command("/bin/sh")?;
-            kill.args(["-c", &format!("kill -s {signal} {}", process.id)])
-                .output()
-                .at("/bin/sh")?;
-            let deadline = Instant::now() + self.timeout;
-            while Instant::now() < deadline {
-                if has_exited() {
-                    return Ok(());
-                }
-                thread::sleep(POLL_INTERVAL);
-            }
+        stop_process(&process, &self.record.java, self.timeout)
+    }
+
+    /// The server's user could neither stop a server that root has started, nor use its files.
+    pub fn check_user(&self) -> Result<()> {
+        let Some(server) = self.find(Program::IronKeeper) else { return Ok(()) };
+        let Account { uid, gid, .. } = self.record.java.account;
+        // A supervisor stops its own process, and starts Java as the same user.
+        let is_supervised = match &self.record.supervisor {
+            Supervisor::Systemd { unit, .. } => systemd::is_in(&server.process, unit),
+            Supervisor::Script => false,
+            Supervisor::Other => true,
+        };
+        if server.account.uid == uid || is_supervised {
+            return Ok(());
         }
-        Err(Error::DoesNotStop(process.id))
+        let mut dirs = Vec::from(server.setup.data_dirs().map(|dir| disk::parent(&dir).to_owned()));
+        dirs.dedup();
+        Err(Refusal::StartedAsRoot { pid: server.process.id, uid, gid, dirs }.into())
     }
 
     /// Java does not count beside IronKeeper: it was started by mistake, and cannot get the ports.
@@ -344,29 +414,21 @@ impl Switch<'_> {
         }
     }
 
-    /// Waits until `program` serves. Fails early if it exits, even if a unit restarts it.
     pub fn wait_for(&self, program: Program) -> Result<(Server, Status)> {
-        let (started, mut first) = (Instant::now(), None);
-        loop {
-            match self.find(program) {
-                Some(server) if *first.get_or_insert(server.process.id) == server.process.id => {
-                    if program == Program::Java {
-                        self.check_edits(&server)?;
-                    }
-                    if let Some(status) = status::of(&server) {
-                        return Ok((server, status));
-                    }
-                    if started.elapsed() > self.timeout {
-                        return Err(Error::Timeout(program.name()));
-                    }
-                }
-                None if first.is_none() && started.elapsed() < LAUNCH_TIME => {}
-                None if program == Program::IronKeeper && self.find(Program::Java).is_some() => {
-                    return Err(Error::NotForwarded);
-                }
-                _ => return Err(Error::NotRunning(program.name())),
+        let result = wait_until_serving(program, self.timeout, || {
+            let server = self.find(program);
+            if let Some(java) = server.as_ref().filter(|server| server.is_java) {
+                self.check_edits(java)?;
             }
-            thread::sleep(POLL_INTERVAL);
+            Ok(server)
+        });
+        match result {
+            Err(Error::NotRunning(_))
+                if program == Program::IronKeeper && self.running() == Some(Program::Java) =>
+            {
+                Err(Error::NotForwarded)
+            }
+            result => result,
         }
     }
 

@@ -14,6 +14,7 @@ use crate::tools::processes::{self, Process};
 use crate::tools::running::{Server, Variables};
 
 const PATH: &str = "/usr/bin:/bin";
+pub const UNIT_DIR: &str = "/etc/systemd/system";
 /// Drop-ins apply in the order of their names.
 const DROP_IN: &str = "zz-ironkeeper.conf";
 /// Otherwise systemd would also stop the units that require this one, such as a Kafka broker's.
@@ -112,7 +113,7 @@ pub fn stops_all_servers(unit: &Unit) -> bool {
 }
 
 pub fn drop_in_path(unit: &str) -> PathBuf {
-    format!("/etc/systemd/system/{unit}.d/{DROP_IN}").into()
+    format!("{UNIT_DIR}/{unit}.d/{DROP_IN}").into()
 }
 
 pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
@@ -120,7 +121,7 @@ pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
     let dir = disk::parent(&path);
     RealDisk.create_dir_all(dir).at(dir)?;
     durable::replace(&path, 0o644, None, text.as_bytes()).at(&path)?;
-    systemctl(&["daemon-reload"])?;
+    reload()?;
     let installation = directory.to_string_lossy();
     match !drop_in::replaces(text, "ExecStart")
         || show(unit)?.get("ExecStart").contains(&*installation)
@@ -135,6 +136,10 @@ pub fn remove_drop_in(unit: &str) -> Result<()> {
     durable::remove(&path).at(&path)?;
     // The directory remains if it has other drop-ins.
     _ = fs::remove_dir(disk::parent(&path));
+    reload()
+}
+
+pub fn reload() -> Result<()> {
     systemctl(&["daemon-reload"]).map(drop)
 }
 
