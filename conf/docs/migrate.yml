@@ -1,120 +1,127 @@
-# Migrates the hosts of the group "zookeeper" from Java to IronKeeper, one at a time, the leader
-# last. reference/configuration-management.md describes the variables and the rollback.
-- name: Install and check IronKeeper beside Java
+# Runs 'ironkeeper migrate' on the hosts of the group "zookeeper": first a dry run everywhere, then
+# one host at a time, the leader last. reference/configuration-management.md describes the variables.
+- name: Check every host
   hosts: zookeeper
   become: true
   gather_facts: false
   any_errors_fatal: true
+  vars: &variables
+    # Only root can change this place, and unlike /tmp it allows programs.
+    ironkeeper_copy: /opt/.ironkeeper-playbook
+    ironkeeper_is_rollback: "{{ ironkeeper_rollback | default(false) | bool }}"
+    ironkeeper_service: "{{ zookeeper_unit | default('zookeeper') }}.service"
+    ironkeeper_command: >-
+      {{ ironkeeper_copy }} migrate {{ ironkeeper_arguments | default('') }}
+      {{ '--rollback' if ironkeeper_is_rollback | bool else ironkeeper_selection.stdout }}
+    # No order of the hosts could keep such an ensemble serving.
+    ironkeeper_needs_downtime: >-
+      {{ ironkeeper_dry_run.stderr is search('Downtime: (this is a standalone|every quorum needs)') }}
   tasks:
-    - name: Create the directory
-      ansible.builtin.file: {path: /opt/ironkeeper/bin, state: directory, mode: "755"}
-    - name: Copy the program
-      ansible.builtin.copy:
-        src: "{{ ironkeeper_program }}"
-        dest: /opt/ironkeeper/bin/ironkeeper
-        mode: "755"
-        force: false
-    - name: Install the scripts, and adopt Java's configuration
-      ansible.builtin.command:
-        cmd: /opt/ironkeeper/bin/ironkeeper install --adopt {{ zookeeper_home | quote }} /opt/ironkeeper
-        chdir: "{{ zookeeper_home }}"
-        creates: /opt/ironkeeper/share
-    - name: Look up the settings that keep the behavior of Java's release
-      ansible.builtin.command: /opt/ironkeeper/bin/ironkeeper migrate --settings-for {{ zookeeper_release }}
-      register: settings
-      changed_when: false
-    - name: Write the system properties
-      ansible.builtin.copy:
-        dest: /opt/ironkeeper/etc/server.options
-        owner: "{{ zookeeper_user | default('zookeeper') }}"
-        mode: "400"
-        content: |
-          {% for setting in settings.stdout_lines %}
-          -Dzookeeper.{{ setting }}
-          {% endfor %}
-          {{ ironkeeper_options | default('') }}
-      diff: false
-    - name: Check the configuration and the data
-      ansible.builtin.command: /opt/ironkeeper/bin/zkServer.sh check
-      environment: &options {JDK_JAVA_OPTIONS: "@/opt/ironkeeper/etc/server.options"}
-      register: check
-      changed_when: false
-      failed_when: check.rc != 0 or 'properties that were not checked' in check.stdout
-    - name: Ask for the role
-      ansible.builtin.command: /opt/ironkeeper/bin/zkServer.sh status
-      environment: *options
-      register: status
-      changed_when: false
-    - name: Find the leader
+    - block:
+        # The copy is removed again, so it is no change, and check mode may make it.
+        - &copy_program
+          name: Copy the program
+          ansible.builtin.copy:
+            src: "{{ ironkeeper_program }}"
+            dest: "{{ ironkeeper_copy }}"
+            mode: "700"
+          check_mode: false
+          changed_when: false
+          diff: false
+        - name: Select the unit's server, in case the host has several
+          ansible.builtin.shell: >-
+            ps -e -o unit:256= -o comm= -o pid= | awk -v unit={{ ironkeeper_service | quote }}
+            '$1 == unit && $2 == "java" { pid = $3; count++ } END { if (count == 1) print "--pid", pid }'
+          register: ironkeeper_selection
+          check_mode: false
+          changed_when: false
+        - name: Do a dry run
+          ansible.builtin.command: "{{ ironkeeper_command }} --dry-run"
+          register: ironkeeper_dry_run
+          check_mode: false
+          changed_when: false
+          failed_when: "ironkeeper_dry_run.rc != 0 and 'Downtime: ' not in ironkeeper_dry_run.stderr"
+        - name: Run the checks that follow the one for downtime
+          when: ironkeeper_dry_run.rc != 0
+          ansible.builtin.command: "{{ ironkeeper_command }} --dry-run --allow-downtime"
+          register: ironkeeper_second_dry_run
+          check_mode: false
+          changed_when: false
+      always:
+        - &remove_program
+          name: Remove the copy of the program
+          ansible.builtin.file: {path: "{{ ironkeeper_copy }}", state: absent}
+          check_mode: false
+          changed_when: false
+    - name: Keep the plan
+      ansible.builtin.set_fact:
+        ironkeeper_plan: "{{ ironkeeper_second_dry_run.stdout | default(ironkeeper_dry_run.stdout) }}"
+    - name: Order the hosts
       ansible.builtin.group_by:
-        key: "zookeeper_{{ 'leader' if 'Mode: leader' in status.stdout else 'others' }}"
+        key: >-
+          ironkeeper_{{ 'down' if 'No server is serving' in ironkeeper_plan
+          else 'leader' if ironkeeper_plan is search('serves as leader|, leader, UID') else 'others' }}
       changed_when: false
+    - name: Show the plan
+      when: ansible_check_mode
+      ansible.builtin.debug: {msg: "{{ ironkeeper_plan.splitlines() }}"}
+      changed_when: >-
+        ironkeeper_plan is not search('Already migrated|Nothing to roll back')
+        or 'would be added' in ironkeeper_plan
+    - name: Refuse avoidable downtime
+      when:
+        - ironkeeper_dry_run.rc != 0
+        - not ironkeeper_needs_downtime | bool
+        # Those hosts come first, and the command checks again before it stops a server.
+        - not (groups.ironkeeper_down is defined and 'no quorum would remain' in ironkeeper_dry_run.stderr)
+      ansible.builtin.fail: {msg: "{{ ironkeeper_dry_run.stderr_lines[0] }} in ironkeeper_arguments"}
+    - name: Refuse a rollback that is expected to fail
+      when: "'Java is not expected to start' in ironkeeper_plan"
+      ansible.builtin.fail: {msg: "{{ ironkeeper_plan.splitlines() }}"}
+    - name: Refuse the server of another unit
+      when:
+        - zookeeper_unit is defined
+        - "'Java server: ' in ironkeeper_plan"
+        - "'Restart ' ~ ironkeeper_service ~ ' with' not in ironkeeper_plan"
+      ansible.builtin.fail:
+        msg: The Java server does not run in {{ ironkeeper_service }}. Correct or remove zookeeper_unit
+    - name: Warn of options that are not applied
+      when: "ironkeeper_options is defined and 'Java server: ' in ironkeeper_plan"
+      ansible.builtin.debug:
+        msg: >-
+          Warning: ironkeeper_options is ignored, because the server keeps Java's system properties.
+          Give it any others in java.env
 
-- name: Switch the servers
-  hosts: zookeeper_others:zookeeper_leader
+# These have no service to lose, and none of them may be able to serve without the others.
+- name: Switch the servers that are down
+  hosts: zookeeper
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  vars: *variables
+  tasks:
+    - when: "'ironkeeper_down' in group_names and not ansible_check_mode"
+      block: &switch
+        - *copy_program
+        - name: Switch the server
+          ansible.builtin.command: >-
+            {{ ironkeeper_command }} {{ '--allow-downtime' if ironkeeper_needs_downtime | bool else '' }}
+          register: ironkeeper_result
+          changed_when: ironkeeper_result.stdout is search('(?m)^(Switching to|Added the forwarder|Updated) ')
+        - name: Show the result
+          ansible.builtin.debug: {msg: "{{ ironkeeper_result.stdout_lines + ironkeeper_result.stderr_lines }}"}
+      always:
+        - *remove_program
+
+- name: Switch the other servers, the leader last
+  hosts: ironkeeper_others:ironkeeper_leader
   serial: 1
   become: true
   gather_facts: false
-  vars:
-    unit: "{{ zookeeper_unit | default('zookeeper') }}.service"
-    drop_in: /etc/systemd/system/{{ unit }}.d/use-ironkeeper.conf
-    program: "{{ 'java' if ironkeeper_rollback | default(false) | bool else 'ironkeeper' }}"
+  any_errors_fatal: true
+  vars: *variables
   tasks:
-    - name: Find out which program runs
-      ansible.builtin.shell: &find_program ps -e -o unit:256= -o comm= | tr -s ' ' | grep -Fx '{{ unit }} {{ program }}'
-      register: found
-      changed_when: false
-      failed_when: false
-    - when: found.rc != 0
-      block:
-        - &wait_for_members
-          name: Wait until every member serves
-          ansible.builtin.command: /opt/ironkeeper/bin/zkServer.sh status
-          environment: *options
-          delegate_to: "{{ item }}"
-          loop: "{{ groups.zookeeper }}"
-          register: member
-          until: "member.stdout is search('Mode: (leader|follower|observer|standalone)')"
-          retries: 100
-          delay: 3
-          changed_when: false
-        - name: Find out whether the unit runs as root
-          ansible.builtin.command: systemctl show -p User {{ unit }}
-          register: unit_user
-          changed_when: false
-        - name: Stop the server, but not the units that require it
-          ansible.builtin.command: systemctl stop --job-mode=ignore-dependencies {{ unit }}
-        - name: Create the directory of the drop-in
-          ansible.builtin.file: {path: "{{ drop_in | dirname }}", state: directory, mode: "755"}
-        - name: Add the drop-in
-          when: program == 'ironkeeper'
-          ansible.builtin.copy:
-            dest: "{{ drop_in }}"
-            mode: "644"
-            content: |
-              [Unit]
-              RequiresMountsFor=/opt/ironkeeper
-              [Service]
-              Type=simple
-              PIDFile=
-              RemainAfterExit=no
-              Restart=always
-              {% if unit_user.stdout in ['User=', 'User=root'] %}
-              User={{ zookeeper_user | default('zookeeper') }}
-              PermissionsStartOnly=yes
-              {% endif %}
-              Environment=JDK_JAVA_OPTIONS=@/opt/ironkeeper/etc/server.options
-              ExecStart=
-              ExecStart=/opt/ironkeeper/bin/zkServer.sh start-foreground
-              ExecStop=
-              ExecReload=
-              ExecReload=/bin/kill $MAINPID
-        - name: Remove the drop-in
-          when: program == 'java'
-          ansible.builtin.file: {path: "{{ drop_in }}", state: absent}
-        - name: Start the server
-          ansible.builtin.systemd: {name: "{{ unit }}", daemon_reload: true, state: started}
-        - *wait_for_members
-        - name: Verify the program
-          ansible.builtin.shell: *find_program
-          changed_when: false
+    - when: not ansible_check_mode
+      block: *switch
+      always:
+        - *remove_program

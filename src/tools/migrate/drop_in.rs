@@ -215,6 +215,29 @@ mod tests {
     }
 
     #[test]
+    fn the_manual_has_the_proposed_drop_in() {
+        let page = include_str!("../../../conf/docs/reference/configuration-management.md");
+        let manual = page.split_once("<<'END'\n").unwrap().1.split_once("END\n").unwrap().0;
+        let java = Invocation {
+            account: crate::tools::owner::Account { uid: 1, gid: 1, groups: Vec::new() },
+            working_dir: "/".into(),
+            umask: 0,
+            open_files: 0,
+            arguments: Vec::new(),
+            variables: Default::default(),
+            output: PathBuf::new(),
+        };
+        let directory = Path::new("/opt/ironkeeper");
+        let proposal = DropIn { unit: &Unit::default(), java: &java, directory, pid_file: None };
+        // The manual takes the user and the limits from the unit, and has its own options file.
+        let proposal = proposal.proposal().replace(" --config /opt/ironkeeper/etc/adopted", "");
+        let observed = ["User", "Group", "Supplementary", "Permissions", "Limit", "UMask"];
+        let is_fixed = |line: &&str| !observed.iter().any(|name| line.starts_with(name));
+        let manual = manual.lines().filter(|line| !line.starts_with("Environment="));
+        assert_eq!(Vec::from_iter(manual), Vec::from_iter(proposal.lines().filter(is_fixed)));
+    }
+
+    #[test]
     fn a_command_with_further_effects_is_the_operators_script() {
         assert!(is_inline_script("/bin/sh -c 'mount /data && /zk start'"));
         assert!(is_inline_script("/usr/bin/env JVMFLAGS=-Da /zk start"));

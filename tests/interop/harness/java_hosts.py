@@ -1,12 +1,13 @@
 """Java servers in containers, laid out and launched as their distributions do it."""
 
+import re
 import shlex
 import shutil
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import zk
+from harness import manual, zk
 from harness.machines import Machine
 
 MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
@@ -45,6 +46,7 @@ NAMES = {APACHE: "zkServer.sh", KAFKA: "zookeeper-server-start.sh", PULSAR: "pul
 START = "/opt/java/bin/launch"
 DROP_IN = "/etc/systemd/system/zookeeper.service.d/zz-ironkeeper.conf"
 SAVED = "/opt/ironkeeper/etc/adopted/saved.options"
+STEPS = "conf/docs/reference/configuration-management.md"
 FORKING = f"Type=forking\nExecStart={START} start\nExecStop={START} stop"
 
 
@@ -163,3 +165,34 @@ class JavaHost:
 
     def roll_back(self, code: int = 0) -> str:
         return self.migrate("--rollback --allow-downtime", code)
+
+    def migrate_by_hand(self) -> None:
+        """Follows the manual's steps, with the further lines that its table has for this unit."""
+        run = self.machine.run
+        unit = run("systemctl cat zookeeper")
+        conditions = {
+            "Runs as root": "User=" not in unit,
+            "Has `Restart=": "Restart=on-failure" in unit and "SuccessExitStatus=143" not in unit,
+            "Has an `ExecReload`": "ExecReload=" in unit,
+        }
+        page = (zk.REPO / STEPS).read_text()
+        lines = ""
+        for condition, applies in conditions.items():
+            (cell,) = re.findall(rf"^\| {condition}.*?\|(.*?)\|", page, re.MULTILINE)
+            if applies:
+                lines += "".join(f"{line}\n" for line in re.findall("`(.*?)`", cell))
+        home = "/etc/zookeeper" if self.layout == DEBIAN else "/opt/java"
+
+        def execute(text: str, _hosts: list[str], check: bool) -> list[str]:
+            text = re.sub(r"~/ironkeeper-\S+", "/root/unpacked/ironkeeper", text)
+            text = text.replace("/opt/java", home).replace("\nEND\n", f"\n{lines}END\n")
+            return [run(text, check)]
+
+        manual.run_page(STEPS, execute, wanted=lambda heading: heading != "### Roll back")
+
+    def roll_back_by_hand(self) -> None:
+        manual.run_page(
+            STEPS,
+            lambda text, _, check: [self.machine.run(text, check)],
+            wanted=lambda heading: heading == "### Roll back",
+        )

@@ -95,6 +95,25 @@ def test_an_adopted_installation_is_checked_as_the_service_user(home):
     assert "would not start" in script("check")
 
 
+def test_an_adopted_installation_follows_the_version_link(home):
+    def client_port():
+        script = ["bash", "-c", 'ZOOBINDIR=$0; . $0/zkEnv.sh; cat "$ZOOCFG"', home / "new/bin"]
+        return subprocess.check_output(script, env={"PATH": os.environ["PATH"]}, text=True)
+
+    for version in "12":
+        (home / version / "bin").mkdir(parents=True)
+        (home / version / "conf").mkdir()
+        (home / version / "conf/zoo.cfg").write_text(f"dataDir={home}\nclientPort={version}")
+    (home / "java").symlink_to("1")
+    # Adopting again corrects an installation that has the path without the link.
+    run("install", "--adopt", home / "1", home / "new")
+    run("install", "--adopt", home / "java/bin/..", home / "new")
+    (home / "java").unlink()
+    (home / "java").symlink_to("2")
+    (home / "2/bin").rmdir()
+    assert client_port().endswith("clientPort=2")
+
+
 @pytest.mark.long
 def test_the_scripts_run_with_an_old_bash_as_sh(home):
     (home / "sh").symlink_to(conda.install("old-bash", "bash=4.4") / "bash")

@@ -1,22 +1,26 @@
-"""The manual's migration without `ironkeeper migrate`: by hand, and with the real ansible-core."""
+"""The migration's playbook, with the real ansible-core."""
 
 import json
 import os
 import re
 import shlex
 import subprocess
-import textwrap
+from dataclasses import replace
 
 import pytest
 from kazoo.client import KazooClient
 
-from harness import zk
-from harness.java_hosts import LAYOUTS
-from harness.machines import ENVIRONMENT, PATH, run_page
+from harness import releases, zk
+from harness.java_hosts import LAYOUTS, START
+from harness.machines import ENVIRONMENT, PATH
 
-pytestmark = [pytest.mark.usefixtures("only_ours"), pytest.mark.timeout(1800)]
-PAGE = "conf/docs/reference/configuration-management.md"
-PLAYBOOK = zk.REPO / "conf/docs/migrate.yml"
+pytestmark = [pytest.mark.usefixtures("only_ours"), pytest.mark.timeout(1800), pytest.mark.long]
+alone = pytest.mark.parametrize("size", [1], indirect=True)
+PLAYBOOK = "conf/docs/migrate.yml"
+FAILED = 2
+# The variables that the playbook of 0.6.0 needed.
+FORMER_VARIABLES = {"zookeeper_home": "/opt/java", "zookeeper_release": "3.8.0"}
+CHANGES = "ls -A /opt /etc/systemd/system/zookeeper*; cat /opt/java/bin/*"
 JAVAS_FILES = "opt/java-1.0/{bin,conf} etc/systemd/system/zookeeper.service"
 # As public roles do, it unpacks the files whenever they differ, and then restarts the server.
 JAVA_PLAY = """
@@ -63,8 +67,9 @@ def ansible(ansible_program, machines, lab):
         "LC_ALL": "C.UTF-8",
     }
 
-    def run(playbook, code=0, **variables):
-        command = [ansible_program, "-i", "inventory", "-e", json.dumps(variables), playbook]
+    def run(*options, playbook=zk.REPO / PLAYBOOK, code=0, **variables):
+        variables = json.dumps({"ironkeeper_program": str(zk.binary())} | variables)
+        command = [ansible_program, "-i", "inventory", "-e", variables, *options, playbook]
         done = subprocess.run(
             command,
             cwd=lab.directory,
@@ -74,80 +79,160 @@ def ansible(ansible_program, machines, lab):
             text=True,
             check=False,
         )
-        assert done.returncode == code, done.stdout + done.stderr
+        print(done.stdout + done.stderr)
+        assert done.returncode == code
         return done.stdout
 
     return run
 
 
-def test_the_page_and_the_playbook_have_the_same_drop_in():
-    def drop_in(file):
-        text = re.search(r" *\[Unit\].*MAINPID", file.read_text(), re.DOTALL)[0]
-        return re.sub(r"(?s){% if.*endif %}\n", "", textwrap.dedent(text))
-
-    assert drop_in(PLAYBOOK) == drop_in(zk.REPO / PAGE)
+def switched(output):
+    """The hosts that a run has changed, in order."""
+    tasks = re.findall(r"TASK \[Switch the server\].*\n((?:.+\n)+)", output)
+    return re.findall(r"^changed: \[(\w+)\]", "".join(tasks), re.MULTILINE)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("size", [1], indirect=True)
-@pytest.mark.parametrize("layout", ["forking", "kafka"])
-def test_the_steps_migrate_and_roll_back(new_host, machines, layout):
-    host = new_host(LAYOUTS[layout])
-    run = host.machine.run
-    host.install(version="3.8.0")
-    host.start()
-    host.wait("java")
-    run("install -D unpacked/ironkeeper ironkeeper-0.6.0/bin/ironkeeper")
-    run_page(PAGE, machines, wanted=lambda it: it != "### Roll back")
-    pid = host.wait("ironkeeper")
-    # Without the variable, `check` lists what the running server got from the file.
-    assert "zookeeper.multi.create2Enabled" in run("/opt/ironkeeper/bin/zkServer.sh check")
-    run(f"systemctl reload zookeeper; while [ -e /proc/{pid} ]; do sleep 0.1; done")
-    host.wait("ironkeeper")
-    run_page(PAGE, machines, wanted=lambda it: it == "### Roll back")
-    host.wait("java")
+def changes(output):
+    return sum(map(int, re.findall(r"changed=(\d+)", output)))
 
 
-@pytest.mark.long
-def test_the_playbook_migrates_an_ensemble_that_another_play_manages(new_host, ansible, lab):
-    def migrate(**variables):
-        fixed = {"zookeeper_home": "/opt/java", "zookeeper_release": "3.8.0"}
-        return ansible(PLAYBOOK, ironkeeper_program=str(zk.binary()), **fixed, **variables)
+def processes(hosts, program):
+    return [host.wait(program) for host in hosts]
 
-    def processes(program):
-        return [host.wait(program) for host in hosts]
 
-    option = "-Djute.maxbuffer=2000000 -Dzookeeper.jmx.log4j.disable=true"
-    hosts = [new_host(LAYOUTS[it], n) for n, it in enumerate(["runuser", "forking", "kafka"], 1)]
+def ensemble(new_host, layouts, flags=""):
+    """Installs the members. The host that comes first in the inventory is likely to lead."""
+    hosts = [new_host(layout, n) for n, layout in enumerate(layouts, 1)]
     members = "".join(f"server.{4 - n}=zoo{n}:2888:3888\n" for n in (1, 2, 3))
     for n, host in enumerate(hosts, 1):
-        host.install(f"initLimit=20\nsyncLimit=10\n{members}", option, "3.8.0")
-        # The host that comes last in the inventory has the lowest ID, and so does not lead.
+        host.install(f"initLimit=20\nsyncLimit=10\n{members}", flags, "3.8.0")
         host.machine.write("/opt/java/data/myid", str(4 - n))
+    return hosts
+
+
+def started(hosts):
+    for host in hosts:
+        host.start()
+    processes(hosts, "java")
+    return hosts
+
+
+def leader(hosts):
+    (name,) = [host.machine.name for host in hosts if host.mode() == "leader"]
+    return name
+
+
+def test_an_ensemble_that_another_play_manages(new_host, ansible, lab):
+    layouts = [LAYOUTS[name] for name in ("runuser", "forking", "kafka")]
+    hosts = ensemble(new_host, layouts, "-Djute.maxbuffer=2000000")
+    for host in hosts:
         host.machine.run(f"cd /; tar -cf root/java.tar --remove-files {JAVAS_FILES}")
     (lab.directory / "java.yml").write_text(JAVA_PLAY)
-    ansible("java.yml")
-    java = processes("java")
-    assert "not checked: jute.maxbuffer" in migrate(code=2)
-    assert processes("java") == java
+    ansible(playbook="java.yml")
+    java = processes(hosts, "java")
+    before = [host.machine.run(CHANGES) for host in hosts]
+    assert changes(ansible("--check")) == 3
+    # A refusal on the last host protects the first.
+    hosts[2].set_options("-Dzookeeper.skipACL=yes")
+    for options in ["--check"], []:
+        assert "would differ in: -Dzookeeper.skipACL" in ansible(*options, code=FAILED)
+    hosts[2].machine.run("tar -xf java.tar -C / opt/java-1.0/conf/kafka")
+    assert processes(hosts, "java") == java
+    assert [host.machine.run(CHANGES) for host in hosts] == before
 
-    (leader,) = [host.machine.name for host in hosts if host.mode() == "leader"]
+    last = leader(hosts)
+    first, second = (host.machine.name for host in hosts if host.machine.name != last)
     client = KazooClient(",".join(host.address for host in hosts), timeout=40)
     client.start(60)
     try:
         client.create("/ephemeral", ephemeral=True)
-        output = migrate(ironkeeper_options=option)
-        assert re.findall(r"Stop the server.*\nchanged: \[(\w+)\]", output)[2:] == [leader]
-        migrated = processes("ironkeeper")
-        for output in ansible("java.yml"), migrate(ironkeeper_options=option):
-            assert re.findall(r"changed=(\d+)", output) == ["0"] * 3
-        assert processes("ironkeeper") == migrated
-        hosts[1].machine.run("rm /opt/java/bin/zkServer.sh")
-        ansible("java.yml")
-        assert processes("ironkeeper") != migrated
-        migrate(ironkeeper_options=option, ironkeeper_rollback=True)
-        processes("java")
+        assert switched(ansible("--limit", second)) == [second]
+        assert switched(ansible(**FORMER_VARIABLES, ironkeeper_options="")) == [first, last]
+        migrated = processes(hosts, "ironkeeper")
+        assert (changes(ansible()), changes(ansible("--check"))) == (0, 0)
+        assert processes(hosts, "ironkeeper") == migrated
+        # The role removes the forwarder, and restarts the servers.
+        ansible("--limit", first, playbook="java.yml")
+        assert processes(hosts, "ironkeeper") != migrated
+        last = leader(hosts)
+        assert switched(ansible(ironkeeper_rollback=True))[2:] == [last]
+        processes(hosts, "java")
         assert client.retry(client.exists, "/ephemeral")
     finally:
         client.stop()
         client.close()
+
+
+def test_failures_interruptions_and_servers_that_are_down(new_host, ansible):
+    hosts = started(ensemble(new_host, [LAYOUTS["simple"]] * 3))
+    first, second = (host for host in hosts if host.mode() != "leader")
+    # The trial installation is elsewhere, so the dry run does not see the fault.
+    first.set_options("$([[ $0 != /opt/ironkeeper/* ]] || echo -Dother=1)")
+    untouched = second.wait("java")
+    assert "Java serves again" in ansible(code=FAILED)
+    first.wait("java")
+    assert second.wait("java") == untouched
+    first.set_options("")
+
+    # The command is killed after it has stopped Java.
+    hook = "/etc/systemd/system/zookeeper.service.d/interrupt.conf"
+    holder = "lslocks -no PID,PATH | awk '/ironkeeper-migrate.lock/ { print $1 }'"
+    second.machine.write("/srv/interrupt", f"kill -KILL $({holder})")
+    second.machine.run(f"""mkdir -p $(dirname {hook})
+        printf '[Service]\\nExecStopPost=-+/bin/sh /srv/interrupt' > {hook}
+        systemctl daemon-reload""")
+    ansible("--limit", second.machine.name, code=FAILED)
+    second.machine.run(f"rm {hook}; systemctl daemon-reload")
+    assert not second.mode()
+    assert switched(ansible())[:2] == [second.machine.name, first.machine.name]
+    processes(hosts, "ironkeeper")
+
+    # No server could serve with Java if they were switched one at a time.
+    for host in hosts[:2]:
+        host.machine.run("systemctl stop zookeeper")
+    zk.wait_for("the loss of the quorum", lambda: not hosts[2].mode(), 120, 0.3)
+    ansible(ironkeeper_rollback=True)
+    processes(hosts, "java")
+    first.machine.run("systemctl stop zookeeper")
+    output = ansible("--limit", second.machine.name, code=FAILED)
+    assert "no quorum would remain" in output
+    second.wait("java")
+
+
+@alone
+def test_debians_standalone_server_opens_no_port(debian_host, ansible):
+    (host,) = started([debian_host])
+    assert "does not run in other.service" in ansible(zookeeper_unit="other", code=FAILED)
+    ansible(zookeeper_unit="zookeeper")
+    host.wait("ironkeeper")
+    assert not host.machine.run("ss -Hltn 'sport = 8080'")
+    host.machine.run("systemctl stop zookeeper")
+    ansible(ironkeeper_rollback=True)
+    host.wait("java")
+
+
+@alone
+def test_a_host_that_the_former_playbook_has_switched(new_host, ansible, lab):
+    forking = LAYOUTS["forking"]
+    host = new_host(replace(forking, service=f"{forking.service}\nKillMode=none"))
+    run = host.machine.run
+    host.install(version="3.8.0")
+    started([host])
+    commit = releases.COMMITS["0.6.0"]
+    releases.extract(commit, lab.directory, PLAYBOOK)
+    ansible(playbook=PLAYBOOK, ironkeeper_program=str(releases.binary(commit)), **FORMER_VARIABLES)
+    run("/root/unpacked/ironkeeper install /opt/ironkeeper")
+    pid = host.wait("ironkeeper")
+    assert changes(ansible(**FORMER_VARIABLES)) == 0
+    assert host.wait("ironkeeper") == pid
+
+    run(f"chmod -x {START}")
+    assert "IronKeeper serves again" in host.roll_back(code=1)
+    run(f"chmod +x {START}; cmp /root/unpacked/ironkeeper /proc/{host.wait('ironkeeper')}/exe")
+    ansible(ironkeeper_rollback=True, **FORMER_VARIABLES)
+    host.wait("java")
+    run("test ! -e /etc/systemd/system/zookeeper.service.d")
+    ansible(**FORMER_VARIABLES)
+    host.wait("ironkeeper")
+    run("systemctl stop zookeeper")
+    assert not host.mode()

@@ -583,14 +583,16 @@ def test_a_dry_run_warns_if_java_cannot_serve_the_new_tls_port(new_host, lab):
     host = serving(new_host(LAYOUTS["simple"]))
     host.migrate()
     dry_run, netty = "--rollback --allow-downtime --dry-run", f"serverCnxnFactory={NETTY}"
-    assert netty not in host.migrate(dry_run)
+    assert host.migrate(dry_run).endswith("the server can be rolled back.\n")
     key, pem = CertificateAuthority(lab.directory).issue("server")
     host.machine.write("/opt/java/conf/key.pem", key.read_text() + pem.read_text())
     settings = "secureClientPort=2281\nssl.keyStore.location=conf/key.pem\nssl.clientAuth=none"
     host.machine.run(f"echo '{settings}' >> {host.layout.config}")
     host.start()
     host.wait("ironkeeper")
-    assert netty in host.migrate(dry_run)
+    output = host.migrate(dry_run)
+    assert netty in output
+    assert "Java is not expected to start" in output.splitlines()[-1]
     assert "Switch undone" in host.roll_back(code=1)
     host.machine.run(f"echo {netty} >> {host.layout.config}")
     assert netty not in host.roll_back()
@@ -654,6 +656,7 @@ def test_an_adopted_link_can_be_pointed_at_ironkeeper(new_host):
     host.machine.run("ln -sfn new /opt/java")
     host.start("/opt/java/bin/zkServer.sh restart")
     host.wait("ironkeeper")
+    host.machine.run("/opt/java/bin/ironkeeper check")
     assert write_and_count(host) == 2
 
 

@@ -101,6 +101,32 @@ def test_a_start_by_hand_does_not_replace_the_unit(new_host):
     run(f"test -e {DROP_IN}")
 
 
+def test_a_rollback_refuses_a_server_that_root_has_started(new_host):
+    host = new_host(LAYOUTS["script"])
+    run = host.machine.run
+    serving(host).migrate()
+    run(f"{START} restart")
+    zk.wait_for("IronKeeper as root", host.mode, 120, 0.3)
+    run("/opt/ironkeeper/bin/zkCli.sh create /by-root")
+    assert "started as root" in host.migrate("--rollback --allow-downtime --dry-run", REFUSED)
+    (remedy,) = [line for line in host.roll_back(REFUSED).splitlines() if "chown" in line]
+    assert host.mode()
+    run(f"{START} stop; {remedy}")
+    restarted(host, "ironkeeper").roll_back()
+    host.wait("java")
+    run("/opt/ironkeeper/bin/zkCli.sh get /by-root")
+
+
+def test_a_server_does_not_need_javas_scripts(new_host):
+    host = new_host(LAYOUTS["simple"])
+    host.machine.run("echo -Dzookeeper.snapCount=777 > /opt/java/conf/arguments")
+    serving(host, flags="@$home/conf/arguments").migrate()
+    host.machine.run("rm -r /opt/java/bin")
+    host.set_options("-Dzookeeper.4lw.commands.whitelist=ruok")
+    restarted(host, "ironkeeper")
+    assert "imok" in host.machine.run("/opt/ironkeeper/bin/ironkeeper 4lw 127.0.0.1 2181 ruok")
+
+
 def test_a_property_that_moves_into_the_script_is_saved(new_host):
     host = new_host(Layout(APACHE, OWN_SCRIPT))
     host.set_options("-Dmoved=1")

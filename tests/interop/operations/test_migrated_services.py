@@ -1,5 +1,5 @@
 """Whatever people do to a service, a server serves afterwards if Java would have: after
-`migrate` it is IronKeeper, and after the rollback Java.
+`migrate` or the manual's steps it is IronKeeper, and after the rollback Java.
 
 Each service lists Java's verdicts. --long verifies them, before and after the migration.
 """
@@ -60,6 +60,7 @@ SERVICES = {
     "debian": Service(DEBIAN, SIGNALS),
     "pid_file": Service(extended("forking", RELOAD, PID_FILE), ("reload", *SIGNALS), ("reload",)),
     "no_restart": Service(extended("forking", RELOAD), ("reload", *SIGNALS), ("reload",)),
+    "kill_mode": Service(extended("forking", "KillMode=none"), SIGNALS),
     "runuser": Service(extended("runuser", "Restart=always")),
     "kafka": Service(extended("kafka", "Restart=on-abnormal"), ("terminate",)),
     "kafka_in_a_shell": Service(extended("kafka", "ExecStart=", KAFKA_IN_A_SHELL, ON_FAILURE)),
@@ -67,6 +68,12 @@ SERVICES = {
     "direct": Service(extended("direct", ON_FAILURE)),
     "own_script": Service(Layout(APACHE, OWN_SCRIPT), needs_forwarder=True),
     "no_unit": Service(LAYOUTS["script"], (*SIGNALS, "boot"), needs_forwarder=True),
+}
+# The manual's drop-in needs a unit, and replaces its script.
+BY_HAND_CASES = {
+    f"{name}_by_hand": replace(service, needs_forwarder=False)
+    for name, service in SERVICES.items()
+    if service.layout.service
 }
 
 
@@ -92,9 +99,10 @@ def release(program_alone):
 @pytest.mark.usefixtures("debian_packages")
 @pytest.mark.long(keep=["forking-1", "simple-1", "debian-1"])
 @pytest.mark.parametrize("size", [1], indirect=True)
-@pytest.mark.parametrize("name", SERVICES)
+@pytest.mark.parametrize("name", [*SERVICES, *BY_HAND_CASES])
 def test_a_service_behaves_as_with_java(request, new_host, cut_power, long, name):
-    service = SERVICES[name]
+    is_by_hand = name in BY_HAND_CASES
+    service = BY_HAND_CASES[name] if is_by_hand else SERVICES[name]
     control = SYSTEMCTL if service.layout.service else BY_HAND
 
     def perform(action, program):
@@ -130,6 +138,14 @@ def test_a_service_behaves_as_with_java(request, new_host, cut_power, long, name
         host.machine.run("chmod +x /srv/own; tar -cPf /root/java.tar /opt/java-1.0/bin")
     host.start()
     host.wait("java")
+    if is_by_hand:
+        host.migrate_by_hand()
+        assert_verdicts("ironkeeper", ACTIONS)
+        # Debian's Java has no AdminServer, although its configuration does not say so.
+        assert not host.machine.run("ss -Hltn 'sport = 8080'")
+        host.roll_back_by_hand()
+        assert_verdicts("java", ["stop"])
+        return
     assert_verdicts("java", ACTIONS if long else [])
     host.migrate()
     assert_verdicts("ironkeeper", ACTIONS)
