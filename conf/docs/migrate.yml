@@ -86,7 +86,7 @@
       ansible.builtin.fail:
         msg: The Java server does not run in {{ ironkeeper_service }}. Correct or remove zookeeper_unit
     - name: Warn of options that are not applied
-      when: "ironkeeper_options is defined and 'Java server: ' in ironkeeper_plan"
+      when: ironkeeper_options is defined and not ironkeeper_is_rollback | bool
       ansible.builtin.debug:
         msg: >-
           Warning: ironkeeper_options is ignored, because the server keeps Java's system properties.

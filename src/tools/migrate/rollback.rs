@@ -81,6 +81,12 @@ fn without_record(unit: &SwitchedUnit<'_>, options: &Options<'_>) -> Result<()> 
     let mut doubts = Vec::new();
     if let Some(server) = unit.server(Program::IronKeeper) {
         check_session_secret(&server)?;
+        if server.setup.config.multi_create2_enabled() {
+            out!(
+                "Note: Java's release is not recorded. Before 3.7.2 and 3.8.2, it may lose \
+                 transactions, because multi.create2Enabled is not false"
+            );
+        }
         doubts.extend(tls_without_netty(&server));
         if status::of(&server).is_some() {
             check_downtime(&server, options)?;

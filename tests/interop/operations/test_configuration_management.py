@@ -19,7 +19,11 @@ alone = pytest.mark.parametrize("size", [1], indirect=True)
 PLAYBOOK = "conf/docs/migrate.yml"
 FAILED = 2
 # The variables that the playbook of 0.6.0 needed.
-FORMER_VARIABLES = {"zookeeper_home": "/opt/java", "zookeeper_release": "3.8.0"}
+FORMER_VARIABLES = {
+    "zookeeper_home": "/opt/java",
+    "zookeeper_release": "3.8.0",
+    "ironkeeper_options": "-Dzookeeper.jmx.log4j.disable=true",
+}
 CHANGES = "ls -A /opt /etc/systemd/system/zookeeper*; cat /opt/java/bin/*"
 JAVAS_FILES = "opt/java-1.0/{bin,conf} etc/systemd/system/zookeeper.service"
 # As public roles do, it unpacks the files whenever they differ, and then restarts the server.
@@ -147,7 +151,7 @@ def test_an_ensemble_that_another_play_manages(new_host, ansible, lab):
     try:
         client.create("/ephemeral", ephemeral=True)
         assert switched(ansible("--limit", second)) == [second]
-        assert switched(ansible(**FORMER_VARIABLES, ironkeeper_options="")) == [first, last]
+        assert switched(ansible(**FORMER_VARIABLES)) == [first, last]
         migrated = processes(hosts, "ironkeeper")
         assert (changes(ansible()), changes(ansible("--check"))) == (0, 0)
         assert processes(hosts, "ironkeeper") == migrated
@@ -223,7 +227,9 @@ def test_a_host_that_the_former_playbook_has_switched(new_host, ansible, lab):
     ansible(playbook=PLAYBOOK, ironkeeper_program=str(releases.binary(commit)), **FORMER_VARIABLES)
     run("/root/unpacked/ironkeeper install /opt/ironkeeper")
     pid = host.wait("ironkeeper")
-    assert changes(ansible(**FORMER_VARIABLES)) == 0
+    output = ansible(**FORMER_VARIABLES)
+    assert changes(output) == 0
+    assert "ironkeeper_options is ignored" in output
     assert host.wait("ironkeeper") == pid
 
     run(f"chmod -x {START}")
