@@ -19,8 +19,8 @@ const EXTENSIONS: [&str; 8] = [".rs", ".md", ".py", ".sh", ".yml", ".cfg", ".txt
 const FOLDERS: [&str; 4] = ["bin/", "conf/", "src/", "tests/"];
 /// The tests that run the code blocks of the manual. Each names the pages that it covers.
 const MANUAL_TESTS: [&str; 9] = [
+    "tests/interop/harness/java_hosts.py",
     "tests/interop/harness/machines.py",
-    "tests/interop/operations/test_configuration_management.py",
     "tests/interop/operations/test_manual.py",
     "tests/interop/operations/test_manual_backup.py",
     "tests/interop/operations/test_manual_runbooks.py",

@@ -231,7 +231,14 @@ mod tests {
         let proposal = DropIn { unit: &Unit::default(), java: &java, directory, pid_file: None };
         // The manual takes the user and the limits from the unit, and has its own options file.
         let proposal = proposal.proposal().replace(" --config /opt/ironkeeper/etc/adopted", "");
-        let observed = ["User", "Group", "Supplementary", "Permissions", "Limit", "UMask"];
+        let observed = [
+            "User",
+            "Group",
+            "SupplementaryGroups",
+            "PermissionsStartOnly",
+            "LimitNOFILE",
+            "UMask",
+        ];
         let is_fixed = |line: &&str| !observed.iter().any(|name| line.starts_with(name));
         let manual = manual.lines().filter(|line| !line.starts_with("Environment="));
         assert_eq!(Vec::from_iter(manual), Vec::from_iter(proposal.lines().filter(is_fixed)));

@@ -22,6 +22,7 @@ FAILED = 2
 FORMER_VARIABLES = {
     "zookeeper_home": "/opt/java",
     "zookeeper_release": "3.8.0",
+    "zookeeper_user": "zookeeper",
     "ironkeeper_options": "-Dzookeeper.jmx.log4j.disable=true",
 }
 CHANGES = "ls -A /opt /etc/systemd/system/zookeeper*; cat /opt/java/bin/*"

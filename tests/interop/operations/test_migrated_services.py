@@ -143,6 +143,9 @@ def test_a_service_behaves_as_with_java(request, new_host, cut_power, long, name
         assert_verdicts("ironkeeper", ACTIONS)
         # Debian's Java has no AdminServer, although its configuration does not say so.
         assert not host.machine.run("ss -Hltn 'sport = 8080'")
+        # Without the variable, `check` lists what the running server got from server.options.
+        report = host.machine.run("/opt/ironkeeper/bin/zkServer.sh check")
+        assert ("zookeeper.multi.create2Enabled" in report) == (service.layout == DEBIAN)
         host.roll_back_by_hand()
         assert_verdicts("java", ["stop"])
         return
