@@ -1,12 +1,11 @@
 //! `ironkeeper backup` and `ironkeeper restore`.
 //!
 //! `take` fills a `store`. A restore gets a tree from its `source`, and then either replaces a
-//! server's data (`whole`), or writes a `subtree` to a live ensemble according to a `plan`.
+//! server's data (`whole`), or writes a `subtree` to a live ensemble.
 
 pub(super) mod error;
 mod lineage;
 mod manifest;
-mod plan;
 pub(super) mod source;
 pub(super) mod store;
 mod subtree;
@@ -20,9 +19,9 @@ use std::path::PathBuf;
 
 use super::memory_guard;
 use super::remote::{self, DRY_RUN, LocalServer, Remote, Report};
+use super::subtree::plan::Policy;
 use crate::base::duration::{DAY, parse_duration};
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand, UsageError};
-use plan::Policy;
 use source::{Point, Source};
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[BACKUP, RESTORE];
@@ -119,11 +118,11 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
         return Err(UsageError::invalid("--path", &path, reason).into());
     }
     let policy = Policy {
-        keeps_existing: arguments.has("keep-existing"),
+        overwrites: !arguments.has("keep-existing"),
         ignores_counters: arguments.has("ignore-counters"),
         is_dry_run: dry_run,
     };
-    Ok(subtree::run(&Remote::new(arguments)?, &source, &path, policy)?)
+    Ok(subtree::run(arguments, &source, &path, policy)?)
 }
 
 fn restore_whole(arguments: &Arguments, source: Source, dry_run: bool) -> remote::Result<Report> {

@@ -31,6 +31,7 @@ pub mod set_aside;
 pub mod settings;
 pub mod snapshots;
 pub mod status;
+mod subtree;
 pub mod txn_log;
 mod usage;
 mod znodes;

@@ -1,17 +1,14 @@
 //! The znode commands. They use only the client protocol, so they work with any ZooKeeper server.
 //!
-//! Those that visit a subtree share `walk`, which reads it in bounded memory, and `tree_client`,
-//! which pipelines reads, batches writes and continues after a failover.
+//! Those that visit a subtree share `walk`, which reads it in bounded memory. Their client, and the
+//! writer of `import`, are in `tools::subtree`.
 
-mod acl;
 mod delete;
 mod export;
 mod format;
 mod import;
-mod paths;
 mod put;
 mod read;
-mod tree_client;
 mod walk;
 mod watch;
 

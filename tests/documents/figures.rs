@@ -58,9 +58,9 @@ storage/state/epoch_floor.rs JUMP: skips {} epochs
 server/file_monitor.rs MIN_SCRUB_PAUSE s: every {} s to
 server/file_monitor.rs MAX_SCRUB_PAUSE h: to {} h
 
-backup-and-restore
-tools/backup/subtree.rs MAX_ADVANCE million: more than {} million such steps
-tools/backup/plan.rs MAX_OPTIONAL_ADVANCE: more than {} steps
+znode-commands
+tools/subtree/summary.rs MAX_STEPS million: More than {} million steps
+tools/subtree/finish.rs MAX_OPTIONAL_STEPS: more than {} steps
 
 commands
 server/logging/limiter.rs FIRST_WRITES_AT_ONCE: up to {} such lines

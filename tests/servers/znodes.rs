@@ -1,5 +1,6 @@
 //! The znode commands, against a server whose replies can be lost and whose znodes change.
 
+mod copies;
 mod proxy;
 
 use std::io::{BufRead, BufReader, Write};
@@ -31,11 +32,15 @@ impl Target {
     }
 
     fn spawn(&self, line: &str) -> Child {
+        self.spawn_as(line, "secret")
+    }
+
+    fn spawn_as(&self, line: &str, password: &str) -> Child {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ironkeeper"));
         command.args(line.split(' ')).env_clear();
         // tests/mutants/run selects a bug with this variable.
         command.envs(std::env::var_os("MUTANT").map(|name| ("MUTANT", name)));
-        command.env("IRONKEEPER_SERVER", &self.0).env("IRONKEEPER_PASSWORD", "secret");
+        command.env("IRONKEEPER_SERVER", &self.0).env("IRONKEEPER_PASSWORD", password);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
 
@@ -134,6 +139,20 @@ fn put_writes_only_under_its_conditions() {
 }
 
 #[test]
+fn put_takes_the_acl_that_stat_prints() {
+    let provider = "authProvider.1=org.apache.zookeeper.server.auth.X509AuthenticationProvider\n";
+    let server = Server::start("znodes-x509", provider).serving();
+    let target = Target::at(server.port);
+    let acl = ["x509:CN=app,OU=a:r,O=Shop\\,Inc:cdrwa", "world:anyone:r", "x509:CN=b,O=c:w"];
+    target.ok(&format!("put /a x --acl {}", acl.join(",")));
+    let stat = target.ok("stat /a");
+    assert_eq!(Vec::from_iter(stat.lines().filter_map(|line| line.strip_prefix("acl = "))), acl);
+    for invalid in ["x509:CN=a,world:anyone:r", "world:anyone:r,", "world:anyone:r,O=b"] {
+        target.fail(&format!("put /b x --acl {invalid}"), 2);
+    }
+}
+
+#[test]
 fn ls_lists_a_subtree_in_order_and_names_what_it_may_not_read() {
     let (server, mut session, target) = start("ls");
     create(&mut session, ["/t", "/t/b", "/t/a", "/t/a-", "/t/a/z", "/t/a/z/y"]);
@@ -208,8 +227,8 @@ fn an_import_reproduces_the_export_and_overwrites_only_if_asked() {
     target.pipe("import /missing/to", &export, 3);
     assert!(target.pipe("import /to --dry-run", &export, 0).out.starts_with("create /to\n"));
     assert!(!session.exists("/to"));
-    // Without a login, the ACL of /private excludes the importer.
-    assert!(target.pipe("import /to", &export, 0).err.contains("/to/q0000000007"));
+    // The ACL of /private excludes this user.
+    assert!(target.pipe("import /to --user other", &export, 0).err.contains("/to/q0000000007"));
     let copy = || target.ok(&format!("export /to {LOGIN}"));
     assert_eq!(copy(), export);
     assert!(target.pipe("import /to", &export, 0).err.contains("not compared: 1 (/to/private)"));
@@ -219,11 +238,14 @@ fn an_import_reproduces_the_export_and_overwrites_only_if_asked() {
     session.must(&Request::set_data("/to/private", "public"));
     session.must(&Request::set_acl("/to/private", &open));
     target.ok("delete /to/binary");
-    assert!(target.pipe("import /to", &export, 1).err.contains("differ: 2 (/to/null, ...)"));
+    assert!(
+        target.pipe("import /to", &export, 1).err.contains("differ: 2 (/to/null, /to/private)")
+    );
     assert!(session.exists("/to/binary") && target.ok("get /to/private") == "public");
-    let report = target.pipe("import /to --overwrite", &export, 0).out;
+    let report = target.pipe("import /to --overwrite --user other", &export, 0).out;
     assert_eq!(report, "Imported /to (created: 0, overwritten: 2, unchanged: 4)\n");
-    assert_eq!(copy(), export);
+    // Creating /binary again has advanced the counter.
+    assert_eq!(copy(), export.replace(r#"{"/":5}"#, r#"{"/":6}"#));
 
     let readable = [private()[0].clone(), grant(perms::READ, "world", "anyone")];
     session.must(&Request::set_acl("/to/private", &readable));
@@ -246,7 +268,8 @@ fn an_import_continues_after_lost_replies_and_after_it_was_killed() {
         (code::SET_ACL, lose_reply()),
     ];
     let proxy = Proxy::start(server.port, faults);
-    assert!(Target::at(proxy.port).pipe("import /lost", &export, 0).out.contains("created: 5,"));
+    let report = Target::at(proxy.port).pipe(&format!("import /lost {LOGIN}"), &export, 0).out;
+    assert!(report.contains("created: 5,"), "{report}");
     assert_eq!(target.ok("export /lost"), export);
 
     let (child, receiver) = std::sync::mpsc::channel::<Child>();
@@ -256,12 +279,12 @@ fn an_import_continues_after_lost_replies_and_after_it_was_killed() {
         killed.send(child.kill().and_then(|()| child.wait())).unwrap();
     };
     let proxy = Proxy::start(server.port, vec![(code::MULTI, Fault::LoseReply(Box::new(kill)))]);
-    let mut importer = Target::at(proxy.port).spawn("import /killed");
+    let mut importer = Target::at(proxy.port).spawn(&format!("import /killed {LOGIN}"));
     importer.stdin.take().unwrap().write_all(export.as_bytes()).unwrap();
     child.send(importer).unwrap();
     is_killed.recv().unwrap().unwrap();
-    assert!(target.ok("stat /killed/a").contains("acl = ip:127.0.0.1:cdrwa\nacl = ip:0.0.0.0:"));
-    target.pipe("import /killed", &export, 0);
+    assert!(target.ok("stat /killed/a").contains("acl = digest:user:x:cdrwa\nacl = ip:0.0.0.0:"));
+    target.pipe(&format!("import /killed {LOGIN}"), &export, 0);
     assert_eq!(target.ok("export /killed"), export);
 }
 

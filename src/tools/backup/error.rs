@@ -55,11 +55,6 @@ pub(in crate::tools) enum Error {
     Near(Box<Self>, Vec<(i64, Option<i64>)>),
     Interrupted,
     NoSuchPath(String, i64),
-    CounterLimit {
-        path: String,
-        total: u64,
-        limit: u64,
-    },
     Running,
 }
 
@@ -206,11 +201,6 @@ impl Error {
                 "No persistent znode {path} existed at zxid {zxid:#x}. Choose another point with \
                  --to-time or --to-zxid"
             ),
-            Self::CounterLimit { path, total, limit } => format!(
-                "Sequence counters are too far behind: {total} steps are needed, most of them for \
-                 {path}, and the limit is {limit}. Restore a smaller subtree, or pass \
-                 --ignore-counters if no client creates sequential znodes there"
-            ),
             Self::Running => {
                 "The server is running. Stop it first, or restore a subtree with --path".into()
             }
@@ -242,8 +232,8 @@ mod tests {
     fn text_from_a_source_forges_no_line() {
         let name = "/a\nRestored\x1b[2J";
         let snapshot = HistoryError::Snapshot(name.into(), io::Error::other(name));
-        let counter = Error::CounterLimit { path: name.into(), total: 2, limit: 1 };
-        for error in [snapshot.into(), counter] {
+        let missing = Error::NoSuchPath(name.into(), 1);
+        for error in [snapshot.into(), missing] {
             let text = error.near([(1, None)]).to_string();
             assert!(text.lines().count() == 3 && !text.contains('\x1b'), "{text}");
         }

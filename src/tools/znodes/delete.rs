@@ -8,15 +8,17 @@
 //! - Each batch reads its stats again before every attempt. That finds a znode that was deleted and
 //!   created again, also after an attempt whose reply was lost.
 //! - The server rejects the batch if a znode has another version, or a child.
+//!
+//! A Java server that was seeded with another one's snapshot has znodes with later zxids than its
+//! own. Those prove that its zxids went back, and that whatever is no younger than they are was
+//! inherited too, even if the server passes its zxid while the command runs.
 
 mod selection;
 
 use std::collections::{BTreeMap, HashMap};
 use std::mem;
 
-use super::tree_client::{Absent, BATCH_OPERATIONS, Commit, Request, TreeClient, never_applied};
-use super::walk::{Scope, Visit, Walk};
-use super::{acl, paths};
+use super::walk::{Scope, Visit, Walk, Znode};
 use crate::admin::Json;
 use crate::base::duration::parse_duration;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
@@ -25,9 +27,14 @@ use crate::client::multi::Op;
 use crate::tools::backup::time;
 use crate::tools::remote::pipeline::multi_failure;
 use crate::tools::remote::{self, DRY_RUN, Error, Listing, Progress, Report, Result};
+use crate::tools::subtree::tree_client::{
+    Absent, BATCH_OPERATIONS, Commit, Request, TreeClient, never_applied,
+};
+use crate::tools::subtree::{acl, paths};
 use crate::wire::proto::{AclResponse, Children2Response};
 use crate::wire::{ErrorCode, Stat, code, perms};
-use selection::{Chosen, Filter, Selection};
+pub(super) use selection::Filter;
+use selection::{Chosen, Selection};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "delete",
@@ -73,9 +80,14 @@ fn delete(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
         listing.begin("znodes", "");
     }
     let (found, count) = if arguments.has("recursive") {
-        let (found, total) = survey(client, Chooser::new(path, filter), listing)?;
-        let is_done = is_dry_run || total == 0;
-        (found, if is_done { total } else { delete_chosen(client, path, filter, total)? })
+        let list = |path: &str| {
+            listing.add(path, || path.into());
+            !listing.is_closed()
+        };
+        let survey = survey(client, path, filter, &mut |_| Ok(false), list)?;
+        let count =
+            if is_dry_run { survey.chosen } else { survey.delete(client, &mut |_| Ok(false))? };
+        (survey.found, count)
     } else {
         let count = delete_leaf(client, path, is_dry_run)?;
         (count, count)
@@ -94,8 +106,11 @@ fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
         let invalid = UsageError::invalid("--older-than", &text, "expected a duration such as 7d");
         parse_duration(&text).map(|age| time::now() - age).ok_or(invalid)
     });
-    let filter =
-        Filter { only_empty: arguments.has("empty"), written_before: written_before.transpose()? };
+    let filter = Filter {
+        only_empty: arguments.has("empty"),
+        written_before: written_before.transpose()?,
+        only_persistent: false,
+    };
     if filter.is_set() && !arguments.has("recursive") {
         return Err(UsageError::Other("--empty and --older-than require --recursive".into()));
     }
@@ -132,44 +147,75 @@ fn try_deletions(
     Ok(client.send_all(&requests)?.into_iter().zip(paths).map(outcome).collect())
 }
 
+/// Gets each path in the order of a walk, and returns whether that znode must stay.
+pub(super) type Spares<'a> = &'a mut dyn FnMut(&str) -> Result<bool>;
+
 /// One walk of the subtree.
-struct Chooser {
+struct Chooser<'a> {
     walk: Walk,
     filter: Filter,
+    spares: Spares<'a>,
     selection: Selection,
     visited: usize,
     progress: Progress,
+    /// The latest modification time of a znode whose zxid the ensemble has yet to reach.
+    inherited_until: i64,
+    /// The last modified of the znodes that seemed to have changed, and its time.
+    last_change: Option<(i64, String)>,
 }
 
-impl Chooser {
-    fn new(top: &str, filter: Filter) -> Self {
-        let (walk, selection) = (Walk::new(top, Scope::Stats), Selection::default());
-        Self { walk, filter, selection, visited: 0, progress: Progress::on_terminal() }
+impl<'a> Chooser<'a> {
+    fn new(top: &str, filter: Filter, spares: Spares<'a>, inherited_until: i64) -> Self {
+        Self {
+            walk: Walk::new(top, Scope::Stats),
+            filter,
+            spares,
+            selection: Selection::default(),
+            visited: 0,
+            progress: Progress::on_terminal(),
+            inherited_until,
+            last_change: None,
+        }
     }
 
     /// Empty at the end. `step` names the walk in progress reports.
     fn next_batch(&mut self, client: &mut TreeClient, step: &str) -> Result<Vec<Chosen>> {
         while self.selection.chosen.len() < BATCH_OPERATIONS {
-            let znode = match self.walk.next(client)? {
+            let Znode { path, stat, .. } = match self.walk.next(client)? {
                 Some(Visit::Readable(znode)) => *znode,
+                Some(Visit::Denied(path)) if (self.spares)(&path)? => continue,
                 Some(Visit::Denied(path)) => return Err(Absent::Denied.error(&path)),
                 None => {
                     self.selection.finish();
                     break;
                 }
             };
-            let is_changed = znode.stat.mzxid > client.start_zxid;
+            if client.is_ahead(stat.mzxid) {
+                self.inherited_until = self.inherited_until.max(stat.mtime);
+            }
+            let is_changed = client.is_recent(stat.mzxid) && stat.mtime > self.inherited_until;
             if is_changed {
-                tolerate_change(self.filter, &znode.path)?;
+                self.last_change = self.last_change.take().max(Some((stat.mtime, path.clone())));
             }
             // The walk reads a znode before any of its children is deleted.
-            let is_in_use = self.filter.is_set() && znode.stat.pzxid > client.start_zxid;
-            let is_admitted = !is_changed && !is_in_use && self.filter.admits(&znode.stat);
-            self.selection.visit(znode.path, znode.stat, is_admitted);
+            let is_in_use = self.filter.is_set() && client.is_recent(stat.pzxid);
+            let is_admitted =
+                !(self.spares)(&path)? && !is_changed && !is_in_use && self.filter.admits(&stat);
+            self.selection.visit(path, stat, is_admitted);
             self.visited += 1;
             self.progress.update(format_args!("{step}: {} znodes visited", self.visited));
         }
         Ok(mem::take(&mut self.selection.chosen))
+    }
+
+    /// Only a complete walk has shown what is inherited.
+    fn check_changes(&self) -> Result<()> {
+        match &self.last_change {
+            Some((time, path)) if *time > self.inherited_until => {
+                tolerate_change(self.filter, path)
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -182,26 +228,38 @@ fn tolerate_change(filter: Filter, path: &str) -> Result<()> {
     }
 }
 
-/// The first walk. Returns the number of znodes, and of those that are chosen.
-fn survey(
+/// The result of the first walk.
+pub(super) struct Survey<'a> {
+    top: &'a str,
+    filter: Filter,
+    inherited_until: i64,
+    found: usize,
+    pub chosen: usize,
+}
+
+/// The first walk. `list` gets each chosen path, and returns whether to go on.
+pub(super) fn survey<'a>(
     client: &mut TreeClient,
-    mut chooser: Chooser,
-    listing: &mut Listing,
-) -> Result<(usize, usize)> {
+    top: &'a str,
+    filter: Filter,
+    spares: Spares<'_>,
+    mut list: impl FnMut(&str) -> bool,
+) -> Result<Survey<'a>> {
     let nothing_deleted = |error: Error| error.context("Deleted nothing");
-    let mut total = 0;
+    let mut chooser = Chooser::new(top, filter, spares, i64::MIN);
+    let mut chosen = 0;
     loop {
         let batch = chooser.next_batch(client, "Checking").map_err(nothing_deleted)?;
-        if batch.is_empty() || listing.is_closed() {
-            return Ok((chooser.visited, total));
-        }
         check_leaves_are_readable(client, &batch).map_err(nothing_deleted)?;
         check_permissions(client, &batch).map_err(nothing_deleted)?;
-        for Chosen { path, .. } in &batch {
-            listing.add(client.shown(path), || client.shown(path).into());
+        chosen += batch.len();
+        if batch.is_empty() || !batch.iter().all(|znode| list(client.shown(&znode.path))) {
+            break;
         }
-        total += batch.len();
     }
+    chooser.check_changes().map_err(nothing_deleted)?;
+    let Chooser { visited: found, inherited_until, .. } = chooser;
+    Ok(Survey { top, filter, inherited_until, found, chosen })
 }
 
 /// A walk reads only the stat of a leaf, which older servers return whatever its ACL is.
@@ -237,19 +295,21 @@ fn check_permissions(client: &mut TreeClient, batch: &[Chosen]) -> Result<()> {
     Ok(())
 }
 
-/// The second walk. Returns the number of deleted znodes.
-fn delete_chosen(
-    client: &mut TreeClient,
-    top: &str,
-    filter: Filter,
-    total: usize,
-) -> Result<usize> {
-    let mut deleter = Deleter { filter, queue: Vec::new(), in_doubt: 0, deleted: 0 };
-    let outcome = deleter.run(client, Chooser::new(top, filter));
-    let Deleter { deleted, in_doubt, .. } = deleter;
-    let doubt = if in_doubt > 0 { format!(", and perhaps {in_doubt} more") } else { String::new() };
-    outcome.map_err(|it| it.context(format!("Deleted only {deleted} of {total} znodes{doubt}")))?;
-    Ok(deleted)
+impl Survey<'_> {
+    /// The second walk. Returns the number of deleted znodes.
+    pub fn delete(&self, client: &mut TreeClient, spares: Spares<'_>) -> Result<usize> {
+        let Self { top, filter, inherited_until, chosen, .. } = *self;
+        if chosen == 0 {
+            return Ok(0);
+        }
+        let mut deleter = Deleter { filter, queue: Vec::new(), in_doubt: 0, deleted: 0 };
+        let outcome = deleter.run(client, Chooser::new(top, filter, spares, inherited_until));
+        let Deleter { deleted, in_doubt, .. } = deleter;
+        let doubt =
+            if in_doubt > 0 { format!(", and perhaps {in_doubt} more") } else { String::new() };
+        let context = format!("Deleted only {deleted} of {chosen} znodes{doubt}");
+        outcome.map(|()| deleted).map_err(|error| error.context(context))
+    }
 }
 
 struct Deleter {
@@ -262,9 +322,10 @@ struct Deleter {
 }
 
 impl Deleter {
-    fn run(&mut self, client: &mut TreeClient, mut chooser: Chooser) -> Result<()> {
+    fn run(&mut self, client: &mut TreeClient, mut chooser: Chooser<'_>) -> Result<()> {
         loop {
             self.queue = chooser.next_batch(client, "Deleting")?;
+            chooser.check_changes()?;
             if self.queue.is_empty() {
                 return Ok(());
             }

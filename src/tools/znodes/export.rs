@@ -2,12 +2,12 @@
 
 use std::io::{self, BufWriter, Write};
 
-use super::format::{self, Record};
-use super::tree_client::{Absent, TreeClient};
+use super::format::{self, Counters, Record};
 use super::walk::{Scope, Visit, Walk, Znode};
-use super::{acl, paths};
 use crate::cli::program::{Arguments, Opt, Subcommand};
 use crate::tools::remote::{self, Error, Kind, Progress, Report, Result, progress};
+use crate::tools::subtree::tree_client::{Absent, TreeClient};
+use crate::tools::subtree::{acl, paths, plan};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "export",
@@ -15,9 +15,9 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     forms: &["PATH [OPTIONS]"],
     examples: &["ironkeeper export /app > app.jsonl"],
     description: "\
-Writes the paths, data and ACLs of a subtree as sorted lines of JSON, for
-'ironkeeper import'. Ephemeral znodes and /zookeeper are left out. Versions, times
-and sequence counters are not exported, and container and TTL znodes become
+Writes the paths, data, ACLs and sequence counters of a subtree as sorted lines of
+JSON, for 'ironkeeper import'. Ephemeral znodes and /zookeeper are left out.
+Versions and times are not exported, and container and TTL znodes become
 persistent ones. The export is not atomic while clients write: for a consistent
 copy, stop them, or use 'ironkeeper backup'.",
     options: &[Opt::flag("", "no-acl", "leave out the ACLs; the import is then open to everyone")],
@@ -33,6 +33,7 @@ fn export(arguments: &Arguments) -> Result<Report> {
     let mut out = BufWriter::new(io::stdout().lock());
     let failed = |error| Error::failed(format!("Cannot write the export: {error}"));
     let (mut count, mut ephemerals, mut changed) = (0, 0, 0);
+    let mut counters = CounterCollector::default();
     let mut exporting = Progress::beside_output();
     let is_left_out = |path: &str| top == "/" && paths::is_within(path, paths::SYSTEM);
     while let Some(visit) = walk.next(client)? {
@@ -45,8 +46,11 @@ fn export(arguments: &Arguments) -> Result<Report> {
             ephemerals += 1;
             continue;
         }
-        changed += usize::from(znode.stat.mzxid.max(znode.stat.pzxid) > client.start_zxid);
-        let line = record(znode, top, !arguments.has("no-acl"))?.line();
+        let stat = znode.stat;
+        changed += usize::from(client.is_recent(stat.mzxid) || client.is_recent(stat.pzxid));
+        let record = record(znode, top, !arguments.has("no-acl"))?;
+        let line = record.line();
+        counters.visit(record.path, plan::counter(&stat));
         if count == 0 {
             writeln!(out, "{}", format::header()).map_err(failed)?;
         }
@@ -57,8 +61,9 @@ fn export(arguments: &Arguments) -> Result<Report> {
     match (count, ephemerals) {
         (0, 0) => return Err(Absent::Missing.error(top)),
         (0, _) => return Err(Error::refused(format!("{top} is ephemeral, and is not exported"))),
-        _ => writeln!(out, "{}", format::END).and_then(|()| out.flush()).map_err(failed)?,
+        _ => writeln!(out, "{}", format::end(counters.finish())).map_err(failed)?,
     }
+    out.flush().map_err(failed)?;
     progress(format_args!(
         "Exported {top} (znodes: {count}, ephemeral and left out: {ephemerals})"
     ));
@@ -70,6 +75,34 @@ fn export(arguments: &Arguments) -> Result<Report> {
         ));
     }
     Ok(Report::already_printed())
+}
+
+/// Finds the counters that are higher than the number of exported children.
+#[derive(Default)]
+struct CounterCollector {
+    /// The last znode and its ancestors, each with its counter and its children so far.
+    open: Vec<(String, u32, u32)>,
+    counters: Counters,
+}
+
+impl CounterCollector {
+    fn visit(&mut self, path: String, counter: u32) {
+        self.close(self.open.partition_point(|(top, ..)| paths::is_within(&path, top)));
+        if let Some((.., children)) = self.open.last_mut() {
+            *children += 1;
+        }
+        self.open.push((path, counter, 0));
+    }
+
+    fn close(&mut self, from: usize) {
+        let ahead = self.open.drain(from..).filter(|(_, counter, children)| counter > children);
+        self.counters.extend(ahead.map(|(path, counter, _)| (path, counter)));
+    }
+
+    fn finish(mut self) -> Counters {
+        self.close(0);
+        self.counters
+    }
 }
 
 fn record(Znode { path, data, acl, .. }: Znode, top: &str, has_acls: bool) -> Result<Record> {

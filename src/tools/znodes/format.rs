@@ -2,25 +2,53 @@
 //!
 //! Paths are relative to the exported znode, in the order of a walk. Nothing else in an export
 //! depends on the time or the server, so that equal subtrees give equal exports.
+//!
+//! The end mark has the sequence counters that creating the children does not reach. They are known
+//! only once the children have been read, and release 0.6.0 ignores a new key only there.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, BufRead, Read};
 
-use super::paths;
 use crate::admin::Json;
 use crate::auth::base64;
 use crate::cli::format::{acl_entry, parse_acl_entry};
 use crate::tools::remote::json_line;
+use crate::tools::subtree::paths;
 use crate::wire::{Acl, path};
 
 const NAME: &str = "ironkeeper-export";
 const VERSION: i64 = 1;
-pub(super) const END: &str = r#"{"end":true}"#;
+const END: &str = r#"{"end":true}"#;
 /// Limits the memory for input that is no export.
 const MAX_LINE_BYTES: u64 = 1 << 30;
 
 pub(super) fn header() -> String {
     json_line(&Json::object([("format", NAME.into()), ("version", VERSION.into())]))
+}
+
+/// The next sequence number of some znodes, by their paths in the export.
+pub(super) type Counters = BTreeMap<String, u32>;
+
+pub(super) fn end(counters: Counters) -> String {
+    if counters.is_empty() {
+        return END.into();
+    }
+    let counters = counters.into_iter().map(|(path, counter)| (path, i64::from(counter).into()));
+    json_line(&Json::object([("end", true.into()), ("counters", Json::object(counters))]))
+}
+
+fn parse_counters(end: &Json) -> Option<Counters> {
+    let parse = |(path, counter): &(String, Json)| {
+        path::validate(path).ok()?;
+        let counter = i32::try_from(counter.as_i64()?).ok()?;
+        Some((path.clone(), u32::try_from(counter).ok()?))
+    };
+    match end.get("counters") {
+        None => Some(Counters::new()),
+        Some(Json::Object(counters)) => counters.iter().map(parse).collect(),
+        Some(_) => None,
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,11 +155,13 @@ pub(super) struct Reader<R> {
     line: usize,
     /// The path of the last record.
     last: Option<String>,
+    /// Empty until the end mark has been read.
+    pub counters: Counters,
 }
 
 impl<R: BufRead> Reader<R> {
     pub fn new(input: R) -> Result<Self, InvalidExport> {
-        let mut reader = Self { input, line: 0, last: None };
+        let mut reader = Self { input, line: 0, last: None, counters: Counters::new() };
         reader.read_header().map_err(|fault| reader.error(fault))?;
         Ok(reader)
     }
@@ -159,6 +189,7 @@ impl<R: BufRead> Reader<R> {
     fn read_record(&mut self) -> Result<Option<Record>, Fault> {
         let json = self.read_line()?.ok_or(Fault::Truncated)?;
         if json.at("end").is_true() && self.last.is_some() {
+            self.counters = parse_counters(&json).ok_or(Fault::Value("counters".into()))?;
             return self.read_line()?.map_or(Ok(None), |_| Err(Fault::AfterEnd));
         }
         let record = Record::parse(&json)?;
@@ -250,6 +281,9 @@ mod tests {
             (r#"{"path":"/c","data":"","acl":["world:anyone:x"]}"#, "value for \"acl\""),
             ("<<<<<<< HEAD", "line 4: expected a value"),
             (END, "line 5: text follows"),
+            (r#"{"end":true,"counters":{"/b":-1}}"#, "value for \"counters\""),
+            (r#"{"end":true,"counters":{"b":1}}"#, "value for \"counters\""),
+            (r#"{"end":true,"counters":[1]}"#, "value for \"counters\""),
         ] {
             let [top, child] = ["/", "/b"].map(|path| record(path, None).line());
             let text = [&header(), &top, &child, line, END].join("\n");

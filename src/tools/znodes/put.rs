@@ -4,10 +4,8 @@
 //! may have written since.
 
 use std::io::{self, Read};
-use std::iter;
+use std::{iter, mem};
 
-use super::tree_client::{Absent, TreeClient, explain, never_applied, too_large};
-use super::{acl, paths};
 use crate::admin::Json;
 use crate::cli::format;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
@@ -16,6 +14,8 @@ use crate::client::multi::{Op, OpResult};
 use crate::client::{self, Create};
 use crate::tools::remote::pipeline::first_failure;
 use crate::tools::remote::{self, DRY_RUN, Error, Report, Result, progress};
+use crate::tools::subtree::tree_client::{Absent, TreeClient, explain, never_applied, too_large};
+use crate::tools::subtree::{acl, paths};
 use crate::wire::proto::{AclResponse, CreateRequest, SetDataRequest};
 use crate::wire::{Acl, CreateMode, ErrorCode, Record, Stat, code, perms};
 
@@ -95,6 +95,19 @@ fn put(arguments: &Arguments) -> Result<Report> {
     Ok(Report::new("", json))
 }
 
+/// Splits at the commas, except those in a certificate's subject, as in `x509:CN=app,O=Shop:r`.
+/// Such a comma is escaped, or is followed by an attribute instead of a scheme.
+fn acl_entries(text: &str) -> impl Iterator<Item = &str> {
+    let separates = |comma: &usize| {
+        let is_attribute = text[*comma..].split(':').next().is_some_and(|word| word.contains('='));
+        !is_attribute && !text[..*comma].ends_with('\\')
+    };
+    let commas = text.match_indices(',').map(|(comma, _)| comma).filter(separates);
+    let ends = Vec::from_iter(commas.chain([text.len()]));
+    let mut start = 0;
+    ends.into_iter().map(move |end| &text[mem::replace(&mut start, end + 1)..end])
+}
+
 fn read_input() -> Result<Vec<u8>> {
     let mut data = Vec::new();
     let read = io::stdin().take(MAX_DATA_BYTES).read_to_end(&mut data);
@@ -132,7 +145,7 @@ impl Put {
             return Err(UsageError::Other(format!("--version and --{option} cannot be combined")));
         }
         let acl = arguments.value("acl").map(|text| {
-            let entries = text.split(',').map(format::parse_acl_entry).collect::<Option<_>>();
+            let entries = acl_entries(&text).map(format::parse_acl_entry).collect::<Option<_>>();
             let expected = "expected SCHEME:ID:PERMISSIONS, as in auth::cdrwa,world:anyone:r";
             entries.ok_or(UsageError::invalid("--acl", &text, expected))
         });

@@ -2,8 +2,6 @@
 
 use std::io::Write;
 
-use super::paths;
-use super::tree_client::{Absent, TreeClient};
 use super::walk::{Scope, Visit, Walk};
 use crate::admin::Json;
 use crate::auth::base64;
@@ -11,6 +9,8 @@ use crate::cli::program::{Arguments, JSON, Opt, Subcommand};
 use crate::cli::{format, print};
 use crate::tools::backup::time;
 use crate::tools::remote::{self, Listing, Progress, Report, Result, printable, progress};
+use crate::tools::subtree::paths;
+use crate::tools::subtree::tree_client::{Absent, TreeClient};
 use crate::wire::proto::{AclResponse, Children2Response, GetDataResponse};
 use crate::wire::{Record, Stat, code};
 

@@ -4,9 +4,9 @@
 //! round gets the stats first, and with them limits the lists and values that it asks for. Memory
 //! is therefore that of the children of the current znode's ancestors, plus one round for each.
 
-use super::paths;
-use super::tree_client::{Absent, Read, TreeClient, count_within};
 use crate::tools::remote::Result;
+use crate::tools::subtree::paths;
+use crate::tools::subtree::tree_client::{Absent, Read, TreeClient, count_within};
 use crate::wire::proto::{AclResponse, Children2Response, GetDataResponse};
 use crate::wire::{Acl, Stat, code};
 

@@ -5,13 +5,13 @@
 
 use std::io::Write;
 
-use super::tree_client::{Absent, TreeClient};
 use crate::admin::Json;
 use crate::cli::print;
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand};
 use crate::client::{AddWatchMode, KeeperState};
 use crate::tools::backup::time;
 use crate::tools::remote::{self, Error, Kind, Report, Result, json_line, progress};
+use crate::tools::subtree::tree_client::{Absent, TreeClient};
 use crate::wire::{ErrorCode, EventType, Stat, code};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {

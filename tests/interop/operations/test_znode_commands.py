@@ -8,7 +8,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_acl, make_digest_acl
 
-from harness import manual, zk
+from harness import backups, manual, zk
 from harness.operator_commands import FAILED, NOT_AUTHORIZED, REFUSED, run, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -32,10 +32,13 @@ def connect():
 
 
 def start_import(export, path, servers, *options):
-    """`export` is a file."""
+    """`export` is a file. No ACL in it names the user."""
     with export.open() as file:
         command = [zk.binary(), "import", path, "--server", servers, *options]
-        return subprocess.Popen(command, stdin=file, stdout=subprocess.PIPE, text=True)
+        variables = os.environ | {"IRONKEEPER_USER": "importer", "IRONKEEPER_PASSWORD": "any"}
+        return subprocess.Popen(
+            command, stdin=file, stdout=subprocess.PIPE, text=True, env=variables
+        )
 
 
 def imported(export, path, server, *options, code=0):
@@ -138,6 +141,24 @@ def test_conditions_and_filters_with_java(lab, connect):
     assert command("ls", "/t", "-R").stdout == "/t\n/t/data\n/t/held\n/t/held/lock\n"
     command("delete", "/t", "-R", "--older-than", "0s")
     assert command("ls", "/t", "-R").stdout == "/t\n/t/held\n/t/held/lock\n"
+
+
+def test_delete_after_java_was_seeded_with_another_snapshot(lab, connect):
+    old = backups.standalone(lab).start()
+    client = connect(old[1])
+    # The walk reaches /app/z last, when the deletions have taken the new server past its zxids.
+    for number in range(30):
+        client.create(f"/app/z/{number}", makepath=True)
+    for pending in [client.create_async(f"/app/{number}") for number in range(1_100)]:
+        pending.get()
+    old.run("backup", lab.directory / "backup")
+    (snapshot,) = (lab.directory / "backup").rglob("snapshot.*")
+    new = lab.server(zk.JAVA)
+    new.version_2.mkdir(parents=True, exist_ok=True)
+    (new.version_2 / "snapshot.0").write_bytes(snapshot.read_bytes())
+    new.start()
+    assert "not atomic" not in run("export", "/app", "--server", new.address).stderr
+    assert "znodes: 1132" in run("delete", "/app", "-R", "--server", new.address).stdout
 
 
 @pytest.mark.long

@@ -1,6 +1,7 @@
 """`ironkeeper restore --path`."""
 
 import datetime
+import re
 import time
 import zlib
 
@@ -48,7 +49,7 @@ def test_a_deleted_subtree_comes_back_as_of_a_second_earlier(lab, tls):
 
         assert cluster.json(*command, "--dry-run")["created"] == len(expected)
         assert not client.exists("/apps")
-        with stalled(cluster, "--server", 100_000, *command):
+        with stalled(cluster, "--server", 200_000, *command):
             zk.wait_for("a part of the subtree", lambda: client.exists("/apps/one/data/n1"))
         assert 0 < cluster.json(*command)["created"] < len(expected)
         assert contents(client, "/apps") == expected
@@ -118,7 +119,9 @@ def test_every_kind_of_znode(lab, target):
         assert client.create("/v/lock/", sequence=True) > lock
     logged = b"".join(log.read_bytes() for log in cluster[1].version_2.glob("log.*"))
     for op, path in [(wire.CREATE_CONTAINER, "/v/box"), (wire.CREATE_TTL, "/v/ttl")]:
-        assert logged.count(wire.i32(op) + wire.string(path)) == 2
+        # In a multi, the length of an operation comes between its type and its path.
+        pattern = re.escape(wire.i32(op)) + b"(?:....)?" + re.escape(wire.string(path))
+        assert len(re.findall(pattern, logged, re.DOTALL)) == 2
     assert cluster[1].mntr()["digest_mismatches_count"] == "0"
 
 
@@ -130,9 +133,14 @@ def test_a_reused_sequence_number_is_not_overwritten(cluster):
         assert client.create("/q/", b"new", sequence=True, makepath=True) == old[0]
         report = restore(cluster, point, "/q", "--ignore-counters", "--dry-run")
         assert report["exceptions"].keys() == {"conflict", "counter"}
-        assert old[0] in restore(cluster, point, "/q", code=FAILED)["error"]
+        error = restore(cluster, point, "/q", code=FAILED)["error"]
+        assert old[0] in error and "submit the live item again" in error
         assert [client.get(path)[0] for path in old] == [b"new", b"old", b"old"]
-        assert client.create("/q/", sequence=True) > old[-1]
+        # Following the advice loses neither item.
+        again = client.create("/q/", b"new", sequence=True)
+        client.delete(old[0])
+        assert again > old[-1] and restore(cluster, point, "/q")["created"] == 1
+        assert [client.get(path)[0] for path in [*old, again]] == [b"old", b"old", b"old", b"new"]
 
 
 @pytest.mark.parametrize("fields", ({}, {"command": b"old"}, {"command": b"new"}))
@@ -216,7 +224,11 @@ def test_acls_and_quotas_apply_to_the_writes(lab):
         expected, point = contents(client, "/a"), moment()
         client.delete("/a", recursive=True)
         error = restore(cluster, point, "/a", superuser=False, code=NOT_AUTHORIZED)["error"]
-        assert "/a/private/child" in error and client.get_acls("/a/private")[0] == PRIVATE
+        assert "Login required" in error and "/a/private" in error and not client.exists("/a")
+        restore(cluster, point, "/a")
+        client.delete("/a/private/child")
+        error = restore(cluster, point, "/a", superuser=False, code=NOT_AUTHORIZED)["error"]
+        assert "/a/private" in error and client.get_acls("/a/private")[0] == PRIVATE
 
         client.create("/zookeeper/quota/a/zookeeper_stats", b"count=0,bytes=0", makepath=True)
         client.create("/zookeeper/quota/a/zookeeper_limits", b"count=-1,bytes=-1=;countHardLimit=7")

@@ -1,14 +1,16 @@
 //! Chooses the znodes that a recursive deletion removes, children before their parents. Pure.
 
-use crate::tools::znodes::paths;
+use crate::tools::subtree::paths;
 use crate::wire::Stat;
 
-/// `--empty` and `--older-than`.
+/// `--empty`, `--older-than`, and the filter of `import --delete`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Filter {
+pub(in crate::tools::znodes) struct Filter {
     pub only_empty: bool,
     /// In ms since 1970.
     pub written_before: Option<i64>,
+    /// The other filters imply this.
+    pub only_persistent: bool,
 }
 
 impl Filter {
@@ -86,8 +88,8 @@ mod tests {
 
     #[test]
     fn all_filters_must_match_and_none_admits_an_ephemeral() {
-        let empty = Filter { only_empty: true, written_before: None };
-        let old = Filter { only_empty: false, written_before: Some(5) };
+        let empty = Filter { only_empty: true, ..Filter::default() };
+        let old = Filter { written_before: Some(5), ..Filter::default() };
         let filters = [Filter::default(), empty, old, Filter { only_empty: true, ..old }];
         let plain = Stat::default();
         for (stat, expected) in [

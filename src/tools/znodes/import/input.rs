@@ -1,4 +1,4 @@
-//! Standard input as a file that can be read twice: to validate the export, and to import it.
+//! Standard input as a file that can be read repeatedly: to validate, compare and import it.
 
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
@@ -7,14 +7,31 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::{env, process};
 
+use crate::tools::remote::{Error, Result};
+use crate::tools::znodes::format::{InvalidExport, Reader};
+
+impl From<InvalidExport> for Error {
+    fn from(error: InvalidExport) -> Self {
+        Self::refused(error)
+    }
+}
+
+fn unusable(error: io::Error) -> Error {
+    Error::failed(format!("Cannot read standard input, or copy it to TMPDIR: {error}"))
+}
+
 pub(super) struct Input {
     file: File,
     start: u64,
 }
 
 impl Input {
+    pub fn take() -> Result<Self> {
+        Self::from_stdin().map_err(unusable)
+    }
+
     /// A pipe is copied to a temporary file.
-    pub fn take() -> io::Result<Self> {
+    fn from_stdin() -> io::Result<Self> {
         let mut stdin = File::from(io::stdin().as_fd().try_clone_to_owned()?);
         if stdin.metadata()?.is_file() {
             return Ok(Self { start: stdin.stream_position()?, file: stdin });
@@ -24,9 +41,10 @@ impl Input {
         Ok(Self { file, start: 0 })
     }
 
-    pub fn rewound(&mut self) -> io::Result<BufReader<&File>> {
-        self.file.seek(SeekFrom::Start(self.start))?;
-        Ok(BufReader::new(&self.file))
+    /// Reads from the beginning.
+    pub fn reader(&mut self) -> Result<Reader<BufReader<&File>>> {
+        self.file.seek(SeekFrom::Start(self.start)).map_err(unusable)?;
+        Ok(Reader::new(BufReader::new(&self.file))?)
     }
 }
 

@@ -1,5 +1,5 @@
-//! The client of the znode commands. It pipelines reads, batches writes, and opens a new session
-//! when it loses a connection.
+//! The client of the znode commands and of a subtree restore. It pipelines reads, batches writes,
+//! and opens a new session when it loses a connection.
 //!
 //! A read is simply sent again. A write is not, since it may have been applied: the caller reads
 //! the znodes again, and decides what is still to be done.
@@ -13,12 +13,13 @@ use crate::client::multi::{self, Op};
 use crate::client::{self, Reply};
 use crate::tools::remote::pipeline::{self, decode, is_disconnection, multi_failure};
 use crate::tools::remote::{self, Error, Kind, Remote, Result, Session, progress};
-use crate::wire::{ErrorCode, Put, Record, code};
+use crate::wire::proto::SetAclRequest;
+use crate::wire::{Acl, ErrorCode, Put, Record, code};
 
 /// The limits of a multi: an eighth of the default `jute.maxbuffer`, and few enough operations
 /// that other clients do not notice the delay.
-pub(super) const BATCH_BYTES: usize = 128 << 10;
-pub(super) const BATCH_OPERATIONS: usize = 1_000;
+pub(crate) const BATCH_BYTES: usize = 128 << 10;
+pub(crate) const BATCH_OPERATIONS: usize = 1_000;
 /// No server limits requests to less, in practice.
 const SMALL_REQUEST_BYTES: usize = 1_024;
 /// A failover may take this many times `--timeout`.
@@ -29,27 +30,30 @@ const MAX_LOSSES: usize = 10;
 
 /// Why a read has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Absent {
+pub(crate) enum Absent {
     Missing,
     Denied,
 }
 
 impl Absent {
+    pub fn code(self) -> ErrorCode {
+        if self == Self::Missing { ErrorCode::NoNode } else { ErrorCode::NoAuth }
+    }
+
     pub fn error(self, path: &str) -> Error {
-        let code = if self == Self::Missing { ErrorCode::NoNode } else { ErrorCode::NoAuth };
-        explain(client::Error::new(code.code(), path))
+        explain(client::Error::new(self.code().code(), path))
     }
 }
 
-pub(super) type Read<T> = std::result::Result<T, Absent>;
+pub(crate) type Read<T> = std::result::Result<T, Absent>;
 
 /// A missing znode is an unmet precondition.
-pub(super) fn explain(error: client::Error) -> Error {
+pub(crate) fn explain(error: client::Error) -> Error {
     if error.is(ErrorCode::NoNode) { Error::refused(error) } else { error.into() }
 }
 
 /// A request about the znode `path`.
-pub(super) struct Request<'a> {
+pub(crate) struct Request<'a> {
     pub path: &'a str,
     pub op: i32,
     pub body: Vec<u8>,
@@ -61,10 +65,25 @@ impl<'a> Request<'a> {
         multi::put(operations, &mut body);
         Self { path, op: code::MULTI, body }
     }
+
+    /// A single write goes without the multi around it, so that the largest values fit.
+    fn transaction(path: &'a str, operations: &[Op]) -> Self {
+        let (op, body) = match operations {
+            [Op::Create(create)] => (code::CREATE, create.to_bytes()),
+            [Op::SetData(set)] => (code::SET_DATA, set.to_bytes()),
+            _ => return Self::multi(path, operations),
+        };
+        Self { path, op, body }
+    }
+
+    pub fn set_acl(path: &'a str, acl: &[Acl], version: i32) -> Self {
+        let body = SetAclRequest { path: path.into(), acl: Some(acl.into()), version }.to_bytes();
+        Self { path, op: code::SET_ACL, body }
+    }
 }
 
 /// What became of a multi.
-pub(super) enum Commit {
+pub(crate) enum Commit {
     Applied,
     /// Nothing was applied, because of the operation at this index.
     Failed(usize, client::Error),
@@ -72,13 +91,15 @@ pub(super) enum Commit {
     Unknown,
 }
 
-pub(super) struct TreeClient {
+pub(crate) struct TreeClient {
     remote: Remote,
     pub session: Session,
     /// The chroot in `--server`, or `/`. All paths here include it.
     chroot: String,
     /// Whatever changes after the command has connected gets a higher zxid.
     pub start_zxid: i64,
+    /// The highest zxid that a reply has shown the ensemble to have reached.
+    latest_zxid: i64,
     batch_bytes: usize,
     lost_commits: usize,
 }
@@ -92,7 +113,26 @@ impl TreeClient {
     pub fn connect(remote: Remote, arguments: &Arguments) -> Result<Self> {
         let chroot = remote::full_path(arguments, "PATH", "/")?;
         let (session, start_zxid) = synced_session(&remote)?;
-        Ok(Self { remote, session, chroot, start_zxid, batch_bytes: BATCH_BYTES, lost_commits: 0 })
+        Ok(Self {
+            remote,
+            session,
+            chroot,
+            start_zxid,
+            latest_zxid: start_zxid,
+            batch_bytes: BATCH_BYTES,
+            lost_commits: 0,
+        })
+    }
+
+    /// Whether a zxid that was read is one that the ensemble has yet to reach. A Java server that
+    /// was seeded with another one's snapshot has such znodes.
+    pub fn is_ahead(&self, zxid: i64) -> bool {
+        zxid > self.latest_zxid
+    }
+
+    /// Whether the ensemble has passed a zxid that was read since the command connected.
+    pub fn is_recent(&self, zxid: i64) -> bool {
+        zxid > self.start_zxid && !self.is_ahead(zxid)
     }
 
     /// A path as the user would pass it to another command.
@@ -141,6 +181,7 @@ impl TreeClient {
                 let reply = ticket.wait();
                 let is_answered = !is_lost(&reply);
                 if is_answered {
+                    self.latest_zxid = self.latest_zxid.max(reply.zxid);
                     replies.push(reply);
                     losses = 0;
                 }
@@ -157,22 +198,24 @@ impl TreeClient {
         count_within(sizes.take(BATCH_OPERATIONS), self.batch_bytes)
     }
 
-    /// Sends a multi once. Each operation comes with its path.
+    /// Sends a transaction once. Each operation comes with its path.
     pub fn commit(&mut self, operations: Vec<(&str, Op)>) -> Result<Commit> {
         let (paths, operations): (Vec<&str>, Vec<Op>) = operations.into_iter().unzip();
         let Some(first) = paths.first() else { return Ok(Commit::Applied) };
-        let Request { op, body, .. } = Request::multi(first, &operations);
+        let Request { op, body, .. } = Request::transaction(first, &operations);
         let reply = self.session.reply(self.session.submit(op, |out| out.extend(&body)));
         if !is_lost(&reply) {
             self.lost_commits = 0;
-            return Ok(multi_failure(&reply).map_or(Commit::Applied, |(index, code)| {
+            let failure =
+                if op == code::MULTI || reply.err != 0 { multi_failure(&reply) } else { None };
+            return Ok(failure.map_or(Commit::Applied, |(index, code)| {
                 Commit::Failed(index, client::Error::new(code, paths.get(index).unwrap_or(first)))
             }));
         }
         self.lost_commits += 1;
         self.resume(first, self.lost_commits)?;
         if self.is_too_large(body.len()) {
-            if paths.len() == 1 {
+            if paths.len() <= 2 && paths.iter().all(|path| path == first) {
                 return Err(Error::failed(too_large(first, body.len())));
             }
             (self.batch_bytes, self.lost_commits) = (self.batch_bytes.min(body.len()) / 2, 0);
@@ -238,7 +281,7 @@ fn is_lost(reply: &Reply) -> bool {
     is_disconnection(reply.err) || reply.err == ErrorCode::ThrottledOp.code()
 }
 
-pub(super) fn too_large(path: &str, bytes: usize) -> String {
+pub(crate) fn too_large(path: &str, bytes: usize) -> String {
     format!(
         "Data too large: the server rejects a request with {bytes} bytes for {path}. Store less, \
          or raise jute.maxbuffer on all servers and clients"
@@ -246,7 +289,7 @@ pub(super) fn too_large(path: &str, bytes: usize) -> String {
 }
 
 /// How many of the first sizes add up to at most `limit`. The very first counts in any case.
-pub(super) fn count_within(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
+pub(crate) fn count_within(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
     let mut total = 0;
     let fits = |(index, size): &(usize, usize)| {
         total += size;
@@ -256,6 +299,6 @@ pub(super) fn count_within(sizes: impl Iterator<Item = usize>, limit: usize) -> 
 }
 
 /// Appended to a multi, this fails it after the server has checked the other operations.
-pub(super) fn never_applied() -> Op {
+pub(crate) fn never_applied() -> Op {
     Op::Check { path: String::new(), version: -1 }
 }

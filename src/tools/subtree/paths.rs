@@ -1,24 +1,32 @@
 //! Relations between valid, absolute znode paths. Pure.
 
 /// The znodes that the servers use.
-pub(super) const SYSTEM: &str = "/zookeeper";
+pub(crate) const SYSTEM: &str = "/zookeeper";
+/// The digits that a server appends to the name of a sequential znode.
+const SEQUENCE_DIGITS: usize = 10;
+
+/// The number at the end of the path, if it has the form of a sequential znode's.
+pub(crate) fn sequence_number(path: &str) -> Option<u64> {
+    let digits = path.get(path.len().checked_sub(SEQUENCE_DIGITS)?..)?;
+    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
+}
 
 /// `None` for the root.
-pub(super) fn parent(path: &str) -> Option<&str> {
+pub(crate) fn parent(path: &str) -> Option<&str> {
     let (parent, name) = path.rsplit_once('/')?;
     (!name.is_empty()).then_some(if parent.is_empty() { "/" } else { parent })
 }
 
-pub(super) fn name(path: &str) -> &str {
+pub(crate) fn name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-pub(super) fn child(parent: &str, name: &str) -> String {
+pub(crate) fn child(parent: &str, name: &str) -> String {
     [parent.trim_end_matches('/'), "/", name].concat()
 }
 
 /// `path` as it is seen with `top` as the root. `None` if it is not in that subtree.
-pub(super) fn relative<'a>(path: &'a str, top: &str) -> Option<&'a str> {
+pub(crate) fn relative<'a>(path: &'a str, top: &str) -> Option<&'a str> {
     match path.strip_prefix(top.trim_end_matches('/'))? {
         "" => Some("/"),
         rest => rest.starts_with('/').then_some(rest),
@@ -26,12 +34,12 @@ pub(super) fn relative<'a>(path: &'a str, top: &str) -> Option<&'a str> {
 }
 
 /// The reverse of [`relative`].
-pub(super) fn absolute(path: &str, top: &str) -> String {
+pub(crate) fn absolute(path: &str, top: &str) -> String {
     if path == "/" { top.to_owned() } else { child(top, &path[1..]) }
 }
 
 /// Whether `path` is `top` or below it.
-pub(super) fn is_within(path: &str, top: &str) -> bool {
+pub(crate) fn is_within(path: &str, top: &str) -> bool {
     relative(path, top).is_some()
 }
 

@@ -1,0 +1,199 @@
+//! The writes that wait for a znode's children: its sequence counter, and then its final ACL, which
+//! may forbid all other writes.
+//!
+//! No request sets a counter. It counts the children that were ever created, so a *step* advances
+//! it by creating and deleting one.
+
+use std::iter;
+
+use super::plan::{self, FinalAcl, Outcome, Policy};
+use super::summary::{Note, Summary};
+use super::tree_client::{Absent, BATCH_OPERATIONS, Commit, Request, TreeClient};
+use super::{acl, paths};
+use crate::client;
+use crate::client::multi::Op;
+use crate::tools::remote::Result;
+use crate::wire::proto::{AclResponse, CreateRequest};
+use crate::wire::{Acl, CreateMode, ErrorCode, Stat, code};
+
+/// The largest advance of a counter that no name in the source depends on.
+const MAX_OPTIONAL_STEPS: u32 = 100_000;
+/// The size of a step in a multi, without its two paths.
+const STEP_BYTES: usize = 64;
+/// The child of a step. It exists only within a multi, so no client can read it.
+const PLACEHOLDER: &str = "ironkeeper-restore";
+
+/// A znode that has been written, while its subtree is.
+#[derive(Debug, Default)]
+pub(super) struct Open {
+    pub path: String,
+    pub final_acl: Option<(Vec<Acl>, FinalAcl)>,
+    /// The live counter, as far as this run knows.
+    pub counter: u32,
+    /// 0 once nothing more is to be done about the counter.
+    pub wanted_counter: u32,
+    pub has_sequential_child: bool,
+    /// The highest number in the name of a created child, and that child.
+    pub highest: Option<(u64, String)>,
+    /// Creating a child has failed, and the next run may need the interim ACL to repeat it.
+    pub is_blocked: bool,
+}
+
+impl Open {
+    pub fn add_child(&mut self, path: &str, outcome: Outcome) {
+        let number = paths::sequence_number(path);
+        self.has_sequential_child |= number.is_some_and(|n| n < self.wanted_counter.into());
+        if outcome == Outcome::Created {
+            self.counter += 1;
+            self.highest = self.highest.take().max(number.map(|number| (number, path.into())));
+        }
+    }
+
+    pub fn is_unfinished(&self) -> bool {
+        self.final_acl.is_some() || self.missing_steps() > 0
+    }
+
+    fn missing_steps(&self) -> u32 {
+        self.wanted_counter.saturating_sub(self.counter)
+    }
+
+    /// Gives up a counter that is not to be advanced, and counts the steps of any other.
+    fn plan_steps(&mut self, policy: Policy, summary: &mut Summary) {
+        let steps = self.missing_steps();
+        let is_too_far = !self.has_sequential_child && steps > MAX_OPTIONAL_STEPS;
+        if steps > 0 && (policy.ignores_counters || is_too_far) {
+            summary.note(Note::Counter, &self.path);
+            self.wanted_counter = 0;
+            return;
+        }
+        summary.add_steps(&self.path, steps);
+        if let Some((number, child)) = &self.highest
+            && *number >= self.counter.max(self.wanted_counter).into()
+        {
+            summary.note(Note::AheadOfCounter, child);
+        }
+    }
+
+    fn fail(&mut self, code: i32, summary: &mut Summary) {
+        self.wanted_counter = 0;
+        // A znode that is gone, such as an empty container, needs nothing more.
+        if code != ErrorCode::NoNode.code() {
+            self.is_blocked = true;
+            summary.fail(code, &self.path);
+        }
+    }
+}
+
+/// As [`advance_counters`], without a request.
+pub(super) fn count_steps(znodes: &mut [Open], policy: Policy, summary: &mut Summary) {
+    for znode in znodes {
+        znode.plan_steps(policy, summary);
+        znode.counter += znode.missing_steps();
+    }
+}
+
+pub(super) fn advance_counters(
+    client: &mut TreeClient,
+    znodes: &mut [Open],
+    policy: Policy,
+    summary: &mut Summary,
+) -> Result<()> {
+    let mut pending: Vec<&mut Open> = znodes.iter_mut().collect();
+    if !policy.ignores_counters {
+        read_counters(client, &mut pending, summary)?;
+    }
+    pending.iter_mut().for_each(|znode| znode.plan_steps(policy, summary));
+    // A refusal fails the whole multi, so the next ones are for fewer znodes.
+    let mut window = BATCH_OPERATIONS;
+    loop {
+        pending.retain(|znode| znode.missing_steps() > 0);
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let (owners, commit) = send_steps(client, &pending[..window.min(pending.len())])?;
+        match commit {
+            Commit::Applied => {
+                owners.into_iter().for_each(|owner| pending[owner].counter += 1);
+                window = BATCH_OPERATIONS.min(2 * window);
+            }
+            Commit::Unknown => read_counters(client, &mut pending, summary)?,
+            Commit::Failed(index, client::Error::Code { code, .. }) => {
+                pending[owners[index / 2]].fail(code, summary);
+                window = 1;
+            }
+            Commit::Failed(_, error) => return Err(error.into()),
+        }
+    }
+}
+
+/// After a lost reply or beside other clients, only the server knows the counters.
+fn read_counters(
+    client: &mut TreeClient,
+    znodes: &mut [&mut Open],
+    summary: &mut Summary,
+) -> Result<()> {
+    let mut wanting = Vec::from_iter(znodes.iter_mut().filter(|znode| znode.wanted_counter > 0));
+    let stats = client.read::<Stat>(code::EXISTS, wanting.iter().map(|znode| &*znode.path))?;
+    for (znode, stat) in wanting.iter_mut().zip(stats) {
+        match stat {
+            Ok(stat) => znode.counter = plan::counter(&stat),
+            Err(absent) => znode.fail(absent.code().code(), summary),
+        }
+    }
+    Ok(())
+}
+
+/// Sends as many steps as fit into a multi. Also returns the index of the znode of each.
+fn send_steps(client: &mut TreeClient, znodes: &[&mut Open]) -> Result<(Vec<usize>, Commit)> {
+    let steps = |index: usize| iter::repeat_n(index, znodes[index].missing_steps() as usize);
+    let mut owners = Vec::from_iter((0..znodes.len()).flat_map(steps).take(BATCH_OPERATIONS));
+    let bytes = |owner: &usize| STEP_BYTES + 2 * (znodes[*owner].path.len() + PLACEHOLDER.len());
+    owners.truncate(client.batch_len(owners.iter().map(bytes)));
+    let mut operations = Vec::new();
+    for parent in owners.iter().map(|owner| znodes[*owner].path.as_str()) {
+        let path = paths::child(parent, PLACEHOLDER);
+        let acl = Some(Acl::open_unsafe());
+        let flags = CreateMode::Persistent as i32;
+        let create = CreateRequest { path: path.clone(), data: None, acl, flags };
+        operations.push((parent, Op::Create(create)));
+        operations.push((parent, Op::Delete { path, version: -1 }));
+    }
+    let commit = client.commit(operations)?;
+    Ok((owners, commit))
+}
+
+/// An ACL that a client has replaced meanwhile stays, and is reported.
+pub(super) fn set_final_acls(
+    client: &mut TreeClient,
+    znodes: &[Open],
+    summary: &mut Summary,
+) -> Result<()> {
+    let mut due = Vec::new();
+    for znode in znodes {
+        match &znode.final_acl {
+            Some((_, last)) if znode.is_blocked && last.replaces_interim => {
+                summary.unfinished.add(&znode.path);
+            }
+            Some((acl, last)) => due.push((znode.path.as_str(), acl, last.version)),
+            None => {}
+        }
+    }
+    let requests = due.iter().map(|(path, acl, version)| Request::set_acl(path, acl, *version));
+    let replies = client.send_all(&Vec::from_iter(requests))?;
+    for ((path, wanted, version), reply) in due.into_iter().zip(replies) {
+        if reply.err == 0 {
+            continue;
+        }
+        // A request that is repeated after a lost reply fails because it has succeeded.
+        let is_set = match client.read_one::<AclResponse>(code::GET_ACL, path)? {
+            Ok(live) => live.stat.aversion != version && acl::is_same(&live.acl, wanted),
+            Err(Absent::Denied) => acl::of_anyone(wanted) & acl::REVEALING == 0,
+            Err(Absent::Missing) => true,
+        };
+        if !is_set {
+            summary.fail(reply.err, path);
+            summary.unfinished.add(path);
+        }
+    }
+    Ok(())
+}

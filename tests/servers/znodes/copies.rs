@@ -1,0 +1,403 @@
+//! The writer that `import` and `restore --path` share, and what `import` adds to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use ironkeeper::wire::{Acl, CreateMode, Id, Record, code, perms};
+
+use super::proxy::{Fault, Proxy, WRITE};
+use super::{LOGIN, Target, create, ephemeral, private, send};
+use crate::generated::{SETTINGS, Write, Znodes, for_each_seed, is_within, join};
+use crate::harness::{Request, SUPER, SUPER_SETTING, Session, USER_DIGEST, grant, multi};
+use crate::mutate::Random;
+use crate::process::Server;
+
+const LONG_SEEDS: u64 = 20;
+const ROUNDS: usize = 24;
+const NOT_AUTHORIZED: i32 = 4;
+/// More than any round needs.
+const MAX_WRITES: usize = 300;
+
+/// The session is a superuser's.
+fn start(name: &str) -> (Server, Session, Target) {
+    let server = Server::start(&format!("copies-{name}"), &format!("{SETTINGS}{SUPER_SETTING}"));
+    let server = server.serving();
+    let session = server.session().with_digest(SUPER);
+    let target = Target::at(server.port);
+    (server, session, target)
+}
+
+fn delete(path: &str) -> Request {
+    Write::Delete { version: -1 }.request(path)
+}
+
+fn subtree(session: &mut Session, top: &str) -> Znodes {
+    let mut znodes = session.znodes();
+    znodes.retain(|path, _| is_within(path, top));
+    znodes
+}
+
+/// The records are JSON objects without their braces.
+fn export_of(records: &[&str], end: &str) -> String {
+    let lines = String::from_iter(records.iter().map(|record| format!("{{{record}}}\n")));
+    format!("{{\"format\":\"ironkeeper-export\",\"version\":1}}\n{lines}{{\"end\":true{end}}}\n")
+}
+
+/// A generated subtree that is saved, changed, and written back.
+struct Model<'a> {
+    random: &'a mut Random,
+    session: &'a mut Session,
+    has_login: bool,
+    /// For each value, all of which differ, whom its own ACL lets read it.
+    readers: BTreeMap<Box<[u8]>, BTreeSet<String>>,
+    count: usize,
+}
+
+/// Whoever has ADMIN can grant itself READ.
+fn readers(acl: &[Acl]) -> impl Iterator<Item = String> {
+    let entries = acl.iter().filter(|entry| entry.perms & (perms::READ | perms::ADMIN) != 0);
+    entries.map(|Acl { id: Id { scheme, id }, .. }| format!("{scheme}:{id}"))
+}
+
+impl Model<'_> {
+    fn unique(&mut self) -> String {
+        self.count += 1;
+        format!("v{}-", self.count)
+    }
+
+    /// One that lets the user change the znode.
+    fn live_acl(&mut self) -> Vec<Acl> {
+        let other = match self.random.below(4) {
+            choice if choice == 0 || !self.has_login => return Acl::open_unsafe(),
+            1 => grant(perms::READ, "world", "anyone"),
+            2 => grant(perms::READ, "digest", "reader:hash"),
+            _ => return private().into(),
+        };
+        vec![private()[0].clone(), other]
+    }
+
+    fn saved_acl(&mut self) -> Vec<Acl> {
+        let owner = grant(perms::ALL, "digest", "owner:hash");
+        match self.random.below(if self.has_login { 6 } else { 24 }) {
+            0 => vec![owner],
+            1 => vec![owner, grant(perms::READ, "world", "anyone")],
+            2 => Acl::world(perms::READ | self.random.below(32) as i32),
+            _ => self.live_acl(),
+        }
+    }
+
+    fn create(&mut self, parent: &str, acl: &[Acl], mode: CreateMode) -> String {
+        let value = self.unique();
+        let create = Request::create_with(&join(parent, &value), &value, acl, mode as i32);
+        String::from_bytes(&self.session.must(&create)).unwrap()
+    }
+
+    /// Returns the top of a new subtree, with sequential znodes and used counters.
+    fn generate(&mut self) -> String {
+        let acl = self.saved_acl();
+        let mut paths = vec![self.create("/", &acl, CreateMode::Persistent)];
+        for _ in 0..10 {
+            let parent = self.random.pick(&paths);
+            let acl = self.saved_acl();
+            let modes =
+                [CreateMode::Persistent, CreateMode::Persistent, CreateMode::PersistentSequential];
+            let mode = self.random.pick(&modes);
+            let path = self.create(&parent, &acl, mode);
+            if self.random.one_in(4) {
+                self.session.must(&delete(&path));
+            } else {
+                paths.push(path);
+            }
+        }
+        paths.swap_remove(0)
+    }
+
+    /// Deletes whole subtrees, changes data and ACLs, and adds znodes.
+    fn change(&mut self, saved: &Znodes) {
+        let deleted = Vec::from_iter(saved.keys().filter(|_| self.random.one_in(5)));
+        for path in saved.keys().rev() {
+            if deleted.iter().any(|top| is_within(path, top)) {
+                self.session.must(&delete(path));
+                continue;
+            }
+            let acl = self.live_acl();
+            self.session.must(&Request::set_acl(path, &acl));
+            if self.random.one_in(2) {
+                let value = self.unique();
+                self.session.must(&Request::set_data(path, &value));
+            }
+            if self.random.one_in(4) {
+                let mode = self.random.pick(&[CreateMode::Persistent, CreateMode::Ephemeral]);
+                self.create(path, &acl, mode);
+            }
+        }
+    }
+
+    /// Takes the present ACLs for those of the present values.
+    fn record(&mut self, top: &str) -> Znodes {
+        let znodes = subtree(self.session, top);
+        for znode in znodes.values() {
+            self.readers
+                .entry(znode.data.clone().unwrap())
+                .or_default()
+                .extend(readers(&znode.acl));
+        }
+        znodes
+    }
+
+    fn assert_private(&mut self, top: &str) {
+        for (path, znode) in subtree(self.session, top) {
+            let allowed = &self.readers[&znode.data.unwrap()];
+            for reader in readers(&znode.acl) {
+                let is_user = self.has_login && reader == format!("digest:{USER_DIGEST}");
+                let is_named = allowed.contains(&reader) || allowed.contains("world:anyone");
+                assert!(is_user || is_named, "{reader} can read {path}, which is for {allowed:?}");
+            }
+        }
+    }
+
+    /// Runs a command, loses some of its writes and replies, and checks the subtree before each
+    /// write. Returns its exit code and messages, or `None` if it was killed at write `kill_at`.
+    fn run(
+        &mut self,
+        port: u16,
+        (line, input): (&str, &str),
+        top: &str,
+        kill_at: usize,
+    ) -> Option<(i32, String)> {
+        let (pause, pauses) = mpsc::channel();
+        let fault = |_| {
+            let pause = pause.clone();
+            let wait = Box::new(move || {
+                let (resume, resumed) = mpsc::channel::<()>();
+                let _ = pause.send(resume);
+                let _ = resumed.recv();
+            });
+            match self.random.below(20) {
+                0 => (WRITE, Fault::LoseRequest),
+                1 | 2 => (WRITE, Fault::LoseReply(wait)),
+                _ => (WRITE, Fault::Before(wait)),
+            }
+        };
+        let proxy = Proxy::start(port, (0..MAX_WRITES).map(fault).collect());
+        let mut child = Target::at(proxy.port).spawn(line);
+        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        let mut writes = 0;
+        while child.try_wait().unwrap().is_none() {
+            if let Ok(_resume) = pauses.recv_timeout(Duration::from_millis(5)) {
+                self.assert_private(top);
+                if writes == kill_at {
+                    child.kill().unwrap();
+                    child.wait().unwrap();
+                }
+                writes += 1;
+            }
+        }
+        drop(pauses);
+        proxy.cancel();
+        self.assert_private(top);
+        let output = child.wait_with_output().unwrap();
+        Some((output.status.code()?, String::from_utf8(output.stderr).unwrap()))
+    }
+}
+
+/// Checks the data, ACLs and counters of the saved znodes, and which others are left.
+fn assert_written(actual: &Znodes, saved: &Znodes, changed: &Znodes, is_import: bool) {
+    for (path, znode) in saved {
+        assert_eq!((&actual[path].data, &actual[path].acl), (&znode.data, &znode.acl), "{path}");
+        assert!(actual[path].counter() >= znode.counter(), "{path} would reuse a number");
+        if is_import && !changed.contains_key(path) {
+            assert_eq!(actual[path].counter(), znode.counter(), "{path}");
+        }
+    }
+    let staying = changed.iter().filter(|(_, znode)| !is_import || znode.is_ephemeral());
+    let expected = BTreeSet::from_iter(saved.keys().chain(staying.map(|(path, _)| path)));
+    assert_eq!(BTreeSet::from_iter(actual.keys()), expected);
+}
+
+#[test]
+fn both_commands_write_a_subtree_exactly_and_never_expose_a_value() {
+    for_each_seed(LONG_SEEDS, |mut random| {
+        let (server, mut session, target) = start("model");
+        let mut model = Model {
+            random: &mut random,
+            session: &mut session,
+            has_login: true,
+            readers: BTreeMap::new(),
+            count: 0,
+        };
+        for round in 0..ROUNDS {
+            let is_import = round % 2 == 0;
+            model.has_login = round % 6 < 4;
+            let top = &model.generate();
+            let saved = model.record(top);
+            let zxid = saved.values().map(|znode| znode.stat.pzxid).max().unwrap();
+            let export = target.spawn_as(&format!("export {top} --user super"), "test");
+            let export = String::from_utf8(export.wait_with_output().unwrap().stdout).unwrap();
+            model.change(&saved);
+            let changed = model.record(top);
+            let data = server.dir.join("data");
+            let (mut line, input) = if is_import {
+                (format!("import {top} --overwrite --delete"), &*export)
+            } else {
+                (format!("restore {} --to-zxid {zxid:#x} --path {top}", data.display()), "")
+            };
+            let mut kill_at = MAX_WRITES;
+            if model.has_login {
+                line += &format!(" {LOGIN}");
+                kill_at = model.random.below(16);
+            }
+            println!("Round {round}: {line}, killed at write {kill_at}");
+            match model.run(server.port, (&line, input), top, kill_at) {
+                Some((0, _)) => {}
+                Some((NOT_AUTHORIZED, message)) if !model.has_login => {
+                    assert!(message.contains("Login required"), "{message}");
+                    assert_eq!(subtree(model.session, top), changed);
+                    model.has_login = true;
+                    line += &format!(" {LOGIN}");
+                    let (code, message) =
+                        model.run(server.port, (&line, input), top, MAX_WRITES).unwrap();
+                    assert_eq!(code, 0, "{message}");
+                }
+                Some(other) => panic!("{other:?}"),
+                None => {
+                    // It may not read all that it has finished, but must finish the rest.
+                    let (code, message) =
+                        model.run(server.port, (&line, input), top, MAX_WRITES).unwrap();
+                    assert!([0, NOT_AUTHORIZED].contains(&code), "{message}");
+                }
+            }
+            let actual = subtree(model.session, top);
+            assert_written(&actual, &saved, &changed, is_import);
+            let deletions = Vec::from_iter(actual.keys().rev().map(|path| delete(path)));
+            model.session.must(&multi(code::MULTI, &deletions));
+        }
+    });
+}
+
+#[test]
+fn an_error_names_the_unfinished_znodes_and_a_repeated_import_finishes_them() {
+    let (server, mut session, target) = start("unfinished");
+    let export = |id: &str| {
+        let last = format!(r#""path":"/b/bad","data":"","acl":["{id}:r"]"#);
+        let records = [
+            r#""path":"/","data":"""#,
+            r#""path":"/a","data":"","acl":["world:anyone:r"]"#,
+            r#""path":"/a/x","data":"""#,
+            r#""path":"/b","data":"secret","acl":["digest:owner:hash:cdrwa"]"#,
+            &last,
+            r#""path":"/c","data":"""#,
+        ];
+        export_of(&records, "")
+    };
+    let message = target.pipe("import /t", &export("unknown:a"), NOT_AUTHORIZED).err;
+    assert!(message.contains("Login required") && message.contains("2 (/t/a, /t/b)"), "{message}");
+    assert!(target.pipe("import /t --dry-run", &export("unknown:a"), 0).err.contains("Login"));
+    assert!(!session.exists("/t"));
+
+    let import = format!("import /t {LOGIN}");
+    let message = target.pipe(&import, &export("unknown:a"), 1).err;
+    assert!(message.contains("InvalidACL: 1 (/t/b/bad)"), "{message}");
+    assert!(message.contains("Unfinished znodes: 1 (/t/b)"), "{message}");
+    assert!(session.exists("/t/c"));
+    target.fail("get /t/b", NOT_AUTHORIZED);
+    let repaired = export("world:anyone");
+    target.pipe(&import, &repaired, 0);
+    assert_eq!(
+        subtree(&mut session, "/t")["/t/b"].acl,
+        [grant(perms::ALL, "digest", "owner:hash")]
+    );
+
+    // The ensemble is gone for good after the first write.
+    let port = server.port;
+    let stop = Fault::LoseReply(Box::new(move || drop(server)));
+    let proxy = Proxy::start(port, vec![(code::MULTI, stop)]);
+    let line = format!("import /u {LOGIN} --timeout 0.5");
+    let message = Target::at(proxy.port).pipe(&line, &repaired, 5).err;
+    assert!(message.contains("Unfinished znodes: 2 (/u/a, /u/b)"), "{message}");
+}
+
+#[test]
+fn an_acl_that_names_the_address_needs_no_login() {
+    let (_server, mut session, target) = start("address");
+    let export = |network: &str| {
+        let top = format!(r#""path":"/","data":"","acl":["ip:{network}:cr"]"#);
+        export_of(&[&top, r#""path":"/a","data":"""#], "")
+    };
+    target.pipe("import /t", &export("10.0.0.0/8"), NOT_AUTHORIZED);
+    target.pipe("import /t", &export("127.0.0.0/8"), 0);
+    assert!(session.exists("/t/a"));
+}
+
+#[test]
+fn an_import_copies_counters_within_limits_or_warns() {
+    let (_server, mut session, target) = start("counters");
+    create(&mut session, ["/from", "/from/ids"]);
+    assert!(target.ok("export /from").ends_with("}\n{\"end\":true}\n"));
+    let mode = CreateMode::EphemeralSequential as i32;
+    let open = Acl::open_unsafe();
+    let next = |top: &str| Request::create_with(&format!("{top}/ids/"), "", &open, mode);
+    for _ in 0..5 {
+        session.must(&next("/from"));
+    }
+    for number in 0..3 {
+        session.must(&delete(&format!("/from/ids/{number:010}")));
+    }
+    let export = target.ok("export /from");
+    assert!(export.ends_with("{\"end\":true,\"counters\":{\"/ids\":5}}\n"), "{export}");
+    let warning = target.pipe("import /to --ignore-counters", &export, 0).err;
+    assert!(warning.contains("counters stay lower") && warning.contains("/to/ids"), "{warning}");
+    assert_eq!(target.pipe("import /to", &export, 0).err, "");
+    assert_eq!(target.ok("export /to"), export);
+    assert_eq!(String::from_bytes(&session.must(&next("/to"))).unwrap(), "/to/ids/0000000005");
+
+    let queue = [r#""path":"/","data":"""#, r#""path":"/n0000002499","data":"""#];
+    let with_counter =
+        |records, counter: u32| export_of(records, &format!(r#","counters":{{"/":{counter}}}"#));
+    assert!(target.pipe("import /old", &export_of(&queue, ""), 0).err.contains("may collide"));
+    assert_eq!(target.pipe("import /queue", &with_counter(&queue, 2_500), 0).err, "");
+    assert_eq!(subtree(&mut session, "/queue")["/queue"].counter(), 2_500);
+    let far = with_counter(&queue, 20_000_000);
+    assert!(target.pipe("import /far", &far, 3).err.contains("--ignore-counters"));
+    assert!(!session.exists("/far"));
+    let unused = with_counter(&queue[..1], 100_001);
+    assert!(target.pipe("import /far", &unused, 0).err.contains("counters stay lower"));
+
+    let differing = export_of(&queue, "").replace(r#"9","data":"""#, r#"9","data":"job""#);
+    let message = target.pipe("import /queue", &differing, 1).err;
+    assert!(message.contains("To keep both") && !message.contains("Pass --over"), "{message}");
+}
+
+#[test]
+fn an_import_reports_what_the_export_lacks_and_deletes_it_only_if_asked() {
+    let (server, mut session, target) = start("extra");
+    create(&mut session, ["/t", "/t/a", "/t/a-b", "/t/a/x"]);
+    let export = target.ok("export /");
+    create(&mut session, ["/t/a/w", "/t/a/w/1", "/t/a/y", "/t/held", "/t/written", "/z"]);
+    session.must(&ephemeral("/t/held/lock"));
+    session.must(&ephemeral("/t/lock"));
+    let all = target.tree("/");
+    let warning = target.pipe("import / --overwrite", &export, 0).err;
+    assert!(warning.contains("lacks: 6 (/t/a/w, /t/a/w/1, /t/a/y, /t/held, /t/wr"), "{warning}");
+    assert!(target.pipe("import / --dry-run", &export, 0).out.starts_with("extra /t/a/w\n"));
+    assert_eq!(
+        target.pipe("import / --delete --dry-run", &export, 0).out,
+        "delete /t/a/w/1\ndelete /t/a/w\ndelete /t/a/y\ndelete /t/written\ndelete /z\n\
+         Would import / (created: 0, overwritten: 0, unchanged: 5, deleted: 5)\n"
+    );
+    target.pipe("import / --delete", export.trim_end().rsplit_once('\n').unwrap().0, 3);
+    session.must(&Request::set_acl("/t/a/w", &Acl::world(perms::READ)));
+    target.pipe("import / --delete", &export, NOT_AUTHORIZED);
+    session.must(&Request::set_acl("/t/a/w", &Acl::open_unsafe()));
+    assert_eq!(target.tree("/"), all);
+
+    let write = Fault::Before(send(&server, vec![Request::set_data("/t/written", "x")]));
+    let proxy = Proxy::start(server.port, vec![(code::MULTI, write)]);
+    let output = Target::at(proxy.port).pipe("import / --delete", &export, 0);
+    assert!(output.out.contains("deleted: 4"), "{output:?}");
+    assert!(output.err.contains("lacks: 2 (/t/held, /t/written). They stay"), "{output:?}");
+    assert_eq!(target.tree("/t"), "/t /t/a /t/a/x /t/a-b /t/held /t/held/lock /t/lock /t/written");
+    assert!(session.exists("/zookeeper/quota") && !session.exists("/z"));
+}
