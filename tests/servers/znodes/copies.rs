@@ -147,15 +147,20 @@ impl Model<'_> {
         znodes
     }
 
-    fn assert_private(&mut self, top: &str) {
+    /// Describes a value that the wrong client can read now.
+    fn exposure(&mut self, top: &str) -> Option<String> {
         for (path, znode) in subtree(self.session, top) {
-            let allowed = &self.readers[&znode.data.unwrap()];
+            let allowed = self.readers.get(&znode.data.unwrap_or_default());
             for reader in readers(&znode.acl) {
                 let is_user = self.has_login && reader == format!("digest:{USER_DIGEST}");
-                let is_named = allowed.contains(&reader) || allowed.contains("world:anyone");
-                assert!(is_user || is_named, "{reader} can read {path}, which is for {allowed:?}");
+                let is_named = allowed
+                    .is_some_and(|all| all.contains(&reader) || all.contains("world:anyone"));
+                if !is_user && !is_named {
+                    return Some(format!("{reader} can read {path}, which is for {allowed:?}"));
+                }
             }
         }
+        None
     }
 
     /// Runs a command, loses some of its writes and replies, and checks the subtree before each
@@ -185,10 +190,12 @@ impl Model<'_> {
         let mut child = Target::at(proxy.port).spawn(line);
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let mut writes = 0;
+        let mut exposure = None;
         while child.try_wait().unwrap().is_none() {
             if let Ok(_resume) = pauses.recv_timeout(Duration::from_millis(5)) {
-                self.assert_private(top);
-                if writes == kill_at {
+                // A panic here would leave the command and the proxy waiting.
+                exposure = self.exposure(top);
+                if writes == kill_at || exposure.is_some() {
                     child.kill().unwrap();
                     child.wait().unwrap();
                 }
@@ -197,7 +204,7 @@ impl Model<'_> {
         }
         drop(pauses);
         proxy.cancel();
-        self.assert_private(top);
+        assert_eq!(exposure.or_else(|| self.exposure(top)), None);
         let output = child.wait_with_output().unwrap();
         Some((output.status.code()?, String::from_utf8(output.stderr).unwrap()))
     }
@@ -275,6 +282,26 @@ fn both_commands_write_a_subtree_exactly_and_never_expose_a_value() {
             model.session.must(&multi(code::MULTI, &deletions));
         }
     });
+}
+
+#[test]
+fn without_a_login_an_open_znode_gets_no_private_value() {
+    let (server, mut session, target) = start("recreated");
+    session.must(&Request::create_with("/t", "secret", &private(), 0));
+    let export = target.ok(&format!("export /t {LOGIN}"));
+    let zxid = subtree(&mut session, "/t")["/t"].stat.mzxid;
+    let data = server.dir.join("data");
+    let restore = format!("restore {} --to-zxid {zxid:#x} --path /t", data.display());
+    for (line, input) in [(&*restore, ""), ("import /t --overwrite", &*export)] {
+        session.must(&Request::set_data("/t", "public"));
+        session.must(&Request::set_acl("/t", &Acl::open_unsafe()));
+        assert!(target.pipe(line, input, NOT_AUTHORIZED).err.contains("Login required"));
+        assert_eq!(target.ok("get /t"), "public");
+        // An ACL alone takes no interim one.
+        session.must(&Request::set_data("/t", "secret"));
+        target.pipe(line, input, 0);
+        assert_eq!(subtree(&mut session, "/t")["/t"].acl, private());
+    }
 }
 
 #[test]
