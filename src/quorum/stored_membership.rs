@@ -278,12 +278,14 @@ fn stored_configs(
     logged.chain(copies.into_iter().flatten()).map(|it| (it.0.version, it)).collect()
 }
 
-/// Whether `stored` continues the recorded membership, in which this server had its present
-/// address. A snapshot can have a reconfiguration before the member state does.
+/// Whether `stored` continues a recorded membership, in which this server had its present
+/// address. A snapshot can have reconfigurations before the member state does.
 fn continues_record(files: Configured<'_>, state: &MemberState, stored: &QuorumConfig) -> bool {
     let Some(own) = files.committed.servers.get(&files.my_id) else { return false };
-    QuorumConfig::parse(&state.committed, true)
-        .is_ok_and(|recorded| lists(&recorded, own) && shares_server(&recorded, stored))
+    [&state.committed, &state.proposed].into_iter().any(|text| {
+        QuorumConfig::parse(text, true)
+            .is_ok_and(|recorded| lists(&recorded, own) && shares_server(&recorded, stored))
+    })
 }
 
 /// A reconfiguration may have changed the ports of a server that stays on its host.

@@ -95,6 +95,18 @@ fn either_a_snapshot_or_the_member_state_suffices() {
 }
 
 #[test]
+fn a_snapshot_that_continues_the_recorded_proposal_is_no_edit() {
+    let alone = config("h", 1, FIRST);
+    let proposed = config("h", 3, FOUR);
+    let mut state = MemberState { proposed: proposed.to_string(), ..served(&alone, 1) };
+    state.history.add_start(1, &alone);
+    let successors = parse(&format!("server.2=h2:1:2 server.3=h3:1:2 version={FIVE:x}"));
+    let mut tree = empty();
+    tree.init_config(&successors.to_string(), FIVE, 0, &mut |_| {});
+    assert_eq!(find(&alone, &state, &tree), [FOUR, FIVE]);
+}
+
+#[test]
 fn only_an_earlier_state_of_the_history_is_overridden() {
     let with_client_ports = "server.1=h1:1:2;3 server.2=h2:1:2;3 server.3=h3:1:2;3";
     for earlier in [config("h", 3, 0), config("h", 4, 0), parse(with_client_ports)] {
