@@ -28,7 +28,8 @@
           check_mode: false
           changed_when: false
           diff: false
-        - name: Select the unit's server, in case the host has several
+        - &select_server
+          name: Select the unit's server, in case the host has several
           ansible.builtin.shell: >-
             ps -e -o unit:256= -o comm= -o pid= | awk -v unit={{ ironkeeper_service | quote }}
             '$1 == unit && $2 == "java" { pid = $3; count++ } END { if (count == 1) print "--pid", pid }'
@@ -56,7 +57,8 @@
     - name: Keep the plan
       ansible.builtin.set_fact:
         ironkeeper_plan: "{{ ironkeeper_second_dry_run.stdout | default(ironkeeper_dry_run.stdout) }}"
-    - name: Order the hosts
+    - &order_hosts
+      name: Order the hosts
       ansible.builtin.group_by:
         key: >-
           ironkeeper_{{ 'down' if 'No server is serving' in ironkeeper_plan
@@ -85,12 +87,24 @@
         - "'Restart ' ~ ironkeeper_service ~ ' with' not in ironkeeper_plan"
       ansible.builtin.fail:
         msg: The Java server does not run in {{ ironkeeper_service }}. Correct or remove zookeeper_unit
-    - name: Warn of options that are not applied
-      when: ironkeeper_options is defined and not ironkeeper_is_rollback | bool
-      ansible.builtin.debug:
-        msg: >-
-          Warning: ironkeeper_options is ignored, because the server keeps Java's system properties.
-          Give it any others in java.env
+    - when: "ironkeeper_options is defined and 'Java server: ' in ironkeeper_plan"
+      block:
+        - name: Read Java's system properties
+          ansible.builtin.command: ps -ww -C java -o args=
+          register: ironkeeper_java
+          check_mode: false
+          changed_when: false
+        # The server keeps Java's properties and gets no others, and these may restrict access.
+        - name: Refuse options that would not be applied
+          vars:
+            lacking: >-
+              {{ (ironkeeper_options or '').split() | select('match', '-D')
+              | reject('in', ironkeeper_java.stdout.split()) | map('regex_replace', '=.*', '') | list }}
+          when: lacking | length > 0
+          ansible.builtin.fail:
+            msg: >-
+              Java lacks {{ lacking | join(', ') }} of ironkeeper_options. Restart Java with them,
+              or remove the variable
 
 # These have no service to lose, and none of them may be able to serve without the others.
 - name: Switch the servers that are down
@@ -101,8 +115,23 @@
   vars: *variables
   tasks:
     - when: "'ironkeeper_down' in group_names and not ansible_check_mode"
+      block:
+        - *copy_program
+        - *select_server
+        # A quorum may have returned since the first dry run. Its members must wait their turn.
+        - name: Check that the server is still down
+          ansible.builtin.command: "{{ ironkeeper_command }} --dry-run --allow-downtime"
+          register: ironkeeper_last_dry_run
+          changed_when: false
+        - name: Keep the plan
+          ansible.builtin.set_fact: {ironkeeper_plan: "{{ ironkeeper_last_dry_run.stdout }}"}
+        - *order_hosts
+      always:
+        - *remove_program
+    - when: "'No server is serving' in ironkeeper_plan and not ansible_check_mode"
       block: &switch
         - *copy_program
+        - *select_server
         - name: Switch the server
           ansible.builtin.command: >-
             {{ ironkeeper_command }} {{ '--allow-downtime' if ironkeeper_needs_downtime | bool else '' }}

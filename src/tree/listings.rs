@@ -94,10 +94,12 @@ fn apply(mut listing: Vec<u8>, (change, name): (Change, Vec<u8>)) -> Option<Vec<
 /// znode's children again. Unmapping a large buffer and faulting in a new one is slow, and the
 /// commit thread would do the unmapping.
 #[derive(Debug, Default, Clone)]
-struct Spare(Arc<Mutex<Option<(NodeId, Vec<u8>)>>>);
+struct Spare(Arc<Mutex<Option<KeptBuffer>>>);
+
+type KeptBuffer = (NodeId, Vec<u8>);
 
 impl Spare {
-    fn lock(&self) -> MutexGuard<'_, Option<(NodeId, Vec<u8>)>> {
+    fn lock(&self) -> MutexGuard<'_, Option<KeptBuffer>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -65,9 +65,10 @@ impl<'a> SwitchedUnit<'a> {
         switch::wait_until_serving(program, self.timeout, || Ok(self.server(program)))
     }
 
-    pub fn roll_back(&self) -> Result<()> {
+    /// Java must have `zxid`: its launcher may lead to another copy of the data by now.
+    pub fn roll_back(&self, zxid: i64) -> Result<()> {
         let was_running = self.server(Program::IronKeeper).is_some();
-        let error = match self.run(Program::Java) {
+        let error = match self.run(Program::Java, zxid) {
             Ok(status) => {
                 let disabled = self.drop_in_dir.join(DISABLED);
                 durable::remove(&disabled).at(&disabled)?;
@@ -82,12 +83,12 @@ impl<'a> SwitchedUnit<'a> {
             Err(error) => error,
         };
         err!("Rollback failed: {error}");
-        self.run(Program::IronKeeper).map_err(|error| Error::NotUndone(error.into()))?;
+        self.run(Program::IronKeeper, zxid).map_err(|error| Error::NotUndone(error.into()))?;
         Err(Error::Undone(Program::IronKeeper.name()))
     }
 
     /// Makes `program` the one that serves.
-    fn run(&self, program: Program) -> Result<Status> {
+    fn run(&self, program: Program, zxid: i64) -> Result<Status> {
         out!("Switching to {} ...", program.name());
         let is_running = self.server(program).is_some();
         if !is_running {
@@ -104,7 +105,11 @@ impl<'a> SwitchedUnit<'a> {
         if !is_running {
             systemd::start(&self.name)?;
         }
-        Ok(self.wait_for(program)?.1)
+        let (_, status) = self.wait_for(program)?;
+        if status.zxid < zxid {
+            return Err(Error::Behind { zxid: status.zxid, expected: zxid });
+        }
+        Ok(status)
     }
 
     fn stop(&self) -> Result<()> {

@@ -114,6 +114,8 @@ pub enum Downtime {
     /// The other voters that were not seen to serve.
     NoQuorum(Vec<i64>),
     OldVersion(i64),
+    /// Why the server cannot be asked whether it serves.
+    Unknown(String),
     StopsAllServers,
 }
 
@@ -338,6 +340,11 @@ impl fmt::Display for Obstacle {
 impl fmt::Display for Downtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Unknown(cause) => write!(
+                f,
+                "it cannot be ruled out, because the server rejects the query 'srvr' ({cause}). \
+                 Check maxClientCnxns, and with TLS the stores in CLIENT_JVMFLAGS"
+            ),
             Self::Standalone => f.write_str("this is a standalone server"),
             Self::NoQuorum(ids) if ids.is_empty() => f.write_str("every quorum needs this server"),
             Self::NoQuorum(ids) => {

@@ -54,10 +54,7 @@ fn with_record(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
         {
             return Err(Refusal::Downtime(Downtime::StopsAllServers).into());
         }
-        if let Some(status) = status::of(&server) {
-            check_downtime(&server, options)?;
-            switch.record.zxid = status.last_transaction();
-        }
+        switch.record.zxid = check_stop(&server, is_complete, options)?;
     }
     print_doubts(&doubts);
     if is_stale {
@@ -79,6 +76,7 @@ fn with_record(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
 /// Java's release and system properties are unknown, so fewer conditions can be checked.
 fn without_record(unit: &SwitchedUnit<'_>, options: &Options<'_>) -> Result<()> {
     let mut doubts = Vec::new();
+    let mut zxid = 0;
     if let Some(server) = unit.server(Program::IronKeeper) {
         check_session_secret(&server)?;
         if server.setup.config.multi_create2_enabled() {
@@ -88,20 +86,34 @@ fn without_record(unit: &SwitchedUnit<'_>, options: &Options<'_>) -> Result<()> 
             );
         }
         doubts.extend(tls_without_netty(&server));
-        if status::of(&server).is_some() {
-            check_downtime(&server, options)?;
-        }
+        zxid = check_stop(&server, true, options)?;
+        out!(
+            "Note: Java does not read {}. Give it any system properties that only that file has",
+            options.directory.join("etc/server.options").display()
+        );
     } else if let Some(server) = switch::started_from(options.directory).next() {
         return Err(Refusal::NotInUnit { pid: server.process.id, unit: unit.name.clone() }.into());
     }
     print_doubts(&doubts);
     if !options.is_dry_run {
-        return unit.roll_back();
+        return unit.roll_back(zxid);
     }
     out!("Remove {}, and restart {}", unit.drop_in().display(), unit.name);
     switch::print_role(|program| unit.server(program));
     print_verdict(&doubts);
     Ok(())
+}
+
+/// Refuses to stop a server that the ensemble needs. Returns the zxid that Java must have; 0 if it
+/// is unknown.
+fn check_stop(server: &Server, was_verified: bool, options: &Options<'_>) -> Result<i64> {
+    match status::unless_down(server) {
+        Ok(Some(status)) => check_downtime(server, options).map(|()| status.last_transaction()),
+        Err(error) if was_verified && !options.allows_downtime => {
+            Err(Refusal::Downtime(Downtime::Unknown(error.to_string())).into())
+        }
+        Ok(None) | Err(_) => Ok(0),
+    }
 }
 
 fn check_session_secret(server: &Server) -> Result<()> {

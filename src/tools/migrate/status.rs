@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::error::{Downtime, Refusal, Result};
 use super::release::Release;
+use crate::client::conn::is_timeout;
 use crate::client::security::Security;
 use crate::config::{Address, Config, ServerSpec, WILDCARD};
 use crate::quorum::QuorumVerifier;
@@ -61,14 +62,31 @@ pub fn of(server: &Server) -> Option<Status> {
 
 /// As [`of`], with the reason.
 pub fn require(server: &Server) -> Result<Status> {
+    let (address, is_tls) = own_address(server).ok_or(Refusal::NotServing)?;
+    let refusal = |error| if is_tls { Refusal::TlsQuery(error) } else { Refusal::NotServing };
+    let status = query(server, &address.host, address.port, is_tls).map_err(refusal)?;
+    Ok(status.ok_or(Refusal::NotServing)?)
+}
+
+/// As [`of`], but fails if the server rejects the query, as for its certificate or for
+/// `maxClientCnxns`. It may then be serving others. One that is paused or hung serves nobody.
+pub fn unless_down(server: &Server) -> io::Result<Option<Status>> {
+    let Some((address, is_tls)) = own_address(server) else { return Ok(None) };
+    match query(server, &address.host, address.port, is_tls) {
+        Err(error) if is_timeout(&error) || error.kind() == io::ErrorKind::ConnectionRefused => {
+            Ok(None)
+        }
+        status => status,
+    }
+}
+
+/// The client port, if this very process listens on it, and whether it needs TLS.
+fn own_address(server: &Server) -> Option<(Address, bool)> {
     let config = &server.setup.config;
     let found = client_address(&config.client_address, &config.secure_client_address);
-    let (address, is_tls) =
-        found.filter(|_| server.has_client_ports()).ok_or(Refusal::NotServing)?;
+    let (address, is_tls) = found.filter(|_| server.has_client_ports())?;
     let host = if address.host == WILDCARD { "127.0.0.1" } else { &address.host };
-    let refusal = |error| if is_tls { Refusal::TlsQuery(error) } else { Refusal::NotServing };
-    let status = query(server, host, address.port, is_tls).map_err(refusal)?;
-    Ok(status.ok_or(Refusal::NotServing)?)
+    Some((Address::new(host, address.port), is_tls))
 }
 
 /// The members that have a role, by ID. `server` must be one of them.
@@ -153,6 +171,9 @@ fn query(server: &Server, host: &str, port: u16, is_tls: bool) -> io::Result<Opt
             false => Security::default(),
         };
         let reply = four_letter_word::ask(host, port, "srvr", &security)?;
+        if reply.is_empty() {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed without a response"));
+        }
         let port = ClientPort { address: Address::new(host, port), security: Arc::new(security) };
         Ok(Status::parse(&reply, port))
     };

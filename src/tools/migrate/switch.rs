@@ -108,6 +108,10 @@ pub fn print_role(find: impl Fn(Program) -> Option<Server>) {
             out!("{} serves as {}.", program.name(), status.mode);
             return;
         }
+        if find(program).is_some_and(|server| status::unless_down(&server).is_err()) {
+            out!("{} may be serving, but rejects the query.", program.name());
+            return;
+        }
     }
     out!("No server is serving on this host.");
 }

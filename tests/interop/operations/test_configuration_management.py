@@ -23,7 +23,7 @@ FORMER_VARIABLES = {
     "zookeeper_home": "/opt/java",
     "zookeeper_release": "3.8.0",
     "zookeeper_user": "zookeeper",
-    "ironkeeper_options": "-Dzookeeper.jmx.log4j.disable=true",
+    "ironkeeper_options": "-Djute.maxbuffer=2000000",
 }
 CHANGES = "ls -A /opt /etc/systemd/system/zookeeper*; cat /opt/java/bin/*"
 JAVAS_FILES = "opt/java-1.0/{bin,conf} etc/systemd/system/zookeeper.service"
@@ -205,6 +205,21 @@ def test_failures_interruptions_and_servers_that_are_down(new_host, ansible):
 
 
 @alone
+def test_a_server_that_rejects_the_query_does_not_count_as_down(new_host, ansible):
+    host = new_host(LAYOUTS["simple"])
+    host.install("maxClientCnxns=3\n")
+    started([host])
+    host.migrate()
+    pid = host.wait("ironkeeper")
+    watch = "/root/unpacked/ironkeeper watch / --server 127.0.0.1"
+    host.machine.run(f"for _ in 1 2 3; do systemd-run -p Restart=always {watch}; done")
+    count = "ss -Htn state established 'dport = 2181' | wc -l"
+    zk.wait_for("three local clients", lambda: host.machine.run(count) == "3\n")
+    assert "rejects the query" in ansible(ironkeeper_rollback=True, code=FAILED)
+    host.machine.run(f"test -e /proc/{pid}")
+
+
+@alone
 def test_debians_standalone_server_opens_no_port(debian_host, ansible):
     (host,) = started([debian_host])
     assert "does not run in other.service" in ansible(zookeeper_unit="other", code=FAILED)
@@ -221,7 +236,7 @@ def test_a_host_that_the_former_playbook_has_switched(new_host, ansible, lab):
     forking = LAYOUTS["forking"]
     host = new_host(replace(forking, service=f"{forking.service}\nKillMode=none"))
     run = host.machine.run
-    host.install(version="3.8.0")
+    host.install(flags=FORMER_VARIABLES["ironkeeper_options"], version="3.8.0")
     started([host])
     commit = releases.COMMITS["0.6.0"]
     releases.extract(commit, lab.directory, PLAYBOOK)
@@ -230,15 +245,23 @@ def test_a_host_that_the_former_playbook_has_switched(new_host, ansible, lab):
     pid = host.wait("ironkeeper")
     output = ansible(**FORMER_VARIABLES)
     assert changes(output) == 0
-    assert "ironkeeper_options is ignored" in output
     assert host.wait("ironkeeper") == pid
 
     run(f"chmod -x {START}")
     assert "IronKeeper serves again" in host.roll_back(code=1)
     run(f"chmod +x {START}; cmp /root/unpacked/ironkeeper /proc/{host.wait('ironkeeper')}/exe")
+
+    # Java's link now leads to a copy of the data, which lacks the next write.
+    run("cp -a /opt/java-1.0 /opt/java-2.0; ln -sfn java-2.0 /opt/java")
+    run("echo | /root/unpacked/ironkeeper put /later --server localhost")
+    assert "The started server lacks data" in host.roll_back(code=1)
+    run("/root/unpacked/ironkeeper get /later --server localhost; ln -sfn java-1.0 /opt/java")
     ansible(ironkeeper_rollback=True, **FORMER_VARIABLES)
     host.wait("java")
     run("test ! -e /etc/systemd/system/zookeeper.service.d")
+    restricted = "-Djute.maxbuffer=2000000 -Dzookeeper.enforce.auth.enabled=true"
+    output = ansible(ironkeeper_options=restricted, code=FAILED)
+    assert "Java lacks -Dzookeeper.enforce.auth.enabled of" in output
     ansible(**FORMER_VARIABLES)
     host.wait("ironkeeper")
     run("systemctl stop zookeeper")
