@@ -112,7 +112,10 @@ pub(crate) fn choose(
     if !is_reconfiguration || is_joining && !may_be_needed {
         return Ok(Choice::Configured);
     }
-    let is_earlier_state = if state.history.contains(files.committed) {
+    // The files get a committed proposal before the member state does.
+    let is_recorded =
+        state.history.contains(files.committed) || state.proposed == files.committed.to_string();
+    let is_earlier_state = if is_recorded {
         // A copy can log a reconfiguration of the original after it has recorded its own lines.
         let has_known = state.history.contains(&last) || state.proposed == last.to_string();
         let is_own = has_known
@@ -278,14 +281,12 @@ fn stored_configs(
     logged.chain(copies.into_iter().flatten()).map(|it| (it.0.version, it)).collect()
 }
 
-/// Whether `stored` continues a recorded membership, in which this server had its present
-/// address. A snapshot can have reconfigurations before the member state does.
+/// Whether `stored` continues the recorded membership, in which this server had its present
+/// address. A snapshot can have a reconfiguration before the member state does.
 fn continues_record(files: Configured<'_>, state: &MemberState, stored: &QuorumConfig) -> bool {
     let Some(own) = files.committed.servers.get(&files.my_id) else { return false };
-    [&state.committed, &state.proposed].into_iter().any(|text| {
-        QuorumConfig::parse(text, true)
-            .is_ok_and(|recorded| lists(&recorded, own) && shares_server(&recorded, stored))
-    })
+    QuorumConfig::parse(&state.committed, true)
+        .is_ok_and(|recorded| lists(&recorded, own) && shares_server(&recorded, stored))
 }
 
 /// A reconfiguration may have changed the ports of a server that stays on its host.

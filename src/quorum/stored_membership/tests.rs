@@ -95,7 +95,7 @@ fn either_a_snapshot_or_the_member_state_suffices() {
 }
 
 #[test]
-fn a_snapshot_that_continues_the_recorded_proposal_is_no_edit() {
+fn files_that_have_the_recorded_proposal_are_no_edit() {
     let alone = config("h", 1, FIRST);
     let proposed = config("h", 3, FOUR);
     let mut state = MemberState { proposed: proposed.to_string(), ..served(&alone, 1) };
@@ -103,7 +103,7 @@ fn a_snapshot_that_continues_the_recorded_proposal_is_no_edit() {
     let successors = parse(&format!("server.2=h2:1:2 server.3=h3:1:2 version={FIVE:x}"));
     let mut tree = empty();
     tree.init_config(&successors.to_string(), FIVE, 0, &mut |_| {});
-    assert_eq!(find(&alone, &state, &tree), [FOUR, FIVE]);
+    assert_eq!(find(&proposed, &state, &tree), [0, FIVE]);
 }
 
 #[test]

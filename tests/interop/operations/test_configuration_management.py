@@ -23,7 +23,7 @@ FORMER_VARIABLES = {
     "zookeeper_home": "/opt/java",
     "zookeeper_release": "3.8.0",
     "zookeeper_user": "zookeeper",
-    "ironkeeper_options": "-Djute.maxbuffer=2000000",
+    "ironkeeper_options": "-Dzookeeper.jmx.log4j.disable=true",
 }
 CHANGES = "ls -A /opt /etc/systemd/system/zookeeper*; cat /opt/java/bin/*"
 JAVAS_FILES = "opt/java-1.0/{bin,conf} etc/systemd/system/zookeeper.service"
@@ -236,7 +236,7 @@ def test_a_host_that_the_former_playbook_has_switched(new_host, ansible, lab):
     forking = LAYOUTS["forking"]
     host = new_host(replace(forking, service=f"{forking.service}\nKillMode=none"))
     run = host.machine.run
-    host.install(flags=FORMER_VARIABLES["ironkeeper_options"], version="3.8.0")
+    host.install(version="3.8.0")
     started([host])
     commit = releases.COMMITS["0.6.0"]
     releases.extract(commit, lab.directory, PLAYBOOK)
@@ -259,7 +259,7 @@ def test_a_host_that_the_former_playbook_has_switched(new_host, ansible, lab):
     ansible(ironkeeper_rollback=True, **FORMER_VARIABLES)
     host.wait("java")
     run("test ! -e /etc/systemd/system/zookeeper.service.d")
-    restricted = "-Djute.maxbuffer=2000000 -Dzookeeper.enforce.auth.enabled=true"
+    restricted = "-Dzookeeper.jmx.log4j.disable=true -Dzookeeper.enforce.auth.enabled=true"
     output = ansible(ironkeeper_options=restricted, code=FAILED)
     assert "Java lacks -Dzookeeper.enforce.auth.enabled of" in output
     ansible(**FORMER_VARIABLES)
