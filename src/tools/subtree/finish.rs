@@ -186,6 +186,13 @@ pub(super) fn set_final_acls(
         }
         // A request that is repeated after a lost reply fails because it has succeeded.
         let is_set = match client.read_one::<AclResponse>(code::GET_ACL, path)? {
+            // A client has created it again, and a version cannot tell that from the old znode. So
+            // it may have got the data, which its ACL must not go on showing.
+            Ok(live) if live.stat.aversion < version && acl::exposes(&live.acl, wanted) => {
+                client.send_all(&[Request::set_acl(path, wanted, live.stat.aversion)])?;
+                summary.recreated.add(path);
+                false
+            }
             Ok(live) => live.stat.aversion != version && acl::is_same(&live.acl, wanted),
             Err(Absent::Denied) => acl::of_anyone(wanted) & acl::REVEALING == 0,
             Err(Absent::Missing) => true,

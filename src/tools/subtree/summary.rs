@@ -69,6 +69,8 @@ pub(crate) struct Summary {
     pub(super) has_writes: bool,
     /// The znodes that still have an interim ACL, or lack their data or counter.
     pub(super) unfinished: Tally,
+    /// The znodes that a client has replaced with more open ones while they were written.
+    pub(super) recreated: Tally,
     /// The most steps for one znode.
     furthest: (u32, String),
     notes: BTreeMap<Note, Tally>,
@@ -130,7 +132,7 @@ impl Summary {
         let reused = self.has_reused_number.then_some(
             "A sequential znode may be a live item: do not just delete it. To keep both, stop the \
              consumers, submit the live item again so that it gets a new number, delete it at its \
-             old number, and run the command again",
+             old number, and run the command again. Leave out --delete, which would delete it",
         );
         Vec::from_iter(ephemeral.into_iter().chain(reused)).join(". ")
     }

@@ -75,6 +75,12 @@ pub(crate) fn write(
              the same user repeats the command"
         ));
     }
+    if let Some(znodes) = summary.recreated.if_any() {
+        error = error.with_remedy(&format!(
+            "Private data may have been readable for a moment, because a client has created these \
+             znodes again meanwhile: {znodes}. Stop that client first"
+        ));
+    }
     Err(error)
 }
 

@@ -73,6 +73,13 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
         writer::survey(client, policy, source, Progress::on_terminal(), |path, outcome| {
             action(outcome).into_iter().for_each(|action| list(action, path));
         })?;
+    // The extra znodes may then be live items of a queue, or the children of a conflicting one.
+    if let Some(znodes) = survey.noted(Note::Conflict).filter(|_| arguments.has("delete")) {
+        return Err(Error::refused(format!(
+            "Refusing to delete beside znodes that conflict with the export: {znodes}. {}",
+            survey.conflict_remedy()
+        )));
+    }
     // This comes first, because the imported ACLs may hide those znodes or forbid deleting them.
     let extra = if arguments.has("delete") {
         extra::delete(client, input, top, policy.is_dry_run, list)?
@@ -80,7 +87,11 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
         extra::find(client, input, top, list)?
     };
     let source = znodes(input.reader()?, top, counters)?;
-    let summary = writer::write(client, policy, source, Progress::on_terminal(), survey, "Import")?;
+    let written = writer::write(client, policy, source, Progress::on_terminal(), survey, "Import");
+    let summary = written.map_err(|error| match extra.deleted {
+        Some(count) if count > 0 => error.context(format_args!("Deleted {count} znodes")),
+        _ => error,
+    })?;
     report(&summary, &extra, top, policy)
 }
 

@@ -428,3 +428,34 @@ fn an_import_reports_what_the_export_lacks_and_deletes_it_only_if_asked() {
     assert_eq!(target.tree("/t"), "/t /t/a /t/a/x /t/a-b /t/held /t/held/lock /t/lock /t/written");
     assert!(session.exists("/zookeeper/quota") && !session.exists("/z"));
 }
+
+#[test]
+fn an_import_deletes_nothing_beside_a_conflict_and_reports_deletions_before_a_failure() {
+    let (_server, mut session, target) = start("conflict");
+    let records = [r#""path":"/","data":"""#, r#""path":"/job-0000000000","data":"old""#];
+    create(&mut session, ["/t", "/t/job-0000000000", "/t/job-0000000000/payload"]);
+    let live = target.tree("/t");
+    let message = target.pipe("import /t --delete", &export_of(&records, ""), 3).err;
+    assert!(message.contains("Leave out --delete"), "{message}");
+    assert_eq!(target.tree("/t"), live);
+
+    let records = [records[0], r#""path":"/bad","data":"","acl":["unknown:a:r"]"#];
+    let message = target.pipe("import /t --delete --overwrite", &export_of(&records, ""), 1).err;
+    assert!(message.contains("Deleted 2 znodes"), "{message}");
+}
+
+#[test]
+fn a_private_value_does_not_stay_open_in_a_znode_that_is_recreated_meanwhile() {
+    let (server, mut session, target) = start("race");
+    session.must(&Request::create_with("/t", "secret", &private(), 0));
+    let export = target.ok(&format!("export /t {LOGIN}"));
+    let recreate = || vec![delete("/t"), Request::create("/t", "public")];
+    send(&server, recreate())();
+    let fault = Fault::Before(send(&server, recreate()));
+    let nothing = Fault::Before(Box::new(|| {}));
+    let proxy = Proxy::start(server.port, vec![(code::SET_ACL, nothing), (WRITE, fault)]);
+    let line = format!("import /t --overwrite {LOGIN}");
+    let message = Target::at(proxy.port).pipe(&line, &export, 1).err;
+    assert!(message.contains("Private data may have been readable"), "{message}");
+    target.fail("get /t", NOT_AUTHORIZED);
+}

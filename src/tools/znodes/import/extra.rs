@@ -22,7 +22,7 @@ impl Extra {
     pub fn warning(&self) -> Option<String> {
         let znodes = self.remaining.if_any()?;
         let reason = match self.deleted {
-            None => "Pass --delete to delete them",
+            None => "Unless they are in use, pass --delete to delete them",
             Some(_) => "They stay, because a client is using them or has an ephemeral znode there",
         };
         Some(format!("the target has znodes that the export lacks: {znodes}. {reason}"))
