@@ -102,15 +102,13 @@ struct Pending {
     slots: VecDeque<Slot>,
     /// The number of the first slot.
     first_slot: u32,
-    /// The sum of the slots' weights.
-    bytes: usize,
+    /// The sum of the slots' weights: at most one request above [`QUEUED_BYTES_PAUSE`].
+    bytes: u32,
 }
 
-/// The connection's share of the memory for buffers, and the I/O thread's view of the rest.
+/// What the I/O thread last saw of the memory for all connections' buffers.
 #[derive(Debug, Default)]
 struct Memory {
-    /// Allocated when it is first needed, so that idle connections stay small.
-    reserved: Option<Box<Reservations>>,
     is_scarce: bool,
     writes_are_full: bool,
 }
@@ -145,6 +143,9 @@ pub struct Connection {
     long_read: Option<Box<LongRead>>,
     defers_long_reads: bool,
     output: Output,
+
+    /// Allocated when it is first needed, so that idle connections stay small.
+    reserved: Option<Box<Reservations>>,
     memory: Memory,
 
     trace: Option<Box<slow::Trace>>,
@@ -170,6 +171,7 @@ impl Connection {
             long_read: None,
             defers_long_reads: false,
             output: Output::default(),
+            reserved: None,
             memory: Memory::default(),
             trace: None,
             stats: Stats::default(),
@@ -224,7 +226,7 @@ impl Connection {
 
     /// Whether its last reply is an error, which the client did not expect to end the connection.
     pub(super) fn ends_with_error(&self) -> bool {
-        self.memory.reserved.as_ref().is_some_and(|r| r.ends_with_error)
+        self.reserved.as_ref().is_some_and(|r| r.ends_with_error)
     }
 
     /// Whether there are requests that were read but could not be taken at that time.
@@ -252,7 +254,7 @@ impl Connection {
                 !self.output_is_full()
                     && self.long_read.is_none()
                     && self.pending.slots.len() < SLOTS_PAUSE
-                    && self.pending.bytes < QUEUED_BYTES_PAUSE
+                    && (self.pending.bytes as usize) < QUEUED_BYTES_PAUSE
                     && !limits.pauses(in_process, self.pending.slots.len())
                     && !limits.stalls(in_process)
             }
@@ -551,7 +553,7 @@ impl Connection {
     /// The same, up to the start of a second shared value.
     pub(super) fn unsent_pieces(&self) -> [&[u8]; 3] {
         let buffer = &self.output.bytes[self.output.sent..];
-        self.memory.reserved.as_ref().map_or([buffer, &[], &[]], |r| r.shared.next(buffer))
+        self.reserved.as_ref().map_or([buffer, &[], &[]], |r| r.shared.next(buffer))
     }
 
     pub(super) fn unsent_len(&self) -> usize {
@@ -561,7 +563,7 @@ impl Connection {
     /// The socket took `n` bytes, and no more for now. When that was all, the buffer is given back,
     /// so that idle connections have none.
     pub fn took(&mut self, n: usize) -> Option<Vec<u8>> {
-        self.output.sent += self.memory.reserved.as_mut().map_or(n, |r| r.shared.advance(n));
+        self.output.sent += self.reserved.as_mut().map_or(n, |r| r.shared.advance(n));
         self.count_transfer(n);
         self.output.event_bytes = self.output.event_bytes.saturating_sub(n);
         if !self.unsent().is_empty() {

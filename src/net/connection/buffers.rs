@@ -56,11 +56,11 @@ impl Connection {
     }
 
     pub(super) fn reserved(&self, bytes: impl FnOnce(&Reservations) -> usize) -> usize {
-        self.memory.reserved.as_deref().map_or(0, bytes)
+        self.reserved.as_deref().map_or(0, bytes)
     }
 
     pub(super) fn count_transfer(&mut self, bytes: usize) {
-        if let Some(reserved) = &mut self.memory.reserved {
+        if let Some(reserved) = &mut self.reserved {
             reserved.transferred = reserved.transferred.saturating_add(bytes);
         }
     }
@@ -70,7 +70,7 @@ impl Connection {
     }
 
     pub(crate) fn grant_memory(&mut self) {
-        let reserved = self.memory.reserved.get_or_insert_default();
+        let reserved = self.reserved.get_or_insert_default();
         reserved.granted += std::mem::take(&mut reserved.wanted);
         reserved.granted_write += std::mem::take(&mut reserved.wanted_write);
     }
@@ -104,7 +104,7 @@ impl Connection {
             return self.reserve(len);
         }
         // A peer without a session gets nothing in advance, and no place in the queue.
-        self.memory.reserved.get_or_insert_default().granted = received;
+        self.reserved.get_or_insert_default().granted = received;
         if self.memory.is_scarce {
             let why = "Client buffers are full";
             self.close(
@@ -120,7 +120,7 @@ impl Connection {
         if bytes < LARGE || self.reserved(|r| r.granted) > 0 {
             return true;
         }
-        let reserved = self.memory.reserved.get_or_insert_default();
+        let reserved = self.reserved.get_or_insert_default();
         match self.memory.is_scarce {
             true => reserved.wanted = bytes,
             false => reserved.granted = bytes,
@@ -139,7 +139,7 @@ impl Connection {
             let op = BigEndian::read_i32(&header[4..]);
             let must_queue = self.memory.writes_are_full && self.reserved(|r| r.granted_write) == 0;
             if must_queue && body.len() >= LARGE && op::is_write(op) {
-                self.memory.reserved.get_or_insert_default().wanted_write = body.len();
+                self.reserved.get_or_insert_default().wanted_write = body.len();
                 return false;
             }
             let is_immediate = self.pending.slots.is_empty() && round.serving != Serving::No;
@@ -158,7 +158,7 @@ impl Connection {
                 self.remember_large_read(xid, op, body);
             }
         }
-        if let Some(reserved) = &mut self.memory.reserved {
+        if let Some(reserved) = &mut self.reserved {
             reserved.granted = 0;
             reserved.granted_write = 0;
             reserved.replies = replies;
@@ -171,12 +171,12 @@ impl Connection {
     pub(crate) fn record_progress(&mut self, is_readable: bool, now: i64) {
         let awaits_input = self.reserved(|r| r.granted) > 0 && !self.held_back && !is_readable;
         if (awaits_input || !self.unsent().is_empty()) && self.buffer_usage().bytes() > 0 {
-            let reserved = self.memory.reserved.get_or_insert_default();
+            let reserved = self.reserved.get_or_insert_default();
             if reserved.since.is_none() || reserved.transferred >= LARGE {
                 reserved.since = Some(now);
                 reserved.transferred = 0;
             }
-        } else if let Some(reserved) = &mut self.memory.reserved {
+        } else if let Some(reserved) = &mut self.reserved {
             reserved.since = None;
         }
     }
@@ -195,7 +195,7 @@ impl Connection {
         let messages = round_down(replies + granted);
         let events = round_down(self.output.event_bytes + ahead);
         let shared = shared.min(messages);
-        let Some(reserved) = &self.memory.reserved else {
+        let Some(reserved) = &self.reserved else {
             return Usage { messages, events, ..Usage::default() };
         };
         // A client that reads no replies cannot use its grant, and must not block other writers.
@@ -223,7 +223,7 @@ impl Connection {
     /// Frees the buffers of a closed connection, whose stream must not be written again.
     pub(crate) fn discard_buffers(&mut self) {
         self.output.bytes = Vec::new();
-        self.memory.reserved.iter_mut().for_each(|r| r.shared = SharedValues::default());
+        self.reserved.iter_mut().for_each(|r| r.shared = SharedValues::default());
         self.output.sent = 0;
         self.input = Vec::new();
         self.taken = 0;

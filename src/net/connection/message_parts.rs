@@ -48,7 +48,7 @@ impl Connection {
         sent.by_ref().for_each(drop);
         let rest = sent.message_rest;
         if rest != self.reserved(|r| r.message_rest) {
-            self.memory.reserved.get_or_insert_default().message_rest = rest;
+            self.reserved.get_or_insert_default().message_rest = rest;
         }
     }
 }

@@ -47,7 +47,7 @@ impl Connection {
 
     /// Keeps the description of a read, since its body is gone when the reply arrives.
     pub(super) fn remember_large_read(&mut self, xid: i32, op: i32, body: &[u8]) {
-        self.memory.reserved.get_or_insert_default().large_read =
+        self.reserved.get_or_insert_default().large_read =
             describe(op, body).map(|text| (xid, text.into()));
     }
 
@@ -59,7 +59,7 @@ impl Connection {
         {
             return;
         }
-        let request = match self.memory.reserved.as_ref().and_then(|r| r.large_read.as_ref()) {
+        let request = match self.reserved.as_ref().and_then(|r| r.large_read.as_ref()) {
             Some((of, text)) if *of == xid => &**text,
             _ => op::name(op).unwrap_or("a request"),
         };

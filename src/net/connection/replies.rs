@@ -46,9 +46,9 @@ impl SlotState {
 
 impl Connection {
     pub(super) fn push_slot(&mut self, xid: i32, op: i32, work: SlotState, round: &mut Round<'_>) {
-        self.pending.bytes += work.ordered().map_or(0, |bytes| weight(op, bytes));
+        self.pending.bytes += work.ordered().map_or(0, |bytes| weight(op, bytes) as u32);
         if let Some(bytes @ LARGE..) = work.ordered() {
-            self.memory.reserved.get_or_insert_default().submitted += bytes;
+            self.reserved.get_or_insert_default().submitted += bytes;
         }
         self.pending.slots.push_back(Slot {
             xid,
@@ -93,7 +93,7 @@ impl Connection {
         match splice {
             Some(Splice { value, tail }) if self.defers_long_reads => {
                 let at = self.output.bytes.len() - self.output.sent - tail;
-                self.memory.reserved.get_or_insert_default().shared.push(at, value);
+                self.reserved.get_or_insert_default().shared.push(at, value);
             }
             Some(splice) => splice.copy_into(&mut self.output.bytes),
             None => {}
@@ -116,7 +116,7 @@ impl Connection {
         });
         let frame = frame.into_boxed_slice();
         if then_close {
-            self.memory.reserved.get_or_insert_default().ends_with_error = true;
+            self.reserved.get_or_insert_default().ends_with_error = true;
         }
         self.push_slot(xid, op, SlotState::Answered { frame, zxid, then_close }, round);
         self.advance(round);
@@ -151,9 +151,9 @@ impl Connection {
             let bytes = sample.bytes + Splice::frame_len(frame, splice.as_ref()) as u64;
             round.tally.sampler.record(Sample { bytes, ..*sample });
         }
-        self.pending.bytes -= weight(slot.op, bytes);
+        self.pending.bytes -= weight(slot.op, bytes) as u32;
         if bytes >= LARGE {
-            self.memory.reserved.get_or_insert_default().submitted -= bytes;
+            self.reserved.get_or_insert_default().submitted -= bytes;
         }
         round.tally.unanswered_bytes -= bytes as i64;
         if round.options.limits.is_large(bytes) {

@@ -26,7 +26,7 @@ pub(super) enum Gap {
     NotLogged,
     Behind(i64),
     Diverged(HistoryError),
-    /// With the bytes that are needed.
+    /// With the bytes of the tree.
     NoMemory(usize),
 }
 

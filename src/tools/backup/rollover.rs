@@ -21,9 +21,9 @@ pub(super) fn is_full(generation: &Generation, min_log_bytes: u64, keep: i64) ->
         || generation.until.saturating_sub(generation.from) > keep && !generation.logs.is_empty()
 }
 
-/// The memory that [`Rollover::compute`] needs for a tree of this size.
-pub(super) fn memory_needed(tree_bytes: usize) -> usize {
-    tree_bytes + tree_bytes / 8
+/// Whether this much memory or disk space is enough for the snapshot of a tree, with a margin.
+pub(super) fn fits(tree_bytes: usize, available: usize) -> bool {
+    tree_bytes + tree_bytes / 8 < available
 }
 
 /// A snapshot of the last state of `base`, which no generation lists yet.

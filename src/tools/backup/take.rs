@@ -383,11 +383,11 @@ impl Backup {
         let Some((newest, replay)) = self.newest().cloned().zip(self.replay.take()) else {
             return Ok(());
         };
-        let needed = rollover::memory_needed(replay.tree.memory_bytes_with_values());
-        let fits = needed < memory_guard::spare().saturating_add(replay.tree.memory_bytes());
+        let bytes = replay.tree.memory_bytes_with_values();
+        let available = memory_guard::spare().saturating_add(replay.tree.memory_bytes());
         drop(replay);
-        if !fits {
-            return self.download_generation(Some(Gap::NoMemory(needed)));
+        if !rollover::fits(bytes, available) {
+            return self.download_generation(Some(Gap::NoMemory(bytes)));
         }
         let (rollover, tree) = Rollover::compute(&self.store, newest)?;
         self.znodes = Some(tree.node_count());

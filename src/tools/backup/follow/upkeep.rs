@@ -34,7 +34,7 @@ const ROLLOVER: &str = "rollover";
 enum Outcome {
     Verified,
     Snapshot(Box<Rollover>),
-    /// With the bytes that the next generation's snapshot needs.
+    /// With the bytes of the next generation's tree.
     NoMemory(usize),
     NoSpace(usize),
 }
@@ -119,7 +119,7 @@ impl Upkeep {
             Outcome::NoSpace(bytes) => {
                 self.retry_at = Instant::now() + ROLLOVER_RETRY;
                 let message = format!(
-                    "The next generation needs up to {} MB in {}, and nothing expires without \
+                    "The next generation needs about {} MB in {}, and nothing expires without \
                      it. Free disk space",
                     bytes.div_ceil(1 << 20),
                     backup.store.dir.display()
@@ -171,13 +171,13 @@ fn start_rollover(backup: &mut Backup, newest: Generation) -> Result<Task> {
     backup.log_created = None;
     let store = backup.store.duplicate();
     spawn(move || {
-        let needed = rollover::memory_needed(measure());
+        let bytes = measure();
         // A snapshot is about as large as its tree. If it filled the disk, the logs would stop.
-        if sys::free_space(&store.dir).is_ok_and(|free| free < needed as u64) {
-            return Ok(Outcome::NoSpace(needed));
+        if sys::free_space(&store.dir).is_ok_and(|free| !rollover::fits(bytes, free as usize)) {
+            return Ok(Outcome::NoSpace(bytes));
         }
-        if needed >= memory_guard::spare() {
-            return Ok(Outcome::NoMemory(needed));
+        if !rollover::fits(bytes, memory_guard::spare()) {
+            return Ok(Outcome::NoMemory(bytes));
         }
         let (rollover, tree) = Rollover::compute(&store, newest)?;
         drop(tree);
