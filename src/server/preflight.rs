@@ -85,7 +85,8 @@ fn warn_if_root(layout: &Layout) {
     let owner = |path: &Path| fs::metadata(path).map(|file| file.uid()).ok();
     let mut dirs = [layout.snap_dir(), layout.log_dir(), layout.data_dir.clone()].into_iter();
     if owner(Path::new("/proc/self")) == Some(0)
-        && let Some((user, dir)) = dirs.find_map(|it| Some((owner(&it).filter(|id| *id != 0)?, it)))
+        && let Some((user, dir)) =
+            dirs.find_map(|dir| Some((owner(&dir).filter(|id| *id != 0)?, dir)))
     {
         log::warn!(
             "Running as root: {} is owned by UID {user}, and root bypasses permission checks. Run \
@@ -116,7 +117,7 @@ pub(crate) fn check_membership(
         Choice::Stored(stored) => log::warn!(
             "Outdated membership in {path}: using version {:x} from the data directory. To \
              override it, start all members once with reconfigEnabled=false",
-            stored.configs().last().map_or(0, |it| it.version)
+            stored.configs().last().map_or(0, |config| config.version)
         ),
         Choice::Relocated(_) => log::warn!(
             "Membership relocated: the data has this server at another address, as in a copy or \
@@ -134,7 +135,9 @@ fn warn_of_foreign_data(config: &Config, tree: &DataTree) {
     let text = tree.lookup(CONFIG_NODE).and_then(|id| tree.node(id).data()).unwrap_or_default();
     let stored = QuorumConfig::parse(&String::from_utf8_lossy(text), true).unwrap_or_default();
     let stored: Vec<String> = election_addresses(&stored).collect();
-    if !stored.is_empty() && !election_addresses(&config.quorum).any(|it| stored.contains(&it)) {
+    if !stored.is_empty()
+        && !election_addresses(&config.quorum).any(|address| stored.contains(&address))
+    {
         log::warn!(
             "Membership mismatch: the data in {} is from an ensemble of {}, but none of these \
              servers is configured. Unless their addresses have changed, correct dataDir",
@@ -226,7 +229,9 @@ pub(crate) fn address_warnings(config: &Config) -> Vec<AddressWarning> {
         for peer in &server.addresses {
             let address = peer.election();
             let lookup = move || Some(dns::resolve(&address).ok()?.first()?.ip());
-            lookups.extend(thread::Builder::new().spawn(lookup).map(|it| (server.id, peer, it)));
+            lookups.extend(
+                thread::Builder::new().spawn(lookup).map(|thread| (server.id, peer, thread)),
+            );
         }
     }
     let mut warnings = Vec::new();
@@ -262,7 +267,10 @@ pub(super) fn log_address_warnings(config: Arc<Config>) {
     // Connecting to a member reports an unknown name, for as long as it stays unknown.
     let is_news = |it: &AddressWarning| !matches!(it, AddressWarning::Unresolved { .. });
     let _ = thread::Builder::new().name("resolve".into()).spawn(move || {
-        address_warnings(&config).into_iter().filter(is_news).for_each(|it| log::warn!("{it}"));
+        address_warnings(&config)
+            .into_iter()
+            .filter(is_news)
+            .for_each(|warning| log::warn!("{warning}"));
     });
 }
 

@@ -93,7 +93,7 @@ start them. On a host without a server, --dry-run only verifies DIR.",
         Opt::flag("", "ignore-counters", "with --path: do not advance sequence counters"),
         DRY_RUN,
     ],
-    run: |arguments| remote::run(arguments, |it| guarded(it, restore)),
+    run: |arguments| remote::run(arguments, |arguments| guarded(arguments, restore)),
     ..remote::COMMAND
 };
 
@@ -175,7 +175,7 @@ fn restore_whole(arguments: &Arguments, source: Source, dry_run: bool) -> remote
     }
     // A backup can be verified wherever it could be taken.
     let local = if Remote::names_address(arguments) { None } else { LocalServer::find(arguments)? };
-    Ok(match local.filter(|it| it.path.exists() || it.doubt().is_some()) {
+    Ok(match local.filter(|server| server.path.exists() || server.doubt().is_some()) {
         Some(server) => whole::run(&server, source, dry_run)?,
         None => whole::verify(&source)?,
     })

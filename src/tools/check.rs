@@ -116,13 +116,15 @@ fn examine(Loaded { config, errors }: Loaded, running: Option<&running::Server>)
         let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];
         let server = processes::working_on(&dirs[1], &status::pid_file(&config))
             .or_else(|| super::data_dirs::running_server(&config));
-        report.facts.extend(server.iter().map(|it| format!("Data directory in use by {it}")));
         report
-            .warnings
-            .extend(data_dirs::check_working_directory(&config).err().map(|it| it.to_string()));
+            .facts
+            .extend(server.iter().map(|server| format!("Data directory in use by {server}")));
+        report.warnings.extend(
+            data_dirs::check_working_directory(&config).err().map(|error| error.to_string()),
+        );
         if let Some(running) = running {
             report.warnings.extend(running.lost_properties(&config));
-            report.errors.extend(running.other_data(&dirs[1]).map(|it| it.to_string()));
+            report.errors.extend(running.other_data(&dirs[1]).map(|error| error.to_string()));
         }
         report.check_data(&config, storage, &dirs, server.is_some());
         report.check_ports(&config, server.as_ref());
@@ -219,7 +221,9 @@ impl Report {
             let writable = match file.parent().filter(|_| !file.exists()) {
                 Some(dir) => DryRunDisk::default().check_writable(dir),
                 // Opening a pipe would block.
-                None if file.metadata().is_ok_and(|it| it.file_type().is_fifo()) => Ok(()),
+                None if file.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo()) => {
+                    Ok(())
+                }
                 None => fs::OpenOptions::new().append(true).open(&file).map(drop),
             };
             let file = file.display();
@@ -247,7 +251,7 @@ impl Report {
         distinct.dedup();
         for dir in &distinct {
             let files = storage.disk.list(dir).unwrap_or_default();
-            let snapshots = files.iter().filter(|it| layout::snapshot_zxid(&it.name).is_some());
+            let snapshots = files.iter().filter(|file| layout::snapshot_zxid(&file.name).is_some());
             newest = newest.max(snapshots.map(|file| file.len).max().unwrap_or(0));
             let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
             if let Ok(free) = sys::free_space(existing)
@@ -267,7 +271,7 @@ impl Report {
             || StorageSettings { disk: Arc::new(DryRunDisk::until(&shortage)), ..storage.clone() };
         self.collect_log();
         let before = self.clone();
-        let stop = |it| _ = shortage.set(it);
+        let stop = |error| _ = shortage.set(error);
         let dir = storage.layout.snap_dir();
         let load = || match memory_guard::admit_newest(&*dry_run().disk, &dir, &Values::None) {
             Ok(()) => self.load_data(config, &dry_run, is_in_use),
@@ -343,7 +347,7 @@ impl Report {
         let (limit, source) = detection::find_limit(config);
         let Some(total) = limit.total().filter(|_| zxid > 0) else { return };
         let bytes = tree.memory_bytes_with_values();
-        let [used, allowed, total] = [bytes, limit.data(), total].map(|it| it >> 20);
+        let [used, allowed, total] = [bytes, limit.data(), total].map(|bytes| bytes >> 20);
         let sizes = format!("it takes {used} MB, and may take {allowed} of {total} MB ({source})");
         if bytes <= limit.data() {
             self.facts.push(format!("The data fits into memory: {sizes}"));

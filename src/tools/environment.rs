@@ -96,9 +96,9 @@ impl Environment {
     /// `None` if there is no `ZOOCFGDIR` and the program is not installed.
     pub fn installed() -> io::Result<Option<Self>> {
         let default = |prefix: PathBuf| {
-            Some(prefix.join("conf")).filter(|it| it.exists()).unwrap_or(config_link(&prefix))
+            Some(prefix.join("conf")).filter(|dir| dir.exists()).unwrap_or(config_link(&prefix))
         };
-        let named = env::var_os("ZOOCFGDIR").filter(|it| !it.is_empty()).map(PathBuf::from);
+        let named = env::var_os("ZOOCFGDIR").filter(|value| !value.is_empty()).map(PathBuf::from);
         named.or_else(|| installation().map(default)).map(Self::in_directory).transpose()
     }
 
@@ -175,9 +175,9 @@ fn config_link(prefix: &Path) -> PathBuf {
 /// As `locate_config` in `zkEnv.sh`: a container may keep the file on its data volume.
 fn default_config(directory: &Path) -> PathBuf {
     let file = directory.join("zoo.cfg");
-    let volume = env::var_os("ZOO_DATA_DIR").filter(|it| !it.is_empty() && !file.exists());
-    let on_volume = volume.map(|it| Path::new(&it).join("conf")).filter(|it| it.is_dir());
-    on_volume.map_or(file, |it| it.join("zoo.cfg"))
+    let volume = env::var_os("ZOO_DATA_DIR").filter(|value| !value.is_empty() && !file.exists());
+    let on_volume = volume.map(|volume| Path::new(&volume).join("conf")).filter(|dir| dir.is_dir());
+    on_volume.map_or(file, |dir| dir.join("zoo.cfg"))
 }
 
 /// The arguments for [`load()`], with the installed configuration if they name none.
@@ -192,7 +192,8 @@ pub(super) fn server_arguments(arguments: &Arguments) -> Result<Vec<String>, Usa
 
 /// The default of the operand CONFIG.
 pub(super) fn installed_config() -> Result<String, UsageError> {
-    let installed = Environment::installed().map_err(|it| UsageError::Other(it.to_string()))?;
+    let installed =
+        Environment::installed().map_err(|error| UsageError::Other(error.to_string()))?;
     Ok(installed.ok_or(UsageError::Missing("CONFIG"))?.config.display().to_string())
 }
 
@@ -263,7 +264,7 @@ fn reason_to_ignore(directory: &Path) -> Option<Ignored> {
 }
 
 fn program_owner() -> u32 {
-    env::current_exe().and_then(fs::metadata).map_or(0, |it| it.uid())
+    env::current_exe().and_then(fs::metadata).map_or(0, |metadata| metadata.uid())
 }
 
 fn source(directory: &Path) -> io::Result<Result<BTreeMap<String, String>, Ignored>> {

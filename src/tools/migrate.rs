@@ -117,7 +117,7 @@ fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
     let directory = path::absolute(&named)
         .ok()
-        .filter(|it| it.file_name().is_some() && it.to_string_lossy().chars().all(is_plain))
+        .filter(|path| path.file_name().is_some() && path.to_string_lossy().chars().all(is_plain))
         .ok_or_else(|| {
             UsageError::invalid("--directory", &named, "expected a path of letters, digits and ._-")
         })?;
@@ -228,7 +228,7 @@ fn migrate(options: &Options<'_>) -> Result<()> {
     let switch = Switch { directory, timeout, record };
     let java = switch.find(Program::Java);
     if let Some(named) = options.pid.and_then(|pid| choose(Some(pid)).ok())
-        && java.as_ref().is_none_or(|it| it.process.id != named.process.id)
+        && java.as_ref().is_none_or(|server| server.process.id != named.process.id)
     {
         return Err(in_use());
     }
@@ -350,9 +350,10 @@ fn choose(pid: Option<u32>) -> Result<Server> {
         return Err(Refusal::SeveralServers(rows.collect()).into());
     }
     let refusal = || {
-        let mut named = processes::all().filter(|it| pid.is_none_or(|pid| it.id == pid));
-        let managed = named.find(|it| it.arguments.iter().any(|it| it == HBASE_MAIN_CLASS));
-        managed.map_or(Refusal::NoServer, |it| Refusal::ManagedByHBase(it.id))
+        let mut named = processes::all().filter(|process| pid.is_none_or(|pid| process.id == pid));
+        let managed = named
+            .find(|process| process.arguments.iter().any(|argument| argument == HBASE_MAIN_CLASS));
+        managed.map_or(Refusal::NoServer, |process| Refusal::ManagedByHBase(process.id))
     };
     Ok(servers.pop().ok_or_else(refusal)?)
 }
@@ -362,7 +363,7 @@ fn replace(java: Server, earlier: Option<&Record>, options: &Options<'_>) -> Res
     adopt::check_unconfigured(directory).at(directory)?;
     let mut plan = Plan::new(java, options.assumes_unchanged, earlier)?;
     // The server's user may have no access to the unpacked tarball.
-    let base = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
+    let base = directory.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(directory);
     let trial = base.join(".ironkeeper-trial");
     _ = fs::remove_dir_all(&trial);
     fs::create_dir(&trial).at(&trial)?;

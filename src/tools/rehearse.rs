@@ -62,7 +62,8 @@ fn rehearse(arguments: &Arguments) -> Result<Report> {
     let remote = &Arc::new(Remote::new(arguments)?);
     let survey = &Survey::with_leader(remote, Needs::Leader)?;
     let template = settings::derive(arguments, remote, survey)?;
-    let number = |key| template.settings.get(key).and_then(|it| it.parse().ok()).unwrap_or(0_u32);
+    let number =
+        |key| template.settings.get(key).and_then(|value| value.parse().ok()).unwrap_or(0_u32);
     let sync_limit = Duration::from_millis(number("tickTime").into()) * number("initLimit");
     let limit = 2 * sync_limit + remote.timeout();
 
@@ -97,7 +98,7 @@ fn check(observer: &Observer) -> Result<()> {
         .filter(|line| line.starts_with("Warning: "))
         .filter(applies)
         .for_each(progress);
-    let errors: Vec<_> = findings.lines().filter_map(|it| it.strip_prefix("Error: ")).collect();
+    let errors: Vec<_> = findings.lines().filter_map(|line| line.strip_prefix("Error: ")).collect();
     match errors.is_empty() {
         true => Ok(()),
         false => Err(HostRefusal::InvalidConfig(errors.join("\n")).into()),
@@ -126,7 +127,8 @@ fn commit_transaction(remote: &Remote, survey: &Survey) -> Result<i64> {
     let zxid = |id| remote.server_stats(survey.member(id)?.address.as_ref()?).ok()?.zxid;
     let attempt = || {
         drop(survey.session(remote, &BTreeSet::new())?);
-        let highest = Remote::for_each(&members, |it| zxid(it.id)).into_iter().flatten().max();
+        let highest =
+            Remote::for_each(&members, |member| zxid(member.id)).into_iter().flatten().max();
         highest.ok_or_else(|| Error::unreachable("No member is serving"))
     };
     let started = Instant::now();
@@ -185,7 +187,7 @@ fn free_ports() -> io::Result<[u16; 4]> {
 fn catch_up(observer: &Observer, admin: &Admin, zxid: i64, limit: Duration) -> Result<()> {
     let started = Instant::now();
     let mut waiting = Progress::start();
-    while !admin.server_stats().is_ok_and(|it| it.has_role() && it.lag(zxid) == Some(0)) {
+    while !admin.server_stats().is_ok_and(|stats| stats.has_role() && stats.lag(zxid) == Some(0)) {
         if started.elapsed() >= limit || !observer.is_running() {
             return Err(Error::failed(format!(
                 "The observer has not synced. Check that the members accept this host's address, \

@@ -88,8 +88,8 @@ impl Setup {
         let variable = |name: &str| variables.get(name).cloned().unwrap_or_default();
         let read = |path: &Path| read_file(&working_dir.join(path));
         let (mut options, option_errors) = jvm_options::of_jvm(arguments, &variable, &read);
-        let mut operands = options.jvm_options.iter().filter(|it| !it.starts_with('-'));
-        operands.find(|it| MAIN_CLASSES.iter().any(|class| it.ends_with(class)))?;
+        let mut operands = options.jvm_options.iter().filter(|option| !option.starts_with('-'));
+        operands.find(|operand| MAIN_CLASSES.iter().any(|class| operand.ends_with(class)))?;
         options.rest = operands.cloned().collect();
         let (config, _) = load::examine_read_by(&options, &read);
         Some(Self { working_dir, variables, options, option_errors, config })
@@ -122,7 +122,8 @@ impl Setup {
 /// Whether a system property can affect the server.
 pub(super) fn is_setting(name: &str) -> bool {
     let families = ["zookeeper.", "java.security.", "javax.", "jdk.", "com.sun.", "sun."];
-    families.iter().any(|it| name.starts_with(it)) || table::all().any(|it| it.name == name)
+    families.iter().any(|family| name.starts_with(family))
+        || table::all().any(|setting| setting.name == name)
 }
 
 /// A pipe or a device would block the command.
@@ -145,7 +146,7 @@ pub(super) struct Server {
 type FileId = (u64, u64);
 
 fn file_id(path: &Path) -> Option<FileId> {
-    fs::metadata(path).map(|it| (it.dev(), it.ino())).ok()
+    fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino())).ok()
 }
 
 pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
@@ -161,7 +162,9 @@ impl Server {
     /// The server that was started with this configuration's file, and listens on its port.
     pub fn of(config: &Config) -> Option<Self> {
         let file = Path::new(&config.config_path);
-        Self::all().find(|it| is_same_file(&it.setup.config_file(), file) && it.has_client_ports())
+        Self::all().find(|server| {
+            is_same_file(&server.setup.config_file(), file) && server.has_client_ports()
+        })
     }
 
     fn read(process: Process) -> Option<Self> {
@@ -210,7 +213,8 @@ impl Server {
     /// A unit or a wrapper script may give the server settings that `config` lacks.
     pub fn lost_properties(&self, config: &Config) -> Option<String> {
         let is_lost = |name: &String| config.property(name) != self.setup.config.property(name);
-        let names = self.setup.properties().into_keys().filter(|it| is_setting(it)).filter(is_lost);
+        let names =
+            self.setup.properties().into_keys().filter(|name| is_setting(name)).filter(is_lost);
         let names = Vec::from_iter(names).join(", ");
         (!names.is_empty()).then(|| {
             format!(
@@ -224,9 +228,10 @@ impl Server {
 /// `None` for a set-user-ID or set-group-ID program, whose arguments come from another user.
 fn account_of(process: &Process) -> Option<Account> {
     let numbers = |field| -> Option<Vec<u32>> {
-        process.status(field)?.split_whitespace().map(|it| it.parse().ok()).collect()
+        process.status(field)?.split_whitespace().map(|number| number.parse().ok()).collect()
     };
-    let only = |ids: Vec<u32>| ids.first().copied().filter(|id| ids.iter().all(|it| it == id));
+    let only =
+        |ids: Vec<u32>| ids.first().copied().filter(|id| ids.iter().all(|other| other == id));
     let (uid, gid) = (only(numbers("Uid")?)?, only(numbers("Gid")?)?);
     Some(Account { uid, gid, groups: numbers("Groups")? })
 }

@@ -52,7 +52,11 @@ fn list(arguments: &Arguments) -> Result<Report> {
     for session in inventory.sessions.values() {
         table.row([
             &format!("{:#x}", session.id),
-            &or_dash(session.is_local.map(|it| if it { "local" } else { "global" }.to_owned())),
+            &or_dash(
+                session
+                    .is_local
+                    .map(|is_local| if is_local { "local" } else { "global" }.to_owned()),
+            ),
             &or_dash(session.timeout_ms.map(|ms| format!("{ms} ms"))),
             &or_dash(session.server.map(|id| id.to_string())),
             &or_dash(session.client.clone()),

@@ -203,7 +203,8 @@ fn explain_failure(
             let conflict = conflict.map_or(String::new(), |conflict| format!(", and {conflict}"));
             let stale = processes::listed(&pid_file).map_or(String::new(), |id| {
                 let exited = format!("process {id} has exited");
-                let state = Process::of(id).map_or(exited, |it| format!("{it} is not the server"));
+                let state = Process::of(id)
+                    .map_or(exited, |process| format!("{process} is not the server"));
                 format!(". Stale PID file {}: {state}", pid_file.display())
             });
             format!(

@@ -47,8 +47,8 @@ fn health(context: &AdminContext) -> Fields {
 /// What this member knows even without a quorum, and whether it can take part in a reconfiguration.
 fn status(context: &AdminContext) -> Fields {
     let config = &context.config;
-    let state = context.status.inspect(|it| {
-        (it.member_state().clone(), it.ensemble_id(), Some(it.old_session_passwords()))
+    let state = context.status.inspect(|status| {
+        (status.member_state().clone(), status.ensemble_id(), Some(status.old_session_passwords()))
     });
     let (member, ensemble_id, old_passwords) = state.unwrap_or_default();
     let is_writable = sys::check_access(disk::parent(Path::new(&config.config_path))).is_ok();

@@ -89,7 +89,8 @@ fn du(call: &Call<'_, '_, '_>) -> Result<Response, Response> {
     let top = db.tree.lookup(path);
     // Before the 404, which would reveal whether the path exists.
     let acl = top.map_or(&[][..], |id| db.tree.acl(db.tree.node(id).acl_id()));
-    access::check_read(context, acl, &call.ids).map_err(|it| call.failure(it.status(), it))?;
+    access::check_read(context, acl, &call.ids)
+        .map_err(|denial| call.failure(denial.status(), denial))?;
     let top = top.ok_or_else(|| call.failure(404, format!("Znode does not exist: {path}")))?;
     if !viewer.may_read(acl) {
         return Err(call.failure(403, format!("No READ permission on {path}")));

@@ -187,7 +187,8 @@ pub(in crate::storage) fn refresh(
     }
     if newest.is_none()
         && layout.snap_dir() == layout.log_dir()
-        && LogId::recorded_in(disk, &layout.snap_dir()).is_some_and(|it| it.zxid <= last_zxid)
+        && LogId::recorded_in(disk, &layout.snap_dir())
+            .is_some_and(|recorded| recorded.zxid <= last_zxid)
     {
         // The record stays, and without its copy the next start would miss a `dataLogDir`.
         return Ok(());
@@ -389,13 +390,13 @@ pub(in crate::storage) fn is_superseded(
     while cursor.advance(disk)? {
         last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
     }
-    let Some(last) = last.filter(|it| it.header.zxid < log.zxid) else { return Ok(false) };
+    let Some(last) = last.filter(|txn| txn.header.zxid < log.zxid) else { return Ok(false) };
     if has_absent_log_returned(disk, layout)? {
         return Ok(true);
     }
     let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
     let tree = snapshot.and_then(|it| snap_store::load_with(disk, it, tree).ok());
-    Ok(tree.is_some_and(|tree| last.digest.is_none_or(|it| it.digest == tree.digest())))
+    Ok(tree.is_some_and(|tree| last.digest.is_none_or(|logged| logged.digest == tree.digest())))
 }
 
 /// Remembers the log that this run lacks, so that its disk is recognized even after a purge.
@@ -410,7 +411,7 @@ pub(in crate::storage) fn record_absent(disk: &dyn Disk, layout: &Layout) -> Res
 
 fn has_absent_log_returned(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
     let absent = Record::read(disk, &layout.snap_dir().join(ABSENT_NAME))?;
-    Ok(absent.is_some_and(|it| Some(it.log) == LogId::newest(disk, &layout.log_dir())))
+    Ok(absent.is_some_and(|record| Some(record.log) == LogId::newest(disk, &layout.log_dir())))
 }
 
 /// Logs that have been shortened since a clean stop. With Java, that undoes writes.

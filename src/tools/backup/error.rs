@@ -137,7 +137,7 @@ impl fmt::Display for Error {
                 return write!(f, ". The source holds:\n{}", Range::list(ranges));
             }
             Self::AmbiguousTime(first, last) => {
-                &first.iter().chain([last]).map(|it| (it.zxid, Some(it.time))).collect()
+                &first.iter().chain([last]).map(|point| (point.zxid, Some(point.time))).collect()
             }
             Self::Near(_, states) if !states.is_empty() => states,
             _ => return Ok(()),

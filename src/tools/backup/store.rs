@@ -235,10 +235,14 @@ impl Store {
             Some((zxid, history.time_at(&RealDisk, zxid).or(Some(generation.from))))
         };
         let all = self.manifest.generations.iter();
-        let mut older = all.clone().rev().filter(|it| it.number < generation.number);
-        let mut newer = all.filter(|it| it.number > generation.number);
-        let before = up_to(generation, zxid).or_else(|| older.find_map(|it| up_to(it, i64::MAX)));
-        before.into_iter().chain(newer.find_map(|it| up_to(it, it.snapshot.zxid()))).collect()
+        let mut older = all.clone().rev().filter(|other| other.number < generation.number);
+        let mut newer = all.filter(|other| other.number > generation.number);
+        let before =
+            up_to(generation, zxid).or_else(|| older.find_map(|other| up_to(other, i64::MAX)));
+        before
+            .into_iter()
+            .chain(newer.find_map(|other| up_to(other, other.snapshot.zxid())))
+            .collect()
     }
 
     /// Starts a file that gets its name from [`Store::add`].

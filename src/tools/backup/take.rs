@@ -284,7 +284,9 @@ impl Backup {
         // After a resync from Java, a member's zxid may be the start of an epoch.
         self.newest().is_some_and(|newest| newest.digest == digest)
             || latest
-                .and_then(|it| it.iter().rfind(|it| it.snapshot.zxid() <= zxid))
+                .and_then(|generations| {
+                    generations.iter().rfind(|generation| generation.snapshot.zxid() <= zxid)
+                })
                 .is_some_and(holds)
     }
 
@@ -296,7 +298,7 @@ impl Backup {
         };
         if backup.voters != server.voters
             && let Some(response) = Transactions::request(&self.admin, None, false)?
-            && Origin::of(&response.body).is_some_and(|it| it.is_foreign_to(&self.store))
+            && Origin::of(&response.body).is_some_and(|origin| origin.is_foreign_to(&self.store))
         {
             let path = self.store.ensemble_path();
             return Err(Error::OtherEnsemble { path, backup: backup.id, server: server.id });

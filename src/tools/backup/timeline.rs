@@ -31,9 +31,9 @@ pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
         if zxid > last.last_zxid {
             continue;
         }
-        check_logs(store, run, zxid, after.map_or(last.last_zxid, |it| it.zxid))?;
+        check_logs(store, run, zxid, after.map_or(last.last_zxid, |txn| txn.zxid))?;
         // A time that a report has printed for the last state names that state.
-        let is_printed = [before.map_or(first.from, |it| it.time), last.until].contains(&time);
+        let is_printed = [before.map_or(first.from, |txn| txn.time), last.until].contains(&time);
         if after.is_none() && !is_printed {
             if Some(last) != store.manifest.generations.last() || time > time::now() {
                 before_gap = Some(Error::UnprovenTime.near([(zxid, Some(last.until))]));
@@ -44,7 +44,8 @@ pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
                 time::format(last.until)
             ));
         }
-        let generation = run.iter().rfind(|it| it.snapshot.zxid() <= zxid).unwrap_or(first);
+        let generation =
+            run.iter().rfind(|generation| generation.snapshot.zxid() <= zxid).unwrap_or(first);
         if found.replace((generation, zxid)).is_some() {
             return Err(Error::AmbiguousHistory(store.manifest.ranges()));
         }
@@ -54,7 +55,7 @@ pub(super) fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
 
 /// Fails if a corrupt log may hide a transaction after `last`, up to `next`.
 fn check_logs(store: &Store, run: &[Generation], last: i64, next: i64) -> Result<()> {
-    for generation in run.iter().filter(|it| it.last_zxid > last) {
+    for generation in run.iter().filter(|generation| generation.last_zxid > last) {
         let start = generation.logs.partition_point(|log| log.zxid() - 1 <= last);
         let logs = &generation.logs[start.saturating_sub(1)..];
         for log in logs.iter().take_while(|log| log.zxid() <= next) {
@@ -67,7 +68,8 @@ fn check_logs(store: &Store, run: &[Generation], last: i64, next: i64) -> Result
 
 /// The time of the last transaction in a generation's snapshot, if the previous one has logged it.
 pub(super) fn logged_time(store: &Store, generation: &Generation) -> Option<i64> {
-    let previous = store.manifest.generations.iter().rfind(|it| it.number < generation.number);
+    let previous =
+        store.manifest.generations.iter().rfind(|other| other.number < generation.number);
     let previous = previous.filter(|_| generation.is_continuous)?;
     store.history(previous, previous.logs.len()).time_at(&RealDisk, generation.snapshot.zxid())
 }

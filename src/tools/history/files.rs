@@ -111,7 +111,7 @@ fn find_runs(
     {
         let next = header_of(txn.bytes)?;
         if !continues(history, run.last, &next, listing.period()) {
-            runs.extend(Some(run).filter(|it| it.count > 0));
+            runs.extend(Some(run).filter(|run| run.count > 0));
             run = Run { start: next.zxid, last: 0, count: 0 };
         }
         run.last = next.zxid;

@@ -41,11 +41,11 @@ impl Holdings {
         let ensemble_id = response.header("ensemble_id").map(str::to_owned);
         let first = next_txn(&mut frames(response)?)?.map(|txn| header_of(&txn)).transpose()?;
         // Release 0.3.0 states no ranges, but sends the last one.
-        let sent = (first.as_ref().map_or(last_zxid, |it| it.zxid.saturating_sub(1)), last_zxid);
+        let sent = (first.as_ref().map_or(last_zxid, |txn| txn.zxid.saturating_sub(1)), last_zxid);
         Ok(Self {
             admin: admin.clone(),
             ranges: ranges.unwrap_or_else(|| vec![sent]),
-            unbroken_since: first.map(|it| it.time),
+            unbroken_since: first.map(|txn| txn.time),
             ensemble_id,
         })
     }
@@ -93,7 +93,7 @@ fn survey(remote: &Remote, period: Period) -> Result<Vec<Holdings>> {
         Ok(members) => Remote::for_each(&members, |member| remote.admin(member)),
         Err(error) => vec![Err(error)],
     };
-    others.retain(|other| !other.as_ref().is_ok_and(|it| Some(&it.url) == url.as_ref()));
+    others.retain(|other| !other.as_ref().is_ok_and(|admin| Some(&admin.url) == url.as_ref()));
     // The named member may lag.
     let zxids = Remote::for_each(&others, |admin| last_zxid(admin.as_ref().ok()?));
     let latest_zxid = zxids.into_iter().flatten().max().unwrap_or(0);
@@ -106,7 +106,8 @@ fn survey(remote: &Remote, period: Period) -> Result<Vec<Holdings>> {
         Holdings::of(&admin)
     };
     let first = holdings(named);
-    if let Some(range) = first.as_ref().ok().and_then(|it| it.sufficient_range(period, latest_zxid))
+    if let Some(range) =
+        first.as_ref().ok().and_then(|answer| answer.sufficient_range(period, latest_zxid))
     {
         return Ok(vec![Holdings { ranges: vec![range], ..first? }]);
     }
@@ -115,7 +116,7 @@ fn survey(remote: &Remote, period: Period) -> Result<Vec<Holdings>> {
     if answers.iter().all(Result::is_err) {
         return answers.into_iter().collect();
     }
-    let own_id = answers.iter().flatten().find_map(|it| it.ensemble_id.clone());
+    let own_id = answers.iter().flatten().find_map(|answer| answer.ensemble_id.clone());
     let mut members = Vec::new();
     for answer in answers {
         match answer {
@@ -178,7 +179,7 @@ fn frames(mut response: Response) -> Result<Frames> {
 fn next_txn(frames: &mut Frames) -> Result<Option<Vec<u8>>> {
     match frames.read().map_err(failure)? {
         Some(frame) if !frame.has_valid_checksum() => Err(failure("checksum mismatch")),
-        frame => Ok(frame.map(|it| it.txn)),
+        frame => Ok(frame.map(|frame| frame.txn)),
     }
 }
 

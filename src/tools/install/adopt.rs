@@ -37,7 +37,8 @@ pub(super) fn run(java: &Path, directory: &Path) -> io::Result<()> {
     let arguments = [file.display().to_string()];
     let config = environment.load(&arguments).config;
     data_dirs::check_working_directory(&config).map_err(io::Error::other)?;
-    let running = Server::of(&config).filter(|it| data_dirs::has_access(&it.process, &config));
+    let running =
+        Server::of(&config).filter(|server| data_dirs::has_access(&server.process, &config));
     check_unconfigured(directory)?;
     let is_relative = |dir: &Path| dir.is_relative() && !dir.as_os_str().is_empty();
     let needs_working_dir = is_relative(&config.data_dir) || is_relative(&config.data_log_dir);
@@ -64,13 +65,18 @@ pub(super) fn run(java: &Path, directory: &Path) -> io::Result<()> {
     {
         err!("Warning: {lost}");
     }
-    adopt_logs(&java, running.and_then(|it| it.setup.log_dir()), &config, &directory.join("logs"))
+    adopt_logs(
+        &java,
+        running.and_then(|server| server.setup.log_dir()),
+        &config,
+        &directory.join("logs"),
+    )
 }
 
 /// The absolute path of `java`, and its configuration directory.
 fn locate(java: &Path) -> io::Result<(PathBuf, PathBuf)> {
     let java = running::direct_path(&std::path::absolute(java)?);
-    let config_dir = match ["conf", "config"].into_iter().find(|it| java.join(it).is_dir()) {
+    let config_dir = match ["conf", "config"].into_iter().find(|name| java.join(name).is_dir()) {
         Some(name) => java.join(name),
         None if java.is_file() => disk::parent(&java).into(),
         None => java.clone(),
@@ -81,7 +87,8 @@ fn locate(java: &Path) -> io::Result<(PathBuf, PathBuf)> {
 /// Fails if the installation has a configuration that is not the default one.
 pub(in crate::tools) fn check_unconfigured(directory: &Path) -> io::Result<()> {
     let default_dir = directory.join("conf");
-    let is_default = fs::read(directory.join(CONFIG.0)).is_ok_and(|it| it == CONFIG.1.as_bytes());
+    let is_default =
+        fs::read(directory.join(CONFIG.0)).is_ok_and(|content| content == CONFIG.1.as_bytes());
     if default_dir.exists() && !is_default {
         let dir = default_dir.display();
         return Err(io::Error::other(format!(

@@ -75,7 +75,7 @@ impl Launcher {
         }
         launcher
             .defaults
-            .extend(java.variables.get("ZOOPIDFILE").map(|it| ("ZOOPIDFILE", it.into())));
+            .extend(java.variables.get("ZOOPIDFILE").map(|file| ("ZOOPIDFILE", file.into())));
         launcher
     }
 
@@ -136,16 +136,16 @@ pub fn check_directory(installation: &Path) -> Result<(), UnsafeDirectory> {
         return Ok(());
     }
     let named = ["bin", "libexec", "target", DIR].map(|name| installation.join(name));
-    let named = Vec::from_iter(named.iter().flat_map(|it| it.ancestors()));
+    let named = Vec::from_iter(named.iter().flat_map(|path| path.ancestors()));
     let resolved = Vec::from_iter(named.iter().flat_map(fs::canonicalize));
-    for path in named.into_iter().chain(resolved.iter().flat_map(|it| it.ancestors())) {
+    for path in named.into_iter().chain(resolved.iter().flat_map(|path| path.ancestors())) {
         let Ok(file) = path.symlink_metadata() else { continue };
         let is_shared = match owner::Sharing::of(&file) {
             owner::Sharing::None | owner::Sharing::Group(0) => false,
             owner::Sharing::Group(_) | owner::Sharing::Everybody => true,
         };
         // In a sticky directory, another user could create the next component first.
-        let next = installation.ancestors().find(|it| it.parent() == Some(path));
+        let next = installation.ancestors().find(|ancestor| ancestor.parent() == Some(path));
         let is_open = file.is_dir() && file.mode() & 0o002 != 0 && !next.is_some_and(Path::exists);
         if owner::Owner::of(&file).is_some() || is_shared || is_open {
             return Err(UnsafeDirectory(path.into()));

@@ -73,7 +73,8 @@ pub(super) fn alerts(
     };
     let from_client_port = || {
         let text = remote.four_letter_word(address?, "mntr").ok()?;
-        let value = |name| text.lines().find_map(|it| it.strip_prefix("zk_")?.strip_prefix(name));
+        let value =
+            |name| text.lines().find_map(|line| line.strip_prefix("zk_")?.strip_prefix(name));
         let count = value(DIGEST_MISMATCHES)?.trim().parse().ok()?;
         is_java(value("version")?).then_some(count)
     };
@@ -92,7 +93,7 @@ pub(super) fn is_java(version: &str) -> bool {
 
 /// The alerts of the running members that could be asked, by server id.
 pub(in crate::tools) fn of_members(remote: &Remote, survey: &Survey) -> BTreeMap<i64, Vec<String>> {
-    let running: Vec<Member> = survey.with_role().map(|it| it.member.clone()).collect();
+    let running: Vec<Member> = survey.with_role().map(|surveyed| surveyed.member.clone()).collect();
     let responses = Remote::for_each(&running, |member| {
         let address = survey.member(member.id)?.address.as_ref();
         Some((member.id, alerts(remote, remote.admin(member).ok().as_ref(), address)?))
@@ -118,5 +119,5 @@ pub(super) fn best_successor(
         let alert_count = alerts.get(&it.member.id).map_or(0, Vec::len);
         (std::cmp::Reverse(alert_count), it.zxid().unwrap_or(0))
     };
-    survey.serving().filter(is_candidate).max_by_key(rank).map(|it| it.member.id)
+    survey.serving().filter(is_candidate).max_by_key(rank).map(|surveyed| surveyed.member.id)
 }

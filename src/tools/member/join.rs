@@ -218,7 +218,7 @@ fn join(arguments: &Arguments) -> Result<Report> {
     template.apply(&request.overrides)?;
     let installed = Installed::examine(&local, &survey.membership);
     let join = Join { request, remote, survey, session, host, installed };
-    match survey.membership.servers.values().find(|it| peer.is_among(&it.addresses)) {
+    match survey.membership.servers.values().find(|listed| peer.is_among(&listed.addresses)) {
         Some(server) => join.as_listed_member(server, &template),
         None => join.as_new_member(template.server(peer, request.role, model), &template),
     }
@@ -453,7 +453,9 @@ pub(in crate::tools) fn fetch_template<'a>(
 ) -> Result<(&'a ServerSpec, Template)> {
     let named = remote.servers()?;
     let mut members: Vec<&Surveyed> = survey.serving().collect();
-    members.sort_by_key(|it| !it.address.as_ref().is_some_and(|address| address.is_among(&named)));
+    members.sort_by_key(|surveyed| {
+        !surveyed.address.as_ref().is_some_and(|address| address.is_among(&named))
+    });
     let mut first_error = None;
     for Surveyed { member, .. } in members {
         match remote.admin(member).and_then(|admin| admin.get("member_settings", &[])) {
@@ -477,8 +479,9 @@ fn own_address(request: &Request, model: &PeerAddress) -> Result<PeerAddress> {
         (None, Ok(ip), _) => {
             // Connecting a datagram socket sends nothing, but selects the source address.
             let socket = UdpSocket::bind((if ip.is_ipv4() { "0.0.0.0" } else { "::" }, 0));
-            let source =
-                socket.and_then(|it| it.connect((ip, model.quorum_port)).and(it.local_addr()));
+            let source = socket.and_then(|socket| {
+                socket.connect((ip, model.quorum_port)).and(socket.local_addr())
+            });
             source
                 .map_err(|error| Error::refused(format!("No route to {ip}: {error}")))?
                 .ip()

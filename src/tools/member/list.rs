@@ -135,7 +135,9 @@ fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<
     // The installed configuration may belong to another ensemble than --server.
     let applies = arguments.has("config") || !Remote::names_address(arguments);
     let configured = || Some(LocalServer::find(arguments).ok()??.examine().0.quorum);
-    reported().or_else(|| applies.then(configured)?).filter(|it| !it.servers.is_empty())
+    reported()
+        .or_else(|| applies.then(configured)?)
+        .filter(|membership| !membership.servers.is_empty())
 }
 
 /// `is_confirmed` if a server with a quorum has supplied the membership.
@@ -320,14 +322,15 @@ impl Row {
             if let Some(status) = member.state.is_ok().then(|| member.status(remote)).flatten() {
                 row.state.version = status.at("version").as_str().map(release);
                 row.state.zxid = status.at("zxid").as_i64();
-                row.alerts = status.at("recovery_alert").as_str().map(|it| vec![it.to_owned()]);
+                row.alerts =
+                    status.at("recovery_alert").as_str().map(|alert| vec![alert.to_owned()]);
                 if status.at("recovering").is_true() {
                     row.health = Health::Recovering;
                 }
             }
         }
         if row.state.mode == Some(Mode::Leader)
-            && survey.leader().is_some_and(|it| it.member.id != id)
+            && survey.leader().is_some_and(|leader| leader.member.id != id)
         {
             row.health = Health::SecondLeader;
         }

@@ -58,7 +58,7 @@ fn remove(arguments: &Arguments) -> Result<Report> {
     reconfig::check_members(remote, survey, &named)?;
     reconfig::check_permission(&session)?;
     let admins: Vec<_> =
-        members.iter().filter_map(|it| Some((*it, own_admin(remote, it)?))).collect();
+        members.iter().filter_map(|target| Some((*target, own_admin(remote, target)?))).collect();
     if arguments.has(DRY_RUN.long) {
         text.extend(members.iter().map(|it| format!("Would remove server {}\n", it.member.id)));
         return Ok(report(&text, &[], &[]));

@@ -44,7 +44,7 @@ impl Secrets {
 
     /// Java is recognized by `srvr`, since it may have no AdminServer.
     fn of_member(remote: &Remote, member: &Member, state: Option<&ServerStats>) -> Option<Self> {
-        match state.and_then(|it| it.version.as_deref()).is_some_and(is_java) {
+        match state.and_then(|state| state.version.as_deref()).is_some_and(is_java) {
             true => Some(Self::unsupported()),
             false => Self::ask(&remote.admin(member).ok()?),
         }
@@ -65,11 +65,11 @@ impl Secrets {
 }
 
 fn has_secret(fingerprints: &[String]) -> bool {
-    fingerprints.iter().any(|it| it != JAVA)
+    fingerprints.iter().any(|fingerprint| fingerprint != JAVA)
 }
 
 fn accepts(verifier: &[String], issuer: &[String]) -> bool {
-    issuer.first().is_some_and(|it| verifier.contains(it))
+    issuer.first().is_some_and(|fingerprint| verifier.contains(fingerprint))
 }
 
 /// The members that could be asked, by server id.
@@ -120,16 +120,19 @@ pub(in crate::tools) fn restart_warnings(config: &Config, planned: &[String]) ->
     if !config.distributed {
         // It need not accept the new passwords, since it will be gone.
         let running = remote.any_admin().ok().and_then(|admin| Secrets::ask(&admin));
-        return Vec::from_iter(running.and_then(|it| match accepts(planned, &it.fingerprints) {
-            true => early_removal(planned, "the running server", &it),
-            false => conflict(planned, "the running server", &it),
+        return Vec::from_iter(running.and_then(|secrets| {
+            match accepts(planned, &secrets.fingerprints) {
+                true => early_removal(planned, "the running server", &secrets),
+                false => conflict(planned, "the running server", &secrets),
+            }
         }));
     }
     let members = Member::all(&config.quorum);
     remote.expect(&config.quorum, &members);
     let warnings = Remote::for_each(&members, |member| {
         let server = format!("server {}", member.id);
-        let state = remote.client_address(member).and_then(|it| remote.server_stats(&it)).ok();
+        let state =
+            remote.client_address(member).and_then(|address| remote.server_stats(&address)).ok();
         match Secrets::of_member(&remote, member, state.as_ref()) {
             None if Some(member.id) == config.server_id => None,
             None => Some(format!(
@@ -147,7 +150,7 @@ pub(in crate::tools) fn restart_warnings(config: &Config, planned: &[String]) ->
 
 fn early_removal(planned: &[String], server: &str, running: &Secrets) -> Option<String> {
     let count = running.old_passwords.filter(|count| *count > 0)?;
-    let removed = running.fingerprints.iter().find(|it| !planned.contains(it))?;
+    let removed = running.fingerprints.iter().find(|fingerprint| !planned.contains(fingerprint))?;
     Some(format!(
         "Session secret may still be in use: this host lacks {removed}, and {server} has clients \
          with an old password ({count}). Make them reconnect before you remove the entry"

@@ -48,8 +48,11 @@ impl Surveyed {
             let status = self.status(remote);
             self.state = Ok(ServerStats {
                 mode: Some(Mode::Leader),
-                version: status.as_ref().and_then(|it| it.at("version").as_str()).map(release),
-                zxid: status.and_then(|it| it.at("zxid").as_i64()),
+                version: status
+                    .as_ref()
+                    .and_then(|status| status.at("version").as_str())
+                    .map(release),
+                zxid: status.and_then(|status| status.at("zxid").as_i64()),
                 proposal_sizes: None,
             });
         }
@@ -148,7 +151,7 @@ impl Survey {
     /// Finds out which members the addresses in the options lead to.
     fn ask_forwarded_ports(&mut self, remote: &Remote) {
         for admin in remote.sole_admins() {
-            let id = admin.identity().ok().and_then(|it| it.at("server_id").as_i64());
+            let id = admin.identity().ok().and_then(|identity| identity.at("server_id").as_i64());
             if let Some(found) = self.members.iter_mut().find(|it| Some(it.member.id) == id) {
                 found.state = admin.server_stats();
             }
@@ -159,7 +162,8 @@ impl Survey {
         };
         // Identifying a server opens a session, which would show as lag if a zxid were read before.
         let forwarded = remote.named_servers().iter().filter(is_forwarded);
-        let identified: Vec<_> = forwarded.map(|it| (it, remote.id_byte_at(it).ok())).collect();
+        let identified: Vec<_> =
+            forwarded.map(|address| (address, remote.id_byte_at(address).ok())).collect();
         for (address, byte) in identified {
             let mut matching =
                 self.members.iter_mut().filter(|it| Some(it.member.id & 0xff) == byte);

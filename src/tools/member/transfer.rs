@@ -141,9 +141,9 @@ pub(super) fn request(
         // A leader whose disk has stalled hands over, but cannot follow to confirm that.
         Err(error) if error.status == Some(500) => {
             let survey = Survey::with_leader(remote, Needs::Leader).ok();
-            let found = survey.and_then(|it| Some(it.require_leader().ok()?.member.id));
+            let found = survey.and_then(|survey| Some(survey.require_leader().ok()?.member.id));
             return found
-                .filter(|id| *id != leader && target.is_none_or(|it| it == *id))
+                .filter(|id| *id != leader && target.is_none_or(|target| target == *id))
                 .ok_or(error);
         }
         response => response?,

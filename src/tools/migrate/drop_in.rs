@@ -62,8 +62,8 @@ impl DropIn<'_> {
     fn commands(&self, scripts: &[PathBuf]) -> Option<String> {
         let Self { unit, directory, .. } = *self;
         let start = *unit.file.list("ExecStart").first().filter(|_| !unit.overrides_our_start)?;
-        let mut words = start.split_ascii_whitespace().map(|it| Path::new(unit_file::bare(it)));
-        let program = words.find(|it| !it.ends_with("env"))?;
+        let mut words = start.split_ascii_whitespace().map(|word| Path::new(unit_file::bare(word)));
+        let program = words.find(|word| !word.ends_with("env"))?;
         let command = start_command(directory);
         // The replaced commands would not fit a type that the unit is given later.
         let kind = unit.file.last("Type").unwrap_or("simple");
@@ -112,17 +112,19 @@ impl DropIn<'_> {
                 .then(|| forwarder::replacement(&script, argument, self.directory))?
         };
         let old = self.unit.file.list(setting);
-        let new = Vec::from_iter(old.iter().map(|it| unit_file::replace_calls(it, replacement)));
+        let new = Vec::from_iter(
+            old.iter().map(|command| unit_file::replace_calls(command, replacement)),
+        );
         if new == old {
             return String::new();
         }
-        let lines = String::from_iter(new.iter().map(|it| format!("{setting}={it}\n")));
+        let lines = String::from_iter(new.iter().map(|command| format!("{setting}={command}\n")));
         format!("{setting}=\n{lines}")
     }
 
     /// Without such a script, the server would run as root.
     fn script_changes_user(&self, start: &str) -> bool {
-        let mut words = start.split_ascii_whitespace().map(|it| Path::new(unit_file::bare(it)));
+        let mut words = start.split_ascii_whitespace().map(|word| Path::new(unit_file::bare(word)));
         self.java.account.uid != 0
             && (["", "0", "root"].contains(&self.unit.get("User")) || start.starts_with(['+', '!']))
             && !words.any(|word| USER_SWITCHES.iter().any(|it| word.ends_with(it)))
@@ -183,7 +185,10 @@ pub fn forced_restarts(file: &UnitFile) -> String {
 
 fn restarts_java_after_sigterm(file: &UnitFile) -> bool {
     let has_143 = |name| {
-        file.list(name).iter().flat_map(|it| it.split_ascii_whitespace()).any(|it| it == "143")
+        file.list(name)
+            .iter()
+            .flat_map(|value| value.split_ascii_whitespace())
+            .any(|status| status == "143")
     };
     let by_policy = match file.last("Restart") {
         Some("on-failure") => !has_143("SuccessExitStatus"),
@@ -207,7 +212,8 @@ mod tests {
 
     #[test]
     fn sigterm_causes_a_restart_only_if_it_did_for_java() {
-        let restarts = |it| forced_restarts(&UnitFile::parse(it)).contains(RESTART_AFTER_SIGTERM);
+        let restarts =
+            |text| forced_restarts(&UnitFile::parse(text)).contains(RESTART_AFTER_SIGTERM);
         assert!(restarts("Restart=on-failure"));
         assert!(restarts("RestartForceExitStatus=143"));
         assert!(!restarts("Restart=on-failure\nSuccessExitStatus=130 143"));

@@ -35,8 +35,8 @@ static KINDS: [Kind; 3] = [
         prefix: "zkServer",
         signature: "Using config: ",
         option: "-Dzookeeper.log.file=",
-        controls_server: |it| {
-            ["--config", "start", "start-foreground", "stop", "restart"].contains(&it)
+        controls_server: |word| {
+            ["--config", "start", "start-foreground", "stop", "restart"].contains(&word)
         },
     },
     Kind {
@@ -44,15 +44,15 @@ static KINDS: [Kind; 3] = [
         prefix: "zookeeper-server-start",
         signature: "QuorumPeerMain",
         option: "-Dkafka.logs.dir=",
-        controls_server: |it| it == "-daemon" || !it.starts_with(['-', '&', '|', ']']),
+        controls_server: |word| word == "-daemon" || !word.starts_with(['-', '&', '|', ']']),
     },
     Kind {
         name: "pulsar",
         prefix: "pulsar",
         signature: "PULSAR_ZK_CONF",
         option: "-Dpulsar.log.dir=",
-        controls_server: |it| {
-            ["zookeeper", "configuration-store", "global-zookeeper"].contains(&it)
+        controls_server: |word| {
+            ["zookeeper", "configuration-store", "global-zookeeper"].contains(&word)
         },
     },
 ];
@@ -85,12 +85,13 @@ pub fn find(java: &Invocation) -> Result<Vec<PathBuf>> {
 /// The scripts by their paths with links, which an upgrade may point at another installation.
 fn find_named(java: &Invocation) -> Result<BTreeMap<PathBuf, PathBuf>> {
     let named = java.paths().into_iter();
-    let named = named.map(|it| if it == debian::JAR { debian::HOME } else { it });
-    let named = Vec::from_iter(named.map(|it| java.working_dir.join(it)));
-    let homes = BTreeSet::from_iter(named.iter().flat_map(|it| it.ancestors()));
+    let named = named.map(|path| if path == debian::JAR { debian::HOME } else { path });
+    let named = Vec::from_iter(named.map(|path| java.working_dir.join(path)));
+    let homes = BTreeSet::from_iter(named.iter().flat_map(|path| path.ancestors()));
     let entries = homes.iter().flat_map(|home| home.join("bin").read_dir()).flatten().flatten();
-    let scripts = entries.map(|it| it.path()).filter(|it| Kind::of(it).is_some());
-    let scripts = scripts.flat_map(|it| it.canonicalize().map(|resolved| (it, resolved)));
+    let scripts = entries.map(|entry| entry.path()).filter(|path| Kind::of(path).is_some());
+    let scripts =
+        scripts.flat_map(|script| script.canonicalize().map(|resolved| (script, resolved)));
     java.account.act(|| scripts.filter(|(_, it)| is_javas(it)).collect()).at(&java.working_dir)
 }
 
@@ -108,7 +109,7 @@ pub fn editable(scripts: &[PathBuf]) -> Vec<PathBuf> {
 pub fn require(java: &Invocation, directory: &Path) -> Result<()> {
     let mut scripts = find_named(java)?;
     scripts.retain(|_, it| has_launched(slice::from_ref(it), java) && target(it).is_some());
-    let mut lines = Vec::from_iter(scripts.keys().map(|it| format!("{}\n", it.display())));
+    let mut lines = Vec::from_iter(scripts.keys().map(|script| format!("{}\n", script.display())));
     // The alert names the first, and the longer ones have `..`.
     lines.sort_by_key(String::len);
     let file = directory.join(REQUIRED);
@@ -163,7 +164,7 @@ pub fn pid_file(
     Kind::of(script).filter(|kind| kind.name == "apache")?;
     // Java need not have run this script, so it must belong to those who control the server anyway.
     let users = [0, java.account.uid];
-    if !script.ancestors().all(|it| has_no_other_writer(it, &users, java.account.gid)) {
+    if !script.ancestors().all(|path| has_no_other_writer(path, &users, java.account.gid)) {
         return None;
     }
     let mut probe = java.command(installation.join("libexec/forward")).ok()?;
@@ -199,7 +200,7 @@ pub fn remove(script: &Path, directory: &Path) -> Result<()> {
 fn with_line(script: &[u8], directory: &Path, line: &str) -> Vec<u8> {
     let mut lines = Vec::from_iter(script.split_inclusive(|byte| *byte == b'\n'));
     let is_own = |it: PathBuf| it == directory || running::is_same_file(&it, directory);
-    match lines.iter().position(|it| target_of(it).is_some_and(is_own)) {
+    match lines.iter().position(|line| target_of(line).is_some_and(is_own)) {
         Some(index) => lines[index] = line.as_bytes(),
         None => lines.insert(script.starts_with(b"#!").into(), line.as_bytes()),
     }

@@ -83,14 +83,16 @@ impl Plan {
         let mut launcher =
             java.account.act(|| launcher_of(&java.setup)).at(java.setup.config_file())?;
         launcher.working_dir.clone_from(&invocation.working_dir);
-        let membership =
-            systemd::membership(&java.process, earlier.and_then(|it| it.supervisor.unit()))?;
+        let membership = systemd::membership(
+            &java.process,
+            earlier.and_then(|record| record.supervisor.unit()),
+        )?;
         let mut environment = Variables::new();
         if let Membership::Dedicated(unit) = &membership {
             let files = unit.environment_files();
             environment = systemd::environment(unit)?;
             let is_read = |file: &PathBuf| {
-                files.iter().any(|it| it == file || running::is_same_file(it, file))
+                files.iter().any(|other| other == file || running::is_same_file(other, file))
             };
             launcher.files.retain(|file| !is_read(file));
             let expanded = unit.option_variables(&environment);
@@ -146,10 +148,15 @@ impl Plan {
     fn add_missing_options(&mut self, trial: &Path) -> Result<()> {
         let variables = self.predict(trial)?.variables;
         let flags = FLAG_VARIABLES.iter().filter_map(|name| variables.get(*name));
-        let flags = Vec::from_iter(flags.flat_map(|it| it.split_ascii_whitespace()));
-        let files =
-            self.java.process.arguments.iter().filter(|it| facts::option_file(it).is_some());
-        let files = files.filter(|it| !flags.contains(&it.as_str()) && !it.contains(is_space));
+        let flags = Vec::from_iter(flags.flat_map(|value| value.split_ascii_whitespace()));
+        let files = self
+            .java
+            .process
+            .arguments
+            .iter()
+            .filter(|argument| facts::option_file(argument).is_some());
+        let files = files
+            .filter(|argument| !flags.contains(&argument.as_str()) && !argument.contains(is_space));
         for option in files {
             let file = facts::option_file(option).unwrap_or_default();
             let direct = running::direct_path(file.as_ref());
@@ -191,12 +198,12 @@ impl Plan {
     /// Returns whether the file names Java.
     fn find_pid_file(&mut self, setup: &Setup, trial: &Path) -> bool {
         let named =
-            setup.variables.get("ZOOPIDFILE").filter(|it| !it.is_empty()).map(PathBuf::from);
+            setup.variables.get("ZOOPIDFILE").filter(|value| !value.is_empty()).map(PathBuf::from);
         let pid_file = named.unwrap_or(setup.config.data_dir.join("zookeeper_server.pid"));
         self.pid_file = running::direct_path(&setup.working_dir.join(pid_file));
         let Server { account, process, .. } = &self.java;
         let names_java = |file: &PathBuf| {
-            account.act(|| processes::listed(file)).is_ok_and(|it| it == Some(process.id))
+            account.act(|| processes::listed(file)).is_ok_and(|pid| pid == Some(process.id))
         };
         if names_java(&self.pid_file) {
             return true;
@@ -281,7 +288,7 @@ impl Plan {
         saved::protect_older_members(directory, &self.java)?;
         self.edits = saved::Edits::since(earlier, directory)?;
         let file = saved::path(directory);
-        for (name, _) in self.fixed.iter().filter(|it| self.edits.deletes(*it)) {
+        for (name, _) in self.fixed.iter().filter(|setting| self.edits.deletes(*setting)) {
             out!("Warning: {name} differs from Java, since {} lacks that line", file.display());
         }
         Ok(())
@@ -358,9 +365,12 @@ impl Plan {
         if let Membership::Dedicated(unit) = &self.membership
             && let Supervisor::Systemd { drop_in, .. } = &self.supervisor
         {
-            for name in drop_in::COMMANDS.into_iter().filter(|it| drop_in::replaces(drop_in, it)) {
+            for name in
+                drop_in::COMMANDS.into_iter().filter(|name| drop_in::replaces(drop_in, name))
+            {
                 // System properties can be secrets.
-                let words = unit.command(name).split(' ').take_while(|it| !it.starts_with("-D"));
+                let words =
+                    unit.command(name).split(' ').take_while(|word| !word.starts_with("-D"));
                 out!("Replacing in {}: {name}={}", unit.name, Vec::from_iter(words).join(" "));
             }
         }
@@ -374,7 +384,7 @@ impl Plan {
         out!("Installation: {}", directory.display());
         forwarder::editable(&self.scripts)
             .iter()
-            .for_each(|it| out!("Add the forwarder to {}", it.display()));
+            .for_each(|script| out!("Add the forwarder to {}", script.display()));
         debian::to_hold(&self.invocation)
             .iter()
             .for_each(|name| out!("Put the package {name} on hold"));
@@ -407,8 +417,8 @@ impl Plan {
             Membership::Shared(_) | Membership::None => Vec::new(),
         };
         let java_env = self.launcher.config_dir.join("java.env");
-        for file in self.launcher.files.iter().chain([&java_env]).filter(|it| it.is_file()) {
-            if read_by_systemd.iter().any(|it| running::is_same_file(it, file))
+        for file in self.launcher.files.iter().chain([&java_env]).filter(|file| file.is_file()) {
+            if read_by_systemd.iter().any(|other| running::is_same_file(other, file))
                 || account.act(|| fs::File::open(file).is_ok()).at(file)?
             {
                 if is_dry_run {
@@ -433,7 +443,7 @@ fn keep_links_in_working_dir(java: &mut Setup) {
     if let Some(named) = java.variables.get("PWD").map(Path::new)
         && [named, &java.config.data_dir, &java.config.data_log_dir]
             .iter()
-            .all(|it| it.is_absolute())
+            .all(|path| path.is_absolute())
         && running::is_same_file(named, &java.working_dir)
         && !named.to_string_lossy().contains('\n')
     {

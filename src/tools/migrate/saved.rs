@@ -79,7 +79,7 @@ pub fn write(
     let file = path(directory);
     let text = edits.apply(String::from_iter(properties.iter().map(line)).as_bytes());
     let is_private = |it: fs::Metadata| it.mode() & 0o007 == 0;
-    let is_usable = || File::open(&file).and_then(|it| it.metadata()).is_ok_and(is_private);
+    let is_usable = || File::open(&file).and_then(|file| file.metadata()).is_ok_and(is_private);
     if !file.is_symlink() && account.act(is_usable).at(&file)? {
         durable::edit(&file, |_| text).map(drop).at(&file)
     } else {
@@ -91,7 +91,8 @@ pub fn write(
 pub fn among(directory: &Path, mut properties: Properties) -> Properties {
     let text = running::read_file(&path(directory)).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
-    properties.retain(|name, value| text.split_inclusive('\n').any(|it| it == line((name, value))));
+    properties
+        .retain(|name, value| text.split_inclusive('\n').any(|saved| saved == line((name, value))));
     properties
 }
 
@@ -100,7 +101,8 @@ pub fn among(directory: &Path, mut properties: Properties) -> Properties {
 pub fn redundant(directory: &Path, server: &Server) -> Result<Properties> {
     let Server { process, account, setup, .. } = server;
     let (file, mut variables) = (path(directory), setup.variables.clone());
-    let is_other = |flag: &&str| flag.strip_prefix('@').is_none_or(|it| Path::new(it) != file);
+    let is_other =
+        |flag: &&str| flag.strip_prefix('@').is_none_or(|named| Path::new(named) != file);
     if let Some(flags) = variables.get_mut("SERVER_JVMFLAGS") {
         *flags = Vec::from_iter(flags.split_ascii_whitespace().filter(is_other)).join(" ");
     }
@@ -126,6 +128,6 @@ pub fn remove(directory: &Path, properties: &Properties) -> Result<()> {
 }
 
 fn without(text: &[u8], properties: &Properties) -> Vec<u8> {
-    let is_kept = |old: &&[u8]| properties.iter().all(|it| line(it).as_bytes() != *old);
+    let is_kept = |old: &&[u8]| properties.iter().all(|property| line(property).as_bytes() != *old);
     Vec::from_iter(text.split_inclusive(|byte| *byte == b'\n').filter(is_kept)).concat()
 }

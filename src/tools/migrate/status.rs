@@ -93,7 +93,7 @@ fn own_address(server: &Server) -> Option<(Address, bool)> {
 pub fn of_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
     let config = &server.setup.config;
     let own = (config.server_id.unwrap_or_default(), require(server)?);
-    let others = config.quorum.servers.values().filter(|it| it.id != own.0);
+    let others = config.quorum.servers.values().filter(|server| server.id != own.0);
     let others = others.filter_map(|member| Some((member.id, of_member(server, member)?)));
     Ok(others.chain([own.clone()]).collect())
 }
@@ -132,8 +132,9 @@ fn of_member(server: &Server, member: &ServerSpec) -> Option<Status> {
     let is_local = |host: &str| UdpSocket::bind((host, 0)).is_ok();
     if is_local(host) {
         let port = member.addresses.first()?.election().port;
-        let mut local = Server::all().filter(|it| it.setup.config.server_id == Some(member.id));
-        return of(&local.find(|it| it.process.has_port(port))?);
+        let mut local =
+            Server::all().filter(|server| server.setup.config.server_id == Some(member.id));
+        return of(&local.find(|server| server.process.has_port(port))?);
     }
     if let Some((address, is_tls)) = client_address(&member.client, &member.secure_client) {
         let host = if is_local(&address.host) { host } else { &address.host };
@@ -141,7 +142,8 @@ fn of_member(server: &Server, member: &ServerSpec) -> Option<Status> {
     }
     // Members usually have the same client port, but one reply must not count for two of them.
     let (own, is_tls) = client_address(&config.client_address, &config.secure_client_address)?;
-    let is_alone = config.quorum.servers.values().filter(|it| it.peer_host() == host).count() == 1;
+    let is_alone =
+        config.quorum.servers.values().filter(|server| server.peer_host() == host).count() == 1;
     is_alone.then(|| ask(server, host, own.port, is_tls))?
 }
 
@@ -150,7 +152,10 @@ fn client_address<'a>(
     plain: &'a Option<Address>,
     secure: &'a Option<Address>,
 ) -> Option<(&'a Address, bool)> {
-    plain.as_ref().map(|it| (it, false)).or(secure.as_ref().map(|it| (it, true)))
+    plain
+        .as_ref()
+        .map(|address| (address, false))
+        .or(secure.as_ref().map(|address| (address, true)))
 }
 
 fn ask(server: &Server, host: &str, port: u16, is_tls: bool) -> Option<Status> {
@@ -188,7 +193,7 @@ pub fn downtime(config: &Config, serving: &BTreeMap<i64, Status>) -> Option<Down
     if let Some((id, _)) = serving.iter().find(|(_, it)| it.release < Release([3, 5, 5])) {
         return Some(Downtime::OldVersion(*id));
     }
-    let votes = |id| serving.get(&id).is_some_and(|it| it.mode.is_voter());
+    let votes = |id| serving.get(&id).is_some_and(|status| status.mode.is_voter());
     let verifier = QuorumVerifier::new(Arc::new(config.quorum.clone()));
     let remains = verifier.is_quorum(|id| votes(id) && Some(id) != config.server_id);
     (!remains).then(|| Downtime::NoQuorum(verifier.voters().filter(|id| !votes(*id)).collect()))

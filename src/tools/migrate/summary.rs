@@ -66,14 +66,14 @@ pub fn changes(directory: &Path, record: &Record) -> Vec<String> {
     let scripts = record.scripts.iter().filter(|it| forwarder::target(it).is_some());
     changes.extend(scripts.map(|it| format!("added the forwarder to {}", it.display())));
     let unheld = debian::unheld();
-    let held = record.held.iter().filter(|it| !unheld.contains(it));
+    let held = record.held.iter().filter(|package| !unheld.contains(package));
     changes.extend(held.map(|name| format!("put the package {name} on hold")));
     changes
 }
 
 pub fn temporary_data(setup: &Setup) -> Option<String> {
     let is_temporary = |dir: &PathBuf| TEMPORARY_DIRS.iter().any(|it| dir.starts_with(it));
-    let dir = setup.data_dirs().iter().flat_map(|it| it.canonicalize()).find(is_temporary)?;
+    let dir = setup.data_dirs().iter().flat_map(|dir| dir.canonicalize()).find(is_temporary)?;
     Some(format!(
         "Data in a temporary directory: the system may delete {}. Move it, and set dataDir and \
          dataLogDir",

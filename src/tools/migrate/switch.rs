@@ -49,7 +49,7 @@ impl Program {
 pub fn started_from(directory: &Path) -> impl Iterator<Item = Server> {
     let program = directory.join("bin/ironkeeper");
     Server::all().filter(move |server| {
-        server.process.program().is_some_and(|it| running::is_same_file(&it, &program))
+        server.process.program().is_some_and(|actual| running::is_same_file(&actual, &program))
     })
 }
 
@@ -82,8 +82,9 @@ pub fn wait_until_serving(
 /// Signals as the server's user, so that a reused process ID can harm no other user.
 pub fn stop_process(process: &Process, user: &Invocation, timeout: Duration) -> Result<()> {
     // A zombie's other threads may still be writing.
-    let has_exited =
-        || process.status("Threads").is_none_or(|it| it == "1") && process.program().is_none();
+    let has_exited = || {
+        process.status("Threads").is_none_or(|count| count == "1") && process.program().is_none()
+    };
     for signal in ["TERM", "KILL"] {
         let mut kill = user.command("/bin/sh")?;
         kill.args(["-c", &format!("kill -s {signal} {}", process.id)]).output().at("/bin/sh")?;
@@ -215,7 +216,7 @@ impl Switch<'_> {
                     server.setup.config_file().display()
                 );
             }
-            text = new.filter(|it| may_depend || is_independent(it)).unwrap_or(text);
+            text = new.filter(|text| may_depend || is_independent(text)).unwrap_or(text);
         }
         let path = systemd::drop_in_path(&unit.name);
         match fs::read_to_string(&path) {
@@ -256,7 +257,7 @@ impl Switch<'_> {
     fn remove_forwarders(&self) -> Result<()> {
         forwarder::require_none(self.directory)?;
         let mut edited = self.record.scripts.iter().filter(|it| forwarder::target(it).is_some());
-        edited.try_for_each(|it| forwarder::remove(it, self.directory))
+        edited.try_for_each(|script| forwarder::remove(script, self.directory))
     }
 
     /// Leaves to the supervisor the properties that it was seen to supply.
@@ -274,7 +275,7 @@ impl Switch<'_> {
     /// Call this once Java serves.
     fn forget(&self) -> Result<()> {
         // Another migrated server may need the packages.
-        if Server::all().all(|it| it.is_java)
+        if Server::all().all(|server| server.is_java)
             && let Err(error) = debian::mark("unhold", &self.record.held)
         {
             err!("Warning: Debian's packages are still on hold. {error}");
@@ -394,13 +395,18 @@ impl Switch<'_> {
 
     /// Java does not count beside IronKeeper: it was started by mistake, and cannot get the ports.
     pub fn running(&self) -> Option<Program> {
-        [Program::IronKeeper, Program::Java].into_iter().find(|it| self.find(*it).is_some())
+        [Program::IronKeeper, Program::Java]
+            .into_iter()
+            .find(|program| self.find(*program).is_some())
     }
 
     pub fn find(&self, program: Program) -> Option<Server> {
         let is_trusted = |it: &Server| [0, self.record.java.account.uid].contains(&it.account.uid);
         let has_fact = |name: &str, path: &Path| {
-            self.record.facts.get(name).is_some_and(|it| running::is_same_file(path, it.as_ref()))
+            self.record
+                .facts
+                .get(name)
+                .is_some_and(|recorded| running::is_same_file(path, recorded.as_ref()))
         };
         // After an upgrade, Java may use the same data with another copy of the configuration.
         let is_recorded = |Server { process, setup, .. }: &Server| match &self.record.supervisor {
@@ -412,9 +418,9 @@ impl Switch<'_> {
         };
         match program {
             Program::IronKeeper => started_from(self.directory).find(is_trusted),
-            Program::Java => {
-                Server::all().filter(is_trusted).find(|it| it.is_java && is_recorded(it))
-            }
+            Program::Java => Server::all()
+                .filter(is_trusted)
+                .find(|server| server.is_java && is_recorded(server)),
         }
     }
 
@@ -454,7 +460,7 @@ impl Switch<'_> {
         err!("Logs: journalctl -u {unit}");
         if java.output.is_file() {
             let copy = self.directory.join("java-before-migration.out");
-            let file = java.account.act(|| File::open(&java.output)).and_then(|it| it);
+            let file = java.account.act(|| File::open(&java.output)).and_then(|opened| opened);
             durable::replace(&copy, 0o400, None, file.at(&java.output)?).at(&copy)?;
             err!("Earlier output: {}", copy.display());
         }

@@ -39,8 +39,8 @@ pub fn show(name: &str) -> Result<Unit> {
     let unit = Unit { name: name.into(), properties, ..Unit::default() };
     let drop_ins = || unit.get("DropInPaths").split(' ').map(Path::new);
     let all = iter::once(Path::new(unit.get("FragmentPath"))).chain(drop_ins());
-    let file = read(all.filter(|it| !it.ends_with(DROP_IN)));
-    let later = read(drop_ins().filter(|it| it.file_name().is_some_and(|name| name > DROP_IN)));
+    let file = read(all.filter(|path| !path.ends_with(DROP_IN)));
+    let later = read(drop_ins().filter(|path| path.file_name().is_some_and(|name| name > DROP_IN)));
     Ok(Unit { file, overrides_our_start: !later.list("ExecStart").is_empty(), ..unit })
 }
 
@@ -59,7 +59,7 @@ pub fn environment(unit: &Unit) -> Result<Variables> {
     });
     let entries = entries.ok_or(Refusal::Unobservable("environment without D-Bus"))?;
     let texts = unit.environment_files().into_iter().flat_map(fs::read);
-    Ok(unit::environment(&entries, texts.map(|it| String::from_utf8_lossy(&it).into())))
+    Ok(unit::environment(&entries, texts.map(|bytes| String::from_utf8_lossy(&bytes).into())))
 }
 
 /// Its place in the hierarchy that systemd uses. The kernel may list both versions.
@@ -80,7 +80,7 @@ pub fn membership(server: &Process, migrated_unit: Option<&str>) -> Result<Membe
         return Ok(Membership::None);
     }
     let group = control_group(server).ok_or(Refusal::Unobservable("control group"))?;
-    let Some(name) = group.rsplit('/').next().filter(|it| it.ends_with(".service")) else {
+    let Some(name) = group.rsplit('/').next().filter(|name| name.ends_with(".service")) else {
         return Ok(Membership::None);
     };
     let unit = show(name)?;
@@ -91,13 +91,15 @@ pub fn membership(server: &Process, migrated_unit: Option<&str>) -> Result<Membe
     if !is_recorded && (unit.get("NeedDaemonReload") == "yes" || drop_in_path(name).exists()) {
         return Err(Refusal::UnitChanged(name.into()).into());
     }
-    let is_inside = |it: &Process| control_group(it).is_some_and(|it| it == group);
+    let is_inside = |it: &Process| control_group(it).is_some_and(|other| other == group);
     let family = iter::successors(Some(server.clone()), Process::parent).take_while(is_inside);
     let family = Vec::from_iter(family);
-    let others = processes::all().filter(|it| is_inside(it) && !family.contains(it)).count();
-    let ancestors =
-        Vec::from_iter(family.iter().skip(1).map(|it| it.program().unwrap_or_default()));
-    let is_main = family.iter().any(|it| it.id.to_string() == unit.get("MainPID"));
+    let others =
+        processes::all().filter(|other| is_inside(other) && !family.contains(other)).count();
+    let ancestors = Vec::from_iter(
+        family.iter().skip(1).map(|relative| relative.program().unwrap_or_default()),
+    );
+    let is_main = family.iter().any(|relative| relative.id.to_string() == unit.get("MainPID"));
     let is_managed = is_main || !unit.get("ExecStop").is_empty();
     let stops_all = || stops_all_servers(&unit).then(|| Obstacle::StopsAllServers(name.into()));
     Ok(match unit.obstacle(&ancestors, others).or_else(stops_all) {

@@ -127,7 +127,7 @@ impl Admin {
     /// Runs a command whose successful response is not JSON, and streams that response.
     pub fn download(&self, command: &str, parameters: Parameters<'_>) -> Result<Response> {
         let mut response = self.authenticated("GET", &self.target(command, parameters), b"")?;
-        let is_json = response.header("Content-Type").is_some_and(|it| it.contains("json"));
+        let is_json = response.header("Content-Type").is_some_and(|value| value.contains("json"));
         if response.status == 200 && !is_json {
             return Ok(response.without_time_limit());
         }
@@ -206,7 +206,10 @@ impl Admin {
         let ports = ["connections", "secure_connections"].map(|key| response.at(key).items());
         let source = |it: &Json| it.at("remote_socket_address").as_str()?.parse().ok();
         let has_session = |it: &Json| session.is_some() && it.at("session_id").as_i64() == session;
-        Ok(ports.into_iter().flatten().any(|it| source(it) == Some(client) || has_session(it)))
+        Ok(ports
+            .into_iter()
+            .flatten()
+            .any(|port| source(port) == Some(client) || has_session(port)))
     }
 
     fn target(&self, command: &str, parameters: Parameters<'_>) -> String {
@@ -282,13 +285,13 @@ impl Admin {
             requests
                 .deadlines()
                 .check(address, Instant::now())
-                .map_err(|it| self.unreachable(&it))?;
+                .map_err(|error| self.unreachable(&error))?;
             if started.elapsed() < EARLIER_STALL {
                 disk?;
             }
         };
         let both: [&(dyn Fn() -> Result<Response> + Sync); 2] = [&request, &watch];
-        let first = race::first_success(&both, Start::AtOnce, |it| Ok::<_, ()>(it()));
+        let first = race::first_success(&both, Start::AtOnce, |attempt| Ok::<_, ()>(attempt()));
         first.unwrap_or_else(|_| Err(self.unreachable(&io::ErrorKind::Interrupted.into())))
     }
 
@@ -306,7 +309,8 @@ impl Admin {
         let host = Address::new(without_zone, self.url.address.port);
         let mut head = format!("{method} {target} HTTP/1.0\r\nHost: {host}\r\n");
         head.extend(authorization.map(|value| format!("Authorization: {value}\r\n")));
-        let spaces = authorization.map_or(0, |it| it.len() - it.trim_end_matches(' ').len());
+        let spaces =
+            authorization.map_or(0, |value| value.len() - value.trim_end_matches(' ').len());
         if spaces > 0 {
             head += &format!("{TRAILING_SPACES}: {spaces}\r\n");
         }
@@ -316,7 +320,7 @@ impl Admin {
         }
         let timeout = self.long_timeout.unwrap_or(self.timeout);
         let stream = self.security.connect_in_steps(&address, timeout, on_step)?;
-        if authorization.is_some_and(|it| it.starts_with("digest ")) {
+        if authorization.is_some_and(|value| value.starts_with("digest ")) {
             cleartext::check(&stream, Secret::Password);
         }
         match target.split('?').next().and_then(|path| path.rsplit('/').next()) {
@@ -396,7 +400,7 @@ fn interpret(status: u16, body: &str) -> Result<Json> {
         return Err(Error::new(Kind::NotAuthorized, format!("Not authorized. {remedy}")));
     }
     let is_reported = reported.is_some();
-    let message = match (reported.map(|it| printable(&abbreviate(it, MAX_ERROR_BYTES))), json) {
+    let message = match (reported.map(|text| printable(&abbreviate(text, MAX_ERROR_BYTES))), json) {
         (Some(message), _) => message,
         (None, Ok(json)) if status == 200 => return Ok(json),
         (None, Err(error)) if status == 200 => {

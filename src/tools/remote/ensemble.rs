@@ -99,7 +99,8 @@ impl Remote {
         if !is_named && Self::names_address(arguments) {
             return Self::with_settings(arguments, Settings::new(arguments, None, &[])?);
         }
-        let Some(local) = LocalServer::find(arguments)?.filter(|it| is_named || it.path.exists())
+        let Some(local) =
+            LocalServer::find(arguments)?.filter(|local| is_named || local.path.exists())
         else {
             return Self::with_settings(arguments, Settings::new(arguments, None, &[])?);
         };
@@ -155,7 +156,8 @@ impl Remote {
         via.security = Arc::new(self.settings.admin_security(url)?.without_tunnel());
         // The user has named this address, so the password is not withheld.
         via.credentials = self.digest.clone().map_or(via.credentials, Credentials::Password);
-        let own = via.post("tunnel", &[], b"").map_err(|it| it.context("Cannot use --via"))?;
+        let own =
+            via.post("tunnel", &[], b"").map_err(|error| error.context("Cannot use --via"))?;
         let settings = Arc::get_mut(&mut self.settings).expect("no ping shares them yet");
         settings.start_at(arguments, url, &own)?;
         self.via = own.at("server_id").as_i64();
@@ -251,7 +253,7 @@ impl Remote {
     fn connect(&self, servers: &[Address], digest: Option<&Digest>) -> Result<Session> {
         let preferred = || self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut servers, first) = (servers.to_vec(), preferred().clone());
-        servers.sort_by_key(|it| Some(it) != first.as_ref());
+        servers.sort_by_key(|server| Some(server) != first.as_ref());
         let session = Session::open(&self.settings, &self.requests, &servers, digest)?;
         *preferred() = Some(session.server.clone());
         self.has_authenticated.fetch_or(digest.is_some(), Relaxed);
@@ -353,12 +355,13 @@ impl Remote {
     /// wildcard, which stands for its host and not for this one.
     pub fn members_of(&self, membership: &QuorumConfig) -> Vec<Member> {
         let is_wildcard = |host: &str| Address::new(host, 0).is_wildcard();
-        let listed = membership.servers.values().filter(|it| is_wildcard(it.peer_host()));
-        let located: BTreeMap<_, _> = listed.map(|it| (it.id, self.locate(it.id))).collect();
+        let listed = membership.servers.values().filter(|server| is_wildcard(server.peer_host()));
+        let located: BTreeMap<_, _> =
+            listed.map(|server| (server.id, self.locate(server.id))).collect();
         // Several wildcards work only if these servers share a host.
         let host = located.values().flatten().next().map(|address| &address.host);
         let mut resolved = membership.clone();
-        for address in resolved.servers.values_mut().flat_map(|it| &mut it.addresses) {
+        for address in resolved.servers.values_mut().flat_map(|server| &mut server.addresses) {
             if let Some(host) = host.filter(|_| is_wildcard(&address.host)) {
                 address.host.clone_from(host);
             }
@@ -366,7 +369,7 @@ impl Remote {
         let mut members = Member::all(&resolved);
         for member in &mut members {
             member.located =
-                located.get(&member.id).filter(|it| it.is_ok() || host.is_none()).cloned();
+                located.get(&member.id).filter(|found| found.is_ok() || host.is_none()).cloned();
         }
         self.expect(membership, &members);
         members
@@ -375,11 +378,12 @@ impl Remote {
     /// The client port of server `id`, among those that the options lead to.
     fn locate(&self, id: i64) -> Result<Address> {
         let identity = |admin: &Admin| {
-            admin.identity().ok().filter(|it| it.at("server_id").as_i64() == Some(id))
+            admin.identity().ok().filter(|identity| identity.at("server_id").as_i64() == Some(id))
         };
         let admins = Vec::from_iter(self.sole_admins());
         if self.via.is_none()
-            && let Some(admin) = first_found(&admins, |it| identity(it).map(|_| it.clone()))
+            && let Some(admin) =
+                first_found(&admins, |admin| identity(admin).map(|_| admin.clone()))
         {
             return self.verified_client_port(&admin);
         }
@@ -393,12 +397,13 @@ impl Remote {
             // It grants no session, as without a quorum.
             let admin = self.admin_at(&self.default_url(&address.host)).ok();
             let identity = admin.as_ref().and_then(identity);
-            identity.is_some_and(|it| has_client_port(&it, &[address.port], self.is_tls()))
+            identity
+                .is_some_and(|identity| has_client_port(&identity, &[address.port], self.is_tls()))
         };
         let named = self.named_servers();
-        let found = first_found(named, |it| has_id(it).then(|| it.clone()));
+        let found = first_found(named, |address| has_id(address).then(|| address.clone()));
         // In this host's own configuration, the wildcard does stand for this host.
-        let local = named.iter().find(|it| it.is_wildcard());
+        let local = named.iter().find(|address| address.is_wildcard());
         found.or(local.cloned()).ok_or_else(|| {
             Error::unreachable(format!(
                 "Address unknown: server {id} is listed with a wildcard. Add it to --server"
@@ -414,7 +419,9 @@ impl Remote {
         let served = |admin: &Admin| Some((served_membership(admin)?, admin.clone()));
         if let Some((known, admin)) = first_found(&Vec::from_iter(admins), served) {
             let id = || admin.identity().ok()?.at("server_id").as_i64();
-            return Ok(known.map(|it| self.seen_from_here(it, id, &admin.url.address.host)));
+            return Ok(
+                known.map(|address| self.seen_from_here(address, id, &admin.url.address.host))
+            );
         }
         let servers = self.servers()?;
         let (published, id, server) = self.read(&servers, |session| {
@@ -464,8 +471,8 @@ impl Remote {
             self.server_stats(&address).ok()?.mode?;
             self.read(&[address], Session::membership).ok()?.servers.remove(&source.id)
         });
-        let line = line.filter(|it| self.is_same_host(it.peer_host(), host));
-        membership.servers.extend(line.map(|it| (source.id, it)));
+        let line = line.filter(|spec| self.is_same_host(spec.peer_host(), host));
+        membership.servers.extend(line.map(|spec| (source.id, spec)));
         membership
     }
 
@@ -480,7 +487,7 @@ impl Remote {
             self.requests.ask(&address, look_up).unwrap_or_default()
         };
         let others = resolved(other);
-        resolved(one).iter().any(|it| others.contains(it))
+        resolved(one).iter().any(|address| others.contains(address))
     }
 
     /// The AdminServers in `--admin`, if no client port is named, or the one in `--via`. Behind
@@ -494,7 +501,7 @@ impl Remote {
     /// The leader according to [`Self::sole_admins`].
     pub fn reported_leader(&self) -> Option<i64> {
         let ask = |admin: &Admin| admin.query("leader").ok()?.at("leader_id").as_i64();
-        first_found(&Vec::from_iter(self.sole_admins()), |it| ask(it).filter(|id| *id >= 0))
+        first_found(&Vec::from_iter(self.sole_admins()), |admin| ask(admin).filter(|id| *id >= 0))
     }
 
     /// The client ports that the options or the configuration name.
@@ -536,7 +543,8 @@ impl Remote {
     }
 
     fn known_client_address(&self, member: &Member) -> Option<Address> {
-        let listed = member.spec.as_ref().and_then(|it| listed_client_address(it, self.is_tls()));
+        let listed =
+            member.spec.as_ref().and_then(|spec| listed_client_address(spec, self.is_tls()));
         let is_on_host =
             |it: &&Address| it.host.eq_ignore_ascii_case(&member.host) && !member.shares_host;
         listed.or_else(|| self.settings.servers.iter().find(is_on_host).cloned())
@@ -565,7 +573,7 @@ impl Remote {
             security.ask_in_steps(&name, request.as_bytes(), timeout, on_step)
         });
         let response =
-            response.map_err(|it| failure(&explain_request(&server.to_string(), &it)))?;
+            response.map_err(|error| failure(&explain_request(&server.to_string(), &error)))?;
         match String::from_utf8_lossy(&response) {
             text if text.is_empty() => Err(failure(&"closed without a response")),
             text if text.starts_with('\u{15}') => Err(failure(&"the port requires TLS")),
@@ -639,7 +647,9 @@ impl Remote {
             is_fit.map(|()| admin)
         };
         let found = first_success(&urls, attempt);
-        found.or_else(|it| fallback.into_inner().unwrap_or_else(PoisonError::into_inner).ok_or(it))
+        found.or_else(|error| {
+            fallback.into_inner().unwrap_or_else(PoisonError::into_inner).ok_or(error)
+        })
     }
 
     /// A member's AdminServer: the one in `--admin` that reports the member's id, or else the one
@@ -696,7 +706,8 @@ impl Remote {
     /// leads to must therefore report a client port that is known to be the ensemble's.
     fn check_guess(&self, admin: &Admin, identity: &Json, spec: Option<&ServerSpec>) -> Result<()> {
         let listed = spec.and_then(|spec| listed_client_address(spec, self.is_tls()));
-        let known: Vec<_> = self.settings.servers.iter().chain(&listed).map(|it| it.port).collect();
+        let known: Vec<_> =
+            self.settings.servers.iter().chain(&listed).map(|address| address.port).collect();
         if !self.settings.admins.is_empty() || has_client_port(identity, &known, self.is_tls()) {
             return Ok(());
         }
@@ -714,10 +725,11 @@ impl Remote {
     pub fn for_each<I: Sync, T: Send>(members: &[I], query: impl Fn(&I) -> T + Sync) -> Vec<T> {
         let run = |batch: &[I]| {
             thread::scope(|scope| {
-                let threads: Vec<_> = batch.iter().map(|it| scope.spawn(|| query(it))).collect();
+                let threads: Vec<_> =
+                    batch.iter().map(|item| scope.spawn(|| query(item))).collect();
                 let results = threads.into_iter().map(|thread| thread.join());
                 results
-                    .map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                    .map(|joined| joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
                     .collect::<Vec<_>>()
             })
         };

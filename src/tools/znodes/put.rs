@@ -185,7 +185,9 @@ impl Put {
             if !self.must_create {
                 match self.replace(client, data) {
                     Err(error) if error.is(ErrorCode::NoNode) && self.version == ANY_VERSION => {}
-                    written => return written.map_err(|it| self.explain(client, it, data.len())),
+                    written => {
+                        return written.map_err(|error| self.explain(client, error, data.len()));
+                    }
                 }
             }
             let parents = self.missing_parents(client)?;
@@ -197,7 +199,7 @@ impl Put {
                 {
                     self.check_acl(client)?;
                 }
-                written => return written.map_err(|it| self.explain(client, it, data.len())),
+                written => return written.map_err(|error| self.explain(client, error, data.len())),
             }
         }
     }
@@ -216,10 +218,11 @@ impl Put {
     /// From the highest down. Empty without `--parents`.
     fn missing_parents(&self, client: &mut TreeClient) -> Result<Vec<&str>> {
         let parent = paths::parent(&self.path).filter(|_| self.creates_parents);
-        let mut ancestors: Vec<&str> = iter::successors(parent, |it| paths::parent(it)).collect();
+        let mut ancestors: Vec<&str> =
+            iter::successors(parent, |path| paths::parent(path)).collect();
         let stats = client.read::<Stat>(code::EXISTS, ancestors.iter().copied())?;
         ancestors
-            .truncate(stats.iter().take_while(|it| matches!(it, Err(Absent::Missing))).count());
+            .truncate(stats.iter().take_while(|stat| matches!(stat, Err(Absent::Missing))).count());
         ancestors.reverse();
         Ok(ancestors)
     }

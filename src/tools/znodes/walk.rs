@@ -72,7 +72,8 @@ impl Walk {
             let listed = round.len();
             let mut round = with_stats(client, round)?;
             self.missing += listed - round.len();
-            let affordable = count_within(round.iter().rev().map(|it| self.bytes(it)), ROUND_BYTES);
+            let affordable =
+                count_within(round.iter().rev().map(|znode| self.bytes(znode)), ROUND_BYTES);
             let next = round.split_off(round.len() - affordable);
             self.stack.extend(round);
             self.read_and_push(client, next)?;
@@ -103,8 +104,10 @@ impl Walk {
             Entry::Sized(znode) => Some(&**znode),
             _ => None,
         });
-        let parents = unread.clone().filter(|it| self.descends(it)).map(|it| it.path.as_str());
-        let whole = unread.filter(|_| self.scope == Scope::Contents).map(|it| it.path.as_str());
+        let parents =
+            unread.clone().filter(|znode| self.descends(znode)).map(|znode| znode.path.as_str());
+        let whole =
+            unread.filter(|_| self.scope == Scope::Contents).map(|znode| znode.path.as_str());
         let mut lists = client.read(code::GET_CHILDREN2, parents)?.into_iter();
         let mut values = client.read(code::GET_DATA, whole.clone())?.into_iter();
         let mut acls = client.read(code::GET_ACL, whole)?.into_iter();

@@ -65,7 +65,8 @@ pub(super) fn transactions(
     response.headers.push(("last_zxid", format!("{upto:#x}")));
     response.headers.push(("digest", digest.to_string()));
     response.headers.push(("time", time.to_string()));
-    let ensemble = context.status.inspect(|it| Some((it.ensemble_id()?, it.voters_checksum())));
+    let ensemble =
+        context.status.inspect(|status| Some((status.ensemble_id()?, status.voters_checksum())));
     if let Some((id, voters)) = ensemble.flatten() {
         response.headers.push(("ensemble_id", id.to_string()));
         response.headers.push(("voters", voters.to_string()));
@@ -132,7 +133,7 @@ fn committed_state(context: &AdminContext) -> Option<(i64, i64, i64)> {
     let (zxid, digest, time) = context.status.request(|reply| {
         Input::Query(Box::new(move |replica, cx| {
             let tree = &cx.db.tree;
-            let digest = tree.known_digest().map(|it| it.digest).ok_or_else(|| tree.freeze());
+            let digest = tree.known_digest().map(|known| known.digest).ok_or_else(|| tree.freeze());
             reply(replica.has_committed_tree().then(|| (tree.last_zxid(), digest, cx.now.wall)));
         }))
     })??;
@@ -146,7 +147,8 @@ fn oldest_znode(context: &AdminContext) -> Result<Option<(i64, i64)>, Failure> {
         .request(|reply| Input::Query(Box::new(move |_, cx| reply(cx.db.tree.freeze()))))
         .ok_or((503, NOT_SERVING.to_owned()))?;
     let mut walk = tree.walk();
-    let creations = iter::from_fn(|| walk.next_node().map(|it| (it.stat.czxid, it.stat.ctime)));
+    let creations =
+        iter::from_fn(|| walk.next_node().map(|znode| (znode.stat.czxid, znode.stat.ctime)));
     Ok(creations.filter(|(czxid, _)| *czxid > 0).min())
 }
 
