@@ -215,7 +215,8 @@ impl HealthSnapshot {
 
     fn no_leader(&self) -> Option<String> {
         let seconds = self.leaderless_ms / 1_000;
-        let (voters, missing) = (self.voters, self.unreachable.len());
+        let voters = self.voters;
+        let missing = self.unreachable.len();
         let list =
             format!("Cannot reach {missing} of {voters} voters: {}", self.list_unreachable());
         let advice = "Check their logs, and that their quorum ports (the first in each server \

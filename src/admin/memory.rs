@@ -44,7 +44,8 @@ impl MemoryUse {
 
     /// Warns when the znodes reach 80 % of their limit, or all structures 7/8 of the server's.
     pub fn alert(mut self) -> Option<String> {
-        let ((total, data), znodes) = (self.limits?, self.structures[0].1);
+        let (total, data) = self.limits?;
+        let znodes = self.structures[0].1;
         let used: usize = self.structures.iter().map(|(_, bytes)| bytes).sum();
         if znodes < data / 5 * 4 && used < total / 8 * 7 {
             return None;

@@ -177,7 +177,8 @@ impl<'a> EnsembleView<'a> {
         };
         let up = voters.iter().filter(|id| is_up(**id)).count();
         let kind = if voters.len() == membership.servers.len() { "servers" } else { "voters" };
-        let (count, all) = (format!("{up} of {} {kind}", voters.len()), up == voters.len());
+        let count = format!("{up} of {} {kind}", voters.len());
+        let all = up == voters.len();
         let level = if all { "good" } else { "poor" };
         match (self.mode, node.leader) {
             ("leader", _) => {
@@ -260,7 +261,8 @@ impl<'a> EnsembleView<'a> {
     /// The URL of another member's page, assuming that it uses the same AdminServer port. That
     /// cannot hold for members that share a host.
     fn page_of(&self, id: i64) -> Option<String> {
-        let ((scheme, port), servers) = (self.page, &self.membership?.servers);
+        let (scheme, port) = self.page;
+        let servers = &self.membership?.servers;
         let host_of = |server: &'a ServerSpec| Some(server.addresses.first()?.host.as_str());
         let host = host_of(servers.get(&id)?)?;
         let is_alone = servers.values().all(|other| other.id == id || host_of(other) != Some(host));

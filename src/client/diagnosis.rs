@@ -95,9 +95,8 @@ impl fmt::Display for Cause {
 
 /// The probable cause of `error`.
 pub(crate) fn explain(server: &str, error: &io::Error, security: &Security) -> Cause {
-    evident_cause(server, error).unwrap_or_else(|| match security.is_by_tls() {
-        true => examine_tls(server, error, security),
-        false => examine(server),
+    evident_cause(server, error).unwrap_or_else(|| {
+        if security.is_by_tls() { examine_tls(server, error, security) } else { examine(server) }
     })
 }
 

@@ -320,12 +320,13 @@ impl Login {
         }
         let answer = Answer::new(SERVICE, &challenge, (user, password), &nonce).map_err(invalid)?;
         let proof = exchange(connection, answer.token.as_bytes());
-        match proof.is_ok_and(|proof| answer.is_proved_by(&proof)) {
-            true => Ok(()),
-            false => Err(denied(format!(
+        if proof.is_ok_and(|proof| answer.is_proved_by(&proof)) {
+            Ok(())
+        } else {
+            Err(denied(format!(
                 "SASL authentication failed for user {user}. Check the password in {source}, and \
                  the users configured on the server"
-            ))),
+            )))
         }
     }
 }

@@ -145,9 +145,8 @@ impl Jvm {
     ) -> Result<(), JvmError> {
         let switch = "policy.expandProperties";
         let expands = self.security.get(switch).is_none_or(|value| value != "false");
-        let property = |name: &str| match expands {
-            true => self.system.get(name).cloned(),
-            false => Some(format!("${{{name}}}")),
+        let property = |name: &str| {
+            if expands { self.system.get(name).cloned() } else { Some(format!("${{{name}}}")) }
         };
         let malformed = |reason| JvmError::Malformed { path: path.clone(), reason };
         for (name, modules) in jaas::parse(text, &property).map_err(malformed)? {

@@ -370,9 +370,10 @@ impl Config {
     ) -> Result<TlsSettings, ConfigError> {
         let (tls12, tls13) = reader.versions()?;
         // In Java, `fips-mode` (on by default) disables quorum hostname verification.
-        let by_default = match reader.prefix == TlsFamily::Clients.prefix() {
-            true => [false, true],
-            false => [!self.fips_mode; 2],
+        let by_default = if reader.prefix == TlsFamily::Clients.prefix() {
+            [false, true]
+        } else {
+            [!self.fips_mode; 2]
         };
         // As in Java, `hostnameVerification=false` disables the check in both directions.
         let may_verify_hosts = reader.flag("hostnameVerification").unwrap_or(true);

@@ -390,7 +390,8 @@ fn wrong_id(config: &Config) -> Option<String> {
         let address = Address::new(server.peer_host(), 0);
         !address.is_wildcard() && listener::bind(&address, -1).is_ok()
     };
-    let (own, local) = (config.server_id?, config.quorum.servers.values().find(is_local)?);
+    let own = config.server_id?;
+    let local = config.quorum.servers.values().find(is_local)?;
     (local.id != own).then(|| {
         format!(
             "Wrong myid: it is {own}, but this host has the address of server.{} ({}). Correct \

@@ -99,9 +99,10 @@ fn check(observer: &Observer) -> Result<()> {
         .filter(applies)
         .for_each(progress);
     let errors: Vec<_> = findings.lines().filter_map(|line| line.strip_prefix("Error: ")).collect();
-    match errors.is_empty() {
-        true => Ok(()),
-        false => Err(HostRefusal::InvalidConfig(errors.join("\n")).into()),
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(HostRefusal::InvalidConfig(errors.join("\n")).into())
     }
 }
 

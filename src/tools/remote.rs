@@ -60,9 +60,10 @@ pub(super) fn run(
                 Json::Null => String::new(),
                 json => without_controls(json),
             };
-            match text.is_empty() || text.ends_with('\n') {
-                true => out_part!("{text}"),
-                false => out!("{text}"),
+            if text.is_empty() || text.ends_with('\n') {
+                out_part!("{text}")
+            } else {
+                out!("{text}")
             }
             Ok(if is_healthy { ExitCode::SUCCESS } else { UNHEALTHY.into() })
         }

@@ -128,9 +128,10 @@ pub(super) fn is_setting(name: &str) -> bool {
 
 /// A pipe or a device would block the command.
 pub(super) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    match fs::metadata(path)?.is_file() {
-        true => fs::read(path),
-        false => Err(io::Error::other("not a regular file")),
+    if fs::metadata(path)?.is_file() {
+        fs::read(path)
+    } else {
+        Err(io::Error::other("not a regular file"))
     }
 }
 
@@ -181,9 +182,12 @@ impl Server {
         let account = account_of(&process)?;
         let variables = variables(&fs::read(process.file("environ")).ok()?);
         let working_dir = fs::read_link(process.file("cwd")).ok()?;
-        let read = || match is_java {
-            true => Setup::of_java(&process.arguments[1..], variables, working_dir),
-            false => Some(Setup::of_ironkeeper(&process.arguments[2..], variables, working_dir)),
+        let read = || {
+            if is_java {
+                Setup::of_java(&process.arguments[1..], variables, working_dir)
+            } else {
+                Some(Setup::of_ironkeeper(&process.arguments[2..], variables, working_dir))
+            }
         };
         let is_other_user = account.uid != owner::effective_uid();
         let setup = if is_other_user { account.act(read).ok()? } else { read() }?;
@@ -232,7 +236,8 @@ fn account_of(process: &Process) -> Option<Account> {
     };
     let only =
         |ids: Vec<u32>| ids.first().copied().filter(|id| ids.iter().all(|other| other == id));
-    let (uid, gid) = (only(numbers("Uid")?)?, only(numbers("Gid")?)?);
+    let uid = only(numbers("Uid")?)?;
+    let gid = only(numbers("Gid")?)?;
     Some(Account { uid, gid, groups: numbers("Groups")? })
 }
 

@@ -127,12 +127,13 @@ fn try_close(remote: &Remote, id: i64, is_dry_run: bool) -> Result<Option<Sessio
     let admin = remote.admin(inventory.responsible_for(remote, id)?)?;
     let session = inventory.sessions.remove(&id);
     let parameters = [("id", &*format!("{id:#x}"))];
-    let existed = match is_dry_run {
-        true => admin.check_access().map(|()| true),
-        false => admin
+    let existed = if is_dry_run {
+        admin.check_access().map(|()| true)
+    } else {
+        admin
             .with_timeout(remote.timeout() + COMMIT_TIMEOUT)
             .post("close_session", &parameters, b"")
-            .map(|response| response.at("closed").is_true()),
+            .map(|response| response.at("closed").is_true())
     };
     match existed {
         // A session may have been created since the inventory.

@@ -99,9 +99,10 @@ pub(super) fn report_remote(address: &Address, as_json: bool) -> ExitCode {
         err!("{reason}");
         return if as_json { report_as_json(&reason, 1) } else { ExitCode::FAILURE };
     };
-    match as_json {
-        true => out!("{}", Json::object([("mode", mode.as_str().into())])),
-        false => out!("Mode: {}", one_line(mode.to_string())),
+    if as_json {
+        out!("{}", Json::object([("mode", mode.as_str().into())]))
+    } else {
+        out!("Mode: {}", one_line(mode.to_string()))
     }
     ExitCode::SUCCESS
 }

@@ -217,9 +217,10 @@ impl Backup {
         let upload = Upload { body, memory: &context.view.memory };
         let tree = snapshot::read_upload(upload, options, max_field).map_err(|e| e.to_string())?;
         let zxid = check_zxid(tree.last_zxid()).map_err(|e| e.to_string())?;
-        match self.exclusively(|| context.status.restore(tree)).ok_or(BUSY)? {
-            true => Ok(zxid),
-            false => Err("Snapshot in progress or server shutting down. Retry later".to_owned()),
+        if self.exclusively(|| context.status.restore(tree)).ok_or(BUSY)? {
+            Ok(zxid)
+        } else {
+            Err("Snapshot in progress or server shutting down. Retry later".to_owned())
         }
     }
 }

@@ -35,7 +35,8 @@ const CONFIGURATION: [(&str, &str); 9] = [
 ];
 
 pub fn configuration(context: &AdminContext) -> Fields {
-    let (membership, clients) = (context.membership(), context.client_addresses());
+    let membership = context.membership();
+    let clients = context.client_addresses();
     let known = BTreeMap::from_iter(conf::values(&context.config, membership.as_deref(), &clients));
     let value = |name| known.get(name).cloned().map_or(Json::Null, Json::from);
     CONFIGURATION.iter().map(|(key, name)| ((*key).to_owned(), value(name))).collect()

@@ -101,8 +101,10 @@ pub fn measure(
         let size = Size { znodes: 1, bytes: node.data_len() as u64, memory: memory as u64 };
         Some((id, size, tree.child_ids(id)))
     };
-    let (mut subtrees, mut child_lists) = (Largest::new(query.limit), Largest::new(query.limit));
-    let (mut total, mut unreadable) = (Size::default(), 0);
+    let mut subtrees = Largest::new(query.limit);
+    let mut child_lists = Largest::new(query.limit);
+    let mut total = Size::default();
+    let mut unreadable = 0;
     let mut stack = Vec::from_iter(enter(top));
     while let Some((id, size, children)) = stack.last_mut() {
         if let Some(child) = children.next() {
@@ -112,7 +114,8 @@ pub fn measure(
             }
             continue;
         }
-        let (id, size) = (*id, *size);
+        let id = *id;
+        let size = *size;
         stack.pop();
         background::step();
         if (1..=query.depth).contains(&stack.len()) {

@@ -84,7 +84,8 @@ impl Record {
     /// The length is fixed, so that one write within a sector replaces a record.
     fn to_text(self) -> String {
         let LogId { zxid, checksum } = self.log;
-        let (state, is_member) = (self.state as u8, u8::from(self.is_member));
+        let state = self.state as u8;
+        let is_member = u8::from(self.is_member);
         let body = format!("{zxid:016x} {checksum:08x} {state} {is_member}");
         format!("{body} {:08x}\n", crc32fast::hash(body.as_bytes()))
     }
@@ -246,7 +247,8 @@ pub(in crate::storage) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()>
 
 /// Removes the record if a script that knows only Java's files has emptied both directories.
 pub(in crate::storage) fn forget_if_wiped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
-    let (path, copy) = (record_path(layout), copy_path(layout));
+    let path = record_path(layout);
+    let copy = copy_path(layout);
     if exists(disk, layout)
         && snap_store::snapshots(disk, &layout.snap_dir())?.is_empty()
         && log_files(disk, &layout.log_dir())?.is_empty()
@@ -298,9 +300,10 @@ impl Mismatch {
             Problem::MissingSnapshots => ("dataDir", copy_path(&self.layout)),
             _ => ("dataLogDir", record_path(&self.layout)),
         };
-        let recover = match self.is_recoverable {
-            true => " If the log is lost, accept that with 'ironkeeper recover CONFIG'.",
-            false => "",
+        let recover = if self.is_recoverable {
+            " If the log is lost, accept that with 'ironkeeper recover CONFIG'."
+        } else {
+            ""
         };
         let otherwise = match self.problem {
             Problem::ForeignLog(_) => {
@@ -330,8 +333,10 @@ impl Mismatch {
 
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (snap_dir, log_dir) = (self.layout.snap_dir(), self.layout.log_dir());
-        let (snap_dir, log_dir) = (snap_dir.display(), log_dir.display());
+        let snap_dir = self.layout.snap_dir();
+        let log_dir = self.layout.log_dir();
+        let snap_dir = snap_dir.display();
+        let log_dir = log_dir.display();
         match self.problem {
             Problem::MissingLog(zxid) => write!(
                 f,
@@ -386,7 +391,8 @@ pub(in crate::storage) fn is_superseded(
         return Ok(false);
     }
     let Some(newest) = log_files(disk, &layout.log_dir())?.pop() else { return Ok(true) };
-    let (mut cursor, mut last) = (LogCursor::over(&[newest], None), None);
+    let mut cursor = LogCursor::over(&[newest], None);
+    let mut last = None;
     while cursor.advance(disk)? {
         last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
     }
@@ -447,7 +453,8 @@ impl Truncation {
 
 impl fmt::Display for Truncation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (zxid, snapshot) = (self.last_logged, self.snapshot.display());
+        let zxid = self.last_logged;
+        let snapshot = self.snapshot.display();
         write!(
             f,
             "Log truncated below a snapshot: the logs end at zxid {zxid:#x}, but the later writes \
@@ -464,7 +471,8 @@ fn check_log(
     record: Record,
     copy: Option<Record>,
 ) -> Result<Option<Problem>> {
-    let (log_dir, zxid) = (layout.log_dir(), record.log.zxid);
+    let log_dir = layout.log_dir();
+    let zxid = record.log.zxid;
     match LogCursor::at(disk, &log_dir, zxid) {
         Ok(Some(found)) if LogId::of(found.record()) == record.log => return Ok(None),
         Ok(Some(_)) => return Ok(Some(Problem::ForeignLog(zxid))),

@@ -27,7 +27,8 @@ fn to_text(zxid: i64) -> String {
 
 /// Call if the member's history up to `last_zxid` has no writes that it has served alone.
 pub(in crate::storage) fn record_start(disk: &dyn Disk, layout: &Layout, last_zxid: i64) {
-    let (path, text) = (path(layout), to_text(last_zxid));
+    let path = path(layout);
+    let text = to_text(last_zxid);
     if let Err(e) = state_file::write(disk, &path, text.as_bytes(), Durability::Unsynced) {
         log::warn!("Failed to write {}: {e}", path.display());
     }

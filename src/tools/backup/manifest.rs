@@ -115,7 +115,8 @@ impl Manifest {
     /// The restore points, oldest first. There is a gap between any two ranges.
     pub fn ranges(&self) -> Vec<Range> {
         let range = |run: &[Generation]| {
-            let (first, last) = (&run[0], &run[run.len() - 1]);
+            let first = &run[0];
+            let last = &run[run.len() - 1];
             let times = Some((first.from, last.until));
             Range { zxids: (first.snapshot.zxid(), last.last_zxid), times }
         };
@@ -179,7 +180,8 @@ impl Manifest {
             return Err(ManifestError::Checksum);
         }
         let body = body.strip_prefix(HEADER).ok_or(ManifestError::Version)?;
-        let (mut manifest, mut lines) = (Self::default(), body.lines().zip(2..));
+        let mut manifest = Self::default();
+        let mut lines = body.lines().zip(2..);
         while let Some((line, number)) = lines.next() {
             let mut next = || lines.next().map(|(line, _)| line);
             manifest.add(line, &mut next).ok_or(ManifestError::Line(number))?;

@@ -106,9 +106,10 @@ impl Store {
             },
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let dirs = RealDisk.list_dirs(dir).unwrap_or_default();
-                match dirs.iter().any(|name| name.starts_with(GENERATION_PREFIX)) {
-                    true => Err(Error::NoManifest(path)),
-                    false => Ok(None),
+                if dirs.iter().any(|name| name.starts_with(GENERATION_PREFIX)) {
+                    Err(Error::NoManifest(path))
+                } else {
+                    Ok(None)
                 }
             }
             Err(error) => Err(Error::Io(path, error)),

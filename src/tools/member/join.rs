@@ -374,9 +374,10 @@ fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -
     }
     let survey = &Survey::with_leader(remote, Needs::Network)?;
     if let Some(listed) = survey.membership.servers.get(&server.id) {
-        return match is_same_server(listed, server) {
-            true => Ok(request.report(listed, false)),
-            false => Err(Refusal::IdInUse(server.id).into()),
+        return if is_same_server(listed, server) {
+            Ok(request.report(listed, false))
+        } else {
+            Err(Refusal::IdInUse(server.id).into())
         };
     }
     let session = authorized_session(remote, survey)?;

@@ -73,11 +73,13 @@ struct Listing {
 }
 
 fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
-    let (mut lacks_quorum, mut remarks) = (false, Vec::new());
+    let mut lacks_quorum = false;
+    let mut remarks = Vec::new();
     let code = remote::run(arguments, |arguments| {
         arguments.exactly([])?;
         let listing = list(arguments, &Remote::new(arguments)?)?;
-        (lacks_quorum, remarks) = (!listing.has_quorum, listing.remarks);
+        lacks_quorum = !listing.has_quorum;
+        remarks = listing.remarks;
         Ok(listing.report)
     })?;
     remarks.iter().flat_map(|it| it.lines()).for_each(progress);
@@ -97,9 +99,10 @@ fn list(arguments: &Arguments, remote: &Remote) -> Result<Listing> {
         let mut listing = of_members(remote, membership, false, deadline);
         let source = "Using one server's record of the membership";
         // Without a quorum, the report shows why there is no session.
-        listing.remarks.push(match listing.has_quorum || error.kind == Kind::NotAuthorized {
-            true => format!("{source}. {error}"),
-            false => source.to_owned(),
+        listing.remarks.push(if listing.has_quorum || error.kind == Kind::NotAuthorized {
+            format!("{source}. {error}")
+        } else {
+            source.to_owned()
         });
         return Ok(listing);
     }
@@ -426,9 +429,10 @@ fn report(
     fields.push(("writes_commit", Json::optional(commits)));
     fields.push(("members", Json::List(rows.iter().map(Row::json).collect())));
     let is_healthy = rows.iter().all(|row| row.health.is_acceptable());
-    let text = match has_quorum {
-        true => format!("{table}{notes}{id_line}{summary}"),
-        false => format!("{summary}\n{table}{notes}{id_line}"),
+    let text = if has_quorum {
+        format!("{table}{notes}{id_line}{summary}")
+    } else {
+        format!("{summary}\n{table}{notes}{id_line}")
     };
     let report = Report { is_healthy, ..Report::new(text, Json::object(fields)) };
     Listing { report, has_quorum, remarks }

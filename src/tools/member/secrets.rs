@@ -44,9 +44,10 @@ impl Secrets {
 
     /// Java is recognized by `srvr`, since it may have no AdminServer.
     fn of_member(remote: &Remote, member: &Member, state: Option<&ServerStats>) -> Option<Self> {
-        match state.and_then(|state| state.version.as_deref()).is_some_and(is_java) {
-            true => Some(Self::unsupported()),
-            false => Self::ask(&remote.admin(member).ok()?),
+        if state.and_then(|state| state.version.as_deref()).is_some_and(is_java) {
+            Some(Self::unsupported())
+        } else {
+            Self::ask(&remote.admin(member).ok()?)
         }
     }
 
@@ -121,9 +122,10 @@ pub(in crate::tools) fn restart_warnings(config: &Config, planned: &[String]) ->
         // It need not accept the new passwords, since it will be gone.
         let running = remote.any_admin().ok().and_then(|admin| Secrets::ask(&admin));
         return Vec::from_iter(running.and_then(|secrets| {
-            match accepts(planned, &secrets.fingerprints) {
-                true => early_removal(planned, "the running server", &secrets),
-                false => conflict(planned, "the running server", &secrets),
+            if accepts(planned, &secrets.fingerprints) {
+                early_removal(planned, "the running server", &secrets)
+            } else {
+                conflict(planned, "the running server", &secrets)
             }
         }));
     }

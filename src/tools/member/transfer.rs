@@ -29,9 +29,10 @@ with fast failover, and the leader's AdminServer must be reachable.",
 const MIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 fn transfer(arguments: &Arguments) -> Result<Report> {
-    let target = match arguments.operands.is_empty() {
-        true => None,
-        false => Some(parse_id("ID", &arguments.exactly(["ID"])?[0])?),
+    let target = if arguments.operands.is_empty() {
+        None
+    } else {
+        Some(parse_id("ID", &arguments.exactly(["ID"])?[0])?)
     };
     let remote = Remote::new(arguments)?;
     let survey = Survey::with_leader(&remote, Needs::Leader)?;

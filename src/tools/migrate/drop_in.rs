@@ -19,7 +19,8 @@ pub const RESTART: &str = "RestartForceExitStatus=1\n";
 const RESTART_AFTER_SIGTERM: &str = "RestartForceExitStatus=0\n";
 
 pub fn start_command(directory: &Path) -> String {
-    let (script, config) = (directory.join("bin/zkServer.sh"), directory.join(launcher::DIR));
+    let script = directory.join("bin/zkServer.sh");
+    let config = directory.join(launcher::DIR);
     format!("{} --config {} start-foreground", script.display(), config.display())
 }
 
@@ -79,9 +80,10 @@ impl DropIn<'_> {
         } else {
             let commands = COMMANDS.map(|name| self.without_scripts(name, scripts)).concat();
             // Log filters match the name of the unit's program.
-            let identifier = match unit.file.list("SyslogIdentifier").is_empty() {
-                true => format!("SyslogIdentifier={}\n", program.file_name()?.display()),
-                false => String::new(),
+            let identifier = if unit.file.list("SyslogIdentifier").is_empty() {
+                format!("SyslogIdentifier={}\n", program.file_name()?.display())
+            } else {
+                String::new()
             };
             replaces(&commands, "ExecStart").then(|| commands + &identifier + &settings)
         }

@@ -66,7 +66,9 @@ impl Kind {
 
     /// In POSIX syntax, because the script may be run with `sh`.
     fn line(&self, directory: &Path, config: &Path) -> String {
-        let (directory, config, kind) = (directory.display(), quoted(config), self.name);
+        let directory = directory.display();
+        let config = quoted(config);
+        let kind = self.name;
         let forward = format!("{directory}/libexec/forward");
         format!(
             "if {forward} selects {config} \"${{BASH_SOURCE:-$0}}\" {kind} \"$@\"; then \

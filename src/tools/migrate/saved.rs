@@ -100,7 +100,8 @@ pub fn among(directory: &Path, mut properties: Properties) -> Properties {
 /// They would stay in effect after the operator has removed them there.
 pub fn redundant(directory: &Path, server: &Server) -> Result<Properties> {
     let Server { process, account, setup, .. } = server;
-    let (file, mut variables) = (path(directory), setup.variables.clone());
+    let file = path(directory);
+    let mut variables = setup.variables.clone();
     let is_other =
         |flag: &&str| flag.strip_prefix('@').is_none_or(|named| Path::new(named) != file);
     if let Some(flags) = variables.get_mut("SERVER_JVMFLAGS") {

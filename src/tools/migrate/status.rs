@@ -171,10 +171,8 @@ fn query(server: &Server, host: &str, port: u16, is_tls: bool) -> io::Result<Opt
                 *path = server.setup.working_dir.join(&*path).display().to_string();
             }
         }
-        let security = match is_tls {
-            true => crate::tools::status::own_security(&config)?,
-            false => Security::default(),
-        };
+        let security =
+            if is_tls { crate::tools::status::own_security(&config)? } else { Security::default() };
         let reply = four_letter_word::ask(host, port, "srvr", &security)?;
         if reply.is_empty() {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed without a response"));

@@ -44,7 +44,8 @@ pub fn print(directory: &Path, record: &Record, server: &Server) {
     saved.retain(|name| running::is_setting(name) && name != release::CREATE2);
     saved.retain(|name| !record.added.contains_key(&format!("-D{name}")));
     if !saved.is_empty() {
-        let (file, names) = (saved::path(directory), saved.join(", "));
+        let file = saved::path(directory);
+        let names = saved.join(", ");
         tasks.push(format!("From now on, change or remove these in {}: {names}", file.display()));
     }
     if record.needs_forwarder() {

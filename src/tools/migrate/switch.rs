@@ -195,7 +195,8 @@ impl Switch<'_> {
     pub fn update_drop_in(&mut self, server: &Server) -> Result<()> {
         let Record { supervisor, java, scripts, is_legacy, pid_file, .. } = &mut self.record;
         let Supervisor::Systemd { unit, drop_in: recorded } = supervisor else { return Ok(()) };
-        let (unit, directory) = (&systemd::show(unit)?, self.directory);
+        let unit = &systemd::show(unit)?;
+        let directory = self.directory;
         let mut text = recorded.clone();
         if *is_legacy && !text.contains(drop_in::RESTART) {
             text += &drop_in::forced_restarts(&unit.file);
@@ -248,9 +249,10 @@ impl Switch<'_> {
     }
 
     pub fn list_required_forwarders(&self) -> Result<()> {
-        match self.record.needs_forwarder() {
-            true => forwarder::require(&self.record.java, self.directory),
-            false => forwarder::require_none(self.directory),
+        if self.record.needs_forwarder() {
+            forwarder::require(&self.record.java, self.directory)
+        } else {
+            forwarder::require_none(self.directory)
         }
     }
 

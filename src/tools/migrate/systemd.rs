@@ -125,11 +125,12 @@ pub fn add_drop_in(unit: &str, text: &str, directory: &Path) -> Result<()> {
     durable::replace(&path, 0o644, None, text.as_bytes()).at(&path)?;
     reload()?;
     let installation = directory.to_string_lossy();
-    match !drop_in::replaces(text, "ExecStart")
+    if !drop_in::replaces(text, "ExecStart")
         || show(unit)?.get("ExecStart").contains(&*installation)
     {
-        true => Ok(()),
-        false => Err(Error::Overridden { unit: unit.into() }),
+        Ok(())
+    } else {
+        Err(Error::Overridden { unit: unit.into() })
     }
 }
 

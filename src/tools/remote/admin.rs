@@ -96,7 +96,8 @@ impl Admin {
     }
 
     pub(super) fn anonymous(url: Url, security: Security, timeout: Duration) -> Self {
-        let (security, credentials) = (Arc::new(security), Credentials::Address);
+        let security = Arc::new(security);
+        let credentials = Credentials::Address;
         Self { url, security, credentials, timeout, requests: None, long_timeout: None }
     }
 
@@ -250,7 +251,8 @@ impl Admin {
         let response = match &self.requests {
             // Any other request may change something, so it is never left to run unobserved.
             Some(requests) if method == "GET" => {
-                let (admin, target) = (self.clone(), target.to_owned());
+                let admin = self.clone();
+                let target = target.to_owned();
                 let authorization = authorization.map(str::to_owned);
                 let send = move |on_step: OnStep<'_>| {
                     admin.send("GET", &target, authorization.as_deref(), b"", on_step)
@@ -274,7 +276,8 @@ impl Admin {
         requests: &Requests,
         send: impl Fn() -> io::Result<Response> + Clone + Send + Sync + 'static,
     ) -> Result<Response> {
-        let (address, started) = (&self.url.address, Instant::now());
+        let address = &self.url.address;
+        let started = Instant::now();
         let request = || {
             let wait = || race::wait(&race::spawn(send.clone()), || Ok(()));
             waiting_for(|| requests.name(address), wait).map_err(|error| self.unreachable(&error))

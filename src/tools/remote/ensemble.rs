@@ -207,10 +207,12 @@ impl Remote {
             ))
         };
         let security = Arc::new(self.settings.client_security()?);
-        let (name, timeout) = (address.to_string(), self.timeout());
+        let name = address.to_string();
+        let timeout = self.timeout();
         let io_failure = |error| failure(&explain_request(&name, &error));
         let connect = || {
-            let (security, name) = (Arc::clone(&security), name.clone());
+            let security = Arc::clone(&security);
+            let name = name.clone();
             self.requests
                 .ask(&address, move |on_step| security.connect_in_steps(&name, timeout, on_step))
         };
@@ -252,7 +254,8 @@ impl Remote {
 
     fn connect(&self, servers: &[Address], digest: Option<&Digest>) -> Result<Session> {
         let preferred = || self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut servers, first) = (servers.to_vec(), preferred().clone());
+        let mut servers = servers.to_vec();
+        let first = preferred().clone();
         servers.sort_by_key(|server| Some(server) != first.as_ref());
         let session = Session::open(&self.settings, &self.requests, &servers, digest)?;
         *preferred() = Some(session.server.clone());
@@ -568,7 +571,9 @@ impl Remote {
         let failure = |reason: &dyn std::fmt::Display| {
             Error::unreachable(format!("Failed to send {word} to {server}: {reason}"))
         };
-        let (name, request, timeout) = (server.to_string(), word.to_owned(), self.timeout());
+        let name = server.to_string();
+        let request = word.to_owned();
+        let timeout = self.timeout();
         let response = self.requests.ask(server, move |on_step| {
             security.ask_in_steps(&name, request.as_bytes(), timeout, on_step)
         });

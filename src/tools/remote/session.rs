@@ -67,7 +67,8 @@ impl Session {
         servers: &[Address],
         digest: Option<&Digest>,
     ) -> Result<Self> {
-        let (security, timeout) = (Arc::new(settings.client_security()?), settings.timeout);
+        let security = Arc::new(settings.client_security()?);
+        let timeout = settings.timeout;
         let opener = Opener { security, requests, timeout, next_turn: Mutex::new(Instant::now()) };
         let attempt = |server: &Address| match opener.open(server) {
             Ok(granted) => Ok((server.clone(), granted)),
@@ -220,8 +221,10 @@ impl Opener<'_> {
     }
 
     fn attempt(&self, server: &Address) -> std::result::Result<Granted, Failure> {
-        let (timeout, started) = (self.timeout, Instant::now());
-        let (security, name) = (Arc::clone(&self.security), server.to_string());
+        let timeout = self.timeout;
+        let started = Instant::now();
+        let security = Arc::clone(&self.security);
+        let name = server.to_string();
         // Without the line end, an HTTP port would wait for more.
         let greet =
             move |on_step: OnStep<'_>| security.ask_in_steps(&name, b"srvr\n", timeout, on_step);
@@ -236,7 +239,8 @@ impl Opener<'_> {
         }
         // A distant server needs longer, as its first response has shown.
         let turn_ends = self.take_turn(MIN_TURN + 2 * started.elapsed()).map_err(Failure::Other)?;
-        let (security, name) = (Arc::clone(&self.security), server.to_string());
+        let security = Arc::clone(&self.security);
+        let name = server.to_string();
         let response = race::spawn(move || Granted::request(&security, &name, timeout, &|_| {}));
         let review = || {
             if Instant::now() >= turn_ends {

@@ -169,7 +169,8 @@ impl TreeClient {
 
     /// Returns a reply for each request. The server may receive a request more than once.
     pub fn send_all(&mut self, requests: &[Request<'_>]) -> Result<Vec<Reply>> {
-        let (mut replies, mut losses) = (Vec::with_capacity(requests.len()), 0);
+        let mut replies = Vec::with_capacity(requests.len());
+        let mut losses = 0;
         loop {
             let session = &self.session;
             let submit = |request: &Request<'_>| {
@@ -218,7 +219,8 @@ impl TreeClient {
             if paths.len() <= 2 && paths.iter().all(|path| path == first) {
                 return Err(Error::failed(too_large(first, body.len())));
             }
-            (self.batch_bytes, self.lost_commits) = (self.batch_bytes.min(body.len()) / 2, 0);
+            self.batch_bytes = self.batch_bytes.min(body.len()) / 2;
+            self.lost_commits = 0;
         }
         Ok(Commit::Unknown)
     }

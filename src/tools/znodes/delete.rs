@@ -74,7 +74,8 @@ fn delete(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     if paths::is_within(path, paths::SYSTEM) {
         return Err(Error::refused("Refusing to delete in /zookeeper, which the servers use"));
     }
-    let (filter, is_dry_run) = (filter(arguments)?, arguments.has(DRY_RUN.long));
+    let filter = filter(arguments)?;
+    let is_dry_run = arguments.has(DRY_RUN.long);
     let client = &mut TreeClient::open(arguments)?;
     if is_dry_run && filter.is_set() {
         listing.begin("znodes", "");
@@ -118,9 +119,10 @@ fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
 }
 
 fn delete_leaf(client: &mut TreeClient, path: &str, is_dry_run: bool) -> Result<usize> {
-    let outcome = match is_dry_run {
-        true => try_deletions(client, &[path], -1)?.remove(0),
-        false => client.session.delete(path, -1),
+    let outcome = if is_dry_run {
+        try_deletions(client, &[path], -1)?.remove(0)
+    } else {
+        client.session.delete(path, -1)
     };
     match outcome {
         Ok(()) => Ok(1),
@@ -222,9 +224,10 @@ impl<'a> Chooser<'a> {
 /// A cleanup runs beside the application, and leaves it what it uses. A deletion of everything
 /// cannot succeed if anything stays.
 fn tolerate_change(filter: Filter, path: &str) -> Result<()> {
-    match filter.is_set() {
-        true => Ok(()),
-        false => Err(Error::failed(format!("a client has changed {path}. Stop it, and try again"))),
+    if filter.is_set() {
+        Ok(())
+    } else {
+        Err(Error::failed(format!("a client has changed {path}. Stop it, and try again")))
     }
 }
 
@@ -276,7 +279,8 @@ fn check_permissions(client: &mut TreeClient, batch: &[Chosen]) -> Result<()> {
     let children = batch.iter().filter_map(|it| Some((paths::parent(&it.path)?, it.path.as_str())));
     let child_by_parent: BTreeMap<&str, &str> = children.collect();
     let acls = client.read::<AclResponse>(code::GET_ACL, child_by_parent.keys().copied())?;
-    let (mut child_by_acl, mut samples) = (HashMap::new(), Vec::new());
+    let mut child_by_acl = HashMap::new();
+    let mut samples = Vec::new();
     for (child, live) in child_by_parent.into_values().zip(acls) {
         match live {
             Ok(live) if acl::of_anyone(&live.acl) & perms::DELETE != 0 => {}

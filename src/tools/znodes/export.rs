@@ -32,7 +32,9 @@ fn export(arguments: &Arguments) -> Result<Report> {
     let mut walk = Walk::new(top, Scope::Contents);
     let mut out = BufWriter::new(io::stdout().lock());
     let failed = |error| Error::failed(format!("Cannot write the export: {error}"));
-    let (mut count, mut ephemerals, mut changed) = (0, 0, 0);
+    let mut count = 0;
+    let mut ephemerals = 0;
+    let mut changed = 0;
     let mut counters = CounterCollector::default();
     let mut exporting = Progress::beside_output();
     let is_left_out = |path: &str| top == "/" && paths::is_within(path, paths::SYSTEM);

@@ -76,7 +76,9 @@ impl Record {
     }
 
     fn parse(json: &Json) -> Result<Self, Fault> {
-        let (mut path, mut data, mut acl) = (None, None, None);
+        let mut path = None;
+        let mut data = None;
+        let mut acl = None;
         for (key, value) in json.fields() {
             let invalid = || Fault::Value(key.clone());
             let text = || value.as_str().ok_or_else(invalid);

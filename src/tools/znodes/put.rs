@@ -205,7 +205,8 @@ impl Put {
     }
 
     fn replace(&self, client: &TreeClient, data: &[u8]) -> client::Result<Written> {
-        let (path, version) = (&self.path, self.version);
+        let path = &self.path;
+        let version = self.version;
         if !self.is_dry_run {
             let stat = client.session.set_data(path, data, version)?;
             return Ok(Written::Replaced(Some(stat.version)));
@@ -241,7 +242,8 @@ impl Put {
         let paths = [parents, &[&self.path]].concat();
         let create = |path: &&str| {
             let data = Some(if *path == self.path { data.into() } else { Box::default() });
-            let (acl, flags) = (Some(self.new_acl()), CreateMode::Persistent as i32);
+            let acl = Some(self.new_acl());
+            let flags = CreateMode::Persistent as i32;
             Op::Create(CreateRequest { path: (*path).into(), data, acl, flags })
         };
         let operations = paths.iter().map(create).chain(self.is_dry_run.then(never_applied));

@@ -115,7 +115,8 @@ fn list(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
 
 /// Goes on after a znode that it may not read, as `find` does, and fails at the end.
 fn list_walk(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
-    let (is_recursive, is_long) = (arguments.has("recursive"), arguments.has("long"));
+    let is_recursive = arguments.has("recursive");
+    let is_long = arguments.has("long");
     let top = remote::path_operand(arguments)?;
     let client = &mut TreeClient::open(arguments)?;
     let mut walk = Walk::new(&top, if is_recursive { Scope::Stats } else { Scope::Children });
@@ -128,7 +129,9 @@ fn list_walk(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     let (list_key, key) = if is_recursive { ("znodes", "path") } else { ("children", "name") };
     let heading = row(["VERSION", "CHILDREN", "BYTES", "MODIFIED", "OWNER"], &key.to_uppercase());
     listing.begin(list_key, if is_long { &heading } else { "" });
-    let (mut count, mut first_denied, mut listed) = (0, None, Progress::beside_output());
+    let mut count = 0;
+    let mut first_denied = None;
+    let mut listed = Progress::beside_output();
     while let Some(visit) = next.filter(|_| !listing.is_closed()) {
         let (path, stat) = match &visit {
             Visit::Readable(znode) => (&znode.path, Some(&znode.stat)),

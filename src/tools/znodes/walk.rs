@@ -141,11 +141,13 @@ impl Znode {
     ) -> Read<Vec<String>> {
         let mut names = Vec::new();
         if let Some(list) = list.transpose()? {
-            (names, self.stat) = (list.children, list.stat);
+            names = list.children;
+            self.stat = list.stat;
             names.sort_unstable();
         }
         if let Some(value) = value.transpose()? {
-            (self.data, self.stat) = (value.data, value.stat);
+            self.data = value.data;
+            self.stat = value.stat;
         }
         if let Some(reply) = acl.transpose()? {
             self.acl = reply.acl;

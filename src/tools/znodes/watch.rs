@@ -47,9 +47,10 @@ struct Event<'a> {
 
 fn watch(arguments: &Arguments) -> Result<Report> {
     let path = remote::path_operand(arguments)?;
-    let mode = match arguments.has("recursive") {
-        true => AddWatchMode::PersistentRecursive,
-        false => AddWatchMode::Persistent,
+    let mode = if arguments.has("recursive") {
+        AddWatchMode::PersistentRecursive
+    } else {
+        AddWatchMode::Persistent
     };
     let client = &mut TreeClient::open(arguments)?;
     match client.read_one::<Stat>(code::EXISTS, &path)? {
@@ -58,7 +59,8 @@ fn watch(arguments: &Arguments) -> Result<Report> {
         Err(Absent::Missing) => progress(format_args!("{path} does not exist yet")),
         Ok(_) => {}
     }
-    let (mut out, as_json) = (crate::tools::stdout(), arguments.has(JSON.long));
+    let mut out = crate::tools::stdout();
+    let as_json = arguments.has(JSON.long);
     let mut print = |event: Event<'_>| {
         let written = writeln!(out, "{}", event.line(as_json)).and_then(|()| out.flush());
         let is_open = written.is_ok();
@@ -109,7 +111,8 @@ fn follow(client: &TreeClient, print: &mut impl FnMut(Event<'_>) -> bool) -> boo
 
 impl Event<'_> {
     fn line(&self, as_json: bool) -> String {
-        let (Self { name, path, zxid, is_gap }, now) = (self, time::format(time::now()));
+        let Self { name, path, zxid, is_gap } = self;
+        let now = time::format(time::now());
         if !as_json {
             let note = if *is_gap { " (events may have been missed)" } else { "" };
             return format!("{now} {name} {path}{note}");
