@@ -163,7 +163,9 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
 fn restore_whole(arguments: &Arguments, source: Source, dry_run: bool) -> remote::Result<Report> {
     // Whoever names a remote server does not mean to replace the data of the local one.
     let options = ["server", "admin", "via", "keep-existing", "ignore-counters"];
-    let is_given = |it: &&&str| arguments.is_on_command_line(it) || (arguments.has(it) && !dry_run);
+    let is_given = |option: &&&str| {
+        arguments.is_on_command_line(option) || (arguments.has(option) && !dry_run)
+    };
     if let Some(option) = options.iter().find(is_given) {
         return Err(remote::Error::usage(format_args!(
             "{} requires --path. A whole restore runs on each server's host",

@@ -271,7 +271,7 @@ impl Report {
             || StorageSettings { disk: Arc::new(DryRunDisk::until(&shortage)), ..storage.clone() };
         self.collect_log();
         let before = self.clone();
-        let stop = |error| _ = shortage.set(error);
+        let stop = |found| _ = shortage.set(found);
         let dir = storage.layout.snap_dir();
         let load = || match memory_guard::admit_newest(&*dry_run().disk, &dir, &Values::None) {
             Ok(()) => self.load_data(config, &dry_run, is_in_use),

@@ -50,13 +50,10 @@ fn list(arguments: &Arguments) -> Result<Report> {
         Table::new(["ID", "TYPE", ">TIMEOUT", ">SERVER", "CLIENT", ">EPHEMERALS", "IDENTITIES"]);
     let or_dash = |text: Option<String>| text.filter(|it| !it.is_empty()).unwrap_or("-".into());
     for session in inventory.sessions.values() {
+        let kind = session.is_local.map(|is_local| if is_local { "local" } else { "global" });
         table.row([
             &format!("{:#x}", session.id),
-            &or_dash(
-                session
-                    .is_local
-                    .map(|is_local| if is_local { "local" } else { "global" }.to_owned()),
-            ),
+            &or_dash(kind.map(str::to_owned)),
             &or_dash(session.timeout_ms.map(|ms| format!("{ms} ms"))),
             &or_dash(session.server.map(|id| id.to_string())),
             &or_dash(session.client.clone()),

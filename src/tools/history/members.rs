@@ -120,8 +120,10 @@ fn survey(remote: &Remote, period: Period) -> Result<Vec<Holdings>> {
     let mut members = Vec::new();
     for answer in answers {
         match answer {
-            Ok(it) if it.ensemble_id.is_none() || it.ensemble_id == own_id => members.push(it),
-            Ok(it) => warn(format_args!("{} belongs to another ensemble", it.admin.url)),
+            Ok(member) if member.ensemble_id.is_none() || member.ensemble_id == own_id => {
+                members.push(member)
+            }
+            Ok(member) => warn(format_args!("{} belongs to another ensemble", member.admin.url)),
             Err(error) => warn(format_args!("a member's logs were not read. {error}")),
         }
     }

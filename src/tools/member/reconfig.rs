@@ -32,9 +32,11 @@ pub(super) fn check_members(
         }
         let grants_session = member.accepts_clients && member.is_serving();
         let refusal = match member.status(remote) {
-            Some(it) if !it.at("reconfig_enabled").is_true() => Refusal::ReconfigDisabled(id),
-            Some(it) if !it.at("config_writable").is_true() => Refusal::ConfigReadOnly(id),
-            Some(it) if is_last_voter && it.at("standalone_enabled").is_true() => {
+            Some(status) if !status.at("reconfig_enabled").is_true() => {
+                Refusal::ReconfigDisabled(id)
+            }
+            Some(status) if !status.at("config_writable").is_true() => Refusal::ConfigReadOnly(id),
+            Some(status) if is_last_voter && status.at("standalone_enabled").is_true() => {
                 Refusal::TooFewVoters
             }
             None if grants_session && has_static_membership(remote, member)? => {

@@ -66,16 +66,16 @@ fn remove(arguments: &Arguments) -> Result<Report> {
 
     members.iter().try_for_each(|it| ids::retire(&session, it.member.id))?;
     drop(session);
-    for (it, admin) in &admins {
-        drain(remote, survey, &named, it.member.id, admin)?;
+    for (target, admin) in &admins {
+        drain(remote, survey, &named, target.member.id, admin)?;
     }
     progress("Changing the membership");
     reconfig::commit(remote, survey, &named, |current| {
         let is_due = named.iter().any(|id| current.servers.contains_key(id));
         Ok(is_due.then(|| change::without(current, &named, &up)).transpose()?)
     })?;
-    let exited = admins.iter().filter(|(it, _)| wait_for_exit(remote, it));
-    let exited: Vec<i64> = exited.map(|(it, _)| it.member.id).collect();
+    let exited = admins.iter().filter(|(target, _)| wait_for_exit(remote, target));
+    let exited: Vec<i64> = exited.map(|(target, _)| target.member.id).collect();
     text.extend(members.iter().map(|it| describe(it, exited.contains(&it.member.id))));
     Ok(report(&text, &members, &exited))
 }

@@ -89,7 +89,8 @@ pub(super) fn alert(all: &BTreeMap<i64, Secrets>, id: i64) -> Option<String> {
     if !own.is_supported && all.values().any(Secrets::has_secret) {
         return Some(format!("{MISMATCH}: it {UNSUPPORTED}"));
     }
-    let rejected = all.iter().filter(|(_, it)| !accepts(&own.fingerprints, &it.fingerprints));
+    let rejected =
+        all.iter().filter(|(_, secrets)| !accepts(&own.fingerprints, &secrets.fingerprints));
     let servers = Vec::from_iter(rejected.map(|(id, _)| format!("server {id}"))).join(", ");
     (!servers.is_empty())
         .then(|| format!("{MISMATCH}: it rejects the passwords of {servers}. {REMEDY}"))
@@ -108,7 +109,8 @@ fn conflict(planned: &[String], server: &str, running: &Secrets) -> Option<Strin
 pub(super) fn check_join(remote: &Remote, survey: &Survey, config: &Config) -> Result<()> {
     let planned = secret_file::load(config).map_err(Error::refused)?.fingerprints();
     let all = of_members(remote, survey);
-    let found = all.iter().find_map(|(id, it)| conflict(&planned, &format!("server {id}"), it));
+    let found =
+        all.iter().find_map(|(id, secrets)| conflict(&planned, &format!("server {id}"), secrets));
     found.map_or(Ok(()), |text| Err(Error::refused(text)))
 }
 
@@ -141,10 +143,12 @@ pub(in crate::tools) fn restart_warnings(config: &Config, planned: &[String]) ->
                 "Session secrets not compared: the AdminServer of {server} cannot be reached. \
                  Compare the fingerprints in its log"
             )),
-            Some(it) if !it.is_supported && has_secret(planned) => {
+            Some(running) if !running.is_supported && has_secret(planned) => {
                 Some(format!("{MISMATCH}: {server} {UNSUPPORTED}"))
             }
-            Some(it) => conflict(planned, &server, &it).or(early_removal(planned, &server, &it)),
+            Some(running) => {
+                conflict(planned, &server, &running).or(early_removal(planned, &server, &running))
+            }
         }
     });
     warnings.into_iter().flatten().collect()

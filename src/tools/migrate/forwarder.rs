@@ -94,7 +94,9 @@ fn find_named(java: &Invocation) -> Result<BTreeMap<PathBuf, PathBuf>> {
     let scripts = entries.map(|entry| entry.path()).filter(|path| Kind::of(path).is_some());
     let scripts =
         scripts.flat_map(|script| script.canonicalize().map(|resolved| (script, resolved)));
-    java.account.act(|| scripts.filter(|(_, it)| is_javas(it)).collect()).at(&java.working_dir)
+    java.account
+        .act(|| scripts.filter(|(_, resolved)| is_javas(resolved)).collect())
+        .at(&java.working_dir)
 }
 
 /// A script may be immutable, or on a read-only file system.
@@ -110,7 +112,9 @@ pub fn editable(scripts: &[PathBuf]) -> Vec<PathBuf> {
 /// Has the server raise an alert if a script that may have started Java loses its forwarder.
 pub fn require(java: &Invocation, directory: &Path) -> Result<()> {
     let mut scripts = find_named(java)?;
-    scripts.retain(|_, it| has_launched(slice::from_ref(it), java) && target(it).is_some());
+    scripts.retain(|_, resolved| {
+        has_launched(slice::from_ref(resolved), java) && target(resolved).is_some()
+    });
     let mut lines = Vec::from_iter(scripts.keys().map(|script| format!("{}\n", script.display())));
     // The alert names the first, and the longer ones have `..`.
     lines.sort_by_key(String::len);

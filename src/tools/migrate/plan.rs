@@ -149,12 +149,8 @@ impl Plan {
         let variables = self.predict(trial)?.variables;
         let flags = FLAG_VARIABLES.iter().filter_map(|name| variables.get(*name));
         let flags = Vec::from_iter(flags.flat_map(|value| value.split_ascii_whitespace()));
-        let files = self
-            .java
-            .process
-            .arguments
-            .iter()
-            .filter(|argument| facts::option_file(argument).is_some());
+        let arguments = &self.java.process.arguments;
+        let files = arguments.iter().filter(|argument| facts::option_file(argument).is_some());
         let files = files
             .filter(|argument| !flags.contains(&argument.as_str()) && !argument.contains(is_space));
         for option in files {
@@ -180,7 +176,10 @@ impl Plan {
     }
 
     fn added_facts(&self) -> Facts {
-        self.added_properties().into_iter().map(|(name, it)| (format!("-D{name}"), it)).collect()
+        self.added_properties()
+            .into_iter()
+            .map(|(name, value)| (format!("-D{name}"), value))
+            .collect()
     }
 
     fn expected_facts(&self) -> Result<Facts> {

@@ -140,7 +140,9 @@ impl Record {
     fn to_json(&self) -> Json {
         let path = |it: &Path| Json::from(it.display().to_string());
         let number = |it: u32| Json::from(i64::from(it));
-        let map = |it: &Facts| Json::object(it.iter().map(|(key, it)| (key, it.as_str().into())));
+        let map = |facts: &Facts| {
+            Json::object(facts.iter().map(|(key, value)| (key, value.as_str().into())))
+        };
         let java = &self.java;
         let mut fields = vec![
             ("complete", self.is_complete.into()),
@@ -178,7 +180,7 @@ impl Record {
         let text = |it: &Json| it.as_str().map(str::to_owned);
         let number = |it: &Json| u32::try_from(it.as_i64()?).ok();
         let map = |it: &Json| -> Option<Facts> {
-            it.fields().iter().map(|(key, it)| Some((key.clone(), text(it)?))).collect()
+            it.fields().iter().map(|(key, value)| Some((key.clone(), text(value)?))).collect()
         };
         let texts = |it: &Json| it.items().iter().map(text).collect::<Option<Vec<_>>>();
         let java = Invocation {

@@ -93,7 +93,7 @@ fn own_address(server: &Server) -> Option<(Address, bool)> {
 pub fn of_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
     let config = &server.setup.config;
     let own = (config.server_id.unwrap_or_default(), require(server)?);
-    let others = config.quorum.servers.values().filter(|server| server.id != own.0);
+    let others = config.quorum.servers.values().filter(|member| member.id != own.0);
     let others = others.filter_map(|member| Some((member.id, of_member(server, member)?)));
     Ok(others.chain([own.clone()]).collect())
 }
@@ -133,8 +133,8 @@ fn of_member(server: &Server, member: &ServerSpec) -> Option<Status> {
     if is_local(host) {
         let port = member.addresses.first()?.election().port;
         let mut local =
-            Server::all().filter(|server| server.setup.config.server_id == Some(member.id));
-        return of(&local.find(|server| server.process.has_port(port))?);
+            Server::all().filter(|other| other.setup.config.server_id == Some(member.id));
+        return of(&local.find(|other| other.process.has_port(port))?);
     }
     if let Some((address, is_tls)) = client_address(&member.client, &member.secure_client) {
         let host = if is_local(&address.host) { host } else { &address.host };
@@ -143,7 +143,7 @@ fn of_member(server: &Server, member: &ServerSpec) -> Option<Status> {
     // Members usually have the same client port, but one reply must not count for two of them.
     let (own, is_tls) = client_address(&config.client_address, &config.secure_client_address)?;
     let is_alone =
-        config.quorum.servers.values().filter(|server| server.peer_host() == host).count() == 1;
+        config.quorum.servers.values().filter(|spec| spec.peer_host() == host).count() == 1;
     is_alone.then(|| ask(server, host, own.port, is_tls))?
 }
 
@@ -152,10 +152,8 @@ fn client_address<'a>(
     plain: &'a Option<Address>,
     secure: &'a Option<Address>,
 ) -> Option<(&'a Address, bool)> {
-    plain
-        .as_ref()
-        .map(|address| (address, false))
-        .or(secure.as_ref().map(|address| (address, true)))
+    let secure = secure.as_ref().map(|address| (address, true));
+    plain.as_ref().map(|address| (address, false)).or(secure)
 }
 
 fn ask(server: &Server, host: &str, port: u16, is_tls: bool) -> Option<Status> {
@@ -188,7 +186,7 @@ pub fn downtime(config: &Config, serving: &BTreeMap<i64, Status>) -> Option<Down
     if !config.distributed {
         return Some(Downtime::Standalone);
     }
-    if let Some((id, _)) = serving.iter().find(|(_, it)| it.release < Release([3, 5, 5])) {
+    if let Some((id, _)) = serving.iter().find(|(_, status)| status.release < Release([3, 5, 5])) {
         return Some(Downtime::OldVersion(*id));
     }
     let votes = |id| serving.get(&id).is_some_and(|status| status.mode.is_voter());

@@ -205,12 +205,14 @@ impl Admin {
     pub(super) fn has_client(&self, client: SocketAddr, session: Option<i64>) -> Result<bool> {
         let response = self.query("connections")?;
         let ports = ["connections", "secure_connections"].map(|key| response.at(key).items());
-        let source = |it: &Json| it.at("remote_socket_address").as_str()?.parse().ok();
-        let has_session = |it: &Json| session.is_some() && it.at("session_id").as_i64() == session;
-        Ok(ports
-            .into_iter()
-            .flatten()
-            .any(|port| source(port) == Some(client) || has_session(port)))
+        let source =
+            |connection: &Json| connection.at("remote_socket_address").as_str()?.parse().ok();
+        let has_session = |connection: &Json| {
+            session.is_some() && connection.at("session_id").as_i64() == session
+        };
+        let mut connections = ports.into_iter().flatten();
+        Ok(connections
+            .any(|connection| source(connection) == Some(client) || has_session(connection)))
     }
 
     fn target(&self, command: &str, parameters: Parameters<'_>) -> String {

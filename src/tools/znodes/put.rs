@@ -255,10 +255,12 @@ impl Put {
         let path = &self.path;
         let bytes = data_bytes + path.len() + self.new_acl().to_bytes().len();
         if matches!(error, client::Error::Code { code: CONNECTION_LOSS, .. }) {
-            return match client.is_too_large(bytes + WRITE_OVERHEAD_BYTES) {
-                true => Error::refused(too_large(path, data_bytes)),
-                false if self.is_dry_run => error.into(),
-                false => Error::from(error).with_remedy("Check whether the value was written"),
+            return if client.is_too_large(bytes + WRITE_OVERHEAD_BYTES) {
+                Error::refused(too_large(path, data_bytes))
+            } else if self.is_dry_run {
+                error.into()
+            } else {
+                Error::from(error).with_remedy("Check whether the value was written")
             };
         }
         if error.is(ErrorCode::NodeExists) {
