@@ -130,11 +130,16 @@ pub(in crate::tools) fn parse_zxid(text: &str) -> Option<i64> {
 /// Warns of generations with a missing or truncated file.
 pub(super) fn warn_of_damage(store: &Store) {
     for generation in &store.manifest.generations {
-        let check = |entry| store.check_size(generation.number, entry).err();
-        if let Some(error) = generation.entries().find_map(check) {
-            warn(format_args!("some restore points are lost. {error}"));
-        }
+        warn_if_damaged(store, generation);
     }
+}
+
+/// Warns if the generation has a missing or truncated file, and returns whether it has.
+pub(super) fn warn_if_damaged(store: &Store, generation: &Generation) -> bool {
+    let check = |entry| store.check_size(generation.number, entry).err();
+    let Some(error) = generation.entries().find_map(check) else { return false };
+    warn(format_args!("some restore points are lost. {error}"));
+    true
 }
 
 impl Source {

@@ -11,9 +11,9 @@ use crate::tools::backup::download::{Gap, RESPONSE_TIMEOUT};
 use crate::tools::backup::error::Result;
 use crate::tools::backup::manifest::Generation;
 use crate::tools::backup::rollover::{self, Rollover};
+use crate::tools::backup::source::warn_if_damaged;
 use crate::tools::backup::store::Store;
 use crate::tools::backup::take::Backup;
-use crate::tools::backup::warnings::warn;
 use crate::tools::memory_guard;
 use crate::tools::remote::Error;
 
@@ -152,13 +152,9 @@ impl Upkeep {
     /// Not in the thread, which could take an expired file for a missing one.
     fn check_sizes(&mut self, store: &Store) {
         for generation in &store.manifest.generations {
-            let check = |entry| store.check_size(generation.number, entry).err();
-            if !self.damaged.contains(&generation.number)
-                && let Some(error) = generation.entries().find_map(check)
-            {
+            if !self.damaged.contains(&generation.number) && warn_if_damaged(store, generation) {
                 self.damaged.push(generation.number);
                 self.has_new_damage = true;
-                warn(format_args!("some restore points are lost. {error}"));
             }
         }
     }
