@@ -365,6 +365,7 @@ fn replace(java: Server, earlier: Option<&Record>, options: &Options<'_>) -> Res
     // The server's user may have no access to the unpacked tarball.
     let base = directory.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(directory);
     let trial = base.join(".ironkeeper-trial");
+    // An interrupted run may have left it. The lock rules out a concurrent one.
     _ = fs::remove_dir_all(&trial);
     fs::create_dir(&trial).at(&trial)?;
     let tried = plan.try_out(&trial, directory, options.is_dry_run);

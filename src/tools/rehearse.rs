@@ -65,6 +65,7 @@ fn rehearse(arguments: &Arguments) -> Result<Report> {
     let number =
         |key| template.settings.get(key).and_then(|value| value.parse().ok()).unwrap_or(0_u32);
     let sync_limit = Duration::from_millis(number("tickTime").into()) * number("initLimit");
+    // Long enough for two attempts to sync.
     let limit = 2 * sync_limit + remote.timeout();
 
     let mut observer = Observer::prepare().map_err(local_failure)?;

@@ -81,6 +81,7 @@ fn close(arguments: &Arguments) -> Result<Report> {
     let [text] = arguments.exactly(["ID"])?;
     let expected = "expected a session id such as 0x1000a2b3c4d0001, with 0x unless it is decimal";
     let as_hexadecimal = parse_session_id(&format!("0x{}", text.trim()));
+    // With a server id above 127 the top bit is set, so the decimal form may exceed `i64`.
     let unsigned = text.trim().parse().ok().map(u64::cast_signed);
     let id = parse_session_id(text.trim()).or(unsigned);
     let id = id.ok_or_else(|| UsageError::invalid("ID", text, expected))?;
@@ -96,6 +97,7 @@ fn close(arguments: &Arguments) -> Result<Report> {
             result => break result?,
         }
     };
+    // "Nothing to do" would hide that the operator has left out the 0x of a live session.
     if let Some(other) = as_hexadecimal.filter(|other| session.is_none() && *other != id)
         && Inventory::collect(&remote)?.sessions.contains_key(&other)
     {

@@ -55,8 +55,8 @@ pub(super) fn places(shared: &Shared, own: Vec<Address>) -> Vec<Address> {
     ports.into_iter().map(|port| Address { host: WILDCARD.into(), port }).collect()
 }
 
-/// No port could be bound for so long. A name that nobody knows may be that of a new container: it
-/// is waited for.
+/// Handles a failure to bind any port that has lasted `so_long`. A hostname that does not resolve
+/// is never fatal: it may belong to a new container that DNS does not know yet.
 pub(super) fn heed_failure(shared: &Shared, error: &io::Error, so_long: Duration) {
     let attempts = shared.config.bind_attempts;
     let is_over = attempts > 0 && so_long >= Duration::from_secs(u64::from(attempts) - 1);

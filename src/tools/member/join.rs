@@ -199,6 +199,7 @@ fn join(arguments: &Arguments) -> Result<Report> {
     if let Some(server) = &request.running {
         return join_running(arguments, request, server);
     }
+    // A container stops when its process 1 exits, which would take the new voter down.
     if std::process::id() == 1 && !request.is_dry_run {
         return Err(HostRefusal::ContainerCommand.into());
     }
@@ -244,6 +245,7 @@ impl Join<'_> {
         }
         match known_id {
             Some(_) => ids::claim(&self.session, &server)?,
+            // Another host may have claimed the id that was checked above.
             None => server.id = ids::claim_next(&self.session, membership, &server)?,
         }
         let provision = provision(&server)?;
@@ -381,6 +383,7 @@ fn join_running(arguments: &Arguments, request: &Request, server: &ServerSpec) -
         };
     }
     let session = authorized_session(remote, survey)?;
+    // Only a check, before the id is claimed. `add` derives the membership again.
     change::with(&survey.membership, server, request.group)?;
     secrets::check_join(remote, survey, &config)?;
     ids::claim(&session, server)?;
@@ -464,6 +467,7 @@ pub(in crate::tools) fn fetch_template<'a>(
                 return Ok((&survey.membership.servers[&member.id], Template::from_json(&json)));
             }
             Err(error) if matches!(error.kind, Kind::Unsupported | Kind::Unreachable) => {
+                // Another member may have an IronKeeper AdminServer that can be reached.
                 first_error.get_or_insert(error.to_string());
             }
             Err(error) => return Err(error),

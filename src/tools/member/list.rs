@@ -205,6 +205,7 @@ impl Quorum {
         let unreachable = unreachable.map(|it| it.member.id).filter(|id| survey.is_voter(*id));
         let unreachable: BTreeSet<i64> = unreachable.collect();
         let tolerated = failures_tolerated(&survey.membership, &up);
+        // A voter that cannot be reached from here may still be serving.
         let is_possible = failures_tolerated(&survey.membership, &(&up | &unreachable)).is_some();
         let is_evident = !up.is_empty() || (is_confirmed && survey.is_from_outside);
         let has_commit = survey.members.iter().any(|it| it.verdict == Verdict::Commits);

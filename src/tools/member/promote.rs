@@ -38,6 +38,7 @@ fn promote(arguments: &Arguments) -> Result<Report> {
     let remote = &Remote::new(arguments)?;
     let survey = &Survey::with_leader(remote, Needs::Network)?;
     let up = survey.serving_ids();
+    // Applied twice: to refuse early, and by the commit to the membership that is current then.
     let promoted = |current: &QuorumConfig| with_voter(current, id, group, &up);
     if promoted(&survey.membership)?.is_none() {
         return if up.contains(&id) {

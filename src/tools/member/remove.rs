@@ -37,6 +37,7 @@ fn remove(arguments: &Arguments) -> Result<Report> {
         return Err(UsageError::Missing("ID").into());
     }
     let remote = &Remote::new(arguments)?;
+    // The command reaches the other members through that server, which would exit.
     if let Some(id) = remote.via.filter(|id| named.contains(id)) {
         return Err(Refusal::CarriesTunnel(id).into());
     }
@@ -44,6 +45,7 @@ fn remove(arguments: &Arguments) -> Result<Report> {
     let session = survey.session(remote, &named)?;
     let mut text = String::new();
     for id in named.iter().copied().filter(|id| survey.member(*id).is_none()) {
+        // The record tells a repeated removal, which succeeds, from a mistyped id.
         if !ids::is_retired(&session, id)? {
             return Err(Refusal::UnknownId(id).into());
         }
@@ -54,6 +56,7 @@ fn remove(arguments: &Arguments) -> Result<Report> {
         return Ok(report(&text, &[], &[]));
     }
     let up = survey.serving_ids();
+    // Only a check, before any server is drained. The commit derives the membership again.
     change::without(&survey.membership, &named, &up)?;
     reconfig::check_members(remote, survey, &named)?;
     reconfig::check_permission(&session)?;
@@ -71,6 +74,7 @@ fn remove(arguments: &Arguments) -> Result<Report> {
     }
     progress("Changing the membership");
     reconfig::commit(remote, survey, &named, |current| {
+        // An earlier attempt may have committed, and only its response was lost.
         let is_due = named.iter().any(|id| current.servers.contains_key(id));
         Ok(is_due.then(|| change::without(current, &named, &up)).transpose()?)
     })?;
@@ -116,6 +120,7 @@ fn drain(
     id: i64,
     admin: &Admin,
 ) -> Result<()> {
+    // This precedes the removal, so that the server exits even if this command is interrupted.
     admin.post("exit_when_removed", &[], b"")?;
     if survey.require_leader()?.member.id == id {
         let successor =

@@ -96,6 +96,7 @@ fn lacking_memory(remote: &Remote, survey: &Survey, leader: i64) -> BTreeSet<i64
         limit.is_some() && status.at("data_bytes").as_i64() >= limit
     };
     let full: BTreeSet<_> = survey.serving().filter(is_full).map(|it| it.member.id).collect();
+    // If the leader is full too, it accepts no write that these would refuse.
     if full.contains(&leader) { BTreeSet::new() } else { full }
 }
 

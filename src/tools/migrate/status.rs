@@ -69,7 +69,7 @@ pub fn require(server: &Server) -> Result<Status> {
 }
 
 /// As [`of`], but fails if the server rejects the query, as for its certificate or for
-/// `maxClientCnxns`. It may then be serving others. One that is paused or hung serves nobody.
+/// `maxClientCnxns`. It may then be serving others. A paused or hung server counts as down.
 pub fn unless_down(server: &Server) -> io::Result<Option<Status>> {
     let Some((address, is_tls)) = own_address(server) else { return Ok(None) };
     match query(server, &address.host, address.port, is_tls) {

@@ -53,6 +53,7 @@ fn export(arguments: &Arguments) -> Result<Report> {
         let record = record(znode, top, !arguments.has("no-acl"))?;
         let line = record.line();
         counters.visit(record.path, plan::counter(&stat));
+        // Not before the loop, so that the export of a missing znode writes nothing.
         if count == 0 {
             writeln!(out, "{}", format::header()).map_err(failed)?;
         }

@@ -130,6 +130,7 @@ fn znodes(
             Err(error) => return Some(Err(error.into())),
         };
         Some(Ok(Znode {
+            // An export is sorted so that the descendants of a znode directly follow it.
             has_children: next.as_ref().is_some_and(|next| paths::is_within(&next.path, &path)),
             counter: counters.get(&path).copied().unwrap_or(0),
             path: paths::absolute(&path, top),
