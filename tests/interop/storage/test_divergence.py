@@ -2,7 +2,6 @@
 lost log file. Every serving server matches its leader, and writes acknowledged by the majority
 survive. No server discards the only copy of any data, or refuses to join, without logging it."""
 
-import itertools
 import time
 
 import pytest
@@ -41,13 +40,13 @@ from harness.histories import (
 from harness.log_files import files, last_logged, zxid_of
 from harness.reconfig import make_standalone, reconfigure
 
-ORDERS = list(itertools.permutations((1, 2, 3)))
-UNSORTED = [pytest.param(order, marks=pytest.mark.long) for order in ORDERS[1:-1]]
+ORDERS = [(1, 2, 3), pytest.param((1, 3, 2), marks=pytest.mark.long), (3, 2, 1)]
 
 
-@pytest.fixture(params=[ORDERS[0], *UNSORTED, ORDERS[-1]], ids=str)
+@pytest.fixture(params=ORDERS, ids=str)
 def order(request):
-    """The start order. Without --long, only ascending and descending."""
+    """The start order. Each server is last once, and server 3 has each position. The other orders
+    only exchange two servers that start together."""
     return request.param
 
 
