@@ -210,6 +210,13 @@ def test_openshift_assigns_the_ids(render, adapt, api, has_ids):
         assert context["runAsNonRoot"]
 
 
+@pytest.mark.parametrize("value, options", [("", []), ("1h", ["--alert-after=1h"])])
+def test_a_backup_reports_its_progress_only_if_asked(render, value, options):
+    objects = render(f"backup.enabled=true,backup.existingClaim=b,backup.alertAfter={value}")
+    job = objects["CronJob/zk-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    assert [arg for arg in job["containers"][0]["args"] if "alert" in arg] == options
+
+
 def test_diagnostic_mode_mounts_a_backup_without_scheduling_any(render):
     assert "Pod/zk-backup" not in render("diagnosticMode.enabled=true")
     objects = render("diagnosticMode.enabled=true,backup.existingClaim=backups")

@@ -190,8 +190,7 @@ def test_a_unit_serves_after_a_downgrade_to_the_last_release(new_host, lab, layo
     host = serving(new_host(LAYOUTS.get(layout, with_sh)))
     host.migrate()
     shutil.copy(releases.binary(releases.LAST), lab.directory / "shared/old")
-    forward = "/opt/ironkeeper/libexec/forward"
-    host.machine.run(f"cp {forward} .; /mnt/old install /opt/ironkeeper; cp forward {forward}")
+    host.machine.run("/mnt/old install /opt/ironkeeper")
     host.start()
     host.machine.run(f"cmp /mnt/old /proc/{host.wait('ironkeeper')}/exe")
     host.machine.run("/root/unpacked/ironkeeper install /opt/ironkeeper")
