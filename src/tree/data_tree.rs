@@ -230,6 +230,7 @@ impl DataTree {
         self.root
     }
 
+    #[inline]
     pub fn node(&self, id: NodeId) -> &Znode {
         self.slab.get(id)
     }

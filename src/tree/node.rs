@@ -247,6 +247,7 @@ impl Znode {
     }
 
     /// The heap block, for prefetching.
+    #[inline]
     pub(super) fn block(&self) -> &[u8] {
         self.blob.stat()
     }
@@ -258,6 +259,7 @@ impl Znode {
     }
 
     /// [`Znode::name`] as bytes, unchecked and so cheaper.
+    #[inline]
     pub fn name_bytes(&self) -> &[u8] {
         let (heading, rest) = self.blob.split();
         &rest[..heading >> 3]

@@ -41,6 +41,7 @@ impl Slab {
         self.used
     }
 
+    #[inline]
     pub fn get(&self, id: NodeId) -> &Znode {
         self.chunks[id.0 as usize / CHUNK].get(id.0 as usize % CHUNK)
     }
