@@ -9,7 +9,7 @@ use super::clients::Client;
 use super::disks::DiskLoss;
 use super::environment::Environment;
 use super::knobs::Fault;
-use super::server::{Process, Server};
+use super::server::Server;
 use super::trace::{self, trace};
 use super::world::{Action, MS, SECOND, TICK_MS, Time, World};
 
@@ -322,11 +322,14 @@ impl World {
     fn check_all_is_kept(&mut self) {
         let members: Vec<usize> = self.member_servers().collect();
         self.busy = false;
-        let is_idle = |server: &Server| server.process.as_ref().is_some_and(Process::log_is_idle);
+        // A promoted observer that kept no log agrees in memory before it has synced as a voter.
+        let is_idle = |server: &Server| {
+            server.process.as_ref().is_some_and(|process| process.serving && process.log_is_idle())
+        };
         let idle = self.run(self.now + PATIENCE, |w| {
             w.agrees() && members.iter().all(|s| is_idle(&w.servers[*s]))
         });
-        assert!(idle, "the logs are at work {} s after the history's end", PATIENCE / SECOND);
+        assert!(idle, "a member is busy {} s after the history's end", PATIENCE / SECOND);
         for s in members {
             let server = &self.servers[s];
             let member = server.process.as_ref().expect("everybody is up");
