@@ -73,6 +73,46 @@ fn removed_voters_form_no_second_quorum() {
     }
 }
 
+/// Server 2 has missed the removal of both. Server 3 is emptied and syncs as a joiner, and then
+/// both get their first server lines back.
+#[test]
+fn a_removed_voter_that_was_emptied_forms_no_second_quorum() {
+    for seed in 0..SEEDS / 4 {
+        let mut world = healthy(seed, |knobs| {
+            (knobs.voters, knobs.observers) = (3, 0);
+            (knobs.reconfig, knobs.standalone, knobs.local_sessions) = (true, false, false);
+            knobs.initial_membership = false;
+        });
+        world.crash(1, Unsynced::Kept);
+        world.wait(SECOND);
+        let leaving = Some("2,3".into());
+        let request = ReconfigRequest { joining: None, leaving, new_members: None, config_id: -1 };
+        while !world.ask_for_reconfig(&request) {
+            world.wait(MS);
+        }
+        world.wait(SECOND);
+        assert_eq!(world.members.participants().count(), 1, "seed {seed}");
+        world.crash(2, Unsynced::Kept);
+        world.wipe(2);
+        world.set_up(2);
+        world.start(2);
+        let serves = |w: &World| w.servers[2].process.as_ref().is_some_and(|p| p.serving);
+        assert!(world.run(world.now + 20 * SECOND, serves), "seed {seed}");
+        world.wait(SECOND);
+        world.crash(2, Unsynced::Kept);
+        world.isolate(0);
+
+        let leaders = world.coverage.leaders;
+        for s in [1, 2] {
+            assert!(world.recreate_container(s), "seed {seed}");
+            world.start(s);
+        }
+        world.wait(2 * SECOND);
+        assert_eq!(world.coverage.leaders, leaders, "seed {seed}");
+        world.finish();
+    }
+}
+
 /// Server 4 takes its membership from server 2, and does not sync before both voters are replaced.
 #[test]
 fn an_empty_observer_joins_the_successors_of_the_voters_that_it_has_met() {

@@ -13,6 +13,10 @@ use crate::wire::election::{Notification, ServerState};
 /// How long running peers get to answer before a survivor leads alone or an alert is raised, ms.
 const GRACE_MS: i64 = 3_000;
 
+const NO_DATABASE: &str = "this server is empty, and db.autocreate=false keeps it from forming a \
+    new ensemble. Start the voters that have data. If none has, restore a backup, or begin with \
+    an empty tree by running 'zkServer-initialize.sh --force --myid=N' on each";
+
 impl Replica {
     /// Sets the state that was loaded from disk. Call before [`Replica::start`].
     pub fn with_member_state(mut self, state: MemberState) -> Self {
@@ -36,7 +40,10 @@ impl Replica {
 
     pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
         let verifier = self.membership.verifier();
-        self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote);
+        let history = &self.recovery.state().history;
+        let memberships =
+            if vote.state == ServerState::Leading { history.checksums() } else { Vec::new() };
+        self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote, &memberships);
         if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
             data_report::attach_proposal(vote, &next.config().to_string());
         }
@@ -51,7 +58,9 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        let (report, verifier) = (DataReport::take_from(vote), self.membership.verifier());
+        self.recovery.inherit_memberships(&data_report::memberships(vote));
+        let report = DataReport::take_from(vote);
+        let verifier = self.membership.verifier();
         let proposal = data_report::take_proposal(vote);
         let my_id = self.settings.my_id;
         if from == my_id || self.serves_with_quorum() {
@@ -168,7 +177,9 @@ impl Replica {
     /// Why too few of the reachable voters take part in the election, if that is so.
     pub(crate) fn missing_votes(&self) -> Option<String> {
         let (zxid, verifier) = (self.log.last_zxid(), self.membership.verifier());
-        self.recovery.missing_votes(zxid, &verifier).filter(|_| !self.joins_a_leader())
+        let without_database = || (zxid == -1).then(|| NO_DATABASE.to_owned());
+        let reason = self.recovery.missing_votes(zxid, &verifier).or_else(without_database);
+        reason.filter(|_| !self.joins_a_leader())
     }
 
     /// A joining server can sync from a leader whose voters lack its line, and needs no votes then.

@@ -188,6 +188,7 @@ def test_empty_members_form_no_ensemble_without_autocreate(lab):
         server.flags.append("-Dzookeeper.db.autocreate=false")
     empty_one_at_a_time(ensemble, None)
     corruption.assert_idle_for(ensemble, 2)
+    wait_logged(ensemble[3], "db.autocreate=false keeps it from forming a new ensemble")
     for server in ensemble:
         server.stop()
         (server.data / "initialize").touch()
