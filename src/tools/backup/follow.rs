@@ -25,8 +25,8 @@ use crate::admin::Json;
 use crate::base::backoff::Backoff;
 use crate::base::sys;
 use crate::tools::owner::Writer;
-use crate::tools::remote::{self, Remote, Report, progress};
-use members::{INTERVAL, MAX_PAUSE, Members};
+use crate::tools::remote::{self, Admin, Remote, Report, progress};
+use members::{INTERVAL, MAX_PAUSE, Members, Ranking};
 use problems::Problems;
 use upkeep::Upkeep;
 
@@ -170,6 +170,17 @@ fn follow(context: &Context<'_>, path: &Path, writer: Writer) -> Result<Report> 
     Err(error)
 }
 
+/// Returns an error that another member may avoid, and fails with any other.
+fn member_failure(error: Error, admin: &Admin) -> Result<remote::Error> {
+    match error {
+        Error::Remote(error) => Ok(error),
+        Error::Download(error) => {
+            Ok(remote::Error::unreachable(format!("Download from {} failed: {error}", admin.url)))
+        }
+        error => Err(error),
+    }
+}
+
 struct Follower<'a> {
     context: &'a Context<'a>,
     backup: Backup,
@@ -200,10 +211,10 @@ impl Follower<'_> {
         let members = &self.context.members;
         let ensemble = self.backup.store.ensemble().map(|ensemble| ensemble.id);
         let zxid = self.backup.newest().map_or(-1, |newest| newest.last_zxid);
-        let candidates = members.candidates(ensemble, zxid);
+        let Ranking { candidates, without_id, .. } = members.ranking(ensemble, zxid);
         let Some(&best) = candidates.first() else {
             self.stalled_since = None;
-            return Ok(false);
+            return if is_loaded { self.continue_without_id(&without_id) } else { Ok(false) };
         };
         if !is_loaded {
             return self.start_generation(best);
@@ -215,13 +226,7 @@ impl Follower<'_> {
             match self.download(index) {
                 Ok(None) => return Ok(true),
                 Ok(Some(_)) => _ = without_logs.get_or_insert(index),
-                Err(Error::Remote(error)) => failure = Some(error),
-                Err(Error::Download(error)) => {
-                    let url = &members.admins[index].url;
-                    let message = format!("Download from {url} failed: {error}");
-                    failure = Some(remote::Error::unreachable(message));
-                }
-                Err(error) => return Err(error),
+                Err(error) => failure = Some(member_failure(error, &members.admins[index])?),
             }
             members.note_failure(index);
         }
@@ -236,6 +241,26 @@ impl Follower<'_> {
             Some(index) if stalled >= gap_delay => self.start_generation(index),
             _ => Ok(false),
         }
+    }
+
+    /// Transactions prove that they continue the backup. A snapshot does not, so none is taken.
+    fn continue_without_id(&mut self, indices: &[usize]) -> Result<bool> {
+        let members = &self.context.members;
+        for &index in indices {
+            let admin = &members.admins[index];
+            let error = match self.download(index) {
+                Ok(None) => return Ok(true),
+                Ok(Some(_)) => remote::Error::refused(format!(
+                    "{} serves without an ensemble ID, and does not continue the backup. Until it \
+                     has a quorum again, back it up into another directory",
+                    admin.url
+                )),
+                Err(error) => member_failure(error, admin)?,
+            };
+            self.context.problems.report(BACKUP, error);
+            members.note_failure(index);
+        }
+        Ok(false)
     }
 
     /// Returns whether the backup has a newest generation that is intact.

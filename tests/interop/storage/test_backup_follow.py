@@ -27,6 +27,7 @@ from harness.ensembles import Loads
 from harness.metrics import samples, with_metrics
 from harness.operator_commands import Cluster, audit_records, run, start
 from harness.prerequisites import unavailable
+from harness.reconfig import make_standalone
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -96,6 +97,29 @@ def test_a_member_that_is_cut_off_is_not_waited_for(lab, network):
         mark(cluster, follower, "/after", cluster[2])
         assert cluster[1].mode() == "observer"
     assert generations(backup) == [(1, "gap")]
+
+
+@pytest.mark.long(keep=["survivor"])
+@pytest.mark.parametrize("case", ["survivor", "unrelated"])
+def test_a_server_that_serves_alone_is_followed_if_it_continues_the_backup(lab, case):
+    cluster, backup = Cluster(lab, flags=FLAGS).start(), lab.directory / "backup"
+    server = cluster[3]
+    with Follower(backup, *cluster.options()) as follower:
+        mark(cluster, follower, "/before", server)
+        for member in cluster.servers:
+            member.kill()
+        if case == "survivor":
+            corruption.recover(server)
+            server.start()
+            mark(cluster, follower, "/alone", server)
+        else:
+            shutil.rmtree(server.version_2)
+            make_standalone(server)
+            server.start()
+            follower.wait_printed("does not continue the backup")
+        follower.stop()
+    assert generations(backup) == [(1, "gap")]
+    assert ("/alone" in restored(lab, backup, view=top_level)) == (case == "survivor")
 
 
 def test_generations_follow_each_other_and_expire_but_not_under_a_reader(lab):

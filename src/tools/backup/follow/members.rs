@@ -23,6 +23,9 @@ pub(super) const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// A member that has not responded for this long is not read from.
 const MAX_SILENCE: Duration = Duration::from_secs(3);
 
+/// The subject of the problem that a member has another ID.
+const ENSEMBLE: &str = "ensemble";
+
 const ONE_MEMBER: &str = "the backup stops while this one member is down. Name all members in \
     --server or --admin";
 const CANNOT_STREAM: &str = "Java servers and IronKeeper up to 0.6.0 cannot stream their \
@@ -87,19 +90,20 @@ impl Members {
         self.state().members[index].failed = Some(Instant::now());
     }
 
-    /// The indices of the members to try, in order, for a backup of `ensemble` at `zxid`.
-    pub fn candidates(&self, ensemble: Option<EnsembleId>, zxid: i64) -> Vec<usize> {
-        let Ranking { candidates, foreign } =
-            rank(&self.state().members, ensemble, zxid, Instant::now());
-        if let Some(index) = foreign {
+    /// The members to try for a backup of `ensemble` at `zxid`.
+    pub fn ranking(&self, ensemble: Option<EnsembleId>, zxid: i64) -> Ranking {
+        let ranking = rank(&self.state().members, ensemble, zxid, Instant::now());
+        if let Some(index) = ranking.foreign {
             let error = Error::refused(format!(
                 "Ensemble ID mismatch: {} belongs to another ensemble than the backup. Name only \
                  the members of one ensemble",
                 self.admins[index].url
             ));
-            self.problems.report("ensemble", error);
+            self.problems.report(ENSEMBLE, error);
+        } else {
+            self.problems.resolve(ENSEMBLE, "No member reports another ensemble any more");
         }
-        candidates
+        ranking
     }
 
     fn poll(&self, index: usize) {
@@ -152,19 +156,25 @@ impl Members {
 }
 
 /// Indices of members.
-struct Ranking {
-    candidates: Vec<usize>,
+pub(super) struct Ranking {
+    /// The best comes first.
+    pub candidates: Vec<usize>,
+    /// While no member reports the ensemble's ID, those that report none. A survivor that serves
+    /// alone is among them, but so is any standalone server.
+    pub without_id: Vec<usize>,
     /// One that is left out for its ensemble ID.
     foreign: Option<usize>,
 }
 
 fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instant) -> Ranking {
     let chosen = choose_ensemble(members, ensemble);
+    let mut reported = members.iter().filter_map(|member| member.progress);
+    let is_reported = reported.any(|progress| progress.ensemble == chosen);
     let mut foreign = None;
     let mut ranked = Vec::new();
     for (index, member) in members.iter().enumerate() {
         let Some(progress) = member.progress else { continue };
-        if progress.ensemble != chosen {
+        if progress.ensemble != chosen && (is_reported || progress.ensemble.is_some()) {
             foreign = Some(index);
             continue;
         }
@@ -177,7 +187,12 @@ fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instan
     ranked.sort_by_key(|(_, progress, failed)| {
         (progress.last_zxid <= zxid, *failed, Reverse(progress.last_zxid))
     });
-    Ranking { candidates: ranked.into_iter().map(|(index, ..)| index).collect(), foreign }
+    let indices = ranked.into_iter().map(|(index, ..)| index).collect();
+    if is_reported {
+        Ranking { candidates: indices, without_id: Vec::new(), foreign }
+    } else {
+        Ranking { candidates: Vec::new(), without_id: indices, foreign }
+    }
 }
 
 /// Another ensemble counts as the successor of the backup's only if it has most of the addresses.
@@ -221,5 +236,10 @@ mod tests {
         assert_eq!(order(&[other, silent, silent], received), [0; 0]);
         assert_eq!(order(&[other, other, silent], received), [0, 1]);
         assert_eq!(order(&[other, other, members[0]], received), [2]);
+
+        let without_id = |members: &[Member]| rank(members, ours, 10, received).without_id;
+        assert_eq!(order(&[members[3], silent, silent], received), [0; 0]);
+        assert_eq!(without_id(&[members[3], other, silent]), [0]);
+        assert_eq!(without_id(&[members[3], members[0], silent]), [0; 0]);
     }
 }
