@@ -70,6 +70,8 @@ pub struct DamageRecord {
     unsynced: BTreeSet<usize>,
     /// A server that has missed later reconfigurations may still pass one of these on.
     pub earlier_memberships: Vec<Arc<QuorumConfig>>,
+    /// The latest proposal. It can be pending in the data although no configuration file has it.
+    pub last_proposal: Option<Arc<QuorumConfig>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -156,7 +158,10 @@ impl World {
     /// Whether the intact servers, less `without`, are a quorum of every configuration in use.
     pub fn has_intact_quorum(&self, without: Option<usize>) -> bool {
         let is_intact = |s| self.damaged.intact.contains(&s) && Some(s) != without;
+        let proposal = self.damaged.last_proposal.as_ref();
+        let pending = proposal.filter(|config| config.version > self.members.version);
         has_quorum(&self.members, is_intact)
+            && pending.is_none_or(|config| has_quorum(config, is_intact))
             && self.configs_on_disks().iter().all(|config| has_quorum(config, is_intact))
     }
 

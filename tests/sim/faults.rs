@@ -354,7 +354,9 @@ impl World {
             }
             self.wake_before(s, self.now);
             self.servers[s].disk.fail(1 << 40, DiskFault::Io);
-            self.update_initial_lines(s);
+            if self.knobs.initial_membership {
+                self.update_lines_if_lost(s);
+            }
             self.start(s);
         }
     }
@@ -369,7 +371,9 @@ impl World {
         let under_load = self.run(self.now + PATIENCE, all_serve);
         self.busy = false;
         for s in (0..self.servers.len()).filter(|_| !under_load) {
-            self.update_initial_lines(s);
+            if self.knobs.reconfig {
+                self.update_lines_if_lost(s);
+            }
             self.start(s);
         }
         // Over a slow link a learner may catch up with writes only when there are fewer of them.

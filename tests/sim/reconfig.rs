@@ -122,12 +122,9 @@ impl World {
         true
     }
 
-    /// A server takes its peers from its initial lines, and then from their memberships. Those must
-    /// name a current voter.
-    pub fn update_initial_lines(&mut self, s: usize) {
-        if !self.knobs.initial_membership {
-            return;
-        }
+    /// A server takes its peers from its lines, and then from their memberships. If those name no
+    /// current voter, the operator stops it and gives it the current lines.
+    pub fn update_lines_if_lost(&mut self, s: usize) {
         let (id, lines) = (self.servers[s].id, self.load_config(s).quorum);
         let known = match &self.servers[s].process {
             Some(p) => Vec::from_iter(p.members.peers.keys().copied()),
@@ -214,6 +211,9 @@ impl World {
         match order {
             MemberOrder::Propose(config) => {
                 p.proposed = Some(config.version);
+                if leads {
+                    self.damaged.last_proposal = Some(Arc::clone(config));
+                }
                 if leads && self.strikes() {
                     let most = 2 * self.knobs.link_delay + self.knobs.log_delay;
                     let delay = self.rng.below(most);
