@@ -263,7 +263,7 @@ impl Recovery {
         self.state.history.add_start(self.my_id, config);
     }
 
-    /// An empty server records the memberships that a leader remembers. Its host may have had one
+    /// An empty server records the memberships that a member remembers. Its host may have had one
     /// of them before it was emptied, and would otherwise take those lines for an edit.
     pub fn inherit_memberships(&mut self, checksums: &[u32]) {
         if self.is(Condition::New) || self.is(Condition::Replaced) {

@@ -82,7 +82,7 @@ pub(crate) struct DataReport {
 }
 
 impl DataReport {
-    /// `memberships` are the checksums of those that the sender's ensemble has had, if it leads.
+    /// `memberships` are the checksums of those that the sender remembers, if it has a leader.
     pub fn attach_to(self, notification: &mut Notification, memberships: &[u32]) {
         let Self { zxid, expects_data, waives, epoch_floor, is_joining, later_membership, .. } =
             self;
@@ -115,7 +115,7 @@ impl DataReport {
     }
 }
 
-/// The checksums of a leader's memberships. Call before [`DataReport::take_from`].
+/// The checksums of the sender's memberships. Call before [`DataReport::take_from`].
 pub(crate) fn memberships(notification: &Notification) -> Vec<u32> {
     let text = notification.config.as_deref().unwrap_or_default();
     let line = text.split_once(REPORT).and_then(|(_, rest)| rest.split('\n').next());

@@ -42,7 +42,7 @@ impl Replica {
         let verifier = self.membership.verifier();
         let history = &self.recovery.state().history;
         let memberships =
-            if vote.state == ServerState::Leading { history.checksums() } else { Vec::new() };
+            if vote.state == ServerState::Looking { Vec::new() } else { history.checksums() };
         self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote, &memberships);
         if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
             data_report::attach_proposal(vote, &next.config().to_string());
