@@ -150,6 +150,7 @@ fn follow(context: &Context<'_>, path: &Path, writer: Writer) -> Result<Report> 
         backup: Backup::new(&context.members.admins[0], store, context.options.keep),
         timeout: FIRST_TIMEOUT,
         stalled_since: None,
+        refused_at: None,
         upkeep: Upkeep::new(),
         expired: 0,
     };
@@ -187,6 +188,8 @@ struct Follower<'a> {
     timeout: Duration,
     /// Since when members respond, but none continues the backup.
     stalled_since: Option<Instant>,
+    /// When a server without an ID last had another history. Finding that out can cost a replay.
+    refused_at: Option<Instant>,
     upkeep: Upkeep,
     expired: usize,
 }
@@ -245,16 +248,22 @@ impl Follower<'_> {
 
     /// Transactions prove that they continue the backup. A snapshot does not, so none is taken.
     fn continue_without_id(&mut self, indices: &[usize]) -> Result<bool> {
+        if self.refused_at.is_some_and(|at| at.elapsed() < MAX_PAUSE) {
+            return Ok(false);
+        }
         let members = &self.context.members;
         for &index in indices {
             let admin = &members.admins[index];
             let error = match self.download(index) {
                 Ok(None) => return Ok(true),
-                Ok(Some(_)) => remote::Error::refused(format!(
-                    "{} serves without an ensemble ID, and does not continue the backup. Until it \
-                     has a quorum again, back it up into another directory",
-                    admin.url
-                )),
+                Ok(Some(_)) => {
+                    self.refused_at = Some(Instant::now());
+                    remote::Error::refused(format!(
+                        "{} serves without an ensemble ID, and does not continue the backup. Until \
+                         it has a quorum again, back it up into another directory",
+                        admin.url
+                    ))
+                }
                 Err(error) => member_failure(error, admin)?,
             };
             self.context.problems.report(BACKUP, error);

@@ -106,6 +106,7 @@ def test_a_server_that_serves_alone_is_followed_if_it_continues_the_backup(lab, 
     server = cluster[3]
     with Follower(backup, *cluster.options()) as follower:
         mark(cluster, follower, "/before", server)
+        zk.wait_for("the ensemble's ID", (backup / "backup.ensemble").exists)
         for member in cluster.servers:
             member.kill()
         if case == "survivor":
