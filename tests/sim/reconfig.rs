@@ -17,7 +17,7 @@ use ironkeeper::wire::counter_of;
 use ironkeeper::wire::proto::ReconfigRequest;
 
 use super::knobs::{Fault, Knobs};
-use super::trace::trace;
+use super::trace::{self, trace};
 use super::world::{Action, MS, TICK_MS, World};
 
 pub const CONFIG_FILE: &str = "/conf/zoo.cfg";
@@ -302,9 +302,10 @@ impl World {
     /// The static files of a recreated container refer to no proposal, but its data can have one.
     fn recovers_proposal(&self, s: usize, version: i64) -> bool {
         let server = &self.servers[s];
+        let start_a_copy = || server.version_after_power_loss(&self.load_config(s));
         server.version_before_recreation > 0
             && self.version_proposed(s) >= version
-            && server.version_after_power_loss(&self.load_config(s)) >= version
+            && trace::as_server(s + 1, start_a_copy) >= version
     }
 
     /// The version that a server has on disk as a proposal, whether or not it would look there.

@@ -36,6 +36,15 @@ pub fn turn(now: u64, server: usize) {
     NOW.with(|turn| *turn.borrow_mut() = (now, server));
 }
 
+/// Attributes the log lines of `run` to `server`, although it is another one's turn.
+pub fn as_server<T>(server: usize, run: impl FnOnce() -> T) -> T {
+    let (now, current) = NOW.with_borrow(|turn| *turn);
+    turn(now, server);
+    let result = run();
+    turn(now, current);
+    result
+}
+
 /// What server number `server` has said at level ERROR, or anybody (0).
 pub fn alarms(server: usize) -> Vec<String> {
     ALARMS.with(|alarms| {

@@ -207,8 +207,8 @@ impl Operator {
         match self.world.rng.below(7) {
             _ if voters == 1 => lines.voters.extend(&new[..2]),
             0 if new.len() > 4 => lines.voters.extend(&new[..2]),
-            1 => lines.voters.push(new[0]),
-            2 => lines.observers.push(new[0]),
+            1 if !new.is_empty() => lines.voters.push(new[0]),
+            2 if !new.is_empty() => lines.observers.push(new[0]),
             3 if voters > 2 => _ = lines.voters.pop(),
             4 if voters > 2 => lines.observers.extend(lines.voters.pop()),
             5 if !lines.observers.is_empty() => lines.voters.extend(lines.observers.pop()),
