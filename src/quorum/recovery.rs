@@ -263,6 +263,14 @@ impl Recovery {
         self.state.history.add_start(self.my_id, config);
     }
 
+    /// The files get a committed proposal before the member state does. After a crash in between,
+    /// only the proposal shows that they are no edit, and a later membership replaces it.
+    pub fn record_committed_proposal(&mut self, files: &QuorumConfig) {
+        if self.state.proposed == files.to_string() {
+            self.state.history.add(files);
+        }
+    }
+
     /// An empty server records the memberships that a member remembers. Its host may have had one
     /// of them before it was emptied, and would otherwise take those lines for an edit.
     pub fn inherit_memberships(&mut self, checksums: &[u32]) {

@@ -1,6 +1,7 @@
 //! The choice between configuration files and data, for each kind of history.
 
 use super::*;
+use crate::quorum::recovery::Recovery;
 use crate::tree::{CONFIG_NODE, TreeOptions};
 use crate::wire::txn::SetDataTxn;
 use crate::wire::{Txn, TxnHeader};
@@ -104,6 +105,19 @@ fn files_that_have_the_recorded_proposal_are_no_edit() {
     let mut tree = empty();
     tree.init_config(&successors.to_string(), FIVE, 0, &mut |_| {});
     assert_eq!(find(&proposed, &state, &tree), [0, FIVE]);
+}
+
+#[test]
+fn they_are_still_no_edit_after_a_vote_has_replaced_that_proposal() {
+    let alone = config("h", 1, FIRST);
+    let proposed = config("h", 3, FOUR);
+    let mut state = MemberState { proposed: proposed.to_string(), ..served(&alone, 1) };
+    state.history.add_start(1, &alone);
+    let mut recovery = Recovery::new(1, state);
+    recovery.record_committed_proposal(&proposed);
+    let successor = parse(&format!("server.3=h3:1:2 version={FIVE:x}"));
+    recovery.copy_configs(&successor, &successor);
+    assert_eq!(find(&proposed, recovery.state(), &empty()), [FIVE, 0]);
 }
 
 #[test]
