@@ -115,6 +115,8 @@ backup:
   keep: 7d
   # IronKeeperBackupBehind fires if no backup has succeeded for this long, such as 1h.
   alertAfter: ""
+  # A job is stopped after this long, so that one that cannot start does not block all later ones.
+  activeDeadlineSeconds: 21600
 
 metrics:
   enabled: false
@@ -167,6 +169,9 @@ resources:
   requests:
     cpu: 100m
     memory: 128Mi
+# IronKeeper only: for the job that runs before an upgrade or rollback. By default, the same as
+# above, but at most 250m and 512Mi.
+hookResources: {}
 
 podSecurityContext:
   enabled: true

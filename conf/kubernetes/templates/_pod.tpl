@@ -63,7 +63,11 @@ containers:
     {{- if $values.containerSecurityContext.enabled }}
     securityContext: {{ include "ironkeeper.securityContext" (list .root $values.containerSecurityContext) }}
     {{- end }}
+    {{- if eq .role "hook" }}
+    resources: {{ include "ironkeeper.hookResources" .root }}
+    {{- else }}
     resources: {{ toJson $values.resources }}
+    {{- end }}
     {{- if or $values.extraEnvVarsCM $values.extraEnvVarsSecret }}
     envFrom:
       {{- range $kind, $name := dict "configMapRef" $values.extraEnvVarsCM "secretRef" $values.extraEnvVarsSecret }}
@@ -128,6 +132,30 @@ containers:
       {{- range $values.extraVolumeMounts }}
       - {{ toJson . }}
       {{- end }}
+{{- end }}
+
+{{/*
+A hook holds no data, and must fit beside the servers. It names the same resources as they do,
+because a ResourceQuota may require each. The caps leave a margin for a LimitRange's minimum.
+*/}}
+{{- define "ironkeeper.hookResources" -}}
+{{- $resources := deepCopy (.Values.resources | default dict) }}
+{{- range $amounts := compact (list $resources.requests $resources.limits) }}
+{{- range $name, $cap := dict "cpu" "250m" "memory" "512Mi" }}
+{{- $amount := include "ironkeeper.quantity" (get $amounts $name) | float64 }}
+{{- if gt $amount (include "ironkeeper.quantity" $cap | float64) }}
+{{- $_ := set $amounts $name $cap }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- .Values.hookResources | default $resources | toJson }}
+{{- end }}
+
+{{/* A quantity such as 1.5Gi as a number. It is 0 if the quantity is empty or has another unit. */}}
+{{- define "ironkeeper.quantity" -}}
+{{- $factors := dict "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 }}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) }}
+{{- mulf (trimSuffix $unit (toString .)) (get $factors $unit) }}
 {{- end }}
 
 {{/* Arguments that wait until the pod is deleted. PID 1 ignores a signal that it does not handle. */}}

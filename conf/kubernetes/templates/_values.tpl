@@ -13,7 +13,7 @@ service.ports.client service.ports.tls service.nodePorts service.disableBaseClie
 containerPorts.client containerPorts.tls containerPorts.follower containerPorts.election
 persistence.enabled persistence.storageClass persistence.accessModes persistence.size
 persistence.annotations persistence.labels persistence.dataLogDir.size
-backup.enabled backup.existingClaim backup.schedule backup.keep backup.alertAfter
+backup.enabled backup.existingClaim backup.schedule backup.keep backup.alertAfter backup.activeDeadlineSeconds
 metrics.enabled metrics.containerPort
 metrics.serviceMonitor.enabled metrics.serviceMonitor.interval metrics.serviceMonitor.additionalLabels
 pdb.create pdb.maxUnavailable pdb.minAvailable updateStrategy
@@ -21,7 +21,7 @@ serviceAccount.create serviceAccount.name serviceAccount.annotations
 serviceAccount.automountServiceAccountToken automountServiceAccountToken
 podAntiAffinityPreset affinity nodeSelector tolerations topologySpreadConstraints priorityClassName
 podLabels podAnnotations hostAliases dnsPolicy dnsConfig
-extraEnvVars extraEnvVarsCM extraEnvVarsSecret extraVolumes extraVolumeMounts resources
+extraEnvVars extraEnvVarsCM extraEnvVarsSecret extraVolumes extraVolumeMounts resources hookResources
 podSecurityContext containerSecurityContext startupProbe livenessProbe readinessProbe diagnosticMode.enabled
 {{- end }}
 

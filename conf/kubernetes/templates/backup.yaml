@@ -10,6 +10,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      {{- /* With --reuse-values, the values of an older release replace values.yaml. */}}
+      activeDeadlineSeconds: {{ int .Values.backup.activeDeadlineSeconds | default 21600 }}
       template:
         metadata:
           labels:

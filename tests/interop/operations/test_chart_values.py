@@ -58,6 +58,10 @@ def container(objects):
     return pod(objects)["containers"][0]
 
 
+def hook_resources(objects):
+    return pod(objects, "Job/zk-scale-down")["containers"][0]["resources"]
+
+
 def ignored(objects):
     return objects["ConfigMap/zk-chart"]["data"]["ignored-values"].split()
 
@@ -215,6 +219,39 @@ def test_a_backup_reports_its_progress_only_if_asked(render, value, options):
     objects = render(f"backup.enabled=true,backup.existingClaim=b,backup.alertAfter={value}")
     job = objects["CronJob/zk-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     assert [arg for arg in job["containers"][0]["args"] if "alert" in arg] == options
+
+
+@pytest.mark.parametrize("value, seconds", [("null", 6 * 3600), ("2000000", 2_000_000)])
+def test_a_backup_job_has_a_deadline(render, value, seconds):
+    values = f"backup.enabled=true,backup.existingClaim=b,backup.activeDeadlineSeconds={value}"
+    job = render(values)["CronJob/zk-backup"]["spec"]["jobTemplate"]["spec"]
+    assert job["activeDeadlineSeconds"] == seconds
+
+
+@pytest.mark.parametrize(
+    "servers, hook",
+    [
+        ({"cpu": 1.5, "memory": "4Gi"}, {"cpu": "250m", "memory": "512Mi"}),
+        ({"cpu": "50m", "memory": 4_000_000_000}, {"cpu": "50m", "memory": "512Mi"}),
+        (
+            {"cpu": "2", "memory": "0.1G", "ephemeral-storage": "1Gi"},
+            {"cpu": "250m", "memory": "0.1G", "ephemeral-storage": "1Gi"},
+        ),
+    ],
+)
+def test_the_hook_is_small_and_never_larger_than_a_server(render, servers, hook):
+    resources = {"requests": servers, "limits": servers}
+    objects = render("", "--set-json", f"resources={json.dumps(resources)}")
+    assert container(objects)["resources"] == resources
+    assert hook_resources(objects) == {"requests": hook, "limits": hook}
+
+
+def test_the_hook_has_only_the_resources_that_are_set(render):
+    assert hook_resources(render("resources=null")) == {}
+    assert hook_resources(render("resources.requests.cpu=null")) == {
+        "requests": {"memory": "128Mi"}
+    }
+    assert hook_resources(render("hookResources.limits.cpu=1")) == {"limits": {"cpu": 1}}
 
 
 def test_diagnostic_mode_mounts_a_backup_without_scheduling_any(render):
