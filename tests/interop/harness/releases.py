@@ -30,6 +30,7 @@ RELEASES = (
     Release("1cdfd7c", "0.4.0", format=5),
     Release("a9a53a0", "0.5.0", format=6),
     Release("d1524a5", "0.6.0", format=7),
+    Release("79fedd4", "0.7.0", format=8),
 )
 LAST = RELEASES[-1].commit
 # The commit of the last release with each version.

@@ -256,6 +256,7 @@ def released_package(lab, commit):
         (releases.COMMITS["0.3.0"], False),
         (releases.COMMITS["0.4.0"], True),
         (releases.COMMITS["0.5.0"], True),
+        (releases.COMMITS["0.6.0"], True),
         (releases.LAST, True),
     ],
 )
@@ -277,7 +278,13 @@ def test_upgrade_from_the_release(released_package, lab, machine, state, hardene
 @pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize(
-    "commit", [releases.COMMITS["0.4.0"], releases.COMMITS["0.5.0"], releases.LAST]
+    "commit",
+    [
+        releases.COMMITS["0.4.0"],
+        releases.COMMITS["0.5.0"],
+        releases.COMMITS["0.6.0"],
+        releases.LAST,
+    ],
 )
 def test_upgrade_from_the_release_and_back(released_package, lab, machine, commit):
     shutil.copy(released_package, lab.directory / "shared/released.deb")

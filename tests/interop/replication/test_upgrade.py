@@ -43,7 +43,10 @@ def test_upgrade_and_rollback_under_load(lab, release, leader_first):
 @pytest.mark.long(keep=[releases.LAST])
 @pytest.mark.parametrize(
     "release",
-    [*(releases.COMMITS[version] for version in ("0.3.0", "0.4.0", "0.5.0")), releases.LAST],
+    [
+        *(releases.COMMITS[version] for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0")),
+        releases.LAST,
+    ],
     indirect=True,
 )
 def test_two_releases_continue_and_restore_one_backup(lab, release):
