@@ -1,9 +1,13 @@
-"""The releases of IronKeeper, and their binaries. `python -m harness.releases` builds the last."""
+"""The releases of IronKeeper, and their binaries.
+
+`python -m harness.releases [--tls]` builds EARLIER.
+"""
 
 import fcntl
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import NamedTuple
@@ -35,6 +39,9 @@ RELEASES = (
 LAST = RELEASES[-1].commit
 # The commit of the last release with each version.
 COMMITS = {release.version: release.commit for release in RELEASES}
+# The release that the release check compares this program with.
+EARLIER_VERSION = os.environ.get("IRONKEEPER_TEST_RELEASE", RELEASES[-1].version)
+EARLIER = COMMITS[EARLIER_VERSION]
 
 
 def extract(commit: str, directory: Path, *paths: str) -> None:
@@ -49,23 +56,25 @@ def extract(commit: str, directory: Path, *paths: str) -> None:
     subprocess.run(["tar", "x", "--touch"], cwd=directory, input=archive, check=True)
 
 
-def binary(commit: str) -> Path:
-    """$IRONKEEPER_BIN_<commit>, or else an unoptimized build without TLS, which is cached."""
+def binary(commit: str, tls: bool = False) -> Path:
+    """$IRONKEEPER_BIN_<commit>, or else an unoptimized build, which is cached."""
     if prebuilt := os.environ.get(f"IRONKEEPER_BIN_{commit}"):
         return Path(prebuilt).resolve(strict=True)
-    program = zk.cache() / f"ironkeeper-{commit}"
+    program = zk.cache() / f"ironkeeper-{commit}{'-tls' if tls else ''}"
     if program.exists():
         return program
     with open(zk.cache() / "releases.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not program.exists():
-            shutil.move(_build(commit), program)
+            shutil.move(_build(commit, tls), program)
     return program
 
 
-def _build(commit: str) -> Path:
+def _build(commit: str, tls: bool) -> Path:
     target = zk.cache() / "releases-target"
     build = ["cargo", "build", "--quiet", "--locked", "--bin=ironkeeper", f"--target-dir={target}"]
+    if tls:
+        build.append("--features=tls")
     for setting in ("opt-level=0", "debug=false", "incremental=false"):
         build += ["--config", f"profile.dev.{setting}"]
     with tempfile.TemporaryDirectory() as source:
@@ -77,6 +86,6 @@ def _build(commit: str) -> Path:
 
 if __name__ == "__main__":
     try:
-        print(binary(LAST))
+        print(binary(EARLIER, tls="--tls" in sys.argv))
     except pytest.skip.Exception as skipped:
         print(skipped)
