@@ -261,6 +261,56 @@ pub mod tools {
     pub mod bench {
         pub use crate::bench::main;
     }
+
+    pub mod check {
+        pub use crate::tools::commands::check::run;
+    }
+
+    pub mod compare {
+        pub use crate::tools::commands::snapshots::compare::run;
+    }
+
+    pub mod digest {
+        pub use crate::tools::commands::digest::run;
+    }
+
+    pub mod four_letter_word {
+        pub use crate::tools::commands::four_letter_word::run;
+        pub use crate::tools::remote::four_letter_word::ask;
+    }
+
+    pub mod install {
+        pub use crate::tools::commands::install::run;
+    }
+
+    pub mod purge {
+        pub use crate::tools::commands::purge::{announcement, run};
+    }
+
+    pub mod recover {
+        pub use crate::tools::commands::recover::run;
+    }
+
+    pub mod set_aside {
+        pub use crate::tools::commands::set_aside::run;
+    }
+
+    pub mod settings {
+        pub use crate::tools::commands::settings::run;
+    }
+
+    pub mod snapshots {
+        pub use crate::tools::commands::snapshots::{run, run_summary};
+    }
+
+    pub mod status {
+        pub use crate::tools::commands::status::run;
+        pub use crate::tools::host::processes::pid_file;
+    }
+
+    pub mod txn_log {
+        pub use crate::tools::commands::txn_log::run;
+    }
 }
 
 pub mod tree {

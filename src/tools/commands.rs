@@ -1,16 +1,36 @@
 //! The command table of the `ironkeeper` program, and the commands that need no file of their own.
+//! No command imports another.
+
+mod backup;
+pub(crate) mod check;
+mod completion;
+pub(crate) mod digest;
+mod du;
+pub(crate) mod four_letter_word;
+mod history;
+pub(crate) mod install;
+mod man;
+mod member;
+mod migrate;
+pub(crate) mod purge;
+mod read_file;
+pub(crate) mod recover;
+mod rehearse;
+mod restore;
+mod session;
+pub(crate) mod set_aside;
+pub(crate) mod settings;
+pub(crate) mod snapshots;
+pub(crate) mod status;
+mod top;
+pub(crate) mod txn_log;
+mod znodes;
 
 use std::process::ExitCode;
 
-use super::{
-    backup, check, compare, digest, environment, four_letter_word, history, input_files, install,
-    member, migrate, purge, recover, reference, rehearse, session, set_aside, settings, snapshots,
-    status, txn_log, usage, znodes,
-};
 use crate::admin::Json;
 use crate::cli::program::{
-    self, Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, OPERATOR_TOPIC, Subcommand,
-    UsageError,
+    Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, OPERATOR_TOPIC, Subcommand, UsageError,
 };
 use crate::cli::{self, err, out, out_part};
 use crate::config::{self, COMMIT, VERSION_NUMBER, ZOOKEEPER_RELEASE};
@@ -22,21 +42,34 @@ const USAGE: &str = "usage: ironkeeper COMMAND [ARGUMENTS]";
 const SECTIONS: &[(&str, &[&[Subcommand]])] = &[
     (
         "Server commands",
-        &[&[SERVER, check::SUBCOMMAND, STATUS, recover::SUBCOMMAND, settings::SUBCOMMAND]],
+        &[&[
+            SERVER,
+            check::SUBCOMMAND,
+            status::SUBCOMMAND,
+            recover::SUBCOMMAND,
+            settings::SUBCOMMAND,
+        ]],
     ),
     (
         "Operator commands",
         &[
             member::SUBCOMMANDS,
             &[rehearse::SUBCOMMAND],
-            backup::SUBCOMMANDS,
+            &[backup::SUBCOMMAND, restore::SUBCOMMAND],
             &[history::SUBCOMMAND],
-            usage::SUBCOMMANDS,
+            &[top::SUBCOMMAND, du::SUBCOMMAND],
             session::SUBCOMMANDS,
             znodes::SUBCOMMANDS,
         ],
     ),
-    ("Utilities", &[UTILITIES, reference::SUBCOMMANDS, &[CONFIG_REFERENCE, VERSION, HELP]]),
+    (
+        "Utilities",
+        &[
+            UTILITIES,
+            &[man::SUBCOMMAND, completion::SUBCOMMAND],
+            &[CONFIG_REFERENCE, VERSION, HELP],
+        ],
+    ),
 ];
 
 const UTILITIES: &[Subcommand] = &[
@@ -46,18 +79,23 @@ const UTILITIES: &[Subcommand] = &[
     set_aside::SUBCOMMAND,
     snapshots::SUBCOMMAND,
     snapshots::SUMMARY_SUBCOMMAND,
-    compare::SUBCOMMAND,
+    snapshots::compare::SUBCOMMAND,
     txn_log::SUBCOMMAND,
     digest::SUBCOMMAND,
-    input_files::SUBCOMMAND,
+    read_file::SUBCOMMAND,
     install::SUBCOMMAND,
     migrate::SUBCOMMAND,
     bench::SUBCOMMAND,
 ];
 
 /// Every command, in the order of the help.
-pub(super) fn all() -> impl Iterator<Item = &'static Subcommand> {
+fn all() -> impl Iterator<Item = &'static Subcommand> {
     SECTIONS.iter().flat_map(|(_, tables)| tables.iter().copied().flatten())
+}
+
+/// For the commands that describe the others.
+fn table() -> Vec<&'static Subcommand> {
+    all().collect()
 }
 
 const SERVER: Subcommand = Subcommand {
@@ -76,29 +114,6 @@ ignored. 'ironkeeper config-reference' lists the settings.",
     grammar: Grammar::Jvm,
     options: &[CONFIG],
     run: |arguments| server::run(&arguments.for_server()?),
-    ..Subcommand::DEFAULT
-};
-
-const STATUS: Subcommand = Subcommand {
-    name: "status",
-    summary: "show whether a server is serving",
-    forms: &["[-Dname=value...] [CONFIG]", "--server HOST:PORT"],
-    examples: &["ironkeeper status --server zoo1:2181"],
-    description: "\
-Queries the server that CONFIG describes and prints its mode, like Apache's
-'zkServer.sh status'. If the server is not serving, the reason goes to standard
-error and the exit code is 1. ZOOPIDFILE overrides the location of the PID file.
-CONFIG defaults to the installed configuration. --server queries that plaintext
-client port instead.",
-    grammar: Grammar::Jvm,
-    options: &[CONFIG, program::SERVER, JSON],
-    run: |arguments| {
-        if let Some(address) = four_letter_word::named_server(arguments)? {
-            arguments.with_config_at(0)?.exactly([])?;
-            return Ok(status::report_remote(&address, arguments.has(JSON.long)));
-        }
-        Ok(status::report(&environment::server_arguments(arguments)?, arguments.has(JSON.long)))
-    },
     ..Subcommand::DEFAULT
 };
 

@@ -10,15 +10,16 @@ mod credentials;
 mod deadlines;
 mod ensemble;
 mod error;
+pub(crate) mod four_letter_word;
 mod key_pair;
-mod listing;
 mod local;
 mod options;
-mod output;
 pub(super) mod pipeline;
 mod probe;
 mod race;
 mod requests;
+pub(super) mod server_stats;
+pub(super) mod serving;
 mod session;
 mod settings;
 
@@ -27,16 +28,14 @@ use std::process::ExitCode;
 use crate::admin::Json;
 use crate::cli::program::{self, Arguments, Grammar, Subcommand, UsageError};
 use crate::cli::{err, out, out_part};
+use crate::tools::console::listing::Listing;
+use crate::tools::console::output::{Report, without_controls};
 
 pub(super) use admin::{Admin, Readiness, Response};
 pub(super) use ensemble::{Member, Remote, USE_VIA};
 pub(super) use error::{Error, Kind, Result};
-pub(super) use listing::Listing;
 pub(super) use local::LocalServer;
-pub(super) use options::{DRY_RUN, full_path, path_operand, server as parse_server};
-pub(super) use output::{
-    Progress, Report, Table, json_line, printable, progress, waiting_for, without_controls,
-};
+pub(super) use options::{DRY_RUN, full_path, path_operand};
 pub(super) use probe::{Probe, ProbeError};
 pub(super) use session::Session;
 

@@ -18,8 +18,8 @@ server/watchdog.rs BEATS: hangs for {} s
 server/watchdog.rs LOG_BEATS: transaction log for {} s
 
 migration
-tools/rehearse/backlog.rs MIN_LAG s: observer lags by {} s
-tools/rehearse/backlog.rs MAX_UNMEASURED s: member responds for {} s
+tools/commands/rehearse/backlog.rs MIN_LAG s: observer lags by {} s
+tools/commands/rehearse/backlog.rs MAX_UNMEASURED s: member responds for {} s
 
 failover
 replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s
@@ -50,7 +50,7 @@ quorum/deadlines.rs SNAPSHOT_MS s: cost is at least {} s
 tree/watches.rs WATCH_BYTES: watch counts as {} bytes
 tree/watches.rs PATH_BYTES: watched path as {} bytes
 pipeline/read.rs SHARED_BYTES KB: share a value of {} KB
-tools/memory_guard.rs MAX_RESERVE MB: available up to {} MB
+tools/host/memory_guard.rs MAX_RESERVE MB: available up to {} MB
 
 recovery
 replica/election/vote_eligibility.rs GRACE_MS s: reachable within {} s
@@ -59,8 +59,8 @@ server/file_monitor.rs MIN_SCRUB_PAUSE s: every {} s to
 server/file_monitor.rs MAX_SCRUB_PAUSE h: to {} h
 
 znode-commands
-tools/subtree/summary.rs MAX_STEPS million: More than {} million steps
-tools/subtree/finish.rs MAX_OPTIONAL_STEPS: more than {} steps
+tools/operations/subtree/summary.rs MAX_STEPS million: More than {} million steps
+tools/operations/subtree/finish.rs MAX_OPTIONAL_STEPS: more than {} steps
 
 commands
 server/logging/limiter.rs FIRST_WRITES_AT_ONCE: up to {} such lines

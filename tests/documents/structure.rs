@@ -21,7 +21,7 @@ fn mentions(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn each_page_is_in_the_index_and_installed() {
-    let (contents, installed) = (read(CONTENTS), read("src/tools/install.rs"));
+    let (contents, installed) = (read(CONTENTS), read("src/tools/operations/installation.rs"));
     for page in pages().filter(|page| *page != CONTENTS) {
         let link = format!("]({})", page.trim_start_matches("conf/docs/"));
         assert!(contents.contains(&link), "{CONTENTS} lacks {page}");

@@ -34,7 +34,7 @@ const EXEMPT: [&str; 9] = [
     "wire/mod.rs",
     // The caller's own command line, and the load generator.
     "cli/",
-    "tools/purge.rs",
+    "tools/commands/purge.rs",
     "bench/",
 ];
 

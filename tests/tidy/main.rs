@@ -237,7 +237,7 @@ fn unsafe_code_is_only_in_wrappers_of_c_libraries() {
         "src/base/sys.rs",
         "src/auth/kerberos/libgssapi.rs",
         "src/tls/libcrypto.rs",
-        "src/tools/owner/account.rs",
+        "src/tools/host/owner/account.rs",
     ];
     let others = sources().iter().filter(|s| !wrappers.contains(&s.path.as_str()));
     let found = complaints(others, |source| {

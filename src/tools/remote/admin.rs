@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
 use super::options::{COMMAND_PATH, Url};
-use super::output::{printable, waiting_for};
-use super::race::{self, Start};
+use super::race::{self, Start, waiting_for};
 use super::requests::Requests;
+use super::server_stats::ServerStats;
 use crate::admin::{
     Json, LEADER_SERVES_NO_CLIENTS, NOT_SERVING, SNAPSHOT_DISABLED, TOO_MANY_CONNECTIONS,
     TRAILING_SPACES,
@@ -21,7 +21,7 @@ use crate::client::cleartext::{self, Secret};
 use crate::client::diagnosis::{CHECK_DNS, NoResponse, in_words};
 use crate::client::security::{OnStep, Security};
 use crate::config::Address;
-use crate::tools::server_stats::ServerStats;
+use crate::tools::console::output::printable;
 use crate::transport::stream::Stream;
 
 /// The limit on a response that is held in memory.

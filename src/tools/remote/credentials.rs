@@ -6,8 +6,8 @@ use std::io::{self, IsTerminal};
 use super::error::{Error, Result};
 use crate::cli::program::{Arguments, PASSWORD_VARIABLE};
 use crate::config::load;
-use crate::tools::digest;
-use crate::tools::input_files::{password_file, password_in};
+use crate::tools::console::input_files::{password_file, password_in};
+use crate::tools::console::password;
 
 /// `user:password`, as the digest scheme takes it. Deliberately not `Debug`.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub(super) fn read(arguments: &Arguments) -> Result<Option<Digest>> {
             .map_err(|error| Error::usage(format!("cannot use password file {file}: {error}")))?,
         None if !variable.is_empty() => password_in(variable.as_bytes())
             .map_err(|error| Error::usage(format!("cannot use {PASSWORD_VARIABLE}: {error}")))?,
-        None if io::stdin().is_terminal() => digest::prompt(&user)
+        None if io::stdin().is_terminal() => password::prompt(&user)
             .and_then(|typed| password_in(typed.as_bytes()))
             .map_err(|error| Error::usage(format!("cannot read the password: {error}")))?,
         None => {

@@ -6,14 +6,14 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use super::error::{Error, Result};
-use super::output::progress;
 use crate::admin::host;
 use crate::cli::program::Arguments;
 use crate::config::{Config, ConfigError, load};
 use crate::pipeline::audit::OperatorAction;
 use crate::server::logging::audit_line;
-use crate::tools::environment::{Doubt, Environment};
-use crate::tools::owner::{Resolved, Writer};
+use crate::tools::console::output::progress;
+use crate::tools::host::environment::{Doubt, Environment};
+use crate::tools::host::owner::{Resolved, Writer};
 
 /// The configuration that `--config` names, or else the installed one.
 pub struct LocalServer {

@@ -4,13 +4,18 @@
 //! lost therefore returns at once. Only requests that change nothing may be raced.
 
 use std::cell::{Cell, RefCell};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use std::{io, panic, thread};
+use std::{panic, thread};
+
+use crate::tools::console::output::progress;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// When the attempts after the first one start.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,6 +33,7 @@ struct Race {
 thread_local! {
     /// The races in which this thread takes part, the outermost first.
     static RACES: RefCell<Vec<Arc<Race>>> = const { RefCell::new(Vec::new()) };
+    /// Whether this is a thread of [`spawn`], for which the command may not be waiting.
     static IS_DETACHED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -98,11 +104,6 @@ pub(super) fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
     receiver
 }
 
-/// Whether this is a thread of [`spawn`], for which the command may not be waiting.
-pub(super) fn is_detached() -> bool {
-    IS_DETACHED.get()
-}
-
 /// Waits for the result of [`spawn`], unless another attempt succeeds, or `review` fails.
 pub(super) fn wait<T>(
     result: &Receiver<io::Result<T>>,
@@ -115,6 +116,26 @@ pub(super) fn wait<T>(
             Err(disconnected) => return Err(io::Error::other(disconnected)),
         }
     }
+}
+
+/// Runs `wait`. If that takes a second, a terminal shows for whom, once for each server.
+pub fn waiting_for<T>(server: impl FnOnce() -> String + Send, wait: impl FnOnce() -> T) -> T {
+    static SHOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if IS_DETACHED.get() || !io::stderr().is_terminal() {
+        return wait();
+    }
+    thread::scope(|scope| {
+        let (_waiting, has_ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            if has_ended.recv_timeout(NOTICE_DELAY) == Err(RecvTimeoutError::Timeout) {
+                let server = server();
+                if SHOWN.lock().unwrap_or_else(PoisonError::into_inner).insert(server.clone()) {
+                    progress(format_args!("Waiting for {server}"));
+                }
+            }
+        });
+        wait()
+    })
 }
 
 #[cfg(test)]

@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use super::deadlines::Deadlines;
-use super::output::waiting_for;
-use super::race;
+use super::race::{self, waiting_for};
 use crate::client::security::OnStep;
 use crate::config::Address;
 

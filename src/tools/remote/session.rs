@@ -13,8 +13,7 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 
 use super::credentials::Digest;
 use super::error::{Error, Kind, Result};
-use super::output::waiting_for;
-use super::race::{self, Start};
+use super::race::{self, Start, waiting_for};
 use super::requests::Requests;
 use super::settings::Settings;
 use crate::base::backoff::Backoff;

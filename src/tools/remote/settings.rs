@@ -14,7 +14,7 @@ use crate::base::whitespace::JavaTrim;
 use crate::cli::program::Arguments;
 use crate::client::security::Security;
 use crate::config::{Address, Config, ServerSpec, TlsFamily, load};
-use crate::tools::input_files::settings_file;
+use crate::tools::console::input_files::settings_file;
 
 type Properties = BTreeMap<String, String>;
 

@@ -1,0 +1,245 @@
+//! Polls every member for its last zxid, so that a continuous backup reads from one that is
+//! current. A member that is partitioned or lags would answer too, but without the latest writes.
+//!
+//! Each member has a thread, because one that does not respond must not delay the others.
+
+use std::cmp::Reverse;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{mem, thread};
+
+use super::problems::Problems;
+use crate::admin::backup_status::BackupStatus;
+use crate::base::backoff::Backoff;
+use crate::tools::commands::backup::status;
+use crate::tools::console::warnings::warn;
+use crate::tools::remote::{Admin, Error, Kind, Remote, Result};
+use crate::wire::identity::EnsembleId;
+
+/// The time between two requests to a member. A write is saved within about twice this time.
+pub(super) const INTERVAL: Duration = Duration::from_millis(500);
+/// The longest pause after an error that an operator has to correct.
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// A member that has not responded for this long is not read from.
+const MAX_SILENCE: Duration = Duration::from_secs(3);
+
+/// The subject of the problem that a member has another ID.
+const ENSEMBLE: &str = "ensemble";
+
+const ONE_MEMBER: &str = "the backup stops while this one member is down. Name all members in \
+    --server or --admin";
+const CANNOT_STREAM: &str = "Java servers and IronKeeper up to 0.6.0 cannot stream their \
+    transaction log. Name a newer member, or schedule this command without --follow";
+
+/// A member's latest response.
+#[derive(Clone, Copy)]
+struct Progress {
+    last_zxid: i64,
+    ensemble: Option<EnsembleId>,
+    received: Instant,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Member {
+    progress: Option<Progress>,
+    /// When a download from it has last failed.
+    failed: Option<Instant>,
+}
+
+struct State {
+    status: BackupStatus,
+    members: Vec<Member>,
+}
+
+pub(super) struct Members {
+    pub admins: Vec<Admin>,
+    remote: Remote,
+    problems: Arc<Problems>,
+    state: Mutex<State>,
+}
+
+impl Members {
+    /// Reads the keystore, but contacts no member.
+    pub fn new(remote: Remote, status: BackupStatus, problems: Arc<Problems>) -> Result<Self> {
+        let admins = remote.named_admins()?;
+        if admins.is_empty() {
+            return Err(Error::usage("no server address is known. Pass --server"));
+        }
+        let state = Mutex::new(State { status, members: vec![Member::default(); admins.len()] });
+        Ok(Self { admins, remote, problems, state })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The threads run until the process exits.
+    pub fn start_polling(self: &Arc<Self>) {
+        for index in 0..self.admins.len() {
+            let members = Arc::clone(self);
+            thread::spawn(move || members.poll(index));
+        }
+    }
+
+    /// What the members are told from now on.
+    pub fn set_status(&self, status: BackupStatus) {
+        self.state().status = status;
+    }
+
+    pub fn note_failure(&self, index: usize) {
+        self.state().members[index].failed = Some(Instant::now());
+    }
+
+    /// The members to try for a backup of `ensemble` at `zxid`.
+    pub fn ranking(&self, ensemble: Option<EnsembleId>, zxid: i64) -> Ranking {
+        let ranking = rank(&self.state().members, ensemble, zxid, Instant::now());
+        if let Some(index) = ranking.foreign {
+            let error = Error::refused(format!(
+                "Ensemble ID mismatch: {} belongs to another ensemble than the backup. Name only \
+                 the members of one ensemble",
+                self.admins[index].url
+            ));
+            self.problems.report(ENSEMBLE, error);
+        } else {
+            self.problems.resolve(ENSEMBLE, "No member reports another ensemble any more");
+        }
+        ranking
+    }
+
+    fn poll(&self, index: usize) {
+        let admin = self.admins[index].with_own_deadline(self.remote.timeout());
+        let subject = admin.url.to_string();
+        let mut backoff = Backoff::new(INTERVAL, MAX_PAUSE);
+        let mut is_alone = self.admins.len() == 1;
+        loop {
+            // After a failure, another server may listen at the address.
+            let is_checked = self.state().members[index].progress.is_some();
+            let checked = if is_checked { Ok(()) } else { self.remote.check_named(&admin) };
+            let response = checked.and_then(|()| self.ask(&admin));
+            self.state().members[index].progress = response.as_ref().ok().copied();
+            let mut pause = INTERVAL;
+            match response {
+                Ok(progress) => {
+                    if progress.ensemble.is_some() && mem::take(&mut is_alone) {
+                        warn(ONE_MEMBER);
+                    }
+                    backoff = Backoff::new(INTERVAL, MAX_PAUSE);
+                    self.problems.resolve(&subject, format_args!("{subject} is available again"));
+                }
+                Err(error) => {
+                    // After an outage, the first writes must be saved as soon as any other.
+                    if error.kind != Kind::Unreachable {
+                        pause = backoff.pause();
+                    }
+                    self.problems.report(&subject, error);
+                }
+            }
+            thread::sleep(pause);
+        }
+    }
+
+    fn ask(&self, admin: &Admin) -> Result<Progress> {
+        let status = self.state().status.clone();
+        let response = status::send(admin, &status).map_err(|error| match error.kind {
+            Kind::Unsupported => {
+                Error::new(error.kind, format!("Cannot follow {}: {CANNOT_STREAM}", admin.url))
+            }
+            _ => error,
+        })?;
+        let invalid = || Error::failed(format!("AdminServer {} reports no last_zxid", admin.url));
+        Ok(Progress {
+            last_zxid: response.at("last_zxid").as_i64().ok_or_else(invalid)?,
+            ensemble: response.at("ensemble_id").as_str().and_then(|id| id.parse().ok()),
+            received: Instant::now(),
+        })
+    }
+}
+
+/// Indices of members.
+pub(super) struct Ranking {
+    /// The best comes first.
+    pub candidates: Vec<usize>,
+    /// While no member reports the ensemble's ID, those that report none. A survivor that serves
+    /// alone is among them, but so is any standalone server.
+    pub without_id: Vec<usize>,
+    /// One that is left out for its ensemble ID.
+    foreign: Option<usize>,
+}
+
+fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instant) -> Ranking {
+    let chosen = choose_ensemble(members, ensemble);
+    let mut reported = members.iter().filter_map(|member| member.progress);
+    let is_reported = reported.any(|progress| progress.ensemble == chosen);
+    let mut foreign = None;
+    let mut ranked = Vec::new();
+    for (index, member) in members.iter().enumerate() {
+        let Some(progress) = member.progress else { continue };
+        if progress.ensemble != chosen && (is_reported || progress.ensemble.is_some()) {
+            foreign = Some(index);
+            continue;
+        }
+        // A member that has failed must respond again before another timeout is spent on it.
+        if now < progress.received + MAX_SILENCE && member.failed < Some(progress.received) {
+            ranked.push((index, progress, member.failed.filter(|at| now < *at + MAX_PAUSE)));
+        }
+    }
+    // A member with a stalled disk is current, but its downloads time out.
+    ranked.sort_by_key(|(_, progress, failed)| {
+        (progress.last_zxid <= zxid, *failed, Reverse(progress.last_zxid))
+    });
+    let indices = ranked.into_iter().map(|(index, ..)| index).collect();
+    if is_reported {
+        Ranking { candidates: indices, without_id: Vec::new(), foreign }
+    } else {
+        Ranking { candidates: Vec::new(), without_id: indices, foreign }
+    }
+}
+
+/// Another ensemble counts as the successor of the backup's only if it has most of the addresses.
+/// A single address may have been given to an unrelated host.
+fn choose_ensemble(members: &[Member], recorded: Option<EnsembleId>) -> Option<EnsembleId> {
+    let reported = || members.iter().filter_map(|member| Some(member.progress?.ensemble));
+    let support = |id: Option<EnsembleId>| reported().filter(|other| *other == id).count();
+    let Some(commonest) = reported().max_by_key(|id| support(*id)) else { return recorded };
+    let has_replaced = support(recorded) == 0 && 2 * support(commonest) > members.len();
+    if recorded.is_none() || has_replaced { commonest } else { recorded }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_advanced_working_member_of_the_ensemble_comes_first() {
+        let earlier = Instant::now();
+        let received = earlier + INTERVAL;
+        let ours: Option<EnsembleId> = Some("1f".parse().unwrap());
+        let member = |last_zxid, ensemble, failed| Member {
+            progress: Some(Progress { last_zxid, ensemble, received }),
+            failed,
+        };
+        let members = [
+            member(10, ours, None),
+            member(13, ours, Some(earlier)),
+            member(11, ours, None),
+            member(99, None, None),
+            member(12, ours, None),
+            member(14, ours, Some(received + INTERVAL)),
+            Member::default(),
+        ];
+        let order = |members: &[Member], now| rank(members, ours, 10, now).candidates;
+        assert_eq!(order(&members, received), [4, 2, 1, 0]);
+        assert_eq!(order(&members, received + MAX_SILENCE), [0; 0]);
+
+        let other = member(99, Some("2e".parse().unwrap()), None);
+        let silent = Member::default();
+        assert_eq!(order(&[other, silent, silent], received), [0; 0]);
+        assert_eq!(order(&[other, other, silent], received), [0, 1]);
+        assert_eq!(order(&[other, other, members[0]], received), [2]);
+
+        let without_id = |members: &[Member]| rank(members, ours, 10, received).without_id;
+        assert_eq!(order(&[members[3], silent, silent], received), [0; 0]);
+        assert_eq!(without_id(&[members[3], other, silent]), [0]);
+        assert_eq!(without_id(&[members[3], members[0], silent]), [0; 0]);
+    }
+}

@@ -1,0 +1,429 @@
+//! `ironkeeper check CONFIG`: reports whether a server would start, and warns of likely problems.
+//! It runs the server's own startup code on a [`DryRunDisk`] and closes each port right after
+//! binding it, so it changes nothing and does not disturb a running server.
+
+mod access;
+mod changes;
+
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::{fs, io};
+
+use crate::admin::inodes::LowInodes;
+use crate::admin::{Json, forwarders};
+use crate::auth::kerberos::login;
+use crate::base::sys;
+use crate::cli::out;
+use crate::cli::program::{CONFIG, Grammar, JSON, Subcommand};
+use crate::config::load::Loaded;
+use crate::config::{self, Address, Config, ServerSpec, Severity};
+use crate::server::boot::{self, StorageSettings};
+use crate::server::logging::{self, one_line};
+use crate::server::memory::detection;
+use crate::server::{preflight, secret_file};
+use crate::storage::{Disk, layout};
+use crate::tools::host::dry_run_disk::DryRunDisk;
+use crate::tools::host::processes::{self, Process};
+use crate::tools::host::{data_dirs, environment, memory_guard, owner, running};
+use crate::tools::operations::members::secrets;
+use crate::transport::{dns, listener};
+use crate::tree::{DataTree, Values};
+use crate::wire::data_report::Condition;
+
+/// Less free disk space than this, in bytes, is low regardless of the size of the data.
+const LOW_DISK_SPACE: u64 = 512 << 20;
+/// A running server may change its files while they are read, so a failed read is retried.
+const READ_ATTEMPTS: usize = 3;
+
+/// The findings of a check.
+#[derive(Clone, Default)]
+struct Report {
+    /// Conditions that prevent startup.
+    errors: Vec<String>,
+    /// One of the errors is corruption that a member repairs by resyncing from the leader.
+    would_recover: bool,
+    warnings: Vec<String>,
+    facts: Vec<String>,
+    /// `None` unless the data could be read.
+    acls: Option<access::Acls>,
+}
+
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "check",
+    summary: "check whether a server would start",
+    forms: &["[-Dname=value...] [CONFIG]"],
+    examples: &["ironkeeper check conf/zoo.cfg"],
+    description: "\
+Checks the configuration, TLS files, permissions, data and ports, and lists who
+can use each port. Changes nothing, and is safe while an IronKeeper or Java server
+is running. Root checks as the user that runs the server. The exit code is 0 if the
+server would start and serve, and 1 otherwise. CONFIG defaults to the installed
+configuration.",
+    options: &[CONFIG, JSON],
+    grammar: Grammar::Jvm,
+    run: |arguments| {
+        let report = check(&environment::server_arguments(arguments)?);
+        Ok(if arguments.has(JSON.long) { report.print_json() } else { report.print() })
+    },
+    ..Subcommand::DEFAULT
+};
+
+/// Runs the command with the arguments that follow `check`.
+pub fn run(arguments: &[String]) -> ExitCode {
+    SUBCOMMAND.main(arguments)
+}
+
+fn check(arguments: &[String]) -> Report {
+    let load = environment::loader(arguments);
+    let config = load().config;
+    // A krb5.conf can load libraries, and the server's user may have chosen the file.
+    if owner::effective_uid() != 0 {
+        login::apply_system_properties(&Vec::from_iter(config.properties.clone()));
+    }
+    let running = running::Server::of(&config);
+    let examine = |loaded| examine(loaded, running.as_ref());
+    let Some(user) = data_dirs::service_user(&config) else { return examine(load()) };
+    match owner::act_as(Some(user), || examine(load())) {
+        Ok(mut report) => {
+            report.facts.insert(0, format!("Checked as the server's user, UID {}", user.uid));
+            report
+        }
+        Err(error) => {
+            let mut report = examine(load());
+            report.warnings.push(format!("Permissions not checked: {error}"));
+            report
+        }
+    }
+}
+
+fn examine(Loaded { config, errors }: Loaded, running: Option<&running::Server>) -> Report {
+    dns::configure(&config);
+    let mut report = Report::default();
+    report.errors.extend(errors.iter().map(ToString::to_string));
+    report.errors.extend(config::unsupported(&config));
+    let notes = config.notes.iter().filter(|note| note.severity != Severity::Info);
+    report.warnings.extend(notes.map(|note| note.text.clone()));
+    LogCollector::start();
+    report.check_startup(&config);
+    report.check_logging(&config);
+    report.check_environment_files(&config);
+    report.warnings.extend(changes::warnings(&config));
+    report.warnings.extend(forwarders::alert());
+    if !config.data_dir.as_os_str().is_empty() {
+        let storage = boot::storage_settings(&config);
+        let dirs = [storage.layout.snap_dir(), storage.layout.log_dir()];
+        let server = processes::working_on(&dirs[1], &processes::pid_file(&config))
+            .or_else(|| crate::tools::host::data_dirs::running_server(&config));
+        report
+            .facts
+            .extend(server.iter().map(|server| format!("Data directory in use by {server}")));
+        report.warnings.extend(
+            data_dirs::check_working_directory(&config).err().map(|error| error.to_string()),
+        );
+        if let Some(running) = running {
+            report.warnings.extend(running.lost_properties(&config));
+            report.errors.extend(running.other_data(&dirs[1]).map(|error| error.to_string()));
+        }
+        report.check_data(&config, storage, &dirs, server.is_some());
+        report.check_ports(&config, server.as_ref());
+    }
+    report.warnings.extend(preflight::address_warnings(&config).iter().map(ToString::to_string));
+    if errors.is_empty() {
+        report.facts.extend(access::ports(&config, report.acls));
+        report.warnings.extend(access::warning(&config, report.acls));
+        report.check_session_secrets(&config);
+    }
+    report
+}
+
+impl Report {
+    fn print_json(self) -> ExitCode {
+        let would_start = self.errors.is_empty();
+        let fields = [
+            ("would_start", would_start.into()),
+            ("facts", Json::list(self.facts)),
+            ("warnings", Json::list(self.warnings)),
+            ("errors", Json::list(self.errors)),
+        ];
+        out!("{}", Json::object(fields));
+        if would_start { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    fn print(&self) -> ExitCode {
+        for (kind, texts) in
+            [("", &self.facts), ("Warning: ", &self.warnings), ("Error: ", &self.errors)]
+        {
+            texts.iter().for_each(|text| out!("{kind}{}", one_line(text.clone())));
+        }
+        match self.errors.len() {
+            0 => {
+                out!("The server would start.");
+                ExitCode::SUCCESS
+            }
+            1 if self.would_recover => {
+                out!("The server would not serve until it has resynced from a leader.");
+                ExitCode::FAILURE
+            }
+            n => {
+                out!("The server would not start: {n} error{}.", if n == 1 { "" } else { "s" });
+                ExitCode::FAILURE
+            }
+        }
+    }
+
+    /// Adds the messages logged since the last call to the warnings.
+    fn collect_log(&mut self) {
+        self.warnings.append(&mut LOGGED.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    fn check_startup(&mut self, config: &Config) {
+        self.errors.extend(preflight::run(config).err().iter().flatten().map(ToString::to_string));
+        if config.distributed {
+            let disk = Arc::new(DryRunDisk::default());
+            self.errors.extend(boot::open_member_files(disk, config).err());
+        }
+        self.collect_log();
+    }
+
+    /// `check_startup` reports an unusable file.
+    fn check_session_secrets(&mut self, config: &Config) {
+        if let Some(path) = config.session_secret_file()
+            && let Ok(loaded) = secret_file::load(config)
+        {
+            let fingerprints = loaded.fingerprints();
+            self.facts.push(format!("Session secrets in {path}: {}", fingerprints.join(", ")));
+            self.warnings.extend(secrets::restart_warnings(config, &fingerprints));
+        }
+    }
+
+    /// The scripts continue without a file that they cannot read.
+    fn check_environment_files(&mut self, config: &Config) {
+        for name in environment::FILES {
+            let file = Path::new(&config.config_path).with_file_name(name);
+            if file.is_file()
+                && let Err(error) = fs::File::open(&file)
+            {
+                let file = file.display();
+                self.warnings
+                    .push(format!("Cannot read {file}: {error}. Its settings would be lost"));
+            }
+        }
+    }
+
+    /// Only the log directory can prevent a start: `zkServer.sh start` redirects the output there.
+    fn check_logging(&mut self, config: &Config) {
+        let logging::Preview { source, files, warnings } = logging::preview(config);
+        self.facts.extend(source.map(|file| format!("Logging configuration: {}", file.display())));
+        self.warnings.extend(warnings);
+        for file in files {
+            let writable = match file.parent().filter(|_| !file.exists()) {
+                Some(dir) => DryRunDisk::default().check_writable(dir),
+                // Opening a pipe would block.
+                None if file.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo()) => {
+                    Ok(())
+                }
+                None => fs::OpenOptions::new().append(true).open(&file).map(drop),
+            };
+            let file = file.display();
+            match writable {
+                Ok(()) => self.facts.push(format!("Log file: {file}")),
+                Err(e) => self.warnings.push(format!("Failed to open log file {file}: {e}")),
+            }
+        }
+        if let Some(dir) = &config.log_dir
+            && let Err(e) = DryRunDisk::default().check_writable(Path::new(dir))
+        {
+            self.errors.push(format!("Cannot write to log directory {dir}: {e}. Set ZOO_LOG_DIR"));
+        }
+    }
+
+    fn check_data(
+        &mut self,
+        config: &Config,
+        storage: StorageSettings,
+        dirs: &[PathBuf],
+        is_in_use: bool,
+    ) {
+        let mut newest = 0;
+        let mut distinct = dirs.to_vec();
+        distinct.dedup();
+        for dir in &distinct {
+            let files = storage.disk.list(dir).unwrap_or_default();
+            let snapshots = files.iter().filter(|file| layout::snapshot_zxid(&file.name).is_some());
+            newest = newest.max(snapshots.map(|file| file.len).max().unwrap_or(0));
+            let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
+            if let Ok(free) = sys::free_space(existing)
+                && free < LOW_DISK_SPACE.max(2 * newest)
+            {
+                let dir = dir.display();
+                let free = free >> 20;
+                self.warnings.push(format!(
+                    "Low disk space: {free} MB free in {dir}. The server will exit if the disk \
+                     fills up. Free some space, for example with 'zkCleanup.sh -n 3'"
+                ));
+            }
+            self.check_inodes(existing);
+        }
+        let shortage = Arc::new(OnceLock::new());
+        let dry_run =
+            || StorageSettings { disk: Arc::new(DryRunDisk::until(&shortage)), ..storage.clone() };
+        self.collect_log();
+        let before = self.clone();
+        let stop = |found| _ = shortage.set(found);
+        let dir = storage.layout.snap_dir();
+        let load = || match memory_guard::admit_newest(&*dry_run().disk, &dir, &Values::None) {
+            Ok(()) => self.load_data(config, &dry_run, is_in_use),
+            Err(found) => stop(found),
+        };
+        memory_guard::watch(stop, load);
+        if let Some(shortage) = shortage.get() {
+            // The failed reads say nothing about the files.
+            *self = before;
+            self.warnings.push(format!("Data not checked. {shortage}"));
+        }
+    }
+
+    /// Without an inode the server exits at the first write, which begins a new log.
+    fn check_inodes(&mut self, dir: &Path) {
+        let Some(low) = LowInodes::of(dir) else { return };
+        // Some network file systems always report 0, so only a failed attempt is proof. The file
+        // has no name, and vanishes when it is closed.
+        let create = || fs::File::options().write(true).custom_flags(libc::O_TMPFILE).open(dir);
+        if low.free == 0 && create().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull) {
+            self.errors.push(low.to_string());
+        } else {
+            self.warnings.push(low.to_string());
+        }
+    }
+
+    fn load_data(
+        &mut self,
+        config: &Config,
+        dry_run: &dyn Fn() -> StorageSettings,
+        is_in_use: bool,
+    ) {
+        for attempts_left in (0..if is_in_use { READ_ATTEMPTS } else { 1 }).rev() {
+            match boot::open_with(&dry_run(), config.distributed, &Values::None) {
+                // A running server may have changed the files while they were read.
+                Ok((.., state)) if state.is_recovering() && attempts_left > 0 => {
+                    LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                }
+                Ok((tree, .., state)) if state.condition == Condition::Damaged => {
+                    let conflict = preflight::check_membership(config, &tree, &state).err();
+                    self.errors.extend(conflict.map(|it| it.to_string()));
+                    self.collect_log();
+                    let finding = boot::recover_with(&dry_run(), true, &Values::None)
+                        .err()
+                        .map(|error| error.to_string());
+                    self.would_recover = true;
+                    return self.errors.push(finding.unwrap_or("Data directory is corrupt".into()));
+                }
+                Ok((tree, .., state)) => {
+                    let conflict = preflight::check_membership(config, &tree, &state).err();
+                    self.errors.extend(conflict.map(|it| it.to_string()));
+                    self.collect_log();
+                    self.acls = Some(access::Acls::of(config, &tree));
+                    return self.describe_data(config, &tree);
+                }
+                Err(error) if attempts_left == 0 => {
+                    self.collect_log();
+                    self.errors.push(error.to_string());
+                }
+                Err(_) => LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear(),
+            }
+        }
+    }
+
+    fn describe_data(&mut self, config: &Config, tree: &DataTree) {
+        let zxid = tree.last_zxid();
+        let nodes = tree.node_count();
+        let dir = config.data_dir.display();
+        self.facts.push(match zxid {
+            ..=0 => format!("Data directory {dir} has no data yet"),
+            _ => format!("Data directory {dir} has data up to zxid 0x{zxid:x}: {nodes} znodes"),
+        });
+        let (limit, source) = detection::find_limit(config);
+        let Some(total) = limit.total().filter(|_| zxid > 0) else { return };
+        let bytes = tree.memory_bytes_with_values();
+        let [used, allowed, total] = [bytes, limit.data(), total].map(|bytes| bytes >> 20);
+        let sizes = format!("it takes {used} MB, and may take {allowed} of {total} MB ({source})");
+        if bytes <= limit.data() {
+            self.facts.push(format!("The data fits into memory: {sizes}"));
+        } else {
+            self.warnings.push(format!(
+                "The data does not fit into memory: {sizes}. As leader, this server would refuse \
+                 writes that add data. Add memory, or delete data"
+            ));
+        }
+    }
+
+    /// `server` is the process that uses the data directory. It may hold the ports.
+    fn check_ports(&mut self, config: &Config, server: Option<&Process>) {
+        for (setting, address, is_required) in preflight::ports(config) {
+            let Err(error) = listener::bind(&address, -1) else { continue };
+            let text = match error.kind() {
+                io::ErrorKind::AddrInUse if server.is_some_and(|it| it.has_port(address.port)) => {
+                    continue;
+                }
+                // The hostname may resolve later, and `address_warnings` reports it.
+                io::ErrorKind::NotFound if setting.starts_with("server.") => continue,
+                io::ErrorKind::AddrInUse => format!(
+                    "Address already in use: {address} ({setting}). Stop the process that listens \
+                     there ('ss -ltnp' shows it), or configure another port"
+                ),
+                io::ErrorKind::AddrNotAvailable if setting.starts_with("server.") => {
+                    let cause = wrong_id(config).unwrap_or_else(|| error.to_string());
+                    format!("Cannot listen on {address} ({setting}): {cause}")
+                }
+                _ => format!("Cannot listen on {address} ({setting}): {error}"),
+            };
+            if is_required { &mut self.errors } else { &mut self.warnings }.push(text);
+        }
+    }
+}
+
+/// Explains an own address that this host lacks, if it has that of another member.
+fn wrong_id(config: &Config) -> Option<String> {
+    let is_local = |server: &&ServerSpec| {
+        let address = Address::new(server.peer_host(), 0);
+        !address.is_wildcard() && listener::bind(&address, -1).is_ok()
+    };
+    let own = config.server_id?;
+    let local = config.quorum.servers.values().find(is_local)?;
+    (local.id != own).then(|| {
+        format!(
+            "Wrong myid: it is {own}, but this host has the address of server.{} ({}). Correct \
+             the myid file, or the server lines",
+            local.id,
+            local.peer_host()
+        )
+    })
+}
+
+/// Messages logged by the server's startup code. They are reported as warnings.
+static LOGGED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+struct LogCollector;
+
+impl LogCollector {
+    fn start() {
+        // This process installs no other logger.
+        let _ = log::set_logger(&LogCollector);
+        log::set_max_level(log::LevelFilter::Warn);
+    }
+}
+
+impl log::Log for LogCollector {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        let text = record.args().to_string();
+        LOGGED.lock().unwrap_or_else(PoisonError::into_inner).push(text);
+    }
+
+    fn flush(&self) {}
+}

@@ -1,0 +1,97 @@
+//! The record of the server ids that have been used, as znodes.
+//!
+//! A removed server that starts again still syncs and acknowledges proposals. If a new voter had
+//! its id, those acknowledgements would count. Creating a znode also decides between two hosts that
+//! join at the same time. Any client can write here, so the record is only ever a reason to
+//! avoid an id.
+
+use std::collections::BTreeSet;
+
+use crate::client::{Client, Create};
+use crate::config::{QuorumConfig, ServerSpec};
+use crate::tools::operations::members::change;
+use crate::tools::operations::members::refusal::HostRefusal;
+use crate::tools::remote::{Kind, Result};
+use crate::wire::ErrorCode;
+
+const PARENT: &str = "/zookeeper/server-ids";
+const JOINED: &str = "joined";
+const REMOVED: &str = "removed";
+
+/// The id that [`claim_next`] would try first.
+pub(super) fn next(client: &Client, membership: &QuorumConfig) -> Result<i64> {
+    let names = match client.get_children(PARENT, false) {
+        Err(error) if error.is(ErrorCode::NoNode) => Vec::new(),
+        children => children?.0,
+    };
+    let recorded = names.iter().filter_map(|name| name.split_once('-')?.1.parse().ok());
+    let used: BTreeSet<i64> = recorded.chain(membership.servers.keys().copied()).collect();
+    Ok(change::next_id(&used)?)
+}
+
+/// Claims an unused id for `server`.
+pub(super) fn claim_next(
+    client: &Client,
+    membership: &QuorumConfig,
+    server: &ServerSpec,
+) -> Result<i64> {
+    loop {
+        let id = next(client, membership)?;
+        if record(client, JOINED, id, &claimant(server))? {
+            return Ok(id);
+        }
+    }
+}
+
+/// Claims the id that `server` has.
+pub(super) fn claim(client: &Client, server: &ServerSpec) -> Result<()> {
+    record(client, JOINED, server.id, &claimant(server))?;
+    check_claim(client, server)
+}
+
+/// Refuses an id that a server at another address has claimed: that server may still be running.
+pub(super) fn check_claim(client: &Client, server: &ServerSpec) -> Result<()> {
+    let owner = match client.get_data(&path(JOINED, server.id), false) {
+        Err(error) if error.is(ErrorCode::NoNode) => return Ok(()),
+        znode => znode?.data.unwrap_or_default(),
+    };
+    if *owner == *claimant(server) { Ok(()) } else { Err(HostRefusal::IdClaimed(server.id).into()) }
+}
+
+fn claimant(server: &ServerSpec) -> Vec<u8> {
+    server.addresses[0].election().to_string().into_bytes()
+}
+
+/// Call before the removal, so that an interruption cannot lose the record.
+pub(super) fn retire(client: &Client, id: i64) -> Result<()> {
+    record(client, REMOVED, id, b"").map(drop)
+}
+
+/// Whether `server` can continue with the id of an interrupted join.
+pub(super) fn may_resume(client: &Client, server: &ServerSpec) -> Result<bool> {
+    match check_claim(client, server) {
+        Err(error) if error.kind == Kind::Refused => Ok(false),
+        checked => checked.and_then(|()| Ok(!is_retired(client, server.id)?)),
+    }
+}
+
+pub(super) fn is_retired(client: &Client, id: i64) -> Result<bool> {
+    Ok(client.exists(&path(REMOVED, id), false)?.is_some())
+}
+
+fn path(event: &str, id: i64) -> String {
+    format!("{PARENT}/{event}-{id}")
+}
+
+/// Returns whether the record is new.
+fn record(client: &Client, event: &str, id: i64, data: &[u8]) -> Result<bool> {
+    create(client, PARENT, b"")?;
+    create(client, &path(event, id), data)
+}
+
+fn create(client: &Client, path: &str, data: &[u8]) -> Result<bool> {
+    match client.create(&Create::new(path, data)) {
+        Err(error) if error.is(ErrorCode::NodeExists) => Ok(false),
+        created => Ok(created.map(|_| true)?),
+    }
+}

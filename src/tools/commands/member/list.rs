@@ -1,0 +1,438 @@
+//! `ironkeeper member list`.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::process::ExitCode;
+use std::time::Instant;
+
+use super::tolerance::failures_tolerated;
+use crate::admin::Json;
+use crate::cli::program::{Arguments, Subcommand, UsageError};
+use crate::config::{Address, QuorumConfig};
+use crate::tools::console::output::{Report, Table, printable, progress};
+use crate::tools::operations::members::health::{self, Health};
+use crate::tools::operations::members::secrets::{self, Secrets};
+use crate::tools::operations::members::survey::{Survey, Surveyed};
+use crate::tools::remote::server_stats::{Mode, ServerStats, release};
+use crate::tools::remote::serving::{Assessment, Verdict};
+use crate::tools::remote::{self, Admin, Error, Kind, LocalServer, Readiness, Remote, Result};
+
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "member list",
+    summary: "list the members and their health",
+    forms: &["[OPTIONS]"],
+    examples: &["ironkeeper member list --server zoo1:2181"],
+    description: "\
+Lists each member's role, version, zxid, lag and health, and how many more
+failures the ensemble tolerates. Works with Java servers too. A member serves if
+a write that changes nothing commits through it. The exit code is 6 if a member
+is not serving, cannot be reached or is a second leader, and 5 if no quorum is
+found or no write commits. A member that serves, but has an alert, is degraded.
+That alone exits with 0.",
+    run: execute,
+    ..remote::COMMAND
+};
+
+const WRITES_UNVERIFIED: &str =
+    "Writes not verified: that needs a member's client port, and credentials that it accepts";
+
+/// A line of the report.
+struct Row {
+    id: Option<i64>,
+    address: Option<Address>,
+    role: Option<String>,
+    state: ServerStats,
+    lag: Option<i64>,
+    verdict: Verdict,
+    /// Without regard to alerts.
+    health: Health,
+    /// `None` if they are unknown.
+    alerts: Option<Vec<String>>,
+    secrets: Option<Secrets>,
+    error: Option<Error>,
+}
+
+/// Whether the ensemble accepts writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writes {
+    Commit,
+    /// It claims to have a quorum, but no write could be sent.
+    Unverified,
+    /// No quorum was found, but the members that were not reached may have one.
+    Unknown,
+    Fail,
+}
+
+struct Listing {
+    report: Report,
+    has_quorum: bool,
+    /// For standard error. They follow the report, which an operator needs first.
+    remarks: Vec<String>,
+}
+
+fn execute(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
+    let mut lacks_quorum = false;
+    let mut remarks = Vec::new();
+    let code = remote::run(arguments, |arguments| {
+        arguments.exactly([])?;
+        let listing = list(arguments, &Remote::new(arguments)?)?;
+        lacks_quorum = !listing.has_quorum;
+        remarks = listing.remarks;
+        Ok(listing.report)
+    })?;
+    remarks.iter().flat_map(|it| it.lines()).for_each(progress);
+    Ok(if lacks_quorum { Kind::Unreachable.exit_code().into() } else { code })
+}
+
+fn list(arguments: &Arguments, remote: &Remote) -> Result<Listing> {
+    // If no session opens in this time, the members are not given as long again.
+    let deadline = Instant::now() + remote.timeout();
+    let error = match remote.membership() {
+        Ok(Some(membership)) => return Ok(of_members(remote, membership, true, deadline)),
+        Ok(None) => return of_standalone(remote, deadline),
+        Err(error) if matches!(error.kind, Kind::Unreachable | Kind::NotAuthorized) => error,
+        Err(error) => return Err(error),
+    };
+    if let Some(membership) = membership_without_session(arguments, remote) {
+        let mut listing = of_members(remote, membership, false, deadline);
+        let source = "Using one server's record of the membership";
+        // Without a quorum, the report shows why there is no session.
+        listing.remarks.push(if listing.has_quorum || error.kind == Kind::NotAuthorized {
+            format!("{source}. {error}")
+        } else {
+            source.to_owned()
+        });
+        return Ok(listing);
+    }
+    if error.kind == Kind::NotAuthorized {
+        return Err(error);
+    }
+    let servers = remote.servers()?;
+    let responses = Remote::for_each(&servers, |address| remote.server_stats(address));
+    let is_standalone = |stats: &ServerStats| stats.mode == Some(Mode::Standalone);
+    match &responses[..] {
+        _ if responses.iter().all(Result::is_err) => return Err(error),
+        // A standalone server whose disk has stalled opens no session, but still has alerts.
+        [Ok(stats)] if is_standalone(stats) => return of_standalone(remote, deadline),
+        _ => {}
+    }
+    let assessment = Assessment::until(deadline);
+    let servers = Vec::from_iter(servers.into_iter().zip(responses));
+    let rows = Remote::for_each(&servers, |(address, response)| {
+        let judge = || assessment.judge(remote.probe(address).ok(), || Readiness::Unknown);
+        Row::without_id(address.clone(), response.clone(), judge)
+    });
+    let mut listing = of_rows(&rows);
+    let remark = "Membership unknown: listing only --server. Pass --config to see every member";
+    listing.remarks.push(remark.to_owned());
+    Ok(listing)
+}
+
+fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<QuorumConfig> {
+    let reported = || {
+        let status = remote.any_admin().and_then(|admin| admin.query("member_status")).ok()?;
+        QuorumConfig::parse(status.at("membership").as_str()?, true).ok()
+    };
+    // The installed configuration may belong to another ensemble than --server.
+    let applies = arguments.has("config") || !Remote::names_address(arguments);
+    let configured = || Some(LocalServer::find(arguments).ok()??.examine().0.quorum);
+    reported()
+        .or_else(|| applies.then(configured)?)
+        .filter(|membership| !membership.servers.is_empty())
+}
+
+/// `is_confirmed` if a server with a quorum has supplied the membership.
+fn of_members(
+    remote: &Remote,
+    membership: QuorumConfig,
+    is_confirmed: bool,
+    deadline: Instant,
+) -> Listing {
+    let survey = Survey::of(remote, membership, deadline);
+    let mut alerts = health::of_members(remote, &survey);
+    let secrets = secrets::of_members(remote, &survey);
+    for id in secrets.keys() {
+        if let Some(alert) = secrets::alert(&secrets, *id) {
+            alerts.entry(*id).or_default().push(alert);
+        }
+    }
+    let row = |it: &Surveyed| {
+        let mut row = Row::of(remote, &survey, it);
+        if let Some(alerts) = alerts.remove(&it.member.id) {
+            row.alerts.get_or_insert_default().extend(alerts);
+        }
+        Row { secrets: secrets.get(&it.member.id).cloned(), ..row }
+    };
+    let rows: Vec<Row> = survey.members.iter().map(row).collect();
+    let leader = survey.leader().map(|it| it.member.id).or_else(|| remote.reported_leader());
+    let quorum = Quorum::of(&survey, leader, is_confirmed);
+    let id = survey.ensemble_id.map(|id| id.to_string());
+    let id_line = id.as_ref().map_or(String::new(), |id| format!("Ensemble ID: {id}\n"));
+    let fields = [
+        ("ensemble_id", Json::optional(id)),
+        ("leader", Json::optional(leader)),
+        ("config_version", format!("{:#x}", survey.membership.version).into()),
+        ("voters", quorum.voters.into()),
+        ("voters_serving", quorum.serving.into()),
+        ("failures_tolerated", Json::optional(quorum.tolerated)),
+    ];
+    let mut listing =
+        report(&rows, &id_line, &quorum.summary(leader), quorum.writes(), fields.into());
+    if remote.via.is_none() && survey.members.iter().any(|it| survey.is_hidden(it)) {
+        listing.remarks.push(remote::USE_VIA.to_owned());
+    }
+    listing
+}
+
+/// What a survey shows about the quorum.
+struct Quorum {
+    voters: usize,
+    serving: usize,
+    unreachable: usize,
+    tolerated: Option<usize>,
+    /// The serving and the unreachable voters together would be one.
+    is_possible: bool,
+    exists: bool,
+    has_commit: bool,
+}
+
+impl Quorum {
+    fn of(survey: &Survey, leader: Option<i64>, is_confirmed: bool) -> Self {
+        let up = survey.serving_ids();
+        let unreachable = survey.members.iter().filter(|it| it.state.is_err());
+        let unreachable = unreachable.map(|it| it.member.id).filter(|id| survey.is_voter(*id));
+        let unreachable: BTreeSet<i64> = unreachable.collect();
+        let tolerated = failures_tolerated(&survey.membership, &up);
+        // A voter that cannot be reached from here may still be serving.
+        let is_possible = failures_tolerated(&survey.membership, &(&up | &unreachable)).is_some();
+        let is_evident = !up.is_empty() || (is_confirmed && survey.is_from_outside);
+        let has_commit = survey.members.iter().any(|it| it.verdict == Verdict::Commits);
+        // Once a role has proved to be out of date, a leader is no sign of a quorum.
+        let trusts_roles =
+            !survey.members.iter().any(|it| matches!(it.verdict, Verdict::Failing(_)));
+        let is_claimed = leader.is_some() || (is_possible && is_evident);
+        let exists = has_commit || tolerated.is_some() || (trusts_roles && is_claimed);
+        Self {
+            voters: survey.membership.participants().count(),
+            serving: up.iter().filter(|id| survey.is_voter(**id)).count(),
+            unreachable: unreachable.len(),
+            tolerated,
+            is_possible,
+            exists,
+            has_commit,
+        }
+    }
+
+    fn writes(&self) -> Writes {
+        match self {
+            Self { has_commit: true, .. } => Writes::Commit,
+            Self { exists: true, .. } => Writes::Unverified,
+            Self { is_possible: true, .. } => Writes::Unknown,
+            _ => Writes::Fail,
+        }
+    }
+
+    fn summary(&self, leader: Option<i64>) -> String {
+        let Self { voters, serving, unreachable, .. } = *self;
+        let mut counts = format!("{serving} of {voters} voters are serving");
+        if unreachable == voters {
+            counts = format!("none of the {voters} voters can be reached from here");
+        } else if unreachable > 0 {
+            counts += &format!(", and {unreachable} cannot be reached from here");
+        }
+        match (self.tolerated, leader) {
+            (Some(failures), _) => format!("Quorum: {counts}. Failures tolerated: {failures}"),
+            (None, Some(leader)) if self.exists => format!("Server {leader} leads: {counts}"),
+            (None, None) if self.exists => format!("The ensemble has a quorum: {counts}"),
+            _ if self.is_possible => format!("Quorum unknown: {counts}"),
+            (None, Some(_)) => format!("No quorum: no write commits, and {counts}"),
+            (None, None) => format!("No quorum: {counts}"),
+        }
+    }
+}
+
+fn of_standalone(remote: &Remote, deadline: Instant) -> Result<Listing> {
+    let address = remote.presumed_server()?;
+    let state = remote.sole_admins().find_map(|admin| admin.server_stats().ok());
+    let state = state.map_or_else(|| remote.server_stats(&address), Ok);
+    let admin = remote.any_admin().ok();
+    let secrets = admin.as_ref().and_then(Secrets::ask);
+    // A port that only the AdminServer has reported may belong to another server.
+    let named = remote.named_servers().first();
+    let alerts = health::alerts(remote, admin.as_ref(), named);
+    let judge = || {
+        let probe = named.and_then(|address| remote.probe(address).ok());
+        let readiness = || admin.as_ref().map_or(Readiness::Unknown, Admin::readiness);
+        Assessment::until(deadline).judge(probe, readiness)
+    };
+    Ok(of_rows(&[Row { alerts, secrets, ..Row::without_id(address, state, judge) }]))
+}
+
+/// For a standalone server, and for servers whose membership is unknown.
+fn of_rows(rows: &[Row]) -> Listing {
+    let (summary, writes) = match rows {
+        _ if rows.iter().any(|row| row.verdict == Verdict::Commits) => ("", Writes::Commit),
+        _ if rows.iter().any(|row| row.verdict.counts()) => ("", Writes::Unverified),
+        [row] if row.state.mode == Some(Mode::Standalone) => ("No write commits", Writes::Fail),
+        _ => ("Quorum unknown: no server that responds is serving", Writes::Unknown),
+    };
+    report(rows, "", summary, writes, Vec::new())
+}
+
+impl Row {
+    fn new(address: Option<Address>, response: Result<ServerStats>, verdict: Verdict) -> Self {
+        let health = match &response {
+            Ok(state) => Health::of(&verdict, state.mode.as_ref()),
+            Err(_) => Health::Unreachable,
+        };
+        let error = response.clone().err();
+        let state = response.unwrap_or_default();
+        Self {
+            id: None,
+            address,
+            role: state.mode.as_ref().map(Mode::to_string),
+            state,
+            lag: None,
+            verdict,
+            health,
+            alerts: None,
+            secrets: None,
+            error,
+        }
+    }
+
+    fn without_id(
+        address: Address,
+        response: Result<ServerStats>,
+        judge: impl FnOnce() -> Verdict,
+    ) -> Self {
+        let verdict = match &response {
+            Ok(state) if state.has_role() || state.mode == Some(Mode::Standalone) => judge(),
+            _ => Verdict::Down,
+        };
+        Self::new(Some(address), response, verdict)
+    }
+
+    fn of(remote: &Remote, survey: &Survey, member: &Surveyed) -> Self {
+        let id = member.member.id;
+        let mut row = Self {
+            id: Some(id),
+            ..Self::new(member.address.clone(), member.state.clone(), member.verdict.clone())
+        };
+        if !member.has_role() {
+            row.role = Some(if survey.is_voter(id) { "voter" } else { "observer" }.to_owned());
+            if let Some(status) = member.state.is_ok().then(|| member.status(remote)).flatten() {
+                row.state.version = status.at("version").as_str().map(release);
+                row.state.zxid = status.at("zxid").as_i64();
+                row.alerts =
+                    status.at("recovery_alert").as_str().map(|alert| vec![alert.to_owned()]);
+                if status.at("recovering").is_true() {
+                    row.health = Health::Recovering;
+                }
+            }
+        }
+        if row.state.mode == Some(Mode::Leader)
+            && survey.leader().is_some_and(|leader| leader.member.id != id)
+        {
+            row.health = Health::SecondLeader;
+        }
+        row.lag = survey.leader_zxid().and_then(|zxid| row.state.lag(zxid));
+        row
+    }
+
+    fn shown_health(&self) -> &Health {
+        let has_alert = self.alerts.as_ref().is_some_and(|alerts| !alerts.is_empty());
+        if has_alert && self.health.is_acceptable() { &Health::Degraded } else { &self.health }
+    }
+
+    /// Why its role is not taken at face value.
+    fn finding(&self) -> Option<String> {
+        match &self.verdict {
+            Verdict::Failing(fault) => Some(format!("Not serving: {fault}")),
+            Verdict::Unverified(obstacle) => Some(format!("Not verified: {obstacle}")),
+            Verdict::Commits | Verdict::Ready | Verdict::Down => None,
+        }
+    }
+
+    /// A member without data reports -1, which would look like the most recent zxid.
+    fn zxid(&self) -> Option<String> {
+        self.state.zxid.filter(|zxid| *zxid >= 0).map(|zxid| format!("{zxid:#x}"))
+    }
+
+    fn json(&self) -> Json {
+        let secrets = self.secrets.as_ref();
+        let fingerprints = secrets.map(|it| Json::list(it.fingerprints.clone()));
+        Json::object([
+            ("id", Json::optional(self.id)),
+            ("address", Json::optional(self.address.as_ref().map(Address::to_string))),
+            ("role", Json::optional(self.role.clone())),
+            ("version", Json::optional(self.state.version.clone())),
+            ("zxid", Json::optional(self.zxid())),
+            ("lag", Json::optional(self.lag)),
+            ("health", self.shown_health().as_str().into()),
+            ("reason", Json::optional(self.finding())),
+            ("alerts", Json::optional(self.alerts.clone().map(Json::list))),
+            ("error", Json::optional(self.error.as_ref().map(Error::to_string))),
+            ("session_secrets", Json::optional(fingerprints)),
+            ("old_session_passwords", Json::optional(secrets.and_then(|it| it.old_passwords))),
+        ])
+    }
+}
+
+fn report(
+    rows: &[Row],
+    id_line: &str,
+    summary: &str,
+    writes: Writes,
+    mut fields: Vec<(&str, Json)>,
+) -> Listing {
+    fn cell(value: Option<impl Display>) -> String {
+        value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+    }
+    let mut table = Table::new(["ID", "ADDRESS", "ROLE", "VERSION", "ZXID", ">LAG", "HEALTH"]);
+    let mut notes = String::new();
+    let has_secret = rows.iter().flat_map(|row| &row.secrets).any(Secrets::has_secret);
+    for row in rows {
+        let server = match (row.id, &row.address) {
+            (Some(id), _) => format!("Server {id}"),
+            (None, Some(address)) if rows.len() > 1 => format!("Server {address}"),
+            (None, _) => "Server".to_owned(),
+        };
+        if has_secret {
+            let secrets = row.secrets.as_ref().map_or("unknown".to_owned(), Secrets::describe);
+            notes += &format!("{server}: Session secrets: {secrets}\n");
+        }
+        for note in row.finding().iter().chain(row.alerts.iter().flatten()) {
+            notes += &format!("{server}: {}\n", printable(note));
+        }
+        table.row([
+            &cell(row.id),
+            &cell(row.address.as_ref()),
+            &cell(row.role.as_ref()),
+            &cell(row.state.version.as_ref()),
+            &cell(row.zxid()),
+            &cell(row.lag),
+            &row.shown_health().as_str(),
+        ]);
+    }
+    let remarks = rows.iter().flat_map(|row| &row.error).map(Error::to_string).collect();
+    let has_quorum = matches!(writes, Writes::Commit | Writes::Unverified);
+    let commits = match writes {
+        Writes::Commit => Some(true),
+        Writes::Unverified | Writes::Unknown => None,
+        Writes::Fail => Some(false),
+    };
+    if writes == Writes::Unverified {
+        notes += &format!("{WRITES_UNVERIFIED}\n");
+    }
+    fields.push(("writes_commit", Json::optional(commits)));
+    fields.push(("members", Json::List(rows.iter().map(Row::json).collect())));
+    let is_healthy = rows.iter().all(|row| row.health.is_acceptable());
+    let text = if has_quorum {
+        format!("{table}{notes}{id_line}{summary}")
+    } else {
+        format!("{summary}\n{table}{notes}{id_line}")
+    };
+    let report = Report { is_healthy, ..Report::new(text, Json::object(fields)) };
+    Listing { report, has_quorum, remarks }
+}

@@ -1,0 +1,258 @@
+//! `ironkeeper status CONFIG`, which `zkServer.sh status` runs. Standard output matches Apache's
+//! script. Diagnostics go to standard error, and before the last line of standard output, so that
+//! scripts which merge both streams still find that line last. `ZOOPIDFILE` overrides the PID file.
+
+use std::process::ExitCode;
+use std::{fs, io};
+
+use crate::admin::{Json, NOT_SERVING, forwarders};
+use crate::base::whitespace::JavaTrim;
+use crate::cli::program::{CONFIG, Grammar, JSON, SERVER, Subcommand, report_as_json};
+use crate::cli::{err, out};
+use crate::client::security::Security;
+use crate::config::load::Loaded;
+use crate::config::{Address, Config, WILDCARD, properties};
+use crate::server::boot;
+use crate::server::logging::one_line;
+use crate::storage::{MemberState, set_aside};
+use crate::tools::host::processes::{self, Process, pid_file};
+use crate::tools::host::{data_dirs, environment};
+use crate::tools::remote::four_letter_word::{ask, named_server, own_security};
+use crate::tools::remote::server_stats::ServerStats;
+
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "status",
+    summary: "show whether a server is serving",
+    forms: &["[-Dname=value...] [CONFIG]", "--server HOST:PORT"],
+    examples: &["ironkeeper status --server zoo1:2181"],
+    description: "\
+Queries the server that CONFIG describes and prints its mode, like Apache's
+'zkServer.sh status'. If the server is not serving, the reason goes to standard
+error and the exit code is 1. ZOOPIDFILE overrides the location of the PID file.
+CONFIG defaults to the installed configuration. --server queries that plaintext
+client port instead.",
+    grammar: Grammar::Jvm,
+    options: &[CONFIG, SERVER, JSON],
+    run: |arguments| {
+        if let Some(address) = named_server(arguments)? {
+            arguments.with_config_at(0)?.exactly([])?;
+            return Ok(report_remote(&address, arguments.has(JSON.long)));
+        }
+        Ok(report(&environment::server_arguments(arguments)?, arguments.has(JSON.long)))
+    },
+    ..Subcommand::DEFAULT
+};
+
+/// The address to query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct ClientPort {
+    host: String,
+    port: u16,
+    is_tls: bool,
+}
+
+/// Runs the command with the arguments that follow `status`.
+pub fn run(arguments: &[String]) -> ExitCode {
+    report(arguments, false)
+}
+
+fn report(arguments: &[String], as_json: bool) -> ExitCode {
+    let say = |line: &str| {
+        if !as_json {
+            out!("{line}");
+        }
+    };
+    let failure =
+        |reason: &str| if as_json { report_as_json(&reason, 1) } else { ExitCode::FAILURE };
+    let Loaded { config, errors } = environment::load(arguments);
+    if let Some(error) = errors.first().filter(|_| config.config_text.is_empty()) {
+        err!("{}", one_line(error.to_string()));
+        return failure(&error.to_string());
+    }
+    if let Err(doubt) = data_dirs::check_working_directory(&config) {
+        err!("{}", one_line(doubt.to_string()));
+    }
+    let storage = boot::storage_settings(&config);
+    for reminder in set_aside::reminders(&*storage.disk, &storage.layout) {
+        err!("{reminder}");
+    }
+    if let Some(alert) = forwarders::alert() {
+        err!("{}", one_line(alert));
+    }
+    let dynamic = config.dynamic_config_file.as_ref();
+    let dynamic = dynamic.and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    let (messages, found) = find_client_port(&config, &properties::decode(&dynamic));
+    messages.iter().for_each(|message| say(message));
+    let Some(ClientPort { host, port, is_tls }) = found else {
+        say("Unable to find either secure or unsecure client port in any configs. Terminating.");
+        return failure("No client port is configured");
+    };
+    say(&format!("Client port found: {port}. Client address: {host}. Client SSL: {is_tls}."));
+    let security = if is_tls { own_security(&config) } else { Ok(Security::default()) };
+    let response = security.and_then(|security| ask(&host, port, "srvr", &security));
+    match response.as_ref().ok().and_then(|text| ServerStats::parse(text).mode) {
+        Some(mode) => {
+            if let Some(alert) = recovery_alert(&config) {
+                err!("{alert}");
+            }
+            say(&format!("Mode: {mode}"));
+            if as_json {
+                out!("{}", Json::object([("mode", mode.as_str().into())]));
+            }
+            ExitCode::SUCCESS
+        }
+        None => {
+            let address = format!("{host}:{port}");
+            let reason = one_line(explain_failure(&config, &address, port, &response));
+            err!("{reason}");
+            say("Error contacting service. It is probably not running.");
+            failure(&reason)
+        }
+    }
+}
+
+/// For a server that only an address names, so this host's files say nothing about it.
+fn report_remote(address: &Address, as_json: bool) -> ExitCode {
+    let response = ask(&address.host, address.port, "srvr", &Security::default());
+    let text = response.unwrap_or_else(|error| error.to_string());
+    let Some(mode) = ServerStats::parse(&text).mode else {
+        let cause = text.lines().next().unwrap_or("no response");
+        let reason = one_line(format!("Error contacting service at {address}: {cause}"));
+        err!("{reason}");
+        return if as_json { report_as_json(&reason, 1) } else { ExitCode::FAILURE };
+    };
+    if as_json {
+        out!("{}", Json::object([("mode", mode.as_str().into())]))
+    } else {
+        out!("Mode: {}", one_line(mode.to_string()))
+    }
+    ExitCode::SUCCESS
+}
+
+/// Searches in the same order as Apache's script, and also returns the lines that it prints.
+/// `dynamic` is the content of the dynamic configuration file, if any.
+fn find_client_port(config: &Config, dynamic: &str) -> (Vec<&'static str>, Option<ClientPort>) {
+    let local = |host: &Option<String>| host.clone().unwrap_or_else(|| "localhost".to_owned());
+    if let Some(port) = config.client_port {
+        let host = local(&config.client_port_address);
+        return (Vec::new(), Some(ClientPort { host, port, is_tls: false }));
+    }
+    let mut messages = Vec::new();
+    if let Some(id) = config.server_id {
+        let own = own_client_port(id, &config.config_text).or_else(|| {
+            messages.push(
+                "Client port not found in static config file. Looking in dynamic config file.",
+            );
+            own_client_port(id, dynamic)
+        });
+        if own.is_some() {
+            return (messages, own);
+        }
+        messages.push("Client port not found in the server configs");
+    } else {
+        messages.push(
+            "myid could not be determined, will not able to locate clientPort in the server \
+             configs.",
+        );
+    }
+    messages.push("Client port not found. Looking for secureClientPort in the static config.");
+    let host = local(&config.secure_client_port_address);
+    (messages, config.secure_client_port.map(|port| ClientPort { host, port, is_tls: true }))
+}
+
+/// The client port in this server's `server.N=...;plaintext;tls` line, preferring plaintext.
+fn own_client_port(id: i64, text: &str) -> Option<ClientPort> {
+    let (entries, _) = properties::parse_lines(text);
+    let line = entries.iter().rfind(|entry| entry.key == format!("server.{id}"))?;
+    line.value.split(';').skip(1).zip([false, true]).find_map(|(address, is_tls)| {
+        let (host, port) = address.rsplit_once(':').unwrap_or(("localhost", address));
+        let host = host.java_trim().trim_matches(['[', ']']).to_owned();
+        Some(ClientPort { host, port: port.java_trim().parse().ok()?, is_tls })
+    })
+}
+
+/// Explains why the server reported no mode.
+fn explain_failure(
+    config: &Config,
+    address: &str,
+    port: u16,
+    response: &io::Result<String>,
+) -> String {
+    let pid_file = pid_file(config);
+    let data = config.data_dir.display();
+    let server = processes::working_on(&boot::storage_settings(config).layout.log_dir(), &pid_file);
+    let first_line = response.as_ref().map_or("", |text| text.lines().next().unwrap_or_default());
+    let is_own = server.as_ref().is_some_and(|server| server.has_port(port));
+    let is_taken = !is_own && !processes::listeners(port).is_empty();
+    let conflict = is_taken
+        .then(|| format!("port {port} is in use by another process (find it with 'ss -ltnp')"));
+    match (server, response) {
+        (_, Ok(_)) if first_line == NOT_SERVING => {
+            let unknown = "No leader. If this persists, check the log for unreachable voters";
+            let reason = recovery_alert(config)
+                .or_else(|| admin_server_alert(config))
+                .unwrap_or_else(|| unknown.to_owned());
+            format!("Server is running but not serving requests. {reason}")
+        }
+        (Some(server), response) => {
+            let problem = conflict.unwrap_or_else(|| match response {
+                Ok(_) => format!("{address} replied '{first_line}'"),
+                Err(error) => format!(
+                    "the query to {address} failed: {error}. It may still be loading its data, or \
+                     may use another port; check its log"
+                ),
+            });
+            format!("Server is running as {server} with dataDir {data}, but {problem}")
+        }
+        (None, _) => {
+            let conflict = conflict.map_or(String::new(), |conflict| format!(", and {conflict}"));
+            let stale = processes::listed(&pid_file).map_or(String::new(), |id| {
+                let exited = format!("process {id} has exited");
+                let state = Process::of(id)
+                    .map_or(exited, |process| format!("{process} is not the server"));
+                format!(". Stale PID file {}: {state}", pid_file.display())
+            });
+            format!(
+                "No server is running with dataDir {data}{conflict}{stale}. Run 'zkServer.sh \
+                 check' to see whether it can start"
+            )
+        }
+    }
+}
+
+/// What the running server has recorded about a missing quorum. This needs no AdminServer.
+fn recovery_alert(config: &Config) -> Option<String> {
+    let storage = boot::storage_settings(config);
+    MemberState::load(&*storage.disk, &storage.layout).ok()?.alert()
+}
+
+/// Asks the AdminServer why the server is not serving requests.
+fn admin_server_alert(config: &Config) -> Option<String> {
+    let host = match config.admin_server_address.as_str() {
+        WILDCARD => "localhost",
+        host => host,
+    };
+    let port = Some(config.admin_server_port).filter(|_| config.admin_enable_server)?;
+    let response = ask(host, port, "GET /overview HTTP/1.0\r\n\r\n", &Security::default()).ok()?;
+    let text = |before: &str| response.split_once(before)?.1.split('"').next().map(str::to_owned);
+    text("\"troubles\" : [ \"").or_else(|| text("\"headline\" : \""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_line_yields_its_plaintext_port_before_its_tls_port() {
+        for (ports, expected) in [
+            ("", None),
+            (";2181", Some(("localhost", 2181, false))),
+            (";[::1]:2181;2281", Some(("::1", 2181, false))),
+            (";;b:2281", Some(("b", 2281, true))),
+        ] {
+            let found = own_client_port(1, &format!("server.1=a:2888:3888{ports}"));
+            let found = found.as_ref().map(|it| (it.host.as_str(), it.port, it.is_tls));
+            assert_eq!(found, expected, "{ports}");
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! The export format: a header, a line for each znode and an end mark, each a JSON object.
+//!
+//! Paths are relative to the exported znode, in the order of a walk. Nothing else in an export
+//! depends on the time or the server, so that equal subtrees give equal exports.
+//!
+//! The end mark has the sequence counters that creating the children does not reach. They are known
+//! only once the children have been read, and release 0.6.0 ignores a new key only there.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{self, BufRead, Read};
+
+use crate::admin::Json;
+use crate::auth::base64;
+use crate::cli::format::{acl_entry, parse_acl_entry};
+use crate::tools::console::output::json_line;
+use crate::tools::operations::subtree::paths;
+use crate::wire::{Acl, path};
+
+const NAME: &str = "ironkeeper-export";
+const VERSION: i64 = 1;
+const END: &str = r#"{"end":true}"#;
+/// Limits the memory for input that is no export.
+const MAX_LINE_BYTES: u64 = 1 << 30;
+
+pub(super) fn header() -> String {
+    json_line(&Json::object([("format", NAME.into()), ("version", VERSION.into())]))
+}
+
+/// The next sequence number of some znodes, by their paths in the export.
+pub(super) type Counters = BTreeMap<String, u32>;
+
+pub(super) fn end(counters: Counters) -> String {
+    if counters.is_empty() {
+        return END.into();
+    }
+    let counters = counters.into_iter().map(|(path, counter)| (path, i64::from(counter).into()));
+    json_line(&Json::object([("end", true.into()), ("counters", Json::object(counters))]))
+}
+
+fn parse_counters(end: &Json) -> Option<Counters> {
+    let parse = |(path, counter): &(String, Json)| {
+        path::validate(path).ok()?;
+        let counter = i32::try_from(counter.as_i64()?).ok()?;
+        Some((path.clone(), u32::try_from(counter).ok()?))
+    };
+    match end.get("counters") {
+        None => Some(Counters::new()),
+        Some(Json::Object(counters)) => counters.iter().map(parse).collect(),
+        Some(_) => None,
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Record {
+    pub path: String,
+    pub data: Option<Box<[u8]>>,
+    /// `None` in an export without ACLs.
+    pub acl: Option<Vec<Acl>>,
+}
+
+impl Record {
+    pub fn line(&self) -> String {
+        let is_binary = |c: char| c.is_control() && !"\t\n\r".contains(c);
+        let data = match self.data.as_deref().map(|bytes| (bytes, str::from_utf8(bytes))) {
+            None => ("data", Json::Null),
+            Some((_, Ok(text))) if !text.contains(is_binary) => ("data", text.into()),
+            Some((bytes, _)) => {
+                let mut encoded = String::new();
+                base64::encode_into(bytes, &mut encoded);
+                ("data_base64", encoded.into())
+            }
+        };
+        let acl = self.acl.as_ref().map(|acl| ("acl", Json::list(acl.iter().map(acl_entry))));
+        json_line(&Json::object([("path", self.path.as_str().into()), data].into_iter().chain(acl)))
+    }
+
+    fn parse(json: &Json) -> Result<Self, Fault> {
+        let mut path = None;
+        let mut data = None;
+        let mut acl = None;
+        for (key, value) in json.fields() {
+            let invalid = || Fault::Value(key.clone());
+            let text = || value.as_str().ok_or_else(invalid);
+            let is_repeated = match key.as_str() {
+                "path" => path.replace(text()?).is_some(),
+                "data" if *value == Json::Null => data.replace(None).is_some(),
+                "data" => data.replace(Some(text()?.as_bytes().into())).is_some(),
+                "data_base64" => {
+                    let bytes = base64::decode(text()?).ok_or_else(invalid)?;
+                    data.replace(Some(bytes.into())).is_some()
+                }
+                "acl" => acl.replace(parse_acl(value).ok_or_else(invalid)?).is_some(),
+                _ => true,
+            };
+            if is_repeated {
+                return Err(Fault::Key(key.clone()));
+            }
+        }
+        let (path, data) = path.zip(data).ok_or(Fault::Incomplete)?;
+        path::validate(path).map_err(|_| Fault::Value("path".into()))?;
+        Ok(Self { path: path.into(), data, acl })
+    }
+}
+
+fn parse_acl(list: &Json) -> Option<Vec<Acl>> {
+    let entries = list.items().iter().map(|entry| parse_acl_entry(entry.as_str()?));
+    entries.collect::<Option<Vec<_>>>().filter(|acl| !acl.is_empty())
+}
+
+/// Why the input is no complete export.
+#[derive(Debug)]
+pub(super) struct InvalidExport {
+    line: usize,
+    fault: Fault,
+}
+
+#[derive(Debug)]
+enum Fault {
+    Io(io::Error),
+    Syntax(String),
+    Header,
+    Version,
+    Truncated,
+    AfterEnd,
+    Key(String),
+    Value(String),
+    Incomplete,
+    NoParent(String),
+    Order(String),
+}
+
+impl fmt::Display for InvalidExport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Invalid export, line {}: ", self.line)?;
+        match &self.fault {
+            Fault::Io(error) => write!(f, "cannot read it: {error}"),
+            Fault::Syntax(error) => f.write_str(error),
+            Fault::Header => f.write_str("expected the header that 'ironkeeper export' writes"),
+            Fault::Version => f.write_str("this version of the format needs a newer IronKeeper"),
+            Fault::Truncated => write!(f, "it is truncated before its last line, {END}"),
+            Fault::AfterEnd => write!(f, "text follows {END}"),
+            Fault::Key(key) => write!(f, "unknown or repeated key {key:?}"),
+            Fault::Value(key) => write!(f, "invalid value for {key:?}"),
+            Fault::Incomplete => f.write_str("expected \"path\", and \"data\" or \"data_base64\""),
+            Fault::NoParent(path) => write!(f, "{path:?} is not preceded by its parent"),
+            Fault::Order(path) => write!(f, "{path:?} is repeated, or not sorted by name"),
+        }
+    }
+}
+
+impl std::error::Error for InvalidExport {}
+
+/// Reads and validates an export.
+pub(super) struct Reader<R> {
+    input: R,
+    line: usize,
+    /// The path of the last record.
+    last: Option<String>,
+    /// Empty until the end mark has been read.
+    pub counters: Counters,
+}
+
+impl<R: BufRead> Reader<R> {
+    pub fn new(input: R) -> Result<Self, InvalidExport> {
+        let mut reader = Self { input, line: 0, last: None, counters: Counters::new() };
+        reader.read_header().map_err(|fault| reader.error(fault))?;
+        Ok(reader)
+    }
+
+    /// `None` at the end mark, after which this must not be called.
+    pub fn next(&mut self) -> Result<Option<Record>, InvalidExport> {
+        self.read_record().map_err(|fault| self.error(fault))
+    }
+
+    fn error(&self, fault: Fault) -> InvalidExport {
+        InvalidExport { line: self.line, fault }
+    }
+
+    fn read_header(&mut self) -> Result<(), Fault> {
+        match self.read_line() {
+            Ok(None) => Err(Fault::Truncated),
+            Ok(Some(header)) if header.at("format").as_str() == Some(NAME) => {
+                (header.at("version").as_i64() == Some(VERSION)).then_some(()).ok_or(Fault::Version)
+            }
+            Ok(_) | Err(Fault::Syntax(_)) => Err(Fault::Header),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    fn read_record(&mut self) -> Result<Option<Record>, Fault> {
+        let json = self.read_line()?.ok_or(Fault::Truncated)?;
+        if json.at("end").is_true() && self.last.is_some() {
+            self.counters = parse_counters(&json).ok_or(Fault::Value("counters".into()))?;
+            return self.read_line()?.map_or(Ok(None), |_| Err(Fault::AfterEnd));
+        }
+        let record = Record::parse(&json)?;
+        let path = record.path.clone();
+        let has_parent = match (&self.last, paths::parent(&path)) {
+            (Some(last), _) if last.split('/').ge(path.split('/')) => {
+                return Err(Fault::Order(path));
+            }
+            (Some(last), Some(parent)) => paths::is_within(last, parent),
+            (_, parent) => parent.is_none(),
+        };
+        if !has_parent {
+            return Err(Fault::NoParent(path));
+        }
+        self.last = Some(path);
+        Ok(Some(record))
+    }
+
+    /// Skips empty lines. `None` at the end of the input.
+    fn read_line(&mut self) -> Result<Option<Json>, Fault> {
+        let mut bytes = Vec::new();
+        while bytes.trim_ascii().is_empty() {
+            bytes.clear();
+            self.line += 1;
+            let mut limited = self.input.by_ref().take(MAX_LINE_BYTES);
+            if limited.read_until(b'\n', &mut bytes).map_err(Fault::Io)? == 0 {
+                return Ok(None);
+            }
+        }
+        let text = str::from_utf8(&bytes).map_err(|error| error.to_string());
+        // Some editors add a byte order mark.
+        let parse = |text: &str| Json::parse(text.trim_start_matches('\u{feff}'));
+        match text.and_then(|text| parse(text).map_err(|error| error.to_string())) {
+            Ok(json) => Ok(Some(json)),
+            Err(error) if bytes.ends_with(b"\n") => Err(Fault::Syntax(error)),
+            Err(_) => Err(Fault::Truncated),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::format;
+
+    fn read(text: &[u8]) -> Result<Vec<Record>, InvalidExport> {
+        let mut reader = Reader::new(text)?;
+        std::iter::from_fn(|| reader.next().transpose()).collect()
+    }
+
+    fn record(path: &str, data: Option<&[u8]>) -> Record {
+        Record { path: path.into(), data: data.map(Box::from), acl: None }
+    }
+
+    #[test]
+    fn an_export_is_read_back_exactly_and_only_if_it_is_complete() {
+        let acl = format::parse_acl_entry("x509:CN=a,O=b:ra").map(|entry| vec![entry]);
+        let records = [
+            Record { acl, ..record("/", None) },
+            record("/a", Some(b"")),
+            record("/a/b", Some("\"张\u{202e}\\\r\n😀".as_bytes())),
+            record("/a-b", Some(b"\xff\0")),
+            record("/b", Some(b"\x1b[2J")),
+        ];
+        let lines = records.iter().map(Record::line);
+        let text =
+            Vec::from_iter([header()].into_iter().chain(lines).chain([END.into()])).join("\n");
+        assert!(text.contains(r#"{"path":"/a/b","data":"\"张\u202e\\\r\n😀"}"#), "{text}");
+        assert_eq!(read(text.as_bytes()).unwrap(), records);
+        assert_eq!(read(text.replace('\n', "\r\n\n").as_bytes()).unwrap(), records);
+        for len in 0..text.len() {
+            let error = read(&text.as_bytes()[..len]).unwrap_err();
+            assert!(matches!(error.fault, Fault::Truncated), "{len}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_the_mistake() {
+        for (line, expected) in [
+            (r#"{"path":"/b","data":""}"#, "line 4: \"/b\" is repeated"),
+            (r#"{"path":"/a","data":""}"#, "not sorted"),
+            (r#"{"path":"/c/d","data":""}"#, "its parent"),
+            (r#"{"path":"/b/../c","data":""}"#, "value for \"path\""),
+            (r#"{"path":"/c","date":""}"#, "key \"date\""),
+            (r#"{"path":"/c","data":"","data_base64":""}"#, "key \"data_base64\""),
+            (r#"{"path":"/c","data":1}"#, "value for \"data\""),
+            (r#"{"path":"/c"}"#, "expected \"path\", and"),
+            (r#"{"path":"/c","data":"","acl":[]}"#, "value for \"acl\""),
+            (r#"{"path":"/c","data":"","acl":["world:anyone:x"]}"#, "value for \"acl\""),
+            ("<<<<<<< HEAD", "line 4: expected a value"),
+            (END, "line 5: text follows"),
+            (r#"{"end":true,"counters":{"/b":-1}}"#, "value for \"counters\""),
+            (r#"{"end":true,"counters":{"b":1}}"#, "value for \"counters\""),
+            (r#"{"end":true,"counters":[1]}"#, "value for \"counters\""),
+        ] {
+            let [top, child] = ["/", "/b"].map(|path| record(path, None).line());
+            let text = [&header(), &top, &child, line, END].join("\n");
+            let error = read(text.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(expected), "{line}: {error}");
+        }
+    }
+}

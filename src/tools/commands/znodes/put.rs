@@ -1,0 +1,314 @@
+//! `ironkeeper put`.
+//!
+//! A write is never repeated after a lost connection: it may have been applied, and another client
+//! may have written since.
+
+use std::io::{self, Read};
+use std::{iter, mem};
+
+use crate::admin::Json;
+use crate::cli::format;
+use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
+use crate::client::error::CONNECTION_LOSS;
+use crate::client::multi::{Op, OpResult};
+use crate::client::{self, Create};
+use crate::tools::console::output::{Report, progress};
+use crate::tools::operations::subtree::tree_client::{
+    Absent, TreeClient, explain, never_applied, too_large,
+};
+use crate::tools::operations::subtree::{acl, paths};
+use crate::tools::remote::pipeline::first_failure;
+use crate::tools::remote::{self, DRY_RUN, Error, Result};
+use crate::wire::proto::{AclResponse, CreateRequest, SetDataRequest};
+use crate::wire::{Acl, CreateMode, ErrorCode, Record, Stat, code, perms};
+
+pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+    name: "put",
+    summary: "write a value, or standard input, to a znode",
+    forms: &["PATH [VALUE] [OPTIONS]"],
+    examples: &[
+        "ironkeeper put /app/config/mode active --parents",
+        "ironkeeper put /app/config --version 3 < config.json",
+    ],
+    description: "\
+Replaces a znode's data with VALUE, or else with standard input. A znode that
+does not exist is created, by default with the open ACL, as by the shell. The ACL
+of an existing znode never changes: if it differs from --acl, nothing is written.
+Put -- before a VALUE that starts with a dash.",
+    options: &[
+        Opt::flag("p", "parents", "also create missing ancestors, with the same ACL"),
+        Opt::value("", "version", "N", "write only if the znode has this data version"),
+        Opt::flag("", "create", "write only if the znode does not exist"),
+        Opt::value("", "acl", "ACL", "as in auth::cdrwa,world:anyone:r"),
+        DRY_RUN,
+    ],
+    run: |arguments| remote::run(arguments, put),
+    ..remote::COMMAND
+};
+
+/// What a write adds to the path, the data and the ACL, at most.
+const WRITE_OVERHEAD_BYTES: usize = 48;
+const MAX_DATA_BYTES: u64 = 1 << 30;
+const ANY_VERSION: i32 = -1;
+
+struct Put {
+    path: String,
+    /// `--acl`.
+    acl: Option<Vec<Acl>>,
+    version: i32,
+    must_create: bool,
+    creates_parents: bool,
+    is_dry_run: bool,
+}
+
+enum Written {
+    /// With the new version, except in a dry run.
+    Replaced(Option<i32>),
+    /// With the highest znode that is new.
+    Created(String),
+}
+
+fn put(arguments: &Arguments) -> Result<Report> {
+    let (put, value) = Put::new(arguments)?;
+    let client = &mut TreeClient::open(arguments)?;
+    let data = value.map_or_else(read_input, |value| Ok(value.into()))?;
+    put.check_acl(client)?;
+    // A command that fails earlier in a pipeline leaves the input empty.
+    let emptied: Option<Stat> =
+        if data.is_empty() { client.read_one(code::EXISTS, &put.path)?.ok() } else { None };
+    let mut warnings = Vec::new();
+    let (is_new, version) = match put.write(client, &data)? {
+        Written::Replaced(version) => (false, version),
+        Written::Created(top) => {
+            warnings.extend(put.exposure(client, &top, arguments.has("user")));
+            (true, (!put.is_dry_run).then_some(0))
+        }
+    };
+    warnings.extend(emptied.filter(|stat| stat.data_length > 0).map(|stat| {
+        let verb = if put.is_dry_run { "would replace" } else { "has replaced" };
+        format!("empty input {verb} the {} bytes of {}", stat.data_length, put.path)
+    }));
+    warnings.iter().for_each(|warning| progress(format_args!("Warning: {warning}")));
+    let json = Json::object([
+        ("created", is_new.into()),
+        ("version", Json::optional(version.map(i64::from))),
+        ("dry_run", put.is_dry_run.into()),
+        ("warnings", Json::list(warnings)),
+    ]);
+    Ok(Report::new("", json))
+}
+
+/// Splits at the commas, except those in a certificate's subject, as in `x509:CN=app,O=Shop:r`.
+/// Such a comma is escaped, or is followed by an attribute instead of a scheme.
+fn acl_entries(text: &str) -> impl Iterator<Item = &str> {
+    let separates = |comma: &usize| {
+        let is_attribute = text[*comma..].split(':').next().is_some_and(|word| word.contains('='));
+        !is_attribute && !text[..*comma].ends_with('\\')
+    };
+    let commas = text.match_indices(',').map(|(comma, _)| comma).filter(separates);
+    let ends = Vec::from_iter(commas.chain([text.len()]));
+    let mut start = 0;
+    ends.into_iter().map(move |end| &text[mem::replace(&mut start, end + 1)..end])
+}
+
+fn read_input() -> Result<Vec<u8>> {
+    let mut data = Vec::new();
+    let read = io::stdin().take(MAX_DATA_BYTES).read_to_end(&mut data);
+    read.map_err(|error| Error::failed(format!("Cannot read standard input: {error}")))?;
+    if data.len() as u64 == MAX_DATA_BYTES {
+        return Err(Error::refused("Standard input is too large for a znode"));
+    }
+    Ok(data)
+}
+
+impl Put {
+    /// Also returns VALUE.
+    fn new(arguments: &Arguments) -> std::result::Result<(Self, Option<&str>), UsageError> {
+        let (path, value) = match &arguments.operands[..] {
+            [path] => (path, None),
+            _ => {
+                arguments.exactly(["PATH", "VALUE"]).map(|[path, value]| (path, Some(&**value)))?
+            }
+        };
+        // The program's arguments have this character in place of bytes that are not UTF-8.
+        if value.is_some_and(|value| value.contains(char::REPLACEMENT_CHARACTER)) {
+            return Err(UsageError::Other("VALUE is not UTF-8. Pass it on standard input".into()));
+        }
+        // Other programs read standard input for a dash, which must not replace the data here.
+        if value == Some("-") {
+            let message = "VALUE is '-'. Omit it to write standard input, which can be a dash too";
+            return Err(UsageError::Other(message.into()));
+        }
+        let version = arguments.value("version").map(|text| {
+            let version = text.parse().ok().filter(|version| *version != ANY_VERSION);
+            version.ok_or(UsageError::invalid("--version", &text, "expected a znode's dataVersion"))
+        });
+        let creates = ["create", "parents"].into_iter().find(|option| arguments.has(option));
+        if let Some(option) = creates.filter(|_| version.is_some()) {
+            return Err(UsageError::Other(format!("--version and --{option} cannot be combined")));
+        }
+        let acl = arguments.value("acl").map(|text| {
+            let entries = acl_entries(&text).map(format::parse_acl_entry).collect::<Option<_>>();
+            let expected = "expected SCHEME:ID:PERMISSIONS, as in auth::cdrwa,world:anyone:r";
+            entries.ok_or(UsageError::invalid("--acl", &text, expected))
+        });
+        let put = Self {
+            path: remote::full_path(arguments, "PATH", path)?,
+            acl: acl.transpose()?,
+            version: version.transpose()?.unwrap_or(ANY_VERSION),
+            must_create: arguments.has("create"),
+            creates_parents: arguments.has("parents"),
+            is_dry_run: arguments.has(DRY_RUN.long),
+        };
+        Ok((put, value))
+    }
+
+    fn new_acl(&self) -> Vec<Acl> {
+        self.acl.clone().unwrap_or_else(Acl::open_unsafe)
+    }
+
+    /// Data that is meant to be private must not go into a znode with another ACL.
+    fn check_acl(&self, client: &mut TreeClient) -> Result<()> {
+        let Some(wanted) = self.acl.as_ref().filter(|_| !self.must_create) else { return Ok(()) };
+        match client.read_one::<AclResponse>(code::GET_ACL, &self.path)? {
+            Ok(live) if !acl::is_same(&live.acl, wanted) => Err(Error::refused(format!(
+                "{} exists with another ACL. Omit --acl, or change it with 'ironkeeper cli setAcl'",
+                self.path
+            ))),
+            Err(Absent::Denied) => Err(Absent::Denied.error(&self.path)),
+            _ => Ok(()),
+        }
+    }
+
+    fn write(&self, client: &mut TreeClient, data: &[u8]) -> Result<Written> {
+        // The multi of a dry run is logged with its data, and the checks need only the length.
+        let zeros = vec![0; if self.is_dry_run { data.len() } else { 0 }];
+        let data = if self.is_dry_run { &zeros } else { data };
+        loop {
+            if !self.must_create {
+                match self.replace(client, data) {
+                    Err(error) if error.is(ErrorCode::NoNode) && self.version == ANY_VERSION => {}
+                    written => {
+                        return written.map_err(|error| self.explain(client, error, data.len()));
+                    }
+                }
+            }
+            let parents = self.missing_parents(client)?;
+            match self.create(client, &parents, data) {
+                // Another client was first, with the znode or with a parent.
+                Err(client::Error::Code { code, path: Some(path) })
+                    if code == ErrorCode::NodeExists.code()
+                        && !(self.must_create && path == self.path) =>
+                {
+                    self.check_acl(client)?;
+                }
+                written => return written.map_err(|error| self.explain(client, error, data.len())),
+            }
+        }
+    }
+
+    fn replace(&self, client: &TreeClient, data: &[u8]) -> client::Result<Written> {
+        let path = &self.path;
+        let version = self.version;
+        if !self.is_dry_run {
+            let stat = client.session.set_data(path, data, version)?;
+            return Ok(Written::Replaced(Some(stat.version)));
+        }
+        let set = SetDataRequest { path: path.clone(), data: Some(data.into()), version };
+        let results = client.session.multi(vec![Op::SetData(set), never_applied()])?;
+        check(&results, &[path]).map(|()| Written::Replaced(None))
+    }
+
+    /// From the highest down. Empty without `--parents`.
+    fn missing_parents(&self, client: &mut TreeClient) -> Result<Vec<&str>> {
+        let parent = paths::parent(&self.path).filter(|_| self.creates_parents);
+        let mut ancestors: Vec<&str> =
+            iter::successors(parent, |path| paths::parent(path)).collect();
+        let stats = client.read::<Stat>(code::EXISTS, ancestors.iter().copied())?;
+        ancestors
+            .truncate(stats.iter().take_while(|stat| matches!(stat, Err(Absent::Missing))).count());
+        ancestors.reverse();
+        Ok(ancestors)
+    }
+
+    /// Creates the znode and its parents in one transaction.
+    fn create(
+        &self,
+        client: &TreeClient,
+        parents: &[&str],
+        data: &[u8],
+    ) -> client::Result<Written> {
+        if parents.is_empty() && !self.is_dry_run {
+            let create = Create { acl: self.new_acl(), ..Create::new(&self.path, data) };
+            return client.session.create(&create).map(Written::Created);
+        }
+        let paths = [parents, &[&self.path]].concat();
+        let create = |path: &&str| {
+            let data = Some(if *path == self.path { data.into() } else { Box::default() });
+            let acl = Some(self.new_acl());
+            let flags = CreateMode::Persistent as i32;
+            Op::Create(CreateRequest { path: (*path).into(), data, acl, flags })
+        };
+        let operations = paths.iter().map(create).chain(self.is_dry_run.then(never_applied));
+        check(&client.session.multi(operations.collect())?, &paths)?;
+        Ok(Written::Created(paths[0].into()))
+    }
+
+    fn explain(&self, client: &TreeClient, error: client::Error, data_bytes: usize) -> Error {
+        let path = &self.path;
+        let bytes = data_bytes + path.len() + self.new_acl().to_bytes().len();
+        if matches!(error, client::Error::Code { code: CONNECTION_LOSS, .. }) {
+            return if client.is_too_large(bytes + WRITE_OVERHEAD_BYTES) {
+                Error::refused(too_large(path, data_bytes))
+            } else if self.is_dry_run {
+                error.into()
+            } else {
+                Error::from(error).with_remedy("Check whether the value was written")
+            };
+        }
+        if error.is(ErrorCode::NodeExists) {
+            Error::refused(format!("{path} already exists"))
+        } else if error.is(ErrorCode::BadVersion) {
+            Error::refused(format!("Version mismatch: {path} is not at version {}", self.version))
+        } else if error.is(ErrorCode::NoNode)
+            && self.version == ANY_VERSION
+            && !self.creates_parents
+        {
+            explain(error).with_remedy("Pass --parents to create its parent")
+        } else if error.is(ErrorCode::InvalidAcl) {
+            Error::from(error)
+                .with_remedy("Check --acl. The scheme auth needs a login, as by --user")
+        } else {
+            explain(error)
+        }
+    }
+
+    /// ACLs are not inherited, which surprises a user who has protected the parent of `top`.
+    fn exposure(&self, client: &mut TreeClient, top: &str, has_user: bool) -> Option<String> {
+        let parent = paths::parent(top).filter(|_| self.acl.is_none())?;
+        let of_anyone = match client.read_one::<AclResponse>(code::GET_ACL, parent).ok()? {
+            Ok(live) => acl::of_anyone(&live.acl),
+            Err(Absent::Denied) => 0,
+            Err(Absent::Missing) => return None,
+        };
+        let is_private = of_anyone | perms::ADMIN != perms::ALL;
+        // Without that permission for anyone, the server has accepted a login or a certificate.
+        let is_authenticated = has_user || of_anyone & perms::CREATE == 0;
+        let verb = if self.is_dry_run { "would be" } else { "is" };
+        (is_private && is_authenticated).then(|| {
+            format!(
+                "{} {verb} open to everyone, although {parent} is not: ACLs are not inherited. \
+                 To create a private znode, pass --acl auth::cdrwa",
+                self.path
+            )
+        })
+    }
+}
+
+/// Fails if a multi has failed at one of its first operations, which have these paths.
+fn check(results: &[OpResult], paths: &[&str]) -> client::Result<()> {
+    match first_failure(results).and_then(|(index, code)| Some((code, paths.get(index)?))) {
+        Some((code, path)) => Err(client::Error::new(code, path)),
+        None => Ok(()),
+    }
+}
