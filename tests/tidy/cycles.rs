@@ -42,7 +42,7 @@ impl<'a> Imports<'a> {
     }
 }
 
-fn sibling_graph<'a>(sources: &[&'a Source]) -> Graph<'a> {
+pub fn sibling_graph<'a>(sources: &[&'a Source]) -> Graph<'a> {
     let imports = Imports(sources.iter().map(|s| (s.module(), s.imports())).collect());
     let mut graph = Graph::new();
     for source in sources {

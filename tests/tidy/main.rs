@@ -20,6 +20,8 @@ const LAYERS: [&str; 20] = [
     "base", "wire", "config", "tree", "storage", "session", "auth", "tls", "transport", "quorum",
     "pipeline", "replica", "net", "peer", "admin", "server", "client", "cli", "bench", "tools",
 ];
+/// The same within `tools`.
+const TOOL_LAYERS: [&str; 5] = ["console", "host", "remote", "operations", "commands"];
 /// The files of `src` that belong to no layer.
 const ROOTS: [&str; 5] = ["ARCHITECTURE.md", "COMPATIBILITY.md", "compat.rs", "lib.rs", "main.rs"];
 const PURE: [&str; 8] =
@@ -181,6 +183,24 @@ fn nobody_leaves_a_layer_by_super() {
 fn sibling_modules_have_no_import_cycles() {
     let sources: Vec<&Source> = sources_of(&LAYERS).collect();
     none("import cycles", cycles::find(&sources));
+}
+
+#[test]
+fn the_tools_are_in_layers_and_no_command_imports_another() {
+    let rank = |layer: &str| TOOL_LAYERS.iter().position(|it| *it == layer);
+    let sources: Vec<&Source> = sources_of(&["tools"]).collect();
+    let outside = sources.iter().filter(|s| s.module().get(1).is_some_and(|it| rank(it).is_none()));
+    none("tools outside TOOL_LAYERS", outside.map(|source| source.path.clone()).collect());
+    let mut found = Vec::new();
+    for (from, imports) in cycles::sibling_graph(&sources) {
+        let forbidden = imports.into_iter().filter(|(to, _)| match (&from[..], &to[..]) {
+            (["tools", own], ["tools", other]) => rank(other) > rank(own),
+            (["tools", "commands", _], _) => true,
+            _ => false,
+        });
+        found.extend(forbidden.map(|(_, location)| location));
+    }
+    none("imports from a higher layer of the tools, or from another command", found);
 }
 
 #[test]
