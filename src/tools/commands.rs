@@ -50,18 +50,14 @@ const SECTIONS: &[(&str, &[&[Subcommand]])] = &[
             settings::SUBCOMMAND,
         ]],
     ),
+    ("Ensemble commands", &[member::SUBCOMMANDS]),
+    ("Backup commands", &[&[backup::SUBCOMMAND, restore::SUBCOMMAND]]),
     (
-        "Operator commands",
-        &[
-            member::SUBCOMMANDS,
-            &[rehearse::SUBCOMMAND],
-            &[backup::SUBCOMMAND, restore::SUBCOMMAND],
-            &[history::SUBCOMMAND],
-            &[top::SUBCOMMAND, du::SUBCOMMAND],
-            session::SUBCOMMANDS,
-            znodes::SUBCOMMANDS,
-        ],
+        "Diagnostic commands",
+        &[&[history::SUBCOMMAND, top::SUBCOMMAND, du::SUBCOMMAND], session::SUBCOMMANDS],
     ),
+    ("Znode commands", &[znodes::SUBCOMMANDS]),
+    ("Migration commands", &[&[rehearse::SUBCOMMAND, migrate::SUBCOMMAND]]),
     (
         "Utilities",
         &[
@@ -84,7 +80,6 @@ const UTILITIES: &[Subcommand] = &[
     digest::SUBCOMMAND,
     read_file::SUBCOMMAND,
     install::SUBCOMMAND,
-    migrate::SUBCOMMAND,
     bench::SUBCOMMAND,
 ];
 
