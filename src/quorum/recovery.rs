@@ -271,14 +271,6 @@ impl Recovery {
         }
     }
 
-    /// An empty server records the memberships that a member remembers. Its host may have had one
-    /// of them before it was emptied, and would otherwise take those lines for an edit.
-    pub fn inherit_memberships(&mut self, checksums: &[u32]) {
-        if self.is(Condition::New) || self.is(Condition::Replaced) {
-            self.state.history.inherit(checksums);
-        }
-    }
-
     pub fn may_have_logged_reconfig(&mut self, zxid: i64) {
         self.reconfig_zxid = self.reconfig_zxid.max(zxid);
     }

@@ -8,8 +8,6 @@ use std::fmt;
 use super::election::{MAX_CONFIG_TEXT, Notification};
 
 const REPORT: &str = "\n#data ";
-/// Not a line of its own, since release 0.6.0 compares the remaining text with its configuration.
-const MEMBERSHIPS_FIELD: usize = 7;
 const PROPOSAL: &str = "\n#next ";
 /// The version of fast failover. Servers use it only with peers that have the same one.
 const PROTOCOL: &str = "\n#protocol ";
@@ -82,19 +80,14 @@ pub(crate) struct DataReport {
 }
 
 impl DataReport {
-    /// `memberships` are the checksums of those that the sender remembers, if it has a leader.
-    pub fn attach_to(self, notification: &mut Notification, memberships: &[u32]) {
+    pub fn attach_to(self, notification: &mut Notification) {
         let Self { zxid, expects_data, waives, epoch_floor, is_joining, later_membership, .. } =
             self;
         let condition = self.condition.name();
-        let mut line = format!(
+        let line = format!(
             "{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor} {is_joining} \
              {later_membership}"
         );
-        if !memberships.is_empty() {
-            let checksums = memberships.iter().map(|checksum| format!("{checksum:x}"));
-            line += &format!(" {}", Vec::from_iter(checksums).join(","));
-        }
         attach(notification, &line);
     }
 
@@ -113,14 +106,6 @@ impl DataReport {
             later_membership: fields.next().and_then(|it| it.parse().ok()).unwrap_or(0),
         })
     }
-}
-
-/// The checksums of the sender's memberships. Call before [`DataReport::take_from`].
-pub(crate) fn memberships(notification: &Notification) -> Vec<u32> {
-    let text = notification.config.as_deref().unwrap_or_default();
-    let line = text.split_once(REPORT).and_then(|(_, rest)| rest.split('\n').next());
-    let field = line.and_then(|line| line.split(' ').nth(MEMBERSHIPS_FIELD)).unwrap_or_default();
-    field.split(',').filter_map(|checksum| u32::from_str_radix(checksum, 16).ok()).collect()
 }
 
 /// Appends the text of a proposed configuration. A configuration contains no tab.
@@ -200,24 +185,12 @@ mod tests {
     fn a_report_is_a_comment_that_round_trips() {
         let report = DataReport { zxid: 7, expects_data: true, ..DataReport::default() };
         let mut notification = vote("version=0");
-        report.attach_to(&mut notification, &[]);
+        report.attach_to(&mut notification);
         assert_eq!(notification, vote("version=0\n#data intact 7 true false 0 false 0"));
         attach_proposal(&mut notification, "server.1=a:1:2\nversion=5");
         assert_eq!(DataReport::take_from(&mut notification), Some(report));
         assert_eq!(take_proposal(&mut notification).unwrap(), "server.1=a:1:2\nversion=5");
         assert_eq!(notification, vote("version=0"));
-    }
-
-    #[test]
-    fn memberships_are_removed_with_the_report() {
-        for checksums in [&[][..], &[0x1f, u32::MAX]] {
-            let mut notification = vote("version=0");
-            DataReport::default().attach_to(&mut notification, checksums);
-            attach_proposal(&mut notification, "a b");
-            assert_eq!(memberships(&notification), checksums);
-            assert_eq!(DataReport::take_from(&mut notification), Some(DataReport::default()));
-            assert_eq!(notification, vote("version=0\n#next a b"));
-        }
     }
 
     #[test]
@@ -252,7 +225,7 @@ mod tests {
     #[test]
     fn a_report_never_overflows_the_frame() {
         let mut notification = vote(&"x".repeat(MAX_CONFIG_TEXT));
-        DataReport::default().attach_to(&mut notification, &[]);
+        DataReport::default().attach_to(&mut notification);
         assert_eq!(notification.config.unwrap().len(), MAX_CONFIG_TEXT);
     }
 }

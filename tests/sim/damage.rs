@@ -63,6 +63,7 @@ pub struct DamageRecord {
     /// Servers that have served since they were created or last damaged.
     pub intact: BTreeSet<usize>,
     pub ever_damaged: BTreeSet<usize>,
+    pub ever_wiped: BTreeSet<usize>,
     /// Running servers that have lost a file, and the step that each has to take next.
     pub repairing: BTreeMap<usize, RepairStep>,
     /// Servers whose memory is no source for a repair: they loaded damaged files, and have not
@@ -152,6 +153,9 @@ impl World {
         }
         self.damaged.intact.remove(&s);
         self.damaged.ever_damaged.insert(s);
+        if matches!(damage, Damage::DiskWiped) {
+            self.damaged.ever_wiped.insert(s);
+        }
         self.coverage.damages += 1;
     }
 

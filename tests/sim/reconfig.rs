@@ -111,6 +111,10 @@ impl World {
         if !first.servers.contains_key(&self.servers[s].id) || !self.has_intact_quorum_of(&first) {
             return false;
         }
+        // It may have forgotten those lines, and would then take them for an edit.
+        if self.damaged.ever_wiped.contains(&s) && !self.knobs.initial_membership {
+            return false;
+        }
         self.coverage.recreated_containers += 1;
         let next = format!("{CONFIG_FILE}.dynamic.next");
         let version = self.version_kept(s);

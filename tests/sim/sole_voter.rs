@@ -74,14 +74,14 @@ fn removed_voters_form_no_second_quorum() {
 }
 
 /// Server 2 has missed the removal of both. Server 3 is emptied and syncs as a joiner, and then
-/// both get their first server lines back.
+/// both get their first server lines back, as containers with `initialMembership` do.
 #[test]
 fn a_removed_voter_that_was_emptied_forms_no_second_quorum() {
     for seed in 0..SEEDS / 4 {
         let mut world = healthy(seed, |knobs| {
             (knobs.voters, knobs.observers) = (3, 0);
             (knobs.reconfig, knobs.standalone, knobs.local_sessions) = (true, false, false);
-            knobs.initial_membership = false;
+            knobs.initial_membership = true;
         });
         world.crash(1, Unsynced::Kept);
         world.wait(SECOND);

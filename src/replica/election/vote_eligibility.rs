@@ -40,10 +40,7 @@ impl Replica {
 
     pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
         let verifier = self.membership.verifier();
-        let history = &self.recovery.state().history;
-        let memberships =
-            if vote.state == ServerState::Looking { Vec::new() } else { history.checksums() };
-        self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote, &memberships);
+        self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote);
         if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
             data_report::attach_proposal(vote, &next.config().to_string());
         }
@@ -58,7 +55,6 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        self.recovery.inherit_memberships(&data_report::memberships(vote));
         let report = DataReport::take_from(vote);
         let verifier = self.membership.verifier();
         let proposal = data_report::take_proposal(vote);

@@ -1,5 +1,5 @@
-//! The memberships that a server has had, or its ensemble before it joined, as checksums. They tell
-//! configuration files that were reset to an earlier state from files that the operator has edited.
+//! The memberships that a server has had, as checksums. They tell configuration files that were
+//! reset to an earlier state from files that the operator has edited.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
@@ -23,15 +23,6 @@ impl MembershipHistory {
     pub fn add_start(&mut self, my_id: i64, config: &QuorumConfig) {
         self.started_as = Some(my_id);
         self.add(config);
-    }
-
-    pub fn checksums(&self) -> Vec<u32> {
-        self.checksums.iter().copied().collect()
-    }
-
-    /// Adds the [`Self::checksums`] of another server.
-    pub fn inherit(&mut self, checksums: &[u32]) {
-        self.checksums.extend(checksums);
     }
 
     pub fn contains(&self, config: &QuorumConfig) -> bool {

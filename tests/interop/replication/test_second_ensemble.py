@@ -148,3 +148,22 @@ def test_a_removed_voter_gives_the_reason_for_a_missing_leader(lab):
     assert reason in cluster.run("member", "list", via=lagging, code=None).stdout
     start(voter)
     assert_all_serve([voter], paths)
+
+
+def test_an_emptied_server_takes_over_with_its_original_lines(lab):
+    cluster = Cluster(lab, config={"reconfigEnabled": "true", "standaloneEnabled": "false"}).start()
+    *rebuilt, voter = cluster.servers
+    lines = lines_of(cluster.servers)
+    cluster.run("member", "remove", 1, 2, via=voter)
+    paths = write([voter], "alone")
+    kill(*rebuilt)
+    for server in rebuilt:
+        wipe_disk(server)
+        for key in "server.1", "server.2":
+            server.config[key] = re.sub(r"(:participant)?(;|$)", r":observer\2", lines[key], count=1)
+    start(*rebuilt)
+    for server in cluster.servers:
+        server.stop()
+        server.config |= lines
+    launch(*rebuilt)
+    assert_all_serve(rebuilt, paths)
