@@ -333,6 +333,7 @@ impl Recovery {
             epoch_floor: self.state.epoch_floor,
             is_joining: self.may_vote_while_joining(verifier),
             later_membership: if self.lacks_membership(verifier) { self.lowest_version } else { 0 },
+            ..DataReport::default()
         }
     }
 

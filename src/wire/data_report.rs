@@ -77,6 +77,8 @@ pub(crate) struct DataReport {
     /// The version of a membership in the sender's data that is later than the one in its vote, so
     /// that it abstains; otherwise 0.
     pub later_membership: i64,
+    /// The sender does not serve under the leader in its vote, which may be only a candidate.
+    pub is_electing: bool,
 }
 
 impl DataReport {
@@ -84,9 +86,10 @@ impl DataReport {
         let Self { zxid, expects_data, waives, epoch_floor, is_joining, later_membership, .. } =
             self;
         let condition = self.condition.name();
+        let is_electing = self.is_electing;
         let line = format!(
             "{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor} {is_joining} \
-             {later_membership}"
+             {later_membership} {is_electing}"
         );
         attach(notification, &line);
     }
@@ -104,6 +107,8 @@ impl DataReport {
             // Releases up to 0.6.0 send neither.
             is_joining: fields.next() == Some("true"),
             later_membership: fields.next().and_then(|it| it.parse().ok()).unwrap_or(0),
+            // Release 0.7.0 may send checksums here, and ignores any other text.
+            is_electing: fields.next() == Some("true"),
         })
     }
 }
@@ -186,7 +191,7 @@ mod tests {
         let report = DataReport { zxid: 7, expects_data: true, ..DataReport::default() };
         let mut notification = vote("version=0");
         report.attach_to(&mut notification);
-        assert_eq!(notification, vote("version=0\n#data intact 7 true false 0 false 0"));
+        assert_eq!(notification, vote("version=0\n#data intact 7 true false 0 false 0 false"));
         attach_proposal(&mut notification, "server.1=a:1:2\nversion=5");
         assert_eq!(DataReport::take_from(&mut notification), Some(report));
         assert_eq!(take_proposal(&mut notification).unwrap(), "server.1=a:1:2\nversion=5");
@@ -194,7 +199,14 @@ mod tests {
     }
 
     #[test]
-    fn a_report_of_release_0_6_lacks_the_last_two_fields() {
+    fn the_checksums_in_a_report_of_release_0_7_are_ignored() {
+        let mut notification = vote("version=0\n#data intact 0 false false 0 false 0 1f,ffffffff");
+        assert_eq!(DataReport::take_from(&mut notification), Some(DataReport::default()));
+        assert_eq!(notification, vote("version=0"));
+    }
+
+    #[test]
+    fn a_report_of_release_0_6_lacks_the_last_fields() {
         let read = |text| DataReport::take_from(&mut vote(text)).unwrap();
         let earlier = read("\n#data replaced 0 false false 0");
         assert_eq!(earlier, DataReport { condition: Condition::Replaced, ..DataReport::default() });

@@ -17,7 +17,7 @@ pub(crate) struct Holder {
     pub id: EnsembleId,
     /// Its server lines have this server, at this address.
     pub counts_us: bool,
-    /// Its vote has a leader, or it has only sent a notice.
+    /// It serves, or has only sent a notice. A candidate may need this server's vote to succeed.
     pub may_have_leader: bool,
     /// The last zxid that it has logged as a follower; 0 in another role.
     pub followed_to: i64,
@@ -38,10 +38,9 @@ impl Recovery {
         }
     }
 
-    /// The holders that lack this server's line and may serve. They speak only when they are asked.
+    /// The holders that lack this server's line. They speak only when they are asked.
     pub fn holders_to_ask(&self) -> Vec<i64> {
-        let may_serve = |it: &Holder| !it.counts_us && it.may_have_leader;
-        self.holders.iter().filter(|(_, it)| may_serve(it)).map(|(sid, _)| *sid).collect()
+        self.holders.iter().filter(|(_, it)| !it.counts_us).map(|(sid, _)| *sid).collect()
     }
 
     pub(super) fn lacks_our_line(&self, sid: i64) -> bool {

@@ -40,7 +40,8 @@ impl Replica {
 
     pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
         let verifier = self.membership.verifier();
-        self.recovery.report_for(to, self.log.last_zxid(), &verifier).attach_to(vote);
+        let report = self.recovery.report_for(to, self.log.last_zxid(), &verifier);
+        DataReport { is_electing: !self.role_serves(), ..report }.attach_to(vote);
         if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
             data_report::attach_proposal(vote, &next.config().to_string());
         }

@@ -13,6 +13,7 @@ use crate::storage::state::ensemble_id::FILE_NAME;
 use crate::wire::data_report::{Condition, DataReport};
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::identity::Identity;
+use crate::wire::peer_status::{PeerStatus, Phase};
 use crate::wire::quorum::{QuorumPacket, packet};
 
 /// How much of a vote may be used.
@@ -33,10 +34,15 @@ fn holder_of(
 ) -> Option<Holder> {
     let report = DataReport::take_from(&mut vote.clone());
     let is_follower = vote.state == ServerState::Following;
+    // Releases up to 0.7.0 show a candidacy only in their status, which needs fast failover.
+    let status = PeerStatus::take_from(&mut vote.clone());
+    let is_electing = vote.state == ServerState::Looking
+        || report.is_some_and(|it| it.is_electing)
+        || status.is_some_and(|it| it.phase == Phase::Electing);
     Some(Holder {
         id: peer.committed_id()?,
         counts_us: reason.is_none() && peer.lists_peer(),
-        may_have_leader: Identity::was_notice(vote) || vote.state != ServerState::Looking,
+        may_have_leader: Identity::was_notice(vote) || !is_electing,
         followed_to: report.filter(|_| is_follower).map_or(0, |it| it.zxid),
         heard_at: now,
     })

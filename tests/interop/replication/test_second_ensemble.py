@@ -167,3 +167,25 @@ def test_an_emptied_server_takes_over_with_its_original_lines(lab):
         server.config |= lines
     launch(*rebuilt)
     assert_all_serve(rebuilt, paths)
+
+
+@pytest.mark.long("0")
+@pytest.mark.parametrize("timeout", ["default", "0"])
+def test_a_voter_is_added_while_another_is_dead(lab, timeout):
+    # A candidate that waited for its deadline would outlast the test.
+    settings = {"initLimit": 10_000} | ({"failoverTimeoutMs": 0} if timeout == "0" else {})
+    cluster = Cluster(lab, config=settings).start()
+    paths = write(cluster.servers, "before")
+    follower, dead, leader = cluster.servers
+    kill(dead)
+    added = Cluster(lab, kinds=(zk.OURS,) * 4, config=settings)[4]
+    lines = lines_of([*cluster.servers, added])
+    follower.stop()
+    zk.wait_for("the loss of the quorum", lambda: leader.mode() != "leader", 60)
+    elected = current_log(leader).count("Elected by")
+    for server in follower, added:
+        server.config |= lines
+    launch(follower)
+    zk.wait_for("a candidate", lambda: current_log(leader).count("Elected by") > elected)
+    launch(added)
+    assert_all_serve([follower, leader, added], paths)
