@@ -263,10 +263,9 @@ impl Recovery {
         self.state.history.add_start(self.my_id, config);
     }
 
-    /// The files get a committed proposal before the member state does. After a crash in between,
-    /// only the proposal shows that they are no edit, and a later membership replaces it.
-    pub fn record_committed_proposal(&mut self, files: &QuorumConfig) {
-        if self.state.proposed == files.to_string() {
+    /// Files that are no edit now stay so, although a later membership replaces the proposal.
+    pub fn remember_files(&mut self, files: &QuorumConfig) {
+        if self.state.has_had(files) {
             self.state.history.add(files);
         }
     }

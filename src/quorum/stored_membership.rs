@@ -112,13 +112,9 @@ pub(crate) fn choose(
     if !is_reconfiguration || is_joining && !may_be_needed {
         return Ok(Choice::Configured);
     }
-    // The files get a committed proposal before the member state does.
-    let is_recorded =
-        state.history.contains(files.committed) || state.proposed == files.committed.to_string();
-    let is_earlier_state = if is_recorded {
+    let is_earlier_state = if state.has_had(files.committed) {
         // A copy can log a reconfiguration of the original after it has recorded its own lines.
-        let has_known = state.history.contains(&last) || state.proposed == last.to_string();
-        let is_own = has_known
+        let is_own = state.has_had(&last)
             || shares_server(files.committed, &last)
             || continues_record(files, state, &last);
         is_own && !has_other_host(files, &last)

@@ -114,7 +114,7 @@ fn they_are_still_no_edit_after_a_vote_has_replaced_that_proposal() {
     let mut state = MemberState { proposed: proposed.to_string(), ..served(&alone, 1) };
     state.history.add_start(1, &alone);
     let mut recovery = Recovery::new(1, state);
-    recovery.record_committed_proposal(&proposed);
+    recovery.remember_files(&proposed);
     let successor = parse(&format!("server.3=h3:1:2 version={FIVE:x}"));
     recovery.copy_configs(&successor, &successor);
     assert_eq!(find(&proposed, recovery.state(), &empty()), [FIVE, 0]);

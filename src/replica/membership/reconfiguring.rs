@@ -78,7 +78,7 @@ impl Replica {
             return;
         }
         let configured = Arc::clone(&self.membership.committed);
-        self.recovery.record_committed_proposal(&configured);
+        self.recovery.remember_files(&configured);
         let files = Configured {
             my_id: self.settings.my_id,
             committed: &configured,

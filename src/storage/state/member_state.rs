@@ -10,6 +10,7 @@ use std::path::Path;
 use super::epoch_floor;
 use super::membership_history::MembershipHistory;
 use super::watermark::Watermark;
+use crate::config::QuorumConfig;
 use crate::storage::disk::{self, Disk};
 use crate::storage::epoch;
 use crate::storage::error::{Result, StorageError};
@@ -96,6 +97,12 @@ impl MemberState {
     pub(crate) fn set_served_alone(&mut self) {
         self.served_alone = true;
         self.own_reconfig = 0;
+    }
+
+    /// Whether this member has had `config`. Its proposal counts, since the configuration files
+    /// learn of the commit before the member state does.
+    pub(crate) fn has_had(&self, config: &QuorumConfig) -> bool {
+        self.history.contains(config) || self.proposed == config.to_string()
     }
 
     /// Whether `ironkeeper recover` was run, and no quorum has served since.
