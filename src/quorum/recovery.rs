@@ -401,7 +401,11 @@ impl Recovery {
 
     /// A survivor does not lead alone if any reachable voter has a leader.
     pub fn may_lead_alone(&self) -> bool {
-        self.is(Condition::Survivor) && self.peers.values().all(|peer| peer.is_looking)
+        self.is(Condition::Survivor) && !self.has_heard_of_leader()
+    }
+
+    pub fn has_heard_of_leader(&self) -> bool {
+        self.peers.values().any(|peer| !peer.is_looking)
     }
 
     /// The epoch that a new leader must exceed. A configuration's version is a zxid, and it

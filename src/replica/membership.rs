@@ -24,6 +24,8 @@ pub(super) struct Membership {
     pub client_address: Option<Address>,
     /// `initialMembership`.
     pub has_initial_lines: bool,
+    /// The data has overridden the configuration files, and this server has not served since.
+    pub overrides_files: bool,
 }
 
 impl Membership {
@@ -40,6 +42,7 @@ impl Membership {
             oracle: None,
             client_address: settings.client_address.clone(),
             has_initial_lines: false,
+            overrides_files: false,
         }
     }
 

@@ -152,6 +152,7 @@ impl Replica {
         if !self.serves_with_quorum() {
             return;
         }
+        self.membership.overrides_files = false;
         let remembered = self.recovery.state().voters.clone();
         self.recovery.serving(self.membership.committed(), self.epochs.current());
         // In a rolling edit, a new voter acknowledges nothing until the leader has its line.
@@ -174,9 +175,10 @@ impl Replica {
     /// Why too few of the reachable voters take part in the election, if that is so.
     pub(crate) fn missing_votes(&self) -> Option<String> {
         let (zxid, verifier) = (self.log.last_zxid(), self.membership.verifier());
-        let without_database = || (zxid == -1).then(|| NO_DATABASE.to_owned());
+        let without_database =
+            || (zxid == -1 && !self.recovery.has_heard_of_leader()).then(|| NO_DATABASE.to_owned());
         let reason = self.recovery.missing_votes(zxid, &verifier).or_else(without_database);
-        reason.filter(|_| !self.joins_a_leader())
+        reason.filter(|_| !matches!(self.role, Role::Following(_)))
     }
 
     /// A joining server can sync from a leader whose voters lack its line, and needs no votes then.

@@ -106,6 +106,7 @@ impl Replica {
             Choice::Edited(_) if self.peer_role() == PeerRole::Observer => {}
             Choice::Edited(_) => self.recovery.membership_edited(),
             Choice::Stored(StoredMembership { committed, pending }) => {
+                self.membership.overrides_files = !self.membership.has_initial_lines;
                 if let Some(config) = committed {
                     self.activate(Arc::new(config), None, cx, out);
                 }
@@ -119,6 +120,19 @@ impl Replica {
                 self.tell_members(cx, out);
             }
         }
+    }
+
+    /// For an operator who expects a quorum of the server lines, if those do not apply.
+    pub(crate) fn membership_override(&self) -> Option<String> {
+        self.membership.overrides_files.then(|| {
+            let voters = self.membership.verifier().voters();
+            let ids = Vec::from_iter(voters.iter().map(i64::to_string)).join(", ");
+            format!(
+                "Outdated membership: this server uses the voters from its data ({ids}) instead of \
+                 its server lines. Start those voters. To enforce the lines instead, stop all \
+                 members, and start them once with reconfigEnabled=false"
+            )
+        })
     }
 
     /// Saves a proposed configuration before any later transaction is acknowledged. It may be older

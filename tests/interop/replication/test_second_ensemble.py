@@ -189,3 +189,23 @@ def test_a_voter_is_added_while_another_is_dead(lab, timeout):
     zk.wait_for("a candidate", lambda: current_log(leader).count("Elected by") > elected)
     launch(added)
     assert_all_serve([follower, leader, added], paths)
+
+
+@pytest.mark.long
+def test_a_missing_leader_is_explained_by_overridden_lines(lab):
+    cluster = Cluster(lab, config={"reconfigEnabled": "true", "standaloneEnabled": "false"}).start()
+    removed, voter, _ = cluster.servers
+    cluster.run("member", "remove", 1, via=voter)
+    paths = write([voter], "after")
+    kill(*cluster.servers)
+
+    # Each gets its original zoo.cfg back, in which the two are a quorum.
+    launch(voter, removed)
+    reason = "this server uses the voters from its data (2, 3) instead of its server lines"
+    assert_idle_until([voter], "the alert", lambda: reason in str(voter.http("/commands/health")))
+    assert reason in cluster.run("member", "list", via=voter, code=None).stdout
+    kill(voter, removed)
+    for server in voter, removed:
+        server.config["reconfigEnabled"] = "false"
+    launch(voter, removed)
+    assert_all_serve([voter, removed], paths)
