@@ -360,3 +360,27 @@ fn checksum<'a>(servers: impl IntoIterator<Item = &'a ServerSpec>) -> u32 {
     lines.sort();
     crc32fast::hash(lines.join("\n").as_bytes())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::identity::Ensemble;
+
+    #[test]
+    fn an_adopted_membership_vouches_only_for_its_own_ensemble() {
+        let peer = |id| {
+            let ensemble =
+                Ensemble { id: EnsembleId(id), epoch: 1, is_committed: true, previous: None };
+            Identity { ensemble: Some(ensemble), ..Identity::default() }
+        };
+        let mut tracker = IdentityTracker::new(1, 1, None);
+        assert!(!tracker.has_membership_of(&Identity::default()));
+        tracker.membership_source = Some(EnsembleId(7));
+        assert!(tracker.has_membership_of(&peer(7)));
+        assert!(!tracker.has_membership_of(&peer(8)));
+        assert!(!tracker.has_membership_of(&Identity { is_copy: true, ..peer(7) }));
+        assert!(!tracker.has_membership_of(&Identity::default()));
+        tracker.on_serving();
+        assert!(!tracker.has_membership_of(&peer(7)));
+    }
+}

@@ -239,10 +239,7 @@ impl World {
             self.serves_again();
             self.all_well();
         }
-        // It takes longer than all the rounds.
-        if self.knobs.rounds.is_none() {
-            self.check_sessions();
-        }
+        self.check_sessions();
         self.check_history();
     }
 
