@@ -27,7 +27,7 @@ use crate::admin::Json;
 use crate::cli::program::{Arguments, Grammar, Subcommand};
 use crate::client::diagnosis::explain_request;
 use crate::client::{cleartext, route, security};
-use crate::config::{Address, Config, Hostnames, QuorumConfig, ServerSpec};
+use crate::config::{Address, Config, QuorumConfig, ServerSpec};
 use crate::quorum::QuorumVerifier;
 use crate::session::server_of;
 use crate::tools::console::output::progress;
