@@ -15,7 +15,7 @@ mod pattern;
 pub mod sasl;
 pub(crate) mod session_secrets;
 mod sha;
-mod x509;
+pub(crate) mod x509;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

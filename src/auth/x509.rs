@@ -1,5 +1,5 @@
 //! Scheme `x509`: a client's identity is the subject of its certificate. The TLS handshake
-//! authenticates it, so an auth packet always fails. Java: `X509AuthenticationProvider`.
+//! authenticates it, so an auth packet adds nothing. Java: `X509AuthenticationProvider`.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use super::{AuthError, Counts, Provider};
 use crate::base::whitespace::JavaTrim;
 use crate::wire::Id;
 
-const SCHEME: &str = "x509";
+pub(crate) const SCHEME: &str = "x509";
 
 /// The attribute types that an ACL may name by keyword. Others need a numeric OID.
 const KEYWORDS: [&str; 21] = [

@@ -127,6 +127,8 @@ pub struct Connection {
     ids: Arc<[Id]>,
     /// The state of a SASL authentication, which few clients use.
     sasl: Option<Box<Exchange>>,
+    /// The SASL packets received although SASL is not configured.
+    ignored_sasl_packets: u8,
 
     /// Bytes that are no whole frame yet, or that may not be taken yet.
     pub input: Vec<u8>,
@@ -163,6 +165,7 @@ impl Connection {
             session: Session::default(),
             ids: Arc::new([ip::id_of(peer.ip())]),
             sasl: None,
+            ignored_sasl_packets: 0,
             input: Vec::new(),
             taken: 0,
             held_back: false,

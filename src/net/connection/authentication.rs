@@ -6,7 +6,7 @@ use std::sync::Arc;
 use log::Level;
 
 use super::Connection;
-use crate::auth::{AuthError, EnforceAuth};
+use crate::auth::{AuthError, EnforceAuth, x509};
 use crate::base::disk_calls::{self, Waiter};
 use crate::net::round::Round;
 use crate::wire::proto::{AuthPacket, SaslToken};
@@ -14,6 +14,8 @@ use crate::wire::{ErrorCode, Id, Reader, Record, code};
 
 /// The limit on the total size of a connection's identities, since every request scans them.
 const IDS_MAX: usize = 64 << 10;
+/// More packets than any SASL login takes.
+const MAX_IGNORED_SASL_PACKETS: u8 = 10;
 
 impl Connection {
     pub(super) fn auth_packet(&mut self, xid: i32, body: &[u8], round: &mut Round<'_>) {
@@ -24,7 +26,11 @@ impl Connection {
         let data = packet.auth.unwrap_or_default();
         let ip = self.peer.ip();
         let counts = &mut round.tally.auth;
-        let answer = round.view.auth.authenticate(&packet.scheme, ip, &data, counts);
+        let has_certificate = || self.ids.iter().any(|id| id.scheme == x509::SCHEME);
+        let answer = match packet.scheme == x509::SCHEME && has_certificate() {
+            true => Ok(Vec::new()),
+            false => round.view.auth.authenticate(&packet.scheme, ip, &data, counts),
+        };
         match answer.and_then(|ids| self.with_ids(ids).ok_or(AuthError::Failed)) {
             Ok(ids) => {
                 let session = self.session.id;
@@ -62,8 +68,7 @@ impl Connection {
             Err(e) => return self.close(Level::Warn, format_args!("Malformed SASL packet: {e}")),
         };
         let Some(server) = round.view.auth.sasl() else {
-            // SASL is not configured: the client continues unauthenticated.
-            return self.sasl_reply(xid, ErrorCode::Ok, None, round);
+            return self.ignore_sasl_packet(xid, round);
         };
         let Some(token) = token else {
             return self.close(Level::Warn, format_args!("Malformed SASL packet: no token"));
@@ -98,6 +103,24 @@ impl Connection {
                 self.sasl_reply(xid, err, None, round);
             }
         }
+    }
+
+    /// As with Java, the client gets no token and may continue unauthenticated. kazoo repeats its
+    /// packet instead, for as long as the connection lasts.
+    fn ignore_sasl_packet(&mut self, xid: i32, round: &mut Round<'_>) {
+        match self.ignored_sasl_packets {
+            0 => log::warn!(
+                "SASL is not configured, but client {} tries to log in. Add a Server section to \
+                 the server's JAAS file, or disable SASL in the client",
+                self.peer
+            ),
+            MAX_IGNORED_SASL_PACKETS => {
+                return self.close(Level::Info, format_args!("SASL is not configured"));
+            }
+            _ => {}
+        }
+        self.ignored_sasl_packets += 1;
+        self.sasl_reply(xid, ErrorCode::Ok, None, round);
     }
 
     /// An error closes the connection. Java clients expect a token even after an error.

@@ -100,6 +100,16 @@ def test_without_users_for_clients(lab, kind):
     assert replies[0] == replies[1]
 
 
+def test_a_repeated_login_ends_on_a_server_without_sasl(lab, only_ours):
+    """kazoo repeats its first packet until it gets a token."""
+    server = lab.server(zk.OURS).start()
+    client = Login(server)
+    for _ in range(20):
+        client.token(b"")
+    assert client.replies[0] and client.replies[-1] is None
+    server.wait_logged("SASL is not configured, but client")
+
+
 @pytest.mark.parametrize("version", ["3.9.5", "3.8.0"])
 def test_a_java_client_logs_in(lab, kind, version):
     server = serve(lab, kind)

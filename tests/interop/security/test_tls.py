@@ -317,3 +317,21 @@ def test_acls(lab, kind, authority):
         results.append([codes, seen, root.ids()])
     assert results[0] == results[-1]
     assert results[0][1] == [0, 0, -102, -102, 0, 0]
+
+
+@pytest.mark.parametrize(("name", "error"), [("bob", 0), (None, -115)])
+def test_an_x509_auth_packet_needs_a_certificate_and_adds_no_identity(
+    lab, only_ours, authority, name, error
+):
+    server = serve(
+        lab, zk.OURS, authority, key="key-pem", trust="trust-pem", ssl__clientAuth="want"
+    )
+    client = wire.Connection(f"127.0.0.1:{server.secure_port}", "client", [])
+    client.socket = context(authority, name).wrap_socket(client.socket, server_hostname="localhost")
+    client.connect()
+    packet = wire.i32(0) + wire.string("x509") + wire.string("CN=eve")
+    assert client.call(wire.AUTH, packet) == error
+    if name:
+        assert client.call(wire.WHO_AM_I, b"") == 0
+        reply = client.log[-1][2].bytes
+        assert b"CN=bob" in reply and b"CN=eve" not in reply
