@@ -156,6 +156,13 @@ groups:
         annotations:
           summary: Client connections were rejected. The key label names the limit
           manual: reference/troubleshooting.md#clients
+      - alert: IronKeeperCertificateRenewalFailed
+        expr: ironkeeper_alert{check="certificate_renewal_failed"} == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: A changed keystore or truststore does not work. Run ironkeeper member list
+          manual: reference/tls.md#certificate-rotation
       - alert: IronKeeperCertificateExpires
         expr: ironkeeper_alert{check="certificate_expires"} == 1
         labels: {severity: warning}

@@ -1,44 +1,43 @@
 //! The server's own TLS certificates, for alerts and metrics, and its trust in those of clients.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::facts::AdminContext;
 use crate::config::{ClientAuth, Config, TlsFamily, TlsSettings};
 use crate::tls;
+use crate::tls::member::Certificate;
 
-/// A certificate that this server presents to clients or peers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Certificate {
-    /// The setting that names its keystore.
-    pub setting: String,
-    /// The subject name.
-    pub name: String,
-    /// When it expires, in seconds since the Unix epoch.
-    pub ends: i64,
-}
-
-/// Reads the client, quorum and metrics keystores, skipping one that is unset or unreadable.
-pub fn load(config: &Config) -> Vec<Certificate> {
-    let settings = [TlsFamily::Clients, TlsFamily::Servers].into_iter();
-    let settings = settings.filter_map(|family| config.tls_settings(family).ok());
-    let settings = settings.chain(config.metrics_https().ok().flatten().map(|(_, tls)| tls));
-    let certificate = |settings| {
-        let (name, ends) = tls::Server::own_certificate(&settings)?;
-        Some(Certificate { setting: format!("{}keyStore.location", settings.prefix), name, ends })
-    };
-    settings.filter_map(certificate).collect()
+/// Reloads the stores that have changed, and records the result for alerts and metrics.
+pub(super) fn refresh(context: &AdminContext) {
+    let (mut certificates, mut problems) = (Vec::new(), BTreeSet::new());
+    for endpoint in tls::in_use() {
+        certificates.extend(endpoint.certificate);
+        problems.extend(endpoint.problem);
+    }
+    // Ports that share a keystore differ while one of them holds back a replacement.
+    certificates.sort_by_key(|it| (it.setting.clone(), it.ends));
+    certificates.dedup_by_key(|it| it.setting.clone());
+    let mut history = context.history();
+    history.certificates = certificates;
+    history.failed_renewal = problems.into_iter().reduce(|all, next| format!("{all}. {next}"));
 }
 
 /// Whether a certificate with which clients or peers connect has expired at `now`, in seconds since
 /// the Unix epoch. The others serve only HTTPS, or nothing.
-pub(super) fn blocks_connections(certificates: &[Certificate], config: &Config, now: i64) -> bool {
-    let serves_tls = config.secure_client_address.is_some() || config.client_port_unification;
-    let has_quorum_tls = config.distributed && config.ssl_quorum;
-    let has_expired = |family: TlsFamily| {
-        let setting = format!("{}keyStore.location", family.prefix());
-        certificates.iter().any(|own| own.setting == setting && own.ends < now)
-    };
-    serves_tls && has_expired(TlsFamily::Clients)
-        || has_quorum_tls && has_expired(TlsFamily::Servers)
+pub(super) fn blocks_connections(
+    certificates: &[Certificate],
+    context: &AdminContext,
+    now: i64,
+) -> bool {
+    let config = &context.config;
+    let serves_tls = context.client_addresses().tls.is_some() || config.client_port_unification;
+    let mut expired = certificates.iter().filter(|own| own.ends < now);
+    expired.any(|own| match TlsFamily::split(&own.setting) {
+        Some((prefix, _)) if prefix == TlsFamily::Clients.prefix() => serves_tls,
+        Some(_) => config.distributed && config.ssl_quorum,
+        None => false,
+    })
 }
 
 /// What verifies the AdminServer's `x509` identities: the client port's TLS server or, if that asks
@@ -49,10 +48,10 @@ pub(super) fn client_trust(
 ) -> Option<Arc<tls::Server>> {
     let https = config.https().ok()?.filter(|https| https.client_auth == ClientAuth::Need)?;
     client_port.filter(|server| server.verifies_clients()).or_else(|| {
-        let clients = config.tls_settings(TlsFamily::Clients).ok();
+        let clients = config.incoming_tls(TlsFamily::Clients).ok();
         let clients = clients.filter(|clients| clients.trust_store.is_some())?;
         let TlsSettings { key_store, client_auth, .. } = https;
-        tls::Server::new(&TlsSettings { key_store, client_auth, ..clients })
+        tls::Server::for_verification(&TlsSettings { key_store, client_auth, ..clients })
             .inspect_err(|e| log::warn!("The AdminServer cannot verify x509 identities: {e}"))
             .ok()
             .map(Arc::new)

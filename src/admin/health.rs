@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io, thread};
 
-use super::certificates::{self, Certificate, blocks_connections};
+use super::certificates::{self, blocks_connections};
 use super::facts::AdminContext;
 use super::inodes::LowInodes;
 use super::memory::MemoryUse;
@@ -21,6 +21,7 @@ use crate::config::{QuorumConfig, ServerSpec};
 use crate::replica::driver::Input;
 use crate::replica::{Replica, ReplicaReport, UnreachableCause};
 use crate::storage::{RealDisk, layout, set_aside};
+use crate::tls::member::Certificate;
 
 /// A normal election finishes within this time.
 const MAX_ELECTION_MS: i64 = 5_000;
@@ -37,8 +38,6 @@ const DAY: Duration = Duration::from_secs(86_400);
 const CAPACITY_LIMITS: [&str; 2] = ["maxCnxns", "ulimit"];
 /// How long a refused write is reported, unless memory is freed. Clients may retry only rarely.
 const REFUSAL_WINDOW_MS: i64 = 600_000;
-/// Keystores can be expensive to decrypt, so they are read less often.
-const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The inputs of the health checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -93,6 +92,7 @@ enum Alert {
     SlowFsync,
     FollowerLag,
     TooManyClients,
+    FailedRenewal,
     CertificateExpiry,
     MissingForwarder,
     AutopurgeDisabled,
@@ -119,6 +119,7 @@ impl Alert {
             | Self::RefusedWrites
             | Self::SnapshotFailures
             | Self::SlowFsync
+            | Self::FailedRenewal
             | Self::CertificateExpiry => None,
             Self::Recovery | Self::NoLeader => Some(Duration::from_secs(60)),
             Self::AutopurgeDisabled => Some(DAY),
@@ -333,11 +334,11 @@ impl HealthSnapshot {
         &self,
         context: &AdminContext,
         node: Option<&ReplicaReport>,
-    ) -> [(&'static str, bool); 20] {
+    ) -> [(&'static str, bool); 21] {
         let mut alerts = self.alerts(&mut |_| false);
         alerts.extend(process_alerts(context, node));
         let has = |alert| alerts.contains_key(&alert);
-        let has_expired = blocks_connections(&self.certificates, &context.config, self.now);
+        let has_expired = blocks_connections(&self.certificates, context, self.now);
         let [data_disk_low, log_disk_low] =
             [0, 1].map(|i| self.lacks_space()[i] || self.low_inodes[i].is_some());
         [
@@ -358,6 +359,7 @@ impl HealthSnapshot {
             ("clients_refused", has(Alert::RejectedClients) || has(Alert::TooManyClients)),
             ("sequence_numbers_low", has(Alert::SequenceOverflow)),
             ("child_list_large", has(Alert::LargeChildList)),
+            ("certificate_renewal_failed", has(Alert::FailedRenewal)),
             ("certificate_expires", has(Alert::CertificateExpiry)),
             ("forwarder_missing", has(Alert::MissingForwarder)),
             ("snapshots_not_purged", has(Alert::AutopurgeDisabled)),
@@ -487,6 +489,8 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
         alerts.extend(refused_writes(context).map(|text| (Alert::RefusedWrites, text)));
     }
     alerts.extend(memory.map(|text| (Alert::LowMemory, text)));
+    let renewal = context.history().failed_renewal.clone();
+    alerts.extend(renewal.map(|text| (Alert::FailedRenewal, text)));
     let forwarder = context.history().missing_forwarder.clone();
     alerts.extend(forwarder.map(|text| (Alert::MissingForwarder, text)));
     alerts
@@ -521,19 +525,8 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
         let mut log_limiters = BTreeMap::<Alert, LogLimiter>::new();
         let mut scanner = Scanner::default();
         let mut next = Instant::now();
-        let mut next_certificates = next;
         loop {
-            // An expired certificate pages the operator, so its renewal must be noticed soon.
-            let is_urgent = blocks_connections(
-                &context.history().certificates,
-                &context.config,
-                unix_seconds(),
-            );
-            if next >= next_certificates || is_urgent {
-                next_certificates = next + CERTIFICATE_CHECK_INTERVAL;
-                let found = certificates::load(&context.config);
-                context.history().certificates = found;
-            }
+            certificates::refresh(&context);
             // A fixed schedule, so that a slow check does not shift later samples.
             next += history::STEP;
             thread::sleep(next.saturating_duration_since(Instant::now()));

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::backup_status::Backups;
-use super::certificates::Certificate;
 use super::json::Json;
 use super::last_seen::LastSeen;
 use super::tree_scan::limits::TreeLimits;
 use crate::base::metrics::{OTHER, SummaryTotal, Totals, sums_by_limit};
+use crate::tls::member::Certificate;
 use crate::wire::{epoch_of, epoch_start};
 
 /// The sampling interval.
@@ -42,8 +42,10 @@ pub struct History {
     rejections: RecentCounts,
     rejections_by_limit: RecentCounts,
     slow_fsyncs: RecentCounts,
-    /// The result of the last keystore check.
+    /// The certificates in use at the last check.
     pub certificates: Vec<Certificate>,
+    /// What was then wrong with a changed keystore or truststore.
+    pub(super) failed_renewal: Option<String>,
     /// The result of the last scan of the tree.
     pub limits: Arc<TreeLimits>,
     /// The result of the last check of Java's launch scripts.

@@ -92,6 +92,10 @@ pub(crate) fn metrics_https(config: &Config) -> Result<Option<(u16, tls::Server)
 pub fn start_metrics(context: &Arc<AdminContext>) -> io::Result<Option<Listener>> {
     let config = &context.config;
     let https = metrics_https(config).map_err(|e| io::Error::other(e.to_string()))?;
+    if https.is_some() {
+        // The health thread has started before this keystore was loaded.
+        certificates::refresh(context);
+    }
     let open = config.metrics_plaintext_port();
     let ports: BTreeSet<u16> = https.iter().map(|(port, _)| *port).chain(open).collect();
     if ports.is_empty() {

@@ -103,7 +103,7 @@ impl Security {
             {
                 return Err(error.to_string());
             }
-            let settings = config.tls_settings(TlsFamily::Clients).map_err(|e| e.to_string());
+            let settings = config.outgoing_tls(TlsFamily::Clients).map_err(|e| e.to_string());
             security.allows_reverse_dns =
                 settings.as_ref().is_ok_and(|s| s.reverse_lookup == Some(true));
             let tls = settings.and_then(|settings| tls::Client::new(&settings));

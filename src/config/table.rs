@@ -254,7 +254,8 @@ settings! {
         "Length of the accept queue of the client ports. 0 or less means 4096. The kernel may \
          impose a lower limit";
     max_client_cnxns: i32 = 60, File "maxClientCnxns", Whole(-INT..=INT),
-        "Maximum number of concurrent connections from one IP address. 0 or less means no limit";
+        "Maximum number of concurrent connections from one IP address, to both client ports \
+         together. 0 or less means no limit";
     max_cnxns: i32 = 0, Property "maxCnxns", Whole(-INT..=INT),
         "Maximum total number of concurrent client connections. 0 or less means no limit";
     sessionless_cnxn_timeout_ms: u32 = 10_000, Property "nio.sessionlessCnxnTimeout",

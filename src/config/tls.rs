@@ -50,6 +50,20 @@ pub const TLS_KEYS: &[(&str, &str)] = &[
     ),
     ("trustStore.type", "Ignored, like keyStore.type"),
     (
+        "client.keyStore.location",
+        "Path of a keystore that replaces keyStore.location for outgoing connections",
+    ),
+    ("client.keyStore.password", "Password of that keystore"),
+    ("client.keyStore.passwordPath", "Path of a file that contains that password"),
+    ("client.keyStore.type", "Ignored, like keyStore.type"),
+    (
+        "server.trustStore.location",
+        "Path of a truststore that replaces trustStore.location for incoming connections",
+    ),
+    ("server.trustStore.password", "Password of that truststore"),
+    ("server.trustStore.passwordPath", "Path of a file that contains that password"),
+    ("server.trustStore.type", "Ignored, like keyStore.type"),
+    (
         "clientAuth",
         "Whether the connecting side must present a certificate (mutual TLS): need (the default), \
          want or none",
@@ -270,7 +284,7 @@ impl Config {
 
     /// The TLS settings for a server. Fails if a required keystore or truststore is not set.
     pub fn tls(&self, family: TlsFamily) -> Result<TlsSettings, ConfigError> {
-        let settings = self.tls_settings(family)?;
+        let settings = self.incoming_tls(family)?;
         let missing = |key: &str, reason: &str| {
             let file = &self.config_path;
             Err(ConfigError::other(format!(
@@ -299,6 +313,23 @@ impl Config {
         self.tls_with(reader, client_auth)
     }
 
+    /// [`Self::tls_settings`] for the side that accepts connections.
+    pub(crate) fn incoming_tls(&self, family: TlsFamily) -> Result<TlsSettings, ConfigError> {
+        self.with_server_truststore(self.tls_settings(family)?)
+    }
+
+    fn with_server_truststore(&self, shared: TlsSettings) -> Result<TlsSettings, ConfigError> {
+        let own = Reader { config: self, prefix: shared.prefix }.store("server.trustStore")?;
+        Ok(TlsSettings { trust_store: own.or(shared.trust_store), ..shared })
+    }
+
+    /// [`Self::tls_settings`] for the side that connects.
+    pub(crate) fn outgoing_tls(&self, family: TlsFamily) -> Result<TlsSettings, ConfigError> {
+        let shared = self.tls_settings(family)?;
+        let own = Reader { config: self, prefix: shared.prefix }.store("client.keyStore")?;
+        Ok(TlsSettings { key_store: own.or(shared.key_store), ..shared })
+    }
+
     /// Whether a reconfiguration may give this server a TLS client port.
     pub(crate) fn may_add_tls_port(&self) -> bool {
         let reader = Reader { config: self, prefix: TlsFamily::Clients.prefix() };
@@ -319,7 +350,7 @@ impl Config {
         }
         let reader = Reader { config: self, prefix: TlsFamily::Servers.prefix() };
         let wanted = if self.admin_need_client_auth { ClientAuth::Need } else { ClientAuth::None };
-        self.tls_with(reader, wanted).map(Some)
+        self.with_server_truststore(self.tls_with(reader, wanted)?).map(Some)
     }
 
     /// The port and the settings of the Prometheus endpoint over HTTPS, if that is enabled.

@@ -4,6 +4,7 @@
 
 mod hosts;
 mod login;
+mod own_names;
 mod tickets;
 mod tls;
 
@@ -63,10 +64,19 @@ impl PeerSecurity {
         let hosts =
             members.clone().flat_map(|member| &member.addresses).map(|own| own.host.clone());
         *self.hosts.lock() = hosts.collect();
+        if let Some(tls) = &self.tls {
+            tls.own_names.set_members(members.clone());
+        }
         if let Some(login) = &self.login {
             let addresses = members.filter_map(|member| member.addresses.first());
             login.prefetch_tickets(addresses.map(|address| address.host.as_str()));
         }
+    }
+
+    /// Why peers with the same settings would reject this server. This may block on DNS.
+    pub(crate) fn credential_warnings(&self) -> impl Iterator<Item = String> {
+        let certificate = self.tls.as_ref().and_then(PeerTls::certificate_warning);
+        certificate.into_iter().chain(self.login.as_ref().and_then(PeerLogin::password_warning))
     }
 
     /// Warns if an unauthenticated port has a public address. Resolves names in the background.

@@ -41,7 +41,7 @@ impl std::error::Error for StartError {}
 pub(crate) struct Security {
     pub(super) clients: ClientSecurity,
     pub(super) https: Option<tls::Server>,
-    pub(super) peers: PeerSecurity,
+    pub(crate) peers: PeerSecurity,
 }
 
 pub(super) struct ClientSecurity {

@@ -1,8 +1,12 @@
 //! Replaces the TLS module in a build without the cargo feature `tls`. The types are uninhabited,
 //! so callers need no conditional compilation.
 
+#[expect(dead_code, reason = "only TLS endpoints ask for a member's names")]
+pub(crate) mod member;
+
 use std::io;
 use std::net::TcpStream;
+use std::sync::Arc;
 
 use crate::config::TlsSettings;
 
@@ -23,7 +27,27 @@ pub enum Client {}
 #[derive(Debug)]
 pub enum Session {}
 
+pub(crate) fn in_use() -> Vec<member::InUse> {
+    Vec::new()
+}
+
+pub(crate) fn member_endpoints(
+    _: &TlsSettings,
+    _: &TlsSettings,
+    _: &Arc<dyn member::OwnNames>,
+) -> Result<(Server, Client), String> {
+    Err(NOT_BUILT.into())
+}
+
+pub(crate) fn member_warning(server: &Server, _: &Client) -> Option<String> {
+    match *server {}
+}
+
 impl Server {
+    pub(crate) fn for_verification(_: &TlsSettings) -> Result<Self, String> {
+        Err(NOT_BUILT.into())
+    }
+
     pub fn new(_: &TlsSettings) -> Result<Self, String> {
         Err(NOT_BUILT.into())
     }

@@ -1,6 +1,5 @@
 //! Builds TLS servers and clients from the settings. Java: `X509Util.createSSLContextAndOptions`.
 
-use std::fs;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -19,23 +18,24 @@ use rustls::{
 use super::certificate::Certificate;
 use super::extensions::Usage;
 use super::host::is_for;
-use super::key_manager::KeyManager;
-use super::key_store::KeyStore;
+use super::key_limit;
+use super::member::OwnNames;
 use super::p521::Secp521r1;
-use super::reload::Reloadable;
+use super::reload::{Build, Reloadable};
 use super::revocation::Revocation;
+use super::self_check::SelfCheck;
 use super::session::{Session, describe};
-use super::trust::TrustStore;
+use super::stores::Stores;
 use super::verifier::Verifier;
-use super::{identity, key_limit};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::base::whitespace::JavaTrim;
-use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
+use crate::config::{ClientAuth, TlsSettings};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// The expiry warning starts this many days before the server's certificate expires.
 const EXPIRY_WARNING_DAYS: i64 = 30;
+const KEYSTORE: Option<&str> = Some("keyStore");
 
 /// The part of a server that is rebuilt when its keystore or truststore changes.
 #[derive(Debug, Clone)]
@@ -64,37 +64,45 @@ impl Server {
     /// Loads the keystore and truststore. An error names the offending setting. Revocation is
     /// checked during the handshake, which may therefore block.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
-        Self::with(settings, |settings| Self::build(settings, false))
+        Self::with(settings, KEYSTORE, None, Self::build::<false>)
     }
 
     /// Like [`Self::new`], for a thread that multiplexes handshakes and must not block. The caller
     /// must run the check from [`Self::examination`] before it trusts a client.
     pub fn for_many(settings: &TlsSettings) -> Result<Self, String> {
-        Self::with(settings, |settings| Self::build(settings, true))
+        Self::with(settings, KEYSTORE, None, Self::build::<true>)
+    }
+
+    /// Like [`Self::new`], for a server that only verifies chains from another port.
+    pub(crate) fn for_verification(settings: &TlsSettings) -> Result<Self, String> {
+        Self::with(settings, None, None, Self::build::<false>)
     }
 
     fn with(
         settings: &TlsSettings,
-        build: fn(&TlsSettings) -> Result<ServerContext, String>,
+        presented: Option<&str>,
+        self_check: Option<SelfCheck>,
+        build: Build<ServerContext>,
     ) -> Result<Self, String> {
-        let context = Reloadable::new(settings, build)?;
-        warn_about_expiry(settings);
+        let context = Reloadable::new(settings, Usage::Server, self_check, build)?;
+        context.monitor(presented);
+        warn_about_expiry(settings, &context.stores(), Usage::Server);
         let day_ms = DAY.as_millis() as i64;
         let daily = LogLimiter::every(day_ms).not_before(sys::monotonic_ms() + day_ms);
         Ok(Self { context, settings: settings.clone(), expiry_warnings: Mutex::new(daily) })
     }
 
-    fn build(settings: &TlsSettings, defers_revocation: bool) -> Result<ServerContext, String> {
+    fn build<const DEFERS_REVOCATION: bool>(
+        settings: &TlsSettings,
+        stores: &Stores,
+    ) -> Result<ServerContext, String> {
         let provider = provider(settings)?;
-        let missing =
-            || format!("no keystore is configured: set {}keyStore.location", settings.prefix);
-        let own = Arc::new(own_keys(settings)?.ok_or_else(missing)?);
         let verifier = match settings.client_auth {
             ClientAuth::None => None,
-            wanted => Some(verifier(settings, Usage::Client, wanted == ClientAuth::Need)?),
+            wanted => Some(verifier(settings, stores, wanted == ClientAuth::Need)),
         };
         let verifier =
-            verifier.map(|verifier| Arc::new(verifier.deferring_revocation(defers_revocation)));
+            verifier.map(|verifier| Arc::new(verifier.deferring_revocation(DEFERS_REVOCATION)));
         let with_groups = |kx_groups| {
             let provider = Arc::new(CryptoProvider { kx_groups, ..provider.clone() });
             let config = ServerConfig::builder_with_provider(provider)
@@ -104,7 +112,7 @@ impl Server {
                 None => config.with_no_client_auth(),
                 Some(verifier) => config.with_client_cert_verifier(Arc::clone(verifier) as _),
             };
-            let mut config = config.with_cert_resolver(Arc::clone(&own) as _);
+            let mut config = config.with_cert_resolver(Arc::clone(&stores.keys) as _);
             config.ignore_client_order = true;
             // A resumed session would outlive a change of the truststore.
             config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -161,8 +169,9 @@ impl Server {
     /// The subject of the certificate that a server with these settings presents, and its expiry in
     /// seconds since 1970.
     pub fn own_certificate(settings: &TlsSettings) -> Option<(String, i64)> {
-        let own = own_keys(settings).ok().flatten()?;
-        let read = Certificate::read(own.preferred()?.cert.first()?)?;
+        let settings = TlsSettings { client_auth: ClientAuth::None, ..settings.clone() };
+        let Stores { keys, trust } = Stores::load(&settings, Usage::Server).ok()?;
+        let read = Certificate::read(keys.preferred(Usage::Server, &trust)?.cert.first()?)?;
         Some((read.name().unwrap_or_default(), read.valid.1))
     }
 
@@ -191,7 +200,7 @@ impl Server {
         let mut limiter = self.expiry_warnings.lock().unwrap_or_else(PoisonError::into_inner);
         if limiter.allows(sys::monotonic_ms()) {
             drop(limiter);
-            warn_about_expiry(&self.settings);
+            warn_about_expiry(&self.settings, &self.context.stores(), Usage::Server);
         }
     }
 }
@@ -206,21 +215,22 @@ pub struct Client {
 impl Client {
     /// Loads the keystore and truststore. An error names the offending setting.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
-        let config = Reloadable::new(settings, Self::config)?;
+        Self::with(settings, None)
+    }
+
+    fn with(settings: &TlsSettings, self_check: Option<SelfCheck>) -> Result<Self, String> {
+        let config = Reloadable::new(settings, Usage::Client, self_check, Self::config)?;
         Ok(Self { config, checks_hosts: settings.checks_server_hosts })
     }
 
-    fn config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, String> {
+    fn config(settings: &TlsSettings, stores: &Stores) -> Result<Arc<ClientConfig>, String> {
         let provider = Arc::new(provider(settings)?);
-        let verifier = Arc::new(verifier(settings, Usage::Server, true)?);
+        let verifier = Arc::new(verifier(settings, stores, true));
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(settings))
             .map_err(|e| e.to_string())?;
         let config = config.dangerous().with_custom_certificate_verifier(verifier);
-        let mut config = match own_keys(settings)? {
-            Some(own) => config.with_client_cert_resolver(Arc::new(own)),
-            None => config.with_no_client_auth(),
-        };
+        let mut config = config.with_client_cert_resolver(Arc::clone(&stores.keys) as _);
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
@@ -239,6 +249,31 @@ impl Client {
         let connection = ClientConnection::new(self.config.get(), name.to_owned());
         Ok(Session::new(connection.map_err(io::Error::other)?.into()))
     }
+}
+
+/// The endpoints of an ensemble member, which hold back a certificate that its peers would reject.
+pub(crate) fn member_endpoints(
+    incoming: &TlsSettings,
+    outgoing: &TlsSettings,
+    names: &Arc<dyn OwnNames>,
+) -> Result<(Server, Client), String> {
+    let check = |own| Some(SelfCheck::new(own, incoming, outgoing, names));
+    let server = Server::with(incoming, KEYSTORE, check(incoming), Server::build::<false>)?;
+    let client = Client::with(outgoing, check(outgoing))?;
+    if incoming.client_auth == ClientAuth::None {
+        client.config.monitor(None);
+    } else if outgoing.key_store == incoming.key_store {
+        client.config.monitor(KEYSTORE);
+    } else {
+        client.config.monitor(Some("client.keyStore"));
+        warn_about_expiry(outgoing, &client.config.stores(), Usage::Client);
+    }
+    Ok((server, client))
+}
+
+/// Why peers would reject a certificate of [`member_endpoints`]. This may block on DNS.
+pub(crate) fn member_warning(server: &Server, client: &Client) -> Option<String> {
+    Some(server.context.rejection().or_else(|| client.config.rejection())?.to_string())
 }
 
 /// The key exchange groups and the configured cipher suites.
@@ -275,34 +310,14 @@ fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
     all.into_iter().filter_map(|(wanted, version)| wanted.then_some(version)).collect()
 }
 
-fn read(store: &StoreSettings) -> Result<KeyStore, String> {
-    let with_setting = |why: String| format!("{}: {why}", store.setting);
-    let password = match &store.password {
-        Password::Text(text) => text.clone(),
-        Password::File(path) => {
-            let unreadable =
-                |e| with_setting(format!("cannot read the password file {}: {e}", path.display()));
-            let text = fs::read_to_string(path).map_err(unreadable)?;
-            let text = text.strip_suffix('\n').unwrap_or(&text);
-            text.strip_suffix('\r').unwrap_or(text).to_owned()
-        }
-    };
-    let bytes =
-        fs::read(&store.path).map_err(|e| with_setting(format!("cannot read the file: {e}")))?;
-    KeyStore::read(&bytes, &password).map_err(with_setting)
-}
-
 /// Warns if this server's certificate expires soon, or a truststore entry has expired.
-fn warn_about_expiry(settings: &TlsSettings) {
+fn warn_about_expiry(settings: &TlsSettings, stores: &Stores, side: Usage) {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let days_left = |certificate: &CertificateDer<'_>| {
-        let read = Certificate::read(certificate)?;
-        let days = (read.valid.1 - now.as_secs() as i64).div_euclid(DAY.as_secs() as i64);
-        Some((read.name().unwrap_or_default(), days))
+    let days_left = |certificate: Certificate<'_>| {
+        let days = (certificate.valid.1 - now.as_secs() as i64).div_euclid(DAY.as_secs() as i64);
+        (certificate.name().unwrap_or_default(), days)
     };
-    // Load errors are reported elsewhere.
-    let own = own_keys(settings).ok().flatten();
-    let own = own.and_then(|own| days_left(own.preferred()?.cert.first()?));
+    let own = stores.first_to_expire(side).map(days_left);
     let own = own.filter(|(_, days)| *days < EXPIRY_WARNING_DAYS);
     if let (Some((name, days)), Some(store)) = (own, &settings.key_store) {
         let (condition, detail) = match days {
@@ -315,9 +330,8 @@ fn warn_about_expiry(settings: &TlsSettings) {
             store.setting
         );
     }
-    let trusted = settings.trust_store.iter().filter_map(|store| Some((store, read(store).ok()?)));
-    for (store, found) in trusted {
-        for (name, _) in found.trusted.iter().filter_map(days_left).filter(|(_, days)| *days < 0) {
+    if let Some(store) = &settings.trust_store {
+        for (name, _) in stores.trust.entries().map(days_left).filter(|(_, days)| *days < 0) {
             log::warn!(
                 "Expired certificate in the truststore: {name} ({}). It is still trusted; remove \
                  it to stop trusting it",
@@ -327,37 +341,6 @@ fn warn_about_expiry(settings: &TlsSettings) {
     }
 }
 
-/// The usable keys of this side, if it has a keystore.
-fn own_keys(settings: &TlsSettings) -> Result<Option<KeyManager>, String> {
-    let Some(store) = &settings.key_store else { return Ok(None) };
-    let (mut keys, mut why) = (Vec::new(), "the keystore contains no private key");
-    for key in read(store)?.keys {
-        match identity::certify(key) {
-            Ok(key) => keys.push(Arc::new(key)),
-            Err(unusable) => why = unusable,
-        }
-    }
-    match keys.is_empty() {
-        true => Err(format!("{}: {why}", store.setting)),
-        false => Ok(Some(KeyManager(keys))),
-    }
-}
-
-fn verifier(settings: &TlsSettings, peer: Usage, mandatory: bool) -> Result<Verifier, String> {
-    let missing = || {
-        let prefix = settings.prefix;
-        format!("{prefix}trustStore.location is not set; it is needed to verify peer certificates")
-    };
-    let store = settings.trust_store.as_ref().ok_or_else(missing)?;
-    let KeyStore { keys, mut trusted } = read(store)?;
-    // A client that has only the server's own keystore, as `status` may, trusts its chains.
-    let is_keystore = settings.key_store.as_ref().is_some_and(|it| it.path == store.path);
-    if matches!(peer, Usage::Server) && is_keystore && trusted.is_empty() {
-        trusted.extend(keys.into_iter().flat_map(|(_, chain)| chain));
-    }
-    let trust = TrustStore::new(trusted);
-    if trust.entries().next().is_none() {
-        return Err(format!("{}: the truststore contains no trusted certificate", store.setting));
-    }
-    Ok(Verifier::new(trust, mandatory, settings.revocation.map(Revocation::new)))
+fn verifier(settings: &TlsSettings, stores: &Stores, mandatory: bool) -> Verifier {
+    Verifier::new(Arc::clone(&stores.trust), mandatory, settings.revocation.map(Revocation::new))
 }

@@ -11,15 +11,19 @@ use rustls::sign::CertifiedKey;
 use super::certificate::Certificate;
 use super::der::{Der, SEQUENCE};
 use super::extensions::Usage;
+use super::trust::TrustStore;
 
 /// The usable keys, in the order of the file.
 #[derive(Debug)]
 pub(super) struct KeyManager(pub Vec<Arc<CertifiedKey>>);
 
 impl KeyManager {
-    /// The key that a server presents to a client that supports every key type.
-    pub fn preferred(&self) -> Option<&Arc<CertifiedKey>> {
-        self.0.iter().min_by_key(|key| rank(key, Usage::Server, &[]))
+    /// The key that is presented to a peer that supports every key type, and has this truststore.
+    pub fn preferred(&self, usage: Usage, trust: &TrustStore) -> Option<&Arc<CertifiedKey>> {
+        // Only servers name their CAs.
+        let named = trust.entries().filter(|_| usage == Usage::Client);
+        let issuers: Vec<_> = named.map(|entry| entry.subject).collect();
+        self.0.iter().min_by_key(|key| rank(key, usage, &issuers))
     }
 
     fn choose(
@@ -29,17 +33,17 @@ impl KeyManager {
         schemes: &[SignatureScheme],
     ) -> Option<Arc<CertifiedKey>> {
         let usable = self.0.iter().filter(|key| key.key.choose_scheme(schemes).is_some());
-        usable.min_by_key(|key| rank(key, usage, issuers)).cloned()
+        let issuers: Vec<_> = issuers.iter().filter_map(|name| Der(name).body(SEQUENCE)).collect();
+        usable.min_by_key(|key| rank(key, usage, &issuers)).cloned()
     }
 }
 
 /// Lower is better: from a CA that the peer names, then meant for this usage, then not expired.
 fn rank(key: &CertifiedKey, usage: Usage, issuers: &[&[u8]]) -> [bool; 3] {
     let chain: Vec<_> = key.cert.iter().filter_map(|der| Certificate::read(der)).collect();
-    let mut issuers = issuers.iter().filter_map(|name| Der(name).body(SEQUENCE));
     let now = UnixTime::now().as_secs() as i64;
     [
-        !issuers.any(|name| chain.iter().any(|certificate| certificate.issuer == name)),
+        !chain.iter().any(|certificate| issuers.contains(&certificate.issuer)),
         !chain.first().is_some_and(|leaf| leaf.permits(usage)),
         !chain.first().is_some_and(|leaf| leaf.is_valid_at(now)),
     ]

@@ -1,90 +1,252 @@
 //! Reloads the keystore and truststore when their files change, so that certificates can be rotated
-//! without a restart. Established connections are not affected.
+//! without a restart, and reports what is in use. Established connections are not affected.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
+use std::{fmt, mem};
 
+use super::extensions::Usage;
+use super::member::{Certificate, InUse};
+use super::self_check::{Acceptance, Objection, SelfCheck};
+use super::stores::Stores;
 use crate::config::{Password, TlsSettings};
 
-/// The minimum time between two checks of the files.
+/// The minimum time between two checks of the files for a handshake.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A value built from the keystore and truststore. There is no watcher thread: [`Self::get`] checks
-/// the files, and holds the lock while it reloads them.
+/// The endpoints of this process that [`in_use`] reports.
+static MONITORED: Mutex<Vec<Weak<dyn Monitored>>> = Mutex::new(Vec::new());
+
+pub(super) type Build<T> = fn(&TlsSettings, &Stores) -> Result<T, String>;
+
+/// A value built from the keystore and truststore. There is no watcher thread: [`Self::get`] and
+/// [`in_use`] check the files, and hold the lock while they reload them.
 #[derive(Debug)]
-pub struct Reloadable<T> {
-    settings: TlsSettings,
-    build: fn(&TlsSettings) -> Result<T, String>,
-    state: Mutex<State<T>>,
-}
+pub(super) struct Reloadable<T>(Arc<Mutex<State<T>>>);
 
 #[derive(Debug)]
 struct State<T> {
+    settings: TlsSettings,
+    side: Usage,
+    /// The setting under which its certificate is reported.
+    label: Option<String>,
+    build: Build<T>,
+    stores: Stores,
     value: T,
     files: Vec<Option<FileVersion>>,
     last_check: Instant,
+    problem: Option<Problem>,
+    self_check: Option<SelfCheck>,
+    /// Whether the self-check has ever passed; `None` until it has run. If it never has, the peers'
+    /// settings differ from this server's, and a failure means nothing.
+    has_passed: Option<bool>,
 }
 
-/// Device, inode, size and modification time: changes when a file is replaced or rewritten.
-type FileVersion = (u64, u64, u64, i64, i64);
+/// Device, inode, size, mtime and ctime. The last also changes with the owner and the mode.
+type FileVersion = ([u64; 3], [i64; 4]);
 
-impl<T: Clone> Reloadable<T> {
+/// What is wrong with the current files. The strings name a setting.
+#[derive(Debug)]
+pub(super) enum Problem {
+    /// The previous keystore and truststore are in use.
+    Unusable(String),
+    /// The previous keystore is in use, with the current truststore.
+    HeldBack(String, Objection),
+    /// The current files are in use.
+    Rejected(String, Objection),
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unusable(why) => write!(
+                f,
+                "Failed to reload the keystore or truststore: {why}. Using the previous ones until \
+                 the files are fixed"
+            ),
+            Self::HeldBack(setting, why) => write!(
+                f,
+                "New certificate not loaded, because peers would reject it: {setting}: {why}. \
+                 Using the previous one until then, or until a restart"
+            ),
+            Self::Rejected(setting, why) => {
+                write!(f, "Peers would reject this server's certificate: {setting}: {why}")
+            }
+        }
+    }
+}
+
+impl<T: Clone + Send + 'static> Reloadable<T> {
     pub fn new(
         settings: &TlsSettings,
-        build: fn(&TlsSettings) -> Result<T, String>,
+        side: Usage,
+        self_check: Option<SelfCheck>,
+        build: Build<T>,
     ) -> Result<Self, String> {
         // Taken before loading, so that a concurrent change triggers a reload.
-        let files = versions(settings);
-        let state = State { value: build(settings)?, files, last_check: Instant::now() };
-        Ok(Self { settings: settings.clone(), build, state: Mutex::new(state) })
+        let files = versions(settings, self_check.as_ref());
+        let stores = Stores::load(settings, side)?;
+        Ok(Self(Arc::new(Mutex::new(State {
+            settings: settings.clone(),
+            side,
+            label: None,
+            build,
+            value: build(settings, &stores)?,
+            stores,
+            files,
+            last_check: Instant::now(),
+            problem: None,
+            self_check,
+            has_passed: None,
+        }))))
     }
 
-    /// The last value that loaded successfully. A failed reload is retried only after the files
-    /// change again.
+    /// Includes it in [`in_use`]. `keystore` names the store in the settings, if its certificate is
+    /// presented.
+    pub fn monitor(&self, keystore: Option<&str>) {
+        let mut state = lock(&self.0);
+        state.label = keystore.map(|name| format!("{}{name}.location", state.settings.prefix));
+        let mut all = lock(&MONITORED);
+        all.retain(|endpoint| endpoint.strong_count() > 0);
+        all.push(Arc::downgrade(&self.0) as _);
+    }
+
+    /// The value in use.
     pub fn get(&self) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.0);
         if state.last_check.elapsed() >= CHECK_INTERVAL {
-            state.last_check = Instant::now();
-            let files = versions(&self.settings);
-            if files != state.files {
-                state.files = files;
-                self.reload(&mut state.value);
-            }
+            // The time or a new hostname can release a certificate, and an election cannot wait.
+            let is_held_back = matches!(state.problem, Some(Problem::HeldBack(..)));
+            state.refresh(is_held_back);
         }
         state.value.clone()
     }
 
-    fn reload(&self, value: &mut T) {
-        let prefix = self.settings.prefix;
-        match (self.build)(&self.settings) {
-            Ok(new) => {
-                *value = new;
-                log::info!(
-                    "Reloaded the keystore and truststore of {prefix}* after a file changed"
-                );
-            }
-            Err(why) => log::error!(
-                "Failed to reload the keystore or truststore: {why}. Using the previous ones until \
-                 the files are fixed"
-            ),
+    pub fn stores(&self) -> Stores {
+        lock(&self.0).stores.clone()
+    }
+
+    /// Why peers would reject the certificate in use, unless they may have pinned it.
+    pub fn rejection(&self) -> Option<Problem> {
+        let state = lock(&self.0);
+        let check = state.self_check.as_ref()?;
+        match check.verify(&state.stores.keys, &check.truststores().ok()?).err()? {
+            Objection::NotPinned(_) => None,
+            why => Some(Problem::Rejected(state.keystore_setting(), why)),
         }
     }
 }
 
+impl<T> State<T> {
+    fn refresh(&mut self, even_if_unchanged: bool) {
+        let files = versions(&self.settings, self.self_check.as_ref());
+        let has_changed = mem::replace(&mut self.files, files) != self.files;
+        if has_changed || even_if_unchanged {
+            let before = self.problem.as_ref().map(Problem::to_string);
+            self.problem =
+                self.reload(has_changed).unwrap_or_else(|why| Some(Problem::Unusable(why)));
+            match self.problem.as_ref().map(Problem::to_string) {
+                after if after == before && !has_changed => {}
+                Some(problem) => log::error!("{problem}"),
+                None => log::info!(
+                    "Reloaded the keystore and truststore of {}* after a file changed",
+                    self.settings.prefix
+                ),
+            }
+        }
+        self.last_check = Instant::now();
+    }
+
+    fn reload(&mut self, has_changed: bool) -> Result<Option<Problem>, String> {
+        let mut new = Stores::load(&self.settings, self.side)?;
+        let problem = self.examine(&new)?;
+        // A truststore is never held back, because it may remove a compromised CA.
+        if matches!(problem, Some(Problem::HeldBack(..))) {
+            new.keys = Arc::clone(&self.stores.keys);
+        }
+        // A retry that finds nothing new must not discard the cached CRLs.
+        if has_changed || !new.has_certificates_of(&self.stores) {
+            self.value = (self.build)(&self.settings, &new)?;
+            self.stores = new;
+        }
+        Ok(problem)
+    }
+
+    fn examine(&mut self, new: &Stores) -> Result<Option<Problem>, String> {
+        let Some(check) = &self.self_check else { return Ok(None) };
+        let truststores = check.truststores()?;
+        let Err(why) = check.verify(&new.keys, &truststores) else {
+            self.has_passed = Some(true);
+            return Ok(None);
+        };
+        let old = check.verify(&self.stores.keys, &truststores).ok();
+        let has_passed = old.is_some() || self.has_passed == Some(true);
+        self.has_passed = Some(has_passed);
+        Ok(match old {
+            Some(Acceptance::IssuedByCa) => Some(Problem::HeldBack(self.keystore_setting(), why)),
+            // The peers may have replaced a pinned certificate already.
+            Some(Acceptance::Pinned) | None => {
+                has_passed.then(|| Problem::Rejected(self.keystore_setting(), why))
+            }
+        })
+    }
+
+    fn keystore_setting(&self) -> String {
+        self.settings.key_store.as_ref().map(|store| store.setting.clone()).unwrap_or_default()
+    }
+}
+
+trait Monitored: Send + Sync {
+    fn in_use(&self) -> InUse;
+}
+
+impl<T: Send> Monitored for Mutex<State<T>> {
+    fn in_use(&self) -> InUse {
+        let mut state = lock(self);
+        // The first self-check runs here, so that DNS does not delay the start.
+        let is_unchecked = state.self_check.is_some() && state.has_passed.is_none();
+        // Not every cure changes a file: the process may have lacked file descriptors.
+        let has_problem = state.problem.is_some();
+        state.refresh(is_unchecked || has_problem);
+        let first = state.label.clone().zip(state.stores.first_to_expire(state.side));
+        InUse {
+            certificate: first.map(|(setting, first)| Certificate {
+                setting,
+                name: first.name().unwrap_or_default(),
+                ends: first.valid.1,
+            }),
+            problem: state.problem.as_ref().map(Problem::to_string),
+        }
+    }
+}
+
+/// Reloads what has changed, and reports on each of the server's endpoints.
+pub(crate) fn in_use() -> Vec<InUse> {
+    let endpoints: Vec<_> = lock(&MONITORED).iter().filter_map(Weak::upgrade).collect();
+    endpoints.iter().map(|endpoint| endpoint.in_use()).collect()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Follows symbolic links, because secrets are often rotated by switching one.
-fn versions(settings: &TlsSettings) -> Vec<Option<FileVersion>> {
-    let stores = [&settings.key_store, &settings.trust_store];
-    let files = stores.into_iter().flatten().flat_map(|store| {
+fn versions(settings: &TlsSettings, self_check: Option<&SelfCheck>) -> Vec<Option<FileVersion>> {
+    let verifiers = self_check.into_iter().flat_map(SelfCheck::settings).chain([settings]);
+    let stores = verifiers.map(|it| &it.trust_store).chain([&settings.key_store]);
+    let files = stores.flatten().flat_map(|store| {
         let password = match &store.password {
             Password::File(path) => Some(path),
             Password::Text(_) => None,
         };
         [Some(&store.path), password].into_iter().flatten()
     });
-    let version =
-        |file: Metadata| (file.dev(), file.ino(), file.len(), file.mtime(), file.mtime_nsec());
+    let version = |file: Metadata| {
+        let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
+        ([file.dev(), file.ino(), file.len()], times)
+    };
     files.map(|path: &PathBuf| fs::metadata(path).ok().map(version)).collect()
 }

@@ -23,7 +23,7 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
-    trust: TrustStore,
+    trust: Arc<TrustStore>,
     /// The CA names by which a client chooses its certificate.
     hints: Vec<DistinguishedName>,
     signatures: Signatures,
@@ -35,7 +35,7 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    pub fn new(trust: TrustStore, mandatory: bool, revocation: Option<Revocation>) -> Self {
+    pub fn new(trust: Arc<TrustStore>, mandatory: bool, revocation: Option<Revocation>) -> Self {
         let subjects = trust.entries().map(|entry| DistinguishedName::in_sequence(entry.subject));
         let mut hints: Vec<_> = subjects.collect();
         if hints.iter().map(|name| 2 + name.as_ref().len()).sum::<usize>() > MAX_HINT_BYTES {

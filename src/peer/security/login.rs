@@ -98,6 +98,22 @@ impl PeerLogin {
         }
     }
 
+    /// Why peers with the same JAAS file would reject this server. The file need not list the
+    /// server's own user.
+    pub(super) fn password_warning(&self) -> Option<String> {
+        let (Method::Passwords(users, _), Some(OwnCredentials::Password { user, password })) =
+            (&self.method, &self.own)
+        else {
+            return None;
+        };
+        (users.0.get(user)? != password).then(|| {
+            format!(
+                "Peers would reject this server's login: the two quorum sections of the JAAS file \
+                 have different passwords for user {user}. Make them equal"
+            )
+        })
+    }
+
     /// Prepares for a later [`Self::log_in`] to these hosts, without blocking.
     pub fn prefetch_tickets<'a>(&self, hosts: impl Iterator<Item = &'a str>) {
         if let Some(OwnCredentials::Kerberos(tickets)) = &self.own {

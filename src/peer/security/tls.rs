@@ -2,10 +2,11 @@
 
 use std::io;
 use std::net::{IpAddr, TcpStream};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use super::hosts::MemberHosts;
+use super::own_names::ListedNames;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::{Address, Config, ConfigError, TlsFamily};
@@ -23,6 +24,7 @@ pub struct PeerTls {
     accepts_plaintext: bool,
     /// Whether to use reverse DNS; `None`: only for members that are configured by IP address.
     reverse_lookup: Option<bool>,
+    pub(super) own_names: Arc<ListedNames>,
     mismatch_warning: Mutex<LogLimiter>,
 }
 
@@ -33,14 +35,27 @@ impl PeerTls {
             return Ok(None);
         }
         let settings = config.tls(TlsFamily::Servers)?;
-        let client = config.ssl_quorum.then(|| tls::Client::new(&settings));
+        let own_names = Arc::new(ListedNames::new(config, settings.reverse_lookup));
+        let endpoints = if config.ssl_quorum {
+            let outgoing = config.outgoing_tls(TlsFamily::Servers)?;
+            tls::member_endpoints(&settings, &outgoing, &(Arc::clone(&own_names) as _))
+                .map(|(server, client)| (server, Some(client)))
+        } else {
+            tls::Server::new(&settings).map(|server| (server, None))
+        };
+        let (server, client) = endpoints.map_err(ConfigError::other)?;
         Ok(Some(Self {
-            server: tls::Server::new(&settings).map_err(ConfigError::other)?,
-            client: client.transpose().map_err(ConfigError::other)?,
+            server,
+            client,
+            own_names,
             accepts_plaintext: config.port_unification,
             reverse_lookup: settings.reverse_lookup,
             mismatch_warning: Mutex::new(LogLimiter::per_minute()),
         }))
+    }
+
+    pub(super) fn certificate_warning(&self) -> Option<String> {
+        tls::member_warning(&self.server, self.client.as_ref()?)
     }
 
     /// Secures an outgoing connection to the peer at `addresses`.

@@ -179,7 +179,10 @@ impl Report {
     }
 
     fn check_startup(&mut self, config: &Config) {
-        self.errors.extend(preflight::run(config).err().iter().flatten().map(ToString::to_string));
+        match preflight::run(config) {
+            Ok(security) => self.warnings.extend(security.peers.credential_warnings()),
+            Err(errors) => self.errors.extend(errors.iter().map(ToString::to_string)),
+        }
         if config.distributed {
             let disk = Arc::new(DryRunDisk::default());
             self.errors.extend(boot::open_member_files(disk, config).err());

@@ -20,6 +20,8 @@ type Properties = BTreeMap<String, String>;
 
 const SECURE: &str = "zookeeper.client.secure";
 const KEYSTORE: &str = "zookeeper.ssl.keyStore.location";
+/// Takes precedence over [`KEYSTORE`].
+const CLIENT_KEYSTORE: &str = "zookeeper.ssl.client.keyStore.location";
 /// Options, and the settings that they stand for.
 const STORES: [(&str, &str); 2] =
     [("keystore", "ssl.keyStore.location"), ("truststore", "ssl.trustStore.location")];
@@ -137,7 +139,7 @@ impl Settings {
     }
 
     pub fn has_admin_certificate(&self) -> bool {
-        self.admin_server.contains_key(KEYSTORE)
+        self.admin_server.contains_key(KEYSTORE) || self.admin_server.contains_key(CLIENT_KEYSTORE)
     }
 
     /// Members' hosts are learned through the client port. A password goes to such a host only if
@@ -184,6 +186,9 @@ fn client_properties(arguments: &Arguments, defaults: &[(String, String)]) -> Re
             entries.into_iter().map(|entry| (entry.key, entry.value.java_trim().to_owned())),
         );
     }
+    if arguments.has("keystore") {
+        all.remove(CLIENT_KEYSTORE);
+    }
     for (option, setting) in STORES {
         if let Some(file) = arguments.value(option) {
             all.insert(format!("zookeeper.{setting}"), file);
@@ -195,7 +200,12 @@ fn client_properties(arguments: &Arguments, defaults: &[(String, String)]) -> Re
 
 /// A store that the client names replaces the server's, including its password.
 fn overlay(mut server: Properties, client: &Properties) -> Properties {
-    for store in ["zookeeper.ssl.keyStore.", "zookeeper.ssl.trustStore."] {
+    if client.contains_key(KEYSTORE) {
+        server.remove(CLIENT_KEYSTORE);
+    }
+    for store in
+        ["zookeeper.ssl.keyStore.", "zookeeper.ssl.client.keyStore.", "zookeeper.ssl.trustStore."]
+    {
         if client.contains_key(&format!("{store}location")) {
             server.retain(|key, _| !key.starts_with(store));
         }

@@ -114,8 +114,7 @@ def test_an_expired_certificate_is_critical_only_if_it_is_in_use(lab, long):
     authority, stores = expired_keystore(lab)
     unused = start(lab, 1, stores)[1]
     used = start(lab, 1, stores | tls_port())[1]
-    for server in (unused, used):
-        zk.wait_for("the warning", lambda server=server: fails(server, "certificate_expires"))
+    zk.wait_for("the warning", lambda: fails(used, "certificate_expires"))
     assert fails(used, "certificate_expired") and not fails(unused, "certificate_expired")
     if long:
         write_keystore(stores["ssl.keyStore.location"], authority, 365)

@@ -22,7 +22,7 @@ VERDICTS = """
     disk_stalled recovering no_leader voter_unreachable data_disk_low log_disk_low memory_low
     snapshot_failed slow_fsync follower_lag certificate_expires sequence_numbers_low
     child_list_large forwarder_missing snapshots_not_purged later_data_ignored writes_discarded
-    writes_refused certificate_expired
+    writes_refused certificate_expired certificate_renewal_failed
 """
 # For each other rule: a series, and its first value and step on a healthy and an unhealthy server.
 RULE_INPUTS = {

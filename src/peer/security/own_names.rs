@@ -1,0 +1,62 @@
+//! The hostname verification of `tls.rs`, as peers would apply it to this server's certificate.
+
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::config::{Address, Config, ServerSpec};
+use crate::tls::member::OwnNames;
+use crate::transport::dns;
+
+/// The names that follow from the server lines.
+#[derive(Debug)]
+pub(super) struct ListedNames {
+    own_id: Option<i64>,
+    reverse_lookup: Option<bool>,
+    /// Each address of each member, with its ID.
+    members: Mutex<Vec<(i64, Address)>>,
+}
+
+impl ListedNames {
+    pub fn new(config: &Config, reverse_lookup: Option<bool>) -> Self {
+        let names = Self { own_id: config.server_id, reverse_lookup, members: Mutex::default() };
+        names.set_members(config.quorum.servers.values());
+        names
+    }
+
+    pub fn set_members<'a>(&self, members: impl Iterator<Item = &'a ServerSpec>) {
+        let addresses = |it: &'a ServerSpec| it.addresses.iter().map(|own| (it.id, own.election()));
+        *self.lock() = members.flat_map(addresses).collect();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<(i64, Address)>> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// `always_looks_up`: reverse DNS counts even if the server's line has a hostname.
+    fn has_own(&self, matches: &dyn Fn(&str) -> bool, always_looks_up: bool) -> bool {
+        let mut own = self.lock().clone();
+        own.retain(|(id, _)| Some(*id) == self.own_id);
+        // Without a host in its own line, a server cannot know what the others call it.
+        if own.is_empty() || own.iter().any(|(_, it)| it.is_wildcard() || matches(&it.host)) {
+            return true;
+        }
+        let has_name = |ip| dns::name_of_server(ip).ok().flatten().is_some_and(|it| matches(&it));
+        own.iter().any(|(_, address)| {
+            let is_ip = address.host.parse::<IpAddr>().is_ok();
+            let looks_up = always_looks_up || is_ip && self.reverse_lookup != Some(false);
+            let mut ips = dns::resolve(address).into_iter().flatten().map(|found| found.ip());
+            ips.any(|ip| matches(&ip.to_string()) || looks_up && has_name(ip))
+        })
+    }
+}
+
+impl OwnNames for ListedNames {
+    fn as_server(&self, matches: &dyn Fn(&str) -> bool) -> bool {
+        self.has_own(matches, false)
+    }
+
+    fn as_client(&self, matches: &dyn Fn(&str) -> bool) -> bool {
+        let names_a_member = self.lock().iter().any(|(_, address)| matches(&address.host));
+        names_a_member || self.has_own(matches, self.reverse_lookup == Some(true))
+    }
+}

@@ -1,0 +1,318 @@
+"""Keystores and truststores that change while a server runs, and those for one direction."""
+
+import os
+import socket
+import ssl
+import time
+
+import pytest
+
+from harness import zk
+from harness.certificates import CertificateAuthority
+from harness.ensembles import put, synced, wait_leader_among
+from harness.metrics import samples, with_metrics
+from harness.operator_commands import Cluster, run
+from harness.prerequisites import unavailable
+from harness.quorum_tls import TLS_ONLY, election_port
+from harness.tls_probes import TLS13, context, election_port_accepts, identities
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+
+HOSTS = "subjectAltName=DNS:localhost,IP:127.0.0.1"
+SERVER_ONLY, CLIENT_ONLY = (f"{HOSTS}\nextendedKeyUsage={it}Auth" for it in ("server", "client"))
+KEYS, TRUST = (f"ssl.quorum.{it}Store.location" for it in ("key", "trust"))
+ALERT = "certificate_renewal_failed"
+UNUSABLE = "Failed to reload the keystore or truststore"
+HELD_BACK = "New certificate not loaded"
+REJECTED = "Peers would reject this server's certificate"
+
+
+def new_ca(lab, name):
+    (lab.directory / name).mkdir()
+    return CertificateAuthority(lab.directory / name)
+
+
+@pytest.fixture
+def ca(lab):
+    return new_ca(lab, "ca")
+
+
+def intermediate(ca, days=3650):
+    files = ca.issue("issuing", key="ec", days=days, extensions="basicConstraints=CA:TRUE")
+    return CertificateAuthority(ca / "issuing", files)
+
+
+def install(target, *files):
+    """Replaces `target` with the concatenated files, by a rename."""
+    temporary = target.with_suffix(".tmp")
+    temporary.write_text("".join(file.read_text() for file in files))
+    return temporary.rename(target)
+
+
+def keystore(ca, name, extensions=HOSTS, days=365):
+    files = ca.issue(name, key="ec", days=days, extensions=extensions)
+    return install(ca / f"{name}-keystore.pem", *files)
+
+
+def presents(port, file):
+    """With TLS 1.3, a client sees the certificate even if it is then rejected."""
+    with (
+        socket.create_connection(("127.0.0.1", port), 20) as plain,
+        context(ssl.PROTOCOL_TLS_CLIENT, None, TLS13).wrap_socket(plain) as stream,
+    ):
+        return ssl.DER_cert_to_PEM_cert(stream.getpeercert(True)) in file.read_text()
+
+
+def wait_presented(port, file):
+    zk.wait_for(f"{file.name} to be presented", lambda: presents(port, file), every=0.2)
+
+
+def wait_kept(server, port, file, message):
+    """Handshakes make the server look at its files sooner."""
+
+    def is_logged():
+        found = message in server.log.read_text()
+        assert presents(port, file)
+        return found
+
+    zk.wait_for(message, is_logged, every=0.2)
+
+
+def alerts(server):
+    return {labels["check"] for _, labels, value in samples(server, "ironkeeper_alert") if value}
+
+
+def days_left(server):
+    found = zk.wait_for("the expiry", lambda: samples(server, "certificate_end_timestamp_seconds"))
+    return {labels["key"]: round((end - time.time()) / 86400) for _, labels, end in found}
+
+
+def check(server):
+    return run("check", server.config_file()).stdout
+
+
+def standalone(lab, ca, file):
+    lines = {"secureClientPort": zk.free_port(), "secureClientPortAddress": "127.0.0.1"}
+    lines |= {"ssl.keyStore.location": file, "ssl.trustStore.location": ca.pem}
+    return with_metrics(lab.server(zk.OURS, lines)), lines["secureClientPort"]
+
+
+def members(lab, keystores, truststores, config=None):
+    """Three members with quorum TLS and files of their own. The last one leads."""
+    cluster = Cluster(lab, config=TLS_ONLY | {"fips-mode": "false"} | (config or {}))
+    for server, keys, trusted in zip(cluster.servers, keystores, truststores):
+        with_metrics(server).config |= {
+            KEYS: install(server.directory / "keys.pem", keys),
+            TRUST: install(server.directory / "trust.pem", *trusted),
+        }
+    return cluster.start()
+
+
+def assert_survives_an_election(cluster):
+    leader = wait_leader_among(cluster.servers)
+    leader.kill()
+    put(synced(wait_leader_among([it for it in cluster.servers if it is not leader])), "/after")
+
+
+@pytest.mark.long(keep=["mode"])
+@pytest.mark.parametrize("way", ["in-place", "rename", "link", "key-last", "gap", "mode", "owner"])
+def test_every_way_of_writing_a_keystore(lab, ca, way):
+    old, new = keystore(ca, "old"), keystore(ca, "new")
+    file, link = install(lab.directory / "keys.pem", old), lab.directory / "link.pem"
+    link.symlink_to(file)
+    server, port = standalone(lab, ca, link)
+    if os.getuid() == 0:
+        server.launcher = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
+    elif way == "owner":
+        unavailable("changing a file's owner needs root")
+    server.start()
+    staged = install(lab.directory / "staged.pem", new)
+    if way == "in-place":
+        file.write_text(new.read_text())
+    elif way == "rename":
+        staged.rename(file)
+    elif way == "link":
+        (lab.directory / "next").symlink_to(staged)
+        (lab.directory / "next").rename(link)
+    elif way == "key-last":
+        install(file, ca / "new.pem", ca / "old.key")
+        wait_kept(server, port, old, UNUSABLE)
+        install(file, ca / "new.pem", ca / "new.key")
+    elif way == "gap":
+        file.unlink()
+        wait_kept(server, port, old, UNUSABLE)
+        staged.rename(file)
+    elif way == "mode":
+        staged.chmod(0)
+        staged.rename(file)
+        wait_kept(server, port, old, UNUSABLE)
+        file.chmod(0o600)
+    else:
+        staged.chmod(0o600)
+        os.chown(staged, 12345, -1)
+        staged.rename(file)
+        wait_kept(server, port, old, UNUSABLE)
+        os.chown(file, 0, -1)
+    wait_presented(port, new)
+
+
+@pytest.mark.long
+def test_alerts_describe_the_certificate_in_use_without_any_handshake(lab, ca):
+    file, new = keystore(ca, "old", days=-1), keystore(ca, "new")
+    server = standalone(lab, ca, file)[0].start()
+    expected = {ALERT, "certificate_expires", "certificate_expired"}
+    install(file, ca / "new.pem")
+    zk.wait_for("the alerts", lambda: expected <= alerts(server), every=1)
+    assert days_left(server) == {"ssl.keyStore.location": -1}
+    install(file, new)
+    zk.wait_for("the end of the alerts", lambda: not expected & alerts(server), every=1)
+    assert days_left(server) == {"ssl.keyStore.location": 365}
+
+
+@pytest.mark.parametrize(("is_trusted", "days"), [(False, 5), (True, 365)])
+def test_a_chain_expires_with_an_intermediate_ca_unless_that_is_trusted(lab, ca, is_trusted, days):
+    issuing = intermediate(ca, days=5)
+    file = install(lab.directory / "keys.pem", keystore(issuing, "leaf"), issuing.pem)
+    server = standalone(lab, issuing if is_trusted else ca, file)[0].start()
+    assert days_left(server) == {"ssl.keyStore.location": days}
+
+
+FAULTS = {
+    "no-clientAuth": (lambda ca: keystore(ca, "bad", SERVER_ONLY), "does not permit"),
+    "no-serverAuth": (lambda ca: keystore(ca, "bad", CLIENT_ONLY), "does not permit"),
+    "no-intermediate": (lambda ca: keystore(intermediate(ca), "bad"), "unable to get local issuer"),
+    "expired": (lambda ca: keystore(ca, "bad", days=-1), "certificate has expired"),
+    "other-host": (lambda ca: keystore(ca, "bad", ""), "does not match this server's host"),
+}
+
+
+@pytest.mark.long(keep=["no-clientAuth"])
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_certificate_that_peers_would_reject_is_held_back(lab, ca, long, fault):
+    issue, cause = FAULTS[fault]
+    old, bad = keystore(ca, "old"), issue(ca)
+    cluster = members(lab, [old] * 3, [[ca.pem]] * 3)
+    assert REJECTED not in check(cluster[1])
+    for server in cluster.servers:
+        install(server.config[KEYS], bad)
+    for server in cluster.servers:
+        wait_kept(server, election_port(server), old, HELD_BACK)
+    report = check(cluster[1])
+    assert REJECTED in report and cause in report
+    if long:
+        zk.wait_for("the alert", lambda: ALERT in alerts(cluster[1]), every=1)
+        assert cause in cluster.run("member", "list", code=None).stdout
+    assert_survives_an_election(cluster)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("extensions", "config"),
+    [
+        (SERVER_ONLY, {"ssl.quorum.clientAuth": "none"}),
+        ("", {"fips-mode": "true"}),
+        ("subjectAltName=DNS:localhost", {}),
+    ],
+    ids=["no-client-certificates", "no-hostname-verification", "reverse-dns"],
+)
+def test_a_certificate_needs_only_what_peers_verify(lab, ca, extensions, config):
+    cluster = members(lab, [keystore(ca, "old")] * 3, [[ca.pem]] * 3, config)
+    for server in cluster.servers:
+        install(server.config[KEYS], keystore(ca, "new", extensions))
+        wait_presented(election_port(server), server.config[KEYS])
+    assert REJECTED not in check(cluster[1])
+    assert_survives_an_election(cluster)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("order", ["both key new", "key both new", "key new", "new key"])
+def test_a_ca_can_be_replaced_in_any_order(lab, ca, order):
+    other = new_ca(lab, "other")
+    new = keystore(other, "new")
+    cluster = members(lab, [keystore(ca, "old")] * 3, [[ca.pem]] * 3)
+    steps = {"both": (TRUST, ca.pem, other.pem), "new": (TRUST, other.pem), "key": (KEYS, new)}
+
+    def reloads():
+        presents(election_port(cluster[3]), new)
+        log = cluster[3].log.read_text()
+        return sum(map(log.count, ("Reloaded the keystore", HELD_BACK, REJECTED)))
+
+    for setting, *files in map(steps.get, order.split()):
+        before = reloads()
+        for server in cluster.servers:
+            install(server.config[setting], *files)
+        zk.wait_for("the reload", lambda before=before: reloads() > before, every=0.2)
+    for server in cluster.servers:
+        wait_presented(election_port(server), new)
+    if order == "both key new":
+        assert "would reject" not in cluster[3].log.read_text()
+    zk.wait_for("no alert", lambda: ALERT not in alerts(cluster[1]), every=1)
+    assert_survives_an_election(cluster)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("removed", ["own", "other"])
+def test_a_removed_ca_is_distrusted_even_beside_a_bad_keystore(lab, ca, removed):
+    other, old = new_ca(lab, "other"), keystore(ca, "old")
+    server = members(lab, [old] * 3, [[ca.pem, other.pem]] * 3)[1]
+    server.election_port = election_port(server)
+    gone, kept = (ca, other) if removed == "own" else (other, ca)
+    visitor = keystore(gone, "visitor")
+    install(server.config[KEYS], keystore(ca, "bad", SERVER_ONLY))
+    wait_kept(server, server.election_port, old, HELD_BACK)
+    assert election_port_accepts(server, visitor)
+    install(server.config[TRUST], kept.pem)
+    zk.wait_for("the rejection", lambda: not election_port_accepts(server, visitor), every=0.2)
+    assert presents(server.election_port, old) == (removed == "other")
+    if removed == "own":
+        server.wait_logged(REJECTED)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lists_itself", [False, True])
+def test_a_pinned_certificate_is_renewed_in_only_the_others_truststores(lab, ca, lists_itself):
+    def trusted(own, names):
+        return [ca / f"{name}.pem" for name in names if lists_itself or name != own]
+
+    keystores = [keystore(ca, name) for name in "abc"]
+    cluster = members(lab, keystores, [trusted(name, "abc") for name in "abc"])
+    new = keystore(ca, "d")
+    for server, name in zip(cluster.servers[1:], "bc"):
+        install(server.config[TRUST], *trusted(name, "dbc"))
+    install(cluster[1].config[KEYS], new)
+    wait_presented(election_port(cluster[1]), new)
+    assert_survives_an_election(cluster)
+    assert REJECTED not in check(cluster[1])
+    assert (REJECTED in cluster[1].log.read_text()) == lists_itself
+
+
+def test_each_direction_can_have_its_own_certificate_and_ca(lab, ca, long):
+    private = new_ca(lab, "private")
+    outgoing, outsider = keystore(private, "out", CLIENT_ONLY, days=100), keystore(ca, "outsider")
+    stores = {
+        "keyStore.location": keystore(ca, "in", SERVER_ONLY),
+        "trustStore.location": ca.pem,
+        "client.keyStore.location": outgoing,
+        "server.trustStore.location": private.pem,
+    }
+    lines = {prefix + key: stores[key] for key in stores for prefix in ("ssl.", "ssl.quorum.")}
+    cluster = Cluster(lab, tls=True, config=lines)
+    cluster.context = lambda: context(ssl.PROTOCOL_TLS_CLIENT, private / "own.pem", TLS13)
+    install(private / "own.pem", outgoing)
+    server = with_metrics(cluster[1])
+    cluster.start()
+    server.election_port = election_port(server)
+    assert identities(server, outgoing)["x509"] == "CN=out"
+    assert not identities(server, outsider) and not election_port_accepts(server, outsider)
+    assert days_left(server)["ssl.quorum.client.keyStore.location"] == 100
+    assert REJECTED not in check(server)
+    local = ("--config", server.config_file())
+    run("du", "/", *local)
+    assert "zookeeper" in run("ls", "/", *local).stdout
+    if long:
+        assert run("ls", "/", *local, "--keystore", outsider, code=None).returncode != 0
+        install(outgoing, outsider)
+        server.wait_logged(HELD_BACK)
+        assert REJECTED in check(server)
+        cluster[3].kill()
+        wait_leader_among(cluster.servers[:2])
