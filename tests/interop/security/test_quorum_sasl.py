@@ -1,9 +1,13 @@
 """SASL authentication between servers, in IronKeeper and mixed ensembles."""
 
+import re
+from pathlib import Path
+
 import pytest
 
 from harness import zk
 from harness.ensembles import CONFIG, Loads, assert_one_tree, put, said, synced
+from harness.operator_commands import run
 from harness.quorum_sasl import ALL, STEPS, jaas_flags
 
 # The log messages of IronKeeper and of Java for a rejected peer.
@@ -59,3 +63,23 @@ def test_unauthenticated_peers_are_rejected(lab, quorum_kind, java):
     assert_one_tree(ensemble, ["/anonymous", "/wrong"])
     logs = "".join(server.log.read_text() for server in ensemble if server.kind == zk.OURS)
     assert "kept-" not in logs, "a password was logged"
+
+
+def test_check_reports_a_password_that_was_changed_in_one_section(lab, only_ours):
+    server = lab.ensemble([zk.OURS] * 3, CONFIG | ALL)[1]
+    for password in ("kept-secret", "changed"):
+        report = run("check", *jaas_flags(lab.directory, password), server.config_file()).stdout
+        assert ("Peers would reject this server's login" in report) == (password == "changed")
+
+
+@pytest.mark.long
+def test_java_rejoins_after_the_manuals_lock_down(lab, only_ours):
+    page = (Path(__file__).parents[3] / "conf/docs/reference/sasl.md").read_text()
+    steps = page.split("## Lock down a live ensemble")[1].split("\n## ")[0]
+    keys = r"sessionRequire\w+|authProvider\.\w+|quorum\.auth\.\w+|fips-mode"
+    lines = dict(re.findall(rf"[\s`]({keys})=([\w.]+)", steps))
+    jaas = lab.directory / "jaas.conf"
+    jaas.write_text("\n".join(re.findall(r"\w+ \{ .* \};", steps)))
+    flags = [f"-Djava.security.auth.login.config={jaas}"]
+    ensemble = lab.ensemble([zk.JAVA, zk.OURS, zk.OURS], CONFIG | lines, flags).start_led_by_last()
+    assert ensemble[1].mode() == "follower"
