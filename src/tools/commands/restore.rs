@@ -1,6 +1,7 @@
 //! `ironkeeper restore`. It gets a tree from a source, and then either replaces a server's data
-//! (`whole`), or writes a `subtree` to a live ensemble.
+//! (`whole`), writes a `subtree` to a live ensemble, or saves it as `output` for other hosts.
 
+mod output;
 mod subtree;
 mod whole;
 
@@ -17,7 +18,7 @@ use crate::tools::remote::{self, DRY_RUN, LocalServer, Remote};
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "restore",
     summary: "restore all data, or a subtree, to a point in time",
-    forms: &["DIR", "DIR [--to-time TIME | --to-zxid ZXID] [--path PATH]"],
+    forms: &["DIR", "DIR [--to-time TIME | --to-zxid ZXID] [--path PATH | --output DIR]"],
     examples: &["ironkeeper restore /backups/zookeeper --path /app --to-time '5m ago' --dry-run"],
     description: "\
 Restores from DIR, which is a backup, a data directory or a snapshot file. The
@@ -26,7 +27,10 @@ default restore point is the latest one.
 With --path, writes that subtree's persistent znodes, data and ACLs to the running
 ensemble. Nothing is deleted.
 
-Without --path, replaces the data of the stopped server on this host, and sets its
+With --output, saves the restore point as a backup of one snapshot. Copy that to
+the servers and restore it there, instead of the whole backup.
+
+Otherwise, replaces the data of the stopped server on this host, and sets its
 files aside. Stop all servers of an ensemble, run the same command on each, and
 start them. On a host without a server, --dry-run only verifies DIR.",
     options: &[
@@ -38,6 +42,7 @@ start them. On a host without a server, --dry-run only verifies DIR.",
         ),
         Opt::value("", "to-zxid", "ZXID", "the last transaction to restore, such as 0x100000020"),
         Opt::value("", "log-dir", "DIR", "the dataLogDir that belongs to a data directory"),
+        Opt::value("", "output", "DIR", "save the restore point there, and change no server"),
         Opt::value("", "path", "PATH", "restore only this subtree, into the running ensemble"),
         Opt::flag("", "keep-existing", "with --path: do not change znodes that exist"),
         Opt::flag("", "ignore-counters", "with --path: do not advance sequence counters"),
@@ -51,6 +56,9 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
     let log_dir = arguments.value("log-dir").map(PathBuf::from);
     let source = Source { path: directory(arguments)?, log_dir, point: point(arguments)? };
     let dry_run = arguments.has(DRY_RUN.long);
+    if let Some(dir) = output_directory(arguments)? {
+        return output::run(&source, &dir, dry_run);
+    }
     let Some(path) = arguments.value("path") else {
         return restore_whole(arguments, source, dry_run);
     };
@@ -88,6 +96,18 @@ fn restore_whole(arguments: &Arguments, source: Source, dry_run: bool) -> remote
         Some(server) => whole::run(&server, source, dry_run)?,
         None => whole::verify(&source)?,
     })
+}
+
+fn output_directory(arguments: &Arguments) -> Result<Option<PathBuf>, UsageError> {
+    let Some(dir) = arguments.value("output") else { return Ok(None) };
+    if dir.is_empty() {
+        return Err(UsageError::invalid("--output", &dir, "expected a directory"));
+    }
+    let options = ["path", "config", "server", "admin", "via", "keep-existing", "ignore-counters"];
+    match options.iter().find(|option| arguments.is_on_command_line(option)) {
+        Some(other) => Err(UsageError::Other(format!("--output and --{other} exclude each other"))),
+        None => Ok(Some(dir.into())),
+    }
 }
 
 fn point(arguments: &Arguments) -> Result<Point, UsageError> {

@@ -26,7 +26,7 @@ use crate::tools::host::owner::Writer;
 use crate::tools::operations::backups::download::{Gap, RESPONSE_TIMEOUT};
 use crate::tools::operations::backups::error::{Error, Result};
 use crate::tools::operations::backups::manifest::Manifest;
-use crate::tools::operations::backups::store::Store;
+use crate::tools::operations::backups::store::{Store, as_owner};
 use crate::tools::remote::{self, Admin, Remote};
 use members::{INTERVAL, MAX_PAUSE, Members, Ranking};
 use problems::Problems;
@@ -122,7 +122,7 @@ pub(super) fn run(
     let mut backoff = Backoff::new(INTERVAL, MAX_PAUSE);
     loop {
         let started = Instant::now();
-        let error = match take::as_owner(dir, |path, writer| follow(&context, path, writer)) {
+        let error = match as_owner(dir, |path, writer| follow(&context, path, writer)) {
             Ok(report) => return Ok(report),
             Err(error @ (Error::Manifest(..) | Error::NoManifest(_))) => {
                 remote::Error::from(error).with_remedy("Move the backup away to start a new one")
@@ -280,9 +280,7 @@ impl Follower<'_> {
         let Some(newest) = backup.newest().cloned() else { return Ok(false) };
         if backup.replay.is_some() {
             // Appending would go on working if the snapshot or an earlier log were deleted.
-            for entry in newest.entries() {
-                backup.store.check_size(newest.number, entry)?;
-            }
+            backup.store.check_sizes(&newest)?;
         } else if backup.find_corruption()?.is_none() {
             backup.replay = backup.take_replay(&newest).ok();
         }

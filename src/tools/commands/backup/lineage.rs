@@ -37,7 +37,7 @@ impl Origin {
 
     fn is_in(self, store: &Store, generation: &Generation) -> Result<bool> {
         let Some(time) = self.time else { return Ok(false) };
-        generation.entries().try_for_each(|entry| store.check(generation.number, entry))?;
+        store.check_all(generation)?;
         if self.zxid > generation.snapshot.zxid() {
             let history = store.history(generation, generation.logs.len());
             return Ok(history.time_at(&RealDisk, self.zxid) == Some(time));

@@ -14,21 +14,20 @@ use super::status;
 use crate::admin::Json;
 use crate::storage::log_reader::LogFile;
 use crate::storage::offline::point_in_time::{HistoryError, Replay, Stamp};
-use crate::storage::{Compression, RealDisk, layout};
+use crate::storage::{RealDisk, layout};
 use crate::tools::console::output::{Progress, Report};
 use crate::tools::console::time;
 use crate::tools::console::warnings::warn;
 use crate::tools::host::memory_guard;
-use crate::tools::host::owner::{Resolved, Writer};
 use crate::tools::operations::backups::download::{
     Gap, RESPONSE_TIMEOUT, Transactions, Transfer, header, read_snapshot,
 };
 use crate::tools::operations::backups::error::{Error, Result};
 use crate::tools::operations::backups::manifest::{Generation, Manifest, Range};
 use crate::tools::operations::backups::source::{self, parse_zxid};
-use crate::tools::operations::backups::store::{Ensemble, Incoming, Store, load_options};
+use crate::tools::operations::backups::store::{Ensemble, Incoming, Store, as_owner, load_options};
 use crate::tools::remote::{self, Admin, Kind, Remote, Response};
-use crate::tree::{DataTree, Values};
+use crate::tree::Values;
 
 /// How long to retry while the server is busy with another snapshot, or rate-limits requests.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -102,21 +101,6 @@ pub(super) fn run(remote: &Remote, dir: &Path, options: Options) -> Result<Repor
         }
         Ok(backup.report(&backup.summary(), expired, false))
     })
-}
-
-/// Runs `work` as the user who owns the backup directory, with a path that is safe to write to.
-pub(super) fn as_owner<T>(dir: &Path, work: impl FnOnce(&Path, Writer) -> Result<T>) -> Result<T> {
-    let target = Resolved::new(dir).map_err(Error::io(dir))?;
-    let owner =
-        target.owner.filter(|_| !(target.is_complete && Store::belongs_to_root(target.path())));
-    if let (None, Some(other)) = (owner, target.owner) {
-        warn(format_args!(
-            "the backup belongs to root, but its directory to UID {}. Give both one \
-             owner with chown -R",
-            other.uid
-        ));
-    }
-    Writer::run(owner, |writer| work(target.path_for_writer(), writer)).map_err(Error::io(dir))?
 }
 
 pub(super) fn dry_run(remote: &Remote, dir: &Path, options: Options) -> Result<Report> {
@@ -219,22 +203,15 @@ impl Backup {
 
     /// As [`Self::request`], but waits for a member that lags the backup.
     fn request_when_current(&mut self) -> Result<Option<Transactions>> {
-        let started = Instant::now();
-        loop {
-            let response = self.request(false)?;
-            let both = response.as_ref().zip(self.newest());
-            let lags = both.is_some_and(|(server, backup)| server.last_zxid < backup.last_zxid);
-            if !lags || started.elapsed() > LAG_TIMEOUT {
-                return Ok(response);
-            }
-            thread::sleep(RETRY_INTERVAL);
-        }
+        let saved = self.newest().map_or(i64::MIN, |newest| newest.last_zxid);
+        let lags = |response: &Result<Option<Transactions>>| matches!(response, Ok(Some(server)) if server.last_zxid < saved);
+        retry(LAG_TIMEOUT, || self.request(false), lags)
     }
 
     /// Verifies the checksums of the newest generation.
     pub fn find_corruption(&self) -> Result<Option<Gap>> {
         let Some(newest) = self.newest() else { return Ok(None) };
-        match newest.entries().try_for_each(|entry| self.store.check(newest.number, entry)) {
+        match self.store.check_all(newest) {
             Err(error) if error.is_corruption() => Ok(Some(Gap::Corrupt(error))),
             checked => checked.map(|()| None),
         }
@@ -431,7 +408,10 @@ impl Backup {
             return Ok(());
         }
         self.note_gap(gap);
-        self.add_generation(&replay.tree, (file, compression), time)?;
+        let generation = self.store.add_snapshot(&replay.tree, (file, compression), time)?;
+        self.store.manifest.generations.push(generation);
+        self.store.commit()?;
+        self.znodes = Some(replay.tree.node_count());
         self.replay = Some(replay);
         if let Some(Gap::Diverged(error)) = self.catch_up()? {
             self.replay = None;
@@ -451,46 +431,16 @@ impl Backup {
     }
 
     fn request_snapshot(&self) -> Result<Response> {
-        let started = Instant::now();
         let mut waiting = Progress::start();
-        loop {
-            match self.admin.download("snapshot", &[("streaming", "true")]) {
-                Err(error) if error.is_busy && started.elapsed() < BUSY_TIMEOUT => {
-                    waiting.update(format_args!("Retrying: {error}"));
-                    thread::sleep(RETRY_INTERVAL);
-                }
-                response => return Ok(response?),
+        let download = || self.admin.download("snapshot", &[("streaming", "true")]);
+        let is_busy = |response: &remote::Result<Response>| match response {
+            Err(error) if error.is_busy => {
+                waiting.update(format_args!("Retrying: {error}"));
+                true
             }
-        }
-    }
-
-    fn add_generation(
-        &mut self,
-        tree: &DataTree,
-        (file, compression): (Incoming, Compression),
-        time: i64,
-    ) -> Result<()> {
-        let last_zxid = tree.last_zxid();
-        let digest = tree.digest();
-        let number = self.newest().map_or(1, |newest| newest.number.saturating_add(1));
-        let snapshot =
-            self.store.add(number, layout::snapshot_name(last_zxid, compression), file)?;
-        let from = time;
-        let until = time;
-        let logs = Vec::new();
-        let generation = Generation {
-            number,
-            is_continuous: false,
-            from,
-            until,
-            last_zxid,
-            digest,
-            snapshot,
-            logs,
+            _ => false,
         };
-        self.store.manifest.generations.push(generation);
-        self.znodes = Some(tree.node_count());
-        self.store.commit()
+        Ok(retry(BUSY_TIMEOUT, download, is_busy)?)
     }
 
     fn oldest_kept_time(&self) -> i64 {
@@ -520,7 +470,7 @@ impl Backup {
 
     pub fn report(&self, summary: &str, expired: usize, dry_run: bool) -> Report {
         let manifest = &self.store.manifest;
-        source::warn_of_damage(&self.store);
+        source::warn_of_damage(&self.store, &[]);
         let mut text = format!("{summary}\n");
         if expired > 0 {
             text += &format!("Expired generations: {expired}\n");
@@ -545,6 +495,22 @@ impl Backup {
             ("restore_points", Json::list(manifest.ranges().iter().map(range))),
         ]);
         Report::new(text, json)
+    }
+}
+
+/// Repeats `attempt` while its outcome is temporary, for at most `timeout`.
+fn retry<T>(
+    timeout: Duration,
+    mut attempt: impl FnMut() -> T,
+    mut is_temporary: impl FnMut(&T) -> bool,
+) -> T {
+    let started = Instant::now();
+    loop {
+        let outcome = attempt();
+        if started.elapsed() >= timeout || !is_temporary(&outcome) {
+            return outcome;
+        }
+        thread::sleep(RETRY_INTERVAL);
     }
 }
 

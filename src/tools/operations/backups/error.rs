@@ -24,6 +24,7 @@ pub enum Error {
     Download(io::Error),
     Locked(PathBuf),
     IsDataDirectory(PathBuf),
+    OutputIsBackup(PathBuf),
     OtherEnsemble {
         path: PathBuf,
         backup: EnsembleId,
@@ -165,6 +166,9 @@ impl Error {
             Self::Locked(dir) => format!("Another backup is running in {}", dir.display()),
             Self::IsDataDirectory(dir) => {
                 format!("{} is a data directory. Give the backup its own", dir.display())
+            }
+            Self::OutputIsBackup(dir) => {
+                format!("{} holds a backup. Give --output another directory", dir.display())
             }
             Self::OtherEnsemble { path, backup, server } => other_ensemble(path, *backup, *server),
             Self::NoManifest(path) | Self::Missing(path) => {

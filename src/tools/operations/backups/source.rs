@@ -94,11 +94,15 @@ impl Loaded {
         format!("Source: {}\n{end}", printable(&self.source.to_string_lossy()))
     }
 
+    /// The time of the restore point, as far as the source shows it.
+    pub fn time(&self) -> Option<i64> {
+        self.time.or_else(|| newest_mtime(&self.tree))
+    }
+
     pub fn json_fields(&self) -> [(&'static str, Json); 4] {
-        let time = self.time.or_else(|| newest_mtime(&self.tree));
         [
             ("zxid", format!("{:#x}", self.zxid).into()),
-            ("time", Json::optional(time.map(time::format))),
+            ("time", Json::optional(self.time().map(time::format))),
             ("source", self.source.display().to_string().into()),
             ("logged_zxid", Json::optional(self.logged_zxid.map(|zxid| format!("{zxid:#x}")))),
         ]
@@ -127,19 +131,17 @@ pub fn parse_zxid(text: &str) -> Option<i64> {
     i64::from_str_radix(digits, 16).ok()
 }
 
-/// Warns of generations with a missing or truncated file.
-pub fn warn_of_damage(store: &Store) {
-    for generation in &store.manifest.generations {
-        warn_if_damaged(store, generation);
+/// Warns of generations with a missing or truncated file, except for the `known` ones. Returns
+/// their numbers.
+pub fn warn_of_damage(store: &Store, known: &[u32]) -> Vec<u32> {
+    let mut damaged = Vec::new();
+    for generation in store.manifest.generations.iter().filter(|it| !known.contains(&it.number)) {
+        if let Err(error) = store.check_sizes(generation) {
+            warn(format_args!("some restore points are lost. {error}"));
+            damaged.push(generation.number);
+        }
     }
-}
-
-/// Warns if the generation has a missing or truncated file, and returns whether it has.
-pub fn warn_if_damaged(store: &Store, generation: &Generation) -> bool {
-    let check = |entry| store.check_size(generation.number, entry).err();
-    let Some(error) = generation.entries().find_map(check) else { return false };
-    warn(format_args!("some restore points are lost. {error}"));
-    true
+    damaged
 }
 
 impl Source {
@@ -268,7 +270,8 @@ impl Source {
         let state = state_in(store, generation, zxid, options)
             .map_err(|error| error.near(store.nearest(generation, zxid)))?;
         let epochs = store.manifest.generations.iter().map(|it| epoch_of(it.last_zxid));
-        let mut loaded = Loaded::new(self, state, epochs.max().unwrap_or(0));
+        let highest_epoch = epochs.chain(store.source_epoch()?).max().unwrap_or(0);
+        let mut loaded = Loaded::new(self, state, highest_epoch);
         loaded.time = loaded.time.or_else(|| timeline::logged_time(store, generation));
         // A slow clock may have dated the snapshot before the changes in it.
         if let (Point::Time(time), None) = (self.point, loaded.time)
@@ -293,7 +296,7 @@ fn state_in(
     match damage {
         Some(error) if zxid >= generation.logs[history.logs().len()].zxid() => return Err(error),
         Some(error) => warn(format_args!("later points are lost. {error}")),
-        None => warn_of_damage(store),
+        None => _ = warn_of_damage(store, &[]),
     }
     let state = history.state_at(&RealDisk, Some(zxid), options)?;
     if zxid == generation.last_zxid && state.replay.tree.digest() != generation.digest {

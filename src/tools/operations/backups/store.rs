@@ -16,12 +16,13 @@ use super::manifest::{self, Entry, GENERATION_PREFIX, Generation, Manifest};
 use crate::base::sys;
 use crate::server::boot;
 use crate::storage::compress::Finish;
-use crate::storage::layout::VERSION_DIR;
+use crate::storage::layout::{self, VERSION_DIR};
 use crate::storage::log_reader::HEADER;
 use crate::storage::offline::point_in_time::History;
-use crate::storage::{Disk, RealDisk, SnapshotFile, disk};
-use crate::tools::host::owner::Writer;
-use crate::tree::{LoadOptions, Seed, TreeOptions, Values};
+use crate::storage::{Compression, Disk, RealDisk, SnapshotFile, disk, epoch};
+use crate::tools::console::warnings::warn;
+use crate::tools::host::owner::{Resolved, Writer};
+use crate::tree::{DataTree, LoadOptions, Seed, TreeOptions, Values};
 use crate::wire::identity::EnsembleId;
 
 const LOCK_NAME: &str = "backup.lock";
@@ -207,6 +208,17 @@ impl Store {
         if sink.get_ref().crc32() == entry.crc32 { Ok(()) } else { Err(Error::Checksum(path)) }
     }
 
+    /// Checks the size and checksum of all files of a generation.
+    pub fn check_all(&self, generation: &Generation) -> Result<()> {
+        generation.entries().try_for_each(|entry| self.check(generation.number, entry))
+    }
+
+    /// Fails if a generation has a missing or truncated file.
+    pub fn check_sizes(&self, generation: &Generation) -> Result<()> {
+        let check = |entry| self.check_size(generation.number, entry).map(drop);
+        generation.entries().try_for_each(check)
+    }
+
     /// The first zxid and the path of each log.
     pub fn logs(&self, generation: &Generation) -> impl Iterator<Item = (i64, PathBuf)> {
         generation.logs.iter().map(|log| (log.zxid(), self.path(generation.number, &log.name)))
@@ -279,6 +291,29 @@ impl Store {
         Ok(Entry { name, size: written.size, crc32: written.crc32() })
     }
 
+    /// As [`Store::add`], for a snapshot of `tree`. Returns the generation that it begins, after
+    /// a gap.
+    pub fn add_snapshot(
+        &mut self,
+        tree: &DataTree,
+        (file, compression): (Incoming, Compression),
+        time: i64,
+    ) -> Result<Generation> {
+        let newest = self.manifest.generations.last();
+        let number = newest.map_or(1, |newest| newest.number.saturating_add(1));
+        let last_zxid = tree.last_zxid();
+        Ok(Generation {
+            number,
+            is_continuous: false,
+            from: time,
+            until: time,
+            last_zxid,
+            digest: tree.digest(),
+            snapshot: self.add(number, layout::snapshot_name(last_zxid, compression), file)?,
+            logs: Vec::new(),
+        })
+    }
+
     /// Appends the records of a downloaded log to `log`, durably. Returns its new entry. Until the
     /// caller commits that, readers ignore the records, and the next run truncates them.
     pub fn append(&self, generation: u32, log: &Entry, records: &Incoming) -> Result<Entry> {
@@ -336,6 +371,16 @@ impl Store {
         self.replace(ENSEMBLE_NAME, &format!("{} {}\n", ensemble.id, ensemble.voters))
     }
 
+    /// In the result of `restore --output`, the highest epoch of its source. Clients may have seen
+    /// that epoch, although the snapshot is from an earlier one.
+    pub fn source_epoch(&self) -> Result<Option<i64>> {
+        epoch::read(&RealDisk, &self.dir, epoch::ACCEPTED).map_err(Error::Storage)
+    }
+
+    pub fn record_source_epoch(&self, epoch: i64) -> Result<()> {
+        self.replace(epoch::ACCEPTED, &epoch.to_string())
+    }
+
     pub fn commit(&self) -> Result<()> {
         self.replace(manifest::FILE_NAME, &self.manifest.to_text())
     }
@@ -386,6 +431,21 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Runs `work` as the user who owns the backup directory, with a path that is safe to write to.
+pub fn as_owner<T>(dir: &Path, work: impl FnOnce(&Path, Writer) -> Result<T>) -> Result<T> {
+    let target = Resolved::new(dir).map_err(Error::io(dir))?;
+    let owner =
+        target.owner.filter(|_| !(target.is_complete && Store::belongs_to_root(target.path())));
+    if let (None, Some(other)) = (owner, target.owner) {
+        warn(format_args!(
+            "the backup belongs to root, but its directory to UID {}. Give both one \
+             owner with chown -R",
+            other.uid
+        ));
+    }
+    Writer::run(owner, |writer| work(target.path_for_writer(), writer)).map_err(Error::io(dir))?
 }
 
 /// A backup holds all data and ACLs, so only its owner may read it.

@@ -13,8 +13,7 @@ use crate::tools::host::memory_guard;
 use crate::tools::operations::backups::download::{Gap, RESPONSE_TIMEOUT};
 use crate::tools::operations::backups::error::Result;
 use crate::tools::operations::backups::manifest::Generation;
-use crate::tools::operations::backups::source::warn_if_damaged;
-use crate::tools::operations::backups::store::Store;
+use crate::tools::operations::backups::source::warn_of_damage;
 use crate::tools::remote::Error;
 
 /// A generation of this size is replayed in seconds, and lasts minutes under the heaviest load.
@@ -141,22 +140,12 @@ impl Upkeep {
             return Ok(Task::None);
         }
         self.verified = Instant::now();
-        self.check_sizes(&backup.store);
+        // Not in the thread, which could take an expired file for a missing one.
+        let damaged = warn_of_damage(&backup.store, &self.damaged);
+        self.has_new_damage |= !damaged.is_empty();
+        self.damaged.extend(damaged);
         let store = backup.store.duplicate();
-        spawn(move || {
-            newest.entries().try_for_each(|entry| store.check(newest.number, entry))?;
-            Ok(Outcome::Verified)
-        })
-    }
-
-    /// Not in the thread, which could take an expired file for a missing one.
-    fn check_sizes(&mut self, store: &Store) {
-        for generation in &store.manifest.generations {
-            if !self.damaged.contains(&generation.number) && warn_if_damaged(store, generation) {
-                self.damaged.push(generation.number);
-                self.has_new_damage = true;
-            }
-        }
+        spawn(move || store.check_all(&newest).map(|()| Outcome::Verified))
     }
 }
 
