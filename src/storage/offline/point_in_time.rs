@@ -480,7 +480,7 @@ pub(crate) struct Stamp {
 }
 
 /// The transactions of each log, up to the first one that cannot be read.
-fn stamps(disk: &dyn Disk, logs: &[(i64, PathBuf)]) -> impl Iterator<Item = Stamp> {
+pub(crate) fn stamps(disk: &dyn Disk, logs: &[(i64, PathBuf)]) -> impl Iterator<Item = Stamp> {
     logs.chunks(1).flat_map(move |log| {
         let mut cursor = LogCursor::over(log, None);
         std::iter::from_fn(move || {

@@ -67,6 +67,12 @@ def files(directory: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
+def size_of(backup: Path) -> int:
+    """The bytes of the files that a backup's manifest lists."""
+    lines = (backup / "backup.manifest").read_text().splitlines()
+    return sum(int(line.split()[2]) for line in lines if line.startswith("file "))
+
+
 def moment() -> str:
     """A --to-time that is later than all writes so far, and earlier than all that follow."""
     now = time.time_ns() // 10**6

@@ -524,7 +524,8 @@ fn restore_points(manifest: &Manifest) -> String {
     }
 }
 
-/// Replays a log that must lead to `digest`. Returns its first record and the number of all.
+/// Replays a log that must lead to `digest`. Returns its first zxid with its earliest time, which
+/// shows a search by time that a clock went back, and the number of its records.
 fn replay_log(
     replay: &mut Replay,
     path: &Path,
@@ -538,7 +539,10 @@ fn replay_log(
         if !replay.apply(log.record())? {
             return Err(HistoryError::DigestMismatch(zxid));
         }
-        first = first.or(replay.time.map(|time| Stamp { zxid, time }));
+        if let Some(time) = replay.time {
+            let first = first.get_or_insert(Stamp { zxid, time });
+            first.time = first.time.min(time);
+        }
         count += 1;
     }
     let is_complete = log.position() == log.size() && replay.tree.digest() == digest;

@@ -11,19 +11,31 @@ use crate::storage::{RealDisk, StorageError, committed};
 use crate::tools::operations::backups::error::Error as BackupError;
 use crate::tools::operations::backups::source::Source;
 use crate::tools::operations::backups::store::{Store, load_options};
+use crate::tools::operations::backups::timeline;
 use crate::tools::remote::{Error, Result};
 use crate::tree::Values;
 use crate::wire::{TxnHeader, counter_of};
 
 /// A backup has only committed transactions, and its manifest records the gaps.
 pub(super) fn read_backup(store: &Store, listing: &mut Listing) -> Result<()> {
+    let Period { since, until } = listing.period();
+    let period = since.unwrap_or(i64::MIN)..=until.unwrap_or(i64::MAX);
     for generations in store.manifest.runs() {
         let first = &generations[0];
         let last = &generations[generations.len() - 1];
         listing.coverage.begin_run(first.snapshot.zxid());
         listing.coverage.reach(Stamp { zxid: first.snapshot.zxid(), time: first.from }, true);
+        let wanted = timeline::logs_around(store, generations, period.clone());
         for generation in generations {
-            for (entry, (zxid, path)) in generation.logs.iter().zip(store.logs(generation)) {
+            for (entry, log) in generation.logs.iter().zip(store.logs(generation)) {
+                if wanted.binary_search(&log).is_err()
+                    && store.check_size(generation.number, entry).is_ok()
+                    && let Some(first) = timeline::first_stamp(&log)
+                {
+                    listing.coverage.reach(first, true);
+                    continue;
+                }
+                let (zxid, path) = log;
                 match store.check(generation.number, entry) {
                     Ok(()) => list_log(&path, entry.size, listing)?,
                     Err(error) if error.is_corruption() => {
