@@ -121,7 +121,7 @@ pub(super) fn dry_run(remote: &Remote, dir: &Path, options: Options) -> Result<R
             "Dry run: would save a snapshot".to_owned()
         }
     };
-    let expired = backup.store.manifest.expire(backup.oldest_kept_time());
+    let expired = backup.store.manifest.expire(backup.oldest_kept_time(), time::now());
     Ok(backup.report(&summary, expired, true))
 }
 
@@ -451,7 +451,7 @@ impl Backup {
     /// Deletes the generations that have expired, and returns their number.
     pub fn expire(&mut self) -> Result<usize> {
         let Some(_lock) = self.store.exclude_readers() else { return Ok(0) };
-        let count = self.store.manifest.expire(self.oldest_kept_time());
+        let count = self.store.manifest.expire(self.oldest_kept_time(), time::now());
         if count > 0 {
             self.store.commit_and_prune()?;
         }

@@ -136,10 +136,12 @@ impl Manifest {
     }
 
     /// Makes the generations obsolete that end before `time`, except for the newest two. Returns
-    /// their number.
-    pub fn expire(&mut self, time: i64) -> usize {
+    /// their number. One that a wrong clock has dated after `now` expires with its successor.
+    pub fn expire(&mut self, time: i64, now: i64) -> usize {
         let older = &self.generations[..self.generations.len().saturating_sub(2)];
-        let count = older.iter().take_while(|generation| generation.until < time).count();
+        let dated = older.iter().zip(1..).filter(|(generation, _)| generation.until <= now);
+        let expired = dated.take_while(|(generation, _)| generation.until < time);
+        let count = expired.last().map_or(0, |(_, count)| count);
         self.discard(..count);
         count
     }
@@ -260,7 +262,7 @@ mod tests {
     #[test]
     fn any_truncation_or_changed_byte_is_detected() {
         let mut manifest = manifest(&[false, true, false]);
-        manifest.expire(i64::MAX);
+        manifest.expire(99, 99);
         let text = manifest.to_text().into_bytes();
         assert_eq!(Manifest::parse(&text), Ok(manifest));
         for at in 0..text.len() {
@@ -286,12 +288,21 @@ mod tests {
     }
 
     #[test]
+    fn a_wrong_clock_neither_blocks_retention_nor_expires_other_generations() {
+        let mut manifest = manifest(&[true; 6]);
+        manifest.generations[0].until = 1000;
+        manifest.generations[3].until = -1000;
+        assert_eq!(manifest.expire(25, 99), 0);
+        assert_eq!(manifest.expire(35, 99), 2);
+    }
+
+    #[test]
     fn retention_keeps_every_point_since_the_limit_and_two_generations() {
         let mut manifest = manifest(&[false, true, true, true]);
-        assert_eq!(manifest.expire(20), 0);
-        assert_eq!(manifest.expire(30), 1);
+        assert_eq!(manifest.expire(20, 99), 0);
+        assert_eq!(manifest.expire(30, 99), 1);
         assert_eq!(manifest.obsolete, [(1, "snapshot.a".into()), (1, "log.b".into())]);
-        assert_eq!(manifest.expire(i64::MAX), 1);
+        assert_eq!(manifest.expire(99, 99), 1);
         assert_eq!(manifest.generations.len(), 2);
     }
 }
