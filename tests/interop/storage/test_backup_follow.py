@@ -123,6 +123,23 @@ def test_a_server_that_serves_alone_is_followed_if_it_continues_the_backup(lab, 
     assert ("/alone" in restored(lab, backup, view=top_level)) == (case == "survivor")
 
 
+@pytest.mark.long
+def test_a_gap_while_most_members_are_down_is_explained_and_ends(lab):
+    cluster, backup = standalone(lab).start(), lab.directory / "backup"
+    cluster.run("put", "/a")
+    cluster.run("backup", backup)
+    cluster[1].stop()
+    restore(cluster[1], backup)
+    cluster.start().run("put", "/b")
+    options = cluster.options()
+    stopped = standalone(lab)
+    options[options.index("--admin") + 1] += f",{stopped.admin_url(stopped[1])}"
+    with Follower(backup, *options) as follower:
+        follower.wait_printed("Waiting up to 60 s")
+        zk.wait_for("a new generation", lambda: len(generations(backup)) == 2, 120)
+    assert "/b" in restored(lab, backup)
+
+
 def test_generations_follow_each_other_and_expire_but_not_under_a_reader(lab):
     cluster, backup = standalone(lab).start(), lab.directory / "backup"
     with (

@@ -6,6 +6,7 @@
 
 mod members;
 mod problems;
+mod stall;
 mod upkeep;
 
 use std::cell::Cell;
@@ -30,6 +31,7 @@ use crate::tools::operations::backups::store::{Store, as_owner};
 use crate::tools::remote::{self, Admin, Remote};
 use members::{INTERVAL, MAX_PAUSE, Members, Ranking};
 use problems::Problems;
+use stall::{Answer, Decision, GAP_DELAY_AFTER_ERROR, Stall};
 use upkeep::Upkeep;
 
 /// The default of `--alert-after`.
@@ -37,11 +39,6 @@ const ALERT_AFTER_MS: i64 = 60_000;
 /// The first timeout of a download. With [`INTERVAL`], it leaves time for a second member within
 /// the 2 s that the manual promises. It doubles, since a large download takes long to begin.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(700);
-/// How long no member must have continued the backup before it gets a gap. Members that restart
-/// together do not all respond at once.
-const GAP_DELAY: Duration = Duration::from_secs(2);
-/// The same, while members that may have the transactions fail, or most members are silent.
-const GAP_DELAY_AFTER_ERROR: Duration = Duration::from_secs(60);
 /// After this time the process exits in the middle of a step, which is as safe as a crash.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The subject of problems that are not a member's.
@@ -151,7 +148,7 @@ fn follow(context: &Context<'_>, path: &Path, writer: Writer) -> Result<Report> 
         context,
         backup: Backup::new(&context.members.admins[0], store, context.options.keep),
         timeout: FIRST_TIMEOUT,
-        stalled_since: None,
+        stall: Stall::default(),
         refused_at: None,
         upkeep: Upkeep::new(),
         expired: 0,
@@ -184,12 +181,28 @@ fn member_failure(error: Error, admin: &Admin) -> Result<remote::Error> {
     }
 }
 
+fn lacks_id(admin: &Admin) -> remote::Error {
+    remote::Error::refused(format!(
+        "{} serves without an ensemble ID, and does not continue the backup. Until it has a quorum \
+         again, back it up into another directory",
+        admin.url
+    ))
+}
+
+fn awaits_others(admin: &Admin) -> remote::Error {
+    remote::Error::refused(format!(
+        "{} lacks the backup's next transactions. Waiting up to {} s for another member, before \
+         taking a new snapshot",
+        admin.url,
+        GAP_DELAY_AFTER_ERROR.as_secs()
+    ))
+}
+
 struct Follower<'a> {
     context: &'a Context<'a>,
     backup: Backup,
     timeout: Duration,
-    /// Since when members respond, but none continues the backup.
-    stalled_since: Option<Instant>,
+    stall: Stall,
     /// When a server without an ID last had another history. Finding that out can cost a replay.
     refused_at: Option<Instant>,
     upkeep: Upkeep,
@@ -216,36 +229,41 @@ impl Follower<'_> {
         let members = &self.context.members;
         let ensemble = self.backup.store.ensemble().map(|ensemble| ensemble.id);
         let zxid = self.backup.newest().map_or(-1, |newest| newest.last_zxid);
-        let Ranking { candidates, without_id, .. } = members.ranking(ensemble, zxid);
-        let Some(&best) = candidates.first() else {
-            self.stalled_since = None;
-            return if is_loaded { self.continue_without_id(&without_id) } else { Ok(false) };
-        };
+        let ranking = members.ranking(ensemble, zxid);
         if !is_loaded {
-            return self.start_generation(best);
+            return self.start_from_snapshot(&ranking);
         }
-        let are_most_silent = 2 * candidates.len() <= members.admins.len();
-        let mut without_logs = None;
         let mut failure = None;
-        for index in candidates {
-            match self.download(index) {
+        for &index in &ranking.candidates {
+            let answer = match self.download(index) {
                 Ok(None) => return Ok(true),
-                Ok(Some(_)) => _ = without_logs.get_or_insert(index),
-                Err(error) => failure = Some(member_failure(error, &members.admins[index])?),
-            }
+                Ok(Some(_)) => Answer::Gap,
+                Err(error) => {
+                    failure = Some(member_failure(error, &members.admins[index])?);
+                    Answer::Error
+                }
+            };
+            self.stall.record(index, answer, Instant::now());
             members.note_failure(index);
         }
-        let stalled = self.stalled_since.get_or_insert_with(Instant::now).elapsed();
-        let gap_delay =
-            if failure.is_some() || are_most_silent { GAP_DELAY_AFTER_ERROR } else { GAP_DELAY };
-        // An election makes a round fail, and is not worth a line.
-        if let Some(error) = failure.filter(|_| stalled >= GAP_DELAY) {
+        let problem = match self.stall.decide(&ranking, members.admins.len(), Instant::now()) {
+            Decision::Snapshot(index) => return self.start_generation(index),
+            Decision::ReportGap(index) => Some(awaits_others(&members.admins[index])),
+            Decision::ReportError => failure,
+            Decision::Wait => None,
+        };
+        if let Some(error) = problem {
             self.context.problems.report(BACKUP, error);
         }
-        match without_logs {
-            Some(index) if stalled >= gap_delay => self.start_generation(index),
-            _ => Ok(false),
+        self.continue_without_id(&ranking.without_id)
+    }
+
+    /// For a backup that is empty, or whose newest generation is corrupt.
+    fn start_from_snapshot(&mut self, ranking: &Ranking) -> Result<bool> {
+        if let Some(&index) = ranking.without_id.first() {
+            self.context.problems.report(BACKUP, lacks_id(&self.context.members.admins[index]));
         }
+        ranking.candidates.first().map_or(Ok(false), |&best| self.start_generation(best))
     }
 
     /// Transactions prove that they continue the backup. A snapshot does not, so none is taken.
@@ -260,11 +278,7 @@ impl Follower<'_> {
                 Ok(None) => return Ok(true),
                 Ok(Some(_)) => {
                     self.refused_at = Some(Instant::now());
-                    remote::Error::refused(format!(
-                        "{} serves without an ensemble ID, and does not continue the backup. Until \
-                         it has a quorum again, back it up into another directory",
-                        admin.url
-                    ))
+                    lacks_id(admin)
                 }
                 Err(error) => member_failure(error, admin)?,
             };
@@ -306,7 +320,6 @@ impl Follower<'_> {
         let step = self.backup.next_step()?;
         if let Step::Lagging(zxid) = step {
             self.context.problems.report(BACKUP, remote::Error::failed(take::lags(zxid)));
-            self.stalled_since = None;
             return Ok(false);
         }
         self.backup.execute(step).map(|()| true)
@@ -316,7 +329,7 @@ impl Follower<'_> {
         self.backup.commit()?;
         self.context.publish(&self.backup.store.manifest);
         self.timeout = FIRST_TIMEOUT;
-        self.stalled_since = None;
+        self.stall = Stall::default();
         if !self.context.has_succeeded.replace(true) {
             progress(format_args!("Following the ensemble into {}", self.context.dir.display()));
         }

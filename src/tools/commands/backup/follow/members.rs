@@ -159,6 +159,10 @@ impl Members {
 pub(super) struct Ranking {
     /// The best comes first.
     pub candidates: Vec<usize>,
+    /// The candidates, and those that only await their next poll. The most advanced comes first.
+    pub responding: Vec<usize>,
+    /// The latest poll of some member has found the ensemble's ID, however long ago that was.
+    pub is_reported: bool,
     /// While no member reports the ensemble's ID, those that report none. A survivor that serves
     /// alone is among them, but so is any standalone server.
     pub without_id: Vec<usize>,
@@ -172,14 +176,21 @@ fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instan
     let is_reported = reported.any(|progress| progress.ensemble == chosen);
     let mut foreign = None;
     let mut ranked = Vec::new();
+    let mut responding = Vec::new();
     for (index, member) in members.iter().enumerate() {
         let Some(progress) = member.progress else { continue };
         if progress.ensemble != chosen && (is_reported || progress.ensemble.is_some()) {
             foreign = Some(index);
             continue;
         }
+        if now >= progress.received + MAX_SILENCE {
+            continue;
+        }
+        if is_reported {
+            responding.push(index);
+        }
         // A member that has failed must respond again before another timeout is spent on it.
-        if now < progress.received + MAX_SILENCE && member.failed < Some(progress.received) {
+        if member.failed < Some(progress.received) {
             ranked.push((index, progress, member.failed.filter(|at| now < *at + MAX_PAUSE)));
         }
     }
@@ -188,11 +199,10 @@ fn rank(members: &[Member], ensemble: Option<EnsembleId>, zxid: i64, now: Instan
         (progress.last_zxid <= zxid, *failed, Reverse(progress.last_zxid))
     });
     let indices = ranked.into_iter().map(|(index, ..)| index).collect();
-    if is_reported {
-        Ranking { candidates: indices, without_id: Vec::new(), foreign }
-    } else {
-        Ranking { candidates: Vec::new(), without_id: indices, foreign }
-    }
+    responding.sort_by_key(|index| Reverse(members[*index].progress.map(|it| it.last_zxid)));
+    let (candidates, without_id) =
+        if is_reported { (indices, Vec::new()) } else { (Vec::new(), indices) };
+    Ranking { candidates, responding, is_reported, without_id, foreign }
 }
 
 /// Another ensemble counts as the successor of the backup's only if it has most of the addresses.
@@ -207,7 +217,88 @@ fn choose_ensemble(members: &[Member], recorded: Option<EnsembleId>) -> Option<E
 
 #[cfg(test)]
 mod tests {
+    use super::super::stall::{Answer, Decision, GAP_DELAY, GAP_DELAY_AFTER_ERROR, Stall};
     use super::*;
+    use crate::base::random::Random;
+
+    /// Runs rounds against members that always give one answer, or are down. Each request takes a
+    /// random time. Returns each decision but `Wait` with its time, up to the first snapshot.
+    fn simulate(answers: &[Option<Answer>], random: &mut Random) -> Vec<(Duration, Decision)> {
+        let slowest = [2, 100, 500, 1500][random.below(4)];
+        let mut latency = || Duration::from_millis(random.below(slowest) as u64);
+        let start = Instant::now();
+        let mut members = vec![Member::default(); answers.len()];
+        let mut polls: Vec<_> = answers.iter().map(|_| start + latency()).collect();
+        let mut stall = Stall::default();
+        let mut decisions = Vec::new();
+        let mut now = start;
+        while now < start + 2 * GAP_DELAY_AFTER_ERROR {
+            for (index, poll) in polls.iter_mut().enumerate() {
+                while *poll <= now {
+                    let last_zxid = index as i64;
+                    let progress = Progress { last_zxid, ensemble: None, received: *poll };
+                    members[index].progress = answers[index].map(|_| progress);
+                    *poll += INTERVAL + latency();
+                }
+            }
+            let next_round = now + INTERVAL;
+            let ranking = rank(&members, None, 1, now);
+            for &index in &ranking.candidates {
+                now += latency();
+                stall.record(index, answers[index].unwrap(), now);
+                members[index].failed = Some(now);
+            }
+            let decision = stall.decide(&ranking, members.len(), now);
+            if decision != Decision::Wait {
+                decisions.push((now - start, decision));
+            }
+            if let Decision::Snapshot(_) = decision {
+                break;
+            }
+            now = now.max(next_round);
+        }
+        decisions
+    }
+
+    #[test]
+    fn while_a_member_serves_the_backup_continues_or_says_why_not() {
+        const GAP: Option<Answer> = Some(Answer::Gap);
+        const ERROR: Option<Answer> = Some(Answer::Error);
+        // Two rounds of the slowest requests.
+        const SLACK: Duration = Duration::from_secs(15);
+        for seed in 0..500 {
+            let random = &mut Random(seed);
+            let answers: Vec<_> =
+                (0..=random.below(5)).map(|_| [GAP, GAP, ERROR, None][random.below(4)]).collect();
+            let decisions = simulate(&answers, random);
+            let case = format!("seed {seed}: {answers:?}");
+            let serving = answers.iter().flatten().count();
+            assert_eq!(decisions.is_empty(), serving == 0, "{case}");
+            let Some(&(time, last)) = decisions.last() else { continue };
+            assert!((GAP_DELAY..GAP_DELAY + SLACK).contains(&decisions[0].0), "{case}");
+            let Some(most_advanced) = answers.iter().rposition(|answer| *answer == GAP) else {
+                assert_eq!(last, Decision::ReportError, "{case}");
+                continue;
+            };
+            let may_avoid_gap = answers.contains(&ERROR) || 2 * serving <= answers.len();
+            let delay = if may_avoid_gap { GAP_DELAY_AFTER_ERROR } else { GAP_DELAY };
+            assert_eq!(last, Decision::Snapshot(most_advanced), "{case}");
+            assert!((delay..delay + SLACK).contains(&time), "{case}: {time:?}");
+        }
+    }
+
+    #[test]
+    fn an_outage_of_all_members_does_not_count_towards_a_gap() {
+        let mut stall = Stall::default();
+        let start = Instant::now();
+        stall.record(0, Answer::Error, start);
+        stall.decide(&rank(&[Member::default()], None, 1, start), 3, start);
+        let received = start + GAP_DELAY_AFTER_ERROR;
+        let progress = Some(Progress { last_zxid: 0, ensemble: None, received });
+        let ranking = rank(&[Member { progress, failed: None }], None, 1, received);
+        stall.record(0, Answer::Gap, received);
+        assert_eq!(stall.decide(&ranking, 3, received), Decision::Wait);
+    }
 
     #[test]
     fn the_most_advanced_working_member_of_the_ensemble_comes_first() {
