@@ -349,6 +349,15 @@ def test_a_plaintext_client_port_gets_the_password_only_if_it_needs_it(lab):
         assert is_logged(server, "auth success for scheme digest") == enforced
 
 
+@pytest.mark.parametrize("enforced", [False, True])
+def test_member_list_sends_the_password_only_to_members_that_demand_it(lab, enforced):
+    config = {"enforce.auth.enabled": str(enforced).lower(), "enforce.auth.schemes": "digest"}
+    cluster = Cluster(lab, [zk.OURS] * 2, config=config, flags=[DEBUG]).start()
+    assert cluster.json("member", "list", via=cluster[1])["writes_commit"] is True
+    cluster[2].stop()
+    assert is_logged(cluster[2], "auth success for scheme digest") == enforced
+
+
 def test_a_guessed_admin_server_of_another_ensemble_is_not_used(plain, lab):
     other = Cluster(lab, [zk.OURS], config=CONFIG).start()
     # With --server, the configuration supplies only the port on which AdminServers are expected.
