@@ -151,3 +151,35 @@ impl Assessment {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::config::Address;
+    use crate::wire::Record;
+    use crate::wire::proto::ConnectResponse;
+
+    #[test]
+    fn readiness_does_not_outweigh_a_write_that_never_commits() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
+        let probe = Probe::anonymous(Arc::default(), &address, Duration::from_secs(60));
+        // The server grants a local session, and answers nothing more.
+        let (mut server, _) = listener.accept().unwrap();
+        let session = ConnectResponse {
+            protocol_version: 0,
+            timeout: 60_000,
+            session_id: 1,
+            passwd: [0; 16],
+            read_only: Some(false),
+        };
+        let body = session.to_bytes();
+        server.write_all(&[&(body.len() as u32).to_be_bytes(), &body[..]].concat()).unwrap();
+        let verdict = Assessment::until(Instant::now()).judge(Some(probe), || Readiness::Ready);
+        assert!(matches!(verdict, Verdict::Failing(Fault::NoCommit(_))), "{verdict:?}");
+    }
+}
