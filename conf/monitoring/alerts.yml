@@ -46,9 +46,11 @@ groups:
         # An average, because servers that keep exiting are ready for a moment after each start.
         # A member without this metric, such as a Java server, counts as ready while it is up.
         # The second part is for a standalone server, which is ready until a write makes it exit.
+        # It counts every restart of a release that does not tell which were planned.
         expr: avg_over_time(max by (job, namespace)
           (ironkeeper_ready or up{job=~".*(zookeeper|ironkeeper).*"})[2m:]) < 0.5
-          or min by (job, namespace) (changes(ironkeeper_start_time_seconds[10m])) > 3
+          or min by (job, namespace) (changes(ironkeeper_unplanned_start_time_seconds[10m])
+          or changes(ironkeeper_start_time_seconds[10m])) > 3
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -86,6 +88,19 @@ groups:
         annotations:
           summary: The server cannot reach another voter. Run ironkeeper member list
           manual: guide/runbooks.md#a-server-is-down
+      - alert: IronKeeperQuorumPortBlocked
+        expr: ironkeeper_alert{check="quorum_port_blocked"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: A firewall keeps another voter from leading. Run ironkeeper member list
+          manual: reference/monitoring.md#blocked-quorum-ports
+      - alert: IronKeeperClientPortClosed
+        expr: ironkeeper_alert{check="client_port_closed"} == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: The server cannot bind the client port in its server line. See the log
+          manual: reference/troubleshooting.md#dynamic-reconfiguration
       - alert: IronKeeperFrequentElections
         expr: increase(election_time_count[15m]) > 5
         labels: {severity: warning}
@@ -119,7 +134,7 @@ groups:
       - alert: IronKeeperBackupBehind
         # The range outlasts a restart of all members, which forget a backup that has stopped.
         expr: time() - max by (job, namespace, directory)
-          (max_over_time(ironkeeper_backup_deadline_seconds[1d])) > 0
+          (last_over_time(ironkeeper_backup_deadline_seconds[7d])) > 0
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::client_port::{ClientListeners, ClientPort};
 use super::history::History;
 use super::{Status, conf, host};
 use crate::auth::{AuthSchemes, EnforceAuth};
@@ -132,7 +133,13 @@ impl AdminContext {
 
     /// Where clients connect now.
     pub(super) fn client_addresses(&self) -> ClientAddresses {
-        self.status.client_addresses().unwrap_or_else(|| self.config.client_addresses())
+        let Some(ClientListeners { plaintext, tls }) = self.status.client_listeners() else {
+            return self.config.client_addresses();
+        };
+        ClientAddresses {
+            plaintext: plaintext.bound(),
+            tls: tls.as_ref().and_then(ClientPort::bound),
+        }
     }
 
     /// The active ensemble configuration, if known.

@@ -11,9 +11,10 @@ use super::certificates::{self, blocks_connections};
 use super::facts::AdminContext;
 use super::inodes::LowInodes;
 use super::memory::MemoryUse;
+use super::sync_progress::{SyncAttempts, SyncProgress};
 use super::tree_scan::limits::{Scanner, TreeLimits};
 use super::usage::viewer::Viewer;
-use super::{conf, forwarders, history};
+use super::{conf, forwarders, history, quorum_ports};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::metrics::{OTHER, sums_by_limit};
 use crate::base::{disk_calls, sys};
@@ -42,8 +43,9 @@ const REFUSAL_WINDOW_MS: i64 = 600_000;
 /// The inputs of the health checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HealthSnapshot {
-    /// How long this ensemble member has had no leader.
+    /// How long this ensemble member has had no leader. It has one while its sync advances.
     pub leaderless_ms: i64,
+    pub sync: Option<SyncProgress>,
     /// A stalled disk keeps this server from joining a leader, whether or not there is one.
     pub waits_for_disk: bool,
     pub voters: usize,
@@ -84,7 +86,9 @@ enum Alert {
     IgnoredData,
     DiscardedWrites,
     RefusedWrites,
+    ClosedClientPort,
     UnreachableVoters,
+    BlockedQuorumPorts,
     LowDiskSpace,
     LowInodes,
     LowMemory,
@@ -107,9 +111,13 @@ impl Alert {
         matches!(self, Self::SequenceOverflow | Self::LargeChildList | Self::RejectedClients)
     }
 
-    /// Whether the cause is a client, or another member, whose own health shows it.
+    /// Whether the cause is a client, or another member.
     fn is_about_others(self) -> bool {
-        self.is_about_clients() || matches!(self, Self::UnreachableVoters | Self::FollowerLag)
+        self.is_about_clients()
+            || matches!(
+                self,
+                Self::UnreachableVoters | Self::BlockedQuorumPorts | Self::FollowerLag
+            )
     }
 
     /// How often the alert is logged; `None` if the event is already logged where it occurs.
@@ -117,6 +125,7 @@ impl Alert {
         match self {
             Self::DiskStall
             | Self::RefusedWrites
+            | Self::ClosedClientPort
             | Self::SnapshotFailures
             | Self::SlowFsync
             | Self::FailedRenewal
@@ -146,8 +155,16 @@ impl HealthSnapshot {
         let contacts = node.iter().flat_map(|node| &node.contacts);
         let unreachable = node.iter().flat_map(|node| &node.unreachable);
         let membership = node.and_then(|node| node.membership.as_deref());
-        let is_leaderless =
+        let lacks_role =
             config.distributed && matches!(context.status.role().mode, "" | "read-only");
+        if !lacks_role {
+            context.history().syncs = SyncAttempts::default();
+        }
+        let sync = node
+            .filter(|_| lacks_role)
+            .and_then(|_| context.status.query(Replica::sync_report)?)
+            .map(|(link, silence_ms)| context.history().syncs.judge(link, silence_ms));
+        let is_leaderless = lacks_role && sync != Some(SyncProgress::Advancing);
         let dirs = conf::directories(config);
         let describe = |(id, reason): &(i64, Option<UnreachableCause>)| {
             (describe_voter(membership, *id), reason.clone())
@@ -158,6 +175,7 @@ impl HealthSnapshot {
         };
         Self {
             leaderless_ms: if is_leaderless { context.status.uptime_ms() } else { 0 },
+            sync,
             waits_for_disk: disk_calls::blocks_requests(),
             voters: membership.iter().flat_map(|members| members.participants()).count(),
             unreachable: unreachable.map(describe).collect(),
@@ -222,7 +240,11 @@ impl HealthSnapshot {
             format!("Cannot reach {missing} of {voters} voters: {}", self.list_unreachable());
         let advice = "Check their logs, and that their quorum ports (the first in each server \
                       line) are open";
-        let cause = if let Some(states) = &self.missing_votes {
+        let cause = if self.sync == Some(SyncProgress::Stalled) {
+            "The sync with the leader has stalled. Check its log, and the network".to_owned()
+        } else if self.sync == Some(SyncProgress::Repeating) {
+            "The sync with the leader keeps starting over. The logs of both say why".to_owned()
+        } else if let Some(states) = &self.missing_votes {
             let list = if missing == 0 { String::new() } else { format!("{list}. ") };
             format!("{list}Too few voters take part in the election: {states}")
         } else if missing == 0 {
@@ -334,7 +356,7 @@ impl HealthSnapshot {
         &self,
         context: &AdminContext,
         node: Option<&ReplicaReport>,
-    ) -> [(&'static str, bool); 21] {
+    ) -> [(&'static str, bool); 23] {
         let mut alerts = self.alerts(&mut |_| false);
         alerts.extend(process_alerts(context, node));
         let has = |alert| alerts.contains_key(&alert);
@@ -350,6 +372,8 @@ impl HealthSnapshot {
             ("writes_refused", has(Alert::RefusedWrites)),
             ("certificate_expired", has_expired),
             ("voter_unreachable", has(Alert::UnreachableVoters)),
+            ("quorum_port_blocked", has(Alert::BlockedQuorumPorts)),
+            ("client_port_closed", has(Alert::ClosedClientPort)),
             ("data_disk_low", data_disk_low),
             ("log_disk_low", log_disk_low),
             ("memory_low", has(Alert::LowMemory)),
@@ -483,6 +507,8 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
     alerts.extend(ignored.map(|text| (Alert::IgnoredData, text)));
     let discarded = node.and_then(|_| discarded_writes(context));
     alerts.extend(discarded.map(|text| (Alert::DiscardedWrites, text)));
+    alerts.extend(closed_client_port(context).map(|text| (Alert::ClosedClientPort, text)));
+    alerts.extend(blocked_quorum_ports(context).map(|text| (Alert::BlockedQuorumPorts, text)));
     let memory = MemoryUse::of(context, node.is_some()).alert();
     // Refusals matter only while memory is low, so that deleting enough ends the alert at once.
     if memory.is_some() && node.is_some() {
@@ -494,6 +520,21 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
     let forwarder = context.history().missing_forwarder.clone();
     alerts.extend(forwarder.map(|text| (Alert::MissingForwarder, text)));
     alerts
+}
+
+fn closed_client_port(context: &AdminContext) -> Option<String> {
+    let address = context.status.client_listeners()?.unbound()?;
+    Some(format!(
+        "Client port closed: this server cannot bind to {address}, and keeps trying. Free that \
+         port, or use reconfig to choose another"
+    ))
+}
+
+fn blocked_quorum_ports(context: &AdminContext) -> Option<String> {
+    let blocked = context.history().blocked_ports.clone();
+    let alerts =
+        blocked.iter().map(|(id, at)| quorum_ports::alert("this server", *id, &at.to_string()));
+    (!blocked.is_empty()).then(|| Vec::from_iter(alerts).join(". "))
 }
 
 fn refused_writes(context: &AdminContext) -> Option<String> {

@@ -9,8 +9,10 @@ use std::time::Duration;
 use super::backup_status::Backups;
 use super::json::Json;
 use super::last_seen::LastSeen;
+use super::sync_progress::SyncAttempts;
 use super::tree_scan::limits::TreeLimits;
 use crate::base::metrics::{OTHER, SummaryTotal, Totals, sums_by_limit};
+use crate::config::Address;
 use crate::tls::member::Certificate;
 use crate::wire::{epoch_of, epoch_start};
 
@@ -52,6 +54,9 @@ pub struct History {
     pub(super) missing_forwarder: Option<String>,
     pub(super) last_seen: LastSeen,
     pub(super) backups: Backups,
+    /// The quorum ports that this server cannot connect to, by server ID.
+    pub(super) blocked_ports: BTreeMap<i64, Address>,
+    pub(super) syncs: SyncAttempts,
 }
 
 /// Counter increases, by key, since the last long quiet period.

@@ -6,6 +6,7 @@
 mod access;
 pub(crate) mod backup_status;
 mod certificates;
+pub(crate) mod client_port;
 mod commands;
 mod conf;
 mod environment;
@@ -25,8 +26,10 @@ pub mod monitor;
 mod page;
 mod prometheus;
 pub(crate) mod protection;
+pub(crate) mod quorum_ports;
 mod rows;
 pub mod status;
+mod sync_progress;
 mod tree_scan;
 mod usage;
 pub(crate) mod words;
@@ -52,7 +55,7 @@ pub(crate) use commands::SNAPSHOT_DISABLED;
 pub use facts::{AdminContext, DEFAULT_TRACE_MASK};
 pub use json::Json;
 pub(crate) use page::readiness::{
-    DISK_HAS_STALLED, LEADER_SERVES_NO_CLIENTS, TOO_MANY_CONNECTIONS,
+    DISK_HAS_STALLED, LEADER_SERVES_NO_CLIENTS, NO_CLIENT_PORT, TOO_MANY_CONNECTIONS,
 };
 pub use status::Status;
 pub use words::NOT_SERVING;
@@ -77,6 +80,9 @@ pub fn full_version() -> String {
 /// I/O thread.
 pub fn start(context: Arc<AdminContext>, asked: Receiver<FourLetterWord>) -> io::Result<()> {
     health::start(Arc::clone(&context))?;
+    if context.config.distributed {
+        quorum_ports::start(Arc::clone(&context))?;
+    }
     let mut words = words::Words::new(context);
     let answer = move || asked.iter().for_each(|word| words.answer(&word));
     thread::Builder::new().name("admin".into()).spawn(answer).map(drop)

@@ -193,6 +193,9 @@ impl<'a> EnsembleView<'a> {
             }
             ("read-only", _) => ("bad", format!("No leader, read-only mode: {count} reachable")),
             _ if self.waits_for_disk => ("bad", format!("Waiting for its disk: {count} reachable")),
+            (_, Some(leader)) if leader != self.me && !node.contacts.is_empty() => {
+                ("bad", format!("Syncing: {count} reachable; server {leader} is the leader"))
+            }
             _ => ("bad", format!("No leader: {count} reachable")),
         }
     }

@@ -99,6 +99,8 @@ impl Metrics {
         text.single("ironkeeper_ready", "gauge", &i64::from(is_ready).into());
         // The process metrics are optional, and other programs use the same names.
         text.single("ironkeeper_start_time_seconds", "gauge", &Value::Real(self.started));
+        let unplanned = if self.context.status.follows_failure { self.started } else { 0.0 };
+        text.single("ironkeeper_unplanned_start_time_seconds", "gauge", &Value::Real(unplanned));
         text.single("set_aside_bytes", "gauge", &Value::Real(self.set_aside_bytes() as f64));
         text.memory(&MemoryUse::of(&self.context, state.node.is_some()));
         let expiries = health.certificates.iter().map(|c| (c.setting.as_str(), c.ends));

@@ -1,14 +1,14 @@
 //! Access to the replica from other threads.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 
+use super::client_port::ClientListeners;
 use crate::base::mailbox::Sender;
 use crate::base::sys;
-use crate::config::ClientAddresses;
 use crate::peer::link_stats::LearnerStats;
 use crate::replica::driver::{Input, Reply};
 use crate::replica::{Cx, Event, Inspection, Replica, Restoration, RoleReport, SnapshotFor};
@@ -39,8 +39,10 @@ impl fmt::Debug for Mailbox {
 pub struct Status {
     started: Instant,
     role: Mutex<(RoleReport, Instant)>,
-    /// Set once a reconfiguration has changed this server's line.
-    client_addresses: Mutex<Option<ClientAddresses>>,
+    /// Unset in a program that wires the front end itself.
+    client_listeners: OnceLock<Arc<ClientListeners>>,
+    /// The previous run did not end with a clean stop.
+    pub(super) follows_failure: bool,
     learners: LearnerStats,
     mailbox: Mailbox,
 }
@@ -51,14 +53,24 @@ impl Status {
         Self::with(Mailbox::Events(events), started)
     }
 
-    pub(crate) fn of_server(inputs: Sender<Input>, started: Instant) -> Self {
-        Self::with(Mailbox::Inputs(inputs), started)
+    pub(crate) fn of_server(
+        inputs: Sender<Input>,
+        started: Instant,
+        follows_failure: bool,
+    ) -> Self {
+        Self { follows_failure, ..Self::with(Mailbox::Inputs(inputs), started) }
     }
 
     fn with(mailbox: Mailbox, started: Instant) -> Self {
         let role = Mutex::new((RoleReport::default(), started));
-        let client_addresses = Mutex::default();
-        Self { started, role, client_addresses, learners: LearnerStats::default(), mailbox }
+        Self {
+            started,
+            role,
+            client_listeners: OnceLock::new(),
+            follows_failure: false,
+            learners: LearnerStats::default(),
+            mailbox,
+        }
     }
 
     pub fn set_role(&self, role: RoleReport) {
@@ -73,12 +85,12 @@ impl Status {
         self.lock().0.clone()
     }
 
-    pub(crate) fn set_client_addresses(&self, addresses: ClientAddresses) {
-        *self.client_addresses.lock().unwrap_or_else(PoisonError::into_inner) = Some(addresses);
+    pub(crate) fn set_client_listeners(&self, listeners: Arc<ClientListeners>) {
+        self.client_listeners.get_or_init(|| listeners);
     }
 
-    pub(super) fn client_addresses(&self) -> Option<ClientAddresses> {
-        self.client_addresses.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(super) fn client_listeners(&self) -> Option<&ClientListeners> {
+        self.client_listeners.get().map(Arc::as_ref)
     }
 
     pub(crate) fn learners(&self) -> &LearnerStats {

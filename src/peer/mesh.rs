@@ -34,7 +34,7 @@ use crossbeam_channel::{SendTimeoutError, Sender};
 use log::{info, warn};
 
 use crate::base::log_limiter::LogLimiter;
-use crate::config::{Address, Hostnames, PeerAddress, QuorumConfig};
+use crate::config::{Address, Config, Hostnames, PeerAddress, QuorumConfig};
 use crate::peer::security::PeerSecurity;
 use crate::quorum::admission::Identities;
 use crate::replica::UnreachableCause;
@@ -43,6 +43,20 @@ use crate::wire::election::{Notification, write_frame};
 use crate::wire::peer_status::PeerStatus;
 
 use peer::Peer;
+
+pub(crate) fn silence_timeout(config: &Config) -> Duration {
+    Duration::from_millis(match u64::try_from(config.quorum_cnxn_timeout_ms) {
+        Ok(ms) if ms > 0 => ms,
+        _ => u64::from(config.tick_time_ms) * u64::from(config.sync_limit),
+    })
+}
+
+/// How long an idle link can outlast its peer's host. The kernel checks the timeout only when a
+/// further keepalive probe is due, and its timers are coarse.
+pub(crate) fn loss_detection_time(config: &Config) -> Duration {
+    let probe = Duration::from_secs(dial::PROBE_AFTER as u64);
+    probe + silence_timeout(config).max(probe) + Duration::from_secs(10)
+}
 
 /// Peers that are in no configuration of ours (joiners, observers of old) at most.
 const MAX_STRANGERS: usize = 64;

@@ -81,6 +81,14 @@ impl Replica {
         self.is_partitioned(cx)
     }
 
+    /// If a leader has accepted this server, which does not serve yet: their link, and for how many
+    /// milliseconds the sync has waited for bytes on it.
+    pub(crate) fn sync_report(&self, cx: Cx<'_>) -> Option<(LinkId, i64)> {
+        let Role::Following(following) = &self.role else { return None };
+        let core = following.core.as_ref().filter(|it| it.epoch() > 0 && !it.is_serving())?;
+        Some((following.link, if core.needs_bytes() { cx.now.mono - core.heard() } else { 0 }))
+    }
+
     /// The most severe health alert of each learner that has one, by server ID.
     pub(crate) fn learner_alerts(&self) -> BTreeMap<i64, String> {
         let alert_of = |link| {

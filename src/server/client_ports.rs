@@ -5,18 +5,13 @@ use std::sync::Arc;
 
 use super::exit;
 use crate::admin::Status;
+use crate::admin::client_port::{ClientListeners, ClientPort};
 use crate::config::{Address, ClientAddresses, Config, QuorumConfig};
 use crate::net::NetHandle;
-use crate::transport::Listener;
 
 pub struct ClientPorts {
     config: Arc<Config>,
-    status: Arc<Status>,
-    plaintext: Arc<Listener>,
-    /// `None` if this process cannot serve TLS clients.
-    tls: Option<Arc<Listener>>,
-    /// Where the listeners are.
-    open: ClientAddresses,
+    listeners: Arc<ClientListeners>,
     /// The line in the last membership that included this server.
     listed: ClientAddresses,
     /// The plaintext port is that of a line, and not only of `zoo.cfg`.
@@ -24,23 +19,24 @@ pub struct ClientPorts {
 }
 
 impl ClientPorts {
-    pub fn new(config: &Arc<Config>, net: &NetHandle, status: &Arc<Status>) -> Self {
+    pub fn new(config: &Arc<Config>, net: &NetHandle, status: &Status) -> Self {
         let listed = own_line(config, &config.quorum).unwrap_or_default();
+        let ClientAddresses { plaintext, tls } = config.client_addresses();
+        let listeners = Arc::new(ClientListeners {
+            plaintext: ClientPort::new(net.listener(), plaintext),
+            tls: net.tls_listener().map(|listener| ClientPort::new(listener, tls)),
+        });
+        status.set_client_listeners(Arc::clone(&listeners));
         Self {
             config: Arc::clone(config),
-            status: Arc::clone(status),
-            plaintext: Arc::clone(net.listener()),
-            tls: net.tls_listener().cloned(),
-            open: config.client_addresses(),
+            listeners,
             was_plaintext_listed: listed.plaintext.is_some(),
             listed,
         }
     }
 
-    pub fn move_plaintext(&mut self, address: Address) {
-        move_listener(&self.plaintext, &address);
-        self.open.plaintext = Some(address);
-        self.status.set_client_addresses(self.open.clone());
+    pub fn move_plaintext(&self, address: Address) {
+        move_listener(&self.listeners.plaintext, address);
     }
 
     /// Applies the TLS port of a committed line. A line without one closes no port, as in 3.9: the
@@ -54,22 +50,25 @@ impl ClientPorts {
         if let Some(address) = &line.tls {
             self.move_tls(address);
             // Without a TLS port, no client could connect to correct the line.
-            if line.plaintext.is_none() && self.open.tls.is_some() {
+            if line.plaintext.is_none() && self.wanted_tls().is_some() {
                 self.close_plaintext();
             }
-        } else if self.listed.tls.is_some() && self.open.tls.is_some() {
+        } else if self.listed.tls.is_some() && self.wanted_tls().is_some() {
             log::warn!(
                 "TLS client port stays open, although this server's line no longer has it. A \
                  restart closes it, unless secureClientPort is set"
             );
         }
         self.listed = line;
-        self.status.set_client_addresses(self.open.clone());
     }
 
-    fn move_tls(&mut self, address: &Address) {
+    fn wanted_tls(&self) -> Option<Address> {
+        self.listeners.tls.as_ref()?.wanted()
+    }
+
+    fn move_tls(&self, address: &Address) {
         let path = &self.config.config_path;
-        match (self.config.secure_client_port, &self.tls) {
+        match (self.config.secure_client_port, &self.listeners.tls) {
             (Some(port), _) if port == address.port => {}
             (Some(port), _) => log::warn!(
                 "TLS client port not moved: this server's line has {address}, but \
@@ -81,21 +80,17 @@ impl ClientPorts {
                  not usable at startup. Any plaintext port stays open. Configure the keystore and \
                  truststore, correct what `ironkeeper check {path}` reports, and restart"
             ),
-            (None, Some(_)) if self.open.tls.as_ref() == Some(address) => {}
-            (None, Some(listener)) => {
-                move_listener(listener, address);
-                self.open.tls = Some(address.clone());
-            }
+            (None, Some(port)) if port.wanted().as_ref() == Some(address) => {}
+            (None, Some(port)) => move_listener(port, address.clone()),
         }
     }
 
-    fn close_plaintext(&mut self) {
-        if self.open.plaintext.is_none() {
+    fn close_plaintext(&self) {
+        if self.listeners.plaintext.wanted().is_none() {
             return;
         }
         if self.was_plaintext_listed {
-            self.plaintext.close();
-            self.open.plaintext = None;
+            self.listeners.plaintext.close();
         } else {
             log::warn!(
                 "Plaintext client port stays open: this server's line has only a TLS port, but \
@@ -112,8 +107,8 @@ fn own_line(config: &Config, membership: &QuorumConfig) -> Option<ClientAddresse
     Some(ClientAddresses { plaintext, tls: own.secure_client.clone() })
 }
 
-fn move_listener(listener: &Listener, address: &Address) {
-    if let Err(e) = listener.move_to(vec![address.clone()], |_, _| {}) {
+fn move_listener(port: &ClientPort, address: Address) {
+    if let Err(e) = port.move_to(address) {
         exit::on_bug(&format!("cannot start a thread to rebind the client port: {e}"));
     }
 }

@@ -26,6 +26,7 @@ mod peers;
 pub(crate) mod port;
 pub(crate) mod preflight;
 mod readiness;
+pub(crate) mod run_marker;
 pub(crate) mod secret_file;
 mod snapshot_pipe;
 mod snapshots;
@@ -73,6 +74,7 @@ use keepalive::Keepalive;
 use log_thread::Reports;
 use peers::{Links, Peers};
 use preflight::{ClientSecurity, Security, StartError};
+use run_marker::RunMarker;
 use snapshots::{PurgePlan, Snapshots};
 use watchdog::Watchdog;
 
@@ -248,6 +250,7 @@ struct Server {
     watchdog: Watchdog,
     files: Arc<FileMonitor>,
     final_snapshot: Option<FinalSnapshot>,
+    marker: RunMarker,
 }
 
 /// I/O threads hand their batches straight to the commit thread's queue.
@@ -275,7 +278,8 @@ impl Server {
         let watches = Watches::new(Seed(boot::random(), boot::random()));
         let db = Arc::new(Db::new(tree, watches));
         let ((events, arrivals), links) = (Arrivals::new()?, Links::default());
-        let status = Arc::new(Status::of_server(events.clone(), started));
+        let marker = RunMarker::create(&config.data_dir);
+        let status = Arc::new(Status::of_server(events.clone(), started, marker.follows_failure));
         let view = server_view(&config);
         let limit = view.memory_limit();
         let client_tls = clients.tls.clone();
@@ -328,7 +332,7 @@ impl Server {
         memory::trimming::start(Arc::clone(&db), net.clients().clone(), Arc::clone(&view.memory))?;
         memory::monitor::start(Arc::clone(&view.memory), net.clients().clone())?;
         let watchdog = Watchdog::start(events.clone(), net.clients().clone())?;
-        Ok(Self { db, http, net, events, commit, log, watchdog, files, final_snapshot })
+        Ok(Self { db, http, net, events, commit, log, watchdog, files, final_snapshot, marker })
     }
 
     /// The replica stops before its clients leave. A leader would otherwise revalidate their
@@ -351,6 +355,7 @@ impl Server {
         }
         let _ = self.commit.join();
         let _ = self.log.join();
+        self.marker.remove();
         if let Some(snapshot) = self.final_snapshot {
             snapshot.take(Arc::clone(&self.db), started);
         }

@@ -21,7 +21,7 @@ use crate::base::sys;
 use crate::config::{Address, Config, Hostnames, PeerAddress, QuorumConfig, WILDCARD};
 use crate::peer::link::{FIRST_LEARNER_LINK, Link, LinkSettings};
 use crate::peer::link_stats::LinkStats;
-use crate::peer::mesh::{Members, Mesh, MeshConfig, MeshEvent};
+use crate::peer::mesh::{self, Members, Mesh, MeshConfig, MeshEvent};
 use crate::peer::packets::READ_BYTES;
 use crate::peer::security::{PeerAcceptor, PeerSecurity};
 use crate::quorum::admission::Identities;
@@ -290,15 +290,11 @@ impl Peers {
 }
 
 fn mesh_config(config: &Config, my_id: i64, security: Arc<PeerSecurity>) -> MeshConfig {
-    let silence = match u64::try_from(config.quorum_cnxn_timeout_ms) {
-        Ok(ms) if ms > 0 => ms,
-        _ => u64::from(config.tick_time_ms) * u64::from(config.sync_limit),
-    };
     MeshConfig {
         listen_on_all_ips: config.quorum_listen_on_all_ips,
         multi_address: config.multi_address_enabled,
         connect_timeout: Duration::from_millis(u64::from(config.cnx_timeout_ms)),
-        silence_timeout: Duration::from_millis(silence),
+        silence_timeout: mesh::silence_timeout(config),
         bind_attempts: config.election_port_bind_retry,
         security,
         ..MeshConfig::new(my_id)

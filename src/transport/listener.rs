@@ -201,6 +201,11 @@ impl Listener {
         thread::Builder::new().name("bind".into()).spawn(bind).map(drop)
     }
 
+    /// Where it accepts connections now, if anywhere.
+    pub(crate) fn local_address(&self) -> Option<SocketAddr> {
+        self.shared.lock().sockets.first()?.1.local_addr().ok()
+    }
+
     /// Closes the sockets until the next [`Self::move_to`]. Established connections stay open.
     pub(crate) fn close(&self) {
         let mut ports = self.shared.lock();

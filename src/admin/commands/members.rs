@@ -55,6 +55,9 @@ fn status(context: &AdminContext) -> Fields {
     let zxid = context.db.read().tree.last_zxid();
     let limit = context.view.memory_limit();
     let data_bytes = context.db.read().tree.memory_bytes();
+    let blocked = context.history().blocked_ports.clone().into_iter().map(|(id, address)| {
+        Json::object([("id", Json::from(id)), ("address", address.to_string().into())])
+    });
     let fields = [
         ("version", full_version().into()),
         ("zxid", zxid.into()),
@@ -69,6 +72,7 @@ fn status(context: &AdminContext) -> Fields {
         ("config_writable", Json::Flag(is_writable)),
         ("session_secrets", Json::list(context.auth.session_secrets.fingerprints())),
         ("old_session_passwords", Json::optional(old_passwords)),
+        ("blocked_quorum_ports", Json::List(blocked.collect())),
     ];
     fields.map(|(key, value)| (key.to_owned(), value)).into()
 }

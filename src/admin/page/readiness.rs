@@ -10,6 +10,7 @@ pub const DISK_HAS_STALLED: &str = "the disk has stalled";
 // The reasons that keep only new clients away. The operator commands still count such a member.
 pub const TOO_MANY_CONNECTIONS: &str =
     "too many connections for maxCnxns or the file descriptor limit";
+pub const NO_CLIENT_PORT: &str = "no client port is open";
 pub const LEADER_SERVES_NO_CLIENTS: &str = "leaderServes is disabled";
 
 /// 200 if this server would serve a new client now, otherwise 503 with the reason.
@@ -30,10 +31,12 @@ pub fn probe(context: &AdminContext) -> Response {
 pub fn obstacle(context: &AdminContext, responds: bool) -> Option<&'static str> {
     let is_cut_off = responds && context.is_cut_off();
     let mode = context.status.role().mode;
+    let ports = context.client_addresses();
     let reason = match (context.serving(), mode) {
         _ if disk_calls::blocks_requests() => DISK_HAS_STALLED,
         _ if !responds => "the server is too busy to report its state",
         (Serving::Yes, _) if is_cut_off => "no contact with a quorum",
+        (Serving::Yes, _) if ports.plaintext.is_none() && ports.tls.is_none() => NO_CLIENT_PORT,
         (Serving::Yes, _) if context.clients.is_full() => TOO_MANY_CONNECTIONS,
         (Serving::Yes, _) => return None,
         (Serving::ReadOnly, _) => "no quorum; serving read-only clients",

@@ -6,6 +6,7 @@ pub fn text(metric: &str) -> Option<&'static str> {
         "ironkeeper_build_info" => "Always 1. The labels name the version and the commit.",
         "ironkeeper_alert" => "1 while the server's own health check fails, otherwise 0.",
         "ironkeeper_start_time_seconds" => "Start time of the server as Unix time.",
+        "ironkeeper_unplanned_start_time_seconds" => "The start time, or 0 after a clean stop.",
         "ironkeeper_ready" => "1 if the server would serve a new client now, otherwise 0.",
         "ironkeeper_backup_time_seconds" => "Unix time up to which a backup has every write.",
         "ironkeeper_backup_deadline_seconds" => "Unix time by which a backup must have advanced.",

@@ -53,7 +53,7 @@ fn handshake(sid: i64, shared: &Shared) -> Vec<u8> {
 }
 
 /// Seconds of silence after which the kernel asks whether the peer is still there.
-const PROBE_AFTER: i32 = 30;
+pub(super) const PROBE_AFTER: i32 = 30;
 
 /// Votes are small and urgent; and a peer that takes nothing for long is gone. After a cut the
 /// kernel would wait longer and longer before it tries again to deliver: a new link is quicker.

@@ -1,5 +1,6 @@
 //! `ironkeeper member` and `ironkeeper leader`: the membership, and who leads.
 
+mod blocked_ports;
 mod bootstrap;
 mod host;
 mod ids;

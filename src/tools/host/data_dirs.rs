@@ -10,6 +10,7 @@ use super::owner::{Owner, Resolved, Sharing, Writer, effective_uid};
 use super::processes;
 use crate::config::Config;
 use crate::server::boot::{self, StorageSettings};
+use crate::server::run_marker;
 use crate::storage::Layout;
 use crate::storage::layout::VERSION_DIR;
 
@@ -63,7 +64,8 @@ impl fmt::Display for DataDirError {
 impl std::error::Error for DataDirError {}
 
 fn has_server_files(dir: &Path) -> bool {
-    [VERSION_DIR, "myid"].iter().any(|name| dir.join(name).symlink_metadata().is_ok())
+    let names = [VERSION_DIR, "myid", run_marker::FILE_NAME];
+    names.iter().any(|name| dir.join(name).symlink_metadata().is_ok())
 }
 
 fn is_empty(dir: &Path) -> bool {

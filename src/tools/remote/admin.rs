@@ -12,8 +12,8 @@ use super::race::{self, Start, waiting_for};
 use super::requests::Requests;
 use super::server_stats::ServerStats;
 use crate::admin::{
-    Json, LEADER_SERVES_NO_CLIENTS, NOT_SERVING, SNAPSHOT_DISABLED, TOO_MANY_CONNECTIONS,
-    TRAILING_SPACES,
+    Json, LEADER_SERVES_NO_CLIENTS, NO_CLIENT_PORT, NOT_SERVING, SNAPSHOT_DISABLED,
+    TOO_MANY_CONNECTIONS, TRAILING_SPACES,
 };
 use crate::base::text::abbreviate;
 use crate::base::{http, percent};
@@ -66,7 +66,9 @@ pub enum Readiness {
 impl Readiness {
     fn parse(body: &str) -> Self {
         match body.trim_end().split_once(": ") {
-            Some(("Ready", _) | ("Not ready", TOO_MANY_CONNECTIONS)) => Self::Ready,
+            Some(("Ready", _) | ("Not ready", TOO_MANY_CONNECTIONS | NO_CLIENT_PORT)) => {
+                Self::Ready
+            }
             Some(("Not ready", LEADER_SERVES_NO_CLIENTS)) => Self::Unknown,
             Some(("Not ready", reason)) => Self::NotReady(printable(reason)),
             _ => Self::Unknown,

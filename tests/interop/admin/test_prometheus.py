@@ -23,6 +23,7 @@ VERDICTS = """
     snapshot_failed slow_fsync follower_lag certificate_expires sequence_numbers_low
     child_list_large forwarder_missing snapshots_not_purged later_data_ignored writes_discarded
     writes_refused certificate_expired certificate_renewal_failed
+    quorum_port_blocked client_port_closed
 """
 # For each other rule: a series, and its first value and step on a healthy and an unhealthy server.
 RULE_INPUTS = {
@@ -235,14 +236,17 @@ def test_only_an_ensemble_without_a_ready_server_is_unavailable(tmp_path):
         for number, scrapes in enumerate(servers)
         for metric, values in metrics.items()
     ]
-    starts = {"zookeeper-exits": ["0+1x23"], "one-keeps-exiting": ["0+1x23", "0+0x23"]}
+    often, never = "0+1x23", "0+0x23"
+    unplanned = {"exits": [often], "one-exits": [often, never], "planned": [never]}
+    starts = unplanned | {"planned": [often], "older-release": [often]}
     series += [
         {
-            "series": f'ironkeeper_start_time_seconds{{job="{name}",instance="{number}"}}',
+            "series": f'ironkeeper_{metric}_time_seconds{{job="zookeeper-{name}",instance="{n}"}}',
             "values": values,
         }
-        for name, servers in starts.items()
-        for number, values in enumerate(servers)
+        for metric, jobs in {"start": starts, "unplanned_start": unplanned}.items()
+        for name, servers in jobs.items()
+        for n, values in enumerate(servers)
     ]
     has_fired = 'max_over_time(ALERTS{alertname="IronKeeperUnavailable",alertstate="firing"}[6m])'
     check = {
@@ -250,7 +254,7 @@ def test_only_an_ensemble_without_a_ready_server_is_unavailable(tmp_path):
         "eval_time": "345s",
         "exp_samples": [
             {"labels": f'{{job="zookeeper-{name}"}}', "value": 1}
-            for name in ("not-ready", "crash-loop", "exits")
+            for name in ("not-ready", "crash-loop", "exits", "older-release")
         ],
     }
     test = {"interval": "15s", "input_series": series, "promql_expr_test": [check]}
@@ -286,6 +290,19 @@ def test_a_backup_that_has_stopped_or_has_a_new_gap_raises_an_alert(tmp_path):
         ],
     }
     run_rule_test(tmp_path, {"interval": "1m", "input_series": series, "promql_expr_test": [check]})
+
+
+@pytest.mark.usefixtures("prometheus")
+def test_a_stopped_backup_is_reported_for_days_after_its_members_have_restarted(tmp_path):
+    """Its first deadline is from a wrong clock."""
+    series = {"series": "ironkeeper_backup_deadline_seconds", "values": "1e9 3600 stale"}
+    check = {
+        "expr": 'count(ALERTS{alertname="IronKeeperBackupBehind",alertstate="firing"})',
+        "eval_time": "3d",
+        "exp_samples": [{"labels": "{}", "value": 1}],
+    }
+    test = {"interval": "1h", "input_series": [series], "promql_expr_test": [check]}
+    run_rule_test(tmp_path, test, "1h")
 
 
 @pytest.mark.usefixtures("prometheus")

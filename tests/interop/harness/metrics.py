@@ -43,7 +43,7 @@ def parse_metrics(text):
 def with_metrics(server):
     server.config |= {
         "metricsProvider.className": PROVIDER,
-        "metricsProvider.httpHost": "127.0.0.1",
+        "metricsProvider.httpHost": server.host,
         "metricsProvider.httpPort": zk.free_port(),
     }
     return server
@@ -52,3 +52,7 @@ def with_metrics(server):
 def samples(server: zk.Server, name: str) -> list:
     """The name, labels and value of each sample of a metric."""
     return parse_metrics(zk.wait_for("metrics", lambda: scrape(server))[2])[1][name]
+
+
+def failed_checks(server: zk.Server) -> set[str]:
+    return {labels["check"] for _, labels, value in samples(server, "ironkeeper_alert") if value}

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use super::blocked_ports;
 use super::tolerance::failures_tolerated;
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
@@ -156,6 +157,11 @@ fn of_members(
             alerts.entry(*id).or_default().push(alert);
         }
     }
+    let blocked = blocked_ports::alerts(remote, &survey);
+    let max_failures = blocked_ports::max_failures(&survey, &blocked);
+    for (id, alert) in blocked {
+        alerts.entry(id).or_default().push(alert);
+    }
     let row = |it: &Surveyed| {
         let mut row = Row::of(remote, &survey, it);
         if let Some(alerts) = alerts.remove(&it.member.id) {
@@ -165,7 +171,8 @@ fn of_members(
     };
     let rows: Vec<Row> = survey.members.iter().map(row).collect();
     let leader = survey.leader().map(|it| it.member.id).or_else(|| remote.reported_leader());
-    let quorum = Quorum::of(&survey, leader, is_confirmed);
+    let mut quorum = Quorum::of(&survey, leader, is_confirmed);
+    quorum.tolerated = quorum.tolerated.map(|failures| failures.min(max_failures));
     let id = survey.ensemble_id.map(|id| id.to_string());
     let id_line = id.as_ref().map_or(String::new(), |id| format!("Ensemble ID: {id}\n"));
     let fields = [
