@@ -54,6 +54,8 @@ pub struct HealthSnapshot {
     pub unreachable: Vec<(String, Option<UnreachableCause>)>,
     /// The state of each voter, if too few of them take part in the election.
     pub missing_votes: Option<String>,
+    /// Why the voters of a server without a leader are not those of its server lines.
+    pub membership_override: Option<String>,
     /// Recent client rejections, keyed by `"<limit> <address>"`.
     pub rejected: BTreeMap<Box<str>, i64>,
     /// The client address with the most open connections, and their number.
@@ -165,6 +167,9 @@ impl HealthSnapshot {
             .and_then(|_| context.status.query(Replica::sync_report)?)
             .map(|(link, silence_ms)| context.history().syncs.judge(link, silence_ms));
         let is_leaderless = lacks_role && sync != Some(SyncProgress::Advancing);
+        let explanation = |ask: fn(&Replica) -> Option<String>| {
+            node.filter(|_| is_leaderless).and_then(|_| context.status.inspect(ask)?)
+        };
         let dirs = conf::directories(config);
         let describe = |(id, reason): &(i64, Option<UnreachableCause>)| {
             (describe_voter(membership, *id), reason.clone())
@@ -179,9 +184,8 @@ impl HealthSnapshot {
             waits_for_disk: disk_calls::blocks_requests(),
             voters: membership.iter().flat_map(|members| members.participants()).count(),
             unreachable: unreachable.map(describe).collect(),
-            missing_votes: node
-                .filter(|_| is_leaderless)
-                .and_then(|_| context.status.inspect(Replica::missing_votes)?),
+            missing_votes: explanation(Replica::missing_votes),
+            membership_override: explanation(Replica::membership_override),
             rejected,
             most_connected: context.clients.most_connected(),
             slowest: contacts
@@ -254,7 +258,8 @@ impl HealthSnapshot {
         } else {
             list
         };
-        self.lacks_leader().then(|| format!("No leader for {seconds} s. {cause}"))
+        let note = self.membership_override.as_ref().map_or(String::new(), |it| format!(". {it}"));
+        self.lacks_leader().then(|| format!("No leader for {seconds} s. {cause}{note}"))
     }
 
     fn unreachable_voters(&self) -> Option<String> {

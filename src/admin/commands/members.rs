@@ -47,10 +47,16 @@ fn health(context: &AdminContext) -> Fields {
 /// What this member knows even without a quorum, and whether it can take part in a reconfiguration.
 fn status(context: &AdminContext) -> Fields {
     let config = &context.config;
-    let state = context.status.inspect(|status| {
-        (status.member_state().clone(), status.ensemble_id(), Some(status.old_session_passwords()))
+    let state = context.status.inspect(|replica| {
+        let old_passwords = Some(replica.old_session_passwords());
+        (
+            replica.member_state().clone(),
+            replica.ensemble_id(),
+            old_passwords,
+            replica.membership_override(),
+        )
     });
-    let (member, ensemble_id, old_passwords) = state.unwrap_or_default();
+    let (member, ensemble_id, old_passwords, membership_override) = state.unwrap_or_default();
     let is_writable = sys::check_access(disk::parent(Path::new(&config.config_path))).is_ok();
     let zxid = context.db.read().tree.last_zxid();
     let limit = context.view.memory_limit();
@@ -65,6 +71,7 @@ fn status(context: &AdminContext) -> Fields {
         ("recovery_alert", Json::optional(member.alert())),
         ("ensemble_id", Json::optional(ensemble_id.map(|id| id.to_string()))),
         ("membership", Json::optional(context.membership().map(|it| it.to_string()))),
+        ("membership_override", Json::optional(membership_override)),
         ("reconfig_enabled", Json::Flag(config.reconfig_enabled)),
         ("standalone_enabled", Json::Flag(config.standalone_enabled)),
         ("data_bytes", data_bytes.into()),

@@ -331,8 +331,12 @@ impl Row {
             if let Some(status) = member.state.is_ok().then(|| member.status(remote)).flatten() {
                 row.state.version = status.at("version").as_str().map(release);
                 row.state.zxid = status.at("zxid").as_i64();
-                row.alerts =
-                    status.at("recovery_alert").as_str().map(|alert| vec![alert.to_owned()]);
+                // Beside a leader, an override is no obstacle.
+                let overridden =
+                    status.at("membership_override").as_str().filter(|_| survey.leader().is_none());
+                for alert in status.at("recovery_alert").as_str().into_iter().chain(overridden) {
+                    row.alerts.get_or_insert_default().push(alert.to_owned());
+                }
                 if status.at("recovering").is_true() {
                     row.health = Health::Recovering;
                 }
