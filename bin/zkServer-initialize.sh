@@ -78,7 +78,8 @@ refuse_unrelated() { # DIRECTORY
   [ -n "$writer" ] && [ ! -e "$1/version-2" ] && [ ! -e "$1/myid" ] || return 0
   owner="$(as_owner "$1" sh -c 'id -u')"
   [ "${writer%:*}" != "$owner" ] || return 0
-  [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found 2>&1)" ] || return 0
+  [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found \
+    ! -name ironkeeper.running 2>&1)" ] || return 0
   echo "Not a data directory: $1 is named in a configuration that UID ${writer%:*} can change. If \
 the path is right, create it as an empty directory of the server's user" >&2
   exit 1
