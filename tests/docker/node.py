@@ -225,6 +225,13 @@ class PodRunner:
                 if pod.key not in self.pods:
                     self.pods[pod.key] = (pod, self.threads.submit(pod.run))
 
+    def update_secret(self, name: str) -> None:
+        """Updates the files of a secret in the running pods, as a kubelet does within a minute."""
+        for pod, _ in list(self.pods.values()):
+            for volume in pod.spec["volumes"]:
+                if volume.get("secret", {}).get("secretName") == name:
+                    pod.volume(volume)
+
     def claim_directory(self, namespace: str, name: str) -> Path | None:
         claim = self.api.request(f"/namespaces/{namespace}/persistentvolumeclaims/{name}")
         if not claim or "deletionTimestamp" in claim["metadata"]:

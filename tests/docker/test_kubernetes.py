@@ -100,15 +100,25 @@ class Release:
         return self.claim_directory(name)
 
     def issue_secret(self, name, directory):
-        """Creates or replaces a TLS secret, with a new CA. Returns that CA's certificate."""
+        """Creates or replaces a TLS secret, with a new CA. Returns that CA."""
         directory.mkdir()
         authority = CertificateAuthority(directory)
+        self.renew_secret(name, authority, name)
+        return authority
+
+    def renew_secret(self, name, authority, subject):
         names = f"subjectAltName=DNS:*.zk-headless.{self.namespace}.svc.cluster.local"
-        key, certificate = authority.issue(name, key="ec", extensions=names)
+        key, certificate = authority.issue(subject, key="ec", extensions=names)
         files = f"tls.key={key},tls.crt={certificate},ca.crt={authority.pem}"
         self.shell(f"kubectl delete secret {name} --ignore-not-found")
         self.shell(f"kubectl create secret generic {name} --from-file={files}")
-        return Path(authority.pem).read_text()
+        self.node.update_secret(name)
+
+    def presented_subject(self, name, port):
+        template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+        host = docker("inspect", "-f", template, f"{NETWORK}-{self.namespace}-{name}-sandbox")
+        output = self.shell(f"openssl s_client -connect {host.strip()}:{port} < /dev/null", False)
+        return "".join(re.findall(r"^subject=CN ?= ?(.*)", output, re.MULTILINE))
 
     @contextlib.contextmanager
     def without(self, *names):
@@ -189,7 +199,16 @@ def test_backup_and_restore(release):
     release.shell("kubectl exec zk-0 -- zkCli.sh delete /load/0")
     with release.without("zk-2"):
         shutil.rmtree(release.claim_directory("data-zk-2"))
-    release.manual("Restore")
+
+    def first_with_a_truncated_copy(text):
+        if "ironkeeper restore" in text:
+            truncating = text.replace('< "$file"', '< <(head -c -100 "$file")')
+            # An operator's shell does not stop at an error.
+            output = release.shell(f"set +e\n{truncating}", check=False)
+            assert output.count("unexpected end of file") == 1 and "are restored" not in output
+        return text
+
+    release.manual("Restore", edit=first_with_a_truncated_copy)
     release.wait_voters(3)
     for name in release.names:
         client = connect(release.address(name))
@@ -229,16 +248,25 @@ def test_tls_sasl_and_metrics(release, tmp_path):
     assert "failed to authenticate" in inside("env JVMFLAGS= ironkeeper member list")
 
 
-@pytest.mark.parametrize("side", ["quorum", "client"])
-def test_a_new_ca_under_load(release, tmp_path, side):
-    release.issue_secret(f"{side}-new", tmp_path / "old")
+@pytest.mark.parametrize("side, port", [("quorum", 3888), ("client", 3181)])
+def test_a_renewal_and_a_new_ca_under_load(release, tmp_path, side, port):
+    def presents_the_renewal():
+        return all(release.presented_subject(name, port) == "renewed" for name in release.names)
+
+    authority = release.issue_secret(f"{side}-new", tmp_path / "old")
     release.shell(f"{INSTALL} --set tls.{side}.enabled=true,tls.{side}.existingSecret={side}-new")
     writer = release.writer()
+    release.renew_secret(f"{side}-new", authority, "renewed")
+    zk.wait_for("the renewed certificate", presents_the_renewal, 180, 1)
+
     authority = release.issue_secret(f"{side}-new", tmp_path / "new")
+    for name in release.names:
+        release.wait_log(name, "ca.crt has changed")
+    assert presents_the_renewal()
     release.manual("Replace a CA", edit=lambda it: it.replace("quorum", side))
     for name in release.names:
         trusted = release.shell(f"kubectl exec {name} -- cat /run/zookeeper/tls-{side}/ca.crt")
-        assert trusted.strip() == authority.strip()
+        assert trusted.strip() == authority.pem.read_text().strip()
     release.wait_voters(3)
     writer.progress()
     writer.finish(release)

@@ -85,5 +85,10 @@ if [[ $1 == zkServer.sh ]]; then
   if [[ $POD_NAME == *-0 && ! -e /run/zookeeper/members-checked ]]; then
     { bash /chart/remove-surplus.sh && : > /run/zookeeper/members-checked; } &
   fi
+  own_address=${own_line#*=}
+  for secret in /secrets/tls-{client,quorum}; do
+    [[ -d $secret ]] || continue
+    bash /chart/renew-certificate.sh "$secret" "/run/zookeeper/${secret##*/}" "${own_address%%:*}" &
+  done
 fi
 exec /docker-entrypoint.sh "$@"

@@ -1,0 +1,83 @@
+"""Which renewed certificates a pod of the Helm chart takes from its secret."""
+
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from harness import zk
+from harness.certificates import CertificateAuthority
+
+pytestmark = pytest.mark.usefixtures("only_ours")
+SCRIPT = zk.REPO / "conf/kubernetes/scripts/renew-certificate.sh"
+FILES = ("tls.key", "tls.crt", "ca.crt")
+NAMES = "subjectAltName=DNS:localhost"
+
+
+def issue(authority, name, extensions=NAMES):
+    """Returns the directory of a secret."""
+    directory = authority / name
+    directory.mkdir()
+    sources = (*authority.issue(name, key="ec", extensions=extensions), authority.pem)
+    for source, file in zip(sources, FILES):
+        shutil.copy(source, directory / file)
+    return directory
+
+
+def contents(directory):
+    return [(directory / file).read_text() for file in FILES]
+
+
+def renew(secret, copy):
+    """Returns the script's first message."""
+    (copy.parent / "ironkeeper").symlink_to(zk.binary())
+    command = zk.with_death_signal(["bash", SCRIPT, secret, copy, "localhost"])
+    env = {"PATH": f"{copy.parent}:{os.environ['PATH']}"}
+    output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+    with subprocess.Popen(command, env=env, process_group=0, **output) as script:
+        try:
+            return script.stdout.readline()
+        finally:
+            os.killpg(script.pid, signal.SIGKILL)
+
+
+def assert_rejected(authority, secret, reason):
+    copy = issue(authority, "copy")
+    before = contents(copy), (authority / "copy.pem").read_text()
+    message = renew(secret, copy)
+    assert "Certificate not renewed" in message and reason in message
+    assert (contents(copy), (authority / "copy.pem").read_text()) == before
+
+
+@pytest.fixture
+def authority(tmp_path):
+    return CertificateAuthority(tmp_path)
+
+
+def test_a_renewed_certificate_replaces_the_keystore(authority):
+    secret, copy = issue(authority, "secret"), issue(authority, "copy")
+    assert renew(secret, copy) == f"Certificate renewed from {secret}\n"
+    assert contents(copy) == contents(secret)
+    assert (authority / "copy.pem").read_text() == "".join(contents(secret)[:2])
+
+
+@pytest.mark.parametrize(
+    "extensions", ["subjectAltName=DNS:other", f"{NAMES}\nextendedKeyUsage=serverAuth"]
+)
+def test_a_certificate_needs_the_pods_name_and_both_usages(authority, extensions):
+    assert_rejected(authority, issue(authority, "secret", extensions), "Peers would reject")
+
+
+@pytest.mark.parametrize(
+    "files, reason",
+    [(FILES, "Replace a CA"), (FILES[:2], "Peers would reject"), (FILES[:1], "keystore.pem")],
+    ids=["new CA", "ca.crt is outdated", "wrong key"],
+)
+def test_files_of_another_ca_are_not_used(authority, tmp_path_factory, files, reason):
+    other = issue(CertificateAuthority(tmp_path_factory.mktemp("other")), "secret")
+    secret = issue(authority, "secret")
+    for file in files:
+        shutil.copy(other / file, secret)
+    assert_rejected(authority, secret, reason)
