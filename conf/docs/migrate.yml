@@ -54,6 +54,12 @@
           ansible.builtin.file: {path: "{{ ironkeeper_copy }}", state: absent}
           check_mode: false
           changed_when: false
+    # Ansible 2.16 and earlier ignore any_errors_fatal in a block that has 'always'.
+    - &stop_after_failure
+      name: Stop if another host has failed
+      when: ansible_play_hosts_all | difference(ansible_play_hosts) | length > 0
+      ansible.builtin.fail:
+        msg: Stopped after the failure on {{ ansible_play_hosts_all | difference(ansible_play_hosts) | join(', ') }}
     - name: Keep the plan
       ansible.builtin.set_fact:
         ironkeeper_plan: "{{ ironkeeper_second_dry_run.stdout | default(ironkeeper_dry_run.stdout) }}"
@@ -128,6 +134,7 @@
         - *order_hosts
       always:
         - *remove_program
+    - *stop_after_failure
     - when: "'No server is serving' in ironkeeper_plan and not ansible_check_mode"
       block: &switch
         - *copy_program
@@ -141,6 +148,7 @@
           ansible.builtin.debug: {msg: "{{ ironkeeper_result.stdout_lines + ironkeeper_result.stderr_lines }}"}
       always:
         - *remove_program
+    - *stop_after_failure
 
 - name: Switch the other servers, the leader last
   hosts: ironkeeper_others:ironkeeper_leader

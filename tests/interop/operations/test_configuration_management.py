@@ -1,5 +1,6 @@
 """The migration's playbook, with the real ansible-core."""
 
+import fcntl
 import json
 import os
 import re
@@ -10,12 +11,15 @@ from dataclasses import replace
 import pytest
 from kazoo.client import KazooClient
 
-from harness import releases, zk
+from harness import conda, releases, zk
 from harness.java_hosts import LAYOUTS, START
 from harness.machines import ENVIRONMENT, PATH
 
 pytestmark = [pytest.mark.usefixtures("only_ours"), pytest.mark.timeout(1800), pytest.mark.long]
 alone = pytest.mark.parametrize("size", [1], indirect=True)
+# The range of ansible-core that the manual names, and a Python that each release runs on.
+ANSIBLE = {"oldest": ("2.14", "3.11"), "newest": ("2.22", "3.13")}
+each_ansible = pytest.mark.parametrize("ansible_program", list(ANSIBLE), indirect=True)
 PLAYBOOK = "conf/docs/migrate.yml"
 FAILED = 2
 # The variables that the playbook of 0.6.0 needed.
@@ -39,6 +43,13 @@ JAVA_PLAY = """
         daemon_reload: true
         state: "{{ 'restarted' if files.changed else 'started' }}"
 """
+# Stands in for the program, to fail at a chosen call on zoo1. Only zoo3 has a server that serves.
+FAILING_PROGRAM = """#!/bin/bash
+echo >> /srv/calls
+[ "$HOSTNAME $(wc -l < /srv/calls)" != "zoo1 {call}" ] || exit 1
+[ "$HOSTNAME" = zoo3 ] || echo No server is serving
+[[ $* = *--dry-run* ]] || echo Switching to IronKeeper
+"""
 
 
 @pytest.fixture
@@ -47,9 +58,14 @@ def release(program_alone):
 
 
 @pytest.fixture(scope="session")
-def ansible_program():
+def ansible_program(request):
     """The scope installs it before a test enters its own network, which cannot reach PyPI."""
-    return subprocess.check_output([zk.REPO / "tests/interop/peers", "ansible"], text=True).strip()
+    version, python = ANSIBLE[getattr(request, "param", "newest")]
+    programs = conda.install(f"ansible-{version}", f"python={python}", "pip")
+    with open(programs / "pip") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        subprocess.run([programs / "pip", "install", f"ansible-core=={version}.*"], check=True)
+    return programs / "ansible-playbook"
 
 
 @pytest.fixture
@@ -93,7 +109,7 @@ def ansible(ansible_program, machines, lab):
 
 def switched(output):
     """The hosts that a run has changed, in order."""
-    tasks = re.findall(r"TASK \[Switch the server\].*\n((?:.+\n)+)", output)
+    tasks = re.findall(r"TASK \[Switch the server\](.*?)\n(?:TASK|PLAY) ", output, re.DOTALL)
     return re.findall(r"^changed: \[(\w+)\]", "".join(tasks), re.MULTILINE)
 
 
@@ -127,6 +143,21 @@ def leader(hosts):
     return name
 
 
+@each_ansible
+@pytest.mark.parametrize(
+    ("call", "expected"),
+    [(1, []), (2, []), (3, ["zoo2"])],
+    ids=["dry-run", "last-dry-run", "switch"],
+)
+def test_a_failure_on_one_host_stops_the_others(ansible, machines, lab, call, expected):
+    program = lab.directory / "failing"
+    program.write_text(FAILING_PROGRAM.format(call=call))
+    assert switched(ansible(ironkeeper_program=str(program), code=FAILED)) == expected
+    for machine in machines.values():
+        machine.run("test ! -e /opt/.ironkeeper-playbook")
+
+
+@each_ansible
 def test_an_ensemble_that_another_play_manages(new_host, ansible, lab):
     layouts = [LAYOUTS[name] for name in ("runuser", "forking", "kafka")]
     hosts = ensemble(new_host, layouts, "-Djute.maxbuffer=2000000")
@@ -168,6 +199,7 @@ def test_an_ensemble_that_another_play_manages(new_host, ansible, lab):
         client.close()
 
 
+@each_ansible
 def test_failures_interruptions_and_servers_that_are_down(new_host, ansible):
     hosts = started(ensemble(new_host, [LAYOUTS["simple"]] * 3))
     first, second = (host for host in hosts if host.mode() != "leader")
