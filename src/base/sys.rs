@@ -604,6 +604,12 @@ pub(crate) fn may_be_shared(file: &impl AsRawFd) -> bool {
     !matches!(file_system(file), Some(EXT4 | XFS | BTRFS | ZFS | F2FS | TMPFS | OVERLAY))
 }
 
+/// Whether a file is known to have only one device number. An overlay or a network file system
+/// shows files that are also on another device.
+pub(crate) fn has_one_device(file: &impl AsRawFd) -> bool {
+    !may_be_shared(file) && file_system(file) != Some(OVERLAY)
+}
+
 fn file_system(file: &impl AsRawFd) -> Option<u32> {
     // SAFETY: all zeros is a valid statfs, which is live for the call.
     unsafe {

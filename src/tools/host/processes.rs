@@ -2,10 +2,11 @@
 
 use std::env;
 use std::fmt;
-use std::fs;
+use std::fs::{self, File, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use crate::base::sys;
 use crate::config::Config;
 
 /// A running process.
@@ -92,18 +93,43 @@ pub fn listeners(port: u16) -> Vec<PathBuf> {
 /// The server that uses a log or snapshot directory. IronKeeper locks the directory. A Java server
 /// can be found only through its PID file, which may be stale.
 pub fn working_on(dir: &Path, pid_file: &Path) -> Option<Process> {
-    let by_lock = || {
-        let suffix = format!(":{}", fs::metadata(dir).ok()?.ino());
-        let locks = fs::read_to_string("/proc/locks").ok()?;
-        locks.lines().find_map(|line| {
-            let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-            let is_match = *fields.get(1)? == "FLOCK" && fields.get(5)?.ends_with(&suffix);
-            fields.get(4).filter(|_| is_match)?.parse().ok()
-        })
-    };
-    let found =
-        by_lock().and_then(Process::of).filter(|it| it.arguments.iter().any(|w| w == "server"));
-    found.or_else(|| listed(pid_file).and_then(Process::of).filter(Process::is_server))
+    locking(dir).or_else(|| listed(pid_file).and_then(Process::of).filter(Process::is_server))
+}
+
+/// A server's lock on the directory's inode number counts unless it is certainly on another volume.
+fn locking(dir: &Path) -> Option<Process> {
+    let metadata = fs::metadata(dir).ok()?;
+    let suffix = format!(":{}", metadata.ino());
+    fs::read_to_string("/proc/locks").ok()?.lines().find_map(|line| {
+        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+        let [_, "FLOCK", _, _, id, file, ..] = fields[..] else { return None };
+        let device = file.strip_suffix(&suffix)?;
+        let holder = Process::of(id.parse().ok()?)?;
+        let is_match = holder.arguments.iter().any(|argument| argument == "server")
+            && !is_other_block_device(device, &metadata)
+            && !has_other_directory(&holder, dir, &metadata);
+        is_match.then_some(holder)
+    })
+}
+
+/// `listed` is a device in `/proc/locks`. File systems with the major number 0, such as btrfs and
+/// overlayfs, can report another one there than in a file's metadata.
+fn is_other_block_device(listed: &str, metadata: &Metadata) -> bool {
+    let own = format!("{:02x}:{:02x}", libc::major(metadata.dev()), libc::minor(metadata.dev()));
+    listed != own && !listed.starts_with("00:") && !own.starts_with("00:")
+}
+
+/// Whether the descriptors of `holder` show that its directory with this inode number is not `dir`.
+/// Only root and its own user can inspect them.
+fn has_other_directory(holder: &Process, dir: &Path, metadata: &Metadata) -> bool {
+    let has_one_device = |path: &Path| File::open(path).is_ok_and(|dir| sys::has_one_device(&dir));
+    let descriptors = fs::read_dir(holder.file("fd")).into_iter().flatten().flatten();
+    let are_others = Vec::from_iter(descriptors.filter_map(|descriptor| {
+        let open = fs::metadata(descriptor.path()).ok()?;
+        (open.is_dir() && open.ino() == metadata.ino())
+            .then(|| open.dev() != metadata.dev() && has_one_device(&descriptor.path()))
+    }));
+    !are_others.is_empty() && !are_others.contains(&false) && has_one_device(dir)
 }
 
 /// The server that was started with this configuration file. A service has no PID file.

@@ -102,6 +102,49 @@ def check(server):
     return json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
 
 
+# Each script gives the directories a and b a volume of their own.
+VOLUMES = {
+    "tmpfs": "for v in a b; do mkdir $v; mount -t tmpfs none $v; done",
+    "ext4": "for v in a b; do mkdir $v; mkfs.ext4 -q $v.img 300M; mount -o loop $v.img $v; done",
+    "btrfs": """truncate -s 300M image; mkfs.btrfs -q image; mount -o loop image data
+        for v in a b; do btrfs subvolume create data/$v; ln -s data/$v; done""",
+}
+
+
+def servers_on(lab, kind, mounts, script, *names):
+    """A server for each of the directories that the script creates."""
+    servers = [lab.server(kind, {"preAllocSize": 64}) for _ in names]
+    for server, name in zip(servers, names, strict=True):
+        server.launcher, server.config["dataDir"] = mounts, servers[0].directory / name
+    try:
+        shell(servers[0], script)
+    except subprocess.CalledProcessError as error:
+        unavailable(f"cannot mount the volumes: {error}")
+    return servers
+
+
+def is_in_use(server):
+    return "Data directory in use" in str(check(server))
+
+
+@pytest.mark.parametrize("volumes", VOLUMES)
+def test_an_equal_inode_on_another_volume_is_not_in_use(lab, only_ours, kind, mounts, volumes):
+    running, same, other = servers_on(lab, kind, mounts, VOLUMES[volumes], "a", "a", "b")
+    shell(running, "mkdir a/version-2 b/version-2")
+    shell(running, "test $(stat -c %i a/version-2) = $(stat -c %i b/version-2)")
+    running.start()
+    assert (is_in_use(same), is_in_use(other)) == (True, False)
+
+
+def test_a_directory_below_an_overlay_is_in_use(lab, only_ours, kind, mounts):
+    script = """mount -t tmpfs none data; cd data; mkdir lower upper work merged
+        mount -t overlay none -o lowerdir=lower,upperdir=upper,workdir=work merged"""
+    names = "data/merged", "data/merged", "data/upper"
+    running, same, below = servers_on(lab, kind, mounts, script, *names)
+    running.start()
+    assert is_in_use(same) and is_in_use(below)
+
+
 def test_inodes_run_out(lab, only_ours, kind, mounts):
     server = with_metrics(lab.server(kind, zk.with_http()))
     server.launcher = mounts
