@@ -254,6 +254,38 @@ def test_nothing_is_stopped_in_doubt(new_host):
     assert "ironkeeper" not in run("ls -A /opt; systemctl cat zookeeper | grep ExecStart")
 
 
+# What systemd 255 reports after 'systemctl enable --no-reload' of any unit.
+ALL_UNITS_MARKED = """#!/bin/bash
+set -o pipefail
+/srv/systemctl "$@" | sed s/^NeedDaemonReload=no/NeedDaemonReload=yes/
+"""
+
+
+@pytest.mark.long
+@alone
+@pytest.mark.parametrize("marked", ["changed", "all"])
+def test_only_a_change_of_javas_own_unit_needs_a_reload(new_host, marked):
+    host = serving(new_host(LAYOUTS["simple"]))
+    run = host.machine.run
+    if marked == "all":
+        run("cp /usr/bin/systemctl /srv")
+        host.machine.write("/usr/bin/systemctl", ALL_UNITS_MARKED)
+    for change in [
+        "echo '# edited' >> zookeeper.service; mkdir -p zookeeper.service.d",
+        "echo [Service] > zookeeper.service.d/new.conf",
+        "rm -r zookeeper.service.d",
+    ]:
+        # systemd reports the time of its last reload in whole seconds.
+        run(
+            "now=$(date +%s); until touch /srv/now; [ $(stat -c %Z /srv/now) -gt $now ]; do :; done"
+        )
+        run("touch /etc/systemd/system/zookeeper-backup.service")
+        assert "can be migrated" in host.migrate("--dry-run --allow-downtime")
+        run(f"cd /etc/systemd/system; {change}")
+        assert_refused(host, "Changed since Java started: zookeeper.service")
+        run("systemctl daemon-reload")
+
+
 @pytest.mark.long
 @alone
 def test_only_the_servers_user_executes_its_files(new_host):
@@ -734,7 +766,7 @@ def test_a_migration_by_0_4_0(new_host, lab, is_completed):
 @pytest.mark.long
 @alone
 @pytest.mark.parametrize("migrated_by", ["old", "both", "new"])
-@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", releases.RELEASES[-1].version])
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0", releases.RELEASES[-1].version])
 def test_a_migrated_host_changes_to_an_earlier_release_and_back(
     new_host, lab, version, migrated_by
 ):

@@ -1,5 +1,6 @@
 //! Finds a server's unit, and installs and removes the drop-in.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, iter};
@@ -15,6 +16,7 @@ use crate::tools::host::running::{Server, Variables};
 
 const PATH: &str = "/usr/bin:/bin";
 pub const UNIT_DIR: &str = "/etc/systemd/system";
+const GENERATED: &str = "/run/systemd/generator";
 /// Drop-ins apply in the order of their names.
 const DROP_IN: &str = "zz-ironkeeper.conf";
 /// Otherwise systemd would also stop the units that require this one, such as a Kafka broker's.
@@ -88,7 +90,7 @@ pub fn membership(server: &Process, migrated_unit: Option<&str>) -> Result<Membe
         return Ok(Membership::Shared(Obstacle::UserUnit(name.into())));
     }
     let is_recorded = migrated_unit == Some(name);
-    if !is_recorded && (unit.get("NeedDaemonReload") == "yes" || drop_in_path(name).exists()) {
+    if !is_recorded && (has_unloaded_change(&unit)? || drop_in_path(name).exists()) {
         return Err(Refusal::UnitChanged(name.into()).into());
     }
     let is_inside = |it: &Process| control_group(it).is_some_and(|other| other == group);
@@ -107,6 +109,30 @@ pub fn membership(server: &Process, migrated_unit: Option<&str>) -> Result<Membe
         Some(obstacle) if is_managed => Membership::Shared(obstacle),
         Some(_) => Membership::None,
     })
+}
+
+/// Whether the unit's files have changed since systemd read them. Since systemd 255, enabling one
+/// unit with `--no-reload` marks all as needing a reload, even the root slice, which has no file.
+fn has_unloaded_change(unit: &Unit) -> Result<bool> {
+    let is_marked = |unit: &Unit| unit.get("NeedDaemonReload") == "yes";
+    Ok(is_marked(unit) && (!is_marked(&show("-.slice")?) || has_newer_file(unit).unwrap_or(true)))
+}
+
+/// Repeats systemd's own comparison, which that mark hides.
+fn has_newer_file(unit: &Unit) -> Option<bool> {
+    let properties = systemctl(&["show", "--timestamp=unix"]).ok()?;
+    let manager = Unit { properties, ..Unit::default() };
+    let seconds = |name| manager.get(name).strip_prefix('@')?.parse::<i64>().ok();
+    // The times of the last reload and of the boot.
+    let loaded = seconds("UnitsLoadTimestamp").max(seconds("UnitsLoadStartTimestamp"))?;
+    let known = ["FragmentPath", "SourcePath", "DropInPaths"].map(|name| unit.get(name));
+    let known = known.into_iter().flat_map(str::split_whitespace).map(PathBuf::from);
+    let entries = manager.get("UnitPath").split(' ').flat_map(fs::read_dir).flatten().flatten();
+    let added = entries.filter(|entry| unit.is_configured_by(&entry.file_name().to_string_lossy()));
+    let files = known.chain(added.map(|entry| entry.path()));
+    // The reload itself writes those.
+    let mut files = files.filter(|path| !path.to_string_lossy().starts_with(GENERATED));
+    Some(files.any(|path| !fs::metadata(path).is_ok_and(|file| file.ctime() <= loaded)))
 }
 
 /// Kafka's stop script signals every ZooKeeper server, which may be a quorum.

@@ -61,6 +61,16 @@ impl Unit {
         self.name.trim_end_matches(".service").split_once('@').unwrap_or_default().1
     }
 
+    /// Whether this entry of a unit directory is its file, or has drop-ins for it: its own, or
+    /// those of its template, of a prefix of its name, or of all services.
+    pub fn is_configured_by(&self, entry: &str) -> bool {
+        let name = entry.strip_suffix(".d").unwrap_or(entry);
+        let is_prefix = |stem: &str| stem.ends_with(['@', '-']) && self.name.starts_with(stem);
+        name == self.name
+            || name == "service"
+            || name.strip_suffix(".service").is_some_and(is_prefix)
+    }
+
     pub fn environment_files(&self) -> Vec<PathBuf> {
         let entries = self.all("EnvironmentFiles").chain(self.all("EnvironmentFile"));
         entries.filter_map(|it| Some(it.rsplit_once(" (ignore_errors=")?.0.into())).collect()
