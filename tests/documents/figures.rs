@@ -60,7 +60,7 @@ server/file_monitor.rs MAX_SCRUB_PAUSE h: to {} h
 
 znode-commands
 tools/operations/subtree/summary.rs MAX_STEPS million: More than {} million steps
-tools/operations/subtree/finish.rs MAX_OPTIONAL_STEPS: more than {} steps
+tools/operations/subtree/finish.rs OPTIONAL_ABOVE: more than {} steps
 
 commands
 server/logging/limiter.rs FIRST_WRITES_AT_ONCE: up to {} such lines

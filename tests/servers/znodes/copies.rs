@@ -320,7 +320,7 @@ fn an_error_names_the_unfinished_znodes_and_a_repeated_import_finishes_them() {
         export_of(&records, "")
     };
     let message = target.pipe("import /t", &export("unknown:a"), NOT_AUTHORIZED).err;
-    assert!(message.contains("Login required") && message.contains("2 (/t/a, /t/b)"), "{message}");
+    assert!(message.contains("Login required") && message.contains("1 (/t/b)"), "{message}");
     assert!(target.pipe("import /t --dry-run", &export("unknown:a"), 0).err.contains("Login"));
     assert!(!session.exists("/t"));
 
@@ -350,12 +350,95 @@ fn an_error_names_the_unfinished_znodes_and_a_repeated_import_finishes_them() {
 fn an_acl_that_names_the_address_needs_no_login() {
     let (_server, mut session, target) = start("address");
     let export = |network: &str| {
-        let top = format!(r#""path":"/","data":"","acl":["ip:{network}:cr"]"#);
+        let top = format!(r#""path":"/","data":"secret","acl":["ip:{network}:cr"]"#);
         export_of(&[&top, r#""path":"/a","data":"""#], "")
     };
     target.pipe("import /t", &export("10.0.0.0/8"), NOT_AUTHORIZED);
     target.pipe("import /t", &export("127.0.0.0/8"), 0);
     assert!(session.exists("/t/a"));
+}
+
+#[test]
+fn parents_without_a_private_value_need_no_login() {
+    let (server, mut session, target) = start("public");
+    let public = [private()[0].clone(), grant(perms::READ, "world", "anyone")];
+    session.must(&Request::create_with("/t", "public", &public, 0));
+    session.must(&Request::create_with("/t/empty", "", &private(), 0));
+    session.must(&Request::create_with("/t/empty/leaf", "secret", &private(), 0));
+    let saved = subtree(&mut session, "/t");
+    let export = target.ok(&format!("export /t {LOGIN}"));
+    let zxid = saved["/t/empty/leaf"].stat.mzxid;
+    let data = server.dir.join("data");
+    let restore = format!("restore {} --to-zxid {zxid:#x} --path /t", data.display());
+    for (line, input) in [(&*restore, ""), ("import /t --overwrite", &*export)] {
+        for live in [None, Some(Acl::world(perms::READ | perms::ADMIN))] {
+            target.ok(&format!("delete /t --recursive {LOGIN}"));
+            if let Some(acl) = live {
+                session.must(&Request::create_with("/t", "old", &acl, 0));
+            }
+            target.pipe(line, input, 0);
+            assert_written(&subtree(&mut session, "/t"), &saved, &Znodes::new(), true);
+        }
+    }
+}
+
+#[test]
+fn an_import_gives_no_new_secret_to_a_digest_that_it_cannot_see() {
+    let (_server, mut session, target) = start("masked");
+    let old_password = [grant(perms::READ | perms::WRITE, "digest", USER_DIGEST)];
+    session.must(&Request::create_with("/t", "old", &old_password, 0));
+    let export = export_of(&[r#""path":"/","data":"new","acl":["digest:user:changed:rw"]"#], "");
+    target.pipe(&format!("import /t --overwrite {LOGIN}"), &export, NOT_AUTHORIZED);
+    assert_eq!(target.ok(&format!("get /t {LOGIN}")), "old");
+}
+
+#[test]
+fn an_update_of_values_warns_of_a_counter_that_the_user_may_not_advance() {
+    let (_server, mut session, target) = start("update");
+    session.must(&Request::create_with("/t", "old", &Acl::world(perms::READ | perms::WRITE), 0));
+    let record = r#""path":"/","data":"new","acl":["world:anyone:rw"]"#;
+    let export = export_of(&[record], r#","counters":{"/":3}"#);
+    let output = target.pipe("import /t --overwrite --json", &export, 0);
+    assert!(output.err.contains("counters stay lower"), "{output:?}");
+    assert!(output.out.replace(' ', "").contains(r#""counter_steps":0"#), "{output:?}");
+    assert_eq!(target.ok("get /t"), "new");
+}
+
+#[test]
+fn a_much_used_id_generator_is_copied_and_causes_no_refusal() {
+    let (_server, mut session, target) = start("generator");
+    let export = export_of(&[r#""path":"/","data":"""#], r#","counters":{"/":100001}"#);
+    target.pipe("import /ids", &export, 0);
+    assert_eq!(subtree(&mut session, "/ids")["/ids"].counter(), 100_001);
+
+    let paths = ["/", "/a", "/b", "/queue", "/queue/0000000007"];
+    let records = paths.map(|path| format!(r#""path":"{path}","data":"""#));
+    let counters = r#","counters":{"/a":6000000,"/b":6000000,"/queue":6000000}"#;
+    let export = export_of(&records.each_ref().map(String::as_str), counters);
+    let warning = target.pipe("import /t --dry-run", &export, 0).err;
+    assert!(warning.contains("numbers again: 1 (/t/b)"), "{warning}");
+}
+
+#[test]
+fn an_import_does_not_empty_a_root_that_has_nothing_of_the_export() {
+    let (server, mut session, target) = start("root");
+    create(&mut session, ["/prod", "/prod/shop", "/prod/shop/config", "/prod/kafka"]);
+    let export = target.ok("export /prod/shop");
+    let all = target.tree("/");
+    let import = "import / --overwrite --delete";
+    for options in ["", " --dry-run", &format!(" --server 127.0.0.1:{}/prod", server.port)] {
+        let message = target.pipe(&format!("{import}{options}"), &export, 3).err;
+        assert!(message.contains("empty variable"), "{message}");
+        assert_eq!(target.tree("/"), all);
+    }
+    target.pipe("import /prod --overwrite --delete", &export, 0);
+    assert_eq!(target.tree("/prod"), "/prod /prod/config");
+
+    target.ok("delete /prod --recursive");
+    target.pipe(import, &export, 0);
+    create(&mut session, ["/obsolete"]);
+    target.pipe(import, &export, 0);
+    assert!(session.exists("/config") && !session.exists("/obsolete"));
 }
 
 #[test]
@@ -389,7 +472,7 @@ fn an_import_copies_counters_within_limits_or_warns() {
     let far = with_counter(&queue, 20_000_000);
     assert!(target.pipe("import /far", &far, 3).err.contains("--ignore-counters"));
     assert!(!session.exists("/far"));
-    let unused = with_counter(&queue[..1], 100_001);
+    let unused = with_counter(&queue[..1], 10_000_001);
     assert!(target.pipe("import /far", &unused, 0).err.contains("counters stay lower"));
 
     let differing = export_of(&queue, "").replace(r#"9","data":"""#, r#"9","data":"job""#);

@@ -1,7 +1,7 @@
 //! The export format: a header, a line for each znode and an end mark, each a JSON object.
 //!
-//! Paths are relative to the exported znode, in the order of a walk. Nothing else in an export
-//! depends on the time or the server, so that equal subtrees give equal exports.
+//! Paths are relative to the exported znode, in the order of a walk. Equal subtrees give equal
+//! exports, except for the end mark.
 //!
 //! The end mark has the sequence counters that creating the children does not reach. They are known
 //! only once the children have been read, and release 0.6.0 ignores a new key only there.

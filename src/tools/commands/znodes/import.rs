@@ -69,8 +69,11 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
         listing.add(format_args!("{action} {path}"), json);
     };
     let source = znodes(input.reader()?, top, counters)?;
+    // The target is the root, or that of a chroot, and has none of the export's znodes.
+    let mut is_unrelated_root = client.shown(top) == "/";
     let survey =
         writer::survey(client, policy, source, Progress::on_terminal(), |path, outcome| {
+            is_unrelated_root &= path == "/" || outcome == Outcome::Created;
             action(outcome).into_iter().for_each(|action| list(action, path));
         })?;
     // The extra znodes may then be live items of a queue, or the children of a conflicting one.
@@ -82,7 +85,7 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     }
     // This comes first, because the imported ACLs may hide those znodes or forbid deleting them.
     let extra = if arguments.has("delete") {
-        extra::delete(client, input, top, policy.is_dry_run, list)?
+        extra::delete(client, input, top, policy.is_dry_run, is_unrelated_root, list)?
     } else {
         extra::find(client, input, top, list)?
     };

@@ -12,12 +12,14 @@ use super::tree_client::{Absent, BATCH_OPERATIONS, Commit, Request, TreeClient};
 use super::{acl, paths};
 use crate::client;
 use crate::client::multi::Op;
+use crate::tools::console::output::{Progress, printable};
 use crate::tools::remote::Result;
 use crate::wire::proto::{AclResponse, CreateRequest};
 use crate::wire::{Acl, CreateMode, ErrorCode, Stat, code};
 
-/// The largest advance of a counter that no name in the source depends on.
-const MAX_OPTIONAL_STEPS: u32 = 100_000;
+/// A larger advance of a counter that no name in the source depends on is *optional*: it is made
+/// if possible, but never fails the command. An ID generator needs it, and a busy lock does not.
+const OPTIONAL_ABOVE: u32 = 100_000;
 /// The size of a step in a multi, without its two paths.
 const STEP_BYTES: usize = 64;
 /// The child of a step. It exists only within a multi, so no client can read it.
@@ -33,6 +35,8 @@ pub(super) struct Open {
     /// 0 once nothing more is to be done about the counter.
     pub wanted_counter: u32,
     pub has_sequential_child: bool,
+    /// A refused step is an error. Otherwise the counter is only reported.
+    pub requires_counter: bool,
     /// The highest number in the name of a created child, and that child.
     pub highest: Option<(u64, String)>,
     /// Creating a child has failed, and the next run may need the interim ACL to repeat it.
@@ -60,13 +64,15 @@ impl Open {
     /// Gives up a counter that is not to be advanced, and counts the steps of any other.
     fn plan_steps(&mut self, policy: Policy, summary: &mut Summary) {
         let steps = self.missing_steps();
-        let is_too_far = !self.has_sequential_child && steps > MAX_OPTIONAL_STEPS;
+        let is_optional = !self.has_sequential_child && steps > OPTIONAL_ABOVE;
+        let is_too_far = is_optional && !summary.allows_optional(steps);
         if steps > 0 && (policy.ignores_counters || is_too_far) {
             summary.note(Note::Counter, &self.path);
             self.wanted_counter = 0;
             return;
         }
-        summary.add_steps(&self.path, steps);
+        self.requires_counter &= !is_optional;
+        summary.add_steps(&self.path, steps, is_optional);
         if let Some((number, child)) = &self.highest
             && *number >= self.counter.max(self.wanted_counter).into()
         {
@@ -77,9 +83,14 @@ impl Open {
     fn fail(&mut self, code: i32, summary: &mut Summary) {
         self.wanted_counter = 0;
         // A znode that is gone, such as an empty container, needs nothing more.
-        if code != ErrorCode::NoNode.code() {
+        if code == ErrorCode::NoNode.code() {
+            return;
+        }
+        if self.requires_counter {
             self.is_blocked = true;
             summary.fail(code, &self.path);
+        } else {
+            summary.note(Note::Counter, &self.path);
         }
     }
 }
@@ -105,11 +116,19 @@ pub(super) fn advance_counters(
     pending.iter_mut().for_each(|znode| znode.plan_steps(policy, summary));
     // A refusal fails the whole multi, so the next ones are for fewer znodes.
     let mut window = BATCH_OPERATIONS;
+    // Optional steps can make a tiny subtree take minutes, which a script's log should explain too.
+    let mut progress =
+        if summary.optional_steps > 0 { Progress::start() } else { Progress::on_terminal() };
     loop {
         pending.retain(|znode| znode.missing_steps() > 0);
-        if pending.is_empty() {
+        let Some(Open { path, counter, wanted_counter, .. }) = pending.first() else {
             return Ok(());
-        }
+        };
+        progress.update(format_args!(
+            "Advanced the sequence counter of {} to {counter} of {wanted_counter}. \
+             --ignore-counters skips this, if its numbers may be given out again",
+            printable(path)
+        ));
         let (owners, commit) = send_steps(client, &pending[..window.min(pending.len())])?;
         match commit {
             Commit::Applied => {
@@ -118,7 +137,9 @@ pub(super) fn advance_counters(
             }
             Commit::Unknown => read_counters(client, &mut pending, summary)?,
             Commit::Failed(index, client::Error::Code { code, .. }) => {
-                pending[owners[index / 2]].fail(code, summary);
+                let znode = &mut pending[owners[index / 2]];
+                summary.steps = summary.steps.saturating_sub(znode.missing_steps() as usize);
+                znode.fail(code, summary);
                 window = 1;
             }
             Commit::Failed(_, error) => return Err(error.into()),

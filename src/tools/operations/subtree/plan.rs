@@ -4,8 +4,8 @@
 //! A znode has an *interim* ACL until its subtree is complete in two cases: if its own ACL would
 //! not let the user finish it, and while both its data and its ACL are replaced. That ACL has an
 //! entry for the user's logins, and a mark that grants nothing. By the mark, a later run knows
-//! which ACLs it still has to set. An address would name everyone behind the same proxy or NAT, so
-//! a user without a login gets no interim ACL.
+//! which ACLs it still has to set. A user without a login is named by its address. That includes
+//! everyone behind the same proxy or NAT, so it is done only where it shows them no further value.
 
 use super::{acl, paths};
 use crate::auth::Provider;
@@ -185,10 +185,6 @@ fn mark() -> Acl {
     Acl { perms: 0, id: Id::new("ip", "0.0.0.0") }
 }
 
-fn interim(acl: &[Acl]) -> Vec<Acl> {
-    [acl, &[Acl { perms: perms::ALL, id: Id::new("auth", "") }, mark()]].concat()
-}
-
 /// Whether `live` is an interim ACL that lacks nothing of `wanted`.
 fn is_interim_of(live: &[Acl], wanted: &[Acl]) -> bool {
     live.contains(&mark()) && acl::includes(live, wanted) && !acl::is_same(live, wanted)
@@ -261,7 +257,8 @@ impl Planner<'_> {
             (Write::Create, 0)
         };
         let is_interim = !self.user.may(&wanted, needs | self.needs_for_subtree(0));
-        let acl = if is_interim { interim(&wanted) } else { wanted };
+        let acl =
+            if is_interim { self.interim(&wanted, self.is_no_secret(&wanted)) } else { wanted };
         Step {
             outcome: Outcome::Created,
             needs_login: self.lacks_login_for(&acl),
@@ -270,6 +267,20 @@ impl Planner<'_> {
             final_acl: is_interim.then_some(FinalAcl { version: 0, replaces_interim: true }),
             ..Step::default()
         }
+    }
+
+    fn interim(&self, acl: &[Acl], may_name_address: bool) -> Vec<Acl> {
+        let id = if may_name_address && !self.user.has_login {
+            Id::new("ip", &self.user.address)
+        } else {
+            Id::new("auth", "")
+        };
+        [acl, &[Acl { perms: perms::ALL, id }, mark()]].concat()
+    }
+
+    /// Whether everyone at the user's address may know the source's value.
+    fn is_no_secret(&self, wanted: &[Acl]) -> bool {
+        self.znode.data_len() == 0 || self.user.may(wanted, perms::READ)
     }
 
     fn lacks_login_for(&self, acl: &[Acl]) -> bool {
@@ -317,15 +328,19 @@ impl Planner<'_> {
         let is_exposed = !found.has_same_data && acl::exposes(&found.acl, wanted);
         let can_do_without_login = !is_exposed && self.user.may(&found.acl, needs);
         if needs == 0 || !self.user.has_login && can_do_without_login {
-            let final_acl = Some(FinalAcl { version, replaces_interim: false });
+            let final_acl = step.final_acl.or(Some(FinalAcl { version, replaces_interim: false }));
             return Step { final_acl, needs_login: self.lacks_login_for(wanted), ..step };
         }
         let keeps_no_secret = found.has_same_data || found.has_null_data;
         let shared = if keeps_no_secret { wanted } else { &acl::between(&found.acl, wanted) };
+        // Setting an ACL takes ADMIN, with which the address can already get at the live value.
+        let may_name_address = self.user.may(&found.acl, perms::ADMIN)
+            && (found.has_same_data || self.is_no_secret(wanted));
+        let interim = self.interim(shared, may_name_address);
         Step {
-            guard: Some((interim(shared), version)),
+            needs_login: self.lacks_login_for(&interim) || self.lacks_login_for(wanted),
+            guard: Some((interim, version)),
             final_acl: Some(FinalAcl { version: version.wrapping_add(1), replaces_interim: true }),
-            needs_login: !self.user.has_login,
             ..step
         }
     }

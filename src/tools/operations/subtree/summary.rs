@@ -9,7 +9,8 @@ use crate::tools::console::output::printable;
 use crate::tools::remote::{Error, Kind};
 use crate::wire::ErrorCode;
 
-/// The steps by which all sequence counters together may be advanced.
+/// The steps by which all sequence counters together may be advanced. Optional steps have the same
+/// limit on their own, so that they cannot cause a refusal.
 const MAX_STEPS: usize = 10_000_000;
 /// The number of paths that a report lists for each kind of entry.
 const EXAMPLES: usize = 10;
@@ -67,12 +68,14 @@ pub(crate) struct Summary {
     pub data_set: usize,
     pub acls_set: usize,
     pub steps: usize,
+    /// Those of `steps` without which the command would succeed too.
+    pub(super) optional_steps: usize,
     pub(super) has_writes: bool,
     /// The znodes that still have an interim ACL, or lack their data or counter.
     pub(super) unfinished: Tally,
     /// The znodes that a client has replaced with more open ones while they were written.
     pub(super) recreated: Tally,
-    /// The most steps for one znode.
+    /// The most steps for one znode, except optional ones.
     furthest: (u32, String),
     notes: BTreeMap<Note, Tally>,
     has_ephemeral_conflict: bool,
@@ -117,10 +120,16 @@ impl Summary {
         }
     }
 
-    pub(super) fn add_steps(&mut self, path: &str, steps: u32) {
+    pub(super) fn allows_optional(&self, steps: u32) -> bool {
+        steps as usize <= MAX_STEPS - self.optional_steps
+    }
+
+    pub(super) fn add_steps(&mut self, path: &str, steps: u32, is_optional: bool) {
         self.steps += steps as usize;
         self.has_writes |= steps > 0;
-        if steps > self.furthest.0 {
+        if is_optional {
+            self.optional_steps += steps as usize;
+        } else if steps > self.furthest.0 {
             self.furthest = (steps, path.into());
         }
     }
@@ -139,7 +148,8 @@ impl Summary {
     }
 
     pub(super) fn counter_limit(&self) -> Option<Fault<'_>> {
-        (self.steps > MAX_STEPS).then_some(Fault::CounterLimit(self.steps, &self.furthest.1))
+        let needed = self.steps - self.optional_steps;
+        (needed > MAX_STEPS).then_some(Fault::CounterLimit(needed, &self.furthest.1))
     }
 
     pub fn missing_login(&self) -> Option<Fault<'_>> {
@@ -219,7 +229,7 @@ mod tests {
     fn a_name_from_the_source_forges_no_line() {
         let name = "/a\nRestored\x1b[2J";
         let mut summary = Summary::default();
-        summary.add_steps(name, u32::MAX);
+        summary.add_steps(name, u32::MAX, false);
         summary.note(Note::NeedsLogin, name);
         for fault in [summary.counter_limit(), summary.missing_login()] {
             let text = fault.unwrap().to_string();

@@ -302,7 +302,7 @@ impl<'a> Writer<'a> {
         let reserves_numbers = items.last().is_some_and(|item| item.znode.reserves_numbers);
         for (item, step) in items.into_iter().zip(steps) {
             let outcome = self.count(&item, &step);
-            let Znode { path, acl, counter, reserves_numbers, .. } = item.znode;
+            let Znode { path, acl, counter, reserves_numbers, origin, .. } = item.znode;
             let ancestors = self.open.partition_point(|open| paths::is_within(&path, &open.path));
             self.closed.extend(self.open.drain(ancestors..).rev());
             if let Some(parent) = self.open.last_mut() {
@@ -324,6 +324,10 @@ impl<'a> Writer<'a> {
                 counter: step.counter.unwrap_or(0),
                 wanted_counter: if step.counter.is_some() { counter } else { 0 },
                 has_sequential_child: reserves_numbers,
+                // An import into an existing znode may be an update by a user who can only write.
+                requires_counter: origin.is_some()
+                    || outcome == Outcome::Created
+                    || step.final_acl.is_some_and(|last| last.replaces_interim),
                 ..Open::default()
             });
         }

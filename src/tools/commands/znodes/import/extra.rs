@@ -9,7 +9,7 @@ use crate::tools::commands::znodes::walk::{Scope, Visit, Walk};
 use crate::tools::operations::subtree::paths;
 use crate::tools::operations::subtree::summary::Tally;
 use crate::tools::operations::subtree::tree_client::TreeClient;
-use crate::tools::remote::Result;
+use crate::tools::remote::{Error, Result};
 
 #[derive(Default)]
 pub(super) struct Extra {
@@ -74,6 +74,7 @@ pub(super) fn delete(
     input: &mut Input,
     top: &str,
     is_dry_run: bool,
+    is_unrelated_root: bool,
     mut list: impl FnMut(&str, &str),
 ) -> Result<Extra> {
     let filter = Filter { only_persistent: true, ..Filter::default() };
@@ -82,6 +83,14 @@ pub(super) fn delete(
         true
     };
     let survey = delete::survey(client, top, filter, &mut belonging(input, top)?, list)?;
+    if is_unrelated_root && survey.chosen > 0 {
+        return Err(Error::refused(format!(
+            "Refusing to delete everything in / (znodes: {}), which has none of the export's \
+             top-level znodes. Check PATH for an empty variable. To replace the whole tree, first \
+             delete the children of / with 'ironkeeper delete --recursive'",
+            survey.chosen
+        )));
+    }
     if is_dry_run {
         return Ok(Extra { deleted: Some(survey.chosen), ..Extra::default() });
     }
