@@ -8,7 +8,7 @@ import pytest
 # Failed assertions in the harness then show their operands, as those in tests do.
 pytest.register_assert_rewrite("harness")
 
-from harness import certificates, ensembles, tiers, transports, zk
+from harness import certificates, ensembles, failures, tiers, transports, zk
 from harness.cpu_times import CpuTimes
 from harness.network import NameServer, Network
 from harness.prerequisites import unavailable
@@ -45,6 +45,7 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.pluginmanager.register(tiers)
+    config.pluginmanager.register(failures)
     if (shard := config.getoption("--shard")) is not None:
         config.pluginmanager.register(Shard(shard))
     if (count := config.getoption("--cpu-times")) is not None:
@@ -113,6 +114,7 @@ def pytest_runtest_makereport(item, call):
 def lab(request):
     lab = zk.Lab()
     yield lab
+    failures.keep_logs(request.node, lab)
     lab.close(failed=getattr(request.node, "failed", False))
 
 

@@ -1,12 +1,18 @@
 """Containers in which the manual's commands run verbatim. Each has a writable overlay of the host's
 root file system, and its own network, processes, hostname and systemd."""
 
+import contextlib
 import re
+import shutil
 import subprocess
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
+from kazoo.client import KazooClient
+
 from harness import manual, zk
+from harness.network import Network
+from harness.prerequisites import unavailable
 
 SET_UP = "conf/docs/guide/set-up.md"
 # Replaces scp with a shared directory, because the containers run no SSH server.
@@ -48,6 +54,44 @@ ln -sf /dev/null etc/systemd/system/systemd-modules-load.service
 ln -sf /dev/null etc/systemd/system/systemd-sysctl.service
 export container=test
 exec chroot . /lib/systemd/systemd --unit=basic.target
+"""
+# A minimal stand-in for Apache's release: its server, and a script to start it.
+JAVA_SERVER = """
+mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf,logs} /var/lib/zookeeper
+cd /opt/apache-zookeeper-3.9.5-bin
+echo N > /var/lib/zookeeper/myid
+cat > conf/zoo.cfg <<END
+dataDir=/var/lib/zookeeper
+clientPort=2181
+initLimit=10
+syncLimit=5
+server.1=zoo1:2888:3888
+server.2=zoo2:2888:3888
+server.3=zoo3:2888:3888
+END
+cat > bin/zkServer.sh <<'END'
+#!/bin/bash -e
+cd /opt/apache-zookeeper-3.9.5-bin
+echo "Using config: $PWD/conf/zoo.cfg" >&2
+case $1 in
+  start)
+    java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp 'lib/*' -Dzookeeper.log.file=log \\
+      org.apache.zookeeper.server.quorum.QuorumPeerMain $PWD/conf/zoo.cfg &> logs/out &
+    echo $! > /var/lib/zookeeper/zookeeper_server.pid
+    ;;
+  status)
+    exec 3<> /dev/tcp/localhost/2181
+    echo srvr >&3
+    grep Mode <&3
+    ;;
+esac
+END
+chmod +x bin/zkServer.sh
+mkdir lib
+cp $(echo 'CLASSPATH' | tr : ' ' | xargs -n 1 | grep -E '(jar|[*])$') lib
+id zookeeper || useradd --system zookeeper
+chown -R zookeeper logs /var/lib/zookeeper
+runuser -u zookeeper -- bin/zkServer.sh start
 """
 ENVIRONMENT = ["env", "-i", "HOME=/root", "USER=root", "LANG=C.UTF-8", "TERM=dumb"]
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -141,6 +185,29 @@ class Machine:
         self.cgroup.rmdir()
 
 
+@contextlib.contextmanager
+def booted(directory: Path, network: Network, files: list[Path]) -> Iterator[dict[str, Machine]]:
+    """A machine for each host, with the files in root's home. Their journals outlast them, as
+    NAME.log in the directory."""
+    if lacks := missing_support(directory):
+        unavailable(f"cannot run systemd containers: {lacks}")
+    hosts = {f"zoo{n}": host for n, host in enumerate(network.servers, 1)}
+    names = "\n".join(f"{host.ip} {name}" for name, host in hosts.items())
+    machines = {}
+    try:
+        for name, host in hosts.items():
+            home = directory / "shared" / name / "root"
+            home.mkdir(parents=True)
+            for file in files:
+                shutil.copy(file, home)
+            machines[name] = Machine(name, host, directory, names)
+        yield machines
+    finally:
+        for name, machine in machines.items():
+            with contextlib.closing(machine):
+                (directory / f"{name}.log").write_text(machine.run("journalctl", check=False))
+
+
 def run_page(
     page: str,
     machines: dict[str, Machine],
@@ -161,6 +228,22 @@ def set_up(machines: dict[str, Machine]) -> None:
     run_page(SET_UP, machines)
     if "zoo4" in machines:
         prepare(machines["zoo4"])
+
+
+def start_java(machines: dict[str, Machine], network: Network) -> None:
+    """Sets up the ensemble that the guide migrates."""
+    members = [machines[name] for name in ("zoo1", "zoo2", "zoo3")]
+    for machine in members:
+        run_on(JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5")), [machine])
+    serves = "/opt/apache-zookeeper-3.9.5-bin/bin/zkServer.sh status"
+    zk.wait_for(
+        "Java's ensemble", lambda: all("Mode: " in it for it in run_on(serves, members, False)), 120
+    )
+    client = KazooClient(f"{network.servers[0].ip}:2181")
+    client.start(40)
+    client.create("/before", b"written by Java's clients")
+    client.stop()
+    client.close()
 
 
 def prepare(machine: Machine) -> None:

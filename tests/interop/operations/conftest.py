@@ -7,8 +7,7 @@ import pytest
 
 from harness import zk
 from harness.java_hosts import DEBIAN, JavaHost
-from harness.machines import Machine, missing_support
-from harness.prerequisites import unavailable
+from harness.machines import Machine, booted
 
 
 @pytest.fixture(scope="session")
@@ -26,26 +25,11 @@ def program_alone(lab):
 
 @pytest.fixture
 def machines(request, lab, network, release):
-    if lacks := missing_support(lab.directory):
-        unavailable(f"cannot run systemd containers: {lacks}")
-    names = "\n".join(f"{host.ip} zoo{n}" for n, host in enumerate(network.servers, 1))
-    found = {}
-    for n in range(1, len(network.servers) + 1):
-        home = lab.directory / f"shared/zoo{n}/root"
-        home.mkdir(parents=True)
-        for file in release:
-            shutil.copy(file, home)
-    try:
-        for n, host in enumerate(network.servers, 1):
-            found[f"zoo{n}"] = Machine(f"zoo{n}", host, lab.directory, names)
+    with booted(lab.directory, network, release) as found:
         yield found
-    finally:
-        for machine in found.values():
-            if getattr(request.node, "failed", False):
-                print(
-                    f"--- log on {machine.name}:\n{machine.run('journalctl -n 300', check=False)}"
-                )
-            machine.close()
+        if getattr(request.node, "failed", False):
+            for name, machine in found.items():
+                print(f"--- log on {name}:\n{machine.run('journalctl -n 300', check=False)}")
 
 
 @pytest.fixture

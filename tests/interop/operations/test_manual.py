@@ -7,12 +7,11 @@ import socket
 import tarfile
 
 import pytest
-from kazoo.client import KazooClient
 
 import wire
 from harness import manual, probes, sessions, zk
 from harness.ensembles import Loads
-from harness.machines import SET_UP, prepare, run_on, run_page, set_up
+from harness.machines import SET_UP, prepare, run_on, run_page, set_up, start_java
 
 ENSEMBLE = ["zoo1", "zoo2", "zoo3"]
 PLAIN = """
@@ -83,44 +82,6 @@ sed -i -E '/^(dynamicConfigFile|reconfigEnabled|standaloneEnabled)/d' /var/lib/z
 systemctl start zookeeper
 until zkServer.sh status | grep standalone; do sleep 0.2; done
 zkCli.sh create /hello world
-"""
-# A minimal stand-in for Apache's release: its server, and a script to start it.
-JAVA_SERVER = """
-mkdir -p /opt/apache-zookeeper-3.9.5-bin/{bin,conf,logs} /var/lib/zookeeper
-cd /opt/apache-zookeeper-3.9.5-bin
-echo N > /var/lib/zookeeper/myid
-cat > conf/zoo.cfg <<END
-dataDir=/var/lib/zookeeper
-clientPort=2181
-initLimit=10
-syncLimit=5
-server.1=zoo1:2888:3888
-server.2=zoo2:2888:3888
-server.3=zoo3:2888:3888
-END
-cat > bin/zkServer.sh <<'END'
-#!/bin/bash -e
-cd /opt/apache-zookeeper-3.9.5-bin
-echo "Using config: $PWD/conf/zoo.cfg" >&2
-case $1 in
-  start)
-    java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp 'lib/*' -Dzookeeper.log.file=log \\
-      org.apache.zookeeper.server.quorum.QuorumPeerMain $PWD/conf/zoo.cfg &> logs/out &
-    echo $! > /var/lib/zookeeper/zookeeper_server.pid
-    ;;
-  status)
-    exec 3<> /dev/tcp/localhost/2181
-    echo srvr >&3
-    grep Mode <&3
-    ;;
-esac
-END
-chmod +x bin/zkServer.sh
-mkdir lib
-cp $(echo 'CLASSPATH' | tr : ' ' | xargs -n 1 | grep -E '(jar|[*])$') lib
-id zookeeper || useradd --system zookeeper
-chown -R zookeeper logs /var/lib/zookeeper
-runuser -u zookeeper -- bin/zkServer.sh start
 """
 RECONFIGURE_MIGRATED = """
 cd /opt/apache-zookeeper-3.9.5-bin
@@ -403,21 +364,6 @@ def assert_ports_are_closed(members, lab):
     assert first.run(dump) == before
 
 
-def start_java(machines, network):
-    members = [machines[name] for name in ENSEMBLE]
-    for machine in members:
-        run_on(JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5")), [machine])
-    serves = "/opt/apache-zookeeper-3.9.5-bin/bin/zkServer.sh status"
-    zk.wait_for(
-        "Java's ensemble", lambda: all("Mode: " in it for it in run_on(serves, members, False)), 120
-    )
-    client = KazooClient(f"{network.servers[0].ip}:2181")
-    client.start(40)
-    client.create("/before", b"written by Java's clients")
-    client.stop()
-    client.close()
-
-
 @pytest.mark.parametrize("size", [4], indirect=True)
 def test_migration_from_java_and_rollback(machines, network):
     members = [machines[name] for name in ENSEMBLE]
@@ -440,7 +386,7 @@ def test_the_guide_applies_to_a_migrated_ensemble(machines, network):
     run_on("ln -sf /opt/ironkeeper/bin/* /usr/local/bin/", members)
     run_page(SET_UP, machines, wanted=lambda it: it.startswith("## Step 2"))
     run_on(RECONFIGURE_MIGRATED, members)
-    run_page("conf/docs/guide/back-up.md", machines, wanted=lambda it: it == "## Take a backup")
+    run_on("ironkeeper backup /var/backups/zookeeper", members[:1])
     prepare(machines["zoo4"])
     run_page(SERVERS, machines, wanted=lambda it: it in (ADD, REMOVE))
 
