@@ -125,7 +125,7 @@ fn a_joining_voter_elects_one_with_data_once_the_others_have_no_leader() {
     joiner.begin_review(ANSWER_MS);
     assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS);
     joiner.reached(3, holder(true, ANSWER_MS));
-    assert_eq!((joiner.abstention(&seven), joiner.holders_to_ask()), (ABSTAINS, vec![3]));
+    assert_eq!((joiner.abstention(&seven), joiner.holders_to_ask()), (ABSTAINS, vec![1, 3]));
     joiner.begin_review(2 * ANSWER_MS);
     assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS, "server 3 is paused");
     send(&has_served(3, &seven), &mut joiner, ServerState::Looking, &seven);
