@@ -19,15 +19,11 @@
 //! which it served, and expects data of every one of them. An empty voter of which no peer expects
 //! data is *joining*: see [`joining`].
 //!
-//! A member *waives* the rule, so that recovering members vote for the best of the others, if the
-//! operator has accepted the loss, or if it is in every quorum and so holds every write itself.
-//!
-//! A member also abstains while its membership is earlier than the one in its data. The voters of
-//! the later one may be serving, and a quorum of the earlier one need not include any of them. Only
-//! the operator can waive that.
+//! [`standing`] decides from all this who may vote.
 
 mod explanation;
 mod joining;
+mod standing;
 
 use std::collections::BTreeMap;
 
@@ -325,18 +321,13 @@ impl Recovery {
 
     pub fn report_for(&self, to: i64, last_logged: i64, verifier: &JointVerifier) -> DataReport {
         DataReport {
-            condition: self.state.condition,
             zxid: if self.is(Condition::Damaged) { self.state.damaged_at } else { last_logged },
             expects_data: self.expects_data_of(to, verifier),
             waives: self.waives(verifier),
             epoch_floor: self.state.epoch_floor,
-            is_joining: self.may_vote_while_joining(verifier),
-            later_membership: if self.lacks_membership(verifier) { self.lowest_version } else { 0 },
-            ..DataReport::default()
+            ..self.eligibility(verifier)
         }
     }
-
-    // ---- the rule --------------------------------------------------------------------------
 
     /// Whether `sid` may have acknowledged writes. A voter that a later reconfiguration added may
     /// have; one that the operator has just added to a static configuration has not.
@@ -354,49 +345,6 @@ impl Recovery {
                 voters.contains(&sid) || !voters.is_empty() && verifier.each().any(adds)
             }
         }
-    }
-
-    fn waives(&self, verifier: &JointVerifier) -> bool {
-        let current = verifier.current();
-        // A configuration edited by hand says nothing about the quorums of past writes.
-        let has_served = current.voters().eq(self.state.voters.iter().copied());
-        let in_every_quorum = verifier.oracle().is_none()
-            && verifier.each().all(|v| !v.is_quorum(|sid| sid != self.my_id));
-        self.is(Condition::LossAccepted)
-            || self.is(Condition::Intact) && has_served && in_every_quorum
-    }
-
-    /// Whether the votes of recovering members count in this election.
-    pub fn is_waived(&self, verifier: &JointVerifier) -> bool {
-        // A sole voter is in every quorum of its own lines, which may lack this server.
-        self.waives(verifier)
-            || self.is_loss_accepted()
-            || self.reports().any(|(sid, report)| report.waives && !self.lacks_our_line(sid))
-    }
-
-    fn is_loss_accepted(&self) -> bool {
-        self.is(Condition::LossAccepted)
-            || self.reports().any(|(_, report)| report.condition == Condition::LossAccepted)
-    }
-
-    /// Whether it is a voter of an earlier membership than its data has.
-    pub fn lacks_membership(&self, verifier: &JointVerifier) -> bool {
-        self.is_outdated && verifier.is_voter(self.my_id)
-    }
-
-    /// How this member abstains, if it does.
-    pub fn abstention(&self, verifier: &JointVerifier) -> Option<Abstention> {
-        // A voter that is in every quorum of this membership need not be in those of the later one.
-        if self.lacks_membership(verifier) && !self.is_loss_accepted() {
-            return Some(Abstention::Total);
-        }
-        let counts = self.is_waived(verifier) || self.may_vote_while_joining(verifier);
-        let abstention = if counts { Abstention::AsCandidate } else { Abstention::Total };
-        self.is_recovering().then_some(abstention)
-    }
-
-    pub fn abstains(&self, verifier: &JointVerifier) -> bool {
-        self.abstention(verifier).is_some()
     }
 
     /// A survivor does not lead alone if any reachable voter has a leader.

@@ -1,6 +1,7 @@
 //! Tells the operator why the reachable voters cannot elect a leader.
 
 use super::Recovery;
+use super::standing::{Standing, Waiver};
 use crate::quorum::verifier::JointVerifier;
 use crate::wire::data_report::{Condition, DataReport};
 
@@ -21,14 +22,14 @@ impl Recovery {
             true => Some(Some(self.report_for(sid, last_logged, verifier))),
             false => self.peers.get(&sid).map(|peer| peer.report),
         };
-        let is_waived = self.is_waived(verifier);
-        let counts = |it: DataReport| {
-            it.later_membership == 0
-                && (!it.condition.is_recovering() || it.is_joining || is_waived)
-        };
+        let waiver = self.waiver(verifier);
+        let counts = |it: DataReport| Standing::of(&it, waiver).counts();
         let votes =
             |sid| report(sid).is_some_and(|it| it.is_none_or(counts)) && !self.lacks_our_line(sid);
-        if !self.involves_recovery() || self.is_loss_accepted() || verifier.is_quorum(votes) {
+        if !self.involves_recovery()
+            || waiver == Some(Waiver::LossAccepted)
+            || verifier.is_quorum(votes)
+        {
             return None;
         }
         let describe = |sid| match (self.holders.get(&sid), report(sid)) {

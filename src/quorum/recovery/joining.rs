@@ -80,7 +80,7 @@ impl Recovery {
     /// Whether this member may take a role under the winner of an election. A joining one supports
     /// the best candidate that it hears in time, and better ones may be paused or far away.
     pub fn accepts_winner(&self, vote: &Vote, verifier: &JointVerifier) -> bool {
-        if !self.is_joining() || self.is_waived(verifier) {
+        if !self.is_joining() || self.waiver(verifier).is_some() {
             return true;
         }
         // An established leader's vote has the zxid with which it was elected.

@@ -167,7 +167,8 @@ impl Replica {
     /// The voters that a new leader must not count if they come with an empty disk.
     pub(in crate::replica) fn voters_with_history(&self) -> BTreeSet<i64> {
         let verifier = self.membership.verifier();
-        let (mut voters, is_waived) = (verifier.voters(), self.recovery.is_waived(&verifier));
+        let is_waived = self.recovery.waiver(&verifier).is_some();
+        let mut voters = verifier.voters();
         voters.retain(|sid| !is_waived && self.recovery.expects_data_of(*sid, &verifier));
         voters
     }

@@ -41,40 +41,62 @@ impl Scope {
     }
 }
 
-/// The durable state of the recovery protocol.
+/// The durable state of the recovery protocol. It is written at startup (`data_dir.rs`), by
+/// `recover` and a restore (`offline/`), and while the server runs only by `quorum/recovery.rs`.
+/// Serving under a quorum resets each field that describes an outage. The default is the state of
+/// a directory that only Java has used.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberState {
+    /// Whether the data can be trusted; all writers set it. A change is durable before the member's
+    /// next acknowledgement. The default, `Intact`, means that no loss is known.
     pub(crate) condition: Condition,
-    /// It is `Replaced` only because a voter has data: no peer has expected data of it.
+    /// Set together with `Replaced` if only another voter's data has caused that, and cleared once
+    /// a peer expects data of this member. If false, a replaced disk counts as a lost one.
     pub(crate) is_joining: bool,
-    /// `None` for an intact member.
+    /// Written with the condition, and extended before this member joins a later epoch. Files
+    /// beyond it are therefore another program's. `None` for an intact member.
     pub(crate) scope: Option<Scope>,
-    /// The voters of the configuration under which this member last served, and its version.
+    /// The voters that may have acknowledged writes, written when this member serves or has
+    /// resynced. If it is empty, an intact member expects data of no peer.
     pub(crate) voters: BTreeSet<i64>,
+    /// The version of the configuration of `voters`, and written with them. Earlier ones in the log
+    /// do not apply. 0 for server lines without a version.
     pub(crate) config_version: i64,
-    /// An epoch in which it served under that configuration, which supersedes all earlier ones.
+    /// Written when it serves: an epoch of that configuration, which supersedes the
+    /// reconfigurations that were logged in earlier ones. 0 supersedes none.
     pub(crate) config_epoch: i64,
-    /// The last epoch that another program has joined since; 0 if there is none.
+    /// Written at startup: the last epoch that another program has joined since, perhaps under
+    /// other server lines. 0 if there is none.
     pub(crate) foreign_epoch: i64,
-    /// Copies of the dynamic configuration and of a pending one; empty if there is none.
+    /// A copy of the committed configuration, so that it outlives the configuration files. Written
+    /// with those, and by `recover` and a restore. If it is empty, only the log can override them.
     pub(crate) committed: String,
+    /// A copy of the pending configuration, written before that is acknowledged. Empty if there is
+    /// none.
     pub(crate) proposed: String,
-    /// The configuration under which it last served; empty if that is unknown. `committed` can be
-    /// one that it has only heard of.
+    /// The configuration of `voters`, and written with them. It shows where the data has served,
+    /// while `committed` can come from a vote. Empty if that is unknown.
     pub(crate) served: String,
-    /// It has last served without peers, so that no other member need have its writes.
+    /// Set when it serves without peers, so that no other member need have its writes. False if a
+    /// quorum has them, or another program has served since.
     pub(crate) served_alone: bool,
-    /// The version of a reconfiguration that it has proposed since; 0 if there is none.
+    /// Written by a leader that proposes a reconfiguration: its version. Leaders of that membership
+    /// have what it has served alone. 0 if there is none, or the server lines were edited since.
     pub(crate) own_reconfig: i64,
-    /// The last zxid that it served apart, if a leader's data has replaced those writes; 0 once
-    /// their set-aside files are gone. Only for the alert.
+    /// Written by a learner whose leader's data replaces writes that it served apart: their last
+    /// zxid. Only for the alert. 0 if there are none, or their set-aside files are gone.
     pub(crate) discarded: i64,
+    /// Grows with each membership that it starts with or sees committed. Files that equal one of
+    /// them are no edit. If it is empty, an edit cannot be told from an earlier state.
     pub(crate) history: MembershipHistory,
-    /// The next epoch must be greater than this; 0 unless history was rolled back on purpose.
+    /// Written when history is rolled back on purpose. The next epoch is greater, so that no zxid
+    /// is used twice. 0 sets no bound.
     pub(crate) epoch_floor: i64,
-    /// The last zxid that a damaged member is known to have logged. Only for display.
+    /// Written with `Damaged`: the last zxid that the member is known to have logged. Only for
+    /// display. 0 if that is unknown.
     pub(crate) damaged_at: i64,
-    /// What the operator needs to know about the missing quorum, for `status`; usually empty.
+    /// Why there is no quorum, written by the running server for `status`. Each start clears it.
+    /// Empty if the operator need not act.
     pub(crate) alert: String,
 }
 

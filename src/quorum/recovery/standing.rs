@@ -1,0 +1,149 @@
+//! Who may vote. A member judges itself and its peers by the same table, which `PROTOCOL.md`
+//! repeats, so its vote, its log and its alerts agree.
+
+use super::Recovery;
+use crate::quorum::verifier::JointVerifier;
+use crate::wire::data_report::{Condition, DataReport};
+use crate::wire::election::Abstention;
+
+/// Why the votes of recovering members count in an election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Waiver {
+    /// An intact voter is in every quorum, so it holds every write itself.
+    InEveryQuorum,
+    /// The operator has run `ironkeeper recover`.
+    LossAccepted,
+}
+
+/// A voter's part in an election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// Its membership is earlier than the one in its data. The voters of the later one may be
+    /// serving, and a quorum of the earlier one need not include any of them.
+    Outdated,
+    /// It holds all that it has acknowledged, or the operator has accepted the loss.
+    Eligible,
+    /// It is recovering, under a [`Waiver`].
+    Waived,
+    /// It is empty, but has forgotten nothing: see [`super::joining`].
+    Joining,
+    /// It may have lost writes that it has acknowledged, or is joining and has to wait.
+    Recovering,
+}
+
+impl Standing {
+    pub fn of(report: &DataReport, waiver: Option<Waiver>) -> Self {
+        // A voter that is in every quorum of this membership need not be in those of the later one.
+        if report.later_membership != 0 && waiver != Some(Waiver::LossAccepted) {
+            Self::Outdated
+        } else if !report.condition.is_recovering() {
+            Self::Eligible
+        } else if waiver.is_some() {
+            Self::Waived
+        } else if report.is_joining {
+            Self::Joining
+        } else {
+            Self::Recovering
+        }
+    }
+
+    fn abstention(self) -> Option<Abstention> {
+        match self {
+            Self::Eligible => None,
+            Self::Waived | Self::Joining => Some(Abstention::AsCandidate),
+            Self::Outdated | Self::Recovering => Some(Abstention::Total),
+        }
+    }
+
+    /// Whether its vote counts towards a quorum.
+    pub fn counts(self) -> bool {
+        self.abstention() != Some(Abstention::Total)
+    }
+}
+
+impl Recovery {
+    /// How this member abstains, if it does.
+    pub fn abstention(&self, verifier: &JointVerifier) -> Option<Abstention> {
+        Standing::of(&self.eligibility(verifier), self.waiver(verifier)).abstention()
+    }
+
+    pub fn abstains(&self, verifier: &JointVerifier) -> bool {
+        self.abstention(verifier).is_some()
+    }
+
+    /// The part of this member's report that decides its standing.
+    pub(super) fn eligibility(&self, verifier: &JointVerifier) -> DataReport {
+        DataReport {
+            condition: self.state.condition,
+            is_joining: self.may_vote_while_joining(verifier),
+            later_membership: if self.lacks_membership(verifier) { self.lowest_version } else { 0 },
+            ..DataReport::default()
+        }
+    }
+
+    /// Whether it is a voter of an earlier membership than its data has.
+    pub fn lacks_membership(&self, verifier: &JointVerifier) -> bool {
+        self.is_outdated && verifier.is_voter(self.my_id)
+    }
+
+    /// The waiver of this member or of a reachable voter.
+    pub fn waiver(&self, verifier: &JointVerifier) -> Option<Waiver> {
+        if self.is(Condition::LossAccepted)
+            || self.reports().any(|(_, report)| report.condition == Condition::LossAccepted)
+        {
+            return Some(Waiver::LossAccepted);
+        }
+        // A sole voter is in every quorum of its own lines, which may lack this server.
+        let peer_waives =
+            self.reports().any(|(sid, report)| report.waives && !self.lacks_our_line(sid));
+        (peer_waives || self.waives(verifier)).then_some(Waiver::InEveryQuorum)
+    }
+
+    /// Whether this member is the source of a [`Waiver`].
+    pub(super) fn waives(&self, verifier: &JointVerifier) -> bool {
+        let current = verifier.current();
+        // A configuration edited by hand says nothing about the quorums of past writes.
+        let has_served = current.voters().eq(self.state.voters.iter().copied());
+        let in_every_quorum = verifier.oracle().is_none()
+            && verifier.each().all(|v| !v.is_quorum(|sid| sid != self.my_id));
+        self.is(Condition::LossAccepted)
+            || self.is(Condition::Intact) && has_served && in_every_quorum
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_standing_has_its_row_in_the_protocol() {
+        let data = |condition| DataReport { condition, ..DataReport::default() };
+        let outdated = |condition| DataReport { later_membership: 7, ..data(condition) };
+        let joining = DataReport { is_joining: true, ..data(Condition::Replaced) };
+        let in_every_quorum = Some(Waiver::InEveryQuorum);
+        let loss_accepted = Some(Waiver::LossAccepted);
+        for (report, waiver, standing) in [
+            (outdated(Condition::Intact), None, Standing::Outdated),
+            (outdated(Condition::Intact), in_every_quorum, Standing::Outdated),
+            (outdated(Condition::Damaged), in_every_quorum, Standing::Outdated),
+            (outdated(Condition::Intact), loss_accepted, Standing::Eligible),
+            (data(Condition::Intact), None, Standing::Eligible),
+            (data(Condition::New), None, Standing::Eligible),
+            (data(Condition::Survivor), None, Standing::Eligible),
+            (data(Condition::LossAccepted), loss_accepted, Standing::Eligible),
+            (outdated(Condition::Damaged), loss_accepted, Standing::Waived),
+            (data(Condition::Damaged), in_every_quorum, Standing::Waived),
+            (data(Condition::Replaced), loss_accepted, Standing::Waived),
+            (joining, in_every_quorum, Standing::Waived),
+            (joining, None, Standing::Joining),
+            (data(Condition::Replaced), None, Standing::Recovering),
+            (data(Condition::Damaged), None, Standing::Recovering),
+        ] {
+            assert_eq!(Standing::of(&report, waiver), standing, "{report:?} {waiver:?}");
+            let [counts, leads] = [standing.counts(), standing.abstention().is_none()]
+                .map(|it| if it { "Yes" } else { "No" });
+            let row = format!("| {standing:?} | {counts} | {leads} |");
+            assert!(include_str!("../../replica/PROTOCOL.md").contains(&row), "{row}");
+        }
+    }
+}
