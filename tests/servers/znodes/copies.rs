@@ -383,6 +383,22 @@ fn parents_without_a_private_value_need_no_login() {
 }
 
 #[test]
+fn a_restore_demands_no_login_just_to_mark_a_sequential_znode() {
+    let (server, mut session, target) = start("mark");
+    let mode = CreateMode::PersistentSequential as i32;
+    let job = "/t/0000000000";
+    let result = "/t/0000000000/result";
+    create(&mut session, ["/t"]);
+    session.must(&Request::create_with("/t/", "secret", &Acl::world(perms::CREATE), mode));
+    create(&mut session, [result]);
+    let zxid = subtree(&mut session, "/t")[result].stat.mzxid;
+    session.must(&multi(code::MULTI, &[delete(result), delete(job)]));
+    let data = server.dir.join("data");
+    target.pipe(&format!("restore {} --to-zxid {zxid:#x} --path /t", data.display()), "", 0);
+    assert!(session.exists(result));
+}
+
+#[test]
 fn an_import_gives_no_new_secret_to_a_digest_that_it_cannot_see() {
     let (_server, mut session, target) = start("masked");
     let old_password = [grant(perms::READ | perms::WRITE, "digest", USER_DIGEST)];
