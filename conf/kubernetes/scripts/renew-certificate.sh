@@ -49,7 +49,7 @@ renew() {
 # A failure is retried: the certificate may not be valid yet by this node's clock.
 reported=''
 while true; do
-  if cmp -s {"$secret","$copy"}/tls.crt; then
+  if [[ $(< "$secret/tls.crt") == "$(< "$copy/tls.crt")" ]]; then
     reported=''
   elif reason=$(renew 2>&1); then
     echo "Certificate renewed from $secret"
@@ -57,5 +57,5 @@ while true; do
     echo "Certificate not renewed from $secret: $reason" >&2
     reported=$reason
   fi
-  sleep 10
+  sleep 30
 done
