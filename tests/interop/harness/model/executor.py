@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,10 +18,14 @@ from harness.corruption import NO_QUORUM, current_log
 from harness.model import runbooks
 from harness.model.generator import Step
 from harness.model.runbooks import LOGS, SNAPSHOTS, Hosts, Layout
+from harness.model.writer import NODE_EXISTS, Writer
 
 TIMEOUT = 60
 JOIN_TIMEOUT = 2
-NODE_EXISTS = -110
+# Just below the shortest of USUAL_TIMEOUTS, and many times what an election takes.
+STALL = 8
+# The steps whose failure is a verdict on the servers.
+CHECKS = ("check", "reconfigure")
 CONFIG = {
     "tickTime": 500,
     "initLimit": 20,
@@ -30,6 +35,7 @@ CONFIG = {
     "preAllocSize": 64,
     "snapCount": 100,
 }
+USUAL_TIMEOUTS = {"tickTime": 2000, "initLimit": 10, "syncLimit": 5, "failoverTimeoutMs": None}
 # Java otherwise waits for up to a minute before it repeats its vote.
 JAVA_FLAGS = ["-Dzookeeper.fastleader.maxNotificationInterval=2000"]
 
@@ -42,31 +48,24 @@ class Failure:
 
     step: int
     reason: str
+    is_wrong_data: bool
+
+
+class WrongData(AssertionError):
+    """A server lacks an acknowledged write, or has a discarded one."""
 
 
 def perform(kind: str, steps: Sequence[Step]) -> Failure | None:
-    """Prints each step in a form that can be pasted into a test."""
-    lab = zk.Lab()
-    executor = Executor(lab, kind)
-    with contextlib.closing(lab):
-        for index, step in enumerate(steps):
-            print(f"{step},  # {index}", flush=True)
-            try:
-                getattr(executor, step[0])(*step[1:])
-            except AssertionError as error:
-                for host, server in executor.running.items():
-                    print(f"--- log of {kind} on host {host}:\n{server.tail()}")
-                if step[0] != "check":
-                    raise
-                return Failure(index, str(error).splitlines()[0])
-    return None
+    with contextlib.closing(Executor(kind)) as executor:
+        return executor.perform(steps)
 
 
 class Executor:
-    def __init__(self, lab: zk.Lab, kind: str) -> None:
-        self.lab, self.kind = lab, kind
+    def __init__(self, kind: str) -> None:
+        self.lab, self.kind = zk.Lab(), kind
         self.options: Sequence[str] = ()
-        self.program: Path | None = None
+        # By server ID. The default is the current build.
+        self.programs: dict[int, Path] = {}
         self.servers: dict[int, zk.Server] = {}
         self.running: dict[int, zk.Server] = {}
         # By server ID, so that a line with 0.0.0.0 stays the same on another host.
@@ -77,6 +76,39 @@ class Executor:
         self.kept: set[str] = set()
         self.backups: dict[str, set[str]] = {}
         self.serial = itertools.count()
+        self.writer: Writer | None = None
+        # The indexes of the current step, and of the checks that passed only late or with help.
+        self.step = 0
+        self.stalled: set[int] = set()
+        self.remedied: set[int] = set()
+
+    def perform(self, steps: Sequence[Step]) -> Failure | None:
+        """Prints each step in a form that can be pasted into a test."""
+        for index, step in enumerate(steps):
+            print(f"{step},  # {index}", flush=True)
+            self.step, start = index, time.monotonic()
+            try:
+                getattr(self, step[0])(*step[1:])
+            except AssertionError as error:
+                self._print_logs()
+                if step[0] not in CHECKS:
+                    raise
+                return Failure(index, str(error).splitlines()[0], isinstance(error, WrongData))
+            seconds = time.monotonic() - start
+            if step[0] in CHECKS and seconds > STALL:
+                print(f"# That took {seconds:.0f} s")
+                self._print_logs()
+                self.stalled.add(index)
+        return None
+
+    def _print_logs(self) -> None:
+        for host, server in self.running.items():
+            print(f"--- log of {self.kind} on host {host}:\n{server.tail()}")
+
+    def close(self) -> None:
+        if self.writer:
+            self.writer.stop()
+        self.lab.close()
 
     def use(self, *options: str) -> None:
         self.options = options
@@ -86,14 +118,16 @@ class Executor:
 
     # ---- processes ----------------------------------------------------------------------------
 
-    def install(self, commit: str | None) -> None:
-        """From now on, IronKeeper starts as this release, or as the current build."""
-        self.program = releases.binary(commit) if commit and self.kind == zk.OURS else None
+    def install(self, commit: str | None, ids: Sequence[int] = range(10)) -> None:
+        """From now on, these servers start as this release, and all others as the current build."""
+        self.programs = {}
+        if commit and self.kind == zk.OURS:
+            self.programs = dict.fromkeys(ids, releases.binary(commit))
 
     def start(self, hosts: Hosts) -> None:
         for host in hosts:
             self.running[host] = self.servers[host]
-            self.running[host].program = self.program
+            self.running[host].program = self.programs.get(host % 10)
             if self._has_lost_data(host):
                 self.behind.add(host)
         histories.launch(*(self.running[host] for host in hosts))
@@ -130,11 +164,24 @@ class Executor:
                         *self._lines(host, Layout(voters, observers, quorum)), sep="\n", file=file
                     )
 
+    def reconfigure(self, voters: Hosts, observers: Hosts) -> None:
+        lines = self._server_lines(Layout(voters, observers))
+        request = wire.i32(-1) * 2 + wire.string(",".join(lines)) + wire.i64(-1)
+
+        def send(client: wire.Connection) -> None:
+            tree.authenticate(client, "super:test")
+            tree.must(client, wire.RECONFIG, request)
+
+        self._session(next(host for host in voters if host in self.running), send)
+
     def _lines(self, own: int, layout: Layout) -> Iterator[str]:
         yield f"reconfigEnabled={str(runbooks.RECONFIG in self.options).lower()}"
         yield "standaloneEnabled=false"
         if own in layout.observers:
             yield "peerType=observer"
+        yield from self._server_lines(layout, own)
+
+    def _server_lines(self, layout: Layout, own: int | None = None) -> Iterator[str]:
         for host in layout.hosts:
             address = self._server(host).host
             if host == own and runbooks.WILDCARD in self.options:
@@ -149,9 +196,11 @@ class Executor:
         if host not in self.servers:
             site, sid = divmod(host, 10)
             flags = [] if self.kind == zk.OURS else JAVA_FLAGS
-            server = self.servers[host] = self.lab.server(self.kind, CONFIG, flags)
+            server = self.servers[host] = self.lab.server(self.kind, CONFIG, [*flags, tree.SUPER])
             server.host = server.config["clientPortAddress"] = f"127.0.{site + 1}.{sid}"
             server.keeps_config = True
+            if runbooks.USUAL_TIMEOUTS in self.options:
+                server.config |= USUAL_TIMEOUTS
             if runbooks.LOG_DIR in self.options:
                 server.config["dataLogDir"] = server.directory / "datalog"
             (server.data / "myid").write_text(f"{sid}\n")
@@ -231,6 +280,11 @@ class Executor:
         """From now on, the runbook keeps only the writes of this backup."""
         self.kept = set(self.backups[backup]) if backup else set()
 
+    def write(self) -> None:
+        """A client writes until the next check, which expects all of its writes."""
+        self.writer = Writer(self.running, f"load-{next(self.serial):03}")
+        self.writer.start()
+
     def check(self, exception: str | None = None) -> None:
         """All running servers serve exactly the kept writes, including a new one."""
         if exception == runbooks.QUORUM_LOST_DATA and not self.behind:
@@ -239,13 +293,13 @@ class Executor:
             zk.wait_for("service or a remedy", self._serves_or_remedied, TIMEOUT, every=0.1)
         self.behind.clear()
         for host, names in self._write_and_read().items():
-            assert self.kept <= names, f"host {host} lacks {sorted(self.kept - names)}"
-            assert names <= self.kept, f"host {host} still has {sorted(names - self.kept)}"
+            if lost := self.kept - names:
+                raise WrongData(f"host {host} lacks {sorted(lost)}")
+            if discarded := names - self.kept:
+                raise WrongData(f"host {host} still has {sorted(discarded)}")
         zk.wait_for("the writes to reach every disk", self._is_stored, TIMEOUT)
 
     def _write_and_read(self) -> dict[int, set[str]]:
-        name = f"write-{next(self.serial):03}"
-
         def write(client: wire.Connection) -> None:
             assert client.call(wire.CREATE, wire.create(f"/{name}")) in (0, NODE_EXISTS)
 
@@ -256,6 +310,12 @@ class Executor:
 
         for host, server in self.running.items():
             zk.wait_for(f"host {host} to serve", lambda s=server: self._serves(s), TIMEOUT, 0.05)
+        name = f"write-{next(self.serial):03}"
+        if self.writer:
+            self.writer.stop()
+            self.kept.update(self.writer.acknowledged)
+            # Its last attempt may have been applied. Repeating it settles that.
+            name, self.writer = self.writer.pending, None
         self._session(min(self.running), write)
         self.kept.add(name)
         return {host: self._session(host, read) for host in self.running}
@@ -312,6 +372,7 @@ class Executor:
             return
         assert "empty version-2" in alert, "no server has data, and the alert has no remedy"
         print("# The remedy: empty all directories")
+        self.remedied.add(self.step)
         hosts = list(self.running)
         self.stop(hosts)
         self.delete(hosts, runbooks.EVERYTHING)
@@ -319,6 +380,7 @@ class Executor:
 
     def _recover(self, host: int) -> None:
         print(f"# The remedy: recover host {host}")
+        self.remedied.add(self.step)
         self.stop([host])
         corruption.recover(self.servers[host])
         self.start([host])

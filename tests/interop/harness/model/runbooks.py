@@ -32,6 +32,7 @@ KEEPING_EPOCHS = (DATA, DATA)
 METHODS = (WHOLE, BY_NAME, INTO_EMPTY, WITHOUT_EPOCHS, KEEPING_EPOCHS)
 
 WILDCARD, RECONFIG, LOG_DIR = "own line 0.0.0.0", "reconfigEnabled", "dataLogDir"
+USUAL_TIMEOUTS = "the timeouts of the guide"
 MAJORITY, GROUPS, STANDALONE = "majority", "groups", "standalone"
 
 Hosts = list[int]
@@ -191,18 +192,20 @@ class Runbook:
 
 
 def generate(seed: int) -> list[Step]:
-    generator = _Generator(random.Random(seed))
+    source = random.Random(seed)
+    layout = source.choice((ONE, ONE, THREE, THREE, THREE, THREE, FIVE, OBSERVED, TWO_SITES))
+    options = [it for it in (WILDCARD, RECONFIG, LOG_DIR) if source.random() < 0.35]
+    generator = Generator(source, layout, *options)
     for _ in range(PROCEDURES):
         generator.procedure()
     generator.restart()
     return generator.steps
 
 
-class _Generator(Runbook):
-    def __init__(self, source: random.Random) -> None:
+class Generator(Runbook):
+    def __init__(self, source: random.Random, layout: Layout, *options: str) -> None:
         self.random = source
-        layout = source.choice((ONE, ONE, THREE, THREE, THREE, THREE, FIVE, OBSERVED, TWO_SITES))
-        super().__init__(layout, *(it for it in (WILDCARD, RECONFIG, LOG_DIR) if self.chance(0.35)))
+        super().__init__(layout, *options)
         # The hosts whose disks hold an earlier state of the present history.
         self.related = set(self.hosts)
 
