@@ -160,7 +160,9 @@ def test_an_emptied_server_takes_over_with_its_original_lines(lab):
     for server in rebuilt:
         wipe_disk(server)
         for key in "server.1", "server.2":
-            server.config[key] = re.sub(r"(:participant)?(;|$)", r":observer\2", lines[key], count=1)
+            server.config[key] = re.sub(
+                r"(:participant)?(;|$)", r":observer\2", lines[key], count=1
+            )
     start(*rebuilt)
     for server in cluster.servers:
         server.stop()
