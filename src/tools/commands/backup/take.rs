@@ -204,7 +204,10 @@ impl Backup {
     /// As [`Self::request`], but waits for a member that lags the backup.
     fn request_when_current(&mut self) -> Result<Option<Transactions>> {
         let saved = self.newest().map_or(i64::MIN, |newest| newest.last_zxid);
-        let lags = |response: &Result<Option<Transactions>>| matches!(response, Ok(Some(server)) if server.last_zxid < saved);
+        let lags = |response: &Result<Option<Transactions>>| match response {
+            Ok(Some(server)) => server.last_zxid < saved,
+            _ => false,
+        };
         retry(LAG_TIMEOUT, || self.request(false), lags)
     }
 
