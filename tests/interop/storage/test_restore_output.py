@@ -100,6 +100,7 @@ def bytes_read(expected, *arguments):
     return int(re.search(r"rchar: (\d+)", counters)[1])
 
 
+@pytest.mark.long
 def test_a_time_is_found_without_reading_the_whole_backup(lab):
     cluster, backup = standalone(lab).start(), lab.directory / "backup"
     points = []
