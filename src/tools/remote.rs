@@ -18,6 +18,7 @@ pub(super) mod pipeline;
 mod probe;
 mod race;
 mod requests;
+pub(super) mod retry;
 pub(super) mod server_stats;
 pub(super) mod serving;
 mod session;

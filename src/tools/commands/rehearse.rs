@@ -21,6 +21,7 @@ use crate::tools::operations::members::health::{self, DIGEST_MISMATCHES};
 use crate::tools::operations::members::refusal::HostRefusal;
 use crate::tools::operations::members::survey::{Needs, POLL_INTERVAL, Survey};
 use crate::tools::operations::members::template::Template;
+use crate::tools::remote::retry::retry;
 use crate::tools::remote::{self, Admin, Error, Remote, Result};
 use observer::Observer;
 use watchdog::Watchdog;
@@ -134,14 +135,8 @@ fn commit_transaction(remote: &Remote, survey: &Survey) -> Result<i64> {
             Remote::for_each(&members, |member| zxid(member.id)).into_iter().flatten().max();
         highest.ok_or_else(|| Error::unreachable("No member is serving"))
     };
-    let started = Instant::now();
-    loop {
-        match attempt() {
-            // An election may be in progress.
-            Err(_) if started.elapsed() < remote.timeout() => thread::sleep(POLL_INTERVAL),
-            result => return result,
-        }
-    }
+    // An election may be in progress.
+    retry(remote.timeout(), POLL_INTERVAL, attempt, Result::is_err)
 }
 
 fn local_failure(error: io::Error) -> Error {

@@ -1,13 +1,13 @@
 //! `ironkeeper session list` and `ironkeeper session close`. Java offers these only through JMX.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::session::parse_session_id;
 use crate::tools::console::output::{Report, Table, progress};
 use crate::tools::operations::inventory::{Inventory, Session};
+use crate::tools::remote::retry::retry;
 use crate::tools::remote::{self, Error, Kind, Remote, Result};
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
@@ -86,16 +86,10 @@ fn close(arguments: &Arguments) -> Result<Report> {
     let id = id.ok_or_else(|| UsageError::invalid("ID", text, expected))?;
     let is_dry_run = arguments.has(remote::DRY_RUN.long);
     let remote = Remote::new(arguments)?;
-    let deadline = Instant::now() + remote.timeout();
-    let session = loop {
-        match try_close(&remote, id, is_dry_run) {
-            // The leader has changed since the sessions were listed.
-            Err(error) if error.status == Some(409) && Instant::now() < deadline => {
-                thread::sleep(RETRY_INTERVAL);
-            }
-            result => break result?,
-        }
-    };
+    let attempt = || try_close(&remote, id, is_dry_run);
+    // The leader has changed since the sessions were listed.
+    let is_conflict = |result: &Result<_>| result.as_ref().is_err_and(|it| it.status == Some(409));
+    let session = retry(remote.timeout(), RETRY_INTERVAL, attempt, is_conflict)?;
     // "Nothing to do" would hide that the operator has left out the 0x of a live session.
     if let Some(other) = as_hexadecimal.filter(|other| session.is_none() && *other != id)
         && Inventory::collect(&remote)?.sessions.contains_key(&other)

@@ -4,9 +4,9 @@
 //! yields the server's digest. Otherwise a new snapshot is taken, and a gap is recorded before it.
 
 use std::io;
+use std::mem;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use std::{mem, thread};
 
 use super::lineage::Origin;
 use super::rollover::{self, Rollover};
@@ -26,6 +26,7 @@ use crate::tools::operations::backups::error::{Error, Result};
 use crate::tools::operations::backups::manifest::{Generation, Manifest, Range};
 use crate::tools::operations::backups::source::{self, parse_zxid};
 use crate::tools::operations::backups::store::{Ensemble, Incoming, Store, as_owner, load_options};
+use crate::tools::remote::retry::retry;
 use crate::tools::remote::{self, Admin, Kind, Remote, Response};
 use crate::tree::Values;
 
@@ -208,7 +209,7 @@ impl Backup {
             Ok(Some(server)) => server.last_zxid < saved,
             _ => false,
         };
-        retry(LAG_TIMEOUT, || self.request(false), lags)
+        retry(LAG_TIMEOUT, RETRY_INTERVAL, || self.request(false), lags)
     }
 
     /// Verifies the checksums of the newest generation.
@@ -443,7 +444,7 @@ impl Backup {
             }
             _ => false,
         };
-        Ok(retry(BUSY_TIMEOUT, download, is_busy)?)
+        Ok(retry(BUSY_TIMEOUT, RETRY_INTERVAL, download, is_busy)?)
     }
 
     fn oldest_kept_time(&self) -> i64 {
@@ -498,22 +499,6 @@ impl Backup {
             ("restore_points", Json::list(manifest.ranges().iter().map(range))),
         ]);
         Report::new(text, json)
-    }
-}
-
-/// Repeats `attempt` while its outcome is temporary, for at most `timeout`.
-fn retry<T>(
-    timeout: Duration,
-    mut attempt: impl FnMut() -> T,
-    mut is_temporary: impl FnMut(&T) -> bool,
-) -> T {
-    let started = Instant::now();
-    loop {
-        let outcome = attempt();
-        if started.elapsed() >= timeout || !is_temporary(&outcome) {
-            return outcome;
-        }
-        thread::sleep(RETRY_INTERVAL);
     }
 }
 

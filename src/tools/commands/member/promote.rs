@@ -1,8 +1,6 @@
 //! `ironkeeper member promote`.
 
 use std::collections::BTreeSet;
-use std::thread;
-use std::time::Instant;
 
 use super::reconfig;
 use crate::admin::Json;
@@ -12,6 +10,7 @@ use crate::tools::console::output::Report;
 use crate::tools::operations::members::refusal::Refusal;
 use crate::tools::operations::members::survey::{Needs, POLL_INTERVAL, Survey, parse_id};
 use crate::tools::operations::members::{change, health};
+use crate::tools::remote::retry::wait_until;
 use crate::tools::remote::server_stats::ServerStats;
 use crate::tools::remote::{self, DRY_RUN, Error, Remote, Result};
 
@@ -92,14 +91,12 @@ fn with_voter(
 fn wait_until_voting(remote: &Remote, survey: &Survey, id: i64) -> Result<()> {
     let address = survey.member(id).and_then(|member| member.address.as_ref());
     let votes = |state: ServerStats| state.mode.is_some_and(|mode| mode.is_voter());
-    let started = Instant::now();
-    while address.is_some_and(|address| !remote.server_stats(address).is_ok_and(votes)) {
-        if started.elapsed() >= remote.timeout() {
-            return Err(not_serving(id));
-        }
-        thread::sleep(POLL_INTERVAL);
+    let is_voting = || address.is_none_or(|address| remote.server_stats(address).is_ok_and(votes));
+    if wait_until(remote.timeout(), POLL_INTERVAL, is_voting) {
+        Ok(())
+    } else {
+        Err(not_serving(id))
     }
-    Ok(())
 }
 
 fn not_serving(id: i64) -> Error {

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::thread;
-use std::time::Instant;
 
 use super::{ids, reconfig, transfer};
 use crate::admin::Json;
@@ -12,6 +10,7 @@ use crate::tools::console::output::{Report, printable, progress};
 use crate::tools::operations::members::refusal::Refusal;
 use crate::tools::operations::members::survey::{Needs, POLL_INTERVAL, Survey, Surveyed, parse_id};
 use crate::tools::operations::members::{change, health};
+use crate::tools::remote::retry::wait_until;
 use crate::tools::remote::{self, Admin, DRY_RUN, Remote, Result};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -139,12 +138,6 @@ fn drain(
 }
 
 fn wait_for_exit(remote: &Remote, target: &Surveyed) -> bool {
-    let started = Instant::now();
-    while target.address.iter().any(|address| !remote.is_gone(address)) {
-        if started.elapsed() >= remote.timeout() {
-            return false;
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
-    true
+    let has_exited = || target.address.iter().all(|address| remote.is_gone(address));
+    wait_until(remote.timeout(), POLL_INTERVAL, has_exited)
 }

@@ -1,7 +1,6 @@
 //! Finds the members of an ensemble, and asks each for its state.
 
 use std::collections::BTreeSet;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use super::refusal::Refusal;
@@ -9,6 +8,7 @@ use crate::admin::Json;
 use crate::cli::program::UsageError;
 use crate::config::{Address, Hostnames, PeerRole, QuorumConfig};
 use crate::quorum::JointVerifier;
+use crate::tools::remote::retry::retry;
 use crate::tools::remote::server_stats::{Mode, ServerStats, release};
 use crate::tools::remote::serving::{Assessment, Verdict};
 use crate::tools::remote::{Error, Kind, Member, Readiness, Remote, Result, Session, USE_VIA};
@@ -191,14 +191,9 @@ impl Survey {
             }
             Ok(survey)
         };
-        loop {
-            match attempt() {
-                Err(error) if error.kind == Kind::Unreachable && Instant::now() < deadline => {
-                    thread::sleep(POLL_INTERVAL);
-                }
-                result => return result,
-            }
-        }
+        retry(remote.timeout(), POLL_INTERVAL, attempt, |result| {
+            result.as_ref().is_err_and(|error| error.kind == Kind::Unreachable)
+        })
     }
 
     fn check_forwarding(&self, needs: Needs) -> Result<()> {
