@@ -23,7 +23,8 @@ CORRECTED = {
     "0.7.0": [
         # It probed every member with the password, and warned of that.
         "*: no longer sends the password to *",
-        "*ironkeeper member list*: no longer writes to standard error",
+        "*ironkeeper member *: no longer writes to standard error",
+        "*ironkeeper leader *: no longer writes to standard error",
         # It demanded a login for data that anyone may read, and CREATE for the sake of a counter.
         "public tree, anonymous: *",
         "updatable tree, anonymous: *",

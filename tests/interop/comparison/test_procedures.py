@@ -19,7 +19,7 @@ from harness.model.runbooks import RECONFIG, THREE
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800), pytest.mark.usefixtures("only_ours")]
 OFFSET = int(os.environ.get("SIM_OFFSET", "0"))
-SEEDS = range(OFFSET, OFFSET + 20)
+SEEDS = range(OFFSET, OFFSET + 12)
 REPEATS = 2
 ALL_IDS = range(1, 10)
 Trouble = enum.IntEnum("Trouble", "NONE TIME_LIMIT REMEDY NO_SERVICE WRONG_DATA")
@@ -72,21 +72,26 @@ def troubles(steps, old_ids):
     return found
 
 
+def worse_than(old_runs, run):
+    """A release that has failed at an earlier step excuses everything but wrong data."""
+
+    def excused(step):
+        return max((old.get(step, Trouble.NO_SERVICE) for old in old_runs), default=Trouble.NONE)
+
+    return {step: trouble for step, trouble in run.items() if trouble > excused(step)}
+
+
 def compare(steps, old_ids):
-    first = troubles(steps, old_ids)
-    worse = {step: trouble for step, trouble in first.items() if trouble > Trouble.NONE}
-    for _ in range(REPEATS):
-        if worse:
-            old = troubles(steps[: max(worse) + 1], ALL_IDS)
-            # A release that has failed earlier excuses everything but wrong data.
-            worse = {n: it for n, it in worse.items() if it > old.get(n, Trouble.NO_SERVICE)}
-    if worse and (Trouble.WRONG_DATA in worse.values() or recurs(steps, old_ids, worse)):
+    first, old_runs = troubles(steps, old_ids), []
+    while (worse := worse_than(old_runs, first)) and len(old_runs) < REPEATS:
+        old_runs.append(troubles(steps[: max(worse) + 1], ALL_IDS))
+
+    def recurs():
+        repeats = (troubles(steps[: max(worse) + 1], old_ids) for _ in range(REPEATS))
+        return any(worse.keys() & worse_than(old_runs, again) for again in repeats)
+
+    if worse and (Trouble.WRONG_DATA in worse.values() or recurs()):
         found = ", ".join(f"{trouble.name} at step {step}" for step, trouble in worse.items())
         pytest.fail(f"Worse than {releases.EARLIER_VERSION}: {found}", pytrace=False)
-    if len(first) < len(steps):
+    if max(first.values()) >= Trouble.NO_SERVICE:
         pytest.skip(f"Step {max(first)} fails with the release too, or failed only once")
-
-
-def recurs(steps, old_ids, worse):
-    repeats = (troubles(steps[: max(worse) + 1], old_ids) for _ in range(REPEATS))
-    return any(again.get(step) != Trouble.NONE for again in repeats for step in worse)

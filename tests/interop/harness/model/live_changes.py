@@ -131,10 +131,12 @@ class LiveChanges(runbooks.Generator):
     def add(self, new: int, order: Hosts, starts_first: bool) -> None:
         """With a dead voter, the new one may serve only once a member has its line."""
         layout = Layout([*self.hosts, new], [])
+        # The first member to restart cannot join a leader that has no quorum under the new lines.
+        would_stay_out = self.layout.is_quorum(order[1:]) and not layout.is_quorum(order[1:])
         self.emit("write")
         if RECONFIG in self.options:
             self.start_empty([new], Layout(self.hosts, [new]))
-        elif starts_first:
+        elif starts_first or would_stay_out:
             self.start_empty([new], layout)
             self.emit("let_join", new)
             self.restart_with(order[0], layout)
