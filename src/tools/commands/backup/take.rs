@@ -122,7 +122,7 @@ pub(super) fn dry_run(remote: &Remote, dir: &Path, options: Options) -> Result<R
             "Dry run: would save a snapshot".to_owned()
         }
     };
-    let expired = backup.store.manifest.expire(backup.oldest_kept_time(), time::now());
+    let expired = backup.mark_expired();
     Ok(backup.report(&summary, expired, true))
 }
 
@@ -447,15 +447,16 @@ impl Backup {
         Ok(retry(BUSY_TIMEOUT, RETRY_INTERVAL, download, is_busy)?)
     }
 
-    fn oldest_kept_time(&self) -> i64 {
+    fn mark_expired(&mut self) -> usize {
         // A wrong clock on one side must not expire anything.
-        self.now().min(time::now()).saturating_sub(self.keep)
+        let (server, local) = (self.now(), time::now());
+        self.store.manifest.expire(server.min(local).saturating_sub(self.keep), server.max(local))
     }
 
     /// Deletes the generations that have expired, and returns their number.
     pub fn expire(&mut self) -> Result<usize> {
         let Some(_lock) = self.store.exclude_readers() else { return Ok(0) };
-        let count = self.store.manifest.expire(self.oldest_kept_time(), time::now());
+        let count = self.mark_expired();
         if count > 0 {
             self.store.commit_and_prune()?;
         }

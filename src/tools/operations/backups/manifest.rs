@@ -136,10 +136,12 @@ impl Manifest {
     }
 
     /// Makes the generations obsolete that end before `time`, except for the newest two. Returns
-    /// their number. One that a wrong clock has dated after `now` expires with its successor.
+    /// their number. One that begins before `time`, and whose end a wrong clock has dated after
+    /// `now`, expires with its successor.
     pub fn expire(&mut self, time: i64, now: i64) -> usize {
         let older = &self.generations[..self.generations.len().saturating_sub(2)];
-        let dated = older.iter().zip(1..).filter(|(generation, _)| generation.until <= now);
+        let is_misdated = |it: &Generation| it.from < time && it.until > now;
+        let dated = older.iter().zip(1..).filter(|(generation, _)| !is_misdated(generation));
         let expired = dated.take_while(|(generation, _)| generation.until < time);
         let count = expired.last().map_or(0, |(_, count)| count);
         self.discard(..count);
@@ -292,6 +294,7 @@ mod tests {
         let mut manifest = manifest(&[true; 6]);
         manifest.generations[0].until = 1000;
         manifest.generations[3].until = -1000;
+        assert_eq!(manifest.expire(0, 5), 0, "to a slow clock, all others are in the future");
         assert_eq!(manifest.expire(25, 99), 0);
         assert_eq!(manifest.expire(35, 99), 2);
     }
