@@ -67,7 +67,8 @@ def test_the_output_replaces_no_backup_and_no_data(lab):
     write(cluster, "/a")
     cluster.run("backup", continued)
     cluster[1].stop()
-    for directory in (backup, continued, cluster[1].data):
+    copied = shutil.copytree(cluster[1].data / "version-2", lab.directory / "copied")
+    for directory in (backup, continued, cluster[1].data, copied):
         before = files(directory)
         run("restore", backup, "--output", directory, code=REFUSED)
         assert files(directory) == before

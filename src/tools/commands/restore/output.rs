@@ -7,7 +7,8 @@ use std::mem;
 use std::path::Path;
 
 use crate::admin::Json;
-use crate::storage::{Compression, snapshot};
+use crate::storage::offline::point_in_time::History;
+use crate::storage::{Compression, RealDisk, snapshot};
 use crate::tools::console::output::{Report, printable};
 use crate::tools::operations::backups::error::{Error, Result};
 use crate::tools::operations::backups::source::{Loaded, Source, absolute};
@@ -40,10 +41,15 @@ pub(super) fn run(source: &Source, dir: &Path, dry_run: bool) -> remote::Result<
 
 /// Only an earlier output may be replaced, and only if no backup has continued it.
 fn require_replaceable(store: &Store) -> Result<()> {
+    // In a copy of a server's files, a manifest would hide all other restore points.
+    let dir = &store.dir;
+    if History::in_directories(&RealDisk, dir, dir).is_ok_and(|files| files.has_snapshots()) {
+        return Err(Error::OutputIsBackup(dir.clone()));
+    }
     match &store.manifest.generations[..] {
         [] => Ok(()),
         [only] if only.logs.is_empty() && store.source_epoch()?.is_some() => Ok(()),
-        _ => Err(Error::OutputIsBackup(store.dir.clone())),
+        _ => Err(Error::OutputIsBackup(dir.clone())),
     }
 }
 
