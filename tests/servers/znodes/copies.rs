@@ -445,6 +445,7 @@ fn an_import_does_not_empty_a_root_that_has_nothing_of_the_export() {
     for options in ["", " --dry-run", &format!(" --server 127.0.0.1:{}/prod", server.port)] {
         let message = target.pipe(&format!("{import}{options}"), &export, 3).err;
         assert!(message.contains("empty variable"), "{message}");
+        assert_eq!(message.contains("remove the chroot"), options.ends_with("/prod"), "{message}");
         assert_eq!(target.tree("/"), all);
     }
     target.pipe("import /prod --overwrite --delete", &export, 0);
