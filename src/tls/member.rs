@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The names and addresses for which peers accept this member's certificate. Each method returns
-/// whether one of them `matches`, and may block on DNS.
+/// whether one of them `matches`, and waits only briefly for DNS, because handshakes wait too.
 pub(crate) trait OwnNames: fmt::Debug + Send + Sync {
     fn as_server(&self, matches: &dyn Fn(&str) -> bool) -> bool;
     fn as_client(&self, matches: &dyn Fn(&str) -> bool) -> bool;

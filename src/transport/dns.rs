@@ -109,6 +109,16 @@ pub(crate) fn has_alias(pairs: Vec<[Address; 2]>) -> bool {
     alias.recv_timeout(ALIAS_TIMEOUT).is_ok()
 }
 
+/// Limits even the first lookup of a host, but leaves a later one time to fall back to the cache. A
+/// late answer is cached for the next call.
+pub(crate) fn promptly<T: Send + 'static>(
+    lookup: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Option<T> {
+    let (answer, answers) = bounded(1);
+    thread::Builder::new().name("resolve".into()).spawn(move || answer.send(lookup())).ok()?;
+    answers.recv_timeout(LOOKUP_TIMEOUT + LOOKUP_TIMEOUT / 4).ok()?.ok()
+}
+
 /// The [confirmed name](confirmed_name) of a peer's address, with the cache as a fallback.
 pub fn name_of_server(ip: IpAddr) -> io::Result<Option<String>> {
     NAMES.resolve(LOOKUP_TIMEOUT, &ip.to_string(), move |_| confirmed_name(ip))

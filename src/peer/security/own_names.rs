@@ -40,11 +40,13 @@ impl ListedNames {
         if own.is_empty() || own.iter().any(|(_, it)| it.is_wildcard() || matches(&it.host)) {
             return true;
         }
-        let has_name = |ip| dns::name_of_server(ip).ok().flatten().is_some_and(|it| matches(&it));
-        own.iter().any(|(_, address)| {
+        let name_of = |ip| dns::promptly(move || dns::name_of_server(ip)).flatten();
+        let has_name = |ip| name_of(ip).is_some_and(|it| matches(&it));
+        own.into_iter().any(|(_, address)| {
             let is_ip = address.host.parse::<IpAddr>().is_ok();
             let looks_up = always_looks_up || is_ip && self.reverse_lookup != Some(false);
-            let mut ips = dns::resolve(address).into_iter().flatten().map(|found| found.ip());
+            let found = dns::promptly(move || dns::resolve(&address));
+            let mut ips = found.into_iter().flatten().map(|found| found.ip());
             ips.any(|ip| matches(&ip.to_string()) || looks_up && has_name(ip))
         })
     }
