@@ -79,6 +79,11 @@ impl PeerSecurity {
         certificate.into_iter().chain(self.login.as_ref().and_then(PeerLogin::password_warning))
     }
 
+    /// The certificate's part of [`Self::credential_warnings`], without a login.
+    pub(crate) fn certificate_warning(config: &Config) -> Option<String> {
+        PeerTls::new(config).ok()??.certificate_warning()
+    }
+
     /// Warns if an unauthenticated port has a public address. Resolves names in the background.
     pub fn warn_of_open_ports(&self, own: Vec<Address>) {
         self.warn_of_public_address(move || {

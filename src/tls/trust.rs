@@ -99,7 +99,11 @@ impl TrustStore {
         for (der, anchor) in self.0.iter().filter_map(|(der, x509)| Some((der, x509.as_ref()?))) {
             if result.is_err() && chain.iter().any(|entry| entry.x509.names_issuer(anchor)) {
                 let fields = Certificate::read(der).ok_or(Rejection::Malformed);
-                result = fields.and_then(|fields| path_to(anchor, fields, &chain, now));
+                match fields.and_then(|fields| path_to(anchor, fields, &chain, now)) {
+                    // It must not hide the reason that the real issuer gave.
+                    Err(Rejection::Path(_, PathError::UNKNOWN_ISSUER)) => {}
+                    other => result = other,
+                }
             }
         }
         result

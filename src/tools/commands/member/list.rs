@@ -9,7 +9,8 @@ use super::blocked_ports;
 use super::tolerance::failures_tolerated;
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
-use crate::config::{Address, QuorumConfig};
+use crate::config::{Address, Config, QuorumConfig};
+use crate::peer::security::PeerSecurity;
 use crate::tools::console::output::{Report, Table, printable, progress};
 use crate::tools::operations::members::health::{self, Health};
 use crate::tools::operations::members::secrets::{self, Secrets};
@@ -103,6 +104,9 @@ fn list(arguments: &Arguments, remote: &Remote) -> Result<Listing> {
         } else {
             source.to_owned()
         });
+        // This command presents the server's certificate, so a bad renewal hides the alert.
+        let config = local_config(arguments);
+        listing.remarks.extend(config.as_ref().and_then(PeerSecurity::certificate_warning));
         return Ok(listing);
     }
     if error.kind == Kind::NotAuthorized {
@@ -134,12 +138,15 @@ fn membership_without_session(arguments: &Arguments, remote: &Remote) -> Option<
         let status = remote.any_admin().and_then(|admin| admin.query("member_status")).ok()?;
         QuorumConfig::parse(status.at("membership").as_str()?, true).ok()
     };
+    reported()
+        .or_else(|| Some(local_config(arguments)?.quorum))
+        .filter(|membership| !membership.servers.is_empty())
+}
+
+fn local_config(arguments: &Arguments) -> Option<Config> {
     // The installed configuration may belong to another ensemble than --server.
     let applies = arguments.has("config") || !Remote::names_address(arguments);
-    let configured = || Some(LocalServer::find(arguments).ok()??.examine().0.quorum);
-    reported()
-        .or_else(|| applies.then(configured)?)
-        .filter(|membership| !membership.servers.is_empty())
+    applies.then(|| Some(LocalServer::find(arguments).ok()??.examine().0))?
 }
 
 /// `is_confirmed` if a server with a quorum has supplied the membership.
