@@ -44,6 +44,10 @@ pub(crate) fn member_warning(server: &Server, _: &Client) -> Option<String> {
 }
 
 impl Server {
+    pub(crate) fn observe_peer(&self, _: &[Vec<u8>]) {
+        match *self {}
+    }
+
     pub(crate) fn for_verification(_: &TlsSettings) -> Result<Self, String> {
         Err(NOT_BUILT.into())
     }
@@ -90,6 +94,10 @@ impl Server {
 }
 
 impl Client {
+    pub(crate) fn observe_peer(&self, _: &[Vec<u8>]) {
+        match *self {}
+    }
+
     pub fn new(_: &TlsSettings) -> Result<Self, String> {
         Err(NOT_BUILT.into())
     }

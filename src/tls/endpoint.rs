@@ -23,7 +23,7 @@ use super::member::OwnNames;
 use super::p521::Secp521r1;
 use super::reload::{Build, Reloadable};
 use super::revocation::Revocation;
-use super::self_check::SelfCheck;
+use super::self_check::{Peers, SelfCheck};
 use super::session::{Session, describe};
 use super::stores::Stores;
 use super::verifier::Verifier;
@@ -141,6 +141,11 @@ impl Server {
         })
     }
 
+    /// Shows one of [`member_endpoints`] the chain of a peer.
+    pub(crate) fn observe_peer(&self, chain: &[Vec<u8>]) {
+        self.context.observe_peer(chain, Usage::Client);
+    }
+
     /// Whether handshakes ask for a certificate.
     pub(crate) fn verifies_clients(&self) -> bool {
         self.settings.client_auth != ClientAuth::None
@@ -235,6 +240,11 @@ impl Client {
         Ok(Arc::new(config))
     }
 
+    /// Like [`Server::observe_peer`].
+    pub(crate) fn observe_peer(&self, chain: &[Vec<u8>]) {
+        self.config.observe_peer(chain, Usage::Server);
+    }
+
     /// Whether the caller must verify the server's hostname, with [`Session::is_with`].
     pub fn checks_hosts(&self) -> bool {
         self.checks_hosts
@@ -257,7 +267,8 @@ pub(crate) fn member_endpoints(
     outgoing: &TlsSettings,
     names: &Arc<dyn OwnNames>,
 ) -> Result<(Server, Client), String> {
-    let check = |own| Some(SelfCheck::new(own, incoming, outgoing, names));
+    let peers = Arc::<Peers>::default();
+    let check = |own| Some(SelfCheck::new(own, incoming, outgoing, names, &peers));
     let server = Server::with(incoming, KEYSTORE, check(incoming), Server::build::<false>)?;
     let client = Client::with(outgoing, check(outgoing))?;
     if incoming.client_auth == ClientAuth::None {

@@ -57,6 +57,8 @@ pub(super) enum Problem {
     HeldBack(String, Objection),
     /// The current files are in use.
     Rejected(String, Objection),
+    /// The current files are in use, and only the peers can tell whether they work. No alert.
+    Unverified(String, Objection),
 }
 
 impl fmt::Display for Problem {
@@ -75,6 +77,11 @@ impl fmt::Display for Problem {
             Self::Rejected(setting, why) => {
                 write!(f, "Peers would reject this server's certificate: {setting}: {why}")
             }
+            Self::Unverified(setting, why) => write!(
+                f,
+                "This server does not trust its own certificate, which is harmless only if its \
+                 peers do: {setting}: {why}"
+            ),
         }
     }
 }
@@ -129,12 +136,20 @@ impl<T: Clone + Send + 'static> Reloadable<T> {
         lock(&self.0).stores.clone()
     }
 
+    pub fn observe_peer(&self, chain: &[Vec<u8>], usage: Usage) {
+        let state = lock(&self.0);
+        if let Some(check) = &state.self_check {
+            check.peers.observe(chain, usage, &state.stores);
+        }
+    }
+
     /// Why peers would reject the certificate in use, unless they may have pinned it.
     pub fn rejection(&self) -> Option<Problem> {
         let state = lock(&self.0);
         let check = state.self_check.as_ref()?;
         match check.verify(&state.stores.keys, &check.truststores().ok()?).err()? {
             Objection::NotPinned(_) => None,
+            why @ Objection::OtherCa(_) => Some(Problem::Unverified(state.keystore_setting(), why)),
             why => Some(Problem::Rejected(state.keystore_setting(), why)),
         }
     }
@@ -148,6 +163,9 @@ impl<T> State<T> {
             let before = self.problem.as_ref().map(Problem::to_string);
             self.problem =
                 self.reload(has_changed).unwrap_or_else(|why| Some(Problem::Unusable(why)));
+            if let Some(doubt) = self.problem.take_if(|it| matches!(it, Problem::Unverified(..))) {
+                log::warn!("{doubt}");
+            }
             match self.problem.as_ref().map(Problem::to_string) {
                 after if after == before && !has_changed => {}
                 Some(problem) => log::error!("{problem}"),
@@ -186,6 +204,9 @@ impl<T> State<T> {
         let has_passed = old.is_some() || self.has_passed == Some(true);
         self.has_passed = Some(has_passed);
         Ok(match old {
+            _ if !check.is_conclusive(&why) => {
+                Some(Problem::Unverified(self.keystore_setting(), why))
+            }
             Some(Acceptance::IssuedByCa) => Some(Problem::HeldBack(self.keystore_setting(), why)),
             // The peers may have replaced a pinned certificate already.
             Some(Acceptance::Pinned) | None => {

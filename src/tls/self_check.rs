@@ -1,17 +1,18 @@
 //! Verifies a member's own certificate as its peers would if they had the same settings. Members
 //! keep their connections for weeks, so a bad renewal would otherwise show only in an election.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
 use super::host::is_for;
 use super::key_manager::KeyManager;
 use super::member::OwnNames;
-use super::stores;
+use super::stores::{self, Stores};
 use super::trust::{Rejection, TrustStore};
 use crate::config::{ClientAuth, TlsSettings};
 
@@ -21,6 +22,30 @@ pub(super) struct SelfCheck {
     /// Each usage of the keystore, and the settings of the side that verifies it.
     usages: Vec<(Usage, TlsSettings)>,
     names: Arc<dyn OwnNames>,
+    pub peers: Arc<Peers>,
+}
+
+/// The subjects of the peers whose last handshake used another truststore entry than the one for
+/// this member's own certificate.
+#[derive(Debug, Default)]
+pub(super) struct Peers(Mutex<BTreeSet<Vec<u8>>>);
+
+impl Peers {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<Vec<u8>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Compares a peer's chain with the one in `stores`, if both are valid for `usage`.
+    pub fn observe(&self, chain: &[Vec<u8>], usage: Usage, stores: &Stores) {
+        let chain: Vec<_> = chain.iter().map(|der| CertificateDer::from(&der[..])).collect();
+        let own = presented(&stores.keys, usage, &stores.trust);
+        if let [Ok(own), Ok(peer)] = [own, &chain].map(|it| validate(it, usage, &stores.trust)) {
+            match own.last() == peer.last() {
+                true => self.lock().remove(peer[0].subject),
+                false => self.lock().insert(peer[0].subject.to_vec()),
+            };
+        }
+    }
 }
 
 /// Why peers accept a certificate.
@@ -34,6 +59,8 @@ pub(super) enum Acceptance {
 #[derive(Debug)]
 pub(super) enum Objection {
     Chain(Rejection),
+    /// None of several CAs has issued it. Each member may have its own.
+    OtherCa(Rejection),
     /// No CA is involved, so the truststore may list only the other members.
     NotPinned(Rejection),
     /// The string is the subject.
@@ -53,9 +80,14 @@ impl fmt::Display for Objection {
                 "{why}. Put a valid certificate and its intermediate CAs in the keystore, and its \
                  root CA in every member's truststore"
             ),
+            Self::OtherCa(why) => write!(
+                f,
+                "{why}. Put its intermediate CAs in the keystore, and its root CA in every \
+                 member's truststore, including this one's"
+            ),
             Self::NotPinned(why) => write!(f, "{why}. Add it to every member's truststore"),
             Self::Host(name) => {
-                write!(f, "'{name}' does not match this server's host. Reissue it for that host")
+                write!(f, "'{name}' does not match this server's host. Reissue it, or check DNS")
             }
         }
     }
@@ -68,6 +100,7 @@ impl SelfCheck {
         incoming: &TlsSettings,
         outgoing: &TlsSettings,
         names: &Arc<dyn OwnNames>,
+        peers: &Arc<Peers>,
     ) -> Self {
         let mut usages = Vec::new();
         if own.key_store == incoming.key_store {
@@ -76,7 +109,13 @@ impl SelfCheck {
         if own.key_store == outgoing.key_store && incoming.client_auth != ClientAuth::None {
             usages.push((Usage::Client, incoming.clone()));
         }
-        Self { usages, names: Arc::clone(names) }
+        Self { usages, names: Arc::clone(names), peers: Arc::clone(peers) }
+    }
+
+    /// Whether the peers must be expected to share the objection. Unless all members use the same
+    /// truststore entry, none needs to list its own.
+    pub fn is_conclusive(&self, why: &Objection) -> bool {
+        matches!(why, Objection::Chain(_) | Objection::Host(_)) || self.peers.lock().is_empty()
     }
 
     /// The settings whose truststores decide.
@@ -97,7 +136,7 @@ impl SelfCheck {
     ) -> Result<Acceptance, Objection> {
         let mut acceptance = Acceptance::IssuedByCa;
         for ((usage, settings), trust) in self.usages.iter().zip(truststores) {
-            let path = validate(keys, *usage, trust)?;
+            let path = validate(presented(keys, *usage, trust), *usage, trust)?;
             let matches = &|host: &str| is_for(&path[0], host);
             let has_host = match usage {
                 Usage::Server => !settings.checks_server_hosts || self.names.as_server(matches),
@@ -114,20 +153,36 @@ impl SelfCheck {
     }
 }
 
-/// The path from the presented certificate to an entry of the truststore.
-fn validate<'a>(
+fn presented<'a>(
     keys: &'a KeyManager,
+    usage: Usage,
+    trust: &TrustStore,
+) -> &'a [CertificateDer<'a>] {
+    keys.preferred(usage, trust).map_or(&[], |key| &key.cert)
+}
+
+/// The path from the first certificate to an entry of the truststore.
+fn validate<'a>(
+    chain: &'a [CertificateDer<'a>],
     usage: Usage,
     trust: &'a TrustStore,
 ) -> Result<Vec<Certificate<'a>>, Objection> {
-    let chain = keys.preferred(usage, trust).and_then(|key| key.cert.split_first());
-    let (leaf, intermediates) = chain.ok_or(Objection::Chain(Rejection::Malformed))?;
-    trust.validate(leaf, intermediates, usage, UnixTime::now().as_secs() as i64).map_err(|why| {
+    let now = UnixTime::now().as_secs() as i64;
+    let (leaf, intermediates) =
+        chain.split_first().ok_or(Objection::Chain(Rejection::Malformed))?;
+    trust.validate(leaf, intermediates, usage, now).map_err(|why| {
         let is_root = |it: Certificate<'_>| it.subject == it.issuer;
         let has_ca = trust.entries().any(|entry| entry.is_authority() || is_root(entry));
-        match has_ca && !Certificate::read(leaf).is_some_and(is_root) {
-            true => Objection::Chain(why),
-            false => Objection::NotPinned(why),
+        let is_current =
+            chain.iter().filter_map(|der| Certificate::read(der)).all(|it| it.is_valid_at(now));
+        match why {
+            _ if !has_ca || Certificate::read(leaf).is_some_and(is_root) => {
+                Objection::NotPinned(why)
+            }
+            Rejection::Path(..) if is_current && trust.entries().count() > 1 => {
+                Objection::OtherCa(why)
+            }
+            _ => Objection::Chain(why),
         }
     })
 }

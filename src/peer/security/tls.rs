@@ -71,6 +71,7 @@ impl PeerTls {
         let host = addresses.first().map_or("", |address| &address.host);
         let stream = stream.by_tls(tls.session(host)?);
         stream.shake_hands_until(deadline).map_err(handshake_error)?;
+        tls.observe_peer(&stream.certificates());
         let hosts: Vec<_> = addresses.iter().map(|address| address.host.clone()).collect();
         if certificate_matches(&stream, peer, &hosts) {
             return Ok(stream);
@@ -110,15 +111,16 @@ impl PeerTls {
         stream.shake_hands_until(deadline).map_err(handshake_error)?;
         let hosts: Vec<_> = hosts.lock().iter().cloned().collect();
         // Only `ssl.quorum.clientAuth` decides whether a certificate is required.
-        if stream.certificates().is_empty() || certificate_matches(&stream, peer, &hosts) {
-            return Ok(stream);
+        let chain = stream.certificates();
+        if !chain.is_empty() && !certificate_matches(&stream, peer, &hosts) {
+            if !self.server.checks_hosts() {
+                self.warn_of_mismatch(&stream, peer, "clientHostnameVerification");
+            } else {
+                const WANTED: &str = "its IP address or any member's host";
+                self.check_name(&stream, peer, &hosts, WANTED)?;
+            }
         }
-        if !self.server.checks_hosts() {
-            self.warn_of_mismatch(&stream, peer, "clientHostnameVerification");
-        } else {
-            const WANTED: &str = "its IP address or any member's host";
-            self.check_name(&stream, peer, &hosts, WANTED)?;
-        }
+        self.server.observe_peer(&chain);
         Ok(stream)
     }
 

@@ -4,6 +4,7 @@ import os
 import socket
 import ssl
 import time
+from ipaddress import ip_address
 
 import pytest
 
@@ -11,7 +12,7 @@ from harness import zk
 from harness.certificates import CertificateAuthority
 from harness.ensembles import put, synced, wait_leader_among
 from harness.metrics import samples, with_metrics
-from harness.operator_commands import Cluster, run
+from harness.operator_commands import UNREACHABLE, Cluster, run
 from harness.prerequisites import unavailable
 from harness.quorum_tls import TLS_ONLY, election_port
 from harness.tls_probes import TLS13, context, election_port_accepts, identities
@@ -25,6 +26,7 @@ ALERT = "certificate_renewal_failed"
 UNUSABLE = "Failed to reload the keystore or truststore"
 HELD_BACK = "New certificate not loaded"
 REJECTED = "Peers would reject this server's certificate"
+UNVERIFIED = "This server does not trust its own certificate"
 
 
 def new_ca(lab, name):
@@ -270,20 +272,63 @@ def test_a_removed_ca_is_distrusted_even_beside_a_bad_keystore(lab, ca, removed)
 
 @pytest.mark.long
 @pytest.mark.parametrize("lists_itself", [False, True])
-def test_a_pinned_certificate_is_renewed_in_only_the_others_truststores(lab, ca, lists_itself):
-    def trusted(own, names):
-        return [ca / f"{name}.pem" for name in names if lists_itself or name != own]
+@pytest.mark.parametrize("entry", ["pinned", "ca"])
+def test_an_entry_is_replaced_in_only_the_others_truststores(lab, entry, lists_itself):
+    cas = {name: new_ca(lab, name) for name in "abcd"}
+    *old, new = (keystore(cas[name], name) for name in cas)
+    entries = {name: ca.pem if entry == "ca" else ca / f"{name}.pem" for name, ca in cas.items()}
 
-    keystores = [keystore(ca, name) for name in "abc"]
-    cluster = members(lab, keystores, [trusted(name, "abc") for name in "abc"])
-    new = keystore(ca, "d")
+    def trusted(own, names):
+        return [entries[name] for name in names if lists_itself or name != own]
+
+    cluster = members(lab, old, [trusted(name, "abc") for name in "abc"])
     for server, name in zip(cluster.servers[1:], "bc"):
         install(server.config[TRUST], *trusted(name, "dbc"))
     install(cluster[1].config[KEYS], new)
     wait_presented(election_port(cluster[1]), new)
     assert_survives_an_election(cluster)
-    assert REJECTED not in check(cluster[1])
-    assert (REJECTED in cluster[1].log.read_text()) == lists_itself
+    log = cluster[1].log.read_text()
+    assert "would reject" not in log + check(cluster[1])
+    assert (UNVERIFIED in log) == lists_itself
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("issuers", "fault"), [("aaa", "no-intermediate"), ("abc", "no-clientAuth"), ("abc", "expired")]
+)
+def test_a_bad_certificate_is_held_back_among_several_cas(lab, issuers, fault):
+    cas = {name: new_ca(lab, name) for name in "abc"}
+    old = [keystore(cas[name], name) for name in issuers]
+    cluster = members(lab, old, [[ca.pem for ca in cas.values()]] * 3)
+    issue, cause = FAULTS[fault]
+    install(cluster[1].config[KEYS], issue(cas["a"]))
+    wait_kept(cluster[1], election_port(cluster[1]), old[0], HELD_BACK)
+    assert cause in check(cluster[1])
+    assert_survives_an_election(cluster)
+
+
+@pytest.mark.long
+def test_member_list_names_the_renewal_that_locks_it_out(lab):
+    cluster = Cluster(lab, tls=True).start()
+    install(cluster.keystore("server"), keystore(cluster.authority, "bad", SERVER_ONLY))
+    done = run("member", "list", "--config", cluster[1].config_file(), code=UNREACHABLE)
+    assert "does not permit TLS client authentication" in done.stderr
+
+
+@pytest.mark.long
+def test_a_renewal_does_not_make_an_election_wait_for_dns(lab, ca, network, names):
+    addresses = [host.ip for host in network.servers]
+    old = keystore(ca, "old", "subjectAltName=" + ",".join(f"IP:{ip}" for ip in addresses))
+    config = TLS_ONLY | {"fips-mode": "false", KEYS: old, TRUST: ca.pem}
+    ensemble = lab.ensemble([zk.OURS] * 3, config, network=network)
+    names.serve(ensemble, lab.directory)
+    names.unanswered = {(ip, ip_address(ip).reverse_pointer) for ip in addresses}
+    ensemble.start_led_by_last()
+    install(old, keystore(ca, "other-host"))
+    for server in ensemble:
+        server.wait_logged(HELD_BACK)
+    assert names.unanswered <= names.asked
+    assert_survives_an_election(ensemble)
 
 
 def test_each_direction_can_have_its_own_certificate_and_ca(lab, ca, long):
