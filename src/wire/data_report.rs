@@ -77,8 +77,9 @@ pub(crate) struct DataReport {
     /// The version of a membership in the sender's data that is later than the one in its vote, so
     /// that it abstains; otherwise 0.
     pub later_membership: i64,
-    /// The sender does not serve under the leader in its vote, which may be only a candidate.
-    pub is_electing: bool,
+    /// No quorum has connected to the leader in the vote yet, as far as the sender knows. `None`
+    /// from releases up to 0.7.0.
+    pub awaits_quorum: Option<bool>,
 }
 
 impl DataReport {
@@ -86,10 +87,10 @@ impl DataReport {
         let Self { zxid, expects_data, waives, epoch_floor, is_joining, later_membership, .. } =
             self;
         let condition = self.condition.name();
-        let is_electing = self.is_electing;
+        let awaits_quorum = self.awaits_quorum.map(|it| format!(" {it}")).unwrap_or_default();
         let line = format!(
             "{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor} {is_joining} \
-             {later_membership} {is_electing}"
+             {later_membership}{awaits_quorum}"
         );
         attach(notification, &line);
     }
@@ -108,7 +109,7 @@ impl DataReport {
             is_joining: fields.next() == Some("true"),
             later_membership: fields.next().and_then(|it| it.parse().ok()).unwrap_or(0),
             // Release 0.7.0 may send checksums here, and ignores any other text.
-            is_electing: fields.next() == Some("true"),
+            awaits_quorum: fields.next().and_then(|it| it.parse().ok()),
         })
     }
 }
@@ -188,7 +189,12 @@ mod tests {
 
     #[test]
     fn a_report_is_a_comment_that_round_trips() {
-        let report = DataReport { zxid: 7, expects_data: true, ..DataReport::default() };
+        let report = DataReport {
+            zxid: 7,
+            expects_data: true,
+            awaits_quorum: Some(false),
+            ..DataReport::default()
+        };
         let mut notification = vote("version=0");
         report.attach_to(&mut notification);
         assert_eq!(notification, vote("version=0\n#data intact 7 true false 0 false 0 false"));

@@ -114,6 +114,11 @@ impl LeaderCore {
         true
     }
 
+    /// Whether too few voters have connected to choose an epoch.
+    pub(crate) fn awaits_quorum(&self) -> bool {
+        self.phase == Phase::Discovery
+    }
+
     /// The epoch is decided once a quorum has told which epochs it accepted. This server and its
     /// learners then write it to disk concurrently: an epoch counts only for who has it durably.
     pub(super) fn try_choose_epoch(&mut self, now: i64, out: &mut Vec<LeaderOutput>) {

@@ -17,9 +17,10 @@ pub(crate) struct Holder {
     pub id: EnsembleId,
     /// Its server lines have this server, at this address.
     pub counts_us: bool,
-    /// It serves, or has only sent a notice. A candidate may need this server's vote to succeed.
+    /// A quorum has connected to its leader, or it has only sent a notice. Until then, a candidate
+    /// may need this server's vote.
     pub may_have_leader: bool,
-    /// The last zxid that it has logged as a follower; 0 in another role.
+    /// The last zxid that it has logged as such a leader's follower; otherwise 0.
     pub followed_to: i64,
     /// Monotonic ms.
     pub heard_at: i64,

@@ -41,7 +41,12 @@ impl Replica {
     pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
         let verifier = self.membership.verifier();
         let report = self.recovery.report_for(to, self.log.last_zxid(), &verifier);
-        DataReport { is_electing: !self.role_serves(), ..report }.attach_to(vote);
+        let awaits_quorum = match &self.role {
+            Role::Leading(leading) => leading.core.awaits_quorum(),
+            Role::Following(following) => following.core.as_ref().is_none_or(|it| it.epoch() <= 0),
+            _ => true,
+        };
+        DataReport { awaits_quorum: Some(awaits_quorum), ..report }.attach_to(vote);
         if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
             data_report::attach_proposal(vote, &next.config().to_string());
         }

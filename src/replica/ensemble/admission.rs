@@ -33,16 +33,20 @@ fn holder_of(
     now: i64,
 ) -> Option<Holder> {
     let report = DataReport::take_from(&mut vote.clone());
-    let is_follower = vote.state == ServerState::Following;
-    // Releases up to 0.7.0 show a candidacy only in their status, which needs fast failover.
-    let status = PeerStatus::take_from(&mut vote.clone());
-    let is_electing = vote.state == ServerState::Looking
-        || report.is_some_and(|it| it.is_electing)
-        || status.is_some_and(|it| it.phase == Phase::Electing);
+    // Releases up to 0.7.0 show a candidacy only with fast failover. Their leaders enter the new
+    // epoch before they sync their followers.
+    let seems_to_await_quorum = || {
+        let status = PeerStatus::take_from(&mut vote.clone());
+        status.is_some_and(|it| it.phase == Phase::Electing)
+            && peer.current_epoch <= vote.peer_epoch
+    };
+    let awaits_quorum = vote.state == ServerState::Looking
+        || report.and_then(|it| it.awaits_quorum).unwrap_or_else(seems_to_await_quorum);
+    let is_follower = vote.state == ServerState::Following && !awaits_quorum;
     Some(Holder {
         id: peer.committed_id()?,
         counts_us: reason.is_none() && peer.lists_peer(),
-        may_have_leader: Identity::was_notice(vote) || !is_electing,
+        may_have_leader: Identity::was_notice(vote) || !awaits_quorum,
         followed_to: report.filter(|_| is_follower).map_or(0, |it| it.zxid),
         heard_at: now,
     })
@@ -325,6 +329,39 @@ impl Replica {
                  in {dir}/set-aside.*"
             );
             self.resync_from(master.sid, out);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::identity::{Ensemble, EnsembleId};
+
+    #[test]
+    fn only_a_leader_with_a_quorum_holds_a_new_voter_back() {
+        use ServerState::{Following, Leading};
+        let ensemble = Ensemble { id: EnsembleId(1), epoch: 1, is_committed: true, previous: None };
+        // The vote has epoch 3, and the log ends at zxid 9.
+        for (state, awaits_quorum, phase, current_epoch, expected) in [
+            (Leading, Some(true), None, 3, (false, 0)),
+            (Following, Some(true), Some(Phase::Electing), 3, (false, 0)),
+            (Leading, Some(false), Some(Phase::Electing), 3, (true, 0)),
+            (Following, Some(false), Some(Phase::Electing), 3, (true, 9)),
+            (Leading, None, Some(Phase::Electing), 3, (false, 0)),
+            (Leading, None, Some(Phase::Electing), 4, (true, 0)),
+            (Following, None, Some(Phase::Suspecting), 3, (true, 9)),
+            (Following, None, None, 3, (true, 9)),
+        ] {
+            let peer = Identity { ensemble: Some(ensemble), current_epoch, ..Identity::default() };
+            let config = Some("version=0".to_owned());
+            let mut vote = Notification { peer_epoch: 3, config, ..peer.notice(state) };
+            DataReport { zxid: 9, awaits_quorum, ..DataReport::default() }.attach_to(&mut vote);
+            if let Some(phase) = phase {
+                PeerStatus { phase, ..PeerStatus::default() }.attach_to(&mut vote);
+            }
+            let holder = holder_of(&peer, &vote, None, 0).unwrap();
+            assert_eq!((holder.may_have_leader, holder.followed_to), expected, "{vote:?}");
         }
     }
 }
