@@ -25,9 +25,12 @@ CORRECTED = {
         "*: no longer sends the password to *",
         "*ironkeeper member *: no longer writes to standard error",
         "*ironkeeper leader *: no longer writes to standard error",
-        # It demanded a login for data that anyone may read, and CREATE for the sake of a counter.
+        # It demanded a login although no value could leak.
         "public tree, anonymous: *",
         "updatable tree, anonymous: *",
+        "private tree, anonymous: import /new*",
+        "private tree, anonymous: restore *",
+        # It demanded CREATE for the sake of a counter.
         "updatable tree, owner: import /existing*",
     ],
 }
