@@ -31,12 +31,11 @@ pub fn probe(context: &AdminContext) -> Response {
 pub fn obstacle(context: &AdminContext, responds: bool) -> Option<&'static str> {
     let is_cut_off = responds && context.is_cut_off();
     let mode = context.status.role().mode;
-    let ports = context.client_addresses();
     let reason = match (context.serving(), mode) {
         _ if disk_calls::blocks_requests() => DISK_HAS_STALLED,
         _ if !responds => "the server is too busy to report its state",
         (Serving::Yes, _) if is_cut_off => "no contact with a quorum",
-        (Serving::Yes, _) if ports.plaintext.is_none() && ports.tls.is_none() => NO_CLIENT_PORT,
+        (Serving::Yes, _) if lacks_client_port(context) => NO_CLIENT_PORT,
         (Serving::Yes, _) if context.clients.is_full() => TOO_MANY_CONNECTIONS,
         (Serving::Yes, _) => return None,
         (Serving::ReadOnly, _) => "no quorum; serving read-only clients",
@@ -45,4 +44,11 @@ pub fn obstacle(context: &AdminContext, responds: bool) -> Option<&'static str> 
         (Serving::No, _) => "not serving requests",
     };
     Some(reason)
+}
+
+/// A member that is configured without a client port, such as a tiebreaker, lacks nothing.
+fn lacks_client_port(context: &AdminContext) -> bool {
+    let open = context.client_addresses();
+    let wants_port = context.status.client_listeners().is_some_and(|it| it.unbound().is_some());
+    wants_port && open.plaintext.is_none() && open.tls.is_none()
 }

@@ -70,6 +70,17 @@ def test_only_a_start_without_a_clean_stop_is_unplanned(lab):
     assert unplanned == [False, False, True, False]
 
 
+def test_a_member_that_is_configured_without_a_client_port_is_ready(lab):
+    cluster = Cluster(lab, [zk.OURS] * 2)
+    for server in cluster.servers:
+        server.config["server.1"] = server.config["server.1"].split(";")[0]
+        server.start(wait=False)
+    member = cluster[1]
+    zk.wait_for("the AdminServer", lambda: zk.is_listening(member.config["admin.serverPort"]))
+    zk.wait_for("readiness", lambda: member.http("/ready")[0] == 200)
+    assert cluster.http(member, "configuration")[1]["client_port"] == -1
+
+
 def test_a_member_is_not_ready_while_its_client_port_is_taken(lab):
     cluster = Cluster(lab, [zk.OURS] * 2, config={"reconfigEnabled": "true"})
     member = with_metrics(cluster[1])
