@@ -563,6 +563,12 @@ impl Watches {
         self.data.count + self.child.count
     }
 
+    /// One watcher's share of [`Self::count`].
+    pub(crate) fn count_of(&self, watcher: WatcherId) -> usize {
+        let tables = [&self.data, &self.child].map(|table| table.by_watcher.get(&watcher));
+        tables.into_iter().flatten().map(|it| it.paths.len() - it.vacant.len()).sum()
+    }
+
     pub fn summary(&self) -> WatchSummary {
         WatchSummary {
             connections: self.data.by_watcher.len(),

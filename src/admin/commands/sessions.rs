@@ -17,6 +17,7 @@ use crate::base::sys;
 use crate::pipeline::{CloseReason, ToIo};
 use crate::replica::driver::Input;
 use crate::session::{SessionDump, parse_session_id};
+use crate::tree::WatcherId;
 use crate::wire::Id;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -42,6 +43,7 @@ struct SessionFacts {
     is_local: bool,
     timeout_ms: Option<i32>,
     ephemerals: usize,
+    watches: usize,
     /// The address of a client that is connected to this server.
     client: Option<String>,
     identities: Option<Json>,
@@ -69,6 +71,7 @@ fn sessions(
         let ids = identities.as_ref().and_then(|all| all.get(&connection.id));
         session.client = Some(connection.peer.to_string());
         session.timeout_ms = Some(connection.timeout_ms);
+        session.watches += context.db.read().watches().count_of(WatcherId(connection.id.0));
         session.identities = ids.map(|ids| identity_names(context, ids));
     }
     let db = context.db.read();
@@ -90,6 +93,7 @@ fn sessions(
             ("ephemerals", session.ephemerals.into()),
             ("client", Json::optional(session.client.clone())),
             ("identities", Json::optional(session.identities.clone())),
+            ("watches", session.watches.into()),
         ])
     };
     let fields = [

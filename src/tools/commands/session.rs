@@ -1,14 +1,17 @@
 //! `ironkeeper session list` and `ironkeeper session close`. Java offers these only through JMX.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::admin::Json;
-use crate::cli::program::{Arguments, Subcommand, UsageError};
+use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::session::parse_session_id;
 use crate::tools::console::output::{Report, Table, progress};
 use crate::tools::operations::inventory::{Inventory, Session};
 use crate::tools::remote::retry::retry;
 use crate::tools::remote::{self, Error, Kind, Remote, Result};
+
+const WATCHES: Opt = Opt::flag("", "watches", "show each session's watch count, highest first");
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
@@ -20,6 +23,7 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
 Lists every session with its timeout, server, client address and number of
 ephemeral znodes. Identities are shown to a caller who may close sessions. If a
 member does not respond, the list may be incomplete and the exit code is 6.",
+        options: &[WATCHES],
         run: |arguments| remote::run(arguments, list),
         ..remote::COMMAND
     },
@@ -45,21 +49,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 fn list(arguments: &Arguments) -> Result<Report> {
     arguments.exactly([])?;
     let inventory = Inventory::collect(&Remote::new(arguments)?)?;
-    let mut table =
-        Table::new(["ID", "TYPE", ">TIMEOUT", ">SERVER", "CLIENT", ">EPHEMERALS", "IDENTITIES"]);
-    let or_dash = |text: Option<String>| text.filter(|it| !it.is_empty()).unwrap_or("-".into());
-    for session in inventory.sessions.values() {
-        let kind = session.is_local.map(|is_local| if is_local { "local" } else { "global" });
-        table.row([
-            &format!("{:#x}", session.id),
-            &or_dash(kind.map(str::to_owned)),
-            &or_dash(session.timeout_ms.map(|ms| format!("{ms} ms"))),
-            &or_dash(session.server.map(|id| id.to_string())),
-            &or_dash(session.client.clone()),
-            &session.ephemerals,
-            &or_dash(session.identities.as_ref().map(|names| names.join(" "))),
-        ]);
-    }
+    let table = if arguments.has(WATCHES.long) {
+        watch_table(&inventory)
+    } else {
+        session_table(&inventory)
+    };
     if inventory.hides_identities {
         progress("Identities are hidden. To see them, authenticate as a superuser");
     }
@@ -74,6 +68,45 @@ fn list(arguments: &Arguments) -> Result<Report> {
         ("failures", Json::list(inventory.failures.iter().map(failure))),
     ]);
     Ok(Report { is_healthy: inventory.failures.is_empty(), ..Report::new(table, json) })
+}
+
+fn session_table(inventory: &Inventory) -> String {
+    let mut table =
+        Table::new(["ID", "TYPE", ">TIMEOUT", ">SERVER", "CLIENT", ">EPHEMERALS", "IDENTITIES"]);
+    for session in inventory.sessions.values() {
+        let kind = session.is_local.map(|is_local| if is_local { "local" } else { "global" });
+        table.row([
+            &format!("{:#x}", session.id),
+            &or_dash(kind.map(str::to_owned)),
+            &or_dash(session.timeout_ms.map(|ms| format!("{ms} ms"))),
+            &or_dash(session.server.map(|id| id.to_string())),
+            &or_dash(session.client.clone()),
+            &session.ephemerals,
+            &or_dash(session.identities.as_ref().map(|names| names.join(" "))),
+        ]);
+    }
+    table.to_string()
+}
+
+/// A table of its own, since scripts read the identities from a fixed column to the end of the line.
+fn watch_table(inventory: &Inventory) -> String {
+    let mut sessions = Vec::from_iter(inventory.sessions.values());
+    sessions.sort_by_key(|session| Reverse(session.watches));
+    let mut table = Table::new(["ID", ">WATCHES", ">SERVER", "CLIENT", "IDENTITIES"]);
+    for session in sessions {
+        table.row([
+            &format!("{:#x}", session.id),
+            &or_dash(session.watches.map(|count| count.to_string())),
+            &or_dash(session.server.map(|id| id.to_string())),
+            &or_dash(session.client.clone()),
+            &or_dash(session.identities.as_ref().map(|names| names.join(" "))),
+        ]);
+    }
+    table.to_string()
+}
+
+fn or_dash(text: Option<String>) -> String {
+    text.filter(|it| !it.is_empty()).unwrap_or("-".into())
 }
 
 fn close(arguments: &Arguments) -> Result<Report> {

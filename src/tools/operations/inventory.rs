@@ -18,6 +18,7 @@ pub struct Session {
     pub server: Option<i64>,
     pub client: Option<String>,
     pub identities: Option<Vec<String>>,
+    pub watches: Option<i64>,
 }
 
 impl Session {
@@ -30,6 +31,7 @@ impl Session {
             ("client", Json::optional(self.client.clone())),
             ("ephemerals", self.ephemerals.into()),
             ("identities", Json::optional(self.identities.clone().map(Json::list))),
+            ("watches", Json::optional(self.watches)),
         ])
     }
 }
@@ -139,6 +141,8 @@ fn own_view(server: i64, response: &Json) -> View {
             timeout_ms: json.at("timeout_ms").as_i64(),
             ephemerals: json.at("ephemerals").as_i64()?.try_into().ok()?,
             server: (is_local || client.is_some()).then_some(server),
+            // The client may be connected to a member that has not responded.
+            watches: json.at("watches").as_i64().filter(|_| client.is_some()),
             client,
             identities: identities.map(|names| names.items().iter().filter_map(text).collect()),
         })

@@ -68,6 +68,7 @@ def test_list_shows_the_sessions_of_all_members(cluster):
             "client": "{}:{}".format(*client._connection._socket.getsockname()),
             "ephemerals": 2,
             "identities": ["digest:alice\x1b[2J\n", *certificate],
+            "watches": 0,
         }
         assert [found[b][key] for key in ("server", "ephemerals", "identities")] == [
             3,
@@ -77,6 +78,22 @@ def test_list_shows_the_sessions_of_all_members(cluster):
         heading, first, _ = cluster.run("session", "list").stdout.splitlines()
         assert heading.split()[:3] == ["ID", "TYPE", "TIMEOUT"]
         assert first.startswith(f"{a}  global  15000 ms") and r"digest:alice\u{1b}[2J\n" in first
+
+
+def test_list_counts_the_watches_of_each_session(cluster):
+    with (
+        connected(cluster, cluster[1]) as (_, idle, _),
+        connected(cluster, cluster[2]) as (client, leaking, _),
+    ):
+        for number in range(5):
+            client.exists(f"/watched-{number}", watch=lambda _: None)
+        client.get_children("/zookeeper", watch=lambda _: None)
+        assert listed(cluster)[leaking]["watches"] == 6
+        client.create("/watched-2", ephemeral=True)
+        lines = cluster.run("session", "list", "--watches").stdout.splitlines()
+        assert [it.split()[:2] for it in lines] == [["ID", "WATCHES"], [leaking, "5"], [idle, "0"]]
+        heading = cluster.run("session", "list").stdout.splitlines()[0]
+        assert heading.split()[5:] == ["EPHEMERALS", "IDENTITIES"]
 
 
 def test_close_expires_the_session_and_can_be_repeated(cluster):
