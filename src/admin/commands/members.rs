@@ -36,12 +36,16 @@ const REMOVAL_TIMEOUT_MS: i64 = 300_000;
 const SAVE_TIMEOUT_MS: i64 = 5_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// This server's alerts, and whether its digest has matched the last one from the leader.
+/// This server's alerts and data size, and whether its digest has matched the leader's last one.
 fn health(context: &AdminContext) -> Fields {
     let alerts = Json::list(health::own_alerts(context));
     let tree = &context.db.read().tree;
     let is_verified = tree.is_verified() && !tree.is_fuzzy();
-    vec![("alerts".to_owned(), alerts), ("digest_verified".to_owned(), is_verified.into())]
+    vec![
+        ("alerts".to_owned(), alerts),
+        ("digest_verified".to_owned(), is_verified.into()),
+        ("approximate_data_size".to_owned(), tree.approximate_data_size().into()),
+    ]
 }
 
 /// What this member knows even without a quorum, and whether it can take part in a reconfiguration.

@@ -44,6 +44,9 @@ def test_a_diverged_java_member_is_degraded(lab):
     create_znode(cluster, "/a")
     zk.wait_for("the transaction in Java's log", lambda: ensembles.is_logged(java, ORIGINAL))
     assert health()[1] == "healthy"
+    report = cluster.run("member", "list").stdout
+    assert "\nDigest: matches on servers 1, 3; unknown on server 2\n" in report
+    assert all(it["data_bytes"] for it in cluster.json("member", "list")["members"])
     java.stop()
     alter_log(java)
     java.start()
@@ -54,6 +57,7 @@ def test_a_diverged_java_member_is_degraded(lab):
     assert health()[1] == "degraded"
     without_admin = run("member", "list", "--server", cluster[1].address)
     assert "Server 2: Digest mismatch" in without_admin.stdout
+    assert "\nDigest: differs on server 2; unknown on servers 1, 3\n" in without_admin.stdout
     assert "Server 2: Digest mismatch" in cluster.run("rehearse", "--duration", 0).stdout
     for options in (["--dry-run"], []):
         assert "fast failover" in cluster.run("leader", "transfer", *options, code=REFUSED).stderr

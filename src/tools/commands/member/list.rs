@@ -1,6 +1,6 @@
 //! `ironkeeper member list`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::Instant;
@@ -11,8 +11,9 @@ use crate::admin::Json;
 use crate::cli::program::{Arguments, Subcommand, UsageError};
 use crate::config::{Address, Config, QuorumConfig};
 use crate::peer::security::PeerSecurity;
+use crate::tools::console::format;
 use crate::tools::console::output::{Report, Table, printable, progress};
-use crate::tools::operations::members::health::{self, Health};
+use crate::tools::operations::members::health::{self, DataState, Findings, Health};
 use crate::tools::operations::members::secrets::{self, Secrets};
 use crate::tools::operations::members::survey::{Survey, Surveyed};
 use crate::tools::remote::server_stats::{Mode, ServerStats, release};
@@ -30,7 +31,8 @@ failures the ensemble tolerates. Works with Java servers too. A member serves if
 a write that changes nothing commits through it. The exit code is 6 if a member
 is not serving, cannot be reached or is a second leader, and 5 if no quorum is
 found or no write commits. A member that serves, but has an alert, is degraded.
-That alone exits with 0.",
+That alone exits with 0. Lines below the table give the size of each member's
+data, and whether its digest matches the leader's.",
     run: execute,
     ..remote::COMMAND
 };
@@ -50,6 +52,7 @@ struct Row {
     health: Health,
     /// `None` if they are unknown.
     alerts: Option<Vec<String>>,
+    data: DataState,
     secrets: Option<Secrets>,
     error: Option<Error>,
 }
@@ -157,24 +160,25 @@ fn of_members(
     deadline: Instant,
 ) -> Listing {
     let survey = Survey::of(remote, membership, deadline);
-    let mut alerts = health::of_members(remote, &survey);
+    let mut findings = health::examine_members(remote, &survey);
     let secrets = secrets::of_members(remote, &survey);
     for id in secrets.keys() {
         if let Some(alert) = secrets::alert(&secrets, *id) {
-            alerts.entry(*id).or_default().push(alert);
+            findings.entry(*id).or_default().alerts.get_or_insert_default().push(alert);
         }
     }
     let blocked = blocked_ports::alerts(remote, &survey);
     let max_failures = blocked_ports::max_failures(&survey, &blocked);
     for (id, alert) in blocked {
-        alerts.entry(id).or_default().push(alert);
+        findings.entry(id).or_default().alerts.get_or_insert_default().push(alert);
     }
     let row = |it: &Surveyed| {
         let mut row = Row::of(remote, &survey, it);
-        if let Some(alerts) = alerts.remove(&it.member.id) {
+        let Findings { alerts, data } = findings.remove(&it.member.id).unwrap_or_default();
+        if let Some(alerts) = alerts {
             row.alerts.get_or_insert_default().extend(alerts);
         }
-        Row { secrets: secrets.get(&it.member.id).cloned(), ..row }
+        Row { data, secrets: secrets.get(&it.member.id).cloned(), ..row }
     };
     let rows: Vec<Row> = survey.members.iter().map(row).collect();
     let leader = survey.leader().map(|it| it.member.id).or_else(|| remote.reported_leader());
@@ -182,6 +186,7 @@ fn of_members(
     quorum.tolerated = quorum.tolerated.map(|failures| failures.min(max_failures));
     let id = survey.ensemble_id.map(|id| id.to_string());
     let id_line = id.as_ref().map_or(String::new(), |id| format!("Ensemble ID: {id}\n"));
+    let footer = if quorum.exists { data_lines(&rows) + &id_line } else { id_line };
     let fields = [
         ("ensemble_id", Json::optional(id)),
         ("leader", Json::optional(leader)),
@@ -191,11 +196,33 @@ fn of_members(
         ("failures_tolerated", Json::optional(quorum.tolerated)),
     ];
     let mut listing =
-        report(&rows, &id_line, &quorum.summary(leader), quorum.writes(), fields.into());
+        report(&rows, &footer, &quorum.summary(leader), quorum.writes(), fields.into());
     if remote.via.is_none() && survey.members.iter().any(|it| survey.is_hidden(it)) {
         listing.remarks.push(remote::USE_VIA.to_owned());
     }
     listing
+}
+
+/// These are not columns, since scripts read the health from a fixed column to the end of the line.
+fn data_lines(rows: &[Row]) -> String {
+    let sizes = by_value(rows, |row| row.data.bytes.map(|bytes| format::bytes(bytes as f64)));
+    let verdict = |matches| if matches { "matches" } else { "differs" }.to_owned();
+    let digests = by_value(rows, |row| row.digest_matches().map(verdict));
+    format!("Data size: {sizes}\nDigest: {digests}\n")
+}
+
+/// Such as `matches on servers 1, 3; unknown on server 2`.
+fn by_value(rows: &[Row], value: impl Fn(&Row) -> Option<String>) -> String {
+    let mut groups = BTreeMap::<String, Vec<String>>::new();
+    for row in rows {
+        let ids = groups.entry(value(row).unwrap_or("unknown".into())).or_default();
+        ids.extend(row.id.map(|id| id.to_string()));
+    }
+    let describe = |(value, ids): (String, Vec<String>)| {
+        let servers = if ids.len() == 1 { "server" } else { "servers" };
+        format!("{value} on {servers} {}", ids.join(", "))
+    };
+    Vec::from_iter(groups.into_iter().map(describe)).join("; ")
 }
 
 /// What a survey shows about the quorum.
@@ -273,13 +300,13 @@ fn of_standalone(remote: &Remote, deadline: Instant) -> Result<Listing> {
     let secrets = admin.as_ref().and_then(Secrets::ask);
     // A port that only the AdminServer has reported may belong to another server.
     let named = remote.named_servers().first();
-    let alerts = health::alerts(remote, admin.as_ref(), named);
+    let Findings { alerts, data } = health::examine(remote, admin.as_ref(), named);
     let judge = || {
         let probe = named.and_then(|address| remote.probe(address).ok());
         let readiness = || admin.as_ref().map_or(Readiness::Unknown, Admin::readiness);
         Assessment::until(deadline).judge(probe, readiness)
     };
-    Ok(of_rows(&[Row { alerts, secrets, ..Row::without_id(address, state, judge) }]))
+    Ok(of_rows(&[Row { alerts, data, secrets, ..Row::without_id(address, state, judge) }]))
 }
 
 /// For a standalone server, and for servers whose membership is unknown.
@@ -310,6 +337,7 @@ impl Row {
             verdict,
             health,
             alerts: None,
+            data: DataState::default(),
             secrets: None,
             error,
         }
@@ -363,6 +391,11 @@ impl Row {
         if has_alert && self.health.is_acceptable() { &Health::Degraded } else { &self.health }
     }
 
+    /// The last match of a member that does not serve may have been with another leader.
+    fn digest_matches(&self) -> Option<bool> {
+        self.data.digest_matches.filter(|matches| !matches || self.health.is_acceptable())
+    }
+
     /// Why its role is not taken at face value.
     fn finding(&self) -> Option<String> {
         match &self.verdict {
@@ -393,13 +426,15 @@ impl Row {
             ("error", Json::optional(self.error.as_ref().map(Error::to_string))),
             ("session_secrets", Json::optional(fingerprints)),
             ("old_session_passwords", Json::optional(secrets.and_then(|it| it.old_passwords))),
+            ("digest_matches", Json::optional(self.digest_matches())),
+            ("data_bytes", Json::optional(self.data.bytes)),
         ])
     }
 }
 
 fn report(
     rows: &[Row],
-    id_line: &str,
+    footer: &str,
     summary: &str,
     writes: Writes,
     mut fields: Vec<(&str, Json)>,
@@ -447,9 +482,9 @@ fn report(
     fields.push(("members", Json::List(rows.iter().map(Row::json).collect())));
     let is_healthy = rows.iter().all(|row| row.health.is_acceptable());
     let text = if has_quorum {
-        format!("{table}{notes}{id_line}{summary}")
+        format!("{table}{notes}{footer}{summary}")
     } else {
-        format!("{summary}\n{table}{notes}{id_line}")
+        format!("{summary}\n{table}{notes}{footer}")
     };
     let report = Report { is_healthy, ..Report::new(text, Json::object(fields)) };
     Listing { report, has_quorum, remarks }

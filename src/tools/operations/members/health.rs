@@ -11,6 +11,7 @@ use crate::tools::remote::serving::Verdict;
 use crate::tools::remote::{Admin, Member, Remote};
 
 pub const DIGEST_MISMATCHES: &str = "digest_mismatches_count";
+const DATA_SIZE: &str = "approximate_data_size";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
@@ -56,36 +57,64 @@ impl Health {
     }
 }
 
-/// A server's alerts; `None` if it cannot be asked. Java reports only digest mismatches.
-pub fn alerts(
-    remote: &Remote,
-    admin: Option<&Admin>,
-    address: Option<&Address>,
-) -> Option<Vec<String>> {
+/// What a server reports about its data. `None` means unknown.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct DataState {
+    /// Whether its digest has matched the one in the leader's transactions.
+    pub digest_matches: Option<bool>,
+    /// Of all paths and values.
+    pub bytes: Option<i64>,
+}
+
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// `None` if the server cannot be asked. Java reports only digest mismatches.
+    pub alerts: Option<Vec<String>>,
+    pub data: DataState,
+}
+
+pub fn examine(remote: &Remote, admin: Option<&Admin>, address: Option<&Address>) -> Findings {
+    let monitor = || admin?.query("monitor").ok();
     if let Some(health) = admin.and_then(|admin| admin.query("health").ok()) {
         let alerts = health.at("alerts").items().iter().filter_map(Json::as_str);
-        return Some(alerts.map(str::to_owned).collect());
+        let data = DataState {
+            // It is also false if nothing has been compared.
+            digest_matches: health.at("digest_verified").is_true().then_some(true),
+            // Up to 0.7.0, only the metrics have it.
+            bytes: health.at(DATA_SIZE).as_i64().or_else(|| monitor()?.at(DATA_SIZE).as_i64()),
+        };
+        return Findings { alerts: Some(alerts.map(str::to_owned).collect()), data };
     }
-    // IronKeeper resyncs after a mismatch, so its count says nothing about the present.
     let from_admin = || {
-        let metrics = admin?.query("monitor").ok()?;
-        let count = metrics.at(DIGEST_MISMATCHES).as_f64()?;
-        is_java(metrics.at("version").as_str()?).then_some(count)
+        let metrics = monitor()?;
+        Some(from_metrics(metrics.at("version").as_str()?, |name| metrics.at(name).as_f64()))
     };
     let from_client_port = || {
         let text = remote.four_letter_word(address?, "mntr").ok()?;
         let value =
-            |name| text.lines().find_map(|line| line.strip_prefix("zk_")?.strip_prefix(name));
-        let count = value(DIGEST_MISMATCHES)?.trim().parse().ok()?;
-        is_java(value("version")?).then_some(count)
+            |name: &str| text.lines().find_map(|line| line.strip_prefix("zk_")?.strip_prefix(name));
+        Some(from_metrics(value("version")?, |name| value(name)?.trim().parse().ok()))
     };
-    let count = from_admin().or_else(from_client_port)?;
-    let alert = format!(
-        "Digest mismatch: its data has differed from the leader's {count} times. If a quorum has \
-         no mismatch, stop it, move its version-2 directories away, and start it to resync. \
-         Otherwise the leader's data may be wrong: copy every member's data and compare it first"
-    );
-    Some(if count > 0.0 { vec![alert] } else { Vec::new() })
+    from_admin().or_else(from_client_port).unwrap_or_default()
+}
+
+fn from_metrics(version: &str, metric: impl Fn(&str) -> Option<f64>) -> Findings {
+    // IronKeeper resyncs after a mismatch, so its count says nothing about the present.
+    let count = metric(DIGEST_MISMATCHES).filter(|_| is_java(version));
+    let alert = count.filter(|count| *count > 0.0).map(|count| {
+        format!(
+            "Digest mismatch: its data has differed from the leader's {count} times. If a quorum \
+             has no mismatch, stop it, move its version-2 directories away, and start it to \
+             resync. Otherwise the leader's data may be wrong: copy every member's data and \
+             compare it first"
+        )
+    });
+    let data = DataState {
+        // The count is also 0 if digests are disabled.
+        digest_matches: alert.is_some().then_some(false),
+        bytes: metric(DATA_SIZE).map(|bytes| bytes as i64),
+    };
+    Findings { alerts: count.map(|_| Vec::from_iter(alert)), data }
 }
 
 pub fn is_java(version: &str) -> bool {
@@ -94,10 +123,15 @@ pub fn is_java(version: &str) -> bool {
 
 /// The alerts of the running members that could be asked, by server id.
 pub fn of_members(remote: &Remote, survey: &Survey) -> BTreeMap<i64, Vec<String>> {
+    let findings = examine_members(remote, survey).into_iter();
+    findings.filter_map(|(id, findings)| Some((id, findings.alerts?))).collect()
+}
+
+pub fn examine_members(remote: &Remote, survey: &Survey) -> BTreeMap<i64, Findings> {
     let running: Vec<Member> = survey.with_role().map(|surveyed| surveyed.member.clone()).collect();
     let responses = Remote::for_each(&running, |member| {
         let address = survey.member(member.id)?.address.as_ref();
-        Some((member.id, alerts(remote, remote.admin(member).ok().as_ref(), address)?))
+        Some((member.id, examine(remote, remote.admin(member).ok().as_ref(), address)))
     });
     responses.into_iter().flatten().collect()
 }
