@@ -30,7 +30,8 @@ use std::process::ExitCode;
 
 use crate::admin::Json;
 use crate::cli::program::{
-    Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, OPERATOR_TOPIC, Subcommand, UsageError,
+    Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, LeadingOptions, OPERATOR_TOPIC,
+    Subcommand, UsageError,
 };
 use crate::cli::{self, err, out, out_part};
 use crate::config::{self, COMMIT, VERSION_NUMBER, ZOOKEEPER_RELEASE};
@@ -177,12 +178,13 @@ pub fn main(arguments: &[String]) -> ExitCode {
 }
 
 fn dispatch(arguments: &[String]) -> ExitCode {
+    let (leading, arguments) = LeadingOptions::split(arguments);
     if arguments.is_empty() {
         err!("{}", overview());
         return ExitCode::from(INVALID_INVOCATION);
     }
     let error = match find(arguments) {
-        Ok((command, rest)) => return command.main(rest),
+        Ok((command, rest)) => return run(command, &leading, rest),
         Err(error) => error,
     };
     let name = &arguments[0];
@@ -201,6 +203,22 @@ fn dispatch(arguments: &[String]) -> ExitCode {
         },
     }
     ExitCode::from(INVALID_INVOCATION)
+}
+
+fn run(command: &Subcommand, leading: &LeadingOptions, rest: &[String]) -> ExitCode {
+    if command.name == HELP.name {
+        return command.main(rest);
+    }
+    // Some commands would ignore an option that they lack, and then act on another server.
+    let is_unknown = |name: &&&str| command.all_options().all(|option| option.long != **name);
+    if let Some(name) = leading.names.iter().find(is_unknown) {
+        return command.report(&UsageError::UnknownOption(format!("--{name}")));
+    }
+    // Other commands recognize a running server by its first argument.
+    if command.name == SERVER.name && !leading.names.is_empty() {
+        return command.report(&UsageError::Other("put the options after 'server'".into()));
+    }
+    command.main(&[leading.arguments, rest].concat())
 }
 
 /// The command or family of which `name` may be a misspelling.

@@ -53,6 +53,29 @@ const OPERATOR_OPTIONS: &[Opt] = &[
     JSON,
 ];
 
+/// The operator options that precede the name of a command.
+pub(crate) struct LeadingOptions<'a> {
+    pub names: Vec<&'static str>,
+    /// With their values.
+    pub arguments: &'a [String],
+}
+
+impl<'a> LeadingOptions<'a> {
+    /// Also returns the remaining arguments.
+    pub fn split(arguments: &'a [String]) -> (Self, &'a [String]) {
+        let mut names = Vec::new();
+        let mut end = 0;
+        while let Some(text) = arguments.get(end).and_then(|it| it.strip_prefix("--")) {
+            let name = text.split_once('=').map_or(text, |(name, _)| name);
+            let Some(option) = OPERATOR_OPTIONS.iter().find(|it| it.long == name) else { break };
+            names.push(option.long);
+            end += if option.takes_value() && name == text { 2 } else { 1 };
+        }
+        let (arguments, rest) = arguments.split_at(end.min(arguments.len()));
+        (Self { names, arguments }, rest)
+    }
+}
+
 /// Prints the error of a command that was given `--json`.
 pub(crate) fn report_as_json(error: &dyn Display, exit_code: u8) -> ExitCode {
     out!("{}", error_json(error, exit_code));
