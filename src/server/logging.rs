@@ -55,6 +55,7 @@ struct Logger {
 
 /// A destination with its buffer, which one thread writes.
 struct Writer {
+    is_journal: bool,
     output: Output,
     lines: Lines,
 }
@@ -67,7 +68,11 @@ pub fn init(config: Option<&Config>) {
 /// As [`init`]. Unless the configuration `is_valid`, errors also go to the console.
 pub(super) fn start(config: Option<&Config>, is_valid: bool) {
     let Plan { filter, outputs, source, warnings } = Plan::new(config, is_valid, &Host::REAL);
-    let writer = |output| Writer { output, lines: Lines::new(BUFFER_BYTES) };
+    let writer = |output: Output| Writer {
+        is_journal: output.destination.is_journal(),
+        output,
+        lines: Lines::new(BUFFER_BYTES),
+    };
     let logger = LOGGER.get_or_init(|| Logger {
         filter: env_logger::Builder::new().parse_filters(&filter).build(),
         my_id: config.and_then(|it| it.server_id).map_or(String::new(), |id| id.to_string()),
@@ -152,23 +157,36 @@ impl Logger {
     }
 
     fn write_message(&self, record: &Record) {
-        self.write(&self.format(record), |output| record.level() <= output.threshold);
+        let level = record.level();
+        self.write(level, &self.format(record), |output| level <= output.threshold);
     }
 
     /// An output that also has messages must not mix formats.
     fn write_audit(&self, record: &Record) {
         let is_json = |output: &Output| self.is_json && output.threshold != LevelFilter::Off;
-        let line = audit_line(record.level(), record.args());
-        self.write(line.as_bytes(), |output| output.has_audit && !is_json(output));
+        let level = record.level();
+        let line = audit_line(level, record.args());
+        self.write(level, line.as_bytes(), |output| output.has_audit && !is_json(output));
         if self.is_json {
-            self.write(&self.format(record), |output| output.has_audit && is_json(output));
+            self.write(level, &self.format(record), |output| output.has_audit && is_json(output));
         }
     }
 
-    fn write(&self, line: &[u8], is_wanted: impl Fn(&Output) -> bool) {
+    fn write(&self, level: Level, line: &[u8], is_wanted: impl Fn(&Output) -> bool) {
         for writer in self.writers.iter().filter(|writer| is_wanted(&writer.output)) {
-            let _ = (&writer.lines).write(line);
+            let prefixed = writer.is_journal.then(|| [journal_prefix(level), line].concat());
+            let _ = (&writer.lines).write(prefixed.as_deref().unwrap_or(line));
         }
+    }
+}
+
+/// The journal takes a line's priority from this prefix, and removes it. See sd-daemon(3).
+fn journal_prefix(level: Level) -> &'static [u8] {
+    match level {
+        Level::Error => b"<3>",
+        Level::Warn => b"<4>",
+        Level::Info => b"<6>",
+        Level::Debug | Level::Trace => b"<7>",
     }
 }
 

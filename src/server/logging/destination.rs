@@ -1,5 +1,6 @@
 //! Where log lines are written: standard output, or a file that is rotated by size.
 
+use std::env;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -37,6 +38,15 @@ impl Destination {
             Self::Stdout => None,
             Self::File(path, _) => Some(path),
         }
+    }
+
+    /// Whether it is systemd's journal. A process inherits `JOURNAL_STREAM` even if its output is
+    /// redirected, so the device and inode in that variable must be compared.
+    pub fn is_journal(&self) -> bool {
+        let is_named = |(device, inode)| {
+            env::var("JOURNAL_STREAM").is_ok_and(|stream| stream == format!("{device}:{inode}"))
+        };
+        *self == Self::Stdout && output_identity().is_some_and(is_named)
     }
 }
 
@@ -103,9 +113,15 @@ impl RollingFile {
 
 /// Whether what the process prints goes there, too.
 fn is_output(file: &File) -> bool {
-    let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
-    let which = |file: &File| file.metadata().map(|it| (it.dev(), it.ino())).ok();
-    which(file).is_some_and(|it| output.is_ok_and(|output| which(&output) == Some(it)))
+    identity(file).is_some_and(|it| output_identity() == Some(it))
+}
+
+fn output_identity() -> Option<(u64, u64)> {
+    identity(&io::stdout().as_fd().try_clone_to_owned().ok()?.into())
+}
+
+fn identity(file: &File) -> Option<(u64, u64)> {
+    file.metadata().map(|it| (it.dev(), it.ino())).ok()
 }
 
 impl Write for RollingFile {
