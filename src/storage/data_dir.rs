@@ -67,7 +67,7 @@ impl DataDir<'_> {
 
     /// Whether `dataDir` and `dataLogDir` fail to belong together. This precedes recovery, which
     /// modifies logs.
-    pub(super) fn mismatch(&self) -> Result<Option<Mismatch>> {
+    pub fn mismatch(&self) -> Result<Option<Mismatch>> {
         self.layout.prepare(self.disk, self.options.create_dirs)?;
         set_aside::finish(self.disk, self.layout)?;
         last_log::forget_if_wiped(self.disk, self.layout)?;

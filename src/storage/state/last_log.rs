@@ -291,11 +291,16 @@ pub(crate) struct Mismatch {
     /// Whether a snapshot has data that `ironkeeper recover` can keep.
     is_recoverable: bool,
     has_logs: bool,
+    /// The missing log is in `dataLogDir` itself, instead of its `version-2`.
+    pub is_misplaced: bool,
 }
 
 impl Mismatch {
     /// The error of a server that has no peer to resync from.
     pub fn as_refusal(&self) -> StorageError {
+        if self.is_misplaced {
+            return StorageError::Datadir(self.to_string());
+        }
         let (setting, file) = match self.problem {
             Problem::MissingSnapshots => ("dataDir", copy_path(&self.layout)),
             _ => ("dataLogDir", record_path(&self.layout)),
@@ -338,6 +343,12 @@ impl fmt::Display for Mismatch {
         let snap_dir = snap_dir.display();
         let log_dir = log_dir.display();
         match self.problem {
+            Problem::MissingLog(zxid) if self.is_misplaced => write!(
+                f,
+                "Missing transaction log: log.{zxid:x} is in {}, but logs belong in its \
+                 subdirectory version-2. Before a start, move log.* and {COPY_NAME} to {log_dir}",
+                self.layout.data_log_dir.display()
+            ),
             Problem::MissingLog(zxid) => write!(
                 f,
                 "Missing transaction log: the data in {snap_dir} had log.{zxid:x}, which is \
@@ -373,8 +384,17 @@ pub(in crate::storage) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Opti
     let has_own_dirs = record.zip(copy).is_some_and(|(it, copy)| is_one_dir || it.log == copy.log);
     let is_recoverable = snapshots.iter().any(|file| file.zxid > 0);
     let has_logs = !log_files(disk, &layout.log_dir())?.is_empty();
+    let is_in_parent = |zxid| disk.stat(&layout.data_log_dir.join(layout::log_name(zxid))).is_ok();
+    let is_misplaced = matches!(problem, Some(Problem::MissingLog(zxid)) if is_in_parent(zxid));
     let layout = layout.clone();
-    Ok(problem.map(|problem| Mismatch { problem, has_own_dirs, layout, is_recoverable, has_logs }))
+    Ok(problem.map(|problem| Mismatch {
+        problem,
+        has_own_dirs,
+        layout,
+        is_recoverable,
+        has_logs,
+        is_misplaced,
+    }))
 }
 
 /// Whether the snapshot of a clean stop has superseded the missing log. Any logs in `dataLogDir`

@@ -316,11 +316,17 @@ impl Report {
                 Ok((tree, .., state)) if state.condition == Condition::Damaged => {
                     let conflict = preflight::check_membership(config, &tree, &state).err();
                     self.errors.extend(conflict.map(|it| it.to_string()));
+                    self.would_recover = true;
+                    let mismatch = dry_run().data_dir(&|| 0).mismatch().ok().flatten();
+                    if let Some(misplaced) = mismatch.filter(|it| it.is_misplaced) {
+                        // Nothing is lost, so the logged remedies for corruption would mislead.
+                        LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                        return self.errors.push(misplaced.to_string());
+                    }
                     self.collect_log();
                     let finding = boot::recover_with(&dry_run(), true, &Values::None)
                         .err()
                         .map(|error| error.to_string());
-                    self.would_recover = true;
                     return self.errors.push(finding.unwrap_or("Data directory is corrupt".into()));
                 }
                 Ok((tree, .., state)) => {
