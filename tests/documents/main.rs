@@ -18,9 +18,10 @@ use ironkeeper::config::table::{self, FAMILIES, IGNORED};
 const EXTENSIONS: [&str; 8] = [".rs", ".md", ".py", ".sh", ".yml", ".cfg", ".txt", ".java"];
 const FOLDERS: [&str; 4] = ["bin/", "conf/", "src/", "tests/"];
 /// The tests that run the code blocks of the manual. Each names the pages that it covers.
-const MANUAL_TESTS: [&str; 9] = [
+const MANUAL_TESTS: [&str; 10] = [
     "tests/interop/harness/java_hosts.py",
     "tests/interop/harness/machines.py",
+    "tests/interop/operations/test_everyday.py",
     "tests/interop/operations/test_manual.py",
     "tests/interop/operations/test_manual_backup.py",
     "tests/interop/operations/test_manual_runbooks.py",
