@@ -88,7 +88,7 @@ fn session_table(inventory: &Inventory) -> String {
     table.to_string()
 }
 
-/// A table of its own, since scripts read the identities from a fixed column to the end of the line.
+/// A separate table, since scripts read the identities from a fixed column to the end of the line.
 fn watch_table(inventory: &Inventory) -> String {
     let mut sessions = Vec::from_iter(inventory.sessions.values());
     sessions.sort_by_key(|session| Reverse(session.watches));
