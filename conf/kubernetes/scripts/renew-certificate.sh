@@ -10,7 +10,7 @@ candidate=$copy.new
 
 # Prints why a member with this hostname could not use the candidate, and then fails.
 check_candidate() {
-  local report
+  local report objections='Peers would reject|This server does not trust'
   echo 1 > "$candidate/myid"
   cat > "$candidate/zoo.cfg" << END
 dataDir=$candidate
@@ -28,7 +28,7 @@ ssl.quorum.clientHostnameVerification=false
 END
   report=$(env -i "$(type -P ironkeeper)" check "$candidate/zoo.cfg" 2>&1)
   # The check of the pod's other secret may have the same ports open.
-  ! grep -P '^Error: (?!Address already in use)|^Warning: Peers would reject' <<< "$report" &&
+  ! grep -P "^Error: (?!Address already in use)|^Warning: ($objections)" <<< "$report" &&
     [[ $report == *"The server would "* ]]
 }
 

@@ -81,3 +81,13 @@ def test_files_of_another_ca_are_not_used(authority, tmp_path_factory, files, re
     for file in files:
         shutil.copy(other / file, secret)
     assert_rejected(authority, secret, reason)
+
+
+def test_a_certificate_needs_one_of_several_cas(authority, tmp_path_factory):
+    second, other = (CertificateAuthority(tmp_path_factory.mktemp(it)) for it in ("a", "b"))
+    secret, copy = issue(other, "secret"), issue(authority, "copy")
+    for directory in secret, copy:
+        (directory / "ca.crt").write_text(authority.pem.read_text() + second.pem.read_text())
+    before = contents(copy)
+    assert "Certificate not renewed" in renew(secret, copy)
+    assert contents(copy) == before
