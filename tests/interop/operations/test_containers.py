@@ -426,7 +426,7 @@ def test_a_pod_keeps_the_key_and_the_ca_with_which_it_started(tmp_path):
         return re.sub("/secrets|/run/zookeeper", lambda it: f"{tmp_path}{it[0]}", text)
 
     def versions_in_use():
-        stores = re.findall(r"Store\.location=(.*)", here(settings))
+        stores = re.findall(r"Store\.location=(/.*)", here(settings))
         assert len(stores) == 4
         return {word for store in stores for word in Path(store).read_text().split()}
 
