@@ -13,7 +13,7 @@ jobs:
     outputs:
       list: ${{ steps.parts.outputs.list }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - id: parts
@@ -30,12 +30,12 @@ jobs:
     timeout-minutes: 45
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The upgrade tests build earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - env:
           PART: ${{ matrix.part }}
         run: .github/run-in-debian .ci/run --part "$PART"

@@ -12,7 +12,7 @@ jobs:
     outputs:
       list: ${{ steps.parts.outputs.list }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - id: parts
@@ -29,12 +29,12 @@ jobs:
     timeout-minutes: 150
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The upgrade tests build earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - env:
           PART: ${{ matrix.part }}
         # All shards divide the same seeds, and a rerun repeats them.
@@ -45,6 +45,6 @@ jobs:
     timeout-minutes: 30
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: cargo install --locked cargo-deny@0.19.0
       - run: cargo deny --locked check --config tests/crate/deny.toml advisories

@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag names the version
         if: github.ref_type == 'tag'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
@@ -26,7 +26,7 @@ jobs:
       - run: IRONKEEPER_COMMIT=$GITHUB_SHA conf/package/build --all target/packages
       - run: tests/crate/tarball target/packages/ironkeeper-*-linux-x86_64.tar.gz
       - run: tests/crate/aarch64 target/aarch64-unknown-linux-gnu/dist/ironkeeper
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: target/packages
@@ -40,7 +40,7 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: |
           docker build --build-arg "IRONKEEPER_COMMIT=$GITHUB_SHA" --tag ironkeeper \
             --file conf/docker/Dockerfile .
@@ -60,7 +60,7 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
       - env:
