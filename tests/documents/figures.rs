@@ -114,7 +114,6 @@ admin/health.rs MIN_FREE_BYTES MB: less than {} MB is free
 admin/health.rs EXPIRY_WARNING_DAYS: fires {} days before
 
 troubleshooting
-admin/health.rs MIN_FREE_BYTES MB: Less than {} MB is free
 server/exit.rs UNEXPECTED_ERROR: | {} | Unexpected error
 server/exit.rs INVALID_INVOCATION: | {} | Invalid arguments
 server/exit.rs UNABLE_TO_ACCESS_DATADIR: | {} | The data directory
