@@ -2,7 +2,7 @@
 # between servers, or between clients and servers. On each machine, with its own ZOO_MY_ID:
 #   export ZOO_MY_ID=1
 #   export ZOO_SERVERS='server.1=10.0.0.1:2888:3888;2181 server.2=10.0.0.2:2888:3888;2181 …'
-#   docker-compose -f conf/docker/docker-compose.host.yml up -d
+#   docker compose -f conf/docker/docker-compose.host.yml up -d
 #   docker exec -it zoo1 zkServer.sh status
 
 services:

@@ -1,5 +1,5 @@
 # Three servers on one machine; clients: 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183
-#   docker-compose -f conf/docker/docker-compose.yml up -d
+#   docker compose -f conf/docker/docker-compose.yml up -d
 #   docker exec -it zoo2 zkServer.sh status
 # docker-compose.host.yml is for a server on each of three machines, and
 # docker-compose.scale.yml for an ensemble that grows and shrinks.

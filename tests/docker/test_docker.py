@@ -14,7 +14,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, NodeExistsError
 from kazoo.handlers.threading import KazooTimeoutError
 
-from harness import manual, zk
+from harness import conda, manual, zk
 from harness.zk import wait_for
 
 HERE = Path(__file__).resolve().parent
@@ -45,6 +45,17 @@ def docker(*words, check=True):
     return run("docker", *words, check=check)
 
 
+@pytest.fixture(scope="module", autouse=True)
+def compose_plugin(tmp_path_factory):
+    """Debian 12 has no package for `docker compose`."""
+    with pytest.MonkeyPatch.context() as patch:
+        if "Docker Compose" not in docker("compose", "version", check=False):
+            config = tmp_path_factory.mktemp("docker")
+            (config / "cli-plugins").symlink_to(conda.install("compose", "docker-compose"))
+            patch.setenv("DOCKER_CONFIG", str(config))
+        yield
+
+
 def mode(name):
     """What `zkServer.sh status` inside the container says; None when it is not serving."""
     for line in docker("exec", name, "zkServer.sh", "status", check=False).splitlines():
@@ -66,10 +77,10 @@ def srvr(port):
 
 
 class Compose:
-    """A docker-compose project; `files` are compose files, the first decides about paths."""
+    """A Compose project; `files` are compose files, the first decides about paths."""
 
     def __init__(self, project, *files, env):
-        self.words = ["docker-compose", "-p", project]
+        self.words = ["docker", "compose", "-p", project]
         for file in files:
             self.words += ["-f", file]
         self.env = env
