@@ -20,3 +20,11 @@ if [[ $machine != "$(uname -m)" ]]; then
   fi
 fi
 version=$("${run[@]}" version | sed -E 's/.*IronKeeper ([0-9.]+).*/\1/')
+
+# The date of all packaged files. Unlike a commit's date, that of the release needs no Git history.
+if [[ -z ${SOURCE_DATE_EPOCH:-} ]]; then
+  released=$(grep -oP '^const RELEASED: &str = "\K[^"]+' \
+    "$(dirname "${BASH_SOURCE[0]}")/../../src/admin/mod.rs")
+  SOURCE_DATE_EPOCH=$(date -d "$released" +%s)
+fi
+export SOURCE_DATE_EPOCH
