@@ -6,8 +6,8 @@
 //! closes its link and never reaches an assertion.
 //!
 //! 1. A recovering member never leads, serves or takes a snapshot.
-//! 2. A leader is established only after a quorum of members that are not recovering has
-//!    acknowledged its epoch, unless that rule is waived (`recovery.rs`).
+//! 2. A leader is established only after a quorum of members whose votes count
+//!    (`recovery/standing.rs`) has acknowledged its epoch.
 //! 3. A leader proposes consecutive zxids, and commits them in order.
 //! 4. A learner commits only what it has appended, and serves only once the leader's epoch is
 //!    durable.

@@ -1,10 +1,10 @@
 //! Decides under which membership a server starts: that of its configuration files, or a later one
 //! from its data.
 //!
-//! The data overrides the files only if they are an earlier state of its own history, as in a
-//! recreated container. Any other configuration is the operator's decision, as with Java. A stored
-//! membership that has this server at another address never applies: the data may be a copy, and
-//! must not reach the original ensemble.
+//! The data overrides the files if they are an earlier state of its own history, as in a recreated
+//! container, or may be one; `PROTOCOL.md` lists the cases. Any other configuration is the
+//! operator's decision, as with Java. A stored membership that has this server at another address
+//! never applies: the data may be a copy, and must not reach the original ensemble.
 //!
 //! A reconfiguration that is not known to be committed counts as pending. That is safe either way,
 //! since an election then needs a quorum of both memberships.

@@ -1,6 +1,7 @@
-//! The rules for an empty voter of which no peer expects data. It has forgotten nothing, so it may
-//! elect a voter that has the data. Quorums of edited server lines need not intersect, however, so
-//! it also goes by what it has seen of the servers that have data.
+//! The rules for an empty voter of which no peer that it has reached expects data. As far as they
+//! know, it has forgotten nothing, so it may elect a voter that has the data. Quorums of edited
+//! server lines need not intersect, however, so it also goes by what it has seen of the servers
+//! that have data.
 
 use super::Recovery;
 use crate::quorum::verifier::JointVerifier;

@@ -25,7 +25,7 @@ pub(super) enum Standing {
     Eligible,
     /// It is recovering, under a [`Waiver`].
     Waived,
-    /// It is empty, but has forgotten nothing: see [`super::joining`].
+    /// It is empty, but not known to have forgotten anything: see [`super::joining`].
     Joining,
     /// It may have lost writes that it has acknowledged, or is joining and has to wait.
     Recovering,

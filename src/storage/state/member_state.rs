@@ -81,13 +81,14 @@ pub struct MemberState {
     /// quorum has them, or another program has served since.
     pub(crate) served_alone: bool,
     /// Written by a leader that proposes a reconfiguration: its version. Leaders of that membership
-    /// have what it has served alone. 0 if there is none, or the server lines were edited since.
+    /// have what it has served alone. 0 if there is none, or it has since served alone again or
+    /// with edited server lines.
     pub(crate) own_reconfig: i64,
     /// Written by a learner whose leader's data replaces writes that it served apart: their last
     /// zxid. Only for the alert. 0 if there are none, or their set-aside files are gone.
     pub(crate) discarded: i64,
     /// Grows with each membership that it starts with or sees committed. Files that equal one of
-    /// them are no edit. If it is empty, an edit cannot be told from an earlier state.
+    /// them are no edit. Unless it is complete, an edit cannot be told from an earlier state.
     pub(crate) history: MembershipHistory,
     /// Written when history is rolled back on purpose. The next epoch is greater, so that no zxid
     /// is used twice. 0 sets no bound.
