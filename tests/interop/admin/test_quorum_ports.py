@@ -51,6 +51,7 @@ def test_blocked_ports_are_reported_and_nothing_else_is(lab, network):
     """The ensembles share three hosts, because a report takes over a minute."""
     one, both, vanished = (start(lab, network) for _ in range(3))
     mixed = start(lab, network, [zk.OURS, zk.JAVA, zk.OURS])
+    beside_java = start(lab, network, [zk.JAVA, zk.OURS, zk.OURS])
     redundant = start(lab, network, has_two_networks=True)
     block(network, redundant, 1, f"-d {SECOND}1 --syn -j DROP")
     # Its idle election connections get no answer either.
@@ -58,11 +59,13 @@ def test_blocked_ports_are_reported_and_nothing_else_is(lab, network):
     vanished[1].pause()
     block(network, one, 2)
     block(network, mixed, 2)
+    block(network, beside_java, 2)
     block(network, both, 1, f"--syn -j {PROHIBIT}")
     block(network, both, 2, election_too=True)
 
     wait_for_report(both, [1, 2], tolerated=0)
     wait_for_report(mixed, [2], tolerated=0)
+    wait_for_report(beside_java, [2], tolerated=0)
     wait_for_report(one, [2], tolerated=1)
     for server in both.servers:
         server.wait_logged(BLOCKED)

@@ -29,8 +29,10 @@ pub(super) fn max_failures(survey: &Survey, alerts: &BTreeMap<i64, String>) -> u
     let candidates = survey.serving().filter(|it| survey.may_lead(it.member.id));
     let (blocked, open): (Vec<_>, Vec<_>) =
         candidates.partition(|it| alerts.contains_key(&it.member.id));
-    // A Java server does not yield after it has failed to lead, so it can win every election.
-    if blocked.into_iter().any(runs_java) { 0 } else { open.len().saturating_sub(1) }
+    // A Java server does not yield after it has failed to lead, and cannot be told that another
+    // voter yields. The blocked voter can then win every election.
+    let has_java_voter = survey.serving().any(|it| survey.is_voter(it.member.id) && runs_java(it));
+    if has_java_voter && !blocked.is_empty() { 0 } else { open.len().saturating_sub(1) }
 }
 
 fn runs_java(member: &Surveyed) -> bool {
