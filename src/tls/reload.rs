@@ -45,8 +45,13 @@ struct State<T> {
     has_passed: Option<bool>,
 }
 
-/// Device, inode, size, mtime and ctime. The last also changes with the owner and the mode.
-type FileVersion = ([u64; 3], [i64; 4]);
+#[derive(Debug, PartialEq, Eq)]
+struct FileVersion {
+    /// Device, inode, size and mtime.
+    content: ([u64; 3], [i64; 2]),
+    /// Also changes with the owner and the mode.
+    ctime: [i64; 2],
+}
 
 /// What is wrong with the current files. The strings name a setting.
 #[derive(Debug)]
@@ -158,11 +163,14 @@ impl<T: Clone + Send + 'static> Reloadable<T> {
 impl<T> State<T> {
     fn refresh(&mut self, even_if_unchanged: bool) {
         let files = versions(&self.settings, self.self_check.as_ref());
-        let has_changed = mem::replace(&mut self.files, files) != self.files;
+        let old = mem::replace(&mut self.files, files);
+        let has_changed = old != self.files;
         if has_changed || even_if_unchanged {
             let before = self.problem.as_ref().map(Problem::to_string);
+            let content = |file: &Option<FileVersion>| file.as_ref().map(|it| it.content);
+            let was_written = old.iter().map(content).ne(self.files.iter().map(content));
             self.problem =
-                self.reload(has_changed).unwrap_or_else(|why| Some(Problem::Unusable(why)));
+                self.reload(was_written).unwrap_or_else(|why| Some(Problem::Unusable(why)));
             if let Some(doubt) = self.problem.take_if(|it| matches!(it, Problem::Unverified(..))) {
                 log::warn!("{doubt}");
             }
@@ -178,15 +186,15 @@ impl<T> State<T> {
         self.last_check = Instant::now();
     }
 
-    fn reload(&mut self, has_changed: bool) -> Result<Option<Problem>, String> {
+    fn reload(&mut self, was_written: bool) -> Result<Option<Problem>, String> {
         let mut new = Stores::load(&self.settings, self.side)?;
         let problem = self.examine(&new)?;
         // A truststore is never held back, because it may remove a compromised CA.
         if matches!(problem, Some(Problem::HeldBack(..))) {
             new.keys = Arc::clone(&self.stores.keys);
         }
-        // A retry that finds nothing new must not discard the cached CRLs.
-        if has_changed || !new.has_certificates_of(&self.stores) {
+        // A retry or a new owner must not discard the cached CRLs.
+        if was_written || !new.has_certificates_of(&self.stores) {
             self.value = (self.build)(&self.settings, &new)?;
             self.stores = new;
         }
@@ -265,9 +273,9 @@ fn versions(settings: &TlsSettings, self_check: Option<&SelfCheck>) -> Vec<Optio
         };
         [Some(&store.path), password].into_iter().flatten()
     });
-    let version = |file: Metadata| {
-        let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
-        ([file.dev(), file.ino(), file.len()], times)
+    let version = |file: Metadata| FileVersion {
+        content: ([file.dev(), file.ino(), file.len()], [file.mtime(), file.mtime_nsec()]),
+        ctime: [file.ctime(), file.ctime_nsec()],
     };
     files.map(|path: &PathBuf| fs::metadata(path).ok().map(version)).collect()
 }

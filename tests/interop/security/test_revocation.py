@@ -1,5 +1,6 @@
 """Certificate revocation checks with CRLs and OCSP."""
 
+import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -208,6 +209,23 @@ def test_later_revocations_take_effect(lab, kind, ca, responder):
         60,
         1,
     )
+
+
+@pytest.mark.usefixtures("only_ours")
+def test_a_cached_crl_outlasts_a_chmod_of_the_keystore(lab, ca, responder):
+    issue_with_crl(ca, "listed", responder.url("list"))
+    responder.crls["list"] = build_crl(ca).public_bytes(Encoding.DER)
+    server = serve(lab, zk.OURS, ca, ssl__crl="true")
+    assert four_letter_word(server.secure_port, context(ca, "listed"))
+    responder.crls["list"] = b"no CRL"
+    os.chmod(server.config["ssl.keyStore.location"], 0o600)
+
+    def has_reloaded():
+        is_logged = "Reloaded the keystore" in server.log.read_text()
+        assert four_letter_word(server.secure_port, context(ca, "listed"))
+        return is_logged
+
+    zk.wait_for("the reload", has_reloaded, every=0.2)
 
 
 def test_a_slow_responder_does_not_delay_other_handshakes(lab, kind, ca, responder):
