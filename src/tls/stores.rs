@@ -44,14 +44,17 @@ impl Stores {
     }
 
     /// The certificate of the presented chain that expires first. The dates of a root or a trusted
-    /// CA do not matter, nor those of anything above it.
+    /// CA do not matter, nor those of anything above it. If the truststore does not show where the
+    /// peers' trust begins, only the direct issuer counts: a further CA may be a cross-signed root.
     pub fn first_to_expire(&self, side: Usage) -> Option<Certificate<'_>> {
         let chain = self.keys.preferred(side, &self.trust)?.cert.iter();
-        let mut chain = chain.filter_map(|der| Certificate::read(der));
+        let mut chain = Vec::from_iter(chain.filter_map(|der| Certificate::read(der)));
+        let has_trusted_issuer =
+            |it: &Certificate<'_>| self.trust.entries().any(|ca| ca.subject == it.issuer);
+        chain.truncate(chain.iter().position(has_trusted_issuer).unwrap_or(1) + 1);
+        let mut chain = chain.into_iter();
         let leaf = chain.next()?;
-        let intermediates = chain.take_while(|ca| {
-            ca.subject != ca.issuer && self.trust.entries().all(|it| it.subject != ca.subject)
-        });
+        let intermediates = chain.filter(|ca| ca.subject != ca.issuer);
         [leaf].into_iter().chain(intermediates).min_by_key(|certificate| certificate.valid.1)
     }
 }

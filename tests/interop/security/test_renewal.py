@@ -179,6 +179,17 @@ def test_a_chain_expires_with_an_intermediate_ca_unless_that_is_trusted(lab, ca,
     assert days_left(server) == {"ssl.keyStore.location": days}
 
 
+def test_a_ca_that_clients_may_not_need_has_no_expiry(lab, ca):
+    """A public CA's chain can end in its own root, cross-signed by an older one."""
+    root = intermediate(ca, days=5)
+    files = root.issue("second", key="ec", days=30, extensions="basicConstraints=CA:TRUE")
+    issuing = CertificateAuthority(root / "second", files)
+    file = install(lab.directory / "keys.pem", keystore(issuing, "leaf"), issuing.pem, root.pem)
+    server = standalone(lab, ca, file)[0]
+    server.config["ssl.clientAuth"] = "none"
+    assert days_left(server.start()) == {"ssl.keyStore.location": 30}
+
+
 FAULTS = {
     "no-clientAuth": (lambda ca: keystore(ca, "bad", SERVER_ONLY), "does not permit"),
     "no-serverAuth": (lambda ca: keystore(ca, "bad", CLIENT_ONLY), "does not permit"),
