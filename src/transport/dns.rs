@@ -147,7 +147,7 @@ struct CacheEntry<T> {
     last: T,
     /// The start of the lookup in progress, if any.
     pending_since: Option<Instant>,
-    /// Whether the fallback to this answer has been logged.
+    /// Whether a fallback has been logged since the last answer that came in time.
     warned: bool,
 }
 
@@ -182,7 +182,12 @@ impl<T: Clone + Send> Cache<T> {
             let _ = answer.send(self.look_up(&name, began, query));
         })?;
         let failure = match answers.recv_timeout(timeout) {
-            Ok(Ok(found)) => return Ok(found),
+            Ok(Ok(found)) => {
+                if let Some(known) = self.lock().get_mut(host) {
+                    known.warned = false;
+                }
+                return Ok(found);
+            }
             Ok(Err(e)) => e.to_string(),
             Err(_) => "DNS lookup timed out".into(),
         };
@@ -215,7 +220,8 @@ impl<T: Clone + Send> Cache<T> {
         if let Ok(found) = &found
             && (all.len() < MAX_CACHED_HOSTS || all.contains_key(host))
         {
-            let answer = CacheEntry { last: found.clone(), pending_since: None, warned: false };
+            let warned = all.get(host).is_some_and(|known| known.warned);
+            let answer = CacheEntry { last: found.clone(), pending_since: None, warned };
             all.insert(host.to_owned(), answer);
         }
         found
@@ -292,7 +298,10 @@ mod tests {
         assert_eq!(meanwhile, address(1), "no second lookup should start");
         answer.send(address(2)).unwrap();
         wait_until(|entry| entry.last == address(2));
+        assert!(ADDRESSES.lock()[HOST].warned, "each slow lookup would be logged");
         let fails = |_: &str| Err(io::ErrorKind::NotFound.into());
         assert_eq!(ADDRESSES.resolve(LONG, HOST, fails).unwrap(), address(2));
+        assert_eq!(ADDRESSES.resolve(LONG, HOST, now(4)).unwrap(), address(4));
+        assert!(!ADDRESSES.lock()[HOST].warned, "the next failure would not be logged");
     }
 }
