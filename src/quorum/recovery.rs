@@ -46,6 +46,8 @@ struct Peer {
     /// `None` for a Java server whose votes have not shown what it holds.
     report: Option<DataReport>,
     is_looking: bool,
+    /// The last zxid of the latest candidate with history that it has voted for.
+    candidate_zxid: Option<i64>,
 }
 
 /// One member's recovery state, and what it knows about its peers.
@@ -144,7 +146,7 @@ impl Recovery {
     /// Ends the recovery of an empty disk if no voter has any data that it could endanger.
     pub fn start_over_if_all_empty(&mut self, last_logged: i64, verifier: &JointVerifier) -> bool {
         let is_empty = |sid| match self.peers.get(&sid) {
-            Some(Peer { report: Some(report), is_looking: true }) => {
+            Some(Peer { report: Some(report), is_looking: true, .. }) => {
                 matches!(report.condition, Condition::New | Condition::Replaced) && report.zxid <= 0
             }
             _ => sid == self.my_id && last_logged <= 0,
@@ -304,7 +306,10 @@ impl Recovery {
             };
             Some(DataReport { condition, zxid: vote.zxid, ..DataReport::default() })
         });
-        self.peers.insert(from, Peer { report, is_looking });
+        let candidate_zxid = (is_looking && vote.peer_epoch > 0)
+            .then_some(vote.zxid)
+            .or_else(|| self.peers.get(&from)?.candidate_zxid);
+        self.peers.insert(from, Peer { report, is_looking, candidate_zxid });
     }
 
     pub fn disconnected(&mut self, sid: i64) {

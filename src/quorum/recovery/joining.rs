@@ -3,10 +3,10 @@
 //! server lines need not intersect, however, so it also goes by what it has seen of the servers
 //! that have data.
 
-use super::Recovery;
+use super::{Peer, Recovery};
 use crate::quorum::verifier::JointVerifier;
 use crate::quorum::vote::Vote;
-use crate::wire::data_report::{Condition, DataReport};
+use crate::wire::data_report::Condition;
 use crate::wire::identity::EnsembleId;
 
 /// For how long a voter that has not answered may still have a leader, ms.
@@ -62,8 +62,12 @@ impl Recovery {
 
     /// It would help to elect a second leader while a voter still has one under other server lines.
     pub(super) fn may_vote_while_joining(&self, verifier: &JointVerifier) -> bool {
-        let has_data = |it: DataReport| {
-            (it.condition == Condition::Intact || it.zxid > 0) && it.zxid >= self.followed_to
+        let has_data = |peer: &Peer| match peer.report {
+            Some(it) => {
+                (it.condition == Condition::Intact || it.zxid > 0) && it.zxid >= self.followed_to
+            }
+            // A Java server that votes for another shows only that one's data.
+            None => peer.candidate_zxid.is_some_and(|zxid| zxid >= self.followed_to),
         };
         let is_recent = |time: i64| self.reviewed_at < time + ANSWER_MS;
         let may_serve_apart = |sid: i64| match self.holders.get(&sid) {
@@ -75,7 +79,7 @@ impl Recovery {
             None => self.first_reached_at.is_some_and(is_recent),
         };
         self.is_joining()
-            && self.reports().any(|(sid, report)| has_data(report) && !self.lacks_our_line(sid))
+            && self.peers.iter().any(|(sid, peer)| has_data(peer) && !self.lacks_our_line(*sid))
             && !verifier.voters().into_iter().any(may_serve_apart)
     }
 

@@ -150,6 +150,29 @@ fn a_joining_voter_elects_no_member_that_lacks_what_a_follower_has_logged() {
 }
 
 #[test]
+fn a_joining_voter_supports_the_candidate_of_a_java_server() {
+    let four = voters(4, 0);
+    let mut joiner = joiner(&four);
+    joiner.reached(1, holder(false, 0).map(|it| Holder { followed_to: 12, ..it }));
+    joiner.begin_review(ANSWER_MS);
+    for (peer_epoch, zxid, expected) in
+        [(0, 12, ABSTAINS), (1, 9, ABSTAINS), (1, 12, SUPPORTS_OTHERS)]
+    {
+        let vote = Notification {
+            state: ServerState::Looking,
+            leader: 1,
+            zxid,
+            election_epoch: 1,
+            peer_epoch,
+            version: 2,
+            config: None,
+        };
+        joiner.heard(2, &vote, None, &four);
+        assert_eq!(joiner.abstention(&four), expected, "{vote:?}");
+    }
+}
+
+#[test]
 fn a_sole_voter_waives_nothing_for_servers_that_it_does_not_list() {
     let (one, five) = (voters(1, 0), voters(5, 0));
     let mut joiner = joiner(&five);
