@@ -65,9 +65,14 @@ impl DataDir<'_> {
         )
     }
 
+    /// Says where the newest log belongs, if it was moved beside `version-2`. It changes no file.
+    pub fn misplaced_log(&self) -> Option<Mismatch> {
+        last_log::check(self.disk, self.layout).ok()?.filter(|it| it.is_misplaced)
+    }
+
     /// Whether `dataDir` and `dataLogDir` fail to belong together. This precedes recovery, which
     /// modifies logs.
-    pub fn mismatch(&self) -> Result<Option<Mismatch>> {
+    pub(super) fn mismatch(&self) -> Result<Option<Mismatch>> {
         self.layout.prepare(self.disk, self.options.create_dirs)?;
         set_aside::finish(self.disk, self.layout)?;
         last_log::forget_if_wiped(self.disk, self.layout)?;
@@ -395,6 +400,9 @@ impl DataDir<'_> {
              or serve until then",
             self.layout.data_dir.display()
         );
+        if let Some(misplaced) = self.misplaced_log() {
+            log::error!("{misplaced}");
+        }
         let accepted = self.readable_epoch(epoch::ACCEPTED);
         (Recovered::lost(self.options.tree), Epochs { accepted, current: 0 })
     }

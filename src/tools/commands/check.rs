@@ -317,8 +317,7 @@ impl Report {
                     let conflict = preflight::check_membership(config, &tree, &state).err();
                     self.errors.extend(conflict.map(|it| it.to_string()));
                     self.would_recover = true;
-                    let mismatch = dry_run().data_dir(&|| 0).mismatch().ok().flatten();
-                    if let Some(misplaced) = mismatch.filter(|it| it.is_misplaced) {
+                    if let Some(misplaced) = dry_run().data_dir(&|| 0).misplaced_log() {
                         // Nothing is lost, so the logged remedies for corruption would mislead.
                         LOGGED.lock().unwrap_or_else(PoisonError::into_inner).clear();
                         return self.errors.push(misplaced.to_string());

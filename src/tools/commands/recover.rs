@@ -15,6 +15,7 @@ use crate::quorum::JointVerifier;
 use crate::server::boot::{self, StorageSettings};
 use crate::storage::StorageError;
 use crate::storage::data_dir::DataDir;
+use crate::storage::state::last_log::Mismatch;
 use crate::tools::host::data_dirs::{DataDirError, DataDirs};
 use crate::tools::host::dry_run_disk::DryRunDisk;
 use crate::tools::host::environment;
@@ -43,6 +44,7 @@ enum RecoverError {
     DataDir(DataDirError),
     Running,
     NoData(PathBuf),
+    MisplacedLog(Mismatch),
     CannotLead(i64),
     Memory(Shortage),
 }
@@ -66,6 +68,9 @@ impl fmt::Display for RecoverError {
             Self::DataDir(error) => error.fmt(f),
             Self::Memory(shortage) => shortage.fmt(f),
             Self::Running => f.write_str("the server is running. Stop it first"),
+            Self::MisplacedLog(log) => {
+                write!(f, "{log}. To give up its writes instead, move it to any other directory")
+            }
             Self::NoData(dir) => write!(
                 f,
                 "{} holds no usable data. Run this command on another member, or restore a backup",
@@ -126,6 +131,12 @@ fn recover_in(
     let admit = || memory_guard::admit_newest(&*storage.disk, &layout.snap_dir(), &Values::All);
     memory_guard::or_exit(false, admit).map_err(RecoverError::Memory)?;
     let data_dir = storage.data_dir(&|| 0);
+    // Without a separate `dataLogDir`, an operator has rather set that log aside on purpose.
+    if layout.log_dir() != layout.snap_dir()
+        && let Some(misplaced) = data_dir.misplaced_log()
+    {
+        return Err(RecoverError::MisplacedLog(misplaced));
+    }
     let salvage = || DataDir { disk: &DryRunDisk::default(), ..data_dir }.salvage();
     let salvage = memory_guard::or_exit(false, salvage)?;
     salvage.damage.iter().for_each(|damage| out!("Corruption: {damage}"));

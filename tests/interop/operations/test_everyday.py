@@ -97,3 +97,24 @@ def test_moving_the_log_and_a_move_to_the_wrong_directory(lab, count):
     server.start()
     assert cluster.run("get", "/a").stdout == "kept"
     assert not list(server.data.glob("set-aside*"))
+
+
+def test_recover_loses_no_log_that_was_moved_to_the_wrong_directory(lab):
+    cluster = Cluster(lab, [zk.OURS] * 2).start()
+    cluster.run("put", "/a", "kept")
+    for server in cluster.servers:
+        server.kill()
+    server, remedy = cluster[1], "move log.* and lastLog.copy"
+    target = server.config["dataLogDir"] = lab.directory / "log-disk"
+    target.mkdir()
+    files = [*server.version_2.glob("log.*"), server.version_2 / "lastLog.copy"]
+    misplaced = [file.rename(target / file.name) for file in files]
+    server.start(wait=False).wait_logged(remedy)
+    server.stop()
+    assert remedy in run("recover", server.config_file(), code=FAILED).stderr
+
+    for file in misplaced:
+        file.rename(target / "version-2" / file.name)
+    run("recover", server.config_file())
+    server.start()
+    assert run("get", "/a", "--server", server.address).stdout == "kept"
