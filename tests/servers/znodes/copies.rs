@@ -423,9 +423,14 @@ fn an_update_of_values_warns_of_a_counter_that_the_user_may_not_advance() {
 #[test]
 fn a_much_used_id_generator_is_copied_and_causes_no_refusal() {
     let (_server, mut session, target) = start("generator");
-    let export = export_of(&[r#""path":"/","data":"""#], r#","counters":{"/":100001}"#);
-    target.pipe("import /ids", &export, 0);
-    assert_eq!(subtree(&mut session, "/ids")["/ids"].counter(), 100_001);
+    // More znodes follow it than a batch has.
+    let paths = ["/".into(), "/a".into()].into_iter().chain((1000..2100).map(|n| format!("/b{n}")));
+    let records = Vec::from_iter(paths.map(|path| format!(r#""path":"{path}","data":"""#)));
+    let records = Vec::from_iter(records.iter().map(String::as_str));
+    target.pipe("import /ids", &export_of(&records, r#","counters":{"/a":100001}"#), 0);
+    let copy = subtree(&mut session, "/ids");
+    assert_eq!(copy["/ids/a"].counter(), 100_001);
+    assert!(copy["/ids/b2099"].stat.czxid < copy["/ids/a"].stat.pzxid, "the data waited");
 
     let paths = ["/", "/a", "/b", "/queue", "/queue/0000000007"];
     let records = paths.map(|path| format!(r#""path":"{path}","data":"""#));
@@ -448,6 +453,8 @@ fn an_import_does_not_empty_a_root_that_has_nothing_of_the_export() {
         assert_eq!(message.contains("remove the chroot"), options.ends_with("/prod"), "{message}");
         assert_eq!(target.tree("/"), all);
     }
+    let warning = target.pipe("import / --dry-run", &export, 0).err;
+    assert!(warning.contains("empty variable") && !warning.contains("--delete"), "{warning}");
     target.pipe("import /prod --overwrite --delete", &export, 0);
     assert_eq!(target.tree("/prod"), "/prod /prod/config");
 

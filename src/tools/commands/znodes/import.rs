@@ -87,7 +87,7 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     let extra = if arguments.has("delete") {
         extra::delete(client, input, top, policy.is_dry_run, is_unrelated_root, list)?
     } else {
-        extra::find(client, input, top, list)?
+        Extra { is_unrelated_root, ..extra::find(client, input, top, list)? }
     };
     let source = znodes(input.reader()?, top, counters)?;
     let written = writer::write(client, policy, source, Progress::on_terminal(), survey, "Import");

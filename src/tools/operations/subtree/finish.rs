@@ -61,10 +61,14 @@ impl Open {
         self.wanted_counter.saturating_sub(self.counter)
     }
 
+    pub fn has_optional_steps(&self) -> bool {
+        !self.has_sequential_child && self.missing_steps() > OPTIONAL_ABOVE
+    }
+
     /// Gives up a counter that is not to be advanced, and counts the steps of any other.
     fn plan_steps(&mut self, policy: Policy, summary: &mut Summary) {
         let steps = self.missing_steps();
-        let is_optional = !self.has_sequential_child && steps > OPTIONAL_ABOVE;
+        let is_optional = self.has_optional_steps();
         let is_too_far = is_optional && !summary.allows_optional(steps);
         if steps > 0 && (policy.ignores_counters || is_too_far) {
             summary.note(Note::Counter, &self.path);

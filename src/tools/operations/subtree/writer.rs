@@ -131,6 +131,8 @@ struct Writer<'a> {
     open: Vec<Open>,
     /// The znodes whose subtrees have ended, until they are finished.
     closed: Vec<Open>,
+    /// Closed znodes whose optional steps can take minutes, so that all data is written first.
+    postponed: Vec<Open>,
     /// Nothing is written below this path.
     skipped: Option<String>,
     /// A survey need not look below this path.
@@ -155,6 +157,7 @@ impl<'a> Writer<'a> {
             window: BATCH_OPERATIONS,
             open: Vec::new(),
             closed: Vec::new(),
+            postponed: Vec::new(),
             skipped: None,
             missing: None,
         }
@@ -179,12 +182,15 @@ impl<'a> Writer<'a> {
         }
         self.flush()?;
         self.closed.extend(self.open.drain(..).rev());
+        self.finish_quick_ones()?;
+        self.closed.append(&mut self.postponed);
         self.finish_closed()
     }
 
     /// Adds what an error has left unfinished.
     fn into_summary(mut self) -> Summary {
-        let written = self.open.iter().chain(&self.closed).filter(|znode| znode.is_unfinished());
+        let written = self.open.iter().chain(&self.closed).chain(&self.postponed);
+        let written = written.filter(|znode| znode.is_unfinished());
         let queued = self
             .queue
             .iter()
@@ -334,7 +340,7 @@ impl<'a> Writer<'a> {
         if reserves_numbers {
             self.reserve_numbers()?;
         }
-        self.finish_closed()
+        self.finish_quick_ones()
     }
 
     /// Advances the counter of the last znode before its children are created.
@@ -379,6 +385,11 @@ impl<'a> Writer<'a> {
         }
         (self.report)(summary.done, self.client.shown(path), outcome);
         outcome
+    }
+
+    fn finish_quick_ones(&mut self) -> Result<()> {
+        self.postponed.extend(self.closed.extract_if(.., |znode| znode.has_optional_steps()));
+        self.finish_closed()
     }
 
     fn finish_closed(&mut self) -> Result<()> {

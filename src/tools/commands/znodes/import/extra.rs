@@ -16,12 +16,15 @@ pub(super) struct Extra {
     /// `None` without `--delete`.
     pub deleted: Option<usize>,
     pub remaining: Tally,
+    /// After this import, the root has the export's znodes, so `--delete` would not be refused.
+    pub is_unrelated_root: bool,
 }
 
 impl Extra {
     pub fn warning(&self) -> Option<String> {
         let znodes = self.remaining.if_any()?;
         let reason = match self.deleted {
+            None if self.is_unrelated_root => "Check PATH for an empty variable",
             None => "Unless they are in use, pass --delete to delete them",
             Some(_) => "They stay, because a client is using them or has an ephemeral znode there",
         };
