@@ -65,9 +65,10 @@ impl DataDir<'_> {
         )
     }
 
-    /// Says where the newest log belongs, if it was moved beside `version-2`. It changes no file.
+    /// Says where the newest log belongs, if it was moved beside `version-2`. Like a start, it
+    /// prepares the directories.
     pub fn misplaced_log(&self) -> Option<Mismatch> {
-        last_log::check(self.disk, self.layout).ok()?.filter(|it| it.is_misplaced)
+        self.mismatch().ok()?.filter(|it| it.is_misplaced)
     }
 
     /// Whether `dataDir` and `dataLogDir` fail to belong together. This precedes recovery, which
@@ -400,8 +401,10 @@ impl DataDir<'_> {
              or serve until then",
             self.layout.data_dir.display()
         );
-        if let Some(misplaced) = self.misplaced_log() {
-            log::error!("{misplaced}");
+        if let Ok(Some(mismatch)) = last_log::check(self.disk, self.layout)
+            && mismatch.is_misplaced
+        {
+            log::error!("{mismatch}");
         }
         let accepted = self.readable_epoch(epoch::ACCEPTED);
         (Recovered::lost(self.options.tree), Epochs { accepted, current: 0 })

@@ -133,7 +133,8 @@ fn recover_in(
     let data_dir = storage.data_dir(&|| 0);
     // Without a separate `dataLogDir`, an operator has rather set that log aside on purpose.
     if layout.log_dir() != layout.snap_dir()
-        && let Some(misplaced) = data_dir.misplaced_log()
+        && let Some(misplaced) =
+            (DataDir { disk: &DryRunDisk::default(), ..data_dir }).misplaced_log()
     {
         return Err(RecoverError::MisplacedLog(misplaced));
     }

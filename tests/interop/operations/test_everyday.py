@@ -109,6 +109,7 @@ def test_recover_loses_no_log_that_was_moved_to_the_wrong_directory(lab):
     target.mkdir()
     files = [*server.version_2.glob("log.*"), server.version_2 / "lastLog.copy"]
     misplaced = [file.rename(target / file.name) for file in files]
+    assert remedy in run("recover", server.config_file(), code=FAILED).stderr
     server.start(wait=False).wait_logged(remedy)
     server.stop()
     assert remedy in run("recover", server.config_file(), code=FAILED).stderr
