@@ -394,9 +394,13 @@ impl Recovery {
         self.reviewed_at = now;
     }
 
-    /// Updates the explanation of why no leader can be elected. Returns it if it is new.
-    pub fn update_alert(&mut self, last_logged: i64, verifier: &JointVerifier) -> Option<&str> {
-        let alert = self.explain_wait(last_logged, verifier).unwrap_or_default();
+    /// Sets the alert from the result of [`Self::missing_votes`]. Returns it if it is new.
+    pub fn update_alert(
+        &mut self,
+        voters: Option<String>,
+        verifier: &JointVerifier,
+    ) -> Option<&str> {
+        let alert = voters.map(|it| self.explain_wait(&it, verifier)).unwrap_or_default();
         let is_new = alert != self.state.alert && !alert.is_empty();
         self.state.alert = alert;
         is_new.then_some(&self.state.alert)

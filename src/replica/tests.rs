@@ -1,6 +1,7 @@
 //! A node whose disk, peers and clients are this test.
 
 mod digests;
+mod missing_votes;
 mod oracle;
 mod reconfig;
 

@@ -44,12 +44,7 @@ impl Recovery {
         Some(verifier.voters().into_iter().map(describe).collect::<Vec<_>>().join("; "))
     }
 
-    pub(super) fn explain_wait(
-        &self,
-        last_logged: i64,
-        verifier: &JointVerifier,
-    ) -> Option<String> {
-        let voters = self.missing_votes(last_logged, verifier)?;
+    pub(super) fn explain_wait(&self, voters: &str, verifier: &JointVerifier) -> String {
         let remedy = if self.reports().any(|(_, it)| it.condition == Condition::Survivor) {
             "Do not recover a second server"
         } else if self.holders_among(verifier).any(|(_, it)| !it.counts_us) {
@@ -57,6 +52,6 @@ impl Recovery {
         } else {
             RECOVER
         };
-        Some(format!("No intact quorum: {voters}. Start any member that is down. {remedy}"))
+        format!("No intact quorum: {voters}. Start any member that is down. {remedy}")
     }
 }

@@ -56,7 +56,7 @@ impl Recovery {
         self.holders.iter().map(|(sid, it)| (*sid, *it)).filter(|(sid, _)| verifier.is_voter(*sid))
     }
 
-    pub fn is_joining(&self) -> bool {
+    pub(super) fn is_joining(&self) -> bool {
         self.is(Condition::Replaced) && self.state.is_joining
     }
 

@@ -109,10 +109,11 @@ fn an_empty_voter_that_has_reached_an_ensemble_forms_no_other() {
         send_zxid(0, &member(id, Condition::New), &mut joiner, ServerState::Looking, &seven);
     }
     assert_eq!(joiner.abstention(&seven), ABSTAINS);
-    let alert = joiner.update_alert(0, &seven).unwrap();
+    let alert = joiner.update_alert(joiner.missing_votes(0, &seven), &seven).unwrap();
     assert!(alert.contains("server 1 has the data of ensemble 00000000000000a1, but no line"));
     joiner.disconnected(1);
-    assert_eq!(joiner.update_alert(0, &seven), None, "the reason outlasts the connection");
+    let alert = joiner.update_alert(joiner.missing_votes(0, &seven), &seven);
+    assert_eq!(alert, None, "the reason outlasts the connection");
 }
 
 #[test]

@@ -180,16 +180,21 @@ impl Replica {
 
     /// Why too few of the reachable voters take part in the election, if that is so.
     pub(crate) fn missing_votes(&self) -> Option<String> {
-        let (zxid, verifier) = (self.log.last_zxid(), self.membership.verifier());
-        let without_database =
-            || (zxid == -1 && !self.recovery.has_heard_of_leader()).then(|| NO_DATABASE.to_owned());
-        let reason = self.recovery.missing_votes(zxid, &verifier).or_else(without_database);
-        reason.filter(|_| !matches!(self.role, Role::Following(_)))
+        let is_without_database = self.log.last_zxid() == -1
+            && self.needs_votes()
+            && !self.recovery.has_heard_of_leader();
+        self.voters_without_quorum().or_else(|| is_without_database.then(|| NO_DATABASE.to_owned()))
     }
 
-    /// A joining server can sync from a leader whose voters lack its line, and needs no votes then.
-    fn joins_a_leader(&self) -> bool {
-        self.recovery.is_joining() && matches!(self.role, Role::Following(_))
+    /// The state of each voter, if their standings allow no quorum: for the log and for the alert.
+    fn voters_without_quorum(&self) -> Option<String> {
+        let voters = self.recovery.missing_votes(self.log.last_zxid(), &self.membership.verifier());
+        voters.filter(|_| self.needs_votes())
+    }
+
+    /// A follower has a leader, even if that leader's voters lack its line.
+    fn needs_votes(&self) -> bool {
+        !matches!(self.role, Role::Following(_))
     }
 
     pub(in crate::replica) fn review_recovery(&mut self, cx: Cx<'_>, out: &mut Outputs) {
@@ -202,13 +207,12 @@ impl Replica {
                 self.repeat_vote_to(sid, cx, out);
             }
         }
-        if !self.grace_has_passed(cx) || self.joins_a_leader() {
+        if !self.grace_has_passed(cx) {
             return;
         }
         if !self.recovery.may_lead_alone() {
-            let alert =
-                self.recovery.update_alert(self.log.last_zxid(), &self.membership.verifier());
-            if let Some(alert) = alert {
+            let voters = self.voters_without_quorum();
+            if let Some(alert) = self.recovery.update_alert(voters, &self.membership.verifier()) {
                 log::warn!("{alert}");
                 Observation::NoIntactQuorum.report();
             }
