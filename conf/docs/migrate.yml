@@ -69,6 +69,8 @@
         key: >-
           ironkeeper_{{ 'down' if 'No server is serving' in ironkeeper_plan
           else 'leader' if ironkeeper_plan is search('serves as leader|, leader, UID') else 'others' }}
+      # A group has its hosts in the order in which they finish this task.
+      throttle: 1
       changed_when: false
     - name: Show the plan
       when: ansible_check_mode
