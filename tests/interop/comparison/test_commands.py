@@ -158,7 +158,7 @@ def tarballs(tmp_path_factory):
     session, this can still fetch crates: the test has not yet entered its own network."""
     name, found = f"ironkeeper-{releases.EARLIER_VERSION}", {}
     for side, program in [
-        ("old", releases.binary(releases.EARLIER, tls=True)),
+        ("old", releases.binary(releases.EARLIER, release=True)),
         ("new", zk.binary()),
     ]:
         directory = tmp_path_factory.mktemp(side)

@@ -61,7 +61,8 @@ def troubles(steps, old_ids):
     """The trouble at each step that was reached."""
     print(f"# Servers that run {releases.EARLIER_VERSION}: {list(old_ids)}")
     with contextlib.closing(Executor(zk.OURS)) as executor:
-        executor.install(releases.EARLIER, old_ids)
+        # A slower build would lag behind its leader, and so lose elections that this one wins.
+        executor.programs = dict.fromkeys(old_ids, releases.binary(releases.EARLIER, release=True))
         failure = executor.perform(steps)
     found = dict.fromkeys(range(executor.step + 1), Trouble.NONE)
     found |= dict.fromkeys(executor.stalled, Trouble.TIME_LIMIT)

@@ -1,6 +1,6 @@
 """The releases of IronKeeper, and their binaries.
 
-`python -m harness.releases [--tls]` builds EARLIER.
+`python -m harness.releases [--release]` builds EARLIER.
 """
 
 import fcntl
@@ -56,36 +56,37 @@ def extract(commit: str, directory: Path, *paths: str) -> None:
     subprocess.run(["tar", "x", "--touch"], cwd=directory, input=archive, check=True)
 
 
-def binary(commit: str, tls: bool = False) -> Path:
-    """$IRONKEEPER_BIN_<commit>, or else an unoptimized build, which is cached."""
+def binary(commit: str, release: bool = False) -> Path:
+    """$IRONKEEPER_BIN_<commit>, or else a cached build: unoptimized and without TLS, or with
+    `release` like the program under test."""
     if prebuilt := os.environ.get(f"IRONKEEPER_BIN_{commit}"):
         return Path(prebuilt).resolve(strict=True)
-    program = zk.cache() / f"ironkeeper-{commit}{'-tls' if tls else ''}"
+    program = zk.cache() / f"ironkeeper-{commit}{'-release' if release else ''}"
     if program.exists():
         return program
     with open(zk.cache() / "releases.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not program.exists():
-            shutil.move(_build(commit, tls), program)
+            shutil.move(_build(commit, release), program)
     return program
 
 
-def _build(commit: str, tls: bool) -> Path:
+def _build(commit: str, release: bool) -> Path:
     target = zk.cache() / "releases-target"
     build = ["cargo", "build", "--quiet", "--locked", "--bin=ironkeeper", f"--target-dir={target}"]
-    if tls:
-        build.append("--features=tls")
+    if release:
+        build += ["--release", "--features=tls"]
     for setting in ("opt-level=0", "debug=false", "incremental=false"):
         build += ["--config", f"profile.dev.{setting}"]
     with tempfile.TemporaryDirectory() as source:
         extract(commit, Path(source))
         subprocess.run(build, cwd=source, check=True)
     # Cargo's own file is a hard link, which the next build could overwrite.
-    return Path(shutil.copy(target / "debug/ironkeeper", target))
+    return Path(shutil.copy(target / ("release" if release else "debug") / "ironkeeper", target))
 
 
 if __name__ == "__main__":
     try:
-        print(binary(EARLIER, tls="--tls" in sys.argv))
+        print(binary(EARLIER, release="--release" in sys.argv))
     except pytest.skip.Exception as skipped:
         print(skipped)

@@ -118,11 +118,11 @@ class Executor:
 
     # ---- processes ----------------------------------------------------------------------------
 
-    def install(self, commit: str | None, ids: Sequence[int] = range(10)) -> None:
-        """From now on, these servers start as this release, and all others as the current build."""
+    def install(self, commit: str | None) -> None:
+        """From now on, servers start as this release, or else as the current build."""
         self.programs = {}
         if commit and self.kind == zk.OURS:
-            self.programs = dict.fromkeys(ids, releases.binary(commit))
+            self.programs = dict.fromkeys(range(10), releases.binary(commit))
 
     def start(self, hosts: Hosts) -> None:
         for host in hosts:
