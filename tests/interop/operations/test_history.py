@@ -28,6 +28,10 @@ def logged_by(server):
     return run("history", "--from", server.data, code=None).stdout
 
 
+def complete_snapshots(server):
+    return [it for it in server.version_2.glob("snapshot.*") if it.suffix != ".tmp"]
+
+
 def logs_of(server):
     return sorted(server.version_2.glob("log.*"), key=lambda it: int(it.suffix[1:], 16))
 
@@ -135,8 +139,10 @@ def test_a_member_of_release_0_3_0_contributes_its_last_range(lab):
 def test_purged_and_corrupt_logs(lab):
     cluster = Cluster(lab, [zk.OURS])
     server = cluster[1]
-    for path in ("/a", "/b", "/corrupt"):
+    for starts, path in enumerate(("/a", "/b", "/corrupt"), 1):
         cluster.start().run("put", path)
+        # A stop abandons the snapshot of this start, without which no log may be purged.
+        zk.wait_for("the snapshot", lambda n=starts: len(complete_snapshots(server)) >= n)
         server.stop()
     oldest, _, newest = logs_of(server)
     oldest.unlink()

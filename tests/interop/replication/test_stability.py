@@ -122,9 +122,13 @@ class Disturbances:
         assert int(leader.mntr()["snap_count"]) > snapshots
 
     def close_large_session(self):
+        # On a busy host the close can outlast the lease, and servers then refuse new connections.
+        readers = [tree.client(server) for server in self.ensemble]
         self.owner.end()
-        for server in self.ensemble:
-            tree.wait_gone(server, "/e/0", 60)
+        for reader in readers:
+            tree.must(reader, wire.SYNC, wire.string("/"))
+            tree.must(reader, wire.EXISTS, wire.string("/e/0") + wire.flag(False), error=-101)
+            reader.end()
 
     def delay_and_lose_packets(self):
         with slow_links(self.network, delay=0.1, jitter=0.05, loss=0.01) as relay:
