@@ -148,10 +148,13 @@ write_config_to_volume() {
   mv "$config.new" "$config"
 }
 
+# Not a pipeline: grep stops at the match, and pipefail would report the writer's SIGPIPE.
+find_own_line() { grep -m 1 "^server\.$id=" <<< "$(printf '%s\n' "${servers[@]}")"; }
+
 # With the files of a copied volume, commands would reach the original ensemble.
 has_copied_config() {
   local line file address
-  line=$(printf '%s\n' "${servers[@]}" | grep -m 1 "^server\.$id=") || return 1
+  line=$(find_own_line) || return 1
   [[ -n ${ZOO_SERVERS:-} ]] || return 1
   address=$(sed -E 's/(:participant|:observer)?(;.*)?$//' <<< "$line")
   for file in "$config" "$config".dynamic.*; do
@@ -160,7 +163,7 @@ has_copied_config() {
 }
 
 check_join_settings() {
-  own_line=$(printf '%s\n' "${servers[@]}" | grep -m 1 "^server\.$id=") ||
+  own_line=$(find_own_line) ||
     fail "ZOO_JOIN needs a server.$id line in ZOO_SERVERS"
   [[ -n ${ZOO_SERVERS:-} ]] || fail "ZOO_JOIN needs ZOO_SERVERS"
   [[ -n $password ]] || fail "ZOO_JOIN needs ZOO_SUPER_PASSWORD_FILE or ZOO_SUPER_PASSWORD"

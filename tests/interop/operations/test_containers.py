@@ -390,6 +390,16 @@ def test_the_entrypoint_rejects(containers, change, message):
     assert done.returncode == 2 and message in done.stderr, done.stderr
 
 
+def test_the_entrypoint_finds_its_line_at_the_start_of_a_long_list(containers):
+    # Longer than a pipe holds, so a search that stops at the first line would kill its writer.
+    domain = ".".join(["d" * 55] * 4) + ".invalid"
+    env = containers.env(1)
+    for n in range(4, 255):
+        env["ZOO_SERVERS"] += f" server.{n}=z{n}.{domain}:2888:3888;z{n}.{domain}:2181"
+    done = run(*AS_USER, START[0], "true", env=env)
+    assert done.returncode == 0, done.stderr
+
+
 @pytest.mark.parametrize("launcher", [("unshare", "--pid", "--fork"), START[:1]])
 def test_member_join_is_no_container_command(containers, launcher):
     join = ("ironkeeper", "member", "join", "--server", f"127.0.0.1:{containers.client}")
