@@ -1,6 +1,7 @@
 # Prometheus alerting rules. Each `manual` annotation names a section of the manual, which is in
 # conf/docs of the source tree and in docs of an installation.
 # ironkeeper_alert has the verdicts of the server's own health checks, as on its status page.
+# A sample stands until the next scrape, up to 60 s later, so only a longer `for` filters it out.
 groups:
   - name: ironkeeper
     rules:
@@ -36,19 +37,19 @@ groups:
       - alert: IronKeeperNoLeader
         # A server that waits for its disk gives no verdict. The second part is for when all do.
         expr: ironkeeper_alert{check="no_leader"} == 1
-          or on (job, namespace) min by (job, namespace) (without_leader_seconds) > 5
-        for: 25s
+          and ignoring (check) without_leader_seconds > 30
+          or on (job, namespace) min by (job, namespace) (without_leader_seconds) > 30
         labels: {severity: critical}
         annotations:
           summary: There is no leader, so clients are waiting
           manual: guide/runbooks.md#there-is-no-quorum
       - alert: IronKeeperUnavailable
-        # An average, because servers that keep exiting are ready for a moment after each start.
+        # Counts seconds, because servers that keep exiting are ready for a moment after each start.
         # A member without this metric, such as a Java server, counts as ready while it is up.
         # The second part is for a standalone server, which is ready until a write makes it exit.
         # It counts every restart of a release that does not tell which were planned.
-        expr: avg_over_time(max by (job, namespace)
-          (ironkeeper_ready or up{job=~".*(zookeeper|ironkeeper).*"})[2m:]) < 0.5
+        expr: sum_over_time((1 - max by (job, namespace)
+          (ironkeeper_ready or up{job=~".*(zookeeper|ironkeeper).*"}))[2m:1s]) > 60
           or min by (job, namespace) (changes(ironkeeper_unplanned_start_time_seconds[10m])
           or changes(ironkeeper_start_time_seconds[10m])) > 3
         for: 1m
@@ -64,7 +65,7 @@ groups:
           manual: guide/runbooks.md#memory-is-full
       - alert: IronKeeperCertificateExpired
         expr: ironkeeper_alert{check="certificate_expired"} == 1
-        for: 1m
+        for: 90s
         labels: {severity: critical}
         annotations:
           summary: The server's certificate has expired, so clients or peers cannot connect
@@ -96,7 +97,7 @@ groups:
           manual: reference/monitoring.md#blocked-quorum-ports
       - alert: IronKeeperClientPortClosed
         expr: ironkeeper_alert{check="client_port_closed"} == 1
-        for: 30s
+        for: 90s
         labels: {severity: warning}
         annotations:
           summary: The server cannot bind the client port in its server line. See the log
@@ -135,7 +136,7 @@ groups:
         # The range outlasts a restart of all members, which forget a backup that has stopped.
         expr: time() - max by (job, namespace, directory)
           (last_over_time(ironkeeper_backup_deadline_seconds[7d])) > 0
-        for: 1m
+        for: 2m
         labels: {severity: warning}
         annotations:
           summary: The backup has stopped or fallen behind. See its log
@@ -173,7 +174,7 @@ groups:
           manual: reference/troubleshooting.md#clients
       - alert: IronKeeperCertificateRenewalFailed
         expr: ironkeeper_alert{check="certificate_renewal_failed"} == 1
-        for: 30s
+        for: 90s
         labels: {severity: warning}
         annotations:
           summary: A changed keystore or truststore does not work. Run ironkeeper member list

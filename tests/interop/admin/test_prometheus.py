@@ -1,6 +1,7 @@
 """A real Prometheus scrapes three servers through a leader election, and every query of the public
 Grafana dashboards returns data."""
 
+import itertools
 import json
 import re
 import subprocess
@@ -25,6 +26,15 @@ VERDICTS = """
     writes_refused certificate_expired certificate_renewal_failed
     quorum_port_blocked client_port_closed
 """
+# The checks that may fail for a moment, and the seconds after which their rules fire.
+TOLERATED_CHECKS = {
+    "recovering": 300,
+    "voter_unreachable": 300,
+    "follower_lag": 120,
+    "certificate_expired": 90,
+    "certificate_renewal_failed": 90,
+    "client_port_closed": 90,
+}
 # For each other rule: a series, and its first value and step on a healthy and an unhealthy server.
 RULE_INPUTS = {
     "Down": ("up", "1+0", "0+0"),
@@ -193,6 +203,9 @@ def test_each_rule_fires_for_the_unhealthy_server_only(tmp_path):
         for instance, values in zip(("healthy", name), both):
             labels = f'job="zookeeper",instance="{instance}",check="{checks.get(name, "none")}"'
             series.append({"series": f"{metric}{{{labels}}}", "values": f"{values}x15"})
+    for instance, seconds in {"healthy": "0+0x15", "NoLeader": "0+60x15"}.items():
+        labels = f'job="zookeeper",instance="{instance}"'
+        series.append({"series": f"without_leader_seconds{{{labels}}}", "values": seconds})
     firing = {
         "expr": 'count by (alertname, instance) (ALERTS{alertstate="firing"})',
         "eval_time": "15m",
@@ -209,6 +222,55 @@ def run_rule_test(directory, test, interval="1m"):
     config = {"rule_files": [str(RULES)], "evaluation_interval": interval, "tests": [test]}
     (directory / "test.yml").write_text(json.dumps(config))
     subprocess.run([PROGRAMS / "promtool", "test", "rules", directory / "test.yml"], check=True)
+
+
+def faulty_server(job, times, start, end):
+    """What scrapes at these times find if, from start to end, a server has every fault that a rule
+    should tolerate for a moment. It cannot be scraped in a second job."""
+    checks = ["no_leader", *TOLERATED_CHECKS]
+
+    def sample(time):
+        fails = start <= time < end
+        # A backup's deadline stands still from a minute before it is missed.
+        deadline = start if start - 60 <= time < end else time + 60
+        return {
+            f'up{{job="zookeeper-{job}",namespace="down"}}': int(not fails),
+            f'ironkeeper_ready{{job="zookeeper-{job}"}}': int(not fails),
+            f'without_leader_seconds{{job="zookeeper-{job}"}}': time - start if fails else 0,
+            f'ironkeeper_backup_deadline_seconds{{job="zookeeper-{job}"}}': deadline,
+        } | {f'ironkeeper_alert{{job="zookeeper-{job}",check="{it}"}}': int(fails) for it in checks}
+
+    samples = list(map(sample, times))
+    return [
+        {"series": name, "values": " ".join(str(it[name]) for it in samples)} for name in samples[0]
+    ]
+
+
+@pytest.mark.usefixtures("prometheus")
+@pytest.mark.parametrize("evaluation", [15, 30, 60])
+def test_a_fault_of_one_scrape_fires_nothing_and_an_outage_fires_in_time(tmp_path, evaluation):
+    # 61 s stands for a scrape that ends just after an evaluation.
+    for interval in (15, 30, 60, 61):
+        times, third = range(0, 780, interval), 3 * interval
+        faults = {"first": (-6, 1), "brief": (third - 6, third + 1), "outage": (third - 6, 780)}
+        series = [faulty_server(job, times, *span) for job, span in faults.items()]
+        delays = {"NoLeader": 30, "Down": 120, "BackupBehind": 120}
+        if interval <= 60:
+            # This rule reads past samples, whose timestamps do not show that a scrape was slow.
+            delays["Unavailable"] = 120
+        delays |= {it.title().replace("_", ""): delay for it, delay in TOLERATED_CHECKS.items()}
+        has_fired = 'max_over_time(ALERTS{{alertstate="firing",alertname="IronKeeper{}"}}[1h])'
+        checks = [
+            {
+                "expr": f"group by (job) ({has_fired.format(name)})",
+                # A fault can just miss a scrape, and an evaluation at each end of the delay.
+                "eval_time": f"{third + delay + interval + 2 * evaluation}s",
+                "exp_samples": [{"labels": '{job="zookeeper-outage"}', "value": 1}],
+            }
+            for name, delay in delays.items()
+        ]
+        inputs = {"interval": f"{interval}s", "input_series": list(itertools.chain(*series))}
+        run_rule_test(tmp_path, inputs | {"promql_expr_test": checks}, f"{evaluation}s")
 
 
 @pytest.mark.usefixtures("prometheus")
