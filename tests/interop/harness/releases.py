@@ -35,6 +35,7 @@ RELEASES = (
     Release("a9a53a0", "0.5.0", format=6),
     Release("d1524a5", "0.6.0", format=7),
     Release("79fedd4", "0.7.0", format=8),
+    Release("e709f87", "0.8.0", format=9),
 )
 LAST = RELEASES[-1].commit
 # The commit of the last release with each version.

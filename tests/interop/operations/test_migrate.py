@@ -766,7 +766,9 @@ def test_a_migration_by_0_4_0(new_host, lab, is_completed):
 @pytest.mark.long
 @alone
 @pytest.mark.parametrize("migrated_by", ["old", "both", "new"])
-@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0", releases.RELEASES[-1].version])
+@pytest.mark.parametrize(
+    "version", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", releases.RELEASES[-1].version]
+)
 def test_a_migrated_host_changes_to_an_earlier_release_and_back(
     new_host, lab, version, migrated_by
 ):

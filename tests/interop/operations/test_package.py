@@ -257,6 +257,7 @@ def released_package(lab, commit):
         (releases.COMMITS["0.4.0"], True),
         (releases.COMMITS["0.5.0"], True),
         (releases.COMMITS["0.6.0"], True),
+        (releases.COMMITS["0.7.0"], True),
         (releases.LAST, True),
     ],
 )
@@ -283,6 +284,7 @@ def test_upgrade_from_the_release(released_package, lab, machine, state, hardene
         releases.COMMITS["0.4.0"],
         releases.COMMITS["0.5.0"],
         releases.COMMITS["0.6.0"],
+        releases.COMMITS["0.7.0"],
         releases.LAST,
     ],
 )

@@ -44,7 +44,7 @@ def test_upgrade_and_rollback_under_load(lab, release, leader_first):
 @pytest.mark.parametrize(
     "release",
     [
-        *(releases.COMMITS[version] for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0")),
+        *(releases.COMMITS[version] for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")),
         releases.LAST,
     ],
     indirect=True,
