@@ -1,13 +1,17 @@
-/* Preloaded, this replaces each fsync and fdatasync with a sleep of SYNC_MICROSECONDS. */
+/* Preloaded, this replaces each fsync and fdatasync with a sleep of MICROSECONDS. */
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+
+#ifndef MICROSECONDS
+#define MICROSECONDS atoi(getenv("SYNC_MICROSECONDS"))
+#endif
 
 int fsync(int fd) {
   (void)fd;
   /* By default a sleep may take 50 µs longer. */
   prctl(PR_SET_TIMERSLACK, 1);
-  usleep(atoi(getenv("SYNC_MICROSECONDS")));
+  usleep(MICROSECONDS);
   return 0;
 }
 
