@@ -10,7 +10,7 @@ use crate::auth::AuthSchemes;
 use crate::base::text;
 use crate::base::whitespace::JavaTrim;
 use crate::tree::Applied;
-use crate::wire::{CreateMode, code};
+use crate::wire::{CreateMode, ErrorCode, code};
 
 pub use super::origin::Audited;
 
@@ -106,6 +106,11 @@ pub fn answered(auth: &AuthSchemes, to: &ReplyTo, applied: Option<&Applied<'_>>)
         || Event { session: Some(*session), user: &users, ip: Some(&ip), ..Event::default() };
     let done = applied.filter(|applied| applied.err == 0);
     if to.op == code::MULTI && done.is_none() {
+        // A dry run is meant to fail, and attempts no change. Only its denial is of interest.
+        let is_allowed = applied.is_some_and(|applied| applied.err != ErrorCode::NoAuth.code());
+        if is_allowed && asked::is_dry_run(body) {
+            return;
+        }
         return Event { operation: "multiOperation", ..base() }.log("failure");
     }
     for (n, change) in changes.iter().enumerate() {

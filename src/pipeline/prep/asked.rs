@@ -52,6 +52,13 @@ pub fn changes(op: i32, body: &[u8]) -> Result<Vec<Option<AuditedChange>>, Decod
     })
 }
 
+/// Whether a multi ends with a check of the empty path, so that it can never be applied. Operator
+/// commands send one to learn whether the other operations would be allowed.
+pub(crate) fn is_dry_run(multi: &[u8]) -> bool {
+    let ops = read_ops(&mut Reader::new(multi)).unwrap_or_default();
+    matches!(ops.last(), Some(check @ Op::Check { .. }) if check.path() == Some(""))
+}
+
 fn change(op: &Op<'_>) -> Option<AuditedChange> {
     let (operation, mode) = match op {
         Op::Create(create) => ("create", CreateMode::from_flags(create.flags)),

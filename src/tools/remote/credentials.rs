@@ -13,6 +13,19 @@ use crate::tools::console::password;
 #[derive(Clone)]
 pub(super) struct Digest(pub String);
 
+/// A login without a secret, for a session that needs no permission. A server that requires logins
+/// accepts any password, but logs an error for a request without one, and lets the session expire.
+/// No session may have both this login and the user's: an `auth` ACL would then name both.
+pub(super) const GUEST: &str = "ironkeeper-guest:";
+
+/// How a session logs in with the digest scheme.
+#[derive(Clone, Copy)]
+pub(super) enum Login<'a> {
+    None,
+    Guest,
+    User(&'a Digest),
+}
+
 /// `None` without `--user`.
 pub(super) fn read(arguments: &Arguments) -> Result<Option<Digest>> {
     let file = arguments.value("password-file");

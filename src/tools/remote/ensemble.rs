@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::admin::{Admin, Credentials};
-use super::credentials::{self, Digest};
+use super::credentials::{self, Digest, Login};
 use super::error::{Error, Kind, Result};
 use super::local::LocalServer;
 use super::options::{self, Url};
@@ -185,26 +185,26 @@ impl Remote {
 
     /// `servers` must come from the options or from the ensemble, since they get the password.
     pub fn session_with(&self, servers: &[Address]) -> Result<Session> {
-        self.connect(servers, self.digest.as_ref())
+        self.connect(servers, self.digest.as_ref().map_or(Login::None, Login::User))
     }
 
-    fn connect(&self, servers: &[Address], digest: Option<&Digest>) -> Result<Session> {
+    fn connect(&self, servers: &[Address], login: Login<'_>) -> Result<Session> {
         let preferred = || self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
         let mut servers = servers.to_vec();
         let first = preferred().clone();
         servers.sort_by_key(|server| Some(server) != first.as_ref());
-        let session = Session::open(&self.settings, &self.requests, &servers, digest)?;
+        let session = Session::open(&self.settings, &self.requests, &servers, login)?;
         *preferred() = Some(session.server.clone());
-        self.has_authenticated.fetch_or(digest.is_some(), Relaxed);
+        self.has_authenticated.fetch_or(matches!(login, Login::User(_)), Relaxed);
         Ok(session)
     }
 
-    /// Starts a write through `server`. It gets the password only if the command's own session has
-    /// had it: otherwise the address may come from a source that is not trusted with it.
+    /// Starts a write through `server`. It can get the password only if the command's own session
+    /// has had it: otherwise the address may come from a source that is not trusted with it.
     pub fn probe(&self, server: &Address) -> Result<Probe> {
         let security = Arc::new(self.settings.client_security()?);
         let digest = self.digest.clone().filter(|_| self.has_authenticated.load(Relaxed));
-        Ok(Probe::start(security, server, digest, self.timeout()))
+        Ok(Probe::start(security, server, self.digest.is_some(), digest, self.timeout()))
     }
 
     /// Names the members that the command will contact. Once a quorum of them has responded, the
@@ -256,7 +256,7 @@ impl Remote {
     /// the AdminServers use TLS.
     fn read<T>(&self, servers: &[Address], read: fn(&Session) -> Result<T>) -> Result<T> {
         if self.digest.is_some() && self.settings.admin_template.is_tls && !self.is_tls() {
-            match self.connect(servers, None).and_then(|session| read(&session)) {
+            match self.connect(servers, Login::Guest).and_then(|session| read(&session)) {
                 Err(error) if error.kind == Kind::NotAuthorized => {}
                 result => return result,
             }

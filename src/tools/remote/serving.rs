@@ -167,7 +167,8 @@ mod tests {
     fn readiness_does_not_outweigh_a_write_that_never_commits() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
-        let probe = Probe::anonymous(Arc::default(), &address, Duration::from_secs(60));
+        let probe =
+            Probe::without_password(Arc::default(), &address, false, Duration::from_secs(60));
         // The server grants a local session, and answers nothing more.
         let (mut server, _) = listener.accept().unwrap();
         let session = ConnectResponse {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
-use super::credentials::Digest;
+use super::credentials::{Digest, GUEST, Login};
 use super::error::{Error, Kind, Result};
 use super::race::{self, Start, waiting_for};
 use super::requests::Requests;
@@ -23,7 +23,8 @@ use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
 use crate::client::security::{OnStep, Security};
 use crate::client::{self, Client, KeeperState, Reply, Ticket, WatchedEvent};
 use crate::config::{Address, QuorumConfig};
-use crate::wire::{ErrorCode, Put, code};
+use crate::wire::proto::AuthPacket;
+use crate::wire::{ErrorCode, Put, Record, code};
 
 /// How long to retry when a server rejects a session, as it does during an election.
 const ELECTION_ALLOWANCE: Duration = Duration::from_secs(3);
@@ -64,11 +65,13 @@ impl Session {
         settings: &Settings,
         requests: &Requests,
         servers: &[Address],
-        digest: Option<&Digest>,
+        login: Login<'_>,
     ) -> Result<Self> {
         let security = Arc::new(settings.client_security()?);
         let timeout = settings.timeout;
-        let opener = Opener { security, requests, timeout, next_turn: Mutex::new(Instant::now()) };
+        let next_turn = Mutex::new(Instant::now());
+        let has_login = !matches!(login, Login::None);
+        let opener = Opener { security, requests, timeout, has_login, next_turn };
         let attempt = |server: &Address| match opener.open(server) {
             Ok(granted) => Ok((server.clone(), granted)),
             Err(failure) => Err((server.to_string(), failure)),
@@ -77,12 +80,18 @@ impl Session {
             .map_err(|failures| opener.explain(failures))?;
         let list = servers.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
         let security = settings.client_security()?;
-        let connection = granted.0.take().expect("only drop takes the connection");
+        if let Login::Guest = login {
+            let failed = |error| opener.explain(vec![(server.to_string(), Failure::Other(error))]);
+            if !log_in(granted.connection(), GUEST).map_err(failed)? {
+                return Err(Error::denied("Not authorized: the server rejects a guest"));
+            }
+        }
+        let connection = granted.connection.take().expect("only drop takes the connection");
         let (sender, events) = unbounded();
         let on_event = move |event| enqueue(&sender, event);
         let client =
             Client::adopt(connection, security, &list, timeout.as_millis() as i32, on_event)?;
-        if let Some(Digest(digest)) = digest {
+        if let Login::User(Digest(digest)) = login {
             client.add_auth("digest", Some(digest.as_bytes()));
         }
         let session = Self { client: Some(client), server, timeout, events };
@@ -151,8 +160,28 @@ fn enqueue(events: &Sender<WatchedEvent>, event: WatchedEvent) {
     };
 }
 
+/// Returns whether the server has accepted `digest`.
+pub(super) fn log_in(connection: &mut Connection, digest: &str) -> io::Result<bool> {
+    let auth = Some(digest.as_bytes().into());
+    let packet = AuthPacket { kind: 0, scheme: "digest".to_owned(), auth };
+    Ok(connection.call(code::AUTH, |body| packet.write(body))?.0.err == 0)
+}
+
+/// Closes a session. If this fails, it expires.
+pub(super) fn close(connection: &mut Connection, needs_login: bool) {
+    let _ = connection.stream().set_read_timeout(CLOSE_TIMEOUT);
+    if needs_login {
+        let _ = log_in(connection, GUEST);
+    }
+    let _ = connection.call(code::CLOSE_SESSION, |_| {});
+}
+
 /// A new session, which is closed if it arrives too late to be used.
-pub(super) struct Granted(Option<Connection>);
+pub(super) struct Granted {
+    connection: Option<Connection>,
+    /// The server may demand a login even to close the session.
+    needs_login: bool,
+}
 
 impl Granted {
     pub fn request(
@@ -162,27 +191,25 @@ impl Granted {
         on_step: OnStep<'_>,
     ) -> io::Result<Self> {
         let hello = Hello::new(timeout.as_millis() as i32);
-        let mut granted = Self(None);
+        let mut granted = Self { connection: None, needs_login: false };
         let stream = security.connect_in_steps(server, timeout, on_step)?;
         let connection = Connection::begun(stream, &hello)?;
         if connection.hello().timeout <= 0 {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        security.log_in(granted.0.insert(connection), server)?;
+        security.log_in(granted.connection.insert(connection), server)?;
         Ok(granted)
     }
 
     pub fn connection(&mut self) -> &mut Connection {
-        self.0.as_mut().expect("only drop and Session::open take the connection")
+        self.connection.as_mut().expect("only drop and Session::open take the connection")
     }
 }
 
 impl Drop for Granted {
     fn drop(&mut self) {
-        if let Some(connection) = &mut self.0 {
-            // If this fails, the session expires.
-            let _ = connection.stream().set_read_timeout(CLOSE_TIMEOUT);
-            let _ = connection.call(code::CLOSE_SESSION, |_| {});
+        if let Some(connection) = &mut self.connection {
+            close(connection, self.needs_login);
         }
     }
 }
@@ -202,6 +229,7 @@ struct Opener<'a> {
     security: Arc<Security>,
     requests: &'a Requests,
     timeout: Duration,
+    has_login: bool,
     /// When the next server may be asked for a session.
     next_turn: Mutex<Instant>,
 }
@@ -240,7 +268,12 @@ impl Opener<'_> {
         let turn_ends = self.take_turn(MIN_TURN + 2 * started.elapsed()).map_err(Failure::Other)?;
         let security = Arc::clone(&self.security);
         let name = server.to_string();
-        let response = race::spawn(move || Granted::request(&security, &name, timeout, &|_| {}));
+        let needs_login = self.has_login;
+        let response = race::spawn(move || {
+            let mut granted = Granted::request(&security, &name, timeout, &|_| {})?;
+            granted.needs_login = needs_login;
+            Ok(granted)
+        });
         let review = || {
             if Instant::now() >= turn_ends {
                 race::start_others();

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 
 import pytest
+from kazoo.client import KazooClient
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
 from harness import corruption, members, probes, zk
@@ -296,6 +297,51 @@ def test_groups_observers_and_a_replaced_disk(start):
     logs = "".join(server.log.read_text() for server in cluster.servers.values())
     assert "operation=member_settings" in logs
     assert logs.count("operation=reconfig") >= 2
+
+
+@pytest.mark.parametrize("tls", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_commands_with_a_password_log_no_error_and_leave_no_session(start, authority, lab, tls):
+    config = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest"}
+    cluster = start(authority=authority if tls else None, config=config | {"audit.enable": "true"})
+    options = cluster.kazoo_options() | {"auth_data": [("digest", "super:test")]}
+    client = KazooClient(f"{ip(1)}:{cluster.port}", **options)
+    client.start(30)
+    for path in ("/", "/zookeeper"):
+        client.set_acls(path, [make_digest_acl("ann", "test", all=True)])
+    client.stop()
+    client.close()
+    prepare_host(cluster, 4)
+    backup = lab.directory / "backup"
+    for line in (
+        "member list",
+        "put /a/b 1 --parents --acl auth::cdrwa --dry-run",
+        "put /a/b 1 --parents --acl auth::cdrwa",
+        "put /a/b 2",
+        "delete /a/c",
+        "delete /a/b --dry-run",
+        f"backup {backup}",
+        "delete /a --recursive",
+        f"restore {backup} --path /a",
+        f"backup {backup}",
+        "history /a",
+        "top",
+        "du /",
+        "export /",
+        "session close 0x1",
+        "leader transfer",
+        f"member join --address {ip(4)} --observer",
+        "member promote 4",
+        "member remove 4",
+    ):
+        done = cluster.run(*line.split(), on=4)
+        assert done.returncode == 0, (line, done.stderr)
+        assert cluster.must("session", "list")["sessions"] == [], line
+    # A denied dry run is still recorded, and shows that the logs are complete.
+    assert cluster.run("put", "/c", 1, "--dry-run", user="bob").returncode == NOT_AUTHORIZED
+    cluster.servers[1].wait_logged("result=failure")
+    logs = "".join(server.log.read_text() for server in cluster.servers.values())
+    errors = [line for line in logs.splitlines() if " ERROR " in line]
+    assert ["multiOperation" in line and "bob" in line for line in errors] == [True], errors
 
 
 def test_a_leader_that_serves_no_clients(start):

@@ -1,10 +1,12 @@
 """The options that operator commands share, tested through `ironkeeper session`."""
 
+import contextlib
 import json
 import os
 import pty
 import select
 import shutil
+import socket
 import socketserver
 import subprocess
 import threading
@@ -21,7 +23,6 @@ from harness.operator_commands import (
     REFUSED,
     UNREACHABLE,
     Cluster,
-    audit_records,
     run,
 )
 from harness.prerequisites import unavailable
@@ -31,6 +32,7 @@ PROBE = ("session", "close", "0x1", "--dry-run")
 DEBUG = "-Dzookeeper.root.logger=DEBUG,CONSOLE"
 PASSPHRASE = "sésame: open up"
 CONFIG = {"DigestAuthenticationProvider.superDigest": digest(f"super:{PASSPHRASE}")}
+ENFORCED = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest"}
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -335,27 +337,55 @@ def test_a_password_goes_to_a_discovered_host_only_if_both_ports_are_alike(lab, 
     run(*PROBE, *replaced(options, "--admin", ",".join(urls)))
 
 
-def test_a_plaintext_client_port_gets_the_password_only_if_it_needs_it(lab):
-    for enforced in (False, True):
-        config = {"enforce.auth.enabled": str(enforced).lower(), "enforce.auth.schemes": "digest"}
-        cluster = Cluster(lab, [zk.OURS], tls=True, config=config, flags=[DEBUG])
-        server = cluster[1]
-        server.config["clientPort"] = zk.free_port()
-        server.config["secureClientPortAddress"] = server.config["clientPortAddress"] = server.host
-        cluster.start()
-        credentials = ("--user", "super", "--password-file", cluster.password_file)
-        run(*PROBE, "--config", server.config_file(), *credentials)
-        zk.wait_for("the audit", lambda it=server: audit_records(it, "check_access"))
-        assert is_logged(server, "auth success for scheme digest") == enforced
+@contextlib.contextmanager
+def wiretap(server, port):
+    """Yields a port that leads to `port`, and the bytes that clients have sent to it."""
+    sent = bytearray()
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self):
+            with socket.create_connection((server.host, port)) as target:
+                while True:
+                    source = select.select([self.request, target], [], [])[0][0]
+                    if not (data := source.recv(65536)):
+                        return
+                    sent.extend(data if source is self.request else b"")
+                    (target if source is self.request else self.request).sendall(data)
+
+    with socketserver.ThreadingTCPServer((server.host, 0), Handler) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=[0.02], daemon=True).start()
+        try:
+            yield proxy.server_address[1], sent
+        finally:
+            proxy.shutdown()
 
 
-@pytest.mark.parametrize("enforced", [False, True])
-def test_member_list_sends_the_password_only_to_members_that_demand_it(lab, enforced):
-    config = {"enforce.auth.enabled": str(enforced).lower(), "enforce.auth.schemes": "digest"}
-    cluster = Cluster(lab, [zk.OURS] * 2, config=config, flags=[DEBUG]).start()
-    assert cluster.json("member", "list", via=cluster[1])["writes_commit"] is True
-    cluster[2].stop()
-    assert is_logged(cluster[2], "auth success for scheme digest") == enforced
+def test_a_plaintext_client_port_gets_no_password_for_a_read_or_a_test_write(lab):
+    cluster = Cluster(lab, [zk.OURS], tls=True, config=CONFIG | ENFORCED)
+    server, port = cluster[1], zk.free_port()
+    server.config |= {"clientPort": port, "clientPortAddress": server.host}
+    cluster.start().password_file.write_text(PASSPHRASE)
+    with wiretap(server, port) as (tap, sent):
+        options = ["--config", server.config_file(), "--server", f"{server.host}:{tap}"]
+        options += ["--admin", cluster.admin_url(server)]
+        options += ["--user", "super", "--password-file", cluster.password_file]
+        run(*PROBE, *options)
+        assert json.loads(run("member", "list", "--json", *options).stdout)["writes_commit"]
+        assert PASSPHRASE.encode() not in sent
+        run("ls", "/", *options)
+        assert PASSPHRASE.encode() in sent
+    server.stop()
+    assert not is_logged(server, "ERROR")
+
+
+def test_member_list_sends_the_password_only_to_the_member_that_it_names(lab):
+    cluster = Cluster(lab, [zk.OURS] * 2, config=CONFIG | ENFORCED)
+    cluster.password_file.write_text(PASSPHRASE)
+    with wiretap(cluster[2], cluster[2].port) as (tap, sent):
+        cluster[1].config["server.2"] = f"{cluster[1].config['server.2'].split(';')[0]};{tap}"
+        assert cluster.start().json("member", "list", via=cluster[1])["writes_commit"] is True
+    assert b"digest" in sent
+    assert PASSPHRASE.encode() not in sent
 
 
 def test_a_guessed_admin_server_of_another_ensemble_is_not_used(plain, lab):
@@ -371,8 +401,7 @@ def test_a_guessed_admin_server_of_another_ensemble_is_not_used(plain, lab):
 def test_an_unprotected_server_needs_no_credentials_unless_it_enforces_them(lab):
     config = {"DigestAuthenticationProvider.superDigest": None}
     Cluster(lab, [zk.OURS], config=config).start().run(*PROBE, superuser=False)
-    config = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest"}
-    enforcing = Cluster(lab, [zk.OURS], config=config).start()
+    enforcing = Cluster(lab, [zk.OURS], config=ENFORCED).start()
     enforcing.run("session", "list", superuser=False, code=NOT_AUTHORIZED)
     enforcing.run("session", "list")
 

@@ -90,6 +90,10 @@ fn record(client: &Client, event: &str, id: i64, data: &[u8]) -> Result<bool> {
 }
 
 fn create(client: &Client, path: &str, data: &[u8]) -> Result<bool> {
+    // The server would audit a failed create as an error.
+    if client.exists(path, false).is_ok_and(|stat| stat.is_some()) {
+        return Ok(false);
+    }
     match client.create(&Create::new(path, data)) {
         Err(error) if error.is(ErrorCode::NodeExists) => Ok(false),
         created => Ok(created.map(|_| true)?),

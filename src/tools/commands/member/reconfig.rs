@@ -4,16 +4,19 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Instant;
 
+use crate::client::multi::Op;
 use crate::client::{self, Client};
 use crate::config::QuorumConfig;
 use crate::tools::console::output::progress;
 use crate::tools::operations::members::refusal::Refusal;
 use crate::tools::operations::members::survey::{POLL_INTERVAL, Survey, Surveyed};
+use crate::tools::operations::subtree::tree_client::never_applied;
+use crate::tools::remote::pipeline::first_failure;
 use crate::tools::remote::serving::Verdict;
 use crate::tools::remote::{Error, Kind, Remote, Result};
 use crate::tree::CONFIG_NODE;
 use crate::wire::ErrorCode;
-use crate::wire::proto::ReconfigRequest;
+use crate::wire::proto::{ReconfigRequest, SetDataRequest};
 
 /// Checks every running member that stays. The leader checks only itself: a follower that
 /// ignored the change would count votes differently, and one that cannot save it exits.
@@ -68,11 +71,14 @@ fn has_static_membership(remote: &Remote, member: &Surveyed) -> Result<bool> {
     Ok(membership.version == 0 && !membership.servers.is_empty())
 }
 
-/// `reconfig` needs write permission on the configuration znode. A write with a version that the
-/// znode never has tests that permission, on Java too, and changes nothing.
+/// `reconfig` needs write permission on the configuration znode. A dry run of a write tests that
+/// permission, on Java too. The wrong version ends it before its invalid operation.
 pub(super) fn check_permission(client: &Client) -> Result<()> {
-    match client.set_data(CONFIG_NODE, b"", i32::MIN) {
-        Err(error) if !error.is(ErrorCode::BadVersion) => Err(error.into()),
+    let set = SetDataRequest { path: CONFIG_NODE.into(), data: None, version: i32::MIN };
+    match first_failure(&client.multi(vec![Op::SetData(set), never_applied()])?) {
+        Some((0, code)) if code != ErrorCode::BadVersion.code() => {
+            Err(client::Error::new(code, CONFIG_NODE).into())
+        }
         _ => Ok(()),
     }
 }

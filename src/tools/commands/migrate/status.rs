@@ -103,11 +103,15 @@ pub fn of_serving_members(server: &Server) -> Result<BTreeMap<i64, Status>> {
     if !server.setup.config.distributed {
         return Ok(members);
     }
+    let config = &server.setup.config;
+    let schemes = config.enforce_auth_schemes.as_deref().unwrap_or_default();
+    let is_guest =
+        config.enforce_auth_enabled && schemes.split(',').any(|scheme| scheme.trim() == "digest");
     let members = Vec::from_iter(members);
     let assessment = Assessment::until(Instant::now() + PROBE_TIMEOUT);
     let serving = Remote::for_each(&members, |(id, status)| {
         let ClientPort { address, security } = &status.port;
-        let probe = Probe::anonymous(Arc::clone(security), address, PROBE_TIMEOUT);
+        let probe = Probe::without_password(Arc::clone(security), address, is_guest, PROBE_TIMEOUT);
         let verdict = assessment.judge(Some(probe), || Readiness::Unknown);
         verdict.counts().then(|| (*id, status.clone()))
     });

@@ -121,6 +121,10 @@ fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
 }
 
 fn delete_leaf(client: &mut TreeClient, path: &str, is_dry_run: bool) -> Result<usize> {
+    // The server would audit the deletion of a missing znode as an error.
+    if client.read_one::<Stat>(code::EXISTS, path)?.err() == Some(Absent::Missing) {
+        return Ok(0);
+    }
     let outcome = if is_dry_run {
         try_deletions(client, &[path], -1)?.remove(0)
     } else {

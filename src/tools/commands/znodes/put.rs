@@ -73,11 +73,11 @@ fn put(arguments: &Arguments) -> Result<Report> {
     let client = &mut TreeClient::open(arguments)?;
     let data = value.map_or_else(read_input, |value| Ok(value.into()))?;
     put.check_acl(client)?;
+    let live = client.read_one::<Stat>(code::EXISTS, &put.path)?;
     // A command that fails earlier in a pipeline leaves the input empty.
-    let emptied: Option<Stat> =
-        if data.is_empty() { client.read_one(code::EXISTS, &put.path)?.ok() } else { None };
+    let emptied = live.ok().filter(|_| data.is_empty());
     let mut warnings = Vec::new();
-    let (is_new, version) = match put.write(client, &data)? {
+    let (is_new, version) = match put.write(client, &data, live.err() == Some(Absent::Missing))? {
         Written::Replaced(version) => (false, version),
         Written::Created(top) => {
             warnings.extend(put.exposure(client, &top, arguments.has("user")));
@@ -180,12 +180,14 @@ impl Put {
         }
     }
 
-    fn write(&self, client: &mut TreeClient, data: &[u8]) -> Result<Written> {
+    /// A write that is known to fail is not tried, since the server would audit it as an error.
+    fn write(&self, client: &mut TreeClient, data: &[u8], is_missing: bool) -> Result<Written> {
         // The multi of a dry run is logged with its data, and the checks need only the length.
         let zeros = vec![0; if self.is_dry_run { data.len() } else { 0 }];
         let data = if self.is_dry_run { &zeros } else { data };
+        let mut creates = self.must_create || is_missing && self.version == ANY_VERSION;
         loop {
-            if !self.must_create {
+            if !creates {
                 match self.replace(client, data) {
                     Err(error) if error.is(ErrorCode::NoNode) && self.version == ANY_VERSION => {}
                     written => {
@@ -201,6 +203,7 @@ impl Put {
                         && !(self.must_create && path == self.path) =>
                 {
                     self.check_acl(client)?;
+                    creates = self.must_create;
                 }
                 written => return written.map_err(|error| self.explain(client, error, data.len())),
             }

@@ -12,8 +12,8 @@ use crate::tools::remote::admin::Admin;
 use crate::tools::remote::error::{Error, Result};
 use crate::tools::remote::options::Url;
 use crate::tools::remote::race::{self};
+use crate::tools::remote::session;
 use crate::tools::remote::settings::listed_client_address;
-use crate::wire::code;
 
 /// How often an AdminServer is asked whether its server has accepted a connection.
 const ACCEPT_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -67,7 +67,7 @@ impl Remote {
             if let Ok(mut probe) = connect().and_then(|stream| Connection::begun(stream, &hello)) {
                 let session = Some(probe.hello().session_id).filter(|id| *id != 0);
                 let is_listed = admin.has_client(source, session);
-                let _ = probe.call(code::CLOSE_SESSION, |_| {});
+                session::close(&mut probe, self.digest.is_some());
                 return if is_listed? {
                     Ok(address)
                 } else {
