@@ -226,6 +226,10 @@ fn suggestion(name: &str) -> Option<String> {
     if ["start", "stop", "restart"].contains(&name) {
         return Some(format!("zkServer.sh {name}"));
     }
+    // These are commands of the shell.
+    if ["set", "create"].contains(&name) {
+        return Some("put".into());
+    }
     let mut known = all().filter_map(|command| command.name.split(' ').next());
     known.find(|known| config::is_slip(name, known)).map(str::to_owned)
 }

@@ -195,6 +195,7 @@ fn a_usage_error_names_the_mistake_and_has_no_effect() {
         ("dance", 2, "unknown command 'dance'"),
         ("bakcup", 2, "Did you mean 'backup'?"),
         ("members list", 2, "Did you mean 'member'?"),
+        ("set /a 1", 2, "Did you mean 'put'?"),
         ("start", 2, "Did you mean 'zkServer.sh start'?"),
         ("--dance", 2, "unknown option '--dance'"),
         ("help dance", 2, "unknown command 'dance'"),

@@ -196,6 +196,10 @@ fn explain_failure(
         }
         (Some(server), response) => {
             let problem = conflict.unwrap_or_else(|| match response {
+                _ if is_own && is_rejected(response) => format!(
+                    "{address} closed the connection without a reply. This host may have reached \
+                     maxClientCnxns, or the server maxCnxns; check its log"
+                ),
                 Ok(_) => format!("{address} replied '{first_line}'"),
                 Err(error) => format!(
                     "the query to {address} failed: {error}. It may still be loading its data, or \
@@ -217,6 +221,15 @@ fn explain_failure(
                  check' to see whether it can start"
             )
         }
+    }
+}
+
+/// A server that is still loading its data accepts no connection, and so closes none.
+fn is_rejected(response: &io::Result<String>) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    match response {
+        Ok(text) => text.is_empty(),
+        Err(error) => matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof),
     }
 }
 

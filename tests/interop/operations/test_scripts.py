@@ -1,8 +1,10 @@
 """bin/zkServer.sh with real servers: each role, started, asked and stopped by the script, with client
 ports written in each of the forms that there are. (tests/scripts.rs has what needs no server.)"""
 
+import contextlib
 import os
 import re
+import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -130,6 +132,21 @@ def test_status_of_each_role(four, form):
     for server in four:
         assert script(server, "stop") == "Stopping zookeeper ... STOPPED\n"
         assert status(server)[1] is None
+
+
+def test_status_names_the_connection_limit(lab, only_ours):
+    server = lab.server(zk.OURS, {"maxClientCnxns": 1})
+    server.start()
+    with contextlib.ExitStack() as connections:
+
+        def rejection():
+            connections.enter_context(socket.create_connection((server.host, server.port)))
+            said = script(server, "status")
+            return "Mode:" not in said and said
+
+        said = zk.wait_for("a rejection", rejection)
+    assert "maxClientCnxns" in said
+    assert "loading" not in said
 
 
 def test_status_when_the_server_has_written_its_files(four):
